@@ -35,7 +35,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         descriptors.file.iter().filter(|file| file.name() == COMMANDS).flat_map(|file| &file.message_type)
     {
         // Each optional field has a oneof of its own, after the real one. The steps of a transfer have no type.
-        if let Some(oneof) = message.oneof_decl.first().filter(|_| !message.name().starts_with("Transfer")) {
+        let real = message.oneof_decl.first().filter(|oneof| !oneof.name().starts_with('_'));
+        if let Some(oneof) = real.filter(|_| !message.name().starts_with("Transfer")) {
             let name = format!("{}::{}", message.name().to_lowercase(), pascal_case(oneof.name()));
             writeln!(kinds, "kinds! {{ {name}")?;
             for field in message.field.iter().filter(|field| field.oneof_index == Some(0)) {

@@ -128,6 +128,10 @@ async fn call_group(channel: &Channel, method: &str, signed: Option<&[u8]>) -> R
         "GetOptions" => client.get_options(whole).await.map(drop),
         "Len" => client.len(whole).await.map(drop),
         "Stats" => client.stats(whole).await.map(drop),
+        "Ttl" => {
+            let ttl = Some(synod_proto::primitive::v1::TtlRequest { keys: vec!["k".into()], of_key: None });
+            client.ttl(with_grant(group::TtlRequest { primitive, kind, ttl }, signed)).await.map(drop)
+        }
         "Clear" => client.clear(whole).await.map(drop),
         "Delete" => client.delete(whole).await.map(drop),
         "ListPrimitives" => stream!(list_primitives, group::ListPrimitivesRequest::default()),

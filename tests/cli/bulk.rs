@@ -15,8 +15,12 @@ async fn every_collection_gives_back_the_same_bytes_through_both_formats() {
         ("keyspace", keyed(r#""key":"#) + "{\"keyBase64\":\"/w==\",\"value\":\"1\"}\n"),
         ("hash", keyed(r#""key":"a","field":"#) + &keyed(r#""key":"b","field":"#)),
         ("list", values.map(|value| format!("{{{value}}}\n")).concat().repeat(100)),
-        ("queue", values.map(|value| format!("{{{value}}}\n")).concat()),
-        ("stream", keyed(r#""subject":"#)),
+        ("queue", format!("{{\"value\":\"\",\"priority\":9}}\n{{{}}}\n", values.join("}\n{"))),
+        (
+            "stream",
+            keyed(r#""subject":"#)
+                + "{\"subject\":\"s\",\"value\":\"\",\"headers\":[[\"b\",\"1\"],[\"a\",\",\"]]}\n",
+        ),
         ("set", "{\"element\":\"-1\"}\n{\"element\":\"a,b\"}\n".into()),
         ("multimap", "{\"key\":\"a\",\"value\":\"1\"}\n{\"key\":\"a\",\"value\":\"2\"}\n".into()),
     ];
@@ -32,9 +36,9 @@ async fn every_collection_gives_back_the_same_bytes_through_both_formats() {
         synod.ok(&[kind, "import", &copy, csv.to_str().unwrap()]).await;
         assert_eq!(synod.ok(&[kind, "export", &copy]).await, file, "{kind}");
         // These two list only one key at a time.
-        if !["hash", "multimap"].contains(&kind) {
+        for format in ["json", "yaml"].into_iter().filter(|_| !["hash", "multimap"].contains(&kind)) {
             let (copy, listed) =
-                (format!("{kind}-listed"), synod.ok(&[kind, "list", kind, "-o", "json"]).await);
+                (format!("{kind}-{format}"), synod.ok(&[kind, "list", kind, "-o", format]).await);
             let imported = synod.run_with_input(&[kind, "import", &copy], listed.as_bytes()).await;
             assert_eq!(imported.code, 0, "{kind}: {imported:?}");
             assert_eq!(synod.ok(&[kind, "export", &copy]).await, file, "{kind}");

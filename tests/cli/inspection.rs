@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::synod::Synod;
+use super::synod::{Synod, words};
 
 #[tokio::test]
 async fn status_group_primitive_and_member_describe_the_group() {
@@ -34,6 +34,71 @@ async fn status_group_primitive_and_member_describe_the_group() {
     assert_eq!(synod.run(&["primitive", "get", "map", "users"]).await.code, 3);
 
     members(&synod).await;
+}
+
+#[tokio::test]
+async fn list_finds_the_primitive_in_trouble_and_json_has_its_details() {
+    let synod = Synod::start(2, 1).await;
+    let json = async |line: &str| synod.json(&words(line)).await;
+    let rows: String = (0..300).map(|number| format!("{number},v\n")).collect();
+    synod.run_with_input(&words("map import many --no-header"), rows.as_bytes()).await;
+    synod.ok(&["value", "set", "large", &"v".repeat(100_000), "--ttl", "1h"]).await;
+    for line in [
+        "queue push backlog 1 2 3 --ttl 1h",
+        "queue configure failing --max-deliveries 1",
+        "queue push failing 1",
+    ] {
+        synod.line(line).await;
+    }
+    synod.line("queue receive failing --no-ack --visibility 100ms").await;
+    let mut holder =
+        synod.command(&words("lock run deploy -- cat")).stdin(std::process::Stdio::piped()).spawn().unwrap();
+    synod.wait_until("lock status deploy", |status| status["holders"][0]["held_ms"].is_u64()).await;
+    let mut waiter = synod.command(&words("lock run deploy -- true")).spawn().unwrap();
+    synod.wait_until("lock status deploy", |status| status["queue"][0]["waited_ms"].as_u64() > Some(0)).await;
+    synod.wait_until("queue failed failing", |failed| failed[0]["cause"] == "timed_out").await;
+    assert!(json("queue failed failing").await[0]["failed_at"].as_str().unwrap().starts_with("20"));
+
+    let firsts = [
+        ("length", "many", 300),
+        ("backlog", "backlog", 3),
+        ("dead-letters", "failing", 1),
+        ("waiters", "deploy", 1),
+    ];
+    for (order, name, number) in firsts {
+        let first = json(&format!("primitive list --sort {order}")).await[0].take();
+        assert_eq!((&first["name"], &first[order.replace('-', "_")]), (&json!(name), &json!(number)));
+    }
+    let table = synod.line("primitive list --sort bytes").await;
+    assert_eq!(words(table.lines().nth(1).unwrap())[4..], ["97.74KiB", "-", "-", "-", "-"], "{table}");
+    drop(holder.stdin.take());
+    assert!(holder.wait().await.unwrap().success() && waiter.wait().await.unwrap().success());
+
+    ttls(&synod).await;
+}
+
+async fn ttls(synod: &Synod) {
+    synod.ok(&["objects", "put", "files", "k", "/dev/null", "--ttl", "1h"]).await;
+    for (write, read, place) in [
+        ("", "value get large", ""),
+        ("", "queue list backlog", "/2"),
+        ("", "objects list files", "/0"),
+        ("map put many 99 v --ttl 1h", "map get many 99", ""),
+        ("", "map list many", "/299"),
+        ("hash set users alice f=v --ttl 1h", "hash fields users alice", "/0"),
+        ("indexed-map append log k v --ttl 1h", "indexed-map get log k", ""),
+        ("counter expire hits 1h", "counter get hits", ""),
+        ("set add online alice --ttl 1h", "primitive ttl set online alice", ""),
+    ] {
+        if !write.is_empty() {
+            synod.line(write).await;
+        }
+        let found = synod.json(&words(read)).await;
+        let left = found.pointer(&format!("{place}/ttl_left_ms")).and_then(serde_json::Value::as_u64);
+        assert!(left.is_some_and(|left| (3_000_000..=3_600_000).contains(&left)), "{read}: {found}");
+    }
+    assert_eq!(synod.json(&words("map get many 98")).await.get("ttl_left_ms"), None);
+    assert_eq!(synod.run(&words("primitive ttl map many 98")).await.code, 3);
 }
 
 async fn members(synod: &Synod) {

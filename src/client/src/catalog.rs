@@ -6,8 +6,8 @@ use futures::future::try_join_all;
 use synod_proto::primitive::v1::command::Operation as Write;
 pub use synod_proto::primitive::v1::options::OfType as PrimitiveOptions;
 use synod_proto::primitive::v1::query::Operation as Read;
-use synod_proto::primitive::v1::{Delete, DeleteResponse, Describe, DescribeResponse, Query};
-use synod_types::{PartitionId, PrimitiveId, PrimitiveKind};
+use synod_proto::primitive::v1::{Delete, DeleteResponse, Describe, DescribeResponse, Query, Usage};
+use synod_types::{ErrorCode, PartitionId, PrimitiveId, PrimitiveKind};
 
 use crate::clock;
 use crate::error::Result;
@@ -30,6 +30,8 @@ pub struct PrimitiveDescription {
     pub options: Option<PrimitiveOptions>,
 }
 
+type Described = (PrimitiveDescription, Option<Usage>);
+
 impl Group {
     /// Lists the primitives of the group, sorted by application and name.
     ///
@@ -39,6 +41,22 @@ impl Group {
     /// # Errors
     /// Fails if a partition does not respond within the request timeout.
     pub async fn primitives(&self, application: Option<&str>) -> Result<Vec<PrimitiveDescription>> {
+        Ok(self.describe(application, false).await?.into_iter().map(|(found, _)| found).collect())
+    }
+
+    /// Internal: as [`Group::primitives`], with the usage of each one unless a replica is too old to count it.
+    ///
+    /// # Errors
+    /// As [`Group::primitives`].
+    #[doc(hidden)]
+    pub async fn primitives_with_usage(&self, application: Option<&str>) -> Result<Vec<Described>> {
+        match self.describe(application, true).await {
+            Err(error) if error.code() == ErrorCode::NotSupported => self.describe(application, false).await,
+            found => found,
+        }
+    }
+
+    async fn describe(&self, application: Option<&str>, with_usage: bool) -> Result<Vec<Described>> {
         let deadline = clock::now() + self.request_timeout();
         self.authorized(deadline).await?;
         let application = application.unwrap_or_default();
@@ -46,7 +64,8 @@ impl Group {
             let partition = self.partition(id)?;
             let (mut primitives, mut page) = (Vec::new(), 0);
             loop {
-                let describe = Describe { application: application.to_owned(), name: String::new(), page };
+                let describe =
+                    Describe { application: application.to_owned(), name: String::new(), page, with_usage };
                 let query =
                     Query { operation: Some(Read::Describe(describe)), ..Default::default() }.encode_to_vec();
                 let answer = partition.read(query.into(), Consistency::Linearizable, deadline).await?;
@@ -58,18 +77,26 @@ impl Group {
                 page = described.next_page;
             }
         });
-        let mut found: BTreeMap<PrimitiveId, PrimitiveDescription> = BTreeMap::new();
+        let mut found: BTreeMap<PrimitiveId, Described> = BTreeMap::new();
         for (partition, described) in try_join_all(queries).await? {
             for primitive in described {
                 // Skip primitive types that only newer versions know.
                 let Some(kind) = PrimitiveKind::from_number(primitive.kind) else { continue };
-                let description =
-                    found.entry(PrimitiveId(primitive.primitive)).or_insert_with(|| PrimitiveDescription {
-                        application: primitive.application,
-                        name: primitive.name,
-                        kind,
-                        partitions: Vec::new(),
-                        options: None,
+                let (description, _) = found
+                    .entry(PrimitiveId(primitive.primitive))
+                    .and_modify(|(_, usage)| *usage = Usage::sum(*usage, primitive.usage))
+                    .or_insert_with(|| {
+                        let (application, name) = (primitive.application, primitive.name);
+                        (
+                            PrimitiveDescription {
+                                application,
+                                name,
+                                kind,
+                                partitions: Vec::new(),
+                                options: None,
+                            },
+                            primitive.usage,
+                        )
                     });
                 // A change of the options reaches the name partition first.
                 if partition == self.partition_of(description.name.as_bytes()) {
@@ -79,7 +106,9 @@ impl Group {
             }
         }
         let mut found: Vec<_> = found.into_values().collect();
-        found.sort_by(|a, b| (&a.application, &a.name, a.kind).cmp(&(&b.application, &b.name, b.kind)));
+        found.sort_by(|(a, _), (b, _)| {
+            (&a.application, &a.name, a.kind).cmp(&(&b.application, &b.name, b.kind))
+        });
         Ok(found)
     }
 

@@ -16,6 +16,7 @@ const FILES: &[(&str, &str)] = &files![
     "console.css",
     "coordination.js",
     "dom.js",
+    "folders.js",
     "format.js",
     "group.js",
     "groups.js",
@@ -28,6 +29,7 @@ const FILES: &[(&str, &str)] = &files![
     "primitive.js",
     "primitives.js",
     "sets.js",
+    "ttls.js",
     "values.js",
 ];
 

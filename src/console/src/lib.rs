@@ -4,7 +4,7 @@
 //!   browser ──► server ─┬─► files        the pages in `web/`, inside the binary
 //!                       ├─► groups       the resources of the Source
 //!                       ├─► metrics      /metrics of the nodes, sampled while a viewer is interested
-//!                       ├─► primitives   names, as the controller service lists them
+//!                       ├─► primitives   names and sizes, as the controller service lists them
 //!                       └─► reads        calls to the nodes, with the grant of the viewer
 //! ```
 //!
@@ -36,7 +36,7 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use synod_api::PartitionGroup;
 use synod_api::latest::SetsStatus;
-use synod_controller::service::{Access, ControllerService, Directory, GroupKey, first_primitives};
+use synod_controller::service::{Access, ControllerService, Directory, GroupKey, first_parts};
 use synod_proto::controller::v1::controller_client::ControllerClient;
 use tokio::net::TcpListener;
 use tonic::service::Routes;
@@ -84,7 +84,7 @@ impl Console {
             controller: ControllerClient::new(Routes::new(service)),
             list_primitives: Box::new(move |group, application, max| {
                 let directory = directory.clone();
-                async move { first_primitives(&*directory, &group, &application, max).await }.boxed()
+                async move { first_parts(&*directory, &group, &application, max).await }.boxed()
             }),
             nodes: reads::Nodes::new(),
             histories: metrics::Histories::default(),

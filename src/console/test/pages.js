@@ -134,6 +134,7 @@ inTab("search has pages and follows changes", async (page) => {
   await page.goto("/#/default/sample/primitives");
   await page.getByRole("link", { name: "users" }).click();
   await figure(page, "Entries", "60");
+  await page.getByRole("link", { name: "Show all keys" }).click();
   await page.getByRole("button", { name: "Next" }).click();
   await shows(page, "Entries", /Versionuser\/125/);
   await page.getByLabel("Keys that start with").fill("user/15");
@@ -173,13 +174,15 @@ inTab("markup and binary values are shown as text", async (page) => {
 
 inTab("lock shows its holder and its waiter", async (page) => {
   await open(page, "lock", "deploy");
-  await shows(page, "Holders", "No holder");
+  await page.getByText("This lock does not exist").waitFor();
   const first = dev.background("lock run deploy --metadata first --session-timeout 10m -- sleep 600");
-  await shows(page, "Holders", "firstexclusive");
+  await shows(page, "Holders", /Held for.*firstexclusive\d+[\d.]+ m?s/);
   dev.background("lock run deploy --metadata second --session-timeout 10m -- sleep 600");
-  await shows(page, "Waiters", "1second");
+  await shows(page, "Waiters", /Waiting for.*1secondexclusive[\d.]+ m?s/);
   await stop(first);
   await shows(page, "Holders", "secondexclusive");
+  dev.background("lock run deploy --metadata third --session-timeout 10m -- sleep 600");
+  await shows(page, "Waiters", "1third");
 });
 
 inTab("queue and stream show backlogs and dead letters", async (page) => {
@@ -188,7 +191,7 @@ inTab("queue and stream show backlogs and dead letters", async (page) => {
   await dev.run("queue push jobs resize encode");
   await open(page, "queue", "jobs");
   await figure(page, "Backlog", "2");
-  await shows(page, "Dead letters", "broken");
+  await shows(page, "Dead letters", /broken.*rejected\d{4}-.* UTC/);
 
   await dev.run("stream publish orders orders.eu damaged");
   await dev.run("stream create-consumer orders billing --max-deliveries 1");
@@ -197,8 +200,70 @@ inTab("queue and stream show backlogs and dead letters", async (page) => {
   await open(page, "stream", "orders");
   const cells = page.getByRole("row", { name: "billing" }).getByRole("cell");
   await cells.getByRole("button").click();
-  await shows(page, "Dead letters", "orders.eudamaged");
+  await shows(page, "Dead letters", /orders.eudamaged1rejected\d{4}-.* UTC/);
   assert.deepEqual((await cells.allTextContents()).slice(1), ["1", "0", "0", "2", "1"]);
+});
+
+inTab("list of primitives sorts by each number", async (page) => {
+  await dev.run("queue push -a sorted backlog 1 2 3");
+  await dev.run("queue push -a sorted failing 1");
+  await dev.run("queue run -a sorted failing --max-deliveries 1 --until-empty -- false");
+  await dev.run("value set -a sorted large", "v".repeat(50_000));
+  for (const key of "abcde") await dev.run("map put -a sorted many", key, "v");
+  await page.goto("/#/default/sample/primitives?application=sorted");
+  const firsts = { Size: /^largevalue.*49 KiB/, Length: /^manymap.* B5$/, "Dead letters": /^failing.* B1010$/ };
+  for (const [name, first] of Object.entries({ ...firsts, Backlog: /^backlogqueue.* B3300$/ })) {
+    await page.getByRole("link", { name }).first().click();
+    await page.locator("th[aria-sort]", { hasText: name }).waitFor();
+    assert.match((await page.locator("tbody tr").first().textContent()) ?? "", first);
+  }
+});
+
+inTab("keys with slashes are folders", async (page) => {
+  const keys = ["a/", "a/b/c", "a0", ...Array.from({ length: 900 }, (_, at) => `é${100 + (at % 30)}/${at}`), "😀"];
+  for (const kind of ["map", "keyspace"]) {
+    const entries = keys.map((key) => ({ key, value: "v" }));
+    await dev.import(kind, `tree-${kind}`, entries);
+    await open(page, kind, `tree-${kind}`);
+    const names = page.locator("tbody td:first-child");
+    const folders = Array.from({ length: 30 }, (_, at) => `é${100 + at}/`);
+    await page.getByRole("link", { name: "é122/" }).waitFor();
+    assert.deepEqual(await names.allTextContents(), ["a/", ...folders.slice(0, 23), "a0"]);
+    await page.getByRole("button", { name: "Next" }).click();
+    await page.getByText("Page 2").waitFor();
+    assert.deepEqual(await names.allTextContents(), [...folders.slice(23), "😀"]);
+    await page.getByRole("button", { name: "Previous" }).click();
+    await page.getByRole("link", { name: "a/" }).click();
+    await page.getByRole("link", { name: "a/b/" }).waitFor();
+    assert.deepEqual(await names.allTextContents(), ["a/b/", "a/"]);
+  }
+});
+
+inTab("keys and values show their TTL", async (page) => {
+  await dev.run("value set expiring 1 --ttl 3h");
+  await open(page, "value", "expiring");
+  await figure(page, "Expires in", "3 h");
+  await dev.run("map put tokens short 1 --ttl 5h");
+  await dev.run("map put tokens", "é".repeat(2048), "1");
+  await open(page, "map", "tokens");
+  await shows(page, "Entries", /Expires inshort.*5 hé/);
+});
+
+inTab("JSON is formatted without a change of its tokens", async (page) => {
+  await dev.run("value set settings", '{"id":9007199254740993,"a, b":["{\\"",1.10],"id":{ }}');
+  await open(page, "value", "settings");
+  const expected = '{\n  "id": 9007199254740993,\n  "a, b": [\n    "{\\"",\n    1.10\n  ],\n  "id": {}\n}';
+  assert.equal(await page.locator("pre").textContent(), expected);
+});
+
+inTab("mistyped name is not shown as empty", async (page) => {
+  await open(page, "map", "usres");
+  await page.getByText("This map does not exist").waitFor();
+  await shows(page, "Live changes", "Live");
+  await dev.run("map put usres k v");
+  await figure(page, "Entries", "1");
+  await open(page, "map", "usrse");
+  await page.getByRole("link", { name: "list of primitives" }).waitFor();
 });
 
 inTab("every other type shows its content", async (page) => {

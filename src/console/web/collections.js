@@ -1,16 +1,16 @@
 // Views of primitives with keys or many values.
 
 import { card, facts, h, note, table } from "./dom.js";
+import { browse, folderRows, PAGE, path } from "./folders.js";
 import { count, moment, size } from "./format.js";
-import { hexOf, opener, short, value, whole } from "./values.js";
+import { ttlsOf, withTtls } from "./ttls.js";
+import { hexOf, opener, short, textOf, value, whole } from "./values.js";
 
 /** @typedef {import("./api.js").Bytes} Bytes */
 /** @typedef {import("./primitive.js").Reader} Reader */
 /** @typedef {import("./dom.js").Content} Content */
 /** @typedef {{key: string, value: Bytes, version: string}} Entry */
 /** @typedef {{key: Bytes, value: Bytes, modRevision: string, lease: string}} KeyValue */
-
-export const PAGE = 25;
 
 /** The most that the server returns of a value. */
 const WHOLE = { value_bytes: 65_536 };
@@ -55,6 +55,50 @@ function firstOf(shown, total) {
 }
 
 /**
+ * A page of a source with its folders.
+ * @template T
+ * @param {Reader} reader
+ * @param {import("./folders.js").Source<T>} source
+ * @param {string[]} columns
+ * @param {(item: T) => Content[]} row
+ * @returns {Promise<(HTMLElement | false)[]>}
+ */
+async function listing(reader, source, columns, row) {
+  const { kind, read } = reader;
+  const { folders, items, pager } = await browse(reader, source);
+  const keys = items.map(source.keyOf);
+  // The keys of a keyspace end with their leases.
+  const ttls = await ttlsOf(read, { kind }, kind === "keyspace" ? [] : keys);
+  const rows = [...folderRows(reader, folders, columns.length), ...items.map(row)];
+  const left = [...folders.map(() => undefined), ...keys.map((key) => ttls.get(key))];
+  return [path(reader, folders), table(...withTtls(columns, rows, left), nothing(reader)), pager];
+}
+
+/**
+ * The keys of a keyspace, with one character for each byte.
+ * @param {Reader} reader
+ * @param {(revision: string) => void} seen
+ * @returns {import("./folders.js").Source<KeyValue>}
+ */
+function keyspace({ read, search }, seen) {
+  /** @type {(hex: string) => string} */
+  const fromHex = (hex) => hex.replace(/../g, (pair) => String.fromCharCode(parseInt(pair, 16)));
+  /** @type {(key: string) => string} */
+  const toHex = (key) => key.replace(/[^]/g, (byte) => byte.charCodeAt(0).toString(16).padStart(2, "0"));
+  return {
+    prefix: fromHex(hexOf(search)),
+    async list(start) {
+      /** @type {{kvs: KeyValue[], more: boolean, nextKey: Bytes, revision: string}} */
+      const found = await read("keyspace", { ...rangeOf(search), key: toHex(start) || "00", limit: PAGE + 1 });
+      seen(found.revision);
+      return { items: found.kvs, hasMore: found.more || found.nextKey.size > 0 };
+    },
+    keyOf: ({ key }) => fromHex(key.hex),
+    textOf: (folder) => textOf({ size: folder.length, hex: toHex(folder) }),
+  };
+}
+
+/**
  * A map, set, hash or multimap.
  * @param {string} noun
  * @param {string[]} columns
@@ -66,14 +110,20 @@ function keyed(noun, columns, row) {
     ...PREFIX,
     async load(reader) {
       const { read, kind, search } = reader;
-      const pager = reader.pager();
-      /** @type {[Promise<{entries: Entry[], isCut?: boolean}>, Promise<{len: string}>]} */
-      const both = [read("keys", { kind, prefix: search, after: pager.start, limit: PAGE + 1 }), read("len", { kind })];
-      const [{ entries, isCut }, { len }] = await Promise.all(both);
-      const shown = entries.slice(0, PAGE);
-      const rows = shown.map((entry) => row(entry, reader));
-      const next = isCut || entries.length > PAGE ? shown.at(-1)?.key : undefined;
-      return [facts({ [noun]: count(len) }), card(noun, table(columns, rows, nothing(reader)), pager.buttons(next))];
+      /** @type {import("./folders.js").Source<Entry>} */
+      const source = {
+        prefix: search,
+        async list(start) {
+          /** @type {{entries: Entry[], isCut?: boolean}} */
+          const { entries, isCut = false } = await read("keys", { kind, prefix: search, start, limit: PAGE + 1 });
+          return { items: entries, hasMore: isCut || entries.length > PAGE };
+        },
+        keyOf: ({ key }) => key,
+      };
+      /** @type {Promise<{len: string}>} */
+      const length = read("len", { kind });
+      const [listed, { len }] = await Promise.all([listing(reader, source, columns, (it) => row(it, reader)), length]);
+      return [facts({ [noun]: count(len) }), card(noun, listed)];
     },
   };
 }
@@ -100,7 +150,11 @@ export const COLLECTIONS = {
       /** @type {{fields: {name: string, value: Bytes}[], total: string}} */
       const { fields, total } = await readLater("hash-fields", { key, limit: 100 });
       const rows = fields.map((field) => [short(field.name), value(field.value)]);
-      return [table(["Field", "Value|fill"], rows, "The key no longer exists."), firstOf(rows.length, total)];
+      const names = fields.map(({ name }) => name);
+      const ttls = await ttlsOf(readLater, { kind: "hash", of_key: key }, names);
+      const left = names.map((name) => ttls.get(name));
+      const listed = table(...withTtls(["Field", "Value|fill"], rows, left), "The key no longer exists.");
+      return [listed, firstOf(rows.length, total)];
     }),
   ]),
 
@@ -116,24 +170,24 @@ export const COLLECTIONS = {
   keyspace: {
     ...PREFIX,
     async load(reader) {
-      const [pager, range] = [reader.pager(), rangeOf(reader.search)];
-      /** @type {{kvs: KeyValue[], more: boolean, nextKey: Bytes, revision: string}} */
-      const found = await reader.read("keyspace", { ...range, key: pager.start ?? range.key, limit: PAGE });
-      const rows = found.kvs.map(({ key, value, modRevision }) => {
+      let revision = "0";
+      const source = keyspace(reader, (seen) => (revision = seen));
+      const columns = [
+        "Key",
+        "Value|fill",
+        "Size|number wide",
+        "Revision|number wide quiet",
+        "Lease|number wide quiet",
+      ];
+      const listed = await listing(reader, source, columns, ({ key, value, modRevision, lease }) => {
         const load = async () => {
           /** @type {{kvs: KeyValue[]}} */
           const { kvs } = await reader.readLater("keyspace", { key: key.hex, ...WHOLE });
           return kvs[0] ? [h("h2", {}, "Value"), whole(kvs[0].value)] : note("The key no longer exists.");
         };
-        return [keyButton(key, load), short(value), size(value.size), modRevision];
+        return [keyButton(key, load), short(value), size(value.size), modRevision, lease !== "0" && lease];
       });
-      const last = found.kvs.at(-1)?.key.hex;
-      const next = last !== undefined && (found.more || found.nextKey.size > 0) ? `${last}00` : undefined;
-      const columns = ["Key", "Value|fill", "Size|number wide", "Revision|number wide quiet"];
-      return [
-        facts({ Revision: count(found.revision) }),
-        card("Keys", table(columns, rows, nothing(reader)), pager.buttons(next)),
-      ];
+      return [facts({ Revision: count(revision) }), card("Keys", listed)];
     },
   },
 
@@ -141,16 +195,20 @@ export const COLLECTIONS = {
     ...PREFIX,
     search: "Names that start with",
     async load(reader) {
-      const pager = reader.pager();
-      /** @type {{objects: {name: string, size: string, modifiedMs: string}[], more: boolean}} */
-      const { objects, more } = await reader.read("objects", {
+      /** @typedef {{name: string, size: string, modifiedMs: string}} Stored */
+      /** @type {import("./folders.js").Source<Stored>} */
+      const source = {
         prefix: reader.search,
-        after: pager.start,
-        limit: PAGE,
-      });
-      const rows = objects.map((object) => [value(object.name), size(object.size), moment(Number(object.modifiedMs))]);
-      const listed = table(["Name|fill", "Size|number", "Modified|wide nowrap"], rows, nothing(reader));
-      return card("Objects", listed, pager.buttons(more ? objects.at(-1)?.name : undefined));
+        async list(start) {
+          /** @type {{objects: Stored[], more: boolean}} */
+          const { objects, more } = await reader.read("objects", { prefix: reader.search, start, limit: PAGE + 1 });
+          return { items: objects, hasMore: more };
+        },
+        keyOf: ({ name }) => name,
+      };
+      /** @type {(object: Stored) => Content[]} */
+      const row = (object) => [value(object.name), size(object.size), moment(Number(object.modifiedMs))];
+      return card("Objects", await listing(reader, source, ["Name|fill", "Size|number", "Modified|wide nowrap"], row));
     },
   },
 
@@ -176,7 +234,10 @@ export const COLLECTIONS = {
       /** @type {{entries: (Entry & {index: string})[], more: boolean, total: string}} */
       const { entries, more, total } = await reader.read("indexed-map", { after: pager.start, limit: PAGE });
       const rows = entries.map((entry) => [entry.index, value(entry.key), value(entry.value)]);
-      const listed = table(["Index|number", "Key", "Value|fill"], rows, "Empty.");
+      const keys = entries.map(({ key }) => key);
+      const ttls = await ttlsOf(reader.read, { kind: reader.kind }, keys);
+      const left = keys.map((key) => ttls.get(key));
+      const listed = table(...withTtls(["Index|number", "Key", "Value|fill"], rows, left), "Empty.");
       return [
         facts({ Entries: count(total) }),
         card("Entries", listed, pager.buttons(more ? entries.at(-1)?.index : undefined)),

@@ -4,8 +4,8 @@ import { card, facts, note, table } from "./dom.js";
 import { count, duration } from "./format.js";
 import { short, value } from "./values.js";
 
-/** @typedef {{requestId: string, sessionId: string, mode: string, metadata: string}} Waiter */
-/** @typedef {Waiter & {fence: string, leaseLeftMs?: string, permits: string}} Holder */
+/** @typedef {{requestId: string, sessionId: string, mode: string, metadata: string, waitedMs?: string}} Waiter */
+/** @typedef {Waiter & {fence: string, leaseLeftMs?: string, heldMs?: string, permits: string}} Holder */
 /** @typedef {{holders: Holder[], holdersOmitted?: number, queue: Waiter[], queueOmitted?: number, unavailableMs: string}} Lock */
 
 /**
@@ -22,6 +22,14 @@ function nameOf({ metadata, requestId }) {
  */
 function modeOf({ mode }) {
   return mode === "MODE_READ" ? "shared" : "exclusive";
+}
+
+/**
+ * @param {string | undefined} milliseconds Unknown before feature level 3.
+ * @returns {string}
+ */
+function age(milliseconds) {
+  return milliseconds === undefined ? "–" : duration(Number(milliseconds) / 1000);
 }
 
 /**
@@ -43,15 +51,23 @@ const lock = {
       nameOf(holder),
       isLock ? modeOf(holder) : count(holder.permits),
       holder.fence,
+      age(holder.heldMs),
       holder.leaseLeftMs === undefined ? "with its session" : duration(Number(holder.leaseLeftMs) / 1000),
       holder.sessionId,
     ]);
-    const waiting = queue.map((waiter, at) => [at + 1, nameOf(waiter), isLock && modeOf(waiter), waiter.sessionId]);
+    const waiting = queue.map((waiter, at) => [
+      at + 1,
+      nameOf(waiter),
+      isLock && modeOf(waiter),
+      age(waiter.waitedMs),
+      waiter.sessionId,
+    ]);
     const session = "Session|number wide quiet";
     const columns = [
       "Holder|fill",
       isLock ? "Mode" : "Permits|number",
       "Fencing token|number",
+      "Held for|number",
       "Expires|number",
       session,
     ];
@@ -64,7 +80,11 @@ const lock = {
       card("Holders", table(columns, held, "No holder."), more(holdersOmitted)),
       card(
         "Waiters",
-        table(["Place|number", "Waiter|fill", isLock ? "Mode" : "", session], waiting, "No waiter."),
+        table(
+          ["Place|number", "Waiter|fill", isLock ? "Mode" : "", "Waiting for|number", session],
+          waiting,
+          "No waiter.",
+        ),
         more(queueOmitted),
       ),
     ];

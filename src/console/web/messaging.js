@@ -1,19 +1,29 @@
 // Views of queues and streams: backlogs, consumers and dead letters. Reading them delivers nothing.
 
-import { PAGE } from "./collections.js";
 import { card, facts, h, note, table } from "./dom.js";
-import { count, moment, size } from "./format.js";
+import { PAGE } from "./folders.js";
+import { count, duration, moment, size, words } from "./format.js";
+import { withTtls } from "./ttls.js";
 import { opener, short, value } from "./values.js";
 
 /** @typedef {import("./api.js").Bytes} Bytes */
 /** @typedef {import("./primitive.js").Reader} Reader */
-/** @typedef {{value: Bytes, deliveries: number, priority: number, deadLetterId: string}} Queued */
+/** @typedef {{timeMs: string, cause: string}} Failure */
+/** @typedef {{value: Bytes, deliveries: number, priority: number, deadLetterId: string, failure?: Failure, ttlLeftMs?: string}} Queued */
 /** @typedef {{subject: string, payload: Bytes, sequence: string, timeMs: string}} Message */
 /** @typedef {{name: string, options?: {filters: string[]}, nextSequence: string, pending: string, waiting: string}} Consumer */
-/** @typedef {{messages: {message: Message, deliveries: number}[], messagesOmitted?: number, nextSequence: string}} Failed */
+/** @typedef {{messages: {message: Message, deliveries: number, failure?: Failure}[], messagesOmitted?: number, nextSequence: string}} Failed */
 
 /** Each consumer on a page needs reads of its own. */
 const CONSUMERS = 5;
+
+/**
+ * @param {Failure | undefined} failure Unknown before feature level 3.
+ * @returns {import("./dom.js").Content}
+ */
+function causeOf(failure) {
+  return failure ? [words(failure.cause.replace("CAUSE_", "")), h("small", {}, moment(Number(failure.timeMs)))] : "–";
+}
 
 /**
  * @param {Reader} reader
@@ -33,12 +43,14 @@ async function queued(reader, isDead) {
     value(it.value),
     size(it.value.size),
     it.deliveries,
-    isDead ? it.deadLetterId : it.priority,
+    ...(isDead ? [causeOf(it.failure), it.deadLetterId] : [it.priority]),
   ]);
-  const columns = ["Message|fill", "Size|number wide", "Deliveries|number", isDead ? "ID|number" : "Priority|number"];
+  const last = isDead ? ["Failure|nowrap", "ID|number"] : ["Priority|number"];
+  const columns = ["Message|fill", "Size|number wide", "Deliveries|number", ...last];
+  const left = messages.map(({ ttlLeftMs }) => ttlLeftMs && duration(Number(ttlLeftMs) / 1000));
   return card(
     title,
-    table(columns, rows, isDead ? "No dead letters." : "No message is ready."),
+    table(...withTtls(columns, rows, left), isDead ? "No dead letters." : "No message is ready."),
     pager.buttons(next.hex || undefined),
   );
 }
@@ -62,13 +74,14 @@ async function consumerRow({ read }, { name, options, nextSequence, pending, wai
   const dead = failed.messages.length + (failed.messagesOmitted ?? 0);
   const deadText = `${failed.nextSequence === "0" ? "" : "≥ "}${count(dead)}`;
   const letters = () => {
-    const rows = failed.messages.map(({ message, deliveries }) => [
+    const rows = failed.messages.map(({ message, deliveries, failure }) => [
       message.sequence,
       short(message.subject),
       value(message.payload),
       deliveries,
+      causeOf(failure),
     ]);
-    const columns = ["Sequence|number", "Subject", "Payload|fill", "Deliveries|number"];
+    const columns = ["Sequence|number", "Subject", "Payload|fill", "Deliveries|number", "Failure|nowrap"];
     return [
       table(columns, rows, "No dead letters."),
       deadText !== count(rows.length) && note(`The first ${rows.length}`),

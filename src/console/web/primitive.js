@@ -1,22 +1,25 @@
 // One primitive: its content, and its changes as they happen.
 
-import { get } from "./api.js";
+import { ApiError, get } from "./api.js";
 import { Changes } from "./changes.js";
 import { COLLECTIONS, rangeOf } from "./collections.js";
 import { COORDINATION } from "./coordination.js";
-import { badge, card, facts, h } from "./dom.js";
+import { badge, card, facts, h, note } from "./dom.js";
 import { count, rough, size } from "./format.js";
 import { MESSAGING } from "./messaging.js";
-import { field, Pager, Region } from "./page.js";
+import { addressOf, field, Pager, Region } from "./page.js";
+import { ttlsOf } from "./ttls.js";
 import { short, whole } from "./values.js";
 
 /**
  * What a view needs to load its content.
  * @typedef {object} Reader
  * @property {<T>(name: string, query?: import("./api.js").Query) => Promise<T>} read Calls a method in the table of the server.
- * @property {<T>(name: string, query: import("./api.js").Query) => Promise<T>} readLater The same, after the content has loaded.
+ * @property {<T>(name: string, query?: import("./api.js").Query) => Promise<T>} readLater The same, after the content has loaded.
  * @property {string} kind
  * @property {string} search The text in the search field.
+ * @property {boolean} isFlat Whether keys are listed without folders.
+ * @property {(changed: import("./api.js").Query) => string} link The address of this page with other parameters.
  * @property {(name?: string) => Pager} pager
  */
 
@@ -81,6 +84,41 @@ const VIEWS = new Map(Object.entries({ ...COLLECTIONS, ...COORDINATION, ...MESSA
 
 export const KINDS = [...VIEWS.keys()].sort();
 
+/** The types whose data can expire as a whole. */
+const EXPIRING = [...Object.keys(SINGLES), "list", "top-k"];
+
+/**
+ * @param {Reader} reader
+ * @returns {Promise<boolean>}
+ */
+async function exists({ read, kind }) {
+  try {
+    await read("options", { kind });
+    return true;
+  } catch (error) {
+    if (error instanceof ApiError && error.code === "NOT_FOUND") return false;
+    throw error;
+  }
+}
+
+/**
+ * @param {View} view
+ * @param {Reader} reader
+ * @param {string} list The address of the list of primitives.
+ * @returns {Promise<import("./dom.js").Content>}
+ */
+async function contentOf(view, reader, list) {
+  const { read, kind } = reader;
+  const ttl = ttlsOf(read, { kind }, EXPIRING.includes(kind) ? [""] : []);
+  const [content, isFound, ttls] = await Promise.all([view.load(reader), exists(reader), ttl]);
+  if (isFound) return [ttls.has("") && facts({ "Expires in": ttls.get("") }), ...[content].flat(3)];
+  return card(
+    `This ${kind} does not exist`,
+    h("p", {}, "Check the name and the application in the ", h("a", { href: list }, "list of primitives"), "."),
+    note("The first write creates a primitive. Locks, queues and some others disappear when they are not in use."),
+  );
+}
+
 /**
  * @param {import("./page.js").Page} page
  * @param {import("./page.js").GroupName} group
@@ -99,6 +137,8 @@ export function primitivePage(page, group) {
 
   /** @type {(signal: AbortSignal) => Reader["read"]} */
   const reading = (signal) => (method, query) => get(`read/${method}`, { ...target, ...query }, signal);
+  /** @type {Reader["link"]} */
+  const link = (changed) => addressOf(group, "primitive", { ...page.query, ...changed });
   /** @type {Reader["pager"]} */
   const pager = (list = "") => {
     const found = pagers.get(list) ?? new Pager(() => region.reload());
@@ -109,7 +149,9 @@ export function primitivePage(page, group) {
   const load = (signal) => {
     streak = hasChanged && Date.now() - loaded < 10_000 ? streak + 1 : 0;
     [hasChanged, loaded] = [false, Date.now()];
-    return view.load({ read: reading(signal), readLater: reading(page.signal), kind, search: search(), pager });
+    const reads = { read: reading(signal), readLater: reading(page.signal) };
+    const reader = { ...reads, kind, search: search(), isFlat: Boolean(page.query["flat"]), link, pager };
+    return contentOf(view, reader, addressOf(group, "primitives"));
   };
   // A few changes appear at once. Constant changes must not cause constant reads.
   const afterChange = () => (streak < 5 ? 200 : 5000);

@@ -9,6 +9,9 @@ import { messageOf } from "./page.js";
 /** Number of characters in a table. */
 const SHORT = 120;
 
+/** Deeper levels of JSON have the same indentation. */
+const INDENTS_MAX = 20;
+
 /** Characters that would be invisible, or would reorder the text around them. */
 const HIDDEN = /([\p{Cc}\p{Cf}\p{Zl}\p{Zp}])/u;
 
@@ -47,7 +50,7 @@ function decode({ size, hex }) {
  * @param {Bytes | string} stored
  * @returns {string | undefined} Undefined for binary data.
  */
-function textOf(stored) {
+export function textOf(stored) {
   if (typeof stored === "string") return stored;
   const text = decode(stored);
   return text === undefined || /[^\P{Cc}\t\n\r]/u.test(text) ? undefined : text;
@@ -97,6 +100,29 @@ function dump(hex) {
 }
 
 /**
+ * Changes only the white space between tokens. Parsing would round numbers, and drop repeated names.
+ * @param {string} text
+ * @returns {string | undefined} Undefined unless the text is a JSON object or array.
+ */
+function indented(text) {
+  if (!/^\s*[[{]/.test(text)) return undefined;
+  try {
+    JSON.parse(text);
+  } catch {
+    return undefined;
+  }
+  let depth = 0;
+  const newLine = () => `\n${"  ".repeat(Math.min(depth, INDENTS_MAX))}`;
+  return text.replace(/"(?:[^"\\]|\\.)*"|[[{]\s*[\]}]|[[\]{},:]|\s+/g, (token) => {
+    if (token === "[" || token === "{") depth += 1;
+    else if (token === "]" || token === "}") depth -= 1;
+    else if (token === ":") return ": ";
+    else if (token !== ",") return token.startsWith('"') ? token : token.replace(/\s/g, "");
+    return "]}".includes(token) ? newLine() + token : token + newLine();
+  });
+}
+
+/**
  * All that the server has sent of a key or value.
  * @param {Bytes | string} stored
  * @returns {import("./dom.js").Item[]}
@@ -105,12 +131,14 @@ export function whole(stored) {
   const text = textOf(stored);
   const bytes = typeof stored === "string" ? undefined : stored;
   const sent = (bytes?.hex.length ?? 0) / 2;
+  const json = bytes && text && indented(text);
   return [
     h(
       "pre",
       { class: text === undefined ? "dump" : "text", tabindex: 0 },
-      text === undefined ? dump(bytes?.hex ?? "") : visible(text, "\n\t"),
+      text === undefined ? dump(bytes?.hex ?? "") : visible(json || text, "\n\t"),
     ),
+    json && note("JSON, with added line breaks"),
     bytes && note(sent < bytes.size ? `The first ${size(sent)} of ${size(bytes.size)}` : size(bytes.size)),
   ];
 }

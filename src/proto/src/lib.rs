@@ -35,6 +35,7 @@ pub mod samples;
 mod server;
 #[cfg(feature = "grpc")]
 mod status_details;
+mod usage;
 
 #[cfg(feature = "grpc")]
 pub use by_name::{ByName, EncodedCall};

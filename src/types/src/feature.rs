@@ -106,6 +106,10 @@ features! {
         Journal,
         /// A put can leave the previous value out of its result.
         PutWithoutPrevious,
+        /// Locks and semaphores store since when a request holds or waits.
+        LockAges,
+        /// A dead letter has the time and the cause of its failure.
+        FailureCauses,
     }
 }
 

@@ -241,7 +241,7 @@ pub struct EncryptionSpec {
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct BootstrapSpec {
-    /// The backup to restore. `spec.partitions` must be the same as in the backup.
+    /// The backup to restore. `spec.partitions` must be as in the backup, or a multiple.
     pub from_backup: FromBackupSpec,
 }
 

@@ -142,7 +142,7 @@ pub struct PartitionGroupSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub durability: Option<Durability>,
 
-    /// Volumes of the replicas. `synod dev` stores data in a directory and uses only `whenDeleted`.
+    /// Volumes of the replicas. `synod dev` stores data in a directory and uses only `whenDeleted` and `whenScaled`.
     #[serde(default)]
     pub storage: StorageSpec,
 

@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use serde::Serialize;
-use synod_client::Counter;
 use synod_client::counter::Options;
+use synod_client::{Counter, PrimitiveKind};
 
 use super::configure::Configure;
+use super::ttls::Ttls;
 use super::watching::{self, Report, Since};
 use crate::exit::{Exit, Failure};
 use crate::input;
@@ -122,15 +123,22 @@ impl Arguments {
         let Self { target, access, printing, verb } = self;
         let run = async |group| {
             let counter = access.counter(&group, verb.name().clone());
-            run(counter, verb, printing).await
+            let ttls = Ttls::new(&group, PrimitiveKind::Counter, verb.name(), printing);
+            run(counter, ttls, verb, printing).await
         };
         target.with_group(&access.owner, None, run).await
     }
 }
 
-async fn run(counter: Counter, verb: Verb, printing: Printing) -> Result<Exit, Failure> {
+async fn run(counter: Counter, ttls: Ttls, verb: Verb, printing: Printing) -> Result<Exit, Failure> {
     let number = match verb {
-        Verb::Get { .. } => Number { value: counter.get().await?, previous: None },
+        Verb::Get { .. } => {
+            let value = counter.get().await?;
+            printing
+                .printer()
+                .result(&ttls.add("", Number { value, previous: None }).await?, &value.to_string())?;
+            return Ok(Exit::SUCCESS);
+        }
         Verb::Set { value, if_value: None, .. } => {
             let previous = Some(counter.set(value).await?);
             printing.printer().result(&Number { value, previous }, "")?;

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use futures::TryStreamExt as _;
 use serde::Serialize;
-use synod_client::Hash;
 use synod_client::hash::{Change, Field as HashField, Remove};
+use synod_client::{Hash, PrimitiveKind};
 
 use super::bulk::{Collection, Export, Import};
 use super::caches::{self, Limits};
@@ -12,6 +13,7 @@ use super::collections::Part;
 use super::configure::Configure;
 use super::records::{self, Added, Cleared, Condition, Count, Number, Text};
 use super::show::Show;
+use super::ttls::Ttls;
 use super::watching::{self, Report, Since};
 use crate::exit::{Exit, Failure};
 use crate::input::{self, TimeToLive};
@@ -214,13 +216,14 @@ impl Arguments {
         let Self { target, access, printing, verb } = self;
         let run = async |group| {
             let hash = access.hash(&group, verb.name().clone());
-            run(hash, verb, printing).await
+            let ttls = Ttls::new(&group, PrimitiveKind::Hash, verb.name(), printing);
+            run(hash, ttls, verb, printing).await
         };
         target.with_group(&access.owner, None, run).await
     }
 }
 
-async fn run(hash: Hash, verb: Verb, printing: Printing) -> Result<Exit, Failure> {
+async fn run(hash: Hash, ttls: Ttls, verb: Verb, printing: Printing) -> Result<Exit, Failure> {
     let mut printer = printing.printer();
     match verb {
         Verb::Import(import) => import.run(Collection::Hash(hash), printing).await?,
@@ -239,13 +242,14 @@ async fn run(hash: Hash, verb: Verb, printing: Printing) -> Result<Exit, Failure
             printer.result(&Added { added: set.await? }, "")?;
         }
         Verb::Get { at, field, show } => {
-            let found = hash.get(at.key, &*field).await?;
+            let found = hash.get(&*at.key, &*field).await?;
             let found = found.ok_or_else(|| Failure::not_found(format!("field {field:?} does not exist")))?;
             let HashField { value, version, .. } = found;
-            show.print(printing, &synod_client::Versioned { value, version })?;
+            ttls.of_key(&at.key).print(show, &field, &synod_client::Versioned { value, version }).await?;
         }
         Verb::Fields { at, part } => {
-            records::list(printing, hash.fields_in(at.key, part.span()), Field::from).await?;
+            let fields = hash.fields_in(&*at.key, part.span()).map_ok(Field::from);
+            ttls.of_key(&at.key).list(fields, |row| &row.field).await?;
         }
         Verb::Remove { at, fields, condition } => {
             let remove =

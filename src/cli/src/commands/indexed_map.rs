@@ -1,14 +1,16 @@
 //! `synod indexed-map`.
 
+use futures::TryStreamExt as _;
 use serde::Serialize;
-use synod_client::IndexedMap;
 use synod_client::indexed_map::{Change, Entry as MapEntry, EntryId};
+use synod_client::{IndexedMap, PrimitiveKind};
 
 use super::bulk::{Collection, Export, Import};
 use super::collections::{self, Limits, Part};
 use super::configure::Configure;
-use super::records::{self, Cleared, Condition, Count};
+use super::records::{Cleared, Condition, Count};
 use super::show::Show;
+use super::ttls::Ttls;
 use super::watching::{self, Report, Since};
 use crate::exit::{Exit, Failure};
 use crate::input::{TimeToLive, ValueArgument};
@@ -197,13 +199,14 @@ impl Arguments {
         let Self { target, access, printing, verb } = self;
         let run = async |group| {
             let map = access.indexed_map(&group, verb.name().clone());
-            run(map, verb, printing).await
+            let ttls = Ttls::new(&group, PrimitiveKind::IndexedMap, verb.name(), printing);
+            run(map, ttls, verb, printing).await
         };
         target.with_group(&access.owner, None, run).await
     }
 }
 
-async fn run(map: IndexedMap, verb: Verb, printing: Printing) -> Result<Exit, Failure> {
+async fn run(map: IndexedMap, ttls: Ttls, verb: Verb, printing: Printing) -> Result<Exit, Failure> {
     let mut printer = printing.printer();
     match verb {
         Verb::Import(import) => import.run(Collection::IndexedMap(map), printing).await?,
@@ -230,11 +233,12 @@ async fn run(map: IndexedMap, verb: Verb, printing: Printing) -> Result<Exit, Fa
         Verb::Get { entry, show } => {
             let found = map.get(entry.id()?).await?;
             let missing = || Failure::not_found(format!("entry {:?} does not exist", entry.entry));
-            let MapEntry { value, version, .. } = found.ok_or_else(missing)?;
-            show.print(printing, &synod_client::Versioned { value, version })?;
+            let MapEntry { key, value, version, .. } = found.ok_or_else(missing)?;
+            ttls.print(show, &key, &synod_client::Versioned { value, version }).await?;
         }
         Verb::List { part, .. } => {
-            records::list(printing, map.entries_in(part.numbers()?, part.limit), Entry::from).await?;
+            ttls.list(map.entries_in(part.numbers()?, part.limit).map_ok(Entry::from), |row| &row.key)
+                .await?;
         }
         Verb::Last { before, .. } => {
             let found = map.last_before(before.unwrap_or(u64::MAX)).await?;

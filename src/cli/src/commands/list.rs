@@ -5,13 +5,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::Serialize;
 use synod_client::list::Change;
-use synod_client::{List, Version};
+use synod_client::{List, PrimitiveKind, Version};
 
 use super::bulk::{Collection, Export, Import};
 use super::collections::{self, Limits, Part, Route};
 use super::configure::Configure;
 use super::records::{self, Cleared, Condition, Count, Value};
 use super::show::Show;
+use super::ttls::Ttls;
 use super::watching::{self, Report, Since};
 use crate::exit::{Exit, Failure};
 use crate::input::{self, ValueArgument};
@@ -217,13 +218,13 @@ impl Arguments {
             if let Some(version) = verb.if_version() {
                 list = list.if_version(version);
             }
-            run(list, verb, printing).await
+            run(list, Ttls::new(&group, PrimitiveKind::List, verb.name(), printing), verb, printing).await
         };
         target.with_group(&access.owner, None, run).await
     }
 }
 
-async fn run(list: List, verb: Verb, printing: Printing) -> Result<Exit, Failure> {
+async fn run(list: List, ttls: Ttls, verb: Verb, printing: Printing) -> Result<Exit, Failure> {
     let mut printer = printing.printer();
     match verb {
         Verb::Import(import) => import.run(Collection::List(list), printing).await?,
@@ -239,7 +240,7 @@ async fn run(list: List, verb: Verb, printing: Printing) -> Result<Exit, Failure
             let found = list.get(position).await?;
             let missing = || Failure::not_found(format!("there is no value at position {position}"));
             let value = found.ok_or_else(missing)?;
-            show.print(printing, &synod_client::Versioned { value, version })?;
+            ttls.print(show, "", &synod_client::Versioned { value, version }).await?;
         }
         Verb::Values { part, .. } => {
             let range = part.numbers()?;

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures::TryStreamExt as _;
 use serde::Serialize;
 use synod_client::stream::{Consumer, ConsumerInfo};
-use synod_client::{Queue, Result, Stream, queue, stream};
+use synod_client::{DeliveryFailure, FailureCause, Queue, Result, Stream, queue, stream};
 
 use super::show::{Show, Shown};
 use crate::exit::Failure;
@@ -48,6 +48,26 @@ impl Source {
 
 pub(super) async fn find_consumer(stream: &Stream, name: &str) -> Result<Option<ConsumerInfo>> {
     stream.consumers().try_filter(|info| std::future::ready(info.name == name)).try_next().await
+}
+
+/// When and why a message has failed, for output.
+#[derive(Serialize)]
+pub(super) struct Cause {
+    failed_at: String,
+    cause: &'static str,
+}
+
+impl From<DeliveryFailure> for Cause {
+    fn from(failure: DeliveryFailure) -> Self {
+        let cause = match failure.cause {
+            FailureCause::Rejected => "rejected",
+            FailureCause::TimedOut => "timed_out",
+            FailureCause::Terminated => "terminated",
+            FailureCause::LimitLowered => "limit_lowered",
+            _ => "unknown",
+        };
+        Self { failed_at: jiff::Timestamp::try_from(failure.time).unwrap_or_default().to_string(), cause }
+    }
 }
 
 /// A message, for output.

@@ -41,6 +41,7 @@ mod status;
 mod stream;
 mod t_digest;
 mod top_k;
+mod ttls;
 mod validate;
 mod value;
 mod versions;

@@ -9,13 +9,14 @@ use futures::TryStreamExt as _;
 use indicatif::ProgressBar;
 use jiff::Timestamp;
 use serde::Serialize;
-use synod_client::Objects;
 use synod_client::objects::{Change, Info as ObjectInfo, Object as Download};
+use synod_client::{Objects, PrimitiveKind};
 use tokio::io::{AsyncRead, ReadBuf};
 
 use super::collections::{self, Limits, Part};
 use super::configure::Configure;
 use super::records;
+use super::ttls::Ttls;
 use super::watching::{self, Report, Since};
 use crate::exit::{Exit, Failure};
 use crate::files::{self, Destination};
@@ -181,13 +182,14 @@ impl Arguments {
         let Self { target, access, printing, verb } = self;
         let run = async |group| {
             let objects = access.objects(&group, verb.name().clone());
-            run(objects, verb, printing).await
+            let ttls = Ttls::new(&group, PrimitiveKind::Objects, verb.name(), printing);
+            run(objects, ttls, verb, printing).await
         };
         target.with_group(&access.owner, None, run).await
     }
 }
 
-async fn run(objects: Objects, verb: Verb, printing: Printing) -> Result<Exit, Failure> {
+async fn run(objects: Objects, ttls: Ttls, verb: Verb, printing: Printing) -> Result<Exit, Failure> {
     let mut printer = printing.printer();
     match verb {
         Verb::Put { object, file, upload_id, metadata, ttl, condition } => {
@@ -222,10 +224,12 @@ async fn run(objects: Objects, verb: Verb, printing: Printing) -> Result<Exit, F
         Verb::Info { object } => {
             let found = objects.info(&object.object).await?;
             let info = Info::from(found.ok_or_else(|| missing(&objects, &object.object))?);
+            let info = ttls.add(&object.object, info).await?;
             printer.table(&info, std::slice::from_ref(&info))?;
         }
         Verb::List { prefix, part, .. } => {
-            records::list(printing, objects.list_in(part.span().prefix(prefix)), Info::from).await?;
+            let rows = futures::TryStreamExt::map_ok(objects.list_in(part.span().prefix(prefix)), Info::from);
+            ttls.list(rows, |row| &row.name).await?;
         }
         Verb::Delete { object, condition } => {
             let deleted = match condition.if_version {

@@ -1,13 +1,18 @@
 //! `synod primitive`.
 
+use std::cmp::Reverse;
+
+use indicatif::HumanBytes;
 use serde::Serialize;
 use serde_json::Value;
 use synod_client::PrimitiveKind;
 use synod_client::controller::{self, Options, PrimitiveAddress};
+use synod_proto::primitive::v1::Usage;
 use synod_types::DEFAULT_APPLICATION;
 
+use super::ttls::Expiring;
 use crate::exit::{Exit, Failure};
-use crate::output::{Encoding, Printing, Row};
+use crate::output::{self, Encoding, Printing, Row};
 use crate::target::{Owner, Target};
 
 /// List, inspect, create and delete primitives.
@@ -25,13 +30,20 @@ pub(crate) struct Arguments {
 
 #[derive(clap::Subcommand)]
 enum Verb {
-    /// List the primitives of the group.
+    /// List the primitives of the group, with their sizes and backlogs.
     ///
-    /// Without --application, the list contains the primitives of all applications.
+    /// Without --application, the list contains the primitives of all applications. The backlog is the number of messages that
+    /// wait for their delivery. A number after <= is an upper bound: `synod stream consumers` counts exactly.
     List {
         /// List only primitives of this type.
         #[arg(long, value_name = "KIND")]
         kind: Option<PrimitiveKind>,
+        /// List only primitives with data on this partition. Their numbers still cover all partitions.
+        #[arg(long, value_name = "NUMBER")]
+        partition: Option<u32>,
+        /// The order. With a number, the largest comes first.
+        #[arg(long, value_name = "COLUMN", default_value = "name")]
+        sort: Order,
     },
     /// Print a primitive with its partitions and options; exit code 3 if it does not exist.
     Get {
@@ -39,6 +51,15 @@ enum Verb {
         kind: PrimitiveKind,
         /// Name of the primitive.
         name: String,
+    },
+    /// Print how long a primitive or a key has left to live; exit code 3 if it does not exist or never expires.
+    Ttl {
+        /// Type of the primitive, for example map.
+        kind: PrimitiveKind,
+        /// Name of the primitive.
+        name: String,
+        /// A key, an element of a set, or the name of an object [default: the whole value, counter, list or sketch].
+        key: Option<String>,
     },
     /// Create a primitive, if it does not exist.
     ///
@@ -59,6 +80,56 @@ enum Verb {
     },
 }
 
+#[derive(Clone, Copy, clap::ValueEnum)]
+enum Order {
+    Name,
+    Bytes,
+    Length,
+    Backlog,
+    DeadLetters,
+    Waiters,
+}
+
+/// The usage of a primitive, for output. A number is null if the type has none, or a node is too old to count.
+#[derive(Default, Serialize)]
+struct Numbers {
+    bytes: Option<u64>,
+    length: Option<u64>,
+    backlog: Option<u64>,
+    dead_letters: Option<u64>,
+    waiters: Option<u64>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    is_upper_bound: bool,
+}
+
+impl From<Usage> for Numbers {
+    fn from(Usage { bytes, length, backlog, dead_letters, waiters, is_upper_bound }: Usage) -> Self {
+        Self { bytes: Some(bytes), length, backlog, dead_letters, waiters, is_upper_bound }
+    }
+}
+
+impl Numbers {
+    const fn get(&self, order: Order) -> Option<u64> {
+        match order {
+            Order::Name => None,
+            Order::Bytes => self.bytes,
+            Order::Length => self.length,
+            Order::Backlog => self.backlog,
+            Order::DeadLetters => self.dead_letters,
+            Order::Waiters => self.waiters,
+        }
+    }
+
+    fn cells(&self) -> [String; 5] {
+        let plain = |number: Option<u64>| number.map(|number| number.to_string());
+        let bound = if self.is_upper_bound { "<=" } else { "" };
+        let bytes = self.bytes.map(|bytes| HumanBytes(bytes).to_string().replace(' ', ""));
+        let backlog = self.backlog.map(|backlog| format!("{bound}{backlog}"));
+        [bytes, plain(self.length), backlog, plain(self.dead_letters), plain(self.waiters)]
+            .map(|cell| cell.unwrap_or_else(|| "-".to_owned()))
+    }
+}
+
 /// A primitive, for output.
 #[derive(Serialize)]
 struct Primitive {
@@ -68,20 +139,34 @@ struct Primitive {
     kind: String,
     name: String,
     partitions: Vec<u32>,
+    #[serde(flatten)]
+    numbers: Numbers,
     #[serde(skip_serializing_if = "Option::is_none")]
     options: Option<Options>,
 }
 
 impl From<controller::Primitive> for Primitive {
     fn from(primitive: controller::Primitive) -> Self {
-        let controller::Primitive { namespace, group, application, kind, name, partitions, options } =
+        let controller::Primitive { namespace, group, application, kind, name, partitions, options, usage } =
             primitive;
-        Self { namespace, group, application, kind, name, partitions, options }
+        let numbers = usage.map(Numbers::from).unwrap_or_default();
+        Self { namespace, group, application, kind, name, partitions, numbers, options }
     }
 }
 
 impl Row for Primitive {
-    const HEADERS: &'static [&'static str] = &["APPLICATION", "KIND", "NAME", "PARTITIONS", "OPTIONS"];
+    const HEADERS: &'static [&'static str] = &[
+        "APPLICATION",
+        "KIND",
+        "NAME",
+        "PARTITIONS",
+        "BYTES",
+        "LENGTH",
+        "BACKLOG",
+        "DEAD",
+        "WAITERS",
+        "OPTIONS",
+    ];
 
     fn cells(&self) -> Vec<String> {
         let partitions: Vec<_> = self.partitions.iter().map(u32::to_string).collect();
@@ -90,13 +175,8 @@ impl Row for Primitive {
         let options = serde_json::to_value(&self.options).unwrap_or_default();
         let of_type = options.as_object().and_then(|options| options.values().next());
         let options = of_type.map(|options| settings("", options).join(" ")).unwrap_or_default();
-        vec![
-            shown(&self.application),
-            self.kind.clone(),
-            shown(&self.name),
-            partitions.join(","),
-            shown(&options),
-        ]
+        let names = [shown(&self.application), self.kind.clone(), shown(&self.name), partitions.join(",")];
+        names.into_iter().chain(self.numbers.cells()).chain([shown(&options)]).collect()
     }
 }
 
@@ -129,7 +209,7 @@ impl Arguments {
         let mut printer = printing.printer();
         let (group, application) = (target.group_name(), owner.application_name());
         match verb {
-            Verb::List { kind } => {
+            Verb::List { kind, partition, sort } => {
                 let list = async |controller: &controller::Controller, namespace: &str| {
                     controller.primitives(namespace, &group, &application).await
                 };
@@ -138,10 +218,17 @@ impl Arguments {
                 } else {
                     target.query(list).await?
                 };
-                let is_listed =
-                    |found: &controller::Primitive| kind.is_none_or(|kind| found.kind == kind.as_str());
-                let found: Vec<_> = found.into_iter().filter(is_listed).map(Primitive::from).collect();
+                let is_listed = |found: &controller::Primitive| {
+                    kind.is_none_or(|kind| found.kind == kind.as_str())
+                        && partition.is_none_or(|partition| found.partitions.contains(&partition))
+                };
+                let mut found: Vec<_> = found.into_iter().filter(is_listed).map(Primitive::from).collect();
+                found.sort_by_key(|found| Reverse(found.numbers.get(sort)));
                 printer.table(&found, &found)?;
+            }
+            Verb::Ttl { kind, name, key } => {
+                let print = async |group| print_ttl(&group, kind, &name, key, printing).await;
+                target.with_group(&owner, None, print).await?;
             }
             Verb::Get { kind, name } if target.is_direct() => {
                 let application = if application.is_empty() { DEFAULT_APPLICATION } else { &application };
@@ -177,6 +264,21 @@ impl Arguments {
     }
 }
 
+async fn print_ttl(
+    group: &synod_client::Group,
+    kind: PrimitiveKind,
+    name: &str,
+    key: Option<String>,
+    printing: Printing,
+) -> Result<(), Failure> {
+    let what =
+        key.as_ref().map_or_else(|| format!("{kind} {name:?}"), |key| format!("{key:?} in {kind} {name:?}"));
+    let found = group.ttls(kind, name, None, vec![key.unwrap_or_default()]).await?.pop_first();
+    let (_, left) =
+        found.ok_or_else(|| Failure::not_found(format!("{what} does not exist, or has no TTL")))?;
+    printing.printer().result(&Expiring::new((), Some(output::millis(left))), &output::duration(left))
+}
+
 /// Lists primitives without a controller: those of an application, or all if its name is empty.
 async fn from_nodes(
     target: &Target,
@@ -186,14 +288,17 @@ async fn from_nodes(
     let list = async |group: synod_client::Group| {
         let topology = group.topology();
         let found =
-            group.primitives(Some(application)).await?.into_iter().map(|found| controller::Primitive {
-                namespace: topology.namespace.clone(),
-                group: topology.name.clone(),
-                application: found.application,
-                kind: found.kind.as_str().to_owned(),
-                name: found.name,
-                partitions: found.partitions.into_iter().map(|partition| partition.get()).collect(),
-                options: found.options.map(|options| Options { of_type: Some(options) }),
+            group.primitives_with_usage(Some(application)).await?.into_iter().map(|(found, usage)| {
+                controller::Primitive {
+                    usage,
+                    namespace: topology.namespace.clone(),
+                    group: topology.name.clone(),
+                    application: found.application,
+                    kind: found.kind.as_str().to_owned(),
+                    name: found.name,
+                    partitions: found.partitions.into_iter().map(|partition| partition.get()).collect(),
+                    options: found.options.map(|options| Options { of_type: Some(options) }),
+                }
             });
         Ok(found.collect())
     };

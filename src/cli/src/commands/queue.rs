@@ -6,11 +6,12 @@ use bytes::Bytes;
 use serde::Serialize;
 use synod_client::Queue;
 use synod_client::queue::{Change, Counts, DeadLetter, Message as QueueMessage, Options, Push, Receive};
+use synod_proto::queue::v1::Message as WireMessage;
 
 use super::bulk::{Collection, Export, Import};
 use super::collections::{self, Limits, Route};
 use super::configure::Configure;
-use super::messages::{self, Source, Take};
+use super::messages::{self, Cause, Source, Take};
 use super::receipts;
 use super::records::{self, Cleared};
 use super::show::{Show, Shown};
@@ -160,7 +161,7 @@ enum Verb {
         #[arg(long, value_name = "NUMBER")]
         limit: Option<usize>,
     },
-    /// Add messages at the end, from plain lines, or from JSON or CSV with the column value.
+    /// Add messages at the end, from plain lines, or from JSON, YAML or CSV with the column value, and optionally priority.
     Import(Import),
     /// Write the messages that are ready as JSON lines or CSV, for import. They stay in the queue.
     Export(Export),
@@ -257,14 +258,21 @@ struct Message {
     value: RecordValue,
     priority: u8,
     deliveries: u32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ttl_left_ms: Option<u64>,
+    #[serde(flatten)]
+    failure: Option<Cause>,
     #[serde(skip)]
     text: String,
 }
 
-impl From<QueueMessage> for Message {
-    fn from(QueueMessage { value, deliveries, priority }: QueueMessage) -> Self {
-        let encoding = Encoding::default();
-        Self { value: encoding.shown(&value), priority, deliveries, text: encoding.text(&value) }
+impl From<WireMessage> for Message {
+    fn from(message: WireMessage) -> Self {
+        let (encoding, ttl_left_ms) = (Encoding::default(), message.ttl_left_ms);
+        let DeadLetter { message: QueueMessage { value, deliveries, priority }, failure, .. } =
+            message.into();
+        let (text, failure) = (encoding.text(&value), failure.map(Cause::from));
+        Self { value: encoding.shown(&value), priority, deliveries, ttl_left_ms, failure, text }
     }
 }
 
@@ -305,9 +313,9 @@ struct Dead {
     message: Message,
 }
 
-impl From<DeadLetter> for Dead {
-    fn from(DeadLetter { id, message, .. }: DeadLetter) -> Self {
-        Self { id: id.to_string(), message: message.into() }
+impl From<WireMessage> for Dead {
+    fn from(message: WireMessage) -> Self {
+        Self { id: message.dead_letter_id.to_string(), message: message.into() }
     }
 }
 
@@ -377,14 +385,12 @@ async fn run(
         }
         Verb::Pop { back, show, .. } => pop(&queue, &unconditional, back, show, printing).await?,
         Verb::Failed { limit, .. } => {
-            records::list(printing, records::limited(queue.dead_letters_with_ids(), limit), Dead::from)
-                .await?;
+            records::list(printing, records::limited(queue.list::<Dead>(true), limit), |row| row).await?;
         }
         Verb::Import(import) => import.run(Collection::Queue(queue), printing).await?,
         Verb::Export(arguments) => export(queue, arguments).await?,
         Verb::List { dead, limit, .. } => {
-            let messages = if dead { queue.dead_letters() } else { queue.messages() };
-            records::list(printing, records::limited(messages, limit), Message::from).await?;
+            records::list(printing, records::limited(queue.list::<Message>(dead), limit), |row| row).await?;
         }
         Verb::Status { .. } => {
             let Counts { ready, delayed, received, dead, waiting } = queue.counts().await?;

@@ -35,11 +35,6 @@ pub(super) struct Shown<'a, R> {
 }
 
 impl Show {
-    /// Prints a value with its version.
-    pub(super) fn print(self, printing: Printing, found: &synod_client::Versioned) -> Result<(), Failure> {
-        self.print_record(printing, &found.value, &self.encoding.versioned(found))
-    }
-
     /// Prints a value that has no other fields.
     pub(super) fn print_value(self, printing: Printing, value: &[u8]) -> Result<(), Failure> {
         self.print_record(printing, value, &self.encoding.shown(value))

@@ -2,10 +2,11 @@
 
 use serde::Serialize;
 use synod_client::value::Change as ValueChange;
-use synod_client::{Value, Versioned};
+use synod_client::{PrimitiveKind, Value, Versioned};
 
 use super::records::{Condition, Done, Gone};
 use super::show::Show;
+use super::ttls::Ttls;
 use super::watching::{self, Report, Since};
 use crate::exit::{Exit, Failure};
 use crate::input::{TimeToLive, ValueArgument};
@@ -101,20 +102,21 @@ impl Arguments {
         let Self { target, access, printing, verb } = self;
         let run = async |group| {
             let value = access.value(&group, verb.name().clone());
-            run(value, verb, printing).await
+            let ttls = Ttls::new(&group, PrimitiveKind::Value, verb.name(), printing);
+            run(value, ttls, verb, printing).await
         };
         target.with_group(&access.owner, None, run).await?;
         Ok(Exit::SUCCESS)
     }
 }
 
-async fn run(handle: Value, verb: Verb, printing: Printing) -> Result<(), Failure> {
+async fn run(handle: Value, ttls: Ttls, verb: Verb, printing: Printing) -> Result<(), Failure> {
     let mut printer = printing.printer();
     let done = match verb {
         Verb::Get { name, show } => {
             let found = handle.get().await?;
             let found = found.ok_or_else(|| Failure::not_found(format!("value {name:?} does not exist")))?;
-            return show.print(printing, &found);
+            return ttls.print(show, "", &found).await;
         }
         Verb::Set { value, ttl, .. } => {
             let mut set = handle.set(value.read()?);

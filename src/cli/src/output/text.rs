@@ -147,9 +147,11 @@ pub(crate) fn excerpt(bytes: &[u8]) -> String {
 
 /// Returns a duration with units, in whole milliseconds.
 pub(crate) fn duration(duration: Duration) -> String {
-    SpanPrinter::new().unsigned_duration_to_string(&Duration::from_millis(
-        u64::try_from(duration.as_millis()).unwrap_or(u64::MAX),
-    ))
+    SpanPrinter::new().unsigned_duration_to_string(&Duration::from_millis(millis(duration)))
+}
+
+pub(crate) fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]

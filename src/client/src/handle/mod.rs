@@ -360,7 +360,8 @@ impl Handle {
         }
         let name_partition = self.group.partition(self.name_partition())?;
         let application = self.group.application().to_owned();
-        let describe = Read::Describe(Describe { application, name: self.name().to_owned(), page: 0 });
+        let describe =
+            Read::Describe(Describe { application, name: self.name().to_owned(), ..Describe::default() });
         let query = wire::Query { primitive: self.id.get(), operation: Some(describe), ..Default::default() };
         let answer = name_partition.read(query.encode_to_vec().into(), Consistency::Linearizable, deadline);
         let described: DescribeResponse = decode(answer.await.map_err(|error| self.about(error))?.result)?;

@@ -25,16 +25,19 @@ pub mod top_k;
 pub mod value;
 
 mod cache;
+mod failure;
 mod listing;
 mod moves;
 mod options;
 mod pages;
 mod sketch;
 mod span;
+mod ttl;
 mod versions;
 pub(crate) mod waiting;
 mod watch;
 
+pub use failure::{DeliveryFailure, FailureCause};
 pub use span::Span;
 pub use watch::Watched;
 

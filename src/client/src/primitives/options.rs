@@ -16,7 +16,8 @@ impl Handle {
         let mut handle = self.clone();
         handle.consistency = Consistency::Linearizable;
         let (application, name) = (handle.group.application().to_owned(), handle.name().to_owned());
-        let describe = wire::query::Operation::Describe(Describe { application, name, page: 0 });
+        let describe =
+            wire::query::Operation::Describe(Describe { application, name, ..Describe::default() });
         let found: Option<DescribeResponse> = handle.read(handle.name_partition(), describe).await?;
         Ok(found.unwrap_or_default().primitives.into_iter().find_map(|found| found.options))
     }

@@ -62,6 +62,15 @@ impl Semaphore {
         self.lock().status().await
     }
 
+    /// Internal: as [`Lock::status_with_ages`](crate::Lock::status_with_ages).
+    ///
+    /// # Errors
+    /// See [`Error`](crate::Error).
+    #[doc(hidden)]
+    pub async fn status_with_ages(&self) -> Result<synod_proto::lock::v1::GetResponse> {
+        self.lock().status_with_ages().await
+    }
+
     /// Returns whether a fencing token belongs to a current holder.
     ///
     /// # Errors

@@ -52,6 +52,7 @@ impl Call {
         {
             request.try_set_field_by_name(name, Value::String(text)).map_err(internal)?;
         }
+        request.try_set_field_by_name("with_usage", Value::Bool(true)).map_err(internal)?;
         Ok(Self { group: group.clone(), application: application.to_owned(), method, request })
     }
 }
@@ -76,7 +77,13 @@ fn value(
     name: &'static str,
     parameters: &mut Parameters,
 ) -> Result<Option<Value>, Error> {
-    let kind = of.get_field_by_name(name).ok_or_else(|| internal(name))?.kind();
+    let field = of.get_field_by_name(name).ok_or_else(|| internal(name))?;
+    if field.is_list() {
+        let texts: Vec<String> = serde_json::from_str(&parameters.required(name)?)
+            .map_err(|_| invalid(name, "use a JSON array of strings"))?;
+        return Ok(Some(Value::List(texts.into_iter().map(Value::String).collect())));
+    }
+    let kind = field.kind();
     if name == "limit" {
         let limit = parameters.number(name, 1..=LIST_MAX as u64)?.unwrap_or(LIMIT_DEFAULT);
         let limit = u32::try_from(limit).map_err(internal)?;

@@ -11,15 +11,17 @@ pub(super) type Row = (&'static str, &'static str, &'static [&'static str]);
 
 /// Methods with a finite response.
 pub(super) const READS: &[Row] = &[
-    ("keys", "group.v1.Group/List", &["kind", "prefix", "after", "limit"]),
+    ("keys", "group.v1.Group/List", &["kind", "prefix", "start", "after", "limit"]),
     ("len", "group.v1.Group/Len", &["kind"]),
+    ("options", "group.v1.Group/GetOptions", &["kind"]),
+    ("ttl", "group.v1.Group/Ttl", &["kind", "ttl.keys", "ttl.of_key"]),
     ("map-entry", "map.v1.Map/Get", &["key"]),
     ("hash-fields", "hash.v1.Hash/Fields", &["key", "after", "limit"]),
     ("multimap-values", "multimap.v1.MultiMap/Get", &["key", "after", "limit"]),
     ("list", "list.v1.List/Get", &["position", "limit"]),
     ("indexed-map", "indexed_map.v1.IndexedMap/List", &["after", "limit"]),
     ("keyspace", "keyspace.v1.Keyspace/Range", &["range.key", "range.range_end", "range.limit"]),
-    ("objects", "objects.v1.Objects/List", &["prefix", "after", "limit"]),
+    ("objects", "objects.v1.Objects/List", &["prefix", "start", "after", "limit"]),
     ("counter", "counter.v1.Counter/Get", &[]),
     ("value", "value.v1.Value/Get", &[]),
     ("lock", "lock.v1.Lock/Get", &[]),

@@ -311,7 +311,16 @@ impl<D: Directory> Controller for ControllerService<D> {
         let PrimitiveKey { application, kind, name } = primitive;
         let (namespace, group) = key;
         let kind = kind.as_str().to_owned();
-        Ok(Response::new(Primitive { namespace, group, application, kind, name, partitions, options }))
+        Ok(Response::new(Primitive {
+            usage: None,
+            namespace,
+            group,
+            application,
+            kind,
+            name,
+            partitions,
+            options,
+        }))
     }
 
     async fn delete_primitive(

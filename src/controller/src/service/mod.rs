@@ -43,6 +43,8 @@ pub use describe::{GroupView, PartitionView};
 pub use directory::Directory;
 pub use grpc::ControllerService;
 pub use options::options_of;
+#[doc(hidden)]
+pub use primitives::first_parts;
 pub use primitives::{PrimitiveKey, create_primitive, delete_primitive, first_primitives};
 pub use server::{grpc_server, serve};
 

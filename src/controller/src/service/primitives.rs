@@ -12,7 +12,7 @@ use synod_proto::primitive::v1::command::Operation as Write;
 use synod_proto::primitive::v1::query::Operation as Read;
 use synod_proto::primitive::v1::{
     Command, Create, CreateResponse, Delete, DeleteResponse, Describe, DescribeResponse, Description,
-    Options, Query as PrimitiveQuery,
+    Options, Query as PrimitiveQuery, Usage,
 };
 use synod_proto::session::v1::session_client::SessionClient;
 use synod_proto::session::v1::{ClientFrame, Consistency, Hello, Propose, Query, Request, reply, request};
@@ -102,7 +102,7 @@ pub async fn delete_primitive<D: Directory>(
 ) -> Result<(), Error> {
     let group_client = GroupClient::new(directory, group).await?;
     let (name_owner, others) = group_client.partitions_of(primitive)?;
-    let (found, _) = group_client.describe(&primitive.application, usize::MAX).await?;
+    let (found, _) = group_client.describe(&primitive.application, usize::MAX, false).await?;
     if !found.iter().any(|(_, description)| is(description, primitive)) {
         let message = format!(
             "{} \"{}\" not found in application \"{}\"",
@@ -125,11 +125,10 @@ pub(super) async fn list_primitives<D: Directory>(
 ) -> Result<Vec<Primitive>, Error> {
     let group_client = GroupClient::new(directory, group).await?;
     let mut found: Vec<Primitive> = Vec::new();
-    let (mut descriptions, _) = group_client.describe(application, usize::MAX).await?;
-    descriptions.sort_by(|(a_partition, a), (b_partition, b)| {
-        let order = |it: &Description| (it.application.clone(), it.name.clone(), it.kind);
-        order(a).cmp(&order(b)).then(a_partition.cmp(b_partition))
-    });
+    let (mut descriptions, _) = group_client.describe(application, usize::MAX, true).await?;
+    // The sort is stable, so the parts of a primitive stay in the order of their partitions.
+    descriptions
+        .sort_by(|(_, a), (_, b)| (&a.application, &a.name, a.kind).cmp(&(&b.application, &b.name, b.kind)));
     for (partition, description) in descriptions {
         let Some(kind) = PrimitiveKind::from_number(description.kind) else { continue };
         let next = Primitive {
@@ -140,12 +139,16 @@ pub(super) async fn list_primitives<D: Directory>(
             name: description.name,
             partitions: vec![partition.get()],
             options: description.options,
+            usage: description.usage,
         };
         let is_same = |last: &&mut Primitive| {
             (&last.application, &last.kind, &last.name) == (&next.application, &next.kind, &next.name)
         };
         match found.last_mut().filter(is_same) {
-            Some(last) => last.partitions.push(partition.get()),
+            Some(last) => {
+                last.partitions.push(partition.get());
+                last.usage = Usage::sum(last.usage, next.usage);
+            }
             None => found.push(next),
         }
     }
@@ -164,11 +167,28 @@ pub async fn first_primitives<D: Directory>(
     application: &str,
     max: usize,
 ) -> Result<(Vec<PrimitiveKey>, bool), Error> {
-    let (found, is_complete) = GroupClient::new(directory, group).await?.describe(application, max).await?;
+    let (found, is_complete) =
+        GroupClient::new(directory, group).await?.describe(application, max, false).await?;
     let keys = found.into_iter().filter_map(|(_, Description { application, kind, name, .. })| {
         Some(PrimitiveKey { application, kind: PrimitiveKind::from_number(kind)?, name })
     });
     Ok((keys.collect(), is_complete))
+}
+
+/// Internal: as [`first_primitives`], with the usage of each part.
+///
+/// # Errors
+/// As [`first_primitives`].
+#[doc(hidden)]
+pub async fn first_parts<D: Directory>(
+    directory: &D,
+    group: &GroupKey,
+    application: &str,
+    max: usize,
+) -> Result<(Vec<Description>, bool), Error> {
+    let (found, is_complete) =
+        GroupClient::new(directory, group).await?.describe(application, max, true).await?;
+    Ok((found.into_iter().map(|(_, part)| part).collect(), is_complete))
 }
 
 fn is(description: &Description, primitive: &PrimitiveKey) -> bool {
@@ -227,17 +247,27 @@ impl GroupClient {
         &self,
         application: &str,
         max: usize,
+        with_usage: bool,
     ) -> Result<(Vec<(PartitionId, Description)>, bool), Error> {
         let share = max / self.slots.partitions().max(1) as usize;
         let on_each = (0..self.slots.partitions()).map(PartitionId).map(|partition| async move {
-            let (mut primitives, mut page) = (Vec::new(), 0);
+            let (mut primitives, mut page, mut with_usage) = (Vec::new(), 0, with_usage);
             loop {
-                let describe = Describe { application: application.to_owned(), name: String::new(), page };
+                let describe =
+                    Describe { application: application.to_owned(), name: String::new(), page, with_usage };
                 let operation = Some(Read::Describe(describe));
                 let query = PrimitiveQuery { operation, ..Default::default() }.encode_to_vec().into();
                 let body = Query { consistency: Consistency::Linearizable as i32, seen_index: 0, query };
-                let response = self.call(partition, request::Body::Query(body)).await?;
-                let response: DescribeResponse = decoded(response)?;
+                let response: DescribeResponse = match self.call(partition, request::Body::Query(body)).await
+                {
+                    // The node is too old to count.
+                    Err(error)
+                        if error.code() == ErrorCode::NotSupported && std::mem::take(&mut with_usage) =>
+                    {
+                        continue;
+                    }
+                    response => decoded(response?)?,
+                };
                 primitives.extend(response.primitives.into_iter().map(|found| (partition, found)));
                 let is_complete = response.next_page <= page;
                 if is_complete || primitives.len() >= share {

@@ -42,8 +42,11 @@ impl Catalog for Call {
     async fn exists(&self, kind: PrimitiveKind, name: &str) -> Result<bool, Error> {
         // Data on the partition of the call comes first.
         for primitive in self.places(kind, name)?.into_iter().rev() {
-            let describe =
-                Describe { application: self.application().to_owned(), name: name.to_owned(), page: 0 };
+            let describe = Describe {
+                application: self.application().to_owned(),
+                name: name.to_owned(),
+                ..Describe::default()
+            };
             let (found, _) = primitive.read::<DescribeResponse>(query::Operation::Describe(describe)).await?;
             if !found.primitives.is_empty() {
                 return Ok(true);

@@ -3,6 +3,7 @@
 //! Their series exist only while the replica runs, and those about the whole partition only on its leader. So no alert sees an
 //! outdated value.
 
+use std::collections::HashSet;
 use std::path::Path;
 use std::sync::mpsc::{self, Receiver, TryRecvError};
 use std::time::{Duration, Instant};
@@ -16,7 +17,7 @@ use synod_replica::machine::Machine;
 use synod_replica::{Replica, Status};
 use synod_types::Quorums;
 
-use super::backlogs::{self, Backlogs};
+use super::backlogs::{self, Backlogs, Named};
 use super::metrics::IntGauge;
 
 /// Minimum time between two samples of disk space and backlogs.
@@ -30,7 +31,7 @@ const CAUGHT_UP_ENTRIES: u64 = 1_000;
 
 type Labels = Vec<(&'static str, String)>;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Metric {
     HasLeader,
     ElectionQuorum,
@@ -42,9 +43,13 @@ enum Metric {
     LostPieces,
     BacklogMessages,
     DeadLetters,
+    OmittedBacklogs,
+    NamedBacklog,
+    NamedInProgress,
+    NamedDeadLetters,
 }
 
-const METRICS: [(Metric, &str, &str); 10] = [
+const METRICS: [(Metric, &str, &str); 14] = [
     (Metric::HasLeader, "replica_has_leader", "1 if this replica knows the leader of its partition"),
     (Metric::ElectionQuorum, "replica_election_quorum", "Replicas that the partition needs for a new leader"),
     (
@@ -71,6 +76,22 @@ const METRICS: [(Metric, &str, &str); 10] = [
         "replica_dead_letters",
         "On the leader: dead letters of all queues, or failed messages of all consumers of streams",
     ),
+    (
+        Metric::OmittedBacklogs,
+        "replica_omitted_backlogs",
+        "On the leader: queues and consumers with messages that have no series, because 100 others have more",
+    ),
+    (
+        Metric::NamedBacklog,
+        "backlog_messages",
+        "Messages of a queue or consumer that wait for their delivery",
+    ),
+    (
+        Metric::NamedInProgress,
+        "unacknowledged_messages",
+        "Delivered messages of a queue or consumer that have not ended",
+    ),
+    (Metric::NamedDeadLetters, "dead_letters", "Dead letters of a queue, or failed messages of a consumer"),
 ];
 
 /// One family for each metric, shared by all replicas of a node.
@@ -88,11 +109,12 @@ impl Families {
 
     /// The series of one replica.
     pub(crate) fn of(&self, group: &str, partition: u32) -> Health {
+        let labels = vec![("group", group.to_owned()), ("partition", partition.to_string())];
+        let series = || Series { families: self.clone(), labels: labels.clone(), shown: HashSet::new() };
         Health {
-            families: self.clone(),
-            labels: vec![("group", group.to_owned()), ("partition", partition.to_string())],
-            shown: Vec::new(),
-            sample: Sample::default(),
+            of_status: series(),
+            of_disk: series(),
+            of_backlogs: series(),
             sampling: None,
             next_sample: Instant::now(),
         }
@@ -104,7 +126,7 @@ impl Families {
 }
 
 /// The values that are too slow for the thread of the replica.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Debug, Default)]
 struct Sample {
     /// The size and the free space.
     disk: Option<(u64, u64)>,
@@ -112,16 +134,23 @@ struct Sample {
     took: Duration,
 }
 
-/// A metric, a label in addition to those of the replica, and the value.
-type Value = (Metric, Option<(&'static str, String)>, u64);
+/// A metric, the labels in addition to those of the replica, and the value.
+type Value = (Metric, Labels, u64);
 
-/// The series of one replica. They disappear when this is dropped.
+/// Series that change together. They disappear when this is dropped.
 #[derive(Debug)]
-pub(crate) struct Health {
+struct Series {
     families: Families,
     labels: Labels,
-    shown: Vec<(Metric, Labels)>,
-    sample: Sample,
+    shown: HashSet<(Metric, Labels)>,
+}
+
+/// The series of one replica.
+#[derive(Debug)]
+pub(crate) struct Health {
+    of_status: Series,
+    of_disk: Series,
+    of_backlogs: Series,
     /// The sample in progress. A disk that hangs blocks only this one.
     sampling: Option<Receiver<Sample>>,
     next_sample: Instant,
@@ -140,30 +169,37 @@ impl Health {
         match self.sampling.as_ref().map(Receiver::try_recv) {
             Some(Err(TryRecvError::Empty)) => {}
             Some(finished) => {
-                (self.sample, self.sampling) = (finished.unwrap_or_default(), None);
-                self.next_sample = Instant::now() + SAMPLE_INTERVAL.max(self.sample.took * PAUSE_FACTOR);
+                let Sample { disk, backlogs, took } = finished.unwrap_or_default();
+                self.of_disk.show(disk.map(of_disk).unwrap_or_default());
+                self.of_backlogs.show(backlogs.map(of_backlogs).unwrap_or_default());
+                self.sampling = None;
+                self.next_sample = Instant::now() + SAMPLE_INTERVAL.max(took * PAUSE_FACTOR);
             }
             None if Instant::now() < self.next_sample => {}
             None => self.sampling = Some(start_sample(is_leader.then(|| replica.machine()), dir)),
         }
-        self.sample.backlogs = self.sample.backlogs.filter(|_| is_leader);
+        if !is_leader {
+            self.of_backlogs.show(Vec::new());
+        }
         let mut of_files = vec![
-            (Metric::DamagedPieces, None, replica.damaged_pieces() as u64),
-            (Metric::LostPieces, None, replica.lost_pieces().count() as u64),
+            (Metric::DamagedPieces, vec![], replica.damaged_pieces() as u64),
+            (Metric::LostPieces, vec![], replica.lost_pieces().count() as u64),
         ];
-        of_files.extend(volume.map(|volume| (Metric::DiskReserveBytes, None, volume.reserve_bytes)));
-        self.show([of_status(status), of_files, of_sample(&self.sample)].concat());
+        of_files.extend(volume.map(|volume| (Metric::DiskReserveBytes, vec![], volume.reserve_bytes)));
+        self.of_status.show([of_status(status), of_files].concat());
     }
 
     /// Removes the series.
     pub(crate) fn clear(&mut self) {
-        self.show(Vec::new());
+        for series in [&mut self.of_status, &mut self.of_disk, &mut self.of_backlogs] {
+            series.show(Vec::new());
+        }
+        self.next_sample = Instant::now();
     }
 
     /// Shows one series of each metric, for the reference.
     pub(super) fn show_examples(&mut self) {
-        let sample = Sample { disk: Some((0, 0)), backlogs: Some(Backlogs::default()), ..Sample::default() };
-        let member = (Metric::MemberReady, Some(("member", "node".to_owned())), 0);
+        let member = (Metric::MemberReady, vec![("member", "node".to_owned())], 0);
         let others = [
             Metric::HasLeader,
             Metric::ElectionQuorum,
@@ -171,22 +207,24 @@ impl Health {
             Metric::DamagedPieces,
             Metric::LostPieces,
         ];
-        self.show(
-            [others.map(|metric| (metric, None, 0)).to_vec(), vec![member], of_sample(&sample)].concat(),
-        );
+        self.of_status.show([others.map(|metric| (metric, vec![], 0)).to_vec(), vec![member]].concat());
+        self.of_disk.show(of_disk((0, 0)));
+        self.of_backlogs.show(of_backlogs(Backlogs { named: vec![Named::default()], ..Backlogs::default() }));
     }
+}
 
-    /// Shows exactly these series.
+impl Series {
+    /// Shows exactly these values.
     fn show(&mut self, values: Vec<Value>) {
         let before = std::mem::take(&mut self.shown);
-        for (metric, label, value) in values {
-            let labels: Labels = self.labels.iter().cloned().chain(label).collect();
+        for (metric, own, value) in values {
+            let labels: Labels = self.labels.iter().cloned().chain(own).collect();
             if let Some(family) = self.families.get(metric) {
                 family.get_or_create(&labels).set(i64::try_from(value).unwrap_or(i64::MAX));
             }
-            self.shown.push((metric, labels));
+            self.shown.insert((metric, labels));
         }
-        for (metric, labels) in before.iter().filter(|series| !self.shown.contains(series)) {
+        for (metric, labels) in before.difference(&self.shown) {
             if let Some(family) = self.families.get(*metric) {
                 family.remove(labels);
             }
@@ -194,9 +232,9 @@ impl Health {
     }
 }
 
-impl Drop for Health {
+impl Drop for Series {
     fn drop(&mut self) {
-        self.clear();
+        self.show(Vec::new());
     }
 }
 
@@ -238,28 +276,39 @@ fn of_status(Status { protocol, members, .. }: &Status) -> Vec<Value> {
         })
     };
     let mut values = vec![
-        (Metric::HasLeader, None, u64::from(protocol.leadership.leader.is_some())),
-        (Metric::ElectionQuorum, None, quorum as u64),
+        (Metric::HasLeader, vec![], u64::from(protocol.leadership.leader.is_some())),
+        (Metric::ElectionQuorum, vec![], quorum as u64),
     ];
     if protocol.leadership.role == Role::Leader {
         values.extend(members.iter().map(|member| {
-            (Metric::MemberReady, Some(("member", member.node.clone())), u64::from(is_ready(member.id)))
+            (Metric::MemberReady, vec![("member", member.node.clone())], u64::from(is_ready(member.id)))
         }));
     }
     values
 }
 
-fn of_sample(Sample { disk, backlogs, .. }: &Sample) -> Vec<Value> {
-    let disk = disk.iter().flat_map(|(size, available)| {
-        [(Metric::DiskBytes, None, *size), (Metric::DiskAvailableBytes, None, *available)]
-    });
-    let kinds = backlogs.iter().flat_map(|it| [("queue", it.queues), ("stream", it.streams)]);
-    let backlogs = kinds.flat_map(|(kind, backlog)| {
-        let kind = Some(("kind", kind.to_owned()));
-        [
-            (Metric::BacklogMessages, kind.clone(), backlog.messages),
-            (Metric::DeadLetters, kind, backlog.dead_letters),
-        ]
-    });
-    disk.chain(backlogs).collect()
+fn of_disk((size, available): (u64, u64)) -> Vec<Value> {
+    vec![(Metric::DiskBytes, vec![], size), (Metric::DiskAvailableBytes, vec![], available)]
+}
+
+fn of_backlogs(Backlogs { queues, streams, named, omitted }: Backlogs) -> Vec<Value> {
+    let mut values = vec![(Metric::OmittedBacklogs, vec![], omitted)];
+    for (kind, sum) in [("queue", queues), ("stream", streams)] {
+        let sums = [(Metric::BacklogMessages, sum.messages), (Metric::DeadLetters, sum.dead_letters)];
+        values.extend(sums.map(|(metric, value)| (metric, vec![("kind", kind.to_owned())], value)));
+    }
+    for Named { application, name, consumer, backlog } in named {
+        let labels = vec![
+            ("application", application),
+            ("kind", if consumer.is_some() { "stream" } else { "queue" }.to_owned()),
+            ("name", name),
+            ("consumer", consumer.unwrap_or_default()),
+        ];
+        values.extend([
+            (Metric::NamedBacklog, labels.clone(), backlog.messages),
+            (Metric::NamedInProgress, labels.clone(), backlog.in_progress),
+            (Metric::NamedDeadLetters, labels, backlog.dead_letters),
+        ]);
+    }
+    values
 }

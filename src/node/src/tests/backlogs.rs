@@ -8,24 +8,24 @@ use synod_proto::stream::v1::{ConsumerOptions, CreateConsumerRequest, NewMessage
 use super::*;
 
 #[tokio::test]
-async fn leader_sums_up_the_backlogs_of_queues_and_consumers_without_their_names() {
+async fn leader_reports_the_backlog_of_each_queue_and_consumer_and_their_sums() {
     let cluster = Cluster::of_partitions(3, 1).await;
     let leader = cluster.leader().await;
     let mut queues = QueueClient::new(cluster.channel(leader).await);
-    for (name, count) in [("secret-a", 2), ("secret-b", 3)] {
+    for (name, count) in [("jobs-a", 2), ("jobs-b", 3)] {
         let values = vec!["job".into(); count];
         queues.push(PushRequest { primitive: named(name), values, ..PushRequest::default() }).await.unwrap();
     }
     let mut streams = StreamClient::new(cluster.channel(leader).await);
     for (name, filter) in [("all", ">"), ("europe", "orders.eu")] {
         let options = Some(ConsumerOptions { filters: vec![filter.into()], ..ConsumerOptions::default() });
-        let request = CreateConsumerRequest { primitive: named("secret"), name: name.into(), options };
+        let request = CreateConsumerRequest { primitive: named("orders"), name: name.into(), options };
         streams.create_consumer(request).await.unwrap();
     }
     let message = |subject: &str| NewMessage { subject: subject.into(), ..NewMessage::default() };
     let messages = ["orders.eu", "orders.us", "orders.us"].map(message).into();
     streams
-        .publish(PublishRequest { primitive: named("secret"), messages, ..PublishRequest::default() })
+        .publish(PublishRequest { primitive: named("orders"), messages, ..PublishRequest::default() })
         .await
         .unwrap();
 
@@ -35,5 +35,15 @@ async fn leader_sums_up_the_backlogs_of_queues_and_consumers_without_their_names
         )
     };
     let is_counted = |page: &str| page.contains(&series("queue", 5)) && page.contains(&series("stream", 4));
-    assert!(!http::page_where(&cluster.nodes[&leader], is_counted).await.contains("secret"));
+    let page = http::page_where(&cluster.nodes[&leader], is_counted).await;
+    let named = page.lines().filter(|line| line.starts_with("synod_backlog_messages{"));
+    let mut named: Vec<_> = named.map(|line| line.split_once("name=").unwrap().1).collect();
+    named.sort_unstable();
+    let expected = [
+        r#""jobs-a",consumer=""} 2"#,
+        r#""jobs-b",consumer=""} 3"#,
+        r#""orders",consumer="all"} 3"#,
+        r#""orders",consumer="europe"} 1"#,
+    ];
+    assert_eq!(named, expected);
 }

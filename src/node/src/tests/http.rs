@@ -1,6 +1,8 @@
 //! Metrics and health over HTTP.
 
 use std::collections::BTreeSet;
+use synod_proto::queue::v1::PushRequest;
+use synod_proto::queue::v1::queue_client::QueueClient;
 
 use synod_harness::http::{self, Response};
 use synod_proto::admin::v1::{AddLearnerRequest, DiscardRequest, PromoteRequest, RemoveRequest, Role};
@@ -8,7 +10,9 @@ use synod_proto::admin::v1::{AddLearnerRequest, DiscardRequest, PromoteRequest, 
 use super::*;
 
 /// Documented metric families. On the page, counters and histograms have suffixes.
-const NAMES: [&str; 54] = [
+const NAMES: [&str; 58] = [
+    "synod_backlog_messages",
+    "synod_dead_letters",
     "synod_node_build",
     "synod_node_certificate_expiry_timestamp_seconds",
     "synod_node_connections",
@@ -48,6 +52,7 @@ const NAMES: [&str; 54] = [
     "synod_replica_message_limit_bytes",
     "synod_replica_object_bytes",
     "synod_replica_object_limit_bytes",
+    "synod_replica_omitted_backlogs",
     "synod_replica_queue_length",
     "synod_replica_request_bytes",
     "synod_replica_requests",
@@ -63,6 +68,7 @@ const NAMES: [&str; 54] = [
     "synod_replica_turn_seconds",
     "synod_replica_volume_reserve_bytes",
     "synod_replica_watches",
+    "synod_unacknowledged_messages",
 ];
 
 /// Requests a page from a node's metrics port, like a scraper.
@@ -100,7 +106,10 @@ async fn metrics_page_is_valid_and_contains_documented_metrics() {
     client.get(GetRequest { primitive: Some(missing) }).await.unwrap_err();
     let request = synod_proto::admin::v1::SnapshotRequest { group: GROUP.into(), partition: 0 };
     cluster.admin(leader).await.snapshot(request).await.unwrap();
-    page_where(&cluster.nodes[&leader], |page| page.contains("synod_replica_dead_letters{")).await;
+    let push = PushRequest { primitive: named("a\"}\\"), values: vec!["job".into()], ..Default::default() };
+    QueueClient::new(cluster.channel(leader).await).push(push).await.unwrap();
+    let of_queue = r#"application="default",kind="queue",name="a\"}\\",consumer=""} 1"#;
+    page_where(&cluster.nodes[&leader], |page| page.contains(of_queue)).await;
     let answer = get(&cluster.nodes[&leader], "/metrics").await;
     assert_eq!(answer.status, 200);
     let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";

@@ -219,6 +219,11 @@ impl<S: Deref<Target: StateRead>> StateRead for Metered<'_, S> {
         self.store.payload_bytes()
     }
 
+    fn size(&self, table: Table, prefix: &[u8]) -> synod_storage::state::Size {
+        self.meter.charge(LOOKUP);
+        self.store.size(table, prefix)
+    }
+
     fn hash(&self) -> StateHash {
         self.store.hash()
     }

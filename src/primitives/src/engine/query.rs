@@ -46,6 +46,7 @@ pub fn query(
 fn dispatch(view: &View<'_>, Query { must_exist, operation, .. }: &Query) -> Outcome<Bytes> {
     match operation.as_ref().ok_or_else(not_supported)? {
         Operation::Describe(describe) => encode(registry::describe(view, describe)),
+        Operation::Ttl(request) => encode(request.execute(view)),
         Operation::MapOutcome(request) if view.primitive == TRANSFERS => {
             encode(transfers::outcome(view, request))
         }

@@ -4,17 +4,19 @@ use std::borrow::Cow;
 
 use bytes::Bytes;
 use prost::Message;
+use synod_proto::primitive::v1::Usage;
 use synod_proto::primitive::v1::command::Operation as Command;
 use synod_proto::primitive::v1::options::OfType as Options;
 use synod_proto::primitive::v1::query::Operation as Query;
 use synod_proto::primitive::v1::scan::Operation as Scan;
-use synod_types::{AccessLevel, ErrorCode, PrimitiveKind};
+use synod_types::{AccessLevel, ErrorCode, LogTime, PrimitiveKind};
 
 use crate::engine::context::{Context, Failure, Outcome, View};
 use crate::engine::files::WithFiles;
 use crate::engine::scan::Listing;
 use crate::features::cache::CacheEntries;
 use crate::features::moves::Move;
+use crate::records::deadlines;
 use crate::records::item::Item;
 use crate::records::keys::Timer;
 
@@ -130,6 +132,21 @@ pub(crate) trait StateMachine: Sync {
     /// empty on all others.
     fn is_in_use(&self, _: &View<'_>) -> Outcome<bool> {
         Ok(true)
+    }
+
+    /// The counts of the type, and the size of its contents. See [`crate::features::usage`]. By default, it has neither.
+    fn usage(&self, _: &View<'_>) -> Outcome<Usage> {
+        Ok(Usage::default())
+    }
+
+    /// When the TTL of a key ends. By default, only the whole primitive can [expire](crate::features::expiry).
+    fn deadline(&self, view: &View<'_>, key: &str) -> Outcome<Option<LogTime>> {
+        Ok(deadlines::alarm(view)?.filter(|_| key.is_empty()).map(|timer| timer.deadline))
+    }
+
+    /// When the TTL of a field of a key ends. By default, keys have no fields.
+    fn deadline_of_field(&self, _: &View<'_>, _key: &str, _field: &str) -> Outcome<Option<LogTime>> {
+        Ok(None)
     }
 
     /// Deletes everything that the primitive stores, and emits the events of the removals.

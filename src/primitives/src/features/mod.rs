@@ -2,11 +2,14 @@
 
 pub(crate) mod cache;
 pub(crate) mod expiry;
+pub(crate) mod failures;
 pub(crate) mod fences;
 pub(crate) mod moves;
 pub(crate) mod options;
 pub(crate) mod sketch;
 pub(crate) mod stages;
 pub(crate) mod transfers;
+mod ttl;
+pub(crate) mod usage;
 pub(crate) mod versions;
 pub(crate) mod waiting;

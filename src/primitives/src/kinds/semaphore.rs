@@ -6,6 +6,7 @@
 
 use bytes::Bytes;
 use synod_proto::lock::v1::{AcquireRequest, Mode};
+use synod_proto::primitive::v1::Usage;
 use synod_proto::primitive::v1::command::Operation as Command;
 use synod_proto::primitive::v1::options::OfType as Options;
 use synod_proto::primitive::v1::query::Operation as Query;
@@ -90,6 +91,10 @@ impl StateMachine for Semaphore {
         } else {
             Ok(())
         }
+    }
+
+    fn usage(&self, view: &View<'_>) -> Outcome<Usage> {
+        Lock.usage(view)
     }
 
     fn delete(&self, context: &mut Context<'_>) -> Outcome<()> {

@@ -6,13 +6,14 @@
 //! Records: `Header`, the number of the [contents](crate::records::contents) and of the keys. In the contents: `Item`, a key with its
 //! elements and TTL; `Deadline`, the first deadline of each key or of its elements.
 
-use synod_proto::primitive::v1::{KeysRequest, KeysResponse, LenRequest, LenResponse};
+use synod_proto::primitive::v1::{KeysRequest, KeysResponse, LenRequest, LenResponse, Usage};
 use synod_types::LogTime;
 
 use crate::engine::context::{Context, Failure, Outcome, View, decode};
 use crate::engine::query::Execute;
 use crate::engine::timers::StoredTimer;
 use crate::features::cache::{self, CacheEntries, CacheEntry};
+use crate::features::usage;
 use crate::records::deadlines;
 use crate::records::keys::{Record, Timer};
 use crate::records::page::{Page, first_key};
@@ -172,6 +173,16 @@ impl Execute for KeysRequest {
         }
         Ok(KeysResponse { keys: page.items, more: page.more })
     }
+}
+
+pub(crate) fn usage(view: &View<'_>) -> Outcome<Usage> {
+    let Header { contents, keys } = Header::read(view)?;
+    Ok(usage::with_contents(view, contents, Some(keys)))
+}
+
+/// When the TTL of a key ends.
+pub(crate) fn deadline(view: &View<'_>, key: &str) -> Outcome<Option<LogTime>> {
+    read(view, key, |_, collection| Ok(collection.deadline_ms.map(LogTime)))
 }
 
 /// The keys from a key on, as entries of a cache.

@@ -40,8 +40,8 @@
 //! | set | `Header` | none | 1, elements (u64, little-endian) |
 //! | set | `Item` | element | item, without bytes |
 //! | lock, semaphore | `Header` | none, while in use | {last fence, holders, whether they are readers, waiters, timer of the lock delay?, permits, its length ms} |
-//! | lock, semaphore | `Holder` | fence(8) | {requests, session, user}; a request is {request ID, reads, lease?, metadata, delay ms, permits, whether it outlives its session} |
-//! | lock, semaphore | `Queue` | index(8) | {request ID, session, reads, lease ms?, timer of the wait?, metadata, delay ms, permits, limit, user, whether it outlives its session} |
+//! | lock, semaphore | `Holder` | fence(8) | {requests, session, user, time ms of the grant?}; a request is {request ID, reads, lease?, metadata, delay ms, permits, whether it outlives its session} |
+//! | lock, semaphore | `Queue` | index(8) | {request ID, session, reads, lease ms?, timer of the wait?, metadata, delay ms, permits, limit, user, whether it outlives its session, unary calls, time ms of its arrival?} |
 //! | lock, semaphore | `Request` | request ID | {held: fence, or waiting: index} |
 //! | election | `Header` | none, with a leader | {term, leader {candidate, session}?} |
 //! | election | `Queue` | order(8) | {candidate, session} |
@@ -83,7 +83,7 @@
 //! | indexed-map | `Request` | key | index(8) |
 //! | queue | `Item` | 255 - priority(1) order(8) | {value, deliveries, priority, order, visibility ms, timer?, deadline ms?, maximum of deliveries, payload instead of the value} |
 //! | queue | `Holder` | receipt(8) | as `Item` |
-//! | queue | `Dead` | number(8) | as `Item` |
+//! | queue | `Dead` | number(8) | as `Item`, with a `DeliveryFailure`? |
 //! | keyspace | `Item` | key | `mvccpb.KeyValue` without the key |
 //! | keyspace | `Change` | revision(8) number(4) | 1, key; from feature level 3 on, also packed as in `Archive` |
 //! | keyspace | `Holder` | lease(8) | {TTL ms, time ms of the last renewal, whether it has ended, timer} |
@@ -94,7 +94,7 @@
 //! | stream | `Item` | sequence(8) | `synod.stream.v1.Message` without the sequence number; field 15 is its log time, if that is not its time |
 //! | stream | `Subject` | subject `\0` sequence(8) | {messages of the subject, if this is the last one} |
 //! | stream | `Consumer` | name | {name, number, options, next sequence, pending, waiting, timers, removals, timer of failures?, first unchecked `Holder`, whether it keeps removed messages, failures} |
-//! | stream | `Dead` | consumer(8) sequence(8) | {deliveries} |
+//! | stream | `Dead` | consumer(8) sequence(8) | {deliveries, `DeliveryFailure`?} |
 //! | stream | `Holder` | consumer(8) deadline ms(8) sequence(8) | {deliveries, acknowledgment wait ms} |
 //! | stream | `Delivered` | sequence(8) consumer(8) | {deadline ms, name of the consumer} |
 //! | stream | `Removed` | first sequence(8) | {last sequence} |

@@ -298,19 +298,20 @@ impl LegacyClients {
         machine: &Machine,
         client: ClientId,
         id: PrimitiveId,
-        Describe { application, name, page }: &Describe,
+        Describe { application, name, page, with_usage }: &Describe,
     ) -> Result<Option<Bytes>, Error> {
         let is_wanted = |found: &Description| application.is_empty() || found.application == *application;
-        let primitives = match self.resolve(machine, client, id, !name.is_empty() || *page != 0)? {
-            Meaning::Current => return Ok(None),
-            Meaning::Ambiguous => return Err(ambiguous()),
-            Meaning::Missing if id == PrimitiveId::default() => list(machine, is_wanted)?,
-            Meaning::Missing => Vec::new(),
-            Meaning::Legacy(primitive) => {
-                let found = description_of(machine.store(), primitive)?.filter(is_wanted);
-                found.map(|found| Description { primitive: id.get(), ..found }).into_iter().collect()
-            }
-        };
+        let primitives =
+            match self.resolve(machine, client, id, !name.is_empty() || *page != 0 || *with_usage)? {
+                Meaning::Current => return Ok(None),
+                Meaning::Ambiguous => return Err(ambiguous()),
+                Meaning::Missing if id == PrimitiveId::default() => list(machine, is_wanted)?,
+                Meaning::Missing => Vec::new(),
+                Meaning::Legacy(primitive) => {
+                    let found = description_of(machine.store(), primitive)?.filter(is_wanted);
+                    found.map(|found| Description { primitive: id.get(), ..found }).into_iter().collect()
+                }
+            };
         Ok(Some(DescribeResponse { primitives, next_page: 0 }.encode_to_vec().into()))
     }
 }

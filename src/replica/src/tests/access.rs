@@ -85,7 +85,7 @@ fn permission_for_an_application_does_not_cover_another_one() {
     for application in ["bank", ""] {
         assert_eq!(partition.describe(application), Err(ErrorCode::Forbidden), "{application}");
     }
-    let describe = Describe { application: "bank".into(), name: "balance".into(), page: 0 };
+    let describe = Describe { application: "bank".into(), name: "balance".into(), ..Default::default() };
     let query = Query {
         primitive: own.get(),
         operation: Some(query::Operation::Describe(describe)),

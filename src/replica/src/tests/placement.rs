@@ -77,7 +77,7 @@ impl Partition {
 
     fn describe_by_name(&mut self, primitive: u64, create: &Create) -> Result<usize, ErrorCode> {
         let Create { application, name, .. } = create.clone();
-        let describe = query::Operation::Describe(Describe { application, name, page: 0 });
+        let describe = query::Operation::Describe(Describe { application, name, ..Default::default() });
         let reply::Body::Result(result) = self.query_of(primitive, describe)? else { panic!("no result") };
         Ok(DescribeResponse::decode(result).unwrap().primitives.len())
     }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::pair::Pair;
+use super::sizes::{Size, Sizes};
 use super::tree::Tree;
 use super::{
     ArchivedPairs, Blob, ChunkDir, Fault, FileTables, KeyRange, Piece, Scan, StateHash, StateRead,
@@ -20,6 +21,8 @@ pub struct MemoryStore {
     /// The hash and the size of these tables.
     hash: StateHash,
     bytes: u64,
+    /// Those of the table `Data`.
+    sizes: Sizes,
     files: FileTables,
     writes: u64,
 }
@@ -150,6 +153,14 @@ impl StateRead for MemoryStore {
         self.files.payloads.totals().disk_bytes
     }
 
+    fn size(&self, table: Table, prefix: &[u8]) -> Size {
+        match table {
+            Table::Data => self.sizes.of(prefix),
+            _ if table.is_in_files() => self.files.get(table).totals().sizes.of(prefix),
+            _ => Size::default(),
+        }
+    }
+
     fn hash(&self) -> StateHash {
         let mut hash = self.hash;
         self.files.all().iter().for_each(|table| hash.add_hash(table.totals().hash.as_u128()));
@@ -187,6 +198,14 @@ impl StateStore for MemoryStore {
         if let Some(value) = old.as_ref().map(Pair::value_slice) {
             self.hash.remove(table, key, value);
             self.bytes -= pair_bytes(table, key, value);
+        }
+        if table == Table::Data {
+            self.sizes.change(
+                table,
+                key,
+                old.as_ref().map(|old| old.value_slice().len()),
+                value.map(<[u8]>::len),
+            );
         }
         Ok(old.as_ref().map(Pair::value))
     }

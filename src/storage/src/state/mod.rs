@@ -18,6 +18,7 @@ mod pair;
 mod pairs;
 mod piece;
 mod range;
+mod sizes;
 mod sorted;
 mod tree;
 
@@ -34,6 +35,8 @@ pub use pairs::StatePairs;
 #[doc(hidden)]
 pub use piece::{Piece, PieceId};
 pub use range::KeyRange;
+#[doc(hidden)]
+pub use sizes::Size;
 
 use synod_types::{Error, ErrorCode};
 
@@ -219,6 +222,16 @@ pub trait StateRead {
     fn payload_bytes(&self) -> u64 {
         let pairs = self.scan(Table::Payloads, KeyRange::all()).map_while(Result::ok);
         pairs.map(|(_, value)| disk_bytes(Table::Payloads, value.len())).sum()
+    }
+
+    /// Internal: the size of the pairs with a prefix of up to 9 bytes, in [`Table::Data`] or a table with files. The engines of this
+    /// crate do not scan them.
+    #[doc(hidden)]
+    fn size(&self, table: Table, prefix: &[u8]) -> Size {
+        let pairs = self.scan(table, KeyRange::prefix(prefix)).map_while(Result::ok);
+        pairs
+            .map(|(key, value)| Size::of_pair(table, key.len(), value.len()))
+            .fold(Size::default(), Size::plus)
     }
 
     /// Whether all tables are empty.

@@ -10,7 +10,7 @@ use synod_client::keyspace::{Keys, Step};
 use synod_client::stream::NewMessage;
 use synod_client::{Hash, IndexedMap, Keyspace, List, Map, MultiMap, Queue, Result, Set, Stream};
 
-use super::{Cells, Column, Record};
+use super::{Cells, Column, Optional, Record};
 
 /// Maximum size of the entries in one request, unless it has only one.
 const REQUEST_BYTES_MAX: usize = 512 << 10;
@@ -44,6 +44,11 @@ fn cells(first: impl Into<Bytes>, second: impl Into<Bytes>) -> Cells {
     [first.into(), second.into(), Bytes::new()]
 }
 
+/// The cell of an optional column.
+fn optional<T: serde::Serialize + Default + PartialEq>(value: T) -> Bytes {
+    if value == T::default() { Bytes::new() } else { serde_json::to_vec(&value).unwrap_or_default().into() }
+}
+
 impl Collection {
     pub(super) fn columns(&self) -> Vec<Column> {
         let columns: &[(&str, bool)] = match self {
@@ -55,7 +60,13 @@ impl Collection {
             Self::Keyspace(_) => &[("key", false), ("value", false)],
             Self::Stream(_) => &[("subject", true), ("value", false)],
         };
-        columns.iter().map(|&(name, is_text)| Column { name: name.to_owned(), is_text }).collect()
+        let optional = match self {
+            Self::Queue(_) => Some(("priority", true, Some(Optional::Priority))),
+            Self::Stream(_) => Some(("headers", true, Some(Optional::Headers))),
+            _ => None,
+        };
+        let all = columns.iter().map(|&(name, is_text)| (name, is_text, None)).chain(optional);
+        all.map(|(name, is_text, optional)| Column { name: name.to_owned(), is_text, optional }).collect()
     }
 
     /// Whether a second write of an entry adds it again, or fails.
@@ -85,14 +96,18 @@ impl Collection {
                 && match self {
                     Self::Map(_) | Self::Keyspace(_) => seen.insert(key.clone()),
                     Self::Hash(_) | Self::MultiMap(_) => has_first_key() && seen.insert(second.clone()),
-                    Self::List(_) | Self::Queue(_) | Self::Stream(_) => true,
+                    // A request has one priority.
+                    Self::Queue(_) => {
+                        lane.first().is_some_and(|Record { cells: [_, first, _], .. }| first == second)
+                    }
+                    Self::List(_) | Self::Stream(_) => true,
                     Self::Set(_) | Self::IndexedMap(_) => false,
                 }
         });
         fitting.count().max(1)
     }
 
-    /// Writes the entries of one request: all of them, or none.
+    /// Writes the entries of one request: all of them, or none. The reader has checked their optional cells.
     pub(super) async fn write(&self, records: &[Record]) -> Result<()> {
         let Some(Record { cells: [key, value, _], .. }) = records.first() else { return Ok(()) };
         let all = records.iter().map(|record| &record.cells);
@@ -109,9 +124,17 @@ impl Collection {
             }
             Self::MultiMap(map) => map.add(text(key), all.map(|[_, value, _]| text(value))).await.map(drop),
             Self::List(list) => list.append(all.map(|[value, ..]| value.clone())).await.map(drop),
-            Self::Queue(queue) => queue.push(all.map(|[value, ..]| value.clone())).await,
+            Self::Queue(queue) => {
+                let priority = Optional::priority(value).unwrap_or_default();
+                queue.push(all.map(|[value, ..]| value.clone())).priority(priority).await
+            }
             Self::Stream(stream) => {
-                let messages = all.map(|[subject, value, _]| NewMessage::new(text(subject), value.clone()));
+                let messages = all.map(|[subject, value, headers]| {
+                    let headers = Optional::headers(headers).unwrap_or_default().into_iter();
+                    headers.fold(NewMessage::new(text(subject), value.clone()), |new, (name, value)| {
+                        new.header(name, value)
+                    })
+                });
                 stream.publish_all(messages).await.map(drop)
             }
             Self::IndexedMap(map) => map.append(text(key), value.clone()).await.map(drop),
@@ -151,9 +174,11 @@ impl Collection {
                 map.get(key.clone()).map_ok(move |value| cells(key.clone(), value)).boxed()
             }),
             Self::List(list) => list.values(0).map_ok(|value| cells(value, "")).boxed(),
-            Self::Queue(queue) => queue.messages().map_ok(|message| cells(message.value, "")).boxed(),
+            Self::Queue(queue) => {
+                queue.messages().map_ok(|message| cells(message.value, optional(message.priority))).boxed()
+            }
             Self::Stream(stream) => {
-                stream.messages(0).map_ok(|message| cells(message.subject, message.payload)).boxed()
+                stream.messages(0).map_ok(|it| [it.subject.into(), it.payload, optional(it.headers)]).boxed()
             }
             Self::IndexedMap(map) => map.entries(0).map_ok(|entry| cells(entry.key, entry.value)).boxed(),
             Self::Keyspace(keyspace) => {

@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 
 use super::lines::BYTE_ORDER_MARK;
-use super::{Cells, Column, Skipped, excerpt};
+use super::{Cells, Column, Skipped, excerpt, required};
 use crate::input;
 use crate::output::Encoding;
 
@@ -49,7 +49,7 @@ pub(super) fn header(columns: &[Column]) -> Vec<Vec<u8>> {
 pub(super) fn row(columns: &[Column], cells: &Cells, escapes_formulas: bool) -> Vec<Vec<u8>> {
     let cells = || cells.iter().take(columns.len());
     let is_text = |cell: &Bytes| std::str::from_utf8(cell).is_ok() && !cell.contains(&0);
-    let is_like_header = || cells().zip(columns).all(|(cell, column)| is_named(cell, &column.name));
+    let is_like_header = || cells().zip(required(columns)).all(|(cell, column)| is_named(cell, &column.name));
     let is_base64 = !cells().all(is_text) || cells().all(|cell| is_blank(cell)) || is_like_header();
     let encode = |cell: &Bytes| {
         if is_base64 { Encoding { base64: true }.text(cell).into_bytes() } else { cell.to_vec() }
@@ -111,7 +111,7 @@ impl Rows {
         Self {
             delimiter,
             splitter: Splitter::new(delimiter),
-            contents: (0..columns.len()).map(Content::Cell).collect(),
+            contents: (0..required(columns).len()).map(Content::Cell).collect(),
         }
     }
 
@@ -124,7 +124,8 @@ impl Rows {
     ) -> Result<Option<Self>, String> {
         let split = |delimiter| {
             let cells = Splitter::new(delimiter).split(line).ok()?.clone();
-            let has_all = columns.iter().all(|column| cells.iter().any(|cell| is_named(cell, &column.name)));
+            let has_all =
+                required(columns).iter().all(|column| cells.iter().any(|cell| is_named(cell, &column.name)));
             has_all.then_some((delimiter, cells))
         };
         let found = delimiter.map_or_else(|| DELIMITERS.into_iter().find_map(split), split);
@@ -135,8 +136,9 @@ impl Rows {
                     .to_owned(),
             );
         }
-        let is_like_export =
-            columns.iter().all(|column| EXPORTED.iter().any(|name| is_named(column.name.as_bytes(), name)));
+        let is_like_export = required(columns)
+            .iter()
+            .all(|column| EXPORTED.iter().any(|name| is_named(column.name.as_bytes(), name)));
         let mut contents = Vec::new();
         for cell in &header {
             let content = match columns.iter().position(|column| is_named(cell, &column.name)) {
@@ -195,7 +197,7 @@ impl Rows {
             ));
         }
         if encoding.is_empty()
-            && columns.iter().zip(&cells).all(|(column, cell)| is_named(cell, &column.name))
+            && required(columns).iter().zip(&cells).all(|(column, cell)| is_named(cell, &column.name))
         {
             return Err("the row repeats the header: remove it".to_owned());
         }

@@ -4,17 +4,20 @@ use bytes::Bytes;
 use serde::de::IgnoredAny;
 use serde_json::Value;
 
-use super::{Cells, Column, Skipped, excerpt, names};
+use super::{Cells, Column, Skipped, excerpt, names, required};
 use crate::input;
 use crate::output::{self, Encoding};
 
 /// Adds the line of an entry.
 pub(super) fn write(columns: &[Column], cells: &Cells, to: &mut Vec<u8>) -> std::io::Result<()> {
     let field = |(column, cell): (&Column, &Bytes)| match std::str::from_utf8(cell) {
-        Ok(text) => (column.name.clone(), Value::from(text)),
-        Err(_) => (format!("{}Base64", column.name), Encoding { base64: true }.text(cell).into()),
+        Ok(text) if column.optional.is_some() => {
+            Some((column.name.clone(), serde_json::from_str(text).ok()?))
+        }
+        Ok(text) => Some((column.name.clone(), Value::from(text))),
+        Err(_) => Some((format!("{}Base64", column.name), Encoding { base64: true }.text(cell).into())),
     };
-    let fields: Vec<_> = columns.iter().zip(cells).map(field).collect();
+    let fields: Vec<_> = columns.iter().zip(cells).filter_map(field).collect();
     to.extend(output::json_line(&Object(fields))?.bytes().chain([b'\n']));
     Ok(())
 }
@@ -48,7 +51,7 @@ pub(super) fn read(columns: &[Column], skipped: &mut Skipped, item: &[u8]) -> Re
         std::str::from_utf8(item).map_err(|_| "the text is not UTF-8: save the file as UTF-8")?.trim_ascii();
     serde_json::from_str::<IgnoredAny>(item)
         .map_err(|error| format!("{}: use an array, or put one object in each line", invalid(&error)))?;
-    match columns {
+    match required(columns) {
         _ if item.starts_with('{') => read_object(columns, skipped, item),
         [column] if !item.starts_with('[') => {
             Ok([text_of(&column.name, item)?.into(), Bytes::new(), Bytes::new()])
@@ -85,10 +88,11 @@ fn read_object(columns: &[Column], skipped: &mut Skipped, mut object: &str) -> R
         }
     }
     let mut cells = Cells::default();
-    let or_lines = if columns.len() == 1 { ", or take each line as it is with --format lines" } else { "" };
+    let or_lines =
+        if required(columns).len() == 1 { ", or take each line as it is with --format lines" } else { "" };
     for ((column, [plain, decoded]), cell) in columns.iter().zip(found).zip(&mut cells) {
         // A listing of a keyspace has both, of which the text is escaped.
-        *cell = decoded.or(plain).ok_or_else(|| {
+        *cell = decoded.or(plain).or(column.optional.map(|_| Bytes::new())).ok_or_else(|| {
             format!("field {:?} is missing: name another field with --columns{or_lines}", column.name)
         })?;
     }

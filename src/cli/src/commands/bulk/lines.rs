@@ -73,6 +73,11 @@ impl<R: Read> Lines<R> {
         }
     }
 
+    /// The first line, before any was read. It can be incomplete.
+    pub(super) fn first_line(&self) -> &[u8] {
+        self.reader.buffer().split(|byte| b"\r\n".contains(byte)).next().unwrap_or_default()
+    }
+
     /// Returns the next line without its LF or CRLF, also if it is empty, and its number.
     pub(super) fn next_plain(&mut self) -> Result<Option<(u64, Vec<u8>)>, BadLine> {
         let (line, mut text) = (self.line, Vec::new());

@@ -1,4 +1,4 @@
-//! `import` and `export` of collections, as JSON, CSV and plain lines. Both keep only a few batches in memory.
+//! `import` and `export` of collections, as JSON, CSV, YAML and plain lines. Both keep only a few batches in memory.
 
 mod collection;
 mod csv_format;
@@ -7,6 +7,7 @@ mod import;
 mod json_format;
 mod lines;
 mod reader;
+mod yaml_format;
 
 use bytes::Bytes;
 
@@ -25,6 +26,50 @@ struct Column {
     name: String,
     /// Whether the collection accepts only UTF-8 in it.
     is_text: bool,
+    /// Only the last column can be optional. Its cell is then JSON, or empty.
+    optional: Option<Optional>,
+}
+
+/// What only some messages have.
+#[derive(Clone, Copy, Debug)]
+enum Optional {
+    Priority,
+    Headers,
+}
+
+impl Optional {
+    fn priority(cell: &[u8]) -> Result<u8, String> {
+        Self::Priority.parse(cell)
+    }
+
+    fn headers(cell: &[u8]) -> Result<Vec<(String, String)>, String> {
+        Self::Headers.parse(cell)
+    }
+
+    fn parse<T: serde::de::DeserializeOwned + Default>(self, cell: &[u8]) -> Result<T, String> {
+        let allowed = match self {
+            Self::Priority => "priority: use 0 to 255",
+            Self::Headers => r#"headers: use pairs such as [["name","value"]]"#,
+        };
+        let invalid =
+            |_| format!("{} is no valid {allowed}, or leave the column out with --columns", excerpt(cell));
+        if cell.is_empty() { Ok(T::default()) } else { serde_json::from_slice(cell).map_err(invalid) }
+    }
+
+    fn check(self, cell: &[u8]) -> Result<(), String> {
+        match self {
+            Self::Priority => Self::priority(cell).map(drop),
+            Self::Headers => Self::headers(cell).map(drop),
+        }
+    }
+}
+
+/// The columns that each entry has.
+fn required(columns: &[Column]) -> &[Column] {
+    match columns {
+        [required @ .., Column { optional: Some(_), .. }] => required,
+        all => all,
+    }
 }
 
 /// An entry of a file.
@@ -91,9 +136,9 @@ fn delimiter(text: &str) -> Result<u8, String> {
     }
 }
 
-/// Returns the names of columns, for a message.
+/// Returns the names of the required columns, for a message.
 fn names(columns: &[Column]) -> String {
-    columns.iter().map(|column| format!("{:?}", column.name)).collect::<Vec<_>>().join(", ")
+    required(columns).iter().map(|column| format!("{:?}", column.name)).collect::<Vec<_>>().join(", ")
 }
 
 /// Returns the quoted start of a text from a file, for a message.

@@ -6,7 +6,9 @@ use bytes::Bytes;
 
 use super::csv_format::{Rows, has_one_cell};
 use super::lines::Lines;
-use super::{BadLine, Cells, Column, Record, Skipped, delimiter, excerpt, json_format, names};
+use super::{
+    BadLine, Cells, Column, Record, Skipped, delimiter, excerpt, json_format, names, required, yaml_format,
+};
 use crate::exit::Failure;
 
 /// The format of an import.
@@ -17,6 +19,8 @@ enum Syntax {
     Jsonl,
     /// A header, then one row for each entry.
     Csv,
+    /// A list of objects, or one in each document.
+    Yaml,
     /// Each line is one value as it is. For lists, queues and sets.
     Lines,
 }
@@ -25,7 +29,7 @@ enum Syntax {
 #[derive(Clone, Debug, Default, clap::Args)]
 #[group(skip)]
 pub(super) struct Layout {
-    /// Format of the file [default: jsonl if it starts with { or [, otherwise csv].
+    /// Format of the file [default: jsonl if it starts with { or [, yaml with "- " or ---, otherwise csv].
     #[arg(long = "format", id = "file_format", value_name = "FORMAT")]
     format: Option<Syntax>,
     /// Names of the columns or fields to read instead of the usual ones, for example id,email.
@@ -47,7 +51,7 @@ impl Layout {
         {
             return Err(Failure::usage("--no-header and --delimiter are only for CSV"));
         }
-        if self.format == Some(Syntax::Lines) && (usual.len() > 1 || !self.columns.is_empty()) {
+        if self.format == Some(Syntax::Lines) && (required(&usual).len() > 1 || !self.columns.is_empty()) {
             return Err(Failure::usage(format!(
                 "--format lines has no columns: use JSON or CSV with {}",
                 names(&usual)
@@ -56,7 +60,7 @@ impl Layout {
         if self.columns.is_empty() {
             return Ok(usual);
         }
-        if self.columns.len() != usual.len() {
+        if !(required(&usual).len()..=usual.len()).contains(&self.columns.len()) {
             return Err(Failure::usage(format!("--columns needs one name for each of {}", names(&usual))));
         }
         Ok(usual
@@ -73,6 +77,7 @@ enum State {
     JsonLines,
     JsonItems,
     Csv(Box<Rows>),
+    Yaml(yaml_format::Items),
     Plain,
 }
 
@@ -99,13 +104,22 @@ impl<R: Read> Reader<R> {
         let state = match layout.format {
             _ if layout.no_header => State::Csv(Rows::without_header(&columns, layout.delimiter).into()),
             Some(Syntax::Lines) => State::Plain,
+            Some(Syntax::Yaml) => State::Yaml(Default::default()),
+            // A title that is skipped can look like YAML.
+            None if layout.delimiter.is_none()
+                && first_line <= 1
+                && yaml_format::is_start(lines.first_line()) =>
+            {
+                State::Yaml(Default::default())
+            }
             None | Some(Syntax::Jsonl) if layout.delimiter.is_none() && lines.has_json_items() => {
                 State::JsonItems
             }
             Some(Syntax::Jsonl) => State::JsonLines,
             None | Some(Syntax::Csv) => State::Start(None),
         };
-        let is_delimiter_in_doubt = layout.no_header && layout.delimiter.is_none() && columns.len() > 1;
+        let is_delimiter_in_doubt =
+            layout.no_header && layout.delimiter.is_none() && required(&columns).len() > 1;
         let skipped = Skipped { is_intended: !layout.columns.is_empty(), reported: Vec::new() };
         Ok(Self { lines, layout, columns, skipped, state, first_line, is_delimiter_in_doubt })
     }
@@ -117,7 +131,8 @@ impl<R: Read> Reader<R> {
 
     pub(super) fn next(&mut self) -> Result<Option<Record>, BadLine> {
         loop {
-            let next = match &self.state {
+            let next = match &mut self.state {
+                State::Yaml(items) => items.next(&mut self.lines),
                 State::Start(_) | State::JsonLines => self.lines.next(None),
                 State::JsonItems => self.lines.next_item(),
                 State::Csv(rows) => self.lines.next(Some(rows.delimiter)),
@@ -145,9 +160,10 @@ impl<R: Read> Reader<R> {
         } else if let State::Start(skipped) = &mut self.state
             && !text.iter().all(|byte| b",;\t| \"".contains(byte))
         {
-            let (problem, is_foreign) = no_header(&self.columns, text);
+            let (problem, is_foreign) = no_header(required(&self.columns), text);
             // With one column, a title cannot be told from an entry.
-            let is_title = skipped.is_none() && !is_foreign && self.columns.len() > 1 && has_one_cell(text);
+            let is_title =
+                skipped.is_none() && !is_foreign && required(&self.columns).len() > 1 && has_one_cell(text);
             if line >= self.first_line && !is_title {
                 return Err(problem);
             }
@@ -170,8 +186,12 @@ impl<R: Read> Reader<R> {
             State::JsonLines | State::JsonItems => {
                 Some(json_format::read(&self.columns, &mut self.skipped, text)?)
             }
+            State::Yaml(_) => {
+                let json = yaml_format::to_json(&self.columns, text)?;
+                Some(json_format::read(&self.columns, &mut self.skipped, json.as_bytes())?)
+            }
             State::Csv(rows) => {
-                rows.read(&self.columns, text).map_err(|problem| match self.columns.len() {
+                rows.read(&self.columns, text).map_err(|problem| match required(&self.columns).len() {
                     1 if self.layout.no_header => {
                         format!("{problem}; --format lines takes each line as it is")
                     }
@@ -187,11 +207,13 @@ impl<R: Read> Reader<R> {
                 "the row has commas, and also semicolons or tabs: name the delimiter with --delimiter".into(),
             );
         }
-        let mut of_columns = self.columns.iter().zip(cells.iter().flatten());
-        match of_columns.find(|(column, cell)| column.is_text && std::str::from_utf8(cell).is_err()) {
-            Some((column, _)) => Err(format!("{:?} must be UTF-8 text", column.name)),
-            None => Ok(cells),
+        for (column, cell) in self.columns.iter().zip(cells.iter().flatten()) {
+            if column.is_text && std::str::from_utf8(cell).is_err() {
+                return Err(format!("{:?} must be UTF-8 text", column.name));
+            }
+            column.optional.map_or(Ok(()), |optional| optional.check(cell))?;
         }
+        Ok(cells)
     }
 }
 
@@ -199,7 +221,7 @@ impl<R: Read> Reader<R> {
 fn no_header(columns: &[Column], line: &[u8]) -> (String, bool) {
     let is_table = line.windows(3).any(|gap| gap == b"   ") && !line.iter().any(u8::is_ascii_lowercase);
     let foreign = match line {
-        [b'-', b' ', ..] | b"---" => Some("the file looks like YAML: print it with -o json, or use `export`"),
+        _ if yaml_format::is_start(line) => Some("the file looks like YAML: use --format yaml"),
         _ if is_table => {
             Some("the file looks like a table, which is not exact: print it with -o json, or use `export`")
         }
@@ -225,7 +247,7 @@ mod tests {
     use super::*;
 
     fn columns() -> Vec<Column> {
-        vec![Column { name: "key".into(), is_text: false }, Column { name: "value".into(), is_text: false }]
+        ["key", "value"].map(|name| Column { name: name.into(), is_text: false, optional: None }).into()
     }
 
     fn read_with(layout: Layout, file: &[u8]) -> Result<Vec<Record>, BadLine> {
@@ -247,6 +269,8 @@ mod tests {
             "\u{feff}Key;Value\r\na;1\r\n;\r\n\r\né;\"x,\"\"y\"\";\"\r\n",
             "sep=;\r;;\r\"value\";\"KEY \";\r1;a;\r\"x,\"\"y\"\";\";é;\r",
             "Colors,,\nkey,note,value\na,,1\né,b,\"x,\"\"y\"\";\"",
+            "---\r\n# colors\r\n- key: a\r\n  value: 1\r\n- {key: é, value: 'x,\"y\";'}",
+            "---\nkey: a\nvalue: '1'\n---\nkey: é\nvalue: |-\n  x,\"y\";\n",
             "[Draft]\nkey,value\na,1\né,\"x,\"\"y\"\";\"",
             r#"[{"key":"a","value":1,"tags":["]",{}]} , { "key" : "é" , "value" : "x,\"y\";" }]"#,
             "{\n  \"key\": \"a\",\n  \"value\": 1\n}\n[\n  {\"key\":\"é\",\"value\":\"x,\\\"y\\\";\"}\n]\n[]\n",
@@ -317,11 +341,13 @@ mod tests {
 
     #[test]
     fn bad_line_is_named_with_its_cause() {
-        let files: [(&[u8], u64, &str); 20] = [
+        let files: [(&[u8], u64, &str); 22] = [
             (b"Prices\n", 1, "expected a header"),
             (b"Prices\nof May\nkey,value\n", 2, "--from-line"),
             (b"a,1\nkey,value\n", 1, "--no-header"),
-            (b"- key: a\n  value: b\n", 1, "YAML"),
+            (b"- key: a\n  value: b\n\n- key: b\n  value: 1.10\n", 4, "put it in quotes"),
+            (b"- &a [*a]\n", 1, "invalid YAML"),
+            (b"- key: a\n  key: b\n", 1, "invalid YAML"),
             (b"KEY   VERSION   VALUE\na     7         1\n", 1, "a table"),
             (b"key, value\n", 1, "a space follows"),
             (b"key,value,Key\n", 1, "repeated"),
@@ -342,6 +368,17 @@ mod tests {
         for (file, line, cause) in files {
             let bad = read_with(Layout::default(), file).unwrap_err();
             assert!(bad.line == line && bad.problem.contains(cause), "{}: {bad:?}", file.escape_ascii());
+        }
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn listing_as_yaml_gives_back_the_same_text(
+            texts in proptest::collection::vec("(---|- |: |\n|\r\n|\u{85}|\u{2028}|null|1\\.10|[ #%'\"\\[{a0\t\0])*", 1..4),
+        ) {
+            let item = |text| serde_yaml::to_string(&[serde_json::json!({"key": text, "value": text})]).unwrap();
+            let expected = texts.iter().map(|text| [text.clone().into(), text.clone().into(), Bytes::new()]);
+            assert_eq!(entries(Layout::default(), &String::from_iter(texts.iter().map(item))), Vec::from_iter(expected));
         }
     }
 

@@ -10,6 +10,7 @@ use futures::future::BoxFuture;
 use serde::Serialize;
 use synod_client::lock::{Acquire, AcquireAll, Guard, Mode as LockMode, Status as LockStatus};
 use synod_client::{ErrorCode, Fence, Group, Lock};
+use synod_proto::lock::v1::{GetResponse, Mode as WireMode};
 
 use super::command_runner::{Ended, Held, Program, Signals};
 use super::watching::{self, Since};
@@ -238,8 +239,7 @@ async fn run(lock: Lock, verb: Verb, printing: Printing) -> Result<Exit, Failure
             return acquisition.run(program.with_lease(options.lease)).await;
         }
         Verb::Status { .. } => {
-            let status = lock.status().await?;
-            let record = Status::from(&status);
+            let record = Status::from(lock.status_with_ages().await?);
             printer.table(&record, &record.rows())?;
         }
         Verb::Check { fence, .. } => return print_current(lock.is_current(Fence(fence)).await?, printing),
@@ -357,10 +357,10 @@ pub(super) struct Request {
     /// Only for semaphores.
     #[serde(skip_serializing_if = "Option::is_none")]
     permits: Option<u64>,
-}
-
-fn millis(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+    #[serde(skip_serializing_if = "Option::is_none")]
+    held_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    waited_ms: Option<u64>,
 }
 
 pub(super) const fn mode(mode: LockMode) -> &'static str {
@@ -370,33 +370,38 @@ pub(super) const fn mode(mode: LockMode) -> &'static str {
     }
 }
 
-impl From<&LockStatus> for Status {
-    fn from(status: &LockStatus) -> Self {
-        let holders = status.holders.iter().map(|holder| Request {
+impl From<GetResponse> for Status {
+    fn from(status: GetResponse) -> Self {
+        let name_of = |of| mode(if of == WireMode::Read { LockMode::Read } else { LockMode::Write });
+        let holders = status.holders.into_iter().map(|holder| Request {
             place: "holds".to_owned(),
-            fence: Some(holder.fence.get()),
-            mode: mode(holder.mode),
-            session: holder.session.get(),
-            request_id: holder.request_id.clone(),
-            metadata: holder.metadata.clone(),
-            lease_left_ms: holder.lease_left.map(millis),
+            fence: Some(holder.fence),
+            mode: name_of(holder.mode()),
+            session: holder.session_id,
+            request_id: holder.request_id,
+            metadata: holder.metadata,
+            lease_left_ms: holder.lease_left_ms,
             permits: Some(holder.permits).filter(|permits| *permits > 0),
+            held_ms: holder.held_ms,
+            waited_ms: None,
         });
-        let queue = status.queue.iter().zip(1..).map(|(waiter, place)| Request {
+        let queue = status.queue.into_iter().zip(1..).map(|(waiter, place)| Request {
             place: format!("waits {place}"),
             fence: None,
-            mode: mode(waiter.mode),
-            session: waiter.session.get(),
-            request_id: waiter.request_id.clone(),
-            metadata: waiter.metadata.clone(),
+            mode: name_of(waiter.mode()),
+            session: waiter.session_id,
+            request_id: waiter.request_id,
+            metadata: waiter.metadata,
             lease_left_ms: None,
             permits: None,
+            held_ms: None,
+            waited_ms: waiter.waited_ms,
         });
         Self {
             holders: holders.collect(),
             queue: queue.collect(),
-            last_fence: status.last_fence.get(),
-            unavailable_ms: millis(status.unavailable),
+            last_fence: status.last_fence,
+            unavailable_ms: status.unavailable_ms,
         }
     }
 }

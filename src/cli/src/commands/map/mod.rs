@@ -4,16 +4,18 @@ mod transaction;
 mod watch;
 mod write;
 
+use futures::TryStreamExt as _;
 use serde::Serialize;
-use synod_client::Map;
 use synod_client::map::Entry;
+use synod_client::{Map, PrimitiveKind};
 
 use super::bulk::{Collection, Export, Import};
 use super::caches::{self, Limits};
 use super::collections::Part;
 use super::configure::Configure;
-use super::records::{self, Cleared, Count, Number};
+use super::records::{Cleared, Count, Number};
 use super::show::Show;
+use super::ttls::Ttls;
 use crate::exit::{Exit, Failure};
 use crate::output::{Encoding, Printing, RecordValue, Row};
 use crate::target::{Access, Target};
@@ -160,13 +162,14 @@ impl Arguments {
         let Self { target, access, printing, verb } = self;
         let run = async |group| {
             let map = access.map(&group, verb.name().clone());
-            run(map, verb, printing).await
+            let ttls = Ttls::new(&group, PrimitiveKind::Map, verb.name(), printing);
+            run(map, ttls, verb, printing).await
         };
         target.with_group(&access.owner, None, run).await
     }
 }
 
-async fn run(map: Map, verb: Verb, printing: Printing) -> Result<Exit, Failure> {
+async fn run(map: Map, ttls: Ttls, verb: Verb, printing: Printing) -> Result<Exit, Failure> {
     let mut printer = printing.printer();
     match verb {
         Verb::Import(import) => import.run(Collection::Map(map), printing).await?,
@@ -175,7 +178,7 @@ async fn run(map: Map, verb: Verb, printing: Printing) -> Result<Exit, Failure> 
             let Some(found) = map.get(key.as_str()).await? else {
                 return Err(Failure::not_found(format!("key {key:?} not found in map {name:?}")));
             };
-            show.print(printing, &found)?;
+            ttls.print(show, &key, &found).await?;
         }
         Verb::Write(write) => write.run(map, printing).await?,
         Verb::Increment { entry, by } => {
@@ -184,7 +187,7 @@ async fn run(map: Map, verb: Verb, printing: Printing) -> Result<Exit, Failure> 
         }
         Verb::List { prefix, part, encoding, .. } => {
             let entries = map.entries_in(part.span().prefix(prefix));
-            records::list(printing, entries, |entry| Listed::new(entry, encoding)).await?;
+            ttls.list(entries.map_ok(|entry| Listed::new(entry, encoding)), |row| &row.key).await?;
         }
         Verb::Len { .. } => Count::print(map.len().await?, printing)?,
         Verb::Configure { options, .. } => {

@@ -151,11 +151,13 @@ struct Failed {
     #[serde(flatten)]
     message: Message,
     deliveries: u32,
+    #[serde(flatten)]
+    failure: Option<messages::Cause>,
 }
 
 impl From<FailedMessage> for Failed {
-    fn from(FailedMessage { message, deliveries, .. }: FailedMessage) -> Self {
-        Self { message: message.into(), deliveries }
+    fn from(FailedMessage { message, deliveries, failure, .. }: FailedMessage) -> Self {
+        Self { message: message.into(), deliveries, failure: failure.map(Into::into) }
     }
 }
 

@@ -114,7 +114,7 @@ enum Verb {
     },
     /// Add messages at the end, from JSON or CSV with the columns subject and value.
     Import(Import),
-    /// Write the subject and value of all messages as JSON lines or CSV, for import.
+    /// Write the subject, value and headers of all messages as JSON lines or CSV, for import.
     Export(Export),
     Follow(follow::Arguments),
     #[command(flatten)]
@@ -165,16 +165,22 @@ struct Message {
     subject: String,
     #[serde(flatten)]
     value: RecordValue,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    headers: Vec<(String, String)>,
     #[serde(skip)]
     text: String,
 }
 
 impl Message {
-    fn new(StreamMessage { sequence, subject, payload, .. }: &StreamMessage, encoding: Encoding) -> Self {
+    fn new(
+        StreamMessage { sequence, subject, payload, headers, .. }: &StreamMessage,
+        encoding: Encoding,
+    ) -> Self {
         Self {
             sequence: *sequence,
             subject: subject.clone(),
             value: encoding.shown(payload),
+            headers: headers.clone(),
             text: encoding.text(payload),
         }
     }

@@ -129,9 +129,17 @@ impl Lock {
     /// # Errors
     /// See [`Error`](crate::Error).
     pub async fn status(&self) -> Result<Status> {
+        Ok(self.status_with_ages().await?.into())
+    }
+
+    /// Internal: the status with the times since grants and requests, which [`Status`] cannot get.
+    ///
+    /// # Errors
+    /// See [`Error`](crate::Error).
+    #[doc(hidden)]
+    pub async fn status_with_ages(&self) -> Result<wire::GetResponse> {
         let get = operations::get(&self.handle);
-        let response: Option<wire::GetResponse> = self.handle.read(self.handle.name_partition(), get).await?;
-        Ok(response.unwrap_or_default().into())
+        Ok(self.handle.read(self.handle.name_partition(), get).await?.unwrap_or_default())
     }
 
     /// Returns whether a fencing token belongs to a current holder.

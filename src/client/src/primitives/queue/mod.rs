@@ -20,6 +20,7 @@ pub use self::receive::Receive;
 pub use super::moves::End;
 use super::versions::versioned;
 use super::{pages, waiting};
+use crate::DeliveryFailure;
 use crate::clock::{self, millis};
 use crate::error::Result;
 use crate::events::Events;
@@ -104,11 +105,14 @@ pub struct DeadLetter {
     pub id: u64,
     /// The message.
     pub message: Message,
+    /// When and why it failed. `None` if that was before feature level 3.
+    pub failure: Option<DeliveryFailure>,
 }
 
 impl From<wire::Message> for DeadLetter {
     fn from(message: wire::Message) -> Self {
-        Self { id: message.dead_letter_id, message: message.into() }
+        let failure = message.failure.map(DeliveryFailure::from_wire);
+        Self { id: message.dead_letter_id, message: message.into(), failure }
     }
 }
 
@@ -229,7 +233,9 @@ impl Queue {
         self.list(true)
     }
 
-    fn list<M: From<wire::Message> + Send + 'static>(&self, dead: bool) -> BoxStream<'static, Result<M>> {
+    /// Internal: streams the dead letters or the ready messages, as any type that has their fields.
+    #[doc(hidden)]
+    pub fn list<M: From<wire::Message> + Send + 'static>(&self, dead: bool) -> BoxStream<'static, Result<M>> {
         let handle = self.handle.clone();
         pages::pages(Bytes::new(), move |after| {
             let handle = handle.clone();

@@ -14,6 +14,7 @@ use synod_proto::stream::v1::event::Event as WireChange;
 use synod_types::ErrorCode;
 
 use super::{Acknowledgment, ConsumerOptions, Message, StartAt, Stream, prefetch};
+use crate::DeliveryFailure;
 use crate::clock::millis;
 use crate::error::{Error, Result};
 use crate::handle::Handle;
@@ -215,7 +216,8 @@ impl Consumer {
                     wire::ListFailedRequest { primitive: None, consumer: this.name.clone(), sequence };
                 let wire::ListFailedResponse { messages, next_sequence } =
                     this.read(Read::StreamListFailed(request)).await?;
-                let failed = |wire::Delivery { message, deliveries, .. }| FailedMessage {
+                let failed = |wire::Delivery { message, deliveries, failure, .. }| FailedMessage {
+                    failure: failure.map(DeliveryFailure::from_wire),
                     message: message.unwrap_or_default().into(),
                     deliveries,
                 };
@@ -277,6 +279,8 @@ pub struct FailedMessage {
     pub message: Message,
     /// How often the message was delivered.
     pub deliveries: u32,
+    /// When and why it failed. `None` if that was before feature level 3.
+    pub failure: Option<DeliveryFailure>,
 }
 
 /// A pending [`Consumer::fetch`]. Awaiting it returns the messages.
@@ -355,7 +359,7 @@ impl IntoFuture for Fetch {
         async move {
             let (consumer, wait) = (&self.consumer, self.wait.unwrap_or_default());
             let deliveries = waiting::receive(&consumer.handle, &self, wait).await?;
-            let delivery = |wire::Delivery { receipt, message, deliveries }| Delivery {
+            let delivery = |wire::Delivery { receipt, message, deliveries, .. }| Delivery {
                 message: message.unwrap_or_default().into(),
                 deliveries,
                 consumer: consumer.clone(),

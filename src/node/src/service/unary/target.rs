@@ -275,7 +275,7 @@ impl Target {
         let mut exists = false;
         if self.client.locate(self.name_partition).is_ok() {
             let Create { application, name, .. } = self.description();
-            let describe = query::Operation::Describe(Describe { application, name, page: 0 });
+            let describe = query::Operation::Describe(Describe { application, name, ..Describe::default() });
             exists = is_described(&self.query(self.name_partition, describe, false).await?);
         }
         if self.existing && !exists {

@@ -78,6 +78,7 @@ pub(crate) fn create(
         name: name.as_str().to_owned(),
         primitive: primitive.get(),
         created_index: environment.index.get(),
+        usage: None,
         temporary,
         options: command.options,
     };

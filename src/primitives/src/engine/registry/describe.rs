@@ -1,28 +1,34 @@
 //! `describe`: lists the primitives of this partition.
 
-use synod_proto::primitive::v1::{Describe, DescribeResponse};
+use synod_proto::primitive::v1::{Describe, DescribeResponse, Description};
 use synod_storage::state::Table;
-use synod_types::PrimitiveId;
+use synod_types::{PrimitiveId, PrimitiveKind};
 
 use super::create::check_name;
 use super::{decode, description_of};
 use crate::engine::context::{Outcome, View};
+use crate::features::usage;
 use crate::records::keys;
 
-/// A page ends when descriptions of this size were read, including those of other applications.
+/// A page ends when descriptions of this size were read, including those of other applications, or when the work is used up.
 const PAGE_BYTES: usize = 256 << 10;
 
 /// Describes the primitive that the query names, and rejects a name that belongs to another type. If it names none,
 /// describes a page of all primitives, or of those of one application, in the order of their IDs.
 pub(crate) fn describe(view: &View<'_>, query: &Describe) -> Outcome<DescribeResponse> {
     let mut primitives = Vec::new();
+    let complete = |description: Description| -> Outcome<Description> {
+        let kind = PrimitiveKind::from_number(description.kind).filter(|_| query.with_usage);
+        let usage = kind.map(|kind| usage::of(&view.within(description.primitive), kind)).transpose()?;
+        Ok(Description { usage, ..description })
+    };
     if view.primitive == PrimitiveId::default() {
         let range = keys::registry_ids().starting_at(keys::registry_id(PrimitiveId(query.page)));
         let (mut bytes, mut previous) = (0, 0);
         for pair in view.store.scan(Table::Registry, range) {
             let record = pair?.1;
             let description = decode(&record)?;
-            if bytes >= PAGE_BYTES {
+            if bytes >= PAGE_BYTES || (query.with_usage && view.is_exhausted()) {
                 return Ok(DescribeResponse {
                     primitives,
                     next_page: boundary(previous, description.primitive),
@@ -31,12 +37,12 @@ pub(crate) fn describe(view: &View<'_>, query: &Describe) -> Outcome<DescribeRes
             bytes += record.len();
             previous = description.primitive;
             if query.application.is_empty() || description.application == query.application {
-                primitives.push(description);
+                primitives.push(complete(description)?);
             }
         }
     } else {
         check_name(view.store, &query.application, &query.name, view.primitive)?;
-        primitives.extend(description_of(view.store, view.primitive)?);
+        primitives.extend(description_of(view.store, view.primitive)?.map(complete).transpose()?);
     }
     Ok(DescribeResponse { primitives, next_page: 0 })
 }
@@ -67,7 +73,8 @@ mod tests {
         let mut machine = Machine::new();
         machine.create(PrimitiveKind::Map, "users");
         let mut describe = |kind| {
-            let query = Describe { application: "default".into(), name: "users".into(), page: 0 };
+            let query =
+                Describe { application: "default".into(), name: "users".into(), ..Default::default() };
             let found: Result<DescribeResponse, _> =
                 machine.query(PrimitiveId::of("default", kind, "users"), Operation::Describe(query));
             found.map(|found| found.primitives.len())
@@ -96,7 +103,7 @@ mod tests {
             .collect();
         created.sort_unstable();
         let mut read = |application: &str, page| -> DescribeResponse {
-            let query = Describe { application: application.into(), name: String::new(), page };
+            let query = Describe { application: application.into(), page, ..Default::default() };
             machine.query(PrimitiveId(0), Operation::Describe(query)).unwrap()
         };
         let first = read("", 0);

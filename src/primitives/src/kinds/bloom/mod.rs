@@ -20,6 +20,7 @@ mod tests;
 
 use bytes::Bytes;
 use synod_proto::bloom::v1::Event;
+use synod_proto::primitive::v1::Usage;
 use synod_proto::primitive::v1::command::Operation as Command;
 use synod_proto::primitive::v1::event;
 use synod_proto::primitive::v1::options::OfType as Options;
@@ -30,7 +31,7 @@ use crate::engine::apply::Apply as _;
 use crate::engine::context::{Context, Outcome, View};
 use crate::engine::query::Execute as _;
 use crate::engine::state_machine::{StateMachine, encode, not_supported};
-use crate::features::sketch;
+use crate::features::{sketch, usage};
 use crate::records::keys::{Record, Timer};
 
 fn emit(context: &mut Context<'_>, deleted: bool) -> Outcome<()> {
@@ -84,6 +85,10 @@ impl StateMachine for Bloom {
 
     fn renew_version(&self, context: &mut Context<'_>, _: &str) -> Outcome<()> {
         sketch::renew_version(context)
+    }
+
+    fn usage(&self, view: &View<'_>) -> Outcome<Usage> {
+        Ok(usage::with_contents(view, Filter::read(view)?.contents, None))
     }
 
     fn delete(&self, context: &mut Context<'_>) -> Outcome<()> {

@@ -29,6 +29,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use synod_proto::election::v1::{Event, Term};
+use synod_proto::primitive::v1::Usage;
 use synod_proto::primitive::v1::command::Operation as Command;
 use synod_proto::primitive::v1::event;
 use synod_proto::primitive::v1::query::Operation as Query;
@@ -40,6 +41,7 @@ use crate::engine::bounds;
 use crate::engine::context::{Context, Failure, Outcome, View};
 use crate::engine::query::Execute as _;
 use crate::engine::state_machine::{StateMachine, encode, not_supported};
+use crate::features::usage;
 use crate::records::keys::Record;
 
 fn check_candidate(candidate: &str) -> Result<(), Error> {
@@ -116,6 +118,11 @@ impl StateMachine for LeaderElection {
 
     fn is_in_use(&self, view: &View<'_>) -> Outcome<bool> {
         Ok(view.get(Record::Header, b"")?.is_some())
+    }
+
+    fn usage(&self, view: &View<'_>) -> Outcome<Usage> {
+        let [leaders, waiters] = [Record::Header, Record::Queue].map(|record| usage::records(view, record));
+        Ok(Usage { length: Some(leaders + waiters), waiters: Some(waiters), ..Usage::default() })
     }
 
     fn delete(&self, context: &mut Context<'_>) -> Outcome<()> {

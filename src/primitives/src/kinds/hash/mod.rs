@@ -20,11 +20,12 @@ use std::borrow::Cow;
 use bytes::Bytes;
 use synod_proto::hash::v1::event::{Cleared, Deleted, Event as EventKind, Removed};
 use synod_proto::hash::v1::{Event, Field};
+use synod_proto::primitive::v1::Usage;
 use synod_proto::primitive::v1::command::Operation as Command;
 use synod_proto::primitive::v1::event;
 use synod_proto::primitive::v1::options::OfType as Options;
 use synod_proto::primitive::v1::query::Operation as Query;
-use synod_types::ErrorCode;
+use synod_types::{ErrorCode, LogTime};
 
 use crate::engine::apply::Apply as _;
 use crate::engine::bounds;
@@ -136,6 +137,25 @@ impl StateMachine for Hash {
             Query::HashFields(request) => &request.key,
             _ => "",
         }
+    }
+
+    fn usage(&self, view: &View<'_>) -> Outcome<Usage> {
+        collection::usage(view)
+    }
+
+    fn deadline(&self, view: &View<'_>, key: &str) -> Outcome<Option<LogTime>> {
+        collection::deadline(view, key)
+    }
+
+    /// A field also ends with its key.
+    fn deadline_of_field(&self, view: &View<'_>, key: &str, field: &str) -> Outcome<Option<LogTime>> {
+        collection::read(view, key, |contents, collection| {
+            let found =
+                collection.elements.get(contents, crate::records::tree::Place::Key(field.as_bytes()))?;
+            Ok(found
+                .and_then(|found| found.deadline_ms.into_iter().chain(collection.deadline_ms).min())
+                .map(LogTime))
+        })
     }
 
     fn delete(&self, context: &mut Context<'_>) -> Outcome<()> {

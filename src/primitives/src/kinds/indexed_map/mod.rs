@@ -19,11 +19,12 @@ use std::borrow::Cow;
 use bytes::Bytes;
 use synod_proto::indexed_map::v1::event::{Cleared, Event as EventKind, Removed};
 use synod_proto::indexed_map::v1::{Entry, Event};
+use synod_proto::primitive::v1::Usage;
 use synod_proto::primitive::v1::command::Operation as Command;
 use synod_proto::primitive::v1::event;
 use synod_proto::primitive::v1::options::OfType as Options;
 use synod_proto::primitive::v1::query::Operation as Query;
-use synod_types::ErrorCode;
+use synod_types::{ErrorCode, LogTime};
 
 use crate::engine::apply::Apply as _;
 use crate::engine::context::{Context, Failure, Outcome, View};
@@ -32,6 +33,7 @@ use crate::engine::recovery::Gap;
 use crate::engine::state_machine::{StateMachine, encode, not_supported};
 use crate::engine::timers::StoredTimer;
 use crate::features::options::SharedOptions;
+use crate::features::usage;
 use crate::records::deadlines;
 use crate::records::keys::{self, Record, Timer};
 
@@ -215,6 +217,18 @@ impl StateMachine for IndexedMap {
 
     fn is_in_use(&self, view: &View<'_>) -> Outcome<bool> {
         Ok(view.get(Record::Header, b"")?.is_some())
+    }
+
+    fn usage(&self, view: &View<'_>) -> Outcome<Usage> {
+        let Header { contents, entries, .. } = Header::read(view)?;
+        Ok(usage::with_contents(view, contents, Some(entries)))
+    }
+
+    fn deadline(&self, view: &View<'_>, key: &str) -> Outcome<Option<LogTime>> {
+        match find(&view.within(Header::read(view)?.contents), key, 0) {
+            Err(Failure::Rejected(_)) => Ok(None),
+            found => Ok(found?.1.timer.map(|timer| timer.timer().deadline)),
+        }
     }
 
     fn delete(&self, context: &mut Context<'_>) -> Outcome<()> {

@@ -76,6 +76,11 @@ pub(super) fn discard(context: &mut Context<'_>) -> Outcome<()> {
     Import::read(&context.view())?.map_or(Ok(()), |import| import.discard(context))
 }
 
+/// The size of an import in progress.
+pub(super) fn bytes(view: &View<'_>) -> Outcome<u64> {
+    Ok(Import::read(view)?.map_or(0, |import| crate::features::usage::bytes(view, import.contents)))
+}
+
 pub(super) fn timer_fired(context: &mut Context<'_>, fired: Timer) -> Outcome<()> {
     let import = Import::read(&context.view())?;
     let idle = import.filter(|import| import.timer.map(StoredTimer::timer) == Some(fired));

@@ -59,6 +59,7 @@ use synod_proto::etcd::etcdserverpb::TxnRequest;
 use synod_proto::etcd::etcdserverpb::request_op::Request;
 use synod_proto::keyspace::v1::import_request::Step;
 use synod_proto::keyspace::v1::{ChangeUsersRequest, Event, TransactRequest};
+use synod_proto::primitive::v1::Usage;
 use synod_proto::primitive::v1::command::Operation as Command;
 use synod_proto::primitive::v1::event;
 use synod_proto::primitive::v1::options::OfType as Options;
@@ -73,6 +74,7 @@ use crate::engine::context::{Context, Outcome, View};
 use crate::engine::files::WithFiles;
 use crate::engine::query::Execute as _;
 use crate::engine::state_machine::{StateMachine, encode, not_supported};
+use crate::features::usage;
 use crate::records::keys::{Record, Timer};
 
 fn emit(context: &mut Context<'_>, revision: i64) {
@@ -239,6 +241,12 @@ impl StateMachine for Keyspace {
 
     fn is_in_use(&self, view: &View<'_>) -> Outcome<bool> {
         Ok(view.get(Record::Header, b"")?.is_some() || view.contains(Record::Header, import::SUBKEY))
+    }
+
+    fn usage(&self, view: &View<'_>) -> Outcome<Usage> {
+        let contents = Header::read(view)?.contents;
+        let length = Some(usage::records(&view.within(contents), Record::Item));
+        Ok(Usage { bytes: usage::bytes(view, contents) + import::bytes(view)?, length, ..Usage::default() })
     }
 
     fn delete(&self, context: &mut Context<'_>) -> Outcome<()> {

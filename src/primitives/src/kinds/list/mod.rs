@@ -20,6 +20,7 @@ use bytes::Bytes;
 use synod_proto::list::v1::event::Event as EventKind;
 use synod_proto::list::v1::{Event, RemoveRequest};
 use synod_proto::primitive::v1::Transferred;
+use synod_proto::primitive::v1::Usage;
 use synod_proto::primitive::v1::command::Operation as Command;
 use synod_proto::primitive::v1::event;
 use synod_proto::primitive::v1::options::OfType as Options;
@@ -175,6 +176,10 @@ impl StateMachine for List {
         } else {
             expiry::timer_fired(context, self, timer)
         }
+    }
+
+    fn usage(&self, view: &View<'_>) -> Outcome<Usage> {
+        Ok(Usage { length: Some(Values::read(view)?.values.len()), ..Usage::default() })
     }
 
     fn delete(&self, context: &mut Context<'_>) -> Outcome<()> {

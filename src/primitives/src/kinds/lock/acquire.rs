@@ -52,7 +52,8 @@ impl Apply for AcquireRequest {
         }
         check_wait(&transition, max_wait_ms)?;
         admit(transition.context, &claim)?;
-        let ahead = transition.enqueue(claim, max_wait_ms)?;
+        let since_ms = super::record::since_now(&transition.context.environment);
+        let ahead = transition.enqueue(Waiter { since_ms, ..claim }, max_wait_ms)?;
         transition.finish()?;
         Ok(queued(&context.view(), ahead))
     }
@@ -97,6 +98,7 @@ fn validate(request: AcquireRequest, session: SessionId, user: u64) -> Outcome<W
         user,
         outlives_session: request.outlives_session && has_session,
         calls: if has_session { Vec::new() } else { vec![request.call] },
+        since_ms: None,
     })
 }
 

@@ -16,6 +16,8 @@ impl Execute for GetRequest {
     /// queue.
     fn execute(&self, view: &View<'_>) -> Outcome<GetResponse> {
         let header = Header::read(view)?;
+        let age_ms =
+            |since_ms: Option<u64>| since_ms.map(|since| view.environment.now.get().saturating_sub(since));
         let mut holders = Vec::new();
         let (selected, others) = match self.fence {
             0 => (None, usize::MAX),
@@ -33,6 +35,7 @@ impl Execute for GetRequest {
                 request_id: share.request_id,
                 metadata: share.metadata,
                 permits: share.permits,
+                held_ms: age_ms(holder.since_ms),
             }));
         }
         let mut queue = Vec::new();
@@ -43,6 +46,7 @@ impl Execute for GetRequest {
                 request_id: waiter.request_id,
                 session_id: waiter.session,
                 metadata: waiter.metadata,
+                waited_ms: age_ms(waiter.since_ms),
             });
         }
         let until = header.delay_end(&view.environment).map_or(0, |end| end.get());
@@ -70,8 +74,9 @@ mod tests {
         assert_eq!(lock.get(), unused, "the next fence is greater than the index");
         let metadata = || "pod-1".to_owned();
         let fence = lock.hold(1, AcquireRequest { lease_ms: Some(500), metadata: metadata(), ..write("a") });
+        lock.machine.advance_ms(30);
         lock.wait(2, AcquireRequest { metadata: metadata(), ..read("b") });
-        lock.machine.advance_ms(100);
+        lock.machine.advance_ms(70);
         let holder = HolderInfo {
             request_id: "a".into(),
             session_id: 1,
@@ -80,11 +85,13 @@ mod tests {
             lease_left_ms: Some(400),
             metadata: metadata(),
             permits: 0,
+            held_ms: Some(100),
         };
         let waiter = WaiterInfo {
             request_id: "b".into(),
             session_id: 2,
             mode: Mode::Read.into(),
+            waited_ms: Some(70),
             metadata: metadata(),
         };
         let expected =

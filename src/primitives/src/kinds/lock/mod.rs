@@ -66,6 +66,7 @@ mod tests;
 use bytes::Bytes;
 use synod_proto::lock::v1::event::Event as EventKind;
 use synod_proto::lock::v1::{AcquireRequest, Event};
+use synod_proto::primitive::v1::Usage;
 use synod_proto::primitive::v1::command::Operation as Command;
 use synod_proto::primitive::v1::event;
 use synod_proto::primitive::v1::query::Operation as Query;
@@ -155,6 +156,11 @@ impl StateMachine for Lock {
 
     fn is_in_use(&self, view: &View<'_>) -> Outcome<bool> {
         Ok(view.get(Record::Header, b"")?.is_some())
+    }
+
+    fn usage(&self, view: &View<'_>) -> Outcome<Usage> {
+        let record::Header { holders, waiters, .. } = record::Header::read(view)?;
+        Ok(Usage { length: Some(holders), waiters: Some(waiters), ..Usage::default() })
     }
 
     fn delete(&self, context: &mut Context<'_>) -> Outcome<()> {

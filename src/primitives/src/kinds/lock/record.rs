@@ -2,7 +2,7 @@
 
 use synod_proto::lock::v1::Mode;
 use synod_storage::state::Fault;
-use synod_types::{Fence, Index, LogTime, SessionId};
+use synod_types::{Feature, Fence, Index, LogTime, SessionId};
 
 use crate::engine::context::{Context, Environment, Failure, Outcome, View};
 use crate::engine::timers::StoredTimer;
@@ -43,6 +43,9 @@ pub(super) struct Holder {
     /// The user that acquired the lock; 0 without access control.
     #[prost(uint64, tag = "3")]
     pub(super) user: u64,
+    /// The log time of the grant, from feature level 3 on.
+    #[prost(uint64, optional, tag = "4")]
+    pub(super) since_ms: Option<u64>,
 }
 
 /// A request that holds the lock, alone or together with others of its session.
@@ -101,6 +104,14 @@ pub(super) struct Waiter {
     /// The unary calls that have sent the request, if it has no session.
     #[prost(uint64, repeated, tag = "12")]
     pub(super) calls: Vec<u64>,
+    /// The log time of its arrival, from feature level 3 on.
+    #[prost(uint64, optional, tag = "13")]
+    pub(super) since_ms: Option<u64>,
+}
+
+/// The time from which the age of a new grant or request counts, if the feature level stores it.
+pub(super) fn since_now(environment: &Environment<'_>) -> Option<u64> {
+    environment.has(Feature::LockAges).then_some(environment.now.get())
 }
 
 /// The owner of a request. Only its owner can renew, release or repeat a request.

@@ -85,7 +85,8 @@ impl<'c, 'a> Transition<'c, 'a> {
         self.header.last_fence = fence.get();
         self.header.holders += 1;
         self.header.permits += claim.permits;
-        let holder = Holder { shares: Vec::new(), session: claim.session, user: claim.user };
+        let since_ms = super::record::since_now(&self.context.environment);
+        let holder = Holder { shares: Vec::new(), session: claim.session, user: claim.user, since_ms };
         self.share(fence, holder, claim)?;
         Ok(fence)
     }

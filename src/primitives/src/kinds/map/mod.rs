@@ -32,12 +32,13 @@ use std::borrow::Cow;
 use bytes::Bytes;
 use synod_proto::map::v1::event::{Event as EventKind, Inserted, Removed, Updated};
 use synod_proto::map::v1::{Event, Versioned};
+use synod_proto::primitive::v1::Usage;
 use synod_proto::primitive::v1::command::Operation as Command;
 use synod_proto::primitive::v1::event;
 use synod_proto::primitive::v1::options::OfType as Options;
 use synod_proto::primitive::v1::query::Operation as Query;
 use synod_proto::primitive::v1::scan::Operation as Scan;
-use synod_types::{ErrorCode, PrimitiveKind, Version};
+use synod_types::{ErrorCode, LogTime, PrimitiveKind, Version};
 
 use crate::engine::apply::Apply as _;
 use crate::engine::context::{Context, Failure, Outcome, View};
@@ -295,6 +296,14 @@ impl StateMachine for Map {
             transaction::expect_no_change(view, &request.prefix)?;
         }
         Ok(Listing::of(request))
+    }
+
+    fn usage(&self, view: &View<'_>) -> Outcome<Usage> {
+        Ok(Usage { length: Some(count::read(view)?), ..Usage::default() })
+    }
+
+    fn deadline(&self, view: &View<'_>, key: &str) -> Outcome<Option<LogTime>> {
+        Ok(purge::read(view, key.as_bytes())?.and_then(|item| item.deadline))
     }
 
     fn delete(&self, context: &mut Context<'_>) -> Outcome<()> {

@@ -17,10 +17,12 @@ use std::borrow::Cow;
 use bytes::Bytes;
 use synod_proto::multimap::v1::Event;
 use synod_proto::multimap::v1::event::{Cleared, Event as EventKind, Replaced};
+use synod_proto::primitive::v1::Usage;
 use synod_proto::primitive::v1::command::Operation as Command;
 use synod_proto::primitive::v1::event;
 use synod_proto::primitive::v1::options::OfType as Options;
 use synod_proto::primitive::v1::query::Operation as Query;
+use synod_types::LogTime;
 
 use crate::engine::apply::Apply as _;
 use crate::engine::bounds;
@@ -134,6 +136,14 @@ impl StateMachine for MultiMap {
             collection.version = contents.version().get();
             Ok(())
         })
+    }
+
+    fn usage(&self, view: &View<'_>) -> Outcome<Usage> {
+        collection::usage(view)
+    }
+
+    fn deadline(&self, view: &View<'_>, key: &str) -> Outcome<Option<LogTime>> {
+        collection::deadline(view, key)
     }
 
     fn delete(&self, context: &mut Context<'_>) -> Outcome<()> {

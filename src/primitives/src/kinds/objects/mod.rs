@@ -31,10 +31,12 @@ use std::borrow::Cow;
 use bytes::Bytes;
 use synod_proto::objects::v1::Event;
 use synod_proto::objects::v1::event::{Cleared, Event as EventKind};
+use synod_proto::primitive::v1::Usage;
 use synod_proto::primitive::v1::command::Operation as Command;
 use synod_proto::primitive::v1::event;
 use synod_proto::primitive::v1::options::OfType as Options;
 use synod_proto::primitive::v1::query::Operation as Query;
+use synod_types::LogTime;
 
 use self::record::{Header, Stored};
 use self::transition::Transition;
@@ -45,6 +47,7 @@ use crate::engine::files::WithFiles;
 use crate::engine::query::Execute as _;
 use crate::engine::state_machine::{StateMachine, encode, not_supported};
 use crate::features::options::SharedOptions;
+use crate::features::usage;
 use crate::records::keys::{Record, Timer};
 
 /// How long the content of a replaced or deleted object stays readable. All replicas must use the same number.
@@ -129,6 +132,16 @@ impl StateMachine for Objects {
     fn is_retry(&self, view: &View<'_>, command: &Command) -> Outcome<bool> {
         let Command::ObjectsCommit(request) = command else { return Ok(false) };
         Ok(commit::committed(&view.within(Header::read(view)?.contents), request)?.is_some())
+    }
+
+    fn usage(&self, view: &View<'_>) -> Outcome<Usage> {
+        let Header { contents, objects, .. } = Header::read(view)?;
+        Ok(usage::with_contents(view, contents, Some(objects)))
+    }
+
+    fn deadline(&self, view: &View<'_>, name: &str) -> Outcome<Option<LogTime>> {
+        let found = Stored::read(&view.within(Header::read(view)?.contents), name)?;
+        Ok(found.and_then(|found| found.timer).map(|timer| timer.timer().deadline))
     }
 
     fn delete(&self, context: &mut Context<'_>) -> Outcome<()> {

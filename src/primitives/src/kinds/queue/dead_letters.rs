@@ -9,6 +9,7 @@ use synod_types::Feature;
 use super::record::{Header, Stored};
 use super::transition::Transition;
 use crate::engine::context::{Context, Outcome, decode};
+use crate::features::failures::{self, Cause};
 use crate::records::keys::Record;
 
 /// What the subkey of the timer that applies a lower limit starts with. The place of the next ready message follows, so it is
@@ -20,11 +21,11 @@ const AT_ONCE: usize = 100;
 
 impl Transition<'_, '_> {
     /// Adds a message that is no longer hidden: to the dead letters if it was delivered too often, otherwise to the queue.
-    pub(super) fn put_back(&mut self, message: Stored, delay_ms: u64) -> Outcome<()> {
+    pub(super) fn put_back(&mut self, message: Stored, delay_ms: u64, cause: Cause) -> Outcome<()> {
         if self.context.environment.has(Feature::PromptDeadLetters)
             && self.is_exhausted(&message, message.max_deliveries)?
         {
-            self.add_dead(message)
+            self.add_dead(message, cause)
         } else if delay_ms == 0 {
             self.add_ready(message)
         } else {
@@ -32,14 +33,15 @@ impl Transition<'_, '_> {
         }
     }
 
-    fn add_dead(&mut self, message: Stored) -> Outcome<()> {
+    fn add_dead(&mut self, message: Stored, cause: Cause) -> Outcome<()> {
+        let failure = failures::now(&self.context.environment, cause);
         let number = self.next_receipt().to_be_bytes();
         self.header.dead += 1;
         self.report(1, EventKind::DeadLettered(DeadLettered { count: 1 }));
         Ok(self.contents().write(
             Record::Dead,
             &number,
-            &Stored { visibility_ms: 0, timer: None, ..message },
+            &Stored { visibility_ms: 0, timer: None, failure, ..message },
         )?)
     }
 
@@ -52,7 +54,7 @@ impl Transition<'_, '_> {
             let message: Stored = decode(stored, "message")?;
             if self.is_exhausted(&message, 0)? {
                 self.remove_ready(&message)?;
-                self.add_dead(message)?;
+                self.add_dead(message, Cause::LimitLowered)?;
             }
             (from, left) = ([&place[..], b"\0"].concat(), left - 1);
             if left == 0 || self.context.is_exhausted() {

@@ -8,6 +8,7 @@ use synod_proto::queue::v1::event::{Event as EventKind, Popped, Pushed};
 use super::record::Stored;
 use super::transition::Transition;
 use crate::engine::context::{Context, Failure, Outcome};
+use crate::features::failures::Cause;
 use crate::records::keys::Record;
 
 /// Hides the next ready message, and returns its receipt.
@@ -33,7 +34,7 @@ pub(crate) fn release(context: &mut Context<'_>, receipt: u64, returns: bool) ->
     transition.unhide(&message, receipt)?;
     if returns {
         transition.report(1, EventKind::Pushed(Pushed { count: 1 }));
-        transition.put_back(message, 0)?;
+        transition.put_back(message, 0, Cause::LimitLowered)?;
     } else {
         message.forget(&mut transition.contents())?;
     }

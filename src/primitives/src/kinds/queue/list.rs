@@ -23,6 +23,9 @@ impl Execute for ListRequest {
             let bytes = record_bytes + message.value.len() - stored.value.len();
             if self.dead {
                 message.dead_letter_id = keys::subkey_number(&place).unwrap_or_default();
+            } else {
+                message.ttl_left_ms =
+                    stored.deadline_ms.map(|end| end.saturating_sub(view.environment.now.get()));
             }
             if !page.push(message, bytes) {
                 next = place.into();

@@ -39,6 +39,7 @@ use std::borrow::Cow;
 
 use bytes::Bytes;
 use synod_proto::primitive::v1::Transferred;
+use synod_proto::primitive::v1::Usage;
 use synod_proto::primitive::v1::command::Operation as Command;
 use synod_proto::primitive::v1::event;
 use synod_proto::primitive::v1::options::OfType as Options;
@@ -55,6 +56,7 @@ use crate::engine::query::Execute as _;
 use crate::engine::state_machine::{StateMachine, encode, not_supported};
 use crate::features::moves::Move;
 use crate::features::options::SharedOptions;
+use crate::features::usage;
 use crate::records::keys::{Record, Timer};
 
 /// The key of events about messages, by which no request can be watched.
@@ -147,6 +149,16 @@ impl StateMachine for Queue {
             },
             remove: Command::QueuePop(PopRequest { back: from_back, ..Default::default() }),
         }))
+    }
+
+    fn usage(&self, view: &View<'_>) -> Outcome<Usage> {
+        let header = Header::read(view)?;
+        Ok(Usage {
+            backlog: Some(header.ready),
+            dead_letters: Some(header.dead),
+            waiters: Some(header.waiting),
+            ..usage::with_contents(view, header.contents, Some(header.messages()))
+        })
     }
 
     fn delete(&self, context: &mut Context<'_>) -> Outcome<()> {

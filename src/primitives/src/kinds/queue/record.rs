@@ -1,6 +1,7 @@
 //! Stored records of a queue. The tags are persisted: they and their meaning never change.
 
 use bytes::Bytes;
+use synod_proto::primitive::v1::DeliveryFailure;
 use synod_proto::queue::v1::Message;
 use synod_storage::state::{Piece, Table};
 use synod_types::Feature;
@@ -70,6 +71,9 @@ pub(super) struct Stored {
     /// The subkey of the value in the table `Payloads`: the first order of the message.
     #[prost(fixed64, optional, tag = "9")]
     pub(super) payload: Option<u64>,
+    /// Only of a dead letter.
+    #[prost(message, optional, tag = "10")]
+    pub(super) failure: Option<DeliveryFailure>,
 }
 
 /// The value of a message.
@@ -183,7 +187,7 @@ impl Stored {
 
     /// The message with its [value](Stored::value).
     pub(super) const fn message(&self, value: Bytes, receipt: u64) -> Message {
-        let Self { deliveries, priority, .. } = *self;
-        Message { receipt, value, deliveries, priority, dead_letter_id: 0 }
+        let Self { deliveries, priority, failure, .. } = *self;
+        Message { receipt, value, deliveries, priority, dead_letter_id: 0, failure, ttl_left_ms: None }
     }
 }

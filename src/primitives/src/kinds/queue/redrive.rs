@@ -54,7 +54,7 @@ impl Transition<'_, '_> {
             return message.forget(&mut self.contents());
         }
         let order = self.header.next_order(false);
-        self.add_ready(Stored { deliveries: 0, deadline_ms: None, order, ..message })
+        self.add_ready(Stored { deliveries: 0, deadline_ms: None, failure: None, order, ..message })
     }
 
     fn finish_redrive(mut self, moved: u64, discard: bool) -> Outcome<RedriveResponse> {

@@ -7,6 +7,7 @@ use super::transition::Transition;
 use crate::engine::apply::Apply;
 use crate::engine::bounds;
 use crate::engine::context::{Context, Outcome};
+use crate::features::failures::Cause;
 
 impl Apply for RejectRequest {
     type Response = RejectResponse;
@@ -26,7 +27,7 @@ impl Apply for RejectRequest {
         transition.report(rejected, EventKind::Returned(Returned { count: rejected }));
         for mut message in messages {
             message.deliveries = message.deliveries.saturating_sub(self.unstarted.into());
-            transition.put_back(message, self.delay_ms.unwrap_or(0))?;
+            transition.put_back(message, self.delay_ms.unwrap_or(0), Cause::Rejected)?;
         }
         transition.finish()?;
         Ok(RejectResponse { rejected })

@@ -6,6 +6,7 @@ use super::dead_letters;
 use super::record::Stored;
 use super::transition::{CONTINUE, Transition};
 use crate::engine::context::{Context, Failure, Outcome};
+use crate::features::failures::Cause;
 use crate::records::deadlines;
 use crate::records::keys::{self, Record, Timer};
 
@@ -44,12 +45,12 @@ pub(super) fn timer_fired(context: &mut Context<'_>, timer: Timer, subkey: &[u8]
         let visibility_ms = message.visibility_ms;
         transition.hide(message, receipt, restarted, visibility_ms)?;
     } else {
-        let event = match message.visibility_ms {
-            0 => EventKind::DelayEnded(DelayEnded {}),
-            _ => EventKind::Returned(Returned { count: 1 }),
+        let (event, cause) = match message.visibility_ms {
+            0 => (EventKind::DelayEnded(DelayEnded {}), Cause::LimitLowered),
+            _ => (EventKind::Returned(Returned { count: 1 }), Cause::TimedOut),
         };
         transition.report(1, event);
-        transition.put_back(message, 0)?;
+        transition.put_back(message, 0, cause)?;
     }
     transition.finish().map(drop)
 }

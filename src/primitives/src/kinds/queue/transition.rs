@@ -9,6 +9,7 @@ use synod_types::{Feature, LogTime};
 use super::record::{Header, Stored};
 use crate::engine::context::{Context, Failure, Outcome};
 use crate::engine::references::{Holder, Payloads};
+use crate::features::failures::{self, Cause};
 use crate::features::waiting::Waiter;
 use crate::features::{fences, waiting};
 use crate::records::deadlines;
@@ -194,6 +195,7 @@ impl<'c, 'a> Transition<'c, 'a> {
                 self.remove_ready(&message)?;
                 self.header.dead += 1;
                 dead += 1;
+                message.failure = failures::now(&self.context.environment, Cause::LimitLowered);
                 self.contents().write(Record::Dead, &receipt.to_be_bytes(), &message)?;
                 continue;
             }

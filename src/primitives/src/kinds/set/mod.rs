@@ -18,6 +18,7 @@ mod tests;
 use std::borrow::Cow;
 
 use bytes::Bytes;
+use synod_proto::primitive::v1::Usage;
 use synod_proto::primitive::v1::command::Operation as Command;
 use synod_proto::primitive::v1::event;
 use synod_proto::primitive::v1::options::OfType as Options;
@@ -25,7 +26,7 @@ use synod_proto::primitive::v1::query::Operation as Query;
 use synod_proto::primitive::v1::scan::Operation as Scan;
 use synod_proto::set::v1::Event;
 use synod_proto::set::v1::event::{Event as EventKind, Removed};
-use synod_types::PrimitiveKind;
+use synod_types::{LogTime, PrimitiveKind};
 
 use crate::engine::apply::Apply as _;
 use crate::engine::bounds;
@@ -125,6 +126,14 @@ impl StateMachine for Set {
             Scan::SetList(request) => Ok(Listing::of(request)),
             _ => Err(not_supported()),
         }
+    }
+
+    fn usage(&self, view: &View<'_>) -> Outcome<Usage> {
+        Ok(Usage { length: Some(count::read(view)?), ..Usage::default() })
+    }
+
+    fn deadline(&self, view: &View<'_>, key: &str) -> Outcome<Option<LogTime>> {
+        Ok(purge::read(view, key.as_bytes())?.and_then(|item| item.deadline))
     }
 
     fn delete(&self, context: &mut Context<'_>) -> Outcome<()> {

@@ -14,6 +14,7 @@ use super::transition::Transition;
 use crate::engine::apply::Apply;
 use crate::engine::bounds;
 use crate::engine::context::{Context, Outcome};
+use crate::features::failures::Cause;
 
 impl Apply for AcknowledgeRequest {
     type Response = AcknowledgeResponse;
@@ -37,7 +38,7 @@ impl Apply for AcknowledgeRequest {
             }
             if self.failed {
                 transition.report_failure(consumer, receipt.sequence);
-                transition.remember_failure(consumer, &receipt)?;
+                transition.remember_failure(consumer, &receipt, Cause::Terminated)?;
             }
             Ok(receipts.len() as u64)
         })
@@ -65,7 +66,7 @@ impl Apply for RejectRequest {
             } else if consumer.is_last(receipt.deliveries)
                 && transition.context.environment.has(Feature::PromptDeadLetters)
             {
-                transition.fail(consumer, &receipt)?;
+                transition.fail(consumer, &receipt, Cause::Rejected)?;
             } else {
                 transition.delete_pending(consumer, &receipt)?;
                 transition.put_pending(consumer, &Receipt { deadline, ..receipt }, 0)?;

@@ -192,7 +192,7 @@ impl Transition<'_, '_> {
             }
             let message = envelope::get(&self.log_view(), receipt.sequence)?;
             let Some(message) = message.filter(|_| !consumer.is_last(pending.deliveries)) else {
-                self.fail(consumer, &receipt)?;
+                self.fail(consumer, &receipt, pending.cause())?;
                 continue;
             };
             let deliveries = pending.deliveries.saturating_add(1);
@@ -222,7 +222,7 @@ impl Transition<'_, '_> {
             deliveries,
         };
         let message = Some(message.deliver(&self.log_view(), found.page.items.len(), &mut found.payloads)?);
-        found.page.push(Delivery { receipt: receipt.encode(), message, deliveries }, bytes);
+        found.page.push(Delivery { receipt: receipt.encode(), message, deliveries, failure: None }, bytes);
         found.bytes += bytes;
         Ok(Some(receipt))
     }
@@ -340,7 +340,7 @@ impl Transition<'_, '_> {
         let subkey = timer_of(DELIVERY, &consumer.name);
         consumer.delivery = self.reset_timer(consumer.delivery, next, &subkey)?;
         if self.context.environment.has(Feature::PromptDeadLetters) {
-            let next = self.next_check(&consumer)?.map(|(end, _)| end);
+            let next = self.next_check(&consumer)?.map(|(end, ..)| end);
             consumer.failure =
                 self.reset_timer(consumer.failure, next, &timer_of(FAILURE, &consumer.name))?;
         }

@@ -6,10 +6,11 @@
 use synod_types::LogTime;
 
 use super::envelope;
-use super::record::{Consumer, Receipt};
+use super::record::{Consumer, Pending, Receipt};
 use super::transition::Transition;
 use crate::engine::context::Outcome;
 use crate::engine::timers::StoredTimer;
+use crate::features::failures::Cause;
 use crate::records::keys::Timer;
 
 /// How many deliveries one step examines. All replicas must use the same number.
@@ -22,19 +23,26 @@ impl Consumer {
     }
 }
 
+impl Pending {
+    /// Why the message fails when its wait ends. A rejection of the last delivery would have ended it at once.
+    pub(super) const fn cause(self) -> Cause {
+        if self.wait_ms == 0 { Cause::LimitLowered } else { Cause::TimedOut }
+    }
+}
+
 impl Transition<'_, '_> {
     /// Ends a pending message that is not delivered again. An event names it, unless the stream has removed it.
-    pub(super) fn fail(&mut self, consumer: &mut Consumer, receipt: &Receipt) -> Outcome<()> {
+    pub(super) fn fail(&mut self, consumer: &mut Consumer, receipt: &Receipt, cause: Cause) -> Outcome<()> {
         self.delete_pending(consumer, receipt)?;
         if envelope::contains(&self.log_view(), receipt.sequence) {
             self.report_failure(consumer, receipt.sequence);
-            self.remember_failure(consumer, receipt)?;
+            self.remember_failure(consumer, receipt, cause)?;
         }
         Ok(())
     }
 
     /// The next delivery that the timer examines, and when.
-    pub(super) fn next_check(&self, consumer: &Consumer) -> Outcome<Option<(LogTime, Receipt)>> {
+    pub(super) fn next_check(&self, consumer: &Consumer) -> Outcome<Option<(LogTime, Receipt, Pending)>> {
         if consumer.options.max_deliveries == 0 || consumer.pending == 0 {
             return Ok(None);
         }
@@ -45,7 +53,7 @@ impl Transition<'_, '_> {
             } else {
                 receipt.deadline
             };
-            (end.max(self.context.now()), receipt)
+            (end.max(self.context.now()), receipt, pending)
         }))
     }
 }
@@ -59,10 +67,10 @@ pub(super) fn timer_fired(transition: &mut Transition<'_, '_>, name: &str, fired
     };
     consumer.failure = None;
     for _ in 0..AT_ONCE {
-        let due = transition.next_check(&consumer)?.filter(|(end, _)| *end <= transition.context.now());
-        let Some((_, receipt)) = due else { break };
+        let due = transition.next_check(&consumer)?.filter(|(end, ..)| *end <= transition.context.now());
+        let Some((_, receipt, pending)) = due else { break };
         if consumer.is_last(receipt.deliveries) {
-            transition.fail(&mut consumer, &receipt)?;
+            transition.fail(&mut consumer, &receipt, pending.cause())?;
         } else {
             consumer.unchecked = [&receipt.place()[..], b"\0"].concat();
         }

@@ -42,6 +42,7 @@ mod tests;
 use std::borrow::Cow;
 
 use bytes::Bytes;
+use synod_proto::primitive::v1::Usage;
 use synod_proto::primitive::v1::command::Operation as Command;
 use synod_proto::primitive::v1::event;
 use synod_proto::primitive::v1::options::OfType as Options;
@@ -167,6 +168,10 @@ impl StateMachine for Stream {
 
     fn is_in_use(&self, view: &View<'_>) -> Outcome<bool> {
         Ok(view.get(Record::Header, b"")?.is_some() || view.get(Record::Item, b"")?.is_some())
+    }
+
+    fn usage(&self, view: &View<'_>) -> Outcome<Usage> {
+        backlog::usage(view)
     }
 
     fn delete(&self, context: &mut Context<'_>) -> Outcome<()> {

@@ -3,6 +3,7 @@
 //! Record in the contents: `Dead`, by consumer and sequence number. It stays when the stream removes the message, so that a
 //! removal needs no search. The limit for each consumer bounds such records. The first feature level stores none.
 
+use synod_proto::primitive::v1::DeliveryFailure;
 use synod_proto::stream::v1::{
     Delivery, ListFailedRequest, ListFailedResponse, RedriveRequest, RedriveResponse,
 };
@@ -14,6 +15,7 @@ use super::{consumers, envelope};
 use crate::engine::apply::Apply;
 use crate::engine::context::{Context, Failure, Outcome, View, decode};
 use crate::engine::query::Execute;
+use crate::features::failures::{self, Cause};
 use crate::records::keys::{self, Record};
 use crate::records::page::Page;
 
@@ -25,15 +27,29 @@ const FAILED_MAX: u64 = 10_000;
 struct Failed {
     #[prost(uint32, tag = "1")]
     deliveries: u32,
+    #[prost(message, optional, tag = "2")]
+    failure: Option<DeliveryFailure>,
 }
 
 fn subkey(consumer: &Consumer, sequence: u64) -> [u8; 16] {
     ((u128::from(consumer.number) << 64) | u128::from(sequence)).to_be_bytes()
 }
 
+/// The number of a consumer's failed messages that the stream still has. Reads no message.
+pub(super) fn count(contents: &View<'_>, log: &View<'_>, consumer: &Consumer) -> u64 {
+    let range = keys::data_range(contents.primitive, Record::Dead, &consumer.number.to_be_bytes());
+    let sequences = contents.store.keys(contents.table, range).filter_map(|key| key.last_chunk().copied());
+    sequences.filter(|sequence| envelope::contains(log, u64::from_be_bytes(*sequence))).count() as u64
+}
+
 impl Transition<'_, '_> {
     /// Adds a message to the failed ones. At the limit, the consumer forgets the one that is first in the stream.
-    pub(super) fn remember_failure(&mut self, consumer: &mut Consumer, receipt: &Receipt) -> Outcome<()> {
+    pub(super) fn remember_failure(
+        &mut self,
+        consumer: &mut Consumer,
+        receipt: &Receipt,
+        cause: Cause,
+    ) -> Outcome<()> {
         if !self.context.environment.has(Feature::RedriveOne) {
             return Ok(());
         }
@@ -45,7 +61,10 @@ impl Transition<'_, '_> {
                 self.contents().delete(Record::Dead, &first)?;
             }
         }
-        let failed = Failed { deliveries: receipt.deliveries };
+        let failed = Failed {
+            deliveries: receipt.deliveries,
+            failure: failures::now(&self.context.environment, cause),
+        };
         Ok(self.contents().write(Record::Dead, &subkey(consumer, receipt.sequence), &failed)?)
     }
 }
@@ -98,9 +117,12 @@ impl Execute for ListFailedRequest {
             let of_consumer = subkey.strip_prefix(&consumer.number.to_be_bytes());
             let Some(sequence) = of_consumer.and_then(keys::subkey_number) else { break };
             if let Some(message) = envelope::get(&log, sequence)? {
-                let (bytes, Failed { deliveries }) = (message.size, decode(stored, "failure")?);
+                let (bytes, Failed { deliveries, failure }) = (message.size, decode(stored, "failure")?);
                 let message = message.read(&log)?;
-                page.push(Delivery { message: Some(message), deliveries, ..Delivery::default() }, bytes);
+                page.push(
+                    Delivery { message: Some(message), deliveries, failure, ..Delivery::default() },
+                    bytes,
+                );
             }
             if page.more || view.is_exhausted() {
                 let next_sequence = sequence + u64::from(!page.more);

@@ -20,7 +20,7 @@ use synod_proto::primitive::v1::event;
 use synod_proto::primitive::v1::query::Operation as Query;
 use synod_proto::value::v1::event::{Created, Deleted, Event as EventKind, Updated};
 use synod_proto::value::v1::{Event, Versioned};
-use synod_types::{ErrorCode, Version};
+use synod_types::{ErrorCode, LogTime, Version};
 
 use crate::engine::apply::Apply as _;
 use crate::engine::context::{Context, Failure, Outcome, View};
@@ -103,6 +103,10 @@ impl StateMachine for Value {
 
     fn is_in_use(&self, view: &View<'_>) -> Outcome<bool> {
         Ok(view.get(Record::Item, b"")?.is_some())
+    }
+
+    fn deadline(&self, view: &View<'_>, key: &str) -> Outcome<Option<LogTime>> {
+        Ok(read(view)?.filter(|_| key.is_empty()).and_then(|item| item.deadline))
     }
 
     fn delete(&self, context: &mut Context<'_>) -> Outcome<()> {

@@ -23,14 +23,16 @@ use self::page::Page;
 use self::place::{Encoded, Place, Record};
 use self::segments::{Segment, Segments};
 use super::pair::Pair;
+use super::sizes::Sizes;
 use super::{Blob, ChunkDir, Fault, KeyRange, Piece, StateHash, Table, disk_bytes, hash, memory_bytes};
 
 /// The sums over the pairs of a table.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Default)]
 pub(super) struct Totals {
     pub(super) hash: StateHash,
     pub(super) bytes: u64,
     pub(super) disk_bytes: u64,
+    pub(super) sizes: Sizes,
 }
 
 impl Totals {
@@ -38,12 +40,14 @@ impl Totals {
         self.hash.add_hash(place.hash(table, key));
         self.bytes += memory_bytes(table, key.len(), place.value_bytes());
         self.disk_bytes += disk_bytes(table, place.value_bytes());
+        self.sizes.change(table, key, None, Some(place.value_bytes()));
     }
 
     fn remove(&mut self, table: Table, key: &[u8], place: Place<'_>) {
         self.hash.remove_hash(place.hash(table, key));
         self.bytes -= memory_bytes(table, key.len(), place.value_bytes());
         self.disk_bytes -= disk_bytes(table, place.value_bytes());
+        self.sizes.change(table, key, Some(place.value_bytes()), None);
     }
 }
 
@@ -82,8 +86,8 @@ impl FileTable {
         self.index.len()
     }
 
-    pub(super) const fn totals(&self) -> Totals {
-        self.totals
+    pub(super) const fn totals(&self) -> &Totals {
+        &self.totals
     }
 
     pub(super) fn get(&self, key: &[u8]) -> Result<Option<Blob>, Fault> {

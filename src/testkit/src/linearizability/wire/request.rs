@@ -98,7 +98,7 @@ pub fn query(partition: PartitionId, query: &Query) -> Option<Input> {
     let primitive = PrimitiveId(query.primitive);
     let shard = Shard { primitive, partition };
     Some(match query.operation.as_ref()? {
-        QueryOperation::Describe(_) => return None,
+        QueryOperation::Describe(_) | QueryOperation::Ttl(_) => return None,
         QueryOperation::CounterGet(_) => {
             Input::Counter(counter::Input { counter: primitive, action: counter::Action::Get })
         }

@@ -1,15 +1,16 @@
-//! Options, size and deletion of whole primitives.
+//! Options, size, TTLs and deletion of whole primitives.
 
 use futures::future::try_join_all;
 use futures::{StreamExt as _, stream};
 use synod_proto::group::v1::{
     ClearResponse, ConfigureRequest, ConfigureResponse, DeleteResponse, GetOptionsResponse, LenResponse,
-    ListPrimitivesRequest, ListPrimitivesResponse, WholeRequest,
+    ListPrimitivesRequest, ListPrimitivesResponse, TtlRequest, WholeRequest,
 };
 use synod_proto::primitive::v1::command::Operation as Write;
 use synod_proto::primitive::v1::query::Operation as Read;
 use synod_proto::primitive::v1::{
     self as primitive, Create, CreateResponse, Delete, Describe, DescribeResponse, Query, StatsResponse,
+    TtlResponse,
 };
 use synod_proto::session::v1::{Consistency, Query as SessionQuery, request};
 use synod_proto::types::v1::Error as WireError;
@@ -47,7 +48,7 @@ fn others(target: &Target) -> Result<Vec<Target>, Status> {
     Ok(parts)
 }
 
-/// Lists each primitive as the partition of its name describes it.
+/// Lists each primitive as the partition of its name describes it, or each part with its usage.
 pub(super) fn list(
     service: &UnaryService,
     request: &Request<ListPrimitivesRequest>,
@@ -58,20 +59,32 @@ pub(super) fn list(
         "" => Application::default(),
         name => Application::new(name).map_err(status)?,
     };
+    let with_usage = request.get_ref().with_usage;
     let pages = stream::try_unfold((0, 0), move |(partition, page)| {
         let (client, slots) = (client.with_new_deadline(), slots.clone());
-        let describe = Describe { application: application.as_str().to_owned(), name: String::new(), page };
+        let describe =
+            Describe { application: application.as_str().to_owned(), name: String::new(), page, with_usage };
         async move {
             if partition == partitions {
                 return Ok(None);
             }
-            let query = Query { operation: Some(Read::Describe(describe)), ..Query::default() }
-                .encode_to_vec()
-                .into();
-            let query = SessionQuery { consistency: Consistency::Linearizable.into(), seen_index: 0, query };
-            let reply = client.call(partition, request::Body::Query(query), Retry::Always).await?;
+            let ask = async |describe| {
+                let query = Query { operation: Some(Read::Describe(describe)), ..Query::default() }
+                    .encode_to_vec()
+                    .into();
+                let query =
+                    SessionQuery { consistency: Consistency::Linearizable.into(), seen_index: 0, query };
+                client.call(partition, request::Body::Query(query), Retry::Always).await
+            };
+            let reply = match ask(describe.clone()).await {
+                // The leader is too old to count.
+                Err(error) if with_usage && Error::from(error.clone()).code() == ErrorCode::NotSupported => {
+                    ask(Describe { with_usage: false, ..describe }).await?
+                }
+                reply => reply?,
+            };
             let DescribeResponse { mut primitives, next_page } = decode_reply(reply).map_err(status)?;
-            primitives.retain(|it| slots.partition_of(it.name.as_bytes()).get() == partition);
+            primitives.retain(|it| with_usage || slots.partition_of(it.name.as_bytes()).get() == partition);
             let next = if next_page > page { (partition, next_page) } else { (partition + 1, 0) };
             Ok(Some((ListPrimitivesResponse { primitives }, next)))
         }
@@ -169,6 +182,16 @@ pub(super) async fn clear(
     let removed =
         replies.into_iter().map(|reply| decode_reply(reply).map(|part: ClearResponse| part.removed));
     Ok(ClearResponse { removed: removed.sum::<Result<_, _>>().map_err(status)? })
+}
+
+/// Asks each part of the primitive for all keys.
+pub(super) async fn ttl(service: &UnaryService, request: Request<TtlRequest>) -> Result<TtlResponse, Status> {
+    let TtlRequest { primitive, kind, ttl } = request.get_ref().clone();
+    let (target, wanted) = (request.target(service, kind_of(kind)?, primitive)?, ttl.unwrap_or_default());
+    let (parts, query) = (target.parts().map_err(status)?, Read::Ttl(wanted));
+    let parts =
+        try_join_all(parts.iter().map(|part| read::<TtlResponse>(service, part, query.clone()))).await?;
+    Ok(TtlResponse { ttls: parts.into_iter().flat_map(|part| part.ttls).collect() })
 }
 
 pub(super) async fn stats(

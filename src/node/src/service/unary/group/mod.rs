@@ -18,7 +18,7 @@ use synod_proto::group::v1::group_server::Group;
 use synod_proto::group::v1::*;
 use synod_proto::keyspace::v1::ChangesResponse;
 use synod_proto::objects::v1::CommitResponse;
-use synod_proto::primitive::v1::{PrimitiveReference, StatsResponse, query};
+use synod_proto::primitive::v1::{PrimitiveReference, StatsResponse, TtlResponse, query};
 use synod_proto::types::v1::Error as WireError;
 use synod_types::{Error, ErrorCode, PrimitiveKind};
 use tonic::{Request, Response, Status, Streaming};
@@ -76,6 +76,10 @@ impl Group for UnaryService {
 
     async fn stats(&self, request: Request<WholeRequest>) -> Reply<StatsResponse> {
         catalog::stats(self, request).await.map(Response::new)
+    }
+
+    async fn ttl(&self, request: Request<TtlRequest>) -> Reply<TtlResponse> {
+        catalog::ttl(self, request).await.map(Response::new)
     }
 
     async fn list(&self, request: Request<ListRequest>) -> Reply<Self::ListStream> {

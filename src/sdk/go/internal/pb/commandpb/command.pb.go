@@ -374,6 +374,7 @@ type Description struct {
 	CreatedIndex  uint64                 `protobuf:"varint,5,opt,name=created_index,json=createdIndex,proto3" json:"created_index,omitempty"`
 	Temporary     bool                   `protobuf:"varint,6,opt,name=temporary,proto3" json:"temporary,omitempty"`
 	Options       *Options               `protobuf:"bytes,7,opt,name=options,proto3" json:"options,omitempty"`
+	Usage         *Usage                 `protobuf:"bytes,8,opt,name=usage,proto3" json:"usage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -457,6 +458,97 @@ func (x *Description) GetOptions() *Options {
 	return nil
 }
 
+func (x *Description) GetUsage() *Usage {
+	if x != nil {
+		return x.Usage
+	}
+	return nil
+}
+
+type Usage struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Bytes         uint64                 `protobuf:"varint,1,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	Length        *uint64                `protobuf:"varint,2,opt,name=length,proto3,oneof" json:"length,omitempty"`
+	Backlog       *uint64                `protobuf:"varint,3,opt,name=backlog,proto3,oneof" json:"backlog,omitempty"`
+	DeadLetters   *uint64                `protobuf:"varint,4,opt,name=dead_letters,json=deadLetters,proto3,oneof" json:"dead_letters,omitempty"`
+	Waiters       *uint64                `protobuf:"varint,5,opt,name=waiters,proto3,oneof" json:"waiters,omitempty"`
+	IsUpperBound  bool                   `protobuf:"varint,6,opt,name=is_upper_bound,json=isUpperBound,proto3" json:"is_upper_bound,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Usage) Reset() {
+	*x = Usage{}
+	mi := &file_synod_primitive_v1_command_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Usage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Usage) ProtoMessage() {}
+
+func (x *Usage) ProtoReflect() protoreflect.Message {
+	mi := &file_synod_primitive_v1_command_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Usage.ProtoReflect.Descriptor instead.
+func (*Usage) Descriptor() ([]byte, []int) {
+	return file_synod_primitive_v1_command_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Usage) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *Usage) GetLength() uint64 {
+	if x != nil && x.Length != nil {
+		return *x.Length
+	}
+	return 0
+}
+
+func (x *Usage) GetBacklog() uint64 {
+	if x != nil && x.Backlog != nil {
+		return *x.Backlog
+	}
+	return 0
+}
+
+func (x *Usage) GetDeadLetters() uint64 {
+	if x != nil && x.DeadLetters != nil {
+		return *x.DeadLetters
+	}
+	return 0
+}
+
+func (x *Usage) GetWaiters() uint64 {
+	if x != nil && x.Waiters != nil {
+		return *x.Waiters
+	}
+	return 0
+}
+
+func (x *Usage) GetIsUpperBound() bool {
+	if x != nil {
+		return x.IsUpperBound
+	}
+	return false
+}
+
 type Event struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Position  uint64                 `protobuf:"varint,1,opt,name=position,proto3" json:"position,omitempty"`
@@ -490,7 +582,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_synod_primitive_v1_command_proto_msgTypes[2]
+	mi := &file_synod_primitive_v1_command_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -502,7 +594,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_primitive_v1_command_proto_msgTypes[2]
+	mi := &file_synod_primitive_v1_command_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -515,7 +607,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_synod_primitive_v1_command_proto_rawDescGZIP(), []int{2}
+	return file_synod_primitive_v1_command_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Event) GetPosition() uint64 {
@@ -861,7 +953,7 @@ const file_synod_primitive_v1_command_proto_rawDesc = "" +
 	"\x05top_k\x18\x88\x0e \x01(\v2\x17.synod.top_k.v1.OptionsH\x00R\x04topK\x128\n" +
 	"\bt_digest\x18\xec\x0e \x01(\v2\x1a.synod.t_digest.v1.OptionsH\x00R\atDigest\x12B\n" +
 	"\aobjects\x18\xd0\x0f \x01(\v2%.synod.primitive.v1.CollectionOptionsH\x00R\aobjectsB\t\n" +
-	"\aof_type\"\xef\x01\n" +
+	"\aof_type\"\xa0\x02\n" +
 	"\vDescription\x12 \n" +
 	"\vapplication\x18\x01 \x01(\tR\vapplication\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\rR\x04kind\x12\x12\n" +
@@ -869,7 +961,21 @@ const file_synod_primitive_v1_command_proto_rawDesc = "" +
 	"\tprimitive\x18\x04 \x01(\x06R\tprimitive\x12#\n" +
 	"\rcreated_index\x18\x05 \x01(\x04R\fcreatedIndex\x12\x1c\n" +
 	"\ttemporary\x18\x06 \x01(\bR\ttemporary\x125\n" +
-	"\aoptions\x18\a \x01(\v2\x1b.synod.primitive.v1.OptionsR\aoptions\"\xb9\b\n" +
+	"\aoptions\x18\a \x01(\v2\x1b.synod.primitive.v1.OptionsR\aoptions\x12/\n" +
+	"\x05usage\x18\b \x01(\v2\x19.synod.primitive.v1.UsageR\x05usage\"\xfa\x01\n" +
+	"\x05Usage\x12\x14\n" +
+	"\x05bytes\x18\x01 \x01(\x04R\x05bytes\x12\x1b\n" +
+	"\x06length\x18\x02 \x01(\x04H\x00R\x06length\x88\x01\x01\x12\x1d\n" +
+	"\abacklog\x18\x03 \x01(\x04H\x01R\abacklog\x88\x01\x01\x12&\n" +
+	"\fdead_letters\x18\x04 \x01(\x04H\x02R\vdeadLetters\x88\x01\x01\x12\x1d\n" +
+	"\awaiters\x18\x05 \x01(\x04H\x03R\awaiters\x88\x01\x01\x12$\n" +
+	"\x0eis_upper_bound\x18\x06 \x01(\bR\fisUpperBoundB\t\n" +
+	"\a_lengthB\n" +
+	"\n" +
+	"\b_backlogB\x0f\n" +
+	"\r_dead_lettersB\n" +
+	"\n" +
+	"\b_waiters\"\xb9\b\n" +
 	"\x05Event\x12\x1a\n" +
 	"\bposition\x18\x01 \x01(\x04R\bposition\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x1c\n" +
@@ -910,87 +1016,89 @@ func file_synod_primitive_v1_command_proto_rawDescGZIP() []byte {
 	return file_synod_primitive_v1_command_proto_rawDescData
 }
 
-var file_synod_primitive_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
+var file_synod_primitive_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
 var file_synod_primitive_v1_command_proto_goTypes = []any{
 	(*Options)(nil),                       // 0: synod.primitive.v1.Options
 	(*Description)(nil),                   // 1: synod.primitive.v1.Description
-	(*Event)(nil),                         // 2: synod.primitive.v1.Event
-	(*primitivepb.TtlOptions)(nil),        // 3: synod.primitive.v1.TtlOptions
-	(*mappb.Options)(nil),                 // 4: synod.map.v1.Options
-	(*primitivepb.CollectionOptions)(nil), // 5: synod.primitive.v1.CollectionOptions
-	(*hashpb.Options)(nil),                // 6: synod.hash.v1.Options
-	(*queuepb.Options)(nil),               // 7: synod.queue.v1.Options
-	(*semaphorepb.Options)(nil),           // 8: synod.semaphore.v1.Options
-	(*keyspacepb.Options)(nil),            // 9: synod.keyspace.v1.Options
-	(*streampb.Options)(nil),              // 10: synod.stream.v1.Options
-	(*bloompb.Options)(nil),               // 11: synod.bloom.v1.Options
-	(*hyperloglogpb.Options)(nil),         // 12: synod.hyperloglog.v1.Options
-	(*countminpb.Options)(nil),            // 13: synod.count_min.v1.Options
-	(*topkpb.Options)(nil),                // 14: synod.top_k.v1.Options
-	(*tdigestpb.Options)(nil),             // 15: synod.t_digest.v1.Options
-	(*counterpb.Event)(nil),               // 16: synod.counter.v1.Event
-	(*valuepb.Event)(nil),                 // 17: synod.value.v1.Event
-	(*mappb.Event)(nil),                   // 18: synod.map.v1.Event
-	(*setpb.Event)(nil),                   // 19: synod.set.v1.Event
-	(*lockpb.Event)(nil),                  // 20: synod.lock.v1.Event
-	(*electionpb.Event)(nil),              // 21: synod.election.v1.Event
-	(*multimappb.Event)(nil),              // 22: synod.multimap.v1.Event
-	(*hashpb.Event)(nil),                  // 23: synod.hash.v1.Event
-	(*listpb.Event)(nil),                  // 24: synod.list.v1.Event
-	(*indexedmappb.Event)(nil),            // 25: synod.indexed_map.v1.Event
-	(*queuepb.Event)(nil),                 // 26: synod.queue.v1.Event
-	(*keyspacepb.Event)(nil),              // 27: synod.keyspace.v1.Event
-	(*streampb.Event)(nil),                // 28: synod.stream.v1.Event
-	(*bloompb.Event)(nil),                 // 29: synod.bloom.v1.Event
-	(*hyperloglogpb.Event)(nil),           // 30: synod.hyperloglog.v1.Event
-	(*countminpb.Event)(nil),              // 31: synod.count_min.v1.Event
-	(*topkpb.Event)(nil),                  // 32: synod.top_k.v1.Event
-	(*tdigestpb.Event)(nil),               // 33: synod.t_digest.v1.Event
-	(*objectspb.Event)(nil),               // 34: synod.objects.v1.Event
+	(*Usage)(nil),                         // 2: synod.primitive.v1.Usage
+	(*Event)(nil),                         // 3: synod.primitive.v1.Event
+	(*primitivepb.TtlOptions)(nil),        // 4: synod.primitive.v1.TtlOptions
+	(*mappb.Options)(nil),                 // 5: synod.map.v1.Options
+	(*primitivepb.CollectionOptions)(nil), // 6: synod.primitive.v1.CollectionOptions
+	(*hashpb.Options)(nil),                // 7: synod.hash.v1.Options
+	(*queuepb.Options)(nil),               // 8: synod.queue.v1.Options
+	(*semaphorepb.Options)(nil),           // 9: synod.semaphore.v1.Options
+	(*keyspacepb.Options)(nil),            // 10: synod.keyspace.v1.Options
+	(*streampb.Options)(nil),              // 11: synod.stream.v1.Options
+	(*bloompb.Options)(nil),               // 12: synod.bloom.v1.Options
+	(*hyperloglogpb.Options)(nil),         // 13: synod.hyperloglog.v1.Options
+	(*countminpb.Options)(nil),            // 14: synod.count_min.v1.Options
+	(*topkpb.Options)(nil),                // 15: synod.top_k.v1.Options
+	(*tdigestpb.Options)(nil),             // 16: synod.t_digest.v1.Options
+	(*counterpb.Event)(nil),               // 17: synod.counter.v1.Event
+	(*valuepb.Event)(nil),                 // 18: synod.value.v1.Event
+	(*mappb.Event)(nil),                   // 19: synod.map.v1.Event
+	(*setpb.Event)(nil),                   // 20: synod.set.v1.Event
+	(*lockpb.Event)(nil),                  // 21: synod.lock.v1.Event
+	(*electionpb.Event)(nil),              // 22: synod.election.v1.Event
+	(*multimappb.Event)(nil),              // 23: synod.multimap.v1.Event
+	(*hashpb.Event)(nil),                  // 24: synod.hash.v1.Event
+	(*listpb.Event)(nil),                  // 25: synod.list.v1.Event
+	(*indexedmappb.Event)(nil),            // 26: synod.indexed_map.v1.Event
+	(*queuepb.Event)(nil),                 // 27: synod.queue.v1.Event
+	(*keyspacepb.Event)(nil),              // 28: synod.keyspace.v1.Event
+	(*streampb.Event)(nil),                // 29: synod.stream.v1.Event
+	(*bloompb.Event)(nil),                 // 30: synod.bloom.v1.Event
+	(*hyperloglogpb.Event)(nil),           // 31: synod.hyperloglog.v1.Event
+	(*countminpb.Event)(nil),              // 32: synod.count_min.v1.Event
+	(*topkpb.Event)(nil),                  // 33: synod.top_k.v1.Event
+	(*tdigestpb.Event)(nil),               // 34: synod.t_digest.v1.Event
+	(*objectspb.Event)(nil),               // 35: synod.objects.v1.Event
 }
 var file_synod_primitive_v1_command_proto_depIdxs = []int32{
-	3,  // 0: synod.primitive.v1.Options.counter:type_name -> synod.primitive.v1.TtlOptions
-	4,  // 1: synod.primitive.v1.Options.map:type_name -> synod.map.v1.Options
-	3,  // 2: synod.primitive.v1.Options.set:type_name -> synod.primitive.v1.TtlOptions
-	5,  // 3: synod.primitive.v1.Options.multimap:type_name -> synod.primitive.v1.CollectionOptions
-	6,  // 4: synod.primitive.v1.Options.hash:type_name -> synod.hash.v1.Options
-	5,  // 5: synod.primitive.v1.Options.list:type_name -> synod.primitive.v1.CollectionOptions
-	5,  // 6: synod.primitive.v1.Options.indexed_map:type_name -> synod.primitive.v1.CollectionOptions
-	7,  // 7: synod.primitive.v1.Options.queue:type_name -> synod.queue.v1.Options
-	8,  // 8: synod.primitive.v1.Options.semaphore:type_name -> synod.semaphore.v1.Options
-	9,  // 9: synod.primitive.v1.Options.keyspace:type_name -> synod.keyspace.v1.Options
-	10, // 10: synod.primitive.v1.Options.stream:type_name -> synod.stream.v1.Options
-	11, // 11: synod.primitive.v1.Options.bloom:type_name -> synod.bloom.v1.Options
-	12, // 12: synod.primitive.v1.Options.hyperloglog:type_name -> synod.hyperloglog.v1.Options
-	13, // 13: synod.primitive.v1.Options.count_min:type_name -> synod.count_min.v1.Options
-	14, // 14: synod.primitive.v1.Options.top_k:type_name -> synod.top_k.v1.Options
-	15, // 15: synod.primitive.v1.Options.t_digest:type_name -> synod.t_digest.v1.Options
-	5,  // 16: synod.primitive.v1.Options.objects:type_name -> synod.primitive.v1.CollectionOptions
+	4,  // 0: synod.primitive.v1.Options.counter:type_name -> synod.primitive.v1.TtlOptions
+	5,  // 1: synod.primitive.v1.Options.map:type_name -> synod.map.v1.Options
+	4,  // 2: synod.primitive.v1.Options.set:type_name -> synod.primitive.v1.TtlOptions
+	6,  // 3: synod.primitive.v1.Options.multimap:type_name -> synod.primitive.v1.CollectionOptions
+	7,  // 4: synod.primitive.v1.Options.hash:type_name -> synod.hash.v1.Options
+	6,  // 5: synod.primitive.v1.Options.list:type_name -> synod.primitive.v1.CollectionOptions
+	6,  // 6: synod.primitive.v1.Options.indexed_map:type_name -> synod.primitive.v1.CollectionOptions
+	8,  // 7: synod.primitive.v1.Options.queue:type_name -> synod.queue.v1.Options
+	9,  // 8: synod.primitive.v1.Options.semaphore:type_name -> synod.semaphore.v1.Options
+	10, // 9: synod.primitive.v1.Options.keyspace:type_name -> synod.keyspace.v1.Options
+	11, // 10: synod.primitive.v1.Options.stream:type_name -> synod.stream.v1.Options
+	12, // 11: synod.primitive.v1.Options.bloom:type_name -> synod.bloom.v1.Options
+	13, // 12: synod.primitive.v1.Options.hyperloglog:type_name -> synod.hyperloglog.v1.Options
+	14, // 13: synod.primitive.v1.Options.count_min:type_name -> synod.count_min.v1.Options
+	15, // 14: synod.primitive.v1.Options.top_k:type_name -> synod.top_k.v1.Options
+	16, // 15: synod.primitive.v1.Options.t_digest:type_name -> synod.t_digest.v1.Options
+	6,  // 16: synod.primitive.v1.Options.objects:type_name -> synod.primitive.v1.CollectionOptions
 	0,  // 17: synod.primitive.v1.Description.options:type_name -> synod.primitive.v1.Options
-	16, // 18: synod.primitive.v1.Event.counter:type_name -> synod.counter.v1.Event
-	17, // 19: synod.primitive.v1.Event.value:type_name -> synod.value.v1.Event
-	18, // 20: synod.primitive.v1.Event.map:type_name -> synod.map.v1.Event
-	19, // 21: synod.primitive.v1.Event.set:type_name -> synod.set.v1.Event
-	20, // 22: synod.primitive.v1.Event.lock:type_name -> synod.lock.v1.Event
-	21, // 23: synod.primitive.v1.Event.election:type_name -> synod.election.v1.Event
-	22, // 24: synod.primitive.v1.Event.multimap:type_name -> synod.multimap.v1.Event
-	23, // 25: synod.primitive.v1.Event.hash:type_name -> synod.hash.v1.Event
-	24, // 26: synod.primitive.v1.Event.list:type_name -> synod.list.v1.Event
-	25, // 27: synod.primitive.v1.Event.indexed_map:type_name -> synod.indexed_map.v1.Event
-	26, // 28: synod.primitive.v1.Event.queue:type_name -> synod.queue.v1.Event
-	27, // 29: synod.primitive.v1.Event.keyspace:type_name -> synod.keyspace.v1.Event
-	28, // 30: synod.primitive.v1.Event.stream:type_name -> synod.stream.v1.Event
-	29, // 31: synod.primitive.v1.Event.bloom:type_name -> synod.bloom.v1.Event
-	30, // 32: synod.primitive.v1.Event.hyperloglog:type_name -> synod.hyperloglog.v1.Event
-	31, // 33: synod.primitive.v1.Event.count_min:type_name -> synod.count_min.v1.Event
-	32, // 34: synod.primitive.v1.Event.top_k:type_name -> synod.top_k.v1.Event
-	33, // 35: synod.primitive.v1.Event.t_digest:type_name -> synod.t_digest.v1.Event
-	34, // 36: synod.primitive.v1.Event.objects:type_name -> synod.objects.v1.Event
-	37, // [37:37] is the sub-list for method output_type
-	37, // [37:37] is the sub-list for method input_type
-	37, // [37:37] is the sub-list for extension type_name
-	37, // [37:37] is the sub-list for extension extendee
-	0,  // [0:37] is the sub-list for field type_name
+	2,  // 18: synod.primitive.v1.Description.usage:type_name -> synod.primitive.v1.Usage
+	17, // 19: synod.primitive.v1.Event.counter:type_name -> synod.counter.v1.Event
+	18, // 20: synod.primitive.v1.Event.value:type_name -> synod.value.v1.Event
+	19, // 21: synod.primitive.v1.Event.map:type_name -> synod.map.v1.Event
+	20, // 22: synod.primitive.v1.Event.set:type_name -> synod.set.v1.Event
+	21, // 23: synod.primitive.v1.Event.lock:type_name -> synod.lock.v1.Event
+	22, // 24: synod.primitive.v1.Event.election:type_name -> synod.election.v1.Event
+	23, // 25: synod.primitive.v1.Event.multimap:type_name -> synod.multimap.v1.Event
+	24, // 26: synod.primitive.v1.Event.hash:type_name -> synod.hash.v1.Event
+	25, // 27: synod.primitive.v1.Event.list:type_name -> synod.list.v1.Event
+	26, // 28: synod.primitive.v1.Event.indexed_map:type_name -> synod.indexed_map.v1.Event
+	27, // 29: synod.primitive.v1.Event.queue:type_name -> synod.queue.v1.Event
+	28, // 30: synod.primitive.v1.Event.keyspace:type_name -> synod.keyspace.v1.Event
+	29, // 31: synod.primitive.v1.Event.stream:type_name -> synod.stream.v1.Event
+	30, // 32: synod.primitive.v1.Event.bloom:type_name -> synod.bloom.v1.Event
+	31, // 33: synod.primitive.v1.Event.hyperloglog:type_name -> synod.hyperloglog.v1.Event
+	32, // 34: synod.primitive.v1.Event.count_min:type_name -> synod.count_min.v1.Event
+	33, // 35: synod.primitive.v1.Event.top_k:type_name -> synod.top_k.v1.Event
+	34, // 36: synod.primitive.v1.Event.t_digest:type_name -> synod.t_digest.v1.Event
+	35, // 37: synod.primitive.v1.Event.objects:type_name -> synod.objects.v1.Event
+	38, // [38:38] is the sub-list for method output_type
+	38, // [38:38] is the sub-list for method input_type
+	38, // [38:38] is the sub-list for extension type_name
+	38, // [38:38] is the sub-list for extension extendee
+	0,  // [0:38] is the sub-list for field type_name
 }
 
 func init() { file_synod_primitive_v1_command_proto_init() }
@@ -1017,7 +1125,8 @@ func file_synod_primitive_v1_command_proto_init() {
 		(*Options_TDigest)(nil),
 		(*Options_Objects)(nil),
 	}
-	file_synod_primitive_v1_command_proto_msgTypes[2].OneofWrappers = []any{
+	file_synod_primitive_v1_command_proto_msgTypes[2].OneofWrappers = []any{}
+	file_synod_primitive_v1_command_proto_msgTypes[3].OneofWrappers = []any{
 		(*Event_Counter)(nil),
 		(*Event_Value)(nil),
 		(*Event_Map)(nil),
@@ -1046,7 +1155,7 @@ func file_synod_primitive_v1_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_synod_primitive_v1_command_proto_rawDesc), len(file_synod_primitive_v1_command_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   3,
+			NumMessages:   4,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1567,6 +1567,7 @@ type Primitive struct {
 	Name          string                 `protobuf:"bytes,5,opt,name=name,proto3" json:"name,omitempty"`
 	Partitions    []uint32               `protobuf:"varint,6,rep,packed,name=partitions,proto3" json:"partitions,omitempty"`
 	Options       *commandpb.Options     `protobuf:"bytes,7,opt,name=options,proto3" json:"options,omitempty"`
+	Usage         *commandpb.Usage       `protobuf:"bytes,8,opt,name=usage,proto3" json:"usage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1646,6 +1647,13 @@ func (x *Primitive) GetPartitions() []uint32 {
 func (x *Primitive) GetOptions() *commandpb.Options {
 	if x != nil {
 		return x.Options
+	}
+	return nil
+}
+
+func (x *Primitive) GetUsage() *commandpb.Usage {
+	if x != nil {
+		return x.Usage
 	}
 	return nil
 }
@@ -1766,7 +1774,7 @@ const file_synod_controller_v1_controller_proto_rawDesc = "" +
 	"\vapplication\x18\x03 \x01(\tR\vapplication\x12\x12\n" +
 	"\x04kind\x18\x04 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x05 \x01(\tR\x04name\"\x19\n" +
-	"\x17DeletePrimitiveResponse\"\xe0\x01\n" +
+	"\x17DeletePrimitiveResponse\"\x91\x02\n" +
 	"\tPrimitive\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12 \n" +
@@ -1776,7 +1784,8 @@ const file_synod_controller_v1_controller_proto_rawDesc = "" +
 	"\n" +
 	"partitions\x18\x06 \x03(\rR\n" +
 	"partitions\x125\n" +
-	"\aoptions\x18\a \x01(\v2\x1b.synod.primitive.v1.OptionsR\aoptions*f\n" +
+	"\aoptions\x18\a \x01(\v2\x1b.synod.primitive.v1.OptionsR\aoptions\x12/\n" +
+	"\x05usage\x18\b \x01(\v2\x19.synod.primitive.v1.UsageR\x05usage*f\n" +
 	"\x04Role\x12\x14\n" +
 	"\x10ROLE_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vROLE_LEADER\x10\x01\x12\x11\n" +
@@ -1840,6 +1849,7 @@ var file_synod_controller_v1_controller_proto_goTypes = []any{
 	(*DeletePrimitiveResponse)(nil),     // 24: synod.controller.v1.DeletePrimitiveResponse
 	(*Primitive)(nil),                   // 25: synod.controller.v1.Primitive
 	(*commandpb.Options)(nil),           // 26: synod.primitive.v1.Options
+	(*commandpb.Usage)(nil),             // 27: synod.primitive.v1.Usage
 }
 var file_synod_controller_v1_controller_proto_depIdxs = []int32{
 	13, // 0: synod.controller.v1.ListGroupsResponse.groups:type_name -> synod.controller.v1.Group
@@ -1852,33 +1862,34 @@ var file_synod_controller_v1_controller_proto_depIdxs = []int32{
 	0,  // 7: synod.controller.v1.Member.role:type_name -> synod.controller.v1.Role
 	25, // 8: synod.controller.v1.ListPrimitivesResponse.primitives:type_name -> synod.controller.v1.Primitive
 	26, // 9: synod.controller.v1.Primitive.options:type_name -> synod.primitive.v1.Options
-	1,  // 10: synod.controller.v1.Controller.ListGroups:input_type -> synod.controller.v1.ListGroupsRequest
-	3,  // 11: synod.controller.v1.Controller.GetGroup:input_type -> synod.controller.v1.GetGroupRequest
-	4,  // 12: synod.controller.v1.Controller.WatchGroups:input_type -> synod.controller.v1.WatchGroupsRequest
-	6,  // 13: synod.controller.v1.Controller.CreateGroup:input_type -> synod.controller.v1.CreateGroupRequest
-	7,  // 14: synod.controller.v1.Controller.DeleteGroup:input_type -> synod.controller.v1.DeleteGroupRequest
-	9,  // 15: synod.controller.v1.Controller.GetAdminCertificate:input_type -> synod.controller.v1.GetAdminCertificateRequest
-	11, // 16: synod.controller.v1.Controller.GetGrant:input_type -> synod.controller.v1.GetGrantRequest
-	19, // 17: synod.controller.v1.Controller.ListPrimitives:input_type -> synod.controller.v1.ListPrimitivesRequest
-	21, // 18: synod.controller.v1.Controller.GetPrimitive:input_type -> synod.controller.v1.GetPrimitiveRequest
-	22, // 19: synod.controller.v1.Controller.CreatePrimitive:input_type -> synod.controller.v1.CreatePrimitiveRequest
-	23, // 20: synod.controller.v1.Controller.DeletePrimitive:input_type -> synod.controller.v1.DeletePrimitiveRequest
-	2,  // 21: synod.controller.v1.Controller.ListGroups:output_type -> synod.controller.v1.ListGroupsResponse
-	13, // 22: synod.controller.v1.Controller.GetGroup:output_type -> synod.controller.v1.Group
-	5,  // 23: synod.controller.v1.Controller.WatchGroups:output_type -> synod.controller.v1.WatchGroupsResponse
-	13, // 24: synod.controller.v1.Controller.CreateGroup:output_type -> synod.controller.v1.Group
-	8,  // 25: synod.controller.v1.Controller.DeleteGroup:output_type -> synod.controller.v1.DeleteGroupResponse
-	10, // 26: synod.controller.v1.Controller.GetAdminCertificate:output_type -> synod.controller.v1.GetAdminCertificateResponse
-	12, // 27: synod.controller.v1.Controller.GetGrant:output_type -> synod.controller.v1.GetGrantResponse
-	20, // 28: synod.controller.v1.Controller.ListPrimitives:output_type -> synod.controller.v1.ListPrimitivesResponse
-	25, // 29: synod.controller.v1.Controller.GetPrimitive:output_type -> synod.controller.v1.Primitive
-	25, // 30: synod.controller.v1.Controller.CreatePrimitive:output_type -> synod.controller.v1.Primitive
-	24, // 31: synod.controller.v1.Controller.DeletePrimitive:output_type -> synod.controller.v1.DeletePrimitiveResponse
-	21, // [21:32] is the sub-list for method output_type
-	10, // [10:21] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	27, // 10: synod.controller.v1.Primitive.usage:type_name -> synod.primitive.v1.Usage
+	1,  // 11: synod.controller.v1.Controller.ListGroups:input_type -> synod.controller.v1.ListGroupsRequest
+	3,  // 12: synod.controller.v1.Controller.GetGroup:input_type -> synod.controller.v1.GetGroupRequest
+	4,  // 13: synod.controller.v1.Controller.WatchGroups:input_type -> synod.controller.v1.WatchGroupsRequest
+	6,  // 14: synod.controller.v1.Controller.CreateGroup:input_type -> synod.controller.v1.CreateGroupRequest
+	7,  // 15: synod.controller.v1.Controller.DeleteGroup:input_type -> synod.controller.v1.DeleteGroupRequest
+	9,  // 16: synod.controller.v1.Controller.GetAdminCertificate:input_type -> synod.controller.v1.GetAdminCertificateRequest
+	11, // 17: synod.controller.v1.Controller.GetGrant:input_type -> synod.controller.v1.GetGrantRequest
+	19, // 18: synod.controller.v1.Controller.ListPrimitives:input_type -> synod.controller.v1.ListPrimitivesRequest
+	21, // 19: synod.controller.v1.Controller.GetPrimitive:input_type -> synod.controller.v1.GetPrimitiveRequest
+	22, // 20: synod.controller.v1.Controller.CreatePrimitive:input_type -> synod.controller.v1.CreatePrimitiveRequest
+	23, // 21: synod.controller.v1.Controller.DeletePrimitive:input_type -> synod.controller.v1.DeletePrimitiveRequest
+	2,  // 22: synod.controller.v1.Controller.ListGroups:output_type -> synod.controller.v1.ListGroupsResponse
+	13, // 23: synod.controller.v1.Controller.GetGroup:output_type -> synod.controller.v1.Group
+	5,  // 24: synod.controller.v1.Controller.WatchGroups:output_type -> synod.controller.v1.WatchGroupsResponse
+	13, // 25: synod.controller.v1.Controller.CreateGroup:output_type -> synod.controller.v1.Group
+	8,  // 26: synod.controller.v1.Controller.DeleteGroup:output_type -> synod.controller.v1.DeleteGroupResponse
+	10, // 27: synod.controller.v1.Controller.GetAdminCertificate:output_type -> synod.controller.v1.GetAdminCertificateResponse
+	12, // 28: synod.controller.v1.Controller.GetGrant:output_type -> synod.controller.v1.GetGrantResponse
+	20, // 29: synod.controller.v1.Controller.ListPrimitives:output_type -> synod.controller.v1.ListPrimitivesResponse
+	25, // 30: synod.controller.v1.Controller.GetPrimitive:output_type -> synod.controller.v1.Primitive
+	25, // 31: synod.controller.v1.Controller.CreatePrimitive:output_type -> synod.controller.v1.Primitive
+	24, // 32: synod.controller.v1.Controller.DeletePrimitive:output_type -> synod.controller.v1.DeletePrimitiveResponse
+	22, // [22:33] is the sub-list for method output_type
+	11, // [11:22] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_synod_controller_v1_controller_proto_init() }

@@ -80,7 +80,7 @@ func (x CombineRequest_Operation) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use CombineRequest_Operation.Descriptor instead.
 func (CombineRequest_Operation) EnumDescriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{16, 0}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{17, 0}
 }
 
 type DescribeRequest struct {
@@ -183,6 +183,7 @@ type ListPrimitivesRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
 	Application   string                 `protobuf:"bytes,2,opt,name=application,proto3" json:"application,omitempty"`
+	WithUsage     bool                   `protobuf:"varint,3,opt,name=with_usage,json=withUsage,proto3" json:"with_usage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -229,6 +230,13 @@ func (x *ListPrimitivesRequest) GetApplication() string {
 		return x.Application
 	}
 	return ""
+}
+
+func (x *ListPrimitivesRequest) GetWithUsage() bool {
+	if x != nil {
+		return x.WithUsage
+	}
+	return false
 }
 
 type ListPrimitivesResponse struct {
@@ -327,6 +335,66 @@ func (x *WholeRequest) GetKind() typespb.Kind {
 	return typespb.Kind(0)
 }
 
+type TtlRequest struct {
+	state         protoimpl.MessageState          `protogen:"open.v1"`
+	Primitive     *primitivepb.PrimitiveReference `protobuf:"bytes,1,opt,name=primitive,proto3" json:"primitive,omitempty"`
+	Kind          typespb.Kind                    `protobuf:"varint,2,opt,name=kind,proto3,enum=synod.types.v1.Kind" json:"kind,omitempty"`
+	Ttl           *primitivepb.TtlRequest         `protobuf:"bytes,3,opt,name=ttl,proto3" json:"ttl,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TtlRequest) Reset() {
+	*x = TtlRequest{}
+	mi := &file_synod_group_v1_group_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TtlRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TtlRequest) ProtoMessage() {}
+
+func (x *TtlRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_synod_group_v1_group_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TtlRequest.ProtoReflect.Descriptor instead.
+func (*TtlRequest) Descriptor() ([]byte, []int) {
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *TtlRequest) GetPrimitive() *primitivepb.PrimitiveReference {
+	if x != nil {
+		return x.Primitive
+	}
+	return nil
+}
+
+func (x *TtlRequest) GetKind() typespb.Kind {
+	if x != nil {
+		return x.Kind
+	}
+	return typespb.Kind(0)
+}
+
+func (x *TtlRequest) GetTtl() *primitivepb.TtlRequest {
+	if x != nil {
+		return x.Ttl
+	}
+	return nil
+}
+
 type ConfigureRequest struct {
 	state         protoimpl.MessageState          `protogen:"open.v1"`
 	Primitive     *primitivepb.PrimitiveReference `protobuf:"bytes,1,opt,name=primitive,proto3" json:"primitive,omitempty"`
@@ -338,7 +406,7 @@ type ConfigureRequest struct {
 
 func (x *ConfigureRequest) Reset() {
 	*x = ConfigureRequest{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[5]
+	mi := &file_synod_group_v1_group_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -350,7 +418,7 @@ func (x *ConfigureRequest) String() string {
 func (*ConfigureRequest) ProtoMessage() {}
 
 func (x *ConfigureRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[5]
+	mi := &file_synod_group_v1_group_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -363,7 +431,7 @@ func (x *ConfigureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureRequest.ProtoReflect.Descriptor instead.
 func (*ConfigureRequest) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{5}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ConfigureRequest) GetPrimitive() *primitivepb.PrimitiveReference {
@@ -396,7 +464,7 @@ type ConfigureResponse struct {
 
 func (x *ConfigureResponse) Reset() {
 	*x = ConfigureResponse{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[6]
+	mi := &file_synod_group_v1_group_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -408,7 +476,7 @@ func (x *ConfigureResponse) String() string {
 func (*ConfigureResponse) ProtoMessage() {}
 
 func (x *ConfigureResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[6]
+	mi := &file_synod_group_v1_group_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -421,7 +489,7 @@ func (x *ConfigureResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureResponse.ProtoReflect.Descriptor instead.
 func (*ConfigureResponse) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{6}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ConfigureResponse) GetCreated() bool {
@@ -440,7 +508,7 @@ type GetOptionsResponse struct {
 
 func (x *GetOptionsResponse) Reset() {
 	*x = GetOptionsResponse{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[7]
+	mi := &file_synod_group_v1_group_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -452,7 +520,7 @@ func (x *GetOptionsResponse) String() string {
 func (*GetOptionsResponse) ProtoMessage() {}
 
 func (x *GetOptionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[7]
+	mi := &file_synod_group_v1_group_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -465,7 +533,7 @@ func (x *GetOptionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetOptionsResponse.ProtoReflect.Descriptor instead.
 func (*GetOptionsResponse) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{7}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *GetOptionsResponse) GetOptions() *commandpb.Options {
@@ -484,7 +552,7 @@ type DeleteResponse struct {
 
 func (x *DeleteResponse) Reset() {
 	*x = DeleteResponse{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[8]
+	mi := &file_synod_group_v1_group_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -496,7 +564,7 @@ func (x *DeleteResponse) String() string {
 func (*DeleteResponse) ProtoMessage() {}
 
 func (x *DeleteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[8]
+	mi := &file_synod_group_v1_group_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -509,7 +577,7 @@ func (x *DeleteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteResponse.ProtoReflect.Descriptor instead.
 func (*DeleteResponse) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{8}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *DeleteResponse) GetDeleted() bool {
@@ -528,7 +596,7 @@ type LenResponse struct {
 
 func (x *LenResponse) Reset() {
 	*x = LenResponse{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[9]
+	mi := &file_synod_group_v1_group_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -540,7 +608,7 @@ func (x *LenResponse) String() string {
 func (*LenResponse) ProtoMessage() {}
 
 func (x *LenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[9]
+	mi := &file_synod_group_v1_group_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -553,7 +621,7 @@ func (x *LenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LenResponse.ProtoReflect.Descriptor instead.
 func (*LenResponse) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{9}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *LenResponse) GetLen() uint64 {
@@ -572,7 +640,7 @@ type ClearResponse struct {
 
 func (x *ClearResponse) Reset() {
 	*x = ClearResponse{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[10]
+	mi := &file_synod_group_v1_group_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -584,7 +652,7 @@ func (x *ClearResponse) String() string {
 func (*ClearResponse) ProtoMessage() {}
 
 func (x *ClearResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[10]
+	mi := &file_synod_group_v1_group_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -597,7 +665,7 @@ func (x *ClearResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClearResponse.ProtoReflect.Descriptor instead.
 func (*ClearResponse) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{10}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ClearResponse) GetRemoved() uint64 {
@@ -622,7 +690,7 @@ type ListRequest struct {
 
 func (x *ListRequest) Reset() {
 	*x = ListRequest{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[11]
+	mi := &file_synod_group_v1_group_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -634,7 +702,7 @@ func (x *ListRequest) String() string {
 func (*ListRequest) ProtoMessage() {}
 
 func (x *ListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[11]
+	mi := &file_synod_group_v1_group_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -647,7 +715,7 @@ func (x *ListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRequest.ProtoReflect.Descriptor instead.
 func (*ListRequest) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{11}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ListRequest) GetPrimitive() *primitivepb.PrimitiveReference {
@@ -709,7 +777,7 @@ type ListResponse struct {
 
 func (x *ListResponse) Reset() {
 	*x = ListResponse{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[12]
+	mi := &file_synod_group_v1_group_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -721,7 +789,7 @@ func (x *ListResponse) String() string {
 func (*ListResponse) ProtoMessage() {}
 
 func (x *ListResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[12]
+	mi := &file_synod_group_v1_group_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -734,7 +802,7 @@ func (x *ListResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListResponse.ProtoReflect.Descriptor instead.
 func (*ListResponse) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{12}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ListResponse) GetEntries() []*mappb.Entry {
@@ -760,7 +828,7 @@ type Cursor struct {
 
 func (x *Cursor) Reset() {
 	*x = Cursor{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[13]
+	mi := &file_synod_group_v1_group_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -772,7 +840,7 @@ func (x *Cursor) String() string {
 func (*Cursor) ProtoMessage() {}
 
 func (x *Cursor) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[13]
+	mi := &file_synod_group_v1_group_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -785,7 +853,7 @@ func (x *Cursor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cursor.ProtoReflect.Descriptor instead.
 func (*Cursor) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{13}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Cursor) GetPositions() map[uint32]uint64 {
@@ -808,7 +876,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[14]
+	mi := &file_synod_group_v1_group_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -820,7 +888,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[14]
+	mi := &file_synod_group_v1_group_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -833,7 +901,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{14}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *WatchRequest) GetPrimitive() *primitivepb.PrimitiveReference {
@@ -883,7 +951,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[15]
+	mi := &file_synod_group_v1_group_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -895,7 +963,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[15]
+	mi := &file_synod_group_v1_group_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -908,7 +976,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{15}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *WatchResponse) GetCursor() *Cursor {
@@ -951,7 +1019,7 @@ type CombineRequest struct {
 
 func (x *CombineRequest) Reset() {
 	*x = CombineRequest{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[16]
+	mi := &file_synod_group_v1_group_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -963,7 +1031,7 @@ func (x *CombineRequest) String() string {
 func (*CombineRequest) ProtoMessage() {}
 
 func (x *CombineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[16]
+	mi := &file_synod_group_v1_group_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -976,7 +1044,7 @@ func (x *CombineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CombineRequest.ProtoReflect.Descriptor instead.
 func (*CombineRequest) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{16}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *CombineRequest) GetPrimitive() *primitivepb.PrimitiveReference {
@@ -1016,7 +1084,7 @@ type CombineResponse struct {
 
 func (x *CombineResponse) Reset() {
 	*x = CombineResponse{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[17]
+	mi := &file_synod_group_v1_group_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1028,7 +1096,7 @@ func (x *CombineResponse) String() string {
 func (*CombineResponse) ProtoMessage() {}
 
 func (x *CombineResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[17]
+	mi := &file_synod_group_v1_group_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1041,7 +1109,7 @@ func (x *CombineResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CombineResponse.ProtoReflect.Descriptor instead.
 func (*CombineResponse) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{17}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *CombineResponse) GetValues() []string {
@@ -1064,7 +1132,7 @@ type FollowRequest struct {
 
 func (x *FollowRequest) Reset() {
 	*x = FollowRequest{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[18]
+	mi := &file_synod_group_v1_group_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1076,7 +1144,7 @@ func (x *FollowRequest) String() string {
 func (*FollowRequest) ProtoMessage() {}
 
 func (x *FollowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[18]
+	mi := &file_synod_group_v1_group_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1089,7 +1157,7 @@ func (x *FollowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowRequest.ProtoReflect.Descriptor instead.
 func (*FollowRequest) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{18}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *FollowRequest) GetPrimitive() *primitivepb.PrimitiveReference {
@@ -1142,7 +1210,7 @@ type AcquireAllRequest struct {
 
 func (x *AcquireAllRequest) Reset() {
 	*x = AcquireAllRequest{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[19]
+	mi := &file_synod_group_v1_group_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1154,7 +1222,7 @@ func (x *AcquireAllRequest) String() string {
 func (*AcquireAllRequest) ProtoMessage() {}
 
 func (x *AcquireAllRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[19]
+	mi := &file_synod_group_v1_group_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1167,7 +1235,7 @@ func (x *AcquireAllRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcquireAllRequest.ProtoReflect.Descriptor instead.
 func (*AcquireAllRequest) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{19}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *AcquireAllRequest) GetPrimitive() *primitivepb.PrimitiveReference {
@@ -1228,7 +1296,7 @@ type AcquireAllResponse struct {
 
 func (x *AcquireAllResponse) Reset() {
 	*x = AcquireAllResponse{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[20]
+	mi := &file_synod_group_v1_group_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1240,7 +1308,7 @@ func (x *AcquireAllResponse) String() string {
 func (*AcquireAllResponse) ProtoMessage() {}
 
 func (x *AcquireAllResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[20]
+	mi := &file_synod_group_v1_group_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1253,7 +1321,7 @@ func (x *AcquireAllResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcquireAllResponse.ProtoReflect.Descriptor instead.
 func (*AcquireAllResponse) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{20}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *AcquireAllResponse) GetFences() []uint64 {
@@ -1274,7 +1342,7 @@ type PutObjectRequest struct {
 
 func (x *PutObjectRequest) Reset() {
 	*x = PutObjectRequest{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[21]
+	mi := &file_synod_group_v1_group_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1286,7 +1354,7 @@ func (x *PutObjectRequest) String() string {
 func (*PutObjectRequest) ProtoMessage() {}
 
 func (x *PutObjectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[21]
+	mi := &file_synod_group_v1_group_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1299,7 +1367,7 @@ func (x *PutObjectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutObjectRequest.ProtoReflect.Descriptor instead.
 func (*PutObjectRequest) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{21}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *PutObjectRequest) GetObject() *objectspb.CommitRequest {
@@ -1333,7 +1401,7 @@ type GetObjectRequest struct {
 
 func (x *GetObjectRequest) Reset() {
 	*x = GetObjectRequest{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[22]
+	mi := &file_synod_group_v1_group_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1345,7 +1413,7 @@ func (x *GetObjectRequest) String() string {
 func (*GetObjectRequest) ProtoMessage() {}
 
 func (x *GetObjectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[22]
+	mi := &file_synod_group_v1_group_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1358,7 +1426,7 @@ func (x *GetObjectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetObjectRequest.ProtoReflect.Descriptor instead.
 func (*GetObjectRequest) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{22}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *GetObjectRequest) GetPrimitive() *primitivepb.PrimitiveReference {
@@ -1385,7 +1453,7 @@ type GetObjectResponse struct {
 
 func (x *GetObjectResponse) Reset() {
 	*x = GetObjectResponse{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[23]
+	mi := &file_synod_group_v1_group_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1397,7 +1465,7 @@ func (x *GetObjectResponse) String() string {
 func (*GetObjectResponse) ProtoMessage() {}
 
 func (x *GetObjectResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[23]
+	mi := &file_synod_group_v1_group_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1410,7 +1478,7 @@ func (x *GetObjectResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetObjectResponse.ProtoReflect.Descriptor instead.
 func (*GetObjectResponse) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{23}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *GetObjectResponse) GetObject() *objectspb.Object {
@@ -1442,7 +1510,7 @@ type ConsumeRequest struct {
 
 func (x *ConsumeRequest) Reset() {
 	*x = ConsumeRequest{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[24]
+	mi := &file_synod_group_v1_group_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1454,7 +1522,7 @@ func (x *ConsumeRequest) String() string {
 func (*ConsumeRequest) ProtoMessage() {}
 
 func (x *ConsumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[24]
+	mi := &file_synod_group_v1_group_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1467,7 +1535,7 @@ func (x *ConsumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsumeRequest.ProtoReflect.Descriptor instead.
 func (*ConsumeRequest) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{24}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ConsumeRequest) GetSource() isConsumeRequest_Source {
@@ -1535,7 +1603,7 @@ type ConsumeResponse struct {
 
 func (x *ConsumeResponse) Reset() {
 	*x = ConsumeResponse{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[25]
+	mi := &file_synod_group_v1_group_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1547,7 +1615,7 @@ func (x *ConsumeResponse) String() string {
 func (*ConsumeResponse) ProtoMessage() {}
 
 func (x *ConsumeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[25]
+	mi := &file_synod_group_v1_group_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1560,7 +1628,7 @@ func (x *ConsumeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsumeResponse.ProtoReflect.Descriptor instead.
 func (*ConsumeResponse) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{25}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ConsumeResponse) GetMessages() []*queuepb.Message {
@@ -1587,7 +1655,7 @@ type KeepAliveRequest struct {
 
 func (x *KeepAliveRequest) Reset() {
 	*x = KeepAliveRequest{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[26]
+	mi := &file_synod_group_v1_group_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1599,7 +1667,7 @@ func (x *KeepAliveRequest) String() string {
 func (*KeepAliveRequest) ProtoMessage() {}
 
 func (x *KeepAliveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[26]
+	mi := &file_synod_group_v1_group_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1612,7 +1680,7 @@ func (x *KeepAliveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepAliveRequest.ProtoReflect.Descriptor instead.
 func (*KeepAliveRequest) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{26}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *KeepAliveRequest) GetPrimitive() *primitivepb.PrimitiveReference {
@@ -1637,7 +1705,7 @@ type KeepAliveResponse struct {
 
 func (x *KeepAliveResponse) Reset() {
 	*x = KeepAliveResponse{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[27]
+	mi := &file_synod_group_v1_group_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1649,7 +1717,7 @@ func (x *KeepAliveResponse) String() string {
 func (*KeepAliveResponse) ProtoMessage() {}
 
 func (x *KeepAliveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[27]
+	mi := &file_synod_group_v1_group_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1662,7 +1730,7 @@ func (x *KeepAliveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepAliveResponse.ProtoReflect.Descriptor instead.
 func (*KeepAliveResponse) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{27}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{28}
 }
 
 type CloseSessionRequest struct {
@@ -1675,7 +1743,7 @@ type CloseSessionRequest struct {
 
 func (x *CloseSessionRequest) Reset() {
 	*x = CloseSessionRequest{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[28]
+	mi := &file_synod_group_v1_group_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1687,7 +1755,7 @@ func (x *CloseSessionRequest) String() string {
 func (*CloseSessionRequest) ProtoMessage() {}
 
 func (x *CloseSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[28]
+	mi := &file_synod_group_v1_group_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1700,7 +1768,7 @@ func (x *CloseSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSessionRequest.ProtoReflect.Descriptor instead.
 func (*CloseSessionRequest) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{28}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *CloseSessionRequest) GetPrimitive() *primitivepb.PrimitiveReference {
@@ -1725,7 +1793,7 @@ type CloseSessionResponse struct {
 
 func (x *CloseSessionResponse) Reset() {
 	*x = CloseSessionResponse{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[29]
+	mi := &file_synod_group_v1_group_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1737,7 +1805,7 @@ func (x *CloseSessionResponse) String() string {
 func (*CloseSessionResponse) ProtoMessage() {}
 
 func (x *CloseSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[29]
+	mi := &file_synod_group_v1_group_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1750,7 +1818,7 @@ func (x *CloseSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSessionResponse.ProtoReflect.Descriptor instead.
 func (*CloseSessionResponse) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{29}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{30}
 }
 
 type BatchRequest struct {
@@ -1763,7 +1831,7 @@ type BatchRequest struct {
 
 func (x *BatchRequest) Reset() {
 	*x = BatchRequest{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[30]
+	mi := &file_synod_group_v1_group_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1775,7 +1843,7 @@ func (x *BatchRequest) String() string {
 func (*BatchRequest) ProtoMessage() {}
 
 func (x *BatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[30]
+	mi := &file_synod_group_v1_group_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1788,7 +1856,7 @@ func (x *BatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchRequest.ProtoReflect.Descriptor instead.
 func (*BatchRequest) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{30}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *BatchRequest) GetCalls() []*Call {
@@ -1822,7 +1890,7 @@ type Call struct {
 
 func (x *Call) Reset() {
 	*x = Call{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[31]
+	mi := &file_synod_group_v1_group_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1834,7 +1902,7 @@ func (x *Call) String() string {
 func (*Call) ProtoMessage() {}
 
 func (x *Call) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[31]
+	mi := &file_synod_group_v1_group_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1847,7 +1915,7 @@ func (x *Call) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Call.ProtoReflect.Descriptor instead.
 func (*Call) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{31}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Call) GetTag() uint64 {
@@ -1922,7 +1990,7 @@ type BatchResponse struct {
 
 func (x *BatchResponse) Reset() {
 	*x = BatchResponse{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[32]
+	mi := &file_synod_group_v1_group_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1934,7 +2002,7 @@ func (x *BatchResponse) String() string {
 func (*BatchResponse) ProtoMessage() {}
 
 func (x *BatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[32]
+	mi := &file_synod_group_v1_group_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1947,7 +2015,7 @@ func (x *BatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchResponse.ProtoReflect.Descriptor instead.
 func (*BatchResponse) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{32}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *BatchResponse) GetResults() []*CallResult {
@@ -1968,7 +2036,7 @@ type CallResult struct {
 
 func (x *CallResult) Reset() {
 	*x = CallResult{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[33]
+	mi := &file_synod_group_v1_group_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1980,7 +2048,7 @@ func (x *CallResult) String() string {
 func (*CallResult) ProtoMessage() {}
 
 func (x *CallResult) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[33]
+	mi := &file_synod_group_v1_group_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1993,7 +2061,7 @@ func (x *CallResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallResult.ProtoReflect.Descriptor instead.
 func (*CallResult) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{33}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *CallResult) GetTag() uint64 {
@@ -2027,7 +2095,7 @@ type AcquireAllRequest_Wanted struct {
 
 func (x *AcquireAllRequest_Wanted) Reset() {
 	*x = AcquireAllRequest_Wanted{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[35]
+	mi := &file_synod_group_v1_group_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2039,7 +2107,7 @@ func (x *AcquireAllRequest_Wanted) String() string {
 func (*AcquireAllRequest_Wanted) ProtoMessage() {}
 
 func (x *AcquireAllRequest_Wanted) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[35]
+	mi := &file_synod_group_v1_group_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2052,7 +2120,7 @@ func (x *AcquireAllRequest_Wanted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcquireAllRequest_Wanted.ProtoReflect.Descriptor instead.
 func (*AcquireAllRequest_Wanted) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{19, 0}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{20, 0}
 }
 
 func (x *AcquireAllRequest_Wanted) GetName() string {
@@ -2080,17 +2148,24 @@ const file_synod_group_v1_group_proto_rawDesc = "" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1e\n" +
 	"\n" +
 	"partitions\x18\x02 \x01(\rR\n" +
-	"partitions\"O\n" +
+	"partitions\"n\n" +
 	"\x15ListPrimitivesRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12 \n" +
-	"\vapplication\x18\x02 \x01(\tR\vapplication\"Y\n" +
+	"\vapplication\x18\x02 \x01(\tR\vapplication\x12\x1d\n" +
+	"\n" +
+	"with_usage\x18\x03 \x01(\bR\twithUsage\"Y\n" +
 	"\x16ListPrimitivesResponse\x12?\n" +
 	"\n" +
 	"primitives\x18\x01 \x03(\v2\x1f.synod.primitive.v1.DescriptionR\n" +
 	"primitives\"~\n" +
 	"\fWholeRequest\x12D\n" +
 	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12(\n" +
-	"\x04kind\x18\x02 \x01(\x0e2\x14.synod.types.v1.KindR\x04kind\"\xb9\x01\n" +
+	"\x04kind\x18\x02 \x01(\x0e2\x14.synod.types.v1.KindR\x04kind\"\xae\x01\n" +
+	"\n" +
+	"TtlRequest\x12D\n" +
+	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12(\n" +
+	"\x04kind\x18\x02 \x01(\x0e2\x14.synod.types.v1.KindR\x04kind\x120\n" +
+	"\x03ttl\x18\x03 \x01(\v2\x1e.synod.primitive.v1.TtlRequestR\x03ttl\"\xb9\x01\n" +
 	"\x10ConfigureRequest\x12D\n" +
 	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12(\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x14.synod.types.v1.KindR\x04kind\x125\n" +
@@ -2218,7 +2293,7 @@ const file_synod_group_v1_group_proto_rawDesc = "" +
 	"CallResult\x12\x10\n" +
 	"\x03tag\x18\x01 \x01(\x04R\x03tag\x12\x1a\n" +
 	"\bresponse\x18\x02 \x01(\fR\bresponse\x12+\n" +
-	"\x05error\x18\x03 \x01(\v2\x15.synod.types.v1.ErrorR\x05error2\xe2\v\n" +
+	"\x05error\x18\x03 \x01(\v2\x15.synod.types.v1.ErrorR\x05error2\xa6\f\n" +
 	"\x05Group\x12M\n" +
 	"\bDescribe\x12\x1f.synod.group.v1.DescribeRequest\x1a .synod.group.v1.DescribeResponse\x12a\n" +
 	"\x0eListPrimitives\x12%.synod.group.v1.ListPrimitivesRequest\x1a&.synod.group.v1.ListPrimitivesResponse0\x01\x12P\n" +
@@ -2228,7 +2303,8 @@ const file_synod_group_v1_group_proto_rawDesc = "" +
 	"\x06Delete\x12\x1c.synod.group.v1.WholeRequest\x1a\x1e.synod.group.v1.DeleteResponse\x12@\n" +
 	"\x03Len\x12\x1c.synod.group.v1.WholeRequest\x1a\x1b.synod.group.v1.LenResponse\x12D\n" +
 	"\x05Clear\x12\x1c.synod.group.v1.WholeRequest\x1a\x1d.synod.group.v1.ClearResponse\x12H\n" +
-	"\x05Stats\x12\x1c.synod.group.v1.WholeRequest\x1a!.synod.primitive.v1.StatsResponse\x12C\n" +
+	"\x05Stats\x12\x1c.synod.group.v1.WholeRequest\x1a!.synod.primitive.v1.StatsResponse\x12B\n" +
+	"\x03Ttl\x12\x1a.synod.group.v1.TtlRequest\x1a\x1f.synod.primitive.v1.TtlResponse\x12C\n" +
 	"\x04List\x12\x1b.synod.group.v1.ListRequest\x1a\x1c.synod.group.v1.ListResponse0\x01\x12F\n" +
 	"\x05Watch\x12\x1c.synod.group.v1.WatchRequest\x1a\x1d.synod.group.v1.WatchResponse0\x01\x12L\n" +
 	"\aCombine\x12\x1e.synod.group.v1.CombineRequest\x1a\x1f.synod.group.v1.CombineResponse0\x01\x12M\n" +
@@ -2255,7 +2331,7 @@ func file_synod_group_v1_group_proto_rawDescGZIP() []byte {
 }
 
 var file_synod_group_v1_group_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_synod_group_v1_group_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
+var file_synod_group_v1_group_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
 var file_synod_group_v1_group_proto_goTypes = []any{
 	(CombineRequest_Operation)(0),          // 0: synod.group.v1.CombineRequest.Operation
 	(*DescribeRequest)(nil),                // 1: synod.group.v1.DescribeRequest
@@ -2263,134 +2339,142 @@ var file_synod_group_v1_group_proto_goTypes = []any{
 	(*ListPrimitivesRequest)(nil),          // 3: synod.group.v1.ListPrimitivesRequest
 	(*ListPrimitivesResponse)(nil),         // 4: synod.group.v1.ListPrimitivesResponse
 	(*WholeRequest)(nil),                   // 5: synod.group.v1.WholeRequest
-	(*ConfigureRequest)(nil),               // 6: synod.group.v1.ConfigureRequest
-	(*ConfigureResponse)(nil),              // 7: synod.group.v1.ConfigureResponse
-	(*GetOptionsResponse)(nil),             // 8: synod.group.v1.GetOptionsResponse
-	(*DeleteResponse)(nil),                 // 9: synod.group.v1.DeleteResponse
-	(*LenResponse)(nil),                    // 10: synod.group.v1.LenResponse
-	(*ClearResponse)(nil),                  // 11: synod.group.v1.ClearResponse
-	(*ListRequest)(nil),                    // 12: synod.group.v1.ListRequest
-	(*ListResponse)(nil),                   // 13: synod.group.v1.ListResponse
-	(*Cursor)(nil),                         // 14: synod.group.v1.Cursor
-	(*WatchRequest)(nil),                   // 15: synod.group.v1.WatchRequest
-	(*WatchResponse)(nil),                  // 16: synod.group.v1.WatchResponse
-	(*CombineRequest)(nil),                 // 17: synod.group.v1.CombineRequest
-	(*CombineResponse)(nil),                // 18: synod.group.v1.CombineResponse
-	(*FollowRequest)(nil),                  // 19: synod.group.v1.FollowRequest
-	(*AcquireAllRequest)(nil),              // 20: synod.group.v1.AcquireAllRequest
-	(*AcquireAllResponse)(nil),             // 21: synod.group.v1.AcquireAllResponse
-	(*PutObjectRequest)(nil),               // 22: synod.group.v1.PutObjectRequest
-	(*GetObjectRequest)(nil),               // 23: synod.group.v1.GetObjectRequest
-	(*GetObjectResponse)(nil),              // 24: synod.group.v1.GetObjectResponse
-	(*ConsumeRequest)(nil),                 // 25: synod.group.v1.ConsumeRequest
-	(*ConsumeResponse)(nil),                // 26: synod.group.v1.ConsumeResponse
-	(*KeepAliveRequest)(nil),               // 27: synod.group.v1.KeepAliveRequest
-	(*KeepAliveResponse)(nil),              // 28: synod.group.v1.KeepAliveResponse
-	(*CloseSessionRequest)(nil),            // 29: synod.group.v1.CloseSessionRequest
-	(*CloseSessionResponse)(nil),           // 30: synod.group.v1.CloseSessionResponse
-	(*BatchRequest)(nil),                   // 31: synod.group.v1.BatchRequest
-	(*Call)(nil),                           // 32: synod.group.v1.Call
-	(*BatchResponse)(nil),                  // 33: synod.group.v1.BatchResponse
-	(*CallResult)(nil),                     // 34: synod.group.v1.CallResult
-	nil,                                    // 35: synod.group.v1.Cursor.PositionsEntry
-	(*AcquireAllRequest_Wanted)(nil),       // 36: synod.group.v1.AcquireAllRequest.Wanted
-	(*commandpb.Description)(nil),          // 37: synod.primitive.v1.Description
-	(*primitivepb.PrimitiveReference)(nil), // 38: synod.primitive.v1.PrimitiveReference
-	(typespb.Kind)(0),                      // 39: synod.types.v1.Kind
-	(*commandpb.Options)(nil),              // 40: synod.primitive.v1.Options
-	(*mappb.Entry)(nil),                    // 41: synod.map.v1.Entry
-	(*commandpb.Event)(nil),                // 42: synod.primitive.v1.Event
-	(*objectspb.CommitRequest)(nil),        // 43: synod.objects.v1.CommitRequest
-	(*objectspb.Object)(nil),               // 44: synod.objects.v1.Object
-	(*queuepb.ReceiveRequest)(nil),         // 45: synod.queue.v1.ReceiveRequest
-	(*streampb.FetchRequest)(nil),          // 46: synod.stream.v1.FetchRequest
-	(*queuepb.Message)(nil),                // 47: synod.queue.v1.Message
-	(*streampb.Delivery)(nil),              // 48: synod.stream.v1.Delivery
-	(*typespb.Error)(nil),                  // 49: synod.types.v1.Error
-	(lockpb.Mode)(0),                       // 50: synod.lock.v1.Mode
-	(*primitivepb.StatsResponse)(nil),      // 51: synod.primitive.v1.StatsResponse
-	(*keyspacepb.ChangesResponse)(nil),     // 52: synod.keyspace.v1.ChangesResponse
-	(*objectspb.CommitResponse)(nil),       // 53: synod.objects.v1.CommitResponse
+	(*TtlRequest)(nil),                     // 6: synod.group.v1.TtlRequest
+	(*ConfigureRequest)(nil),               // 7: synod.group.v1.ConfigureRequest
+	(*ConfigureResponse)(nil),              // 8: synod.group.v1.ConfigureResponse
+	(*GetOptionsResponse)(nil),             // 9: synod.group.v1.GetOptionsResponse
+	(*DeleteResponse)(nil),                 // 10: synod.group.v1.DeleteResponse
+	(*LenResponse)(nil),                    // 11: synod.group.v1.LenResponse
+	(*ClearResponse)(nil),                  // 12: synod.group.v1.ClearResponse
+	(*ListRequest)(nil),                    // 13: synod.group.v1.ListRequest
+	(*ListResponse)(nil),                   // 14: synod.group.v1.ListResponse
+	(*Cursor)(nil),                         // 15: synod.group.v1.Cursor
+	(*WatchRequest)(nil),                   // 16: synod.group.v1.WatchRequest
+	(*WatchResponse)(nil),                  // 17: synod.group.v1.WatchResponse
+	(*CombineRequest)(nil),                 // 18: synod.group.v1.CombineRequest
+	(*CombineResponse)(nil),                // 19: synod.group.v1.CombineResponse
+	(*FollowRequest)(nil),                  // 20: synod.group.v1.FollowRequest
+	(*AcquireAllRequest)(nil),              // 21: synod.group.v1.AcquireAllRequest
+	(*AcquireAllResponse)(nil),             // 22: synod.group.v1.AcquireAllResponse
+	(*PutObjectRequest)(nil),               // 23: synod.group.v1.PutObjectRequest
+	(*GetObjectRequest)(nil),               // 24: synod.group.v1.GetObjectRequest
+	(*GetObjectResponse)(nil),              // 25: synod.group.v1.GetObjectResponse
+	(*ConsumeRequest)(nil),                 // 26: synod.group.v1.ConsumeRequest
+	(*ConsumeResponse)(nil),                // 27: synod.group.v1.ConsumeResponse
+	(*KeepAliveRequest)(nil),               // 28: synod.group.v1.KeepAliveRequest
+	(*KeepAliveResponse)(nil),              // 29: synod.group.v1.KeepAliveResponse
+	(*CloseSessionRequest)(nil),            // 30: synod.group.v1.CloseSessionRequest
+	(*CloseSessionResponse)(nil),           // 31: synod.group.v1.CloseSessionResponse
+	(*BatchRequest)(nil),                   // 32: synod.group.v1.BatchRequest
+	(*Call)(nil),                           // 33: synod.group.v1.Call
+	(*BatchResponse)(nil),                  // 34: synod.group.v1.BatchResponse
+	(*CallResult)(nil),                     // 35: synod.group.v1.CallResult
+	nil,                                    // 36: synod.group.v1.Cursor.PositionsEntry
+	(*AcquireAllRequest_Wanted)(nil),       // 37: synod.group.v1.AcquireAllRequest.Wanted
+	(*commandpb.Description)(nil),          // 38: synod.primitive.v1.Description
+	(*primitivepb.PrimitiveReference)(nil), // 39: synod.primitive.v1.PrimitiveReference
+	(typespb.Kind)(0),                      // 40: synod.types.v1.Kind
+	(*primitivepb.TtlRequest)(nil),         // 41: synod.primitive.v1.TtlRequest
+	(*commandpb.Options)(nil),              // 42: synod.primitive.v1.Options
+	(*mappb.Entry)(nil),                    // 43: synod.map.v1.Entry
+	(*commandpb.Event)(nil),                // 44: synod.primitive.v1.Event
+	(*objectspb.CommitRequest)(nil),        // 45: synod.objects.v1.CommitRequest
+	(*objectspb.Object)(nil),               // 46: synod.objects.v1.Object
+	(*queuepb.ReceiveRequest)(nil),         // 47: synod.queue.v1.ReceiveRequest
+	(*streampb.FetchRequest)(nil),          // 48: synod.stream.v1.FetchRequest
+	(*queuepb.Message)(nil),                // 49: synod.queue.v1.Message
+	(*streampb.Delivery)(nil),              // 50: synod.stream.v1.Delivery
+	(*typespb.Error)(nil),                  // 51: synod.types.v1.Error
+	(lockpb.Mode)(0),                       // 52: synod.lock.v1.Mode
+	(*primitivepb.StatsResponse)(nil),      // 53: synod.primitive.v1.StatsResponse
+	(*primitivepb.TtlResponse)(nil),        // 54: synod.primitive.v1.TtlResponse
+	(*keyspacepb.ChangesResponse)(nil),     // 55: synod.keyspace.v1.ChangesResponse
+	(*objectspb.CommitResponse)(nil),       // 56: synod.objects.v1.CommitResponse
 }
 var file_synod_group_v1_group_proto_depIdxs = []int32{
-	37, // 0: synod.group.v1.ListPrimitivesResponse.primitives:type_name -> synod.primitive.v1.Description
-	38, // 1: synod.group.v1.WholeRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	39, // 2: synod.group.v1.WholeRequest.kind:type_name -> synod.types.v1.Kind
-	38, // 3: synod.group.v1.ConfigureRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	39, // 4: synod.group.v1.ConfigureRequest.kind:type_name -> synod.types.v1.Kind
-	40, // 5: synod.group.v1.ConfigureRequest.options:type_name -> synod.primitive.v1.Options
-	40, // 6: synod.group.v1.GetOptionsResponse.options:type_name -> synod.primitive.v1.Options
-	38, // 7: synod.group.v1.ListRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	39, // 8: synod.group.v1.ListRequest.kind:type_name -> synod.types.v1.Kind
-	41, // 9: synod.group.v1.ListResponse.entries:type_name -> synod.map.v1.Entry
-	14, // 10: synod.group.v1.ListResponse.cursor:type_name -> synod.group.v1.Cursor
-	35, // 11: synod.group.v1.Cursor.positions:type_name -> synod.group.v1.Cursor.PositionsEntry
-	38, // 12: synod.group.v1.WatchRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	39, // 13: synod.group.v1.WatchRequest.kind:type_name -> synod.types.v1.Kind
-	14, // 14: synod.group.v1.WatchRequest.after:type_name -> synod.group.v1.Cursor
-	14, // 15: synod.group.v1.WatchResponse.cursor:type_name -> synod.group.v1.Cursor
-	42, // 16: synod.group.v1.WatchResponse.events:type_name -> synod.primitive.v1.Event
-	38, // 17: synod.group.v1.CombineRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	0,  // 18: synod.group.v1.CombineRequest.operation:type_name -> synod.group.v1.CombineRequest.Operation
-	38, // 19: synod.group.v1.FollowRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	38, // 20: synod.group.v1.AcquireAllRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	36, // 21: synod.group.v1.AcquireAllRequest.locks:type_name -> synod.group.v1.AcquireAllRequest.Wanted
-	43, // 22: synod.group.v1.PutObjectRequest.object:type_name -> synod.objects.v1.CommitRequest
-	38, // 23: synod.group.v1.GetObjectRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	44, // 24: synod.group.v1.GetObjectResponse.object:type_name -> synod.objects.v1.Object
-	45, // 25: synod.group.v1.ConsumeRequest.queue:type_name -> synod.queue.v1.ReceiveRequest
-	46, // 26: synod.group.v1.ConsumeRequest.stream:type_name -> synod.stream.v1.FetchRequest
-	47, // 27: synod.group.v1.ConsumeResponse.messages:type_name -> synod.queue.v1.Message
-	48, // 28: synod.group.v1.ConsumeResponse.deliveries:type_name -> synod.stream.v1.Delivery
-	38, // 29: synod.group.v1.KeepAliveRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	38, // 30: synod.group.v1.CloseSessionRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	32, // 31: synod.group.v1.BatchRequest.calls:type_name -> synod.group.v1.Call
-	34, // 32: synod.group.v1.BatchResponse.results:type_name -> synod.group.v1.CallResult
-	49, // 33: synod.group.v1.CallResult.error:type_name -> synod.types.v1.Error
-	50, // 34: synod.group.v1.AcquireAllRequest.Wanted.mode:type_name -> synod.lock.v1.Mode
-	1,  // 35: synod.group.v1.Group.Describe:input_type -> synod.group.v1.DescribeRequest
-	3,  // 36: synod.group.v1.Group.ListPrimitives:input_type -> synod.group.v1.ListPrimitivesRequest
-	6,  // 37: synod.group.v1.Group.Configure:input_type -> synod.group.v1.ConfigureRequest
-	5,  // 38: synod.group.v1.Group.GetOptions:input_type -> synod.group.v1.WholeRequest
-	5,  // 39: synod.group.v1.Group.Delete:input_type -> synod.group.v1.WholeRequest
-	5,  // 40: synod.group.v1.Group.Len:input_type -> synod.group.v1.WholeRequest
-	5,  // 41: synod.group.v1.Group.Clear:input_type -> synod.group.v1.WholeRequest
-	5,  // 42: synod.group.v1.Group.Stats:input_type -> synod.group.v1.WholeRequest
-	12, // 43: synod.group.v1.Group.List:input_type -> synod.group.v1.ListRequest
-	15, // 44: synod.group.v1.Group.Watch:input_type -> synod.group.v1.WatchRequest
-	17, // 45: synod.group.v1.Group.Combine:input_type -> synod.group.v1.CombineRequest
-	19, // 46: synod.group.v1.Group.Follow:input_type -> synod.group.v1.FollowRequest
-	20, // 47: synod.group.v1.Group.AcquireAll:input_type -> synod.group.v1.AcquireAllRequest
-	22, // 48: synod.group.v1.Group.PutObject:input_type -> synod.group.v1.PutObjectRequest
-	23, // 49: synod.group.v1.Group.GetObject:input_type -> synod.group.v1.GetObjectRequest
-	25, // 50: synod.group.v1.Group.Consume:input_type -> synod.group.v1.ConsumeRequest
-	27, // 51: synod.group.v1.Group.KeepAlive:input_type -> synod.group.v1.KeepAliveRequest
-	29, // 52: synod.group.v1.Group.CloseSession:input_type -> synod.group.v1.CloseSessionRequest
-	31, // 53: synod.group.v1.Group.Batch:input_type -> synod.group.v1.BatchRequest
-	2,  // 54: synod.group.v1.Group.Describe:output_type -> synod.group.v1.DescribeResponse
-	4,  // 55: synod.group.v1.Group.ListPrimitives:output_type -> synod.group.v1.ListPrimitivesResponse
-	7,  // 56: synod.group.v1.Group.Configure:output_type -> synod.group.v1.ConfigureResponse
-	8,  // 57: synod.group.v1.Group.GetOptions:output_type -> synod.group.v1.GetOptionsResponse
-	9,  // 58: synod.group.v1.Group.Delete:output_type -> synod.group.v1.DeleteResponse
-	10, // 59: synod.group.v1.Group.Len:output_type -> synod.group.v1.LenResponse
-	11, // 60: synod.group.v1.Group.Clear:output_type -> synod.group.v1.ClearResponse
-	51, // 61: synod.group.v1.Group.Stats:output_type -> synod.primitive.v1.StatsResponse
-	13, // 62: synod.group.v1.Group.List:output_type -> synod.group.v1.ListResponse
-	16, // 63: synod.group.v1.Group.Watch:output_type -> synod.group.v1.WatchResponse
-	18, // 64: synod.group.v1.Group.Combine:output_type -> synod.group.v1.CombineResponse
-	52, // 65: synod.group.v1.Group.Follow:output_type -> synod.keyspace.v1.ChangesResponse
-	21, // 66: synod.group.v1.Group.AcquireAll:output_type -> synod.group.v1.AcquireAllResponse
-	53, // 67: synod.group.v1.Group.PutObject:output_type -> synod.objects.v1.CommitResponse
-	24, // 68: synod.group.v1.Group.GetObject:output_type -> synod.group.v1.GetObjectResponse
-	26, // 69: synod.group.v1.Group.Consume:output_type -> synod.group.v1.ConsumeResponse
-	28, // 70: synod.group.v1.Group.KeepAlive:output_type -> synod.group.v1.KeepAliveResponse
-	30, // 71: synod.group.v1.Group.CloseSession:output_type -> synod.group.v1.CloseSessionResponse
-	33, // 72: synod.group.v1.Group.Batch:output_type -> synod.group.v1.BatchResponse
-	54, // [54:73] is the sub-list for method output_type
-	35, // [35:54] is the sub-list for method input_type
-	35, // [35:35] is the sub-list for extension type_name
-	35, // [35:35] is the sub-list for extension extendee
-	0,  // [0:35] is the sub-list for field type_name
+	38, // 0: synod.group.v1.ListPrimitivesResponse.primitives:type_name -> synod.primitive.v1.Description
+	39, // 1: synod.group.v1.WholeRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	40, // 2: synod.group.v1.WholeRequest.kind:type_name -> synod.types.v1.Kind
+	39, // 3: synod.group.v1.TtlRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	40, // 4: synod.group.v1.TtlRequest.kind:type_name -> synod.types.v1.Kind
+	41, // 5: synod.group.v1.TtlRequest.ttl:type_name -> synod.primitive.v1.TtlRequest
+	39, // 6: synod.group.v1.ConfigureRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	40, // 7: synod.group.v1.ConfigureRequest.kind:type_name -> synod.types.v1.Kind
+	42, // 8: synod.group.v1.ConfigureRequest.options:type_name -> synod.primitive.v1.Options
+	42, // 9: synod.group.v1.GetOptionsResponse.options:type_name -> synod.primitive.v1.Options
+	39, // 10: synod.group.v1.ListRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	40, // 11: synod.group.v1.ListRequest.kind:type_name -> synod.types.v1.Kind
+	43, // 12: synod.group.v1.ListResponse.entries:type_name -> synod.map.v1.Entry
+	15, // 13: synod.group.v1.ListResponse.cursor:type_name -> synod.group.v1.Cursor
+	36, // 14: synod.group.v1.Cursor.positions:type_name -> synod.group.v1.Cursor.PositionsEntry
+	39, // 15: synod.group.v1.WatchRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	40, // 16: synod.group.v1.WatchRequest.kind:type_name -> synod.types.v1.Kind
+	15, // 17: synod.group.v1.WatchRequest.after:type_name -> synod.group.v1.Cursor
+	15, // 18: synod.group.v1.WatchResponse.cursor:type_name -> synod.group.v1.Cursor
+	44, // 19: synod.group.v1.WatchResponse.events:type_name -> synod.primitive.v1.Event
+	39, // 20: synod.group.v1.CombineRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	0,  // 21: synod.group.v1.CombineRequest.operation:type_name -> synod.group.v1.CombineRequest.Operation
+	39, // 22: synod.group.v1.FollowRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	39, // 23: synod.group.v1.AcquireAllRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	37, // 24: synod.group.v1.AcquireAllRequest.locks:type_name -> synod.group.v1.AcquireAllRequest.Wanted
+	45, // 25: synod.group.v1.PutObjectRequest.object:type_name -> synod.objects.v1.CommitRequest
+	39, // 26: synod.group.v1.GetObjectRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	46, // 27: synod.group.v1.GetObjectResponse.object:type_name -> synod.objects.v1.Object
+	47, // 28: synod.group.v1.ConsumeRequest.queue:type_name -> synod.queue.v1.ReceiveRequest
+	48, // 29: synod.group.v1.ConsumeRequest.stream:type_name -> synod.stream.v1.FetchRequest
+	49, // 30: synod.group.v1.ConsumeResponse.messages:type_name -> synod.queue.v1.Message
+	50, // 31: synod.group.v1.ConsumeResponse.deliveries:type_name -> synod.stream.v1.Delivery
+	39, // 32: synod.group.v1.KeepAliveRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	39, // 33: synod.group.v1.CloseSessionRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	33, // 34: synod.group.v1.BatchRequest.calls:type_name -> synod.group.v1.Call
+	35, // 35: synod.group.v1.BatchResponse.results:type_name -> synod.group.v1.CallResult
+	51, // 36: synod.group.v1.CallResult.error:type_name -> synod.types.v1.Error
+	52, // 37: synod.group.v1.AcquireAllRequest.Wanted.mode:type_name -> synod.lock.v1.Mode
+	1,  // 38: synod.group.v1.Group.Describe:input_type -> synod.group.v1.DescribeRequest
+	3,  // 39: synod.group.v1.Group.ListPrimitives:input_type -> synod.group.v1.ListPrimitivesRequest
+	7,  // 40: synod.group.v1.Group.Configure:input_type -> synod.group.v1.ConfigureRequest
+	5,  // 41: synod.group.v1.Group.GetOptions:input_type -> synod.group.v1.WholeRequest
+	5,  // 42: synod.group.v1.Group.Delete:input_type -> synod.group.v1.WholeRequest
+	5,  // 43: synod.group.v1.Group.Len:input_type -> synod.group.v1.WholeRequest
+	5,  // 44: synod.group.v1.Group.Clear:input_type -> synod.group.v1.WholeRequest
+	5,  // 45: synod.group.v1.Group.Stats:input_type -> synod.group.v1.WholeRequest
+	6,  // 46: synod.group.v1.Group.Ttl:input_type -> synod.group.v1.TtlRequest
+	13, // 47: synod.group.v1.Group.List:input_type -> synod.group.v1.ListRequest
+	16, // 48: synod.group.v1.Group.Watch:input_type -> synod.group.v1.WatchRequest
+	18, // 49: synod.group.v1.Group.Combine:input_type -> synod.group.v1.CombineRequest
+	20, // 50: synod.group.v1.Group.Follow:input_type -> synod.group.v1.FollowRequest
+	21, // 51: synod.group.v1.Group.AcquireAll:input_type -> synod.group.v1.AcquireAllRequest
+	23, // 52: synod.group.v1.Group.PutObject:input_type -> synod.group.v1.PutObjectRequest
+	24, // 53: synod.group.v1.Group.GetObject:input_type -> synod.group.v1.GetObjectRequest
+	26, // 54: synod.group.v1.Group.Consume:input_type -> synod.group.v1.ConsumeRequest
+	28, // 55: synod.group.v1.Group.KeepAlive:input_type -> synod.group.v1.KeepAliveRequest
+	30, // 56: synod.group.v1.Group.CloseSession:input_type -> synod.group.v1.CloseSessionRequest
+	32, // 57: synod.group.v1.Group.Batch:input_type -> synod.group.v1.BatchRequest
+	2,  // 58: synod.group.v1.Group.Describe:output_type -> synod.group.v1.DescribeResponse
+	4,  // 59: synod.group.v1.Group.ListPrimitives:output_type -> synod.group.v1.ListPrimitivesResponse
+	8,  // 60: synod.group.v1.Group.Configure:output_type -> synod.group.v1.ConfigureResponse
+	9,  // 61: synod.group.v1.Group.GetOptions:output_type -> synod.group.v1.GetOptionsResponse
+	10, // 62: synod.group.v1.Group.Delete:output_type -> synod.group.v1.DeleteResponse
+	11, // 63: synod.group.v1.Group.Len:output_type -> synod.group.v1.LenResponse
+	12, // 64: synod.group.v1.Group.Clear:output_type -> synod.group.v1.ClearResponse
+	53, // 65: synod.group.v1.Group.Stats:output_type -> synod.primitive.v1.StatsResponse
+	54, // 66: synod.group.v1.Group.Ttl:output_type -> synod.primitive.v1.TtlResponse
+	14, // 67: synod.group.v1.Group.List:output_type -> synod.group.v1.ListResponse
+	17, // 68: synod.group.v1.Group.Watch:output_type -> synod.group.v1.WatchResponse
+	19, // 69: synod.group.v1.Group.Combine:output_type -> synod.group.v1.CombineResponse
+	55, // 70: synod.group.v1.Group.Follow:output_type -> synod.keyspace.v1.ChangesResponse
+	22, // 71: synod.group.v1.Group.AcquireAll:output_type -> synod.group.v1.AcquireAllResponse
+	56, // 72: synod.group.v1.Group.PutObject:output_type -> synod.objects.v1.CommitResponse
+	25, // 73: synod.group.v1.Group.GetObject:output_type -> synod.group.v1.GetObjectResponse
+	27, // 74: synod.group.v1.Group.Consume:output_type -> synod.group.v1.ConsumeResponse
+	29, // 75: synod.group.v1.Group.KeepAlive:output_type -> synod.group.v1.KeepAliveResponse
+	31, // 76: synod.group.v1.Group.CloseSession:output_type -> synod.group.v1.CloseSessionResponse
+	34, // 77: synod.group.v1.Group.Batch:output_type -> synod.group.v1.BatchResponse
+	58, // [58:78] is the sub-list for method output_type
+	38, // [38:58] is the sub-list for method input_type
+	38, // [38:38] is the sub-list for extension type_name
+	38, // [38:38] is the sub-list for extension extendee
+	0,  // [0:38] is the sub-list for field type_name
 }
 
 func init() { file_synod_group_v1_group_proto_init() }
@@ -2398,11 +2482,11 @@ func file_synod_group_v1_group_proto_init() {
 	if File_synod_group_v1_group_proto != nil {
 		return
 	}
-	file_synod_group_v1_group_proto_msgTypes[11].OneofWrappers = []any{}
-	file_synod_group_v1_group_proto_msgTypes[14].OneofWrappers = []any{}
-	file_synod_group_v1_group_proto_msgTypes[18].OneofWrappers = []any{}
+	file_synod_group_v1_group_proto_msgTypes[12].OneofWrappers = []any{}
+	file_synod_group_v1_group_proto_msgTypes[15].OneofWrappers = []any{}
 	file_synod_group_v1_group_proto_msgTypes[19].OneofWrappers = []any{}
-	file_synod_group_v1_group_proto_msgTypes[24].OneofWrappers = []any{
+	file_synod_group_v1_group_proto_msgTypes[20].OneofWrappers = []any{}
+	file_synod_group_v1_group_proto_msgTypes[25].OneofWrappers = []any{
 		(*ConsumeRequest_Queue)(nil),
 		(*ConsumeRequest_Stream)(nil),
 	}
@@ -2414,7 +2498,7 @@ func file_synod_group_v1_group_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_synod_group_v1_group_proto_rawDesc), len(file_synod_group_v1_group_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   36,
+			NumMessages:   37,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

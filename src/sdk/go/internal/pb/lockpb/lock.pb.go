@@ -1273,6 +1273,7 @@ type GetResponse_Holder struct {
 	LeaseLeftMs   *uint64                `protobuf:"varint,5,opt,name=lease_left_ms,json=leaseLeftMs,proto3,oneof" json:"lease_left_ms,omitempty"`
 	Metadata      string                 `protobuf:"bytes,6,opt,name=metadata,proto3" json:"metadata,omitempty"`
 	Permits       uint64                 `protobuf:"varint,7,opt,name=permits,proto3" json:"permits,omitempty"`
+	HeldMs        *uint64                `protobuf:"varint,8,opt,name=held_ms,json=heldMs,proto3,oneof" json:"held_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1356,12 +1357,20 @@ func (x *GetResponse_Holder) GetPermits() uint64 {
 	return 0
 }
 
+func (x *GetResponse_Holder) GetHeldMs() uint64 {
+	if x != nil && x.HeldMs != nil {
+		return *x.HeldMs
+	}
+	return 0
+}
+
 type GetResponse_Waiter struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	RequestId     string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	SessionId     uint64                 `protobuf:"varint,2,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
 	Mode          Mode                   `protobuf:"varint,3,opt,name=mode,proto3,enum=synod.lock.v1.Mode" json:"mode,omitempty"`
 	Metadata      string                 `protobuf:"bytes,4,opt,name=metadata,proto3" json:"metadata,omitempty"`
+	WaitedMs      *uint64                `protobuf:"varint,5,opt,name=waited_ms,json=waitedMs,proto3,oneof" json:"waited_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1422,6 +1431,13 @@ func (x *GetResponse_Waiter) GetMetadata() string {
 		return x.Metadata
 	}
 	return ""
+}
+
+func (x *GetResponse_Waiter) GetWaitedMs() uint64 {
+	if x != nil && x.WaitedMs != nil {
+		return *x.WaitedMs
+	}
+	return 0
 }
 
 type Event_Granted struct {
@@ -1786,13 +1802,13 @@ const file_synod_lock_v1_lock_proto_rawDesc = "" +
 	"\n" +
 	"GetRequest\x12D\n" +
 	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x14\n" +
-	"\x05fence\x18\x02 \x01(\x04R\x05fence\"\xd0\x04\n" +
+	"\x05fence\x18\x02 \x01(\x04R\x05fence\"\xaa\x05\n" +
 	"\vGetResponse\x12;\n" +
 	"\aholders\x18\x01 \x03(\v2!.synod.lock.v1.GetResponse.HolderR\aholders\x127\n" +
 	"\x05queue\x18\x02 \x03(\v2!.synod.lock.v1.GetResponse.WaiterR\x05queue\x12\x1d\n" +
 	"\n" +
 	"last_fence\x18\x03 \x01(\x04R\tlastFence\x12%\n" +
-	"\x0eunavailable_ms\x18\x04 \x01(\x04R\runavailableMs\x1a\xf6\x01\n" +
+	"\x0eunavailable_ms\x18\x04 \x01(\x04R\runavailableMs\x1a\xa0\x02\n" +
 	"\x06Holder\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x1d\n" +
@@ -1802,15 +1818,21 @@ const file_synod_lock_v1_lock_proto_rawDesc = "" +
 	"\x05fence\x18\x04 \x01(\x04R\x05fence\x12'\n" +
 	"\rlease_left_ms\x18\x05 \x01(\x04H\x00R\vleaseLeftMs\x88\x01\x01\x12\x1a\n" +
 	"\bmetadata\x18\x06 \x01(\tR\bmetadata\x12\x18\n" +
-	"\apermits\x18\a \x01(\x04R\apermitsB\x10\n" +
-	"\x0e_lease_left_ms\x1a\x8b\x01\n" +
+	"\apermits\x18\a \x01(\x04R\apermits\x12\x1c\n" +
+	"\aheld_ms\x18\b \x01(\x04H\x01R\x06heldMs\x88\x01\x01B\x10\n" +
+	"\x0e_lease_left_msB\n" +
+	"\n" +
+	"\b_held_ms\x1a\xbb\x01\n" +
 	"\x06Waiter\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x02 \x01(\x04R\tsessionId\x12'\n" +
 	"\x04mode\x18\x03 \x01(\x0e2\x13.synod.lock.v1.ModeR\x04mode\x12\x1a\n" +
-	"\bmetadata\x18\x04 \x01(\tR\bmetadata\"o\n" +
+	"\bmetadata\x18\x04 \x01(\tR\bmetadata\x12 \n" +
+	"\twaited_ms\x18\x05 \x01(\x04H\x00R\bwaitedMs\x88\x01\x01B\f\n" +
+	"\n" +
+	"_waited_ms\"o\n" +
 	"\x11CheckFenceRequest\x12D\n" +
 	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x14\n" +
 	"\x05fence\x18\x02 \x01(\x04R\x05fence\".\n" +
@@ -1991,6 +2013,7 @@ func file_synod_lock_v1_lock_proto_init() {
 	}
 	file_synod_lock_v1_lock_proto_msgTypes[15].OneofWrappers = []any{}
 	file_synod_lock_v1_lock_proto_msgTypes[17].OneofWrappers = []any{}
+	file_synod_lock_v1_lock_proto_msgTypes[18].OneofWrappers = []any{}
 	file_synod_lock_v1_lock_proto_msgTypes[19].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -22,6 +22,61 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+type DeliveryFailure_Cause int32
+
+const (
+	DeliveryFailure_CAUSE_UNSPECIFIED   DeliveryFailure_Cause = 0
+	DeliveryFailure_CAUSE_REJECTED      DeliveryFailure_Cause = 1
+	DeliveryFailure_CAUSE_TIMED_OUT     DeliveryFailure_Cause = 2
+	DeliveryFailure_CAUSE_TERMINATED    DeliveryFailure_Cause = 3
+	DeliveryFailure_CAUSE_LIMIT_LOWERED DeliveryFailure_Cause = 4
+)
+
+// Enum value maps for DeliveryFailure_Cause.
+var (
+	DeliveryFailure_Cause_name = map[int32]string{
+		0: "CAUSE_UNSPECIFIED",
+		1: "CAUSE_REJECTED",
+		2: "CAUSE_TIMED_OUT",
+		3: "CAUSE_TERMINATED",
+		4: "CAUSE_LIMIT_LOWERED",
+	}
+	DeliveryFailure_Cause_value = map[string]int32{
+		"CAUSE_UNSPECIFIED":   0,
+		"CAUSE_REJECTED":      1,
+		"CAUSE_TIMED_OUT":     2,
+		"CAUSE_TERMINATED":    3,
+		"CAUSE_LIMIT_LOWERED": 4,
+	}
+)
+
+func (x DeliveryFailure_Cause) Enum() *DeliveryFailure_Cause {
+	p := new(DeliveryFailure_Cause)
+	*p = x
+	return p
+}
+
+func (x DeliveryFailure_Cause) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (DeliveryFailure_Cause) Descriptor() protoreflect.EnumDescriptor {
+	return file_synod_primitive_v1_reference_proto_enumTypes[0].Descriptor()
+}
+
+func (DeliveryFailure_Cause) Type() protoreflect.EnumType {
+	return &file_synod_primitive_v1_reference_proto_enumTypes[0]
+}
+
+func (x DeliveryFailure_Cause) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use DeliveryFailure_Cause.Descriptor instead.
+func (DeliveryFailure_Cause) EnumDescriptor() ([]byte, []int) {
+	return file_synod_primitive_v1_reference_proto_rawDescGZIP(), []int{6, 0}
+}
+
 type PrimitiveReference struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
@@ -246,6 +301,154 @@ func (*ExpireResponse) Descriptor() ([]byte, []int) {
 	return file_synod_primitive_v1_reference_proto_rawDescGZIP(), []int{3}
 }
 
+type TtlRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Keys          []string               `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`
+	OfKey         *string                `protobuf:"bytes,2,opt,name=of_key,json=ofKey,proto3,oneof" json:"of_key,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TtlRequest) Reset() {
+	*x = TtlRequest{}
+	mi := &file_synod_primitive_v1_reference_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TtlRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TtlRequest) ProtoMessage() {}
+
+func (x *TtlRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_synod_primitive_v1_reference_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TtlRequest.ProtoReflect.Descriptor instead.
+func (*TtlRequest) Descriptor() ([]byte, []int) {
+	return file_synod_primitive_v1_reference_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *TtlRequest) GetKeys() []string {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
+func (x *TtlRequest) GetOfKey() string {
+	if x != nil && x.OfKey != nil {
+		return *x.OfKey
+	}
+	return ""
+}
+
+type TtlResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Ttls          []*TtlResponse_Ttl     `protobuf:"bytes,1,rep,name=ttls,proto3" json:"ttls,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TtlResponse) Reset() {
+	*x = TtlResponse{}
+	mi := &file_synod_primitive_v1_reference_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TtlResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TtlResponse) ProtoMessage() {}
+
+func (x *TtlResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_synod_primitive_v1_reference_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TtlResponse.ProtoReflect.Descriptor instead.
+func (*TtlResponse) Descriptor() ([]byte, []int) {
+	return file_synod_primitive_v1_reference_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *TtlResponse) GetTtls() []*TtlResponse_Ttl {
+	if x != nil {
+		return x.Ttls
+	}
+	return nil
+}
+
+type DeliveryFailure struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	TimeMs        uint64                 `protobuf:"varint,1,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	Cause         DeliveryFailure_Cause  `protobuf:"varint,2,opt,name=cause,proto3,enum=synod.primitive.v1.DeliveryFailure_Cause" json:"cause,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeliveryFailure) Reset() {
+	*x = DeliveryFailure{}
+	mi := &file_synod_primitive_v1_reference_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeliveryFailure) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeliveryFailure) ProtoMessage() {}
+
+func (x *DeliveryFailure) ProtoReflect() protoreflect.Message {
+	mi := &file_synod_primitive_v1_reference_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeliveryFailure.ProtoReflect.Descriptor instead.
+func (*DeliveryFailure) Descriptor() ([]byte, []int) {
+	return file_synod_primitive_v1_reference_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *DeliveryFailure) GetTimeMs() uint64 {
+	if x != nil {
+		return x.TimeMs
+	}
+	return 0
+}
+
+func (x *DeliveryFailure) GetCause() DeliveryFailure_Cause {
+	if x != nil {
+		return x.Cause
+	}
+	return DeliveryFailure_CAUSE_UNSPECIFIED
+}
+
 type KeysRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Primitive     *PrimitiveReference    `protobuf:"bytes,1,opt,name=primitive,proto3" json:"primitive,omitempty"`
@@ -260,7 +463,7 @@ type KeysRequest struct {
 
 func (x *KeysRequest) Reset() {
 	*x = KeysRequest{}
-	mi := &file_synod_primitive_v1_reference_proto_msgTypes[4]
+	mi := &file_synod_primitive_v1_reference_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -272,7 +475,7 @@ func (x *KeysRequest) String() string {
 func (*KeysRequest) ProtoMessage() {}
 
 func (x *KeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_primitive_v1_reference_proto_msgTypes[4]
+	mi := &file_synod_primitive_v1_reference_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -285,7 +488,7 @@ func (x *KeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeysRequest.ProtoReflect.Descriptor instead.
 func (*KeysRequest) Descriptor() ([]byte, []int) {
-	return file_synod_primitive_v1_reference_proto_rawDescGZIP(), []int{4}
+	return file_synod_primitive_v1_reference_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *KeysRequest) GetPrimitive() *PrimitiveReference {
@@ -340,7 +543,7 @@ type KeysResponse struct {
 
 func (x *KeysResponse) Reset() {
 	*x = KeysResponse{}
-	mi := &file_synod_primitive_v1_reference_proto_msgTypes[5]
+	mi := &file_synod_primitive_v1_reference_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -352,7 +555,7 @@ func (x *KeysResponse) String() string {
 func (*KeysResponse) ProtoMessage() {}
 
 func (x *KeysResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_primitive_v1_reference_proto_msgTypes[5]
+	mi := &file_synod_primitive_v1_reference_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -365,7 +568,7 @@ func (x *KeysResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeysResponse.ProtoReflect.Descriptor instead.
 func (*KeysResponse) Descriptor() ([]byte, []int) {
-	return file_synod_primitive_v1_reference_proto_rawDescGZIP(), []int{5}
+	return file_synod_primitive_v1_reference_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *KeysResponse) GetKeys() []string {
@@ -392,7 +595,7 @@ type LenRequest struct {
 
 func (x *LenRequest) Reset() {
 	*x = LenRequest{}
-	mi := &file_synod_primitive_v1_reference_proto_msgTypes[6]
+	mi := &file_synod_primitive_v1_reference_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -404,7 +607,7 @@ func (x *LenRequest) String() string {
 func (*LenRequest) ProtoMessage() {}
 
 func (x *LenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_primitive_v1_reference_proto_msgTypes[6]
+	mi := &file_synod_primitive_v1_reference_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -417,7 +620,7 @@ func (x *LenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LenRequest.ProtoReflect.Descriptor instead.
 func (*LenRequest) Descriptor() ([]byte, []int) {
-	return file_synod_primitive_v1_reference_proto_rawDescGZIP(), []int{6}
+	return file_synod_primitive_v1_reference_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *LenRequest) GetPrimitive() *PrimitiveReference {
@@ -443,7 +646,7 @@ type LenResponse struct {
 
 func (x *LenResponse) Reset() {
 	*x = LenResponse{}
-	mi := &file_synod_primitive_v1_reference_proto_msgTypes[7]
+	mi := &file_synod_primitive_v1_reference_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -455,7 +658,7 @@ func (x *LenResponse) String() string {
 func (*LenResponse) ProtoMessage() {}
 
 func (x *LenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_primitive_v1_reference_proto_msgTypes[7]
+	mi := &file_synod_primitive_v1_reference_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -468,7 +671,7 @@ func (x *LenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LenResponse.ProtoReflect.Descriptor instead.
 func (*LenResponse) Descriptor() ([]byte, []int) {
-	return file_synod_primitive_v1_reference_proto_rawDescGZIP(), []int{7}
+	return file_synod_primitive_v1_reference_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *LenResponse) GetKeys() uint64 {
@@ -488,7 +691,7 @@ type VersionRequest struct {
 
 func (x *VersionRequest) Reset() {
 	*x = VersionRequest{}
-	mi := &file_synod_primitive_v1_reference_proto_msgTypes[8]
+	mi := &file_synod_primitive_v1_reference_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -500,7 +703,7 @@ func (x *VersionRequest) String() string {
 func (*VersionRequest) ProtoMessage() {}
 
 func (x *VersionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_primitive_v1_reference_proto_msgTypes[8]
+	mi := &file_synod_primitive_v1_reference_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -513,7 +716,7 @@ func (x *VersionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionRequest.ProtoReflect.Descriptor instead.
 func (*VersionRequest) Descriptor() ([]byte, []int) {
-	return file_synod_primitive_v1_reference_proto_rawDescGZIP(), []int{8}
+	return file_synod_primitive_v1_reference_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *VersionRequest) GetPrimitive() *PrimitiveReference {
@@ -539,7 +742,7 @@ type VersionResponse struct {
 
 func (x *VersionResponse) Reset() {
 	*x = VersionResponse{}
-	mi := &file_synod_primitive_v1_reference_proto_msgTypes[9]
+	mi := &file_synod_primitive_v1_reference_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -551,7 +754,7 @@ func (x *VersionResponse) String() string {
 func (*VersionResponse) ProtoMessage() {}
 
 func (x *VersionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_primitive_v1_reference_proto_msgTypes[9]
+	mi := &file_synod_primitive_v1_reference_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -564,7 +767,7 @@ func (x *VersionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionResponse.ProtoReflect.Descriptor instead.
 func (*VersionResponse) Descriptor() ([]byte, []int) {
-	return file_synod_primitive_v1_reference_proto_rawDescGZIP(), []int{9}
+	return file_synod_primitive_v1_reference_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *VersionResponse) GetVersion() uint64 {
@@ -586,7 +789,7 @@ type MoveRequest struct {
 
 func (x *MoveRequest) Reset() {
 	*x = MoveRequest{}
-	mi := &file_synod_primitive_v1_reference_proto_msgTypes[10]
+	mi := &file_synod_primitive_v1_reference_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -598,7 +801,7 @@ func (x *MoveRequest) String() string {
 func (*MoveRequest) ProtoMessage() {}
 
 func (x *MoveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_primitive_v1_reference_proto_msgTypes[10]
+	mi := &file_synod_primitive_v1_reference_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -611,7 +814,7 @@ func (x *MoveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveRequest.ProtoReflect.Descriptor instead.
 func (*MoveRequest) Descriptor() ([]byte, []int) {
-	return file_synod_primitive_v1_reference_proto_rawDescGZIP(), []int{10}
+	return file_synod_primitive_v1_reference_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *MoveRequest) GetPrimitive() *PrimitiveReference {
@@ -651,7 +854,7 @@ type MoveResponse struct {
 
 func (x *MoveResponse) Reset() {
 	*x = MoveResponse{}
-	mi := &file_synod_primitive_v1_reference_proto_msgTypes[11]
+	mi := &file_synod_primitive_v1_reference_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -663,7 +866,7 @@ func (x *MoveResponse) String() string {
 func (*MoveResponse) ProtoMessage() {}
 
 func (x *MoveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_primitive_v1_reference_proto_msgTypes[11]
+	mi := &file_synod_primitive_v1_reference_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -676,7 +879,7 @@ func (x *MoveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveResponse.ProtoReflect.Descriptor instead.
 func (*MoveResponse) Descriptor() ([]byte, []int) {
-	return file_synod_primitive_v1_reference_proto_rawDescGZIP(), []int{11}
+	return file_synod_primitive_v1_reference_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *MoveResponse) GetValue() []byte {
@@ -696,7 +899,7 @@ type CollectionOptions struct {
 
 func (x *CollectionOptions) Reset() {
 	*x = CollectionOptions{}
-	mi := &file_synod_primitive_v1_reference_proto_msgTypes[12]
+	mi := &file_synod_primitive_v1_reference_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -708,7 +911,7 @@ func (x *CollectionOptions) String() string {
 func (*CollectionOptions) ProtoMessage() {}
 
 func (x *CollectionOptions) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_primitive_v1_reference_proto_msgTypes[12]
+	mi := &file_synod_primitive_v1_reference_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -721,7 +924,7 @@ func (x *CollectionOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CollectionOptions.ProtoReflect.Descriptor instead.
 func (*CollectionOptions) Descriptor() ([]byte, []int) {
-	return file_synod_primitive_v1_reference_proto_rawDescGZIP(), []int{12}
+	return file_synod_primitive_v1_reference_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *CollectionOptions) GetMaxLen() uint64 {
@@ -747,7 +950,7 @@ type TtlOptions struct {
 
 func (x *TtlOptions) Reset() {
 	*x = TtlOptions{}
-	mi := &file_synod_primitive_v1_reference_proto_msgTypes[13]
+	mi := &file_synod_primitive_v1_reference_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -759,7 +962,7 @@ func (x *TtlOptions) String() string {
 func (*TtlOptions) ProtoMessage() {}
 
 func (x *TtlOptions) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_primitive_v1_reference_proto_msgTypes[13]
+	mi := &file_synod_primitive_v1_reference_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -772,12 +975,64 @@ func (x *TtlOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TtlOptions.ProtoReflect.Descriptor instead.
 func (*TtlOptions) Descriptor() ([]byte, []int) {
-	return file_synod_primitive_v1_reference_proto_rawDescGZIP(), []int{13}
+	return file_synod_primitive_v1_reference_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *TtlOptions) GetDefaultTtlMs() uint64 {
 	if x != nil {
 		return x.DefaultTtlMs
+	}
+	return 0
+}
+
+type TtlResponse_Ttl struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Key           string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	LeftMs        uint64                 `protobuf:"varint,2,opt,name=left_ms,json=leftMs,proto3" json:"left_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TtlResponse_Ttl) Reset() {
+	*x = TtlResponse_Ttl{}
+	mi := &file_synod_primitive_v1_reference_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TtlResponse_Ttl) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TtlResponse_Ttl) ProtoMessage() {}
+
+func (x *TtlResponse_Ttl) ProtoReflect() protoreflect.Message {
+	mi := &file_synod_primitive_v1_reference_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TtlResponse_Ttl.ProtoReflect.Descriptor instead.
+func (*TtlResponse_Ttl) Descriptor() ([]byte, []int) {
+	return file_synod_primitive_v1_reference_proto_rawDescGZIP(), []int{5, 0}
+}
+
+func (x *TtlResponse_Ttl) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *TtlResponse_Ttl) GetLeftMs() uint64 {
+	if x != nil {
+		return x.LeftMs
 	}
 	return 0
 }
@@ -803,7 +1058,26 @@ const file_synod_primitive_v1_reference_proto_rawDesc = "" +
 	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x1a\n" +
 	"\x06ttl_ms\x18\x02 \x01(\x04H\x00R\x05ttlMs\x88\x01\x01B\t\n" +
 	"\a_ttl_ms\"\x10\n" +
-	"\x0eExpireResponse\"\xd2\x01\n" +
+	"\x0eExpireResponse\"G\n" +
+	"\n" +
+	"TtlRequest\x12\x12\n" +
+	"\x04keys\x18\x01 \x03(\tR\x04keys\x12\x1a\n" +
+	"\x06of_key\x18\x02 \x01(\tH\x00R\x05ofKey\x88\x01\x01B\t\n" +
+	"\a_of_key\"x\n" +
+	"\vTtlResponse\x127\n" +
+	"\x04ttls\x18\x01 \x03(\v2#.synod.primitive.v1.TtlResponse.TtlR\x04ttls\x1a0\n" +
+	"\x03Ttl\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x17\n" +
+	"\aleft_ms\x18\x02 \x01(\x04R\x06leftMs\"\xe3\x01\n" +
+	"\x0fDeliveryFailure\x12\x17\n" +
+	"\atime_ms\x18\x01 \x01(\x04R\x06timeMs\x12?\n" +
+	"\x05cause\x18\x02 \x01(\x0e2).synod.primitive.v1.DeliveryFailure.CauseR\x05cause\"v\n" +
+	"\x05Cause\x12\x15\n" +
+	"\x11CAUSE_UNSPECIFIED\x10\x00\x12\x12\n" +
+	"\x0eCAUSE_REJECTED\x10\x01\x12\x13\n" +
+	"\x0fCAUSE_TIMED_OUT\x10\x02\x12\x14\n" +
+	"\x10CAUSE_TERMINATED\x10\x03\x12\x17\n" +
+	"\x13CAUSE_LIMIT_LOWERED\x10\x04\"\xd2\x01\n" +
 	"\vKeysRequest\x12D\n" +
 	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x14\n" +
@@ -853,35 +1127,43 @@ func file_synod_primitive_v1_reference_proto_rawDescGZIP() []byte {
 	return file_synod_primitive_v1_reference_proto_rawDescData
 }
 
-var file_synod_primitive_v1_reference_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_synod_primitive_v1_reference_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_synod_primitive_v1_reference_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_synod_primitive_v1_reference_proto_goTypes = []any{
-	(*PrimitiveReference)(nil), // 0: synod.primitive.v1.PrimitiveReference
-	(*Fence)(nil),              // 1: synod.primitive.v1.Fence
-	(*ExpireRequest)(nil),      // 2: synod.primitive.v1.ExpireRequest
-	(*ExpireResponse)(nil),     // 3: synod.primitive.v1.ExpireResponse
-	(*KeysRequest)(nil),        // 4: synod.primitive.v1.KeysRequest
-	(*KeysResponse)(nil),       // 5: synod.primitive.v1.KeysResponse
-	(*LenRequest)(nil),         // 6: synod.primitive.v1.LenRequest
-	(*LenResponse)(nil),        // 7: synod.primitive.v1.LenResponse
-	(*VersionRequest)(nil),     // 8: synod.primitive.v1.VersionRequest
-	(*VersionResponse)(nil),    // 9: synod.primitive.v1.VersionResponse
-	(*MoveRequest)(nil),        // 10: synod.primitive.v1.MoveRequest
-	(*MoveResponse)(nil),       // 11: synod.primitive.v1.MoveResponse
-	(*CollectionOptions)(nil),  // 12: synod.primitive.v1.CollectionOptions
-	(*TtlOptions)(nil),         // 13: synod.primitive.v1.TtlOptions
+	(DeliveryFailure_Cause)(0), // 0: synod.primitive.v1.DeliveryFailure.Cause
+	(*PrimitiveReference)(nil), // 1: synod.primitive.v1.PrimitiveReference
+	(*Fence)(nil),              // 2: synod.primitive.v1.Fence
+	(*ExpireRequest)(nil),      // 3: synod.primitive.v1.ExpireRequest
+	(*ExpireResponse)(nil),     // 4: synod.primitive.v1.ExpireResponse
+	(*TtlRequest)(nil),         // 5: synod.primitive.v1.TtlRequest
+	(*TtlResponse)(nil),        // 6: synod.primitive.v1.TtlResponse
+	(*DeliveryFailure)(nil),    // 7: synod.primitive.v1.DeliveryFailure
+	(*KeysRequest)(nil),        // 8: synod.primitive.v1.KeysRequest
+	(*KeysResponse)(nil),       // 9: synod.primitive.v1.KeysResponse
+	(*LenRequest)(nil),         // 10: synod.primitive.v1.LenRequest
+	(*LenResponse)(nil),        // 11: synod.primitive.v1.LenResponse
+	(*VersionRequest)(nil),     // 12: synod.primitive.v1.VersionRequest
+	(*VersionResponse)(nil),    // 13: synod.primitive.v1.VersionResponse
+	(*MoveRequest)(nil),        // 14: synod.primitive.v1.MoveRequest
+	(*MoveResponse)(nil),       // 15: synod.primitive.v1.MoveResponse
+	(*CollectionOptions)(nil),  // 16: synod.primitive.v1.CollectionOptions
+	(*TtlOptions)(nil),         // 17: synod.primitive.v1.TtlOptions
+	(*TtlResponse_Ttl)(nil),    // 18: synod.primitive.v1.TtlResponse.Ttl
 }
 var file_synod_primitive_v1_reference_proto_depIdxs = []int32{
-	1, // 0: synod.primitive.v1.PrimitiveReference.if_fence:type_name -> synod.primitive.v1.Fence
-	0, // 1: synod.primitive.v1.ExpireRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	0, // 2: synod.primitive.v1.KeysRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	0, // 3: synod.primitive.v1.LenRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	0, // 4: synod.primitive.v1.VersionRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	0, // 5: synod.primitive.v1.MoveRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	6, // [6:6] is the sub-list for method output_type
-	6, // [6:6] is the sub-list for method input_type
-	6, // [6:6] is the sub-list for extension type_name
-	6, // [6:6] is the sub-list for extension extendee
-	0, // [0:6] is the sub-list for field type_name
+	2,  // 0: synod.primitive.v1.PrimitiveReference.if_fence:type_name -> synod.primitive.v1.Fence
+	1,  // 1: synod.primitive.v1.ExpireRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	18, // 2: synod.primitive.v1.TtlResponse.ttls:type_name -> synod.primitive.v1.TtlResponse.Ttl
+	0,  // 3: synod.primitive.v1.DeliveryFailure.cause:type_name -> synod.primitive.v1.DeliveryFailure.Cause
+	1,  // 4: synod.primitive.v1.KeysRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	1,  // 5: synod.primitive.v1.LenRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	1,  // 6: synod.primitive.v1.VersionRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	1,  // 7: synod.primitive.v1.MoveRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	8,  // [8:8] is the sub-list for method output_type
+	8,  // [8:8] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_synod_primitive_v1_reference_proto_init() }
@@ -892,7 +1174,8 @@ func file_synod_primitive_v1_reference_proto_init() {
 	file_synod_primitive_v1_reference_proto_msgTypes[0].OneofWrappers = []any{}
 	file_synod_primitive_v1_reference_proto_msgTypes[2].OneofWrappers = []any{}
 	file_synod_primitive_v1_reference_proto_msgTypes[4].OneofWrappers = []any{}
-	file_synod_primitive_v1_reference_proto_msgTypes[11].OneofWrappers = []any{}
+	file_synod_primitive_v1_reference_proto_msgTypes[7].OneofWrappers = []any{}
+	file_synod_primitive_v1_reference_proto_msgTypes[14].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		TypeRegistry: registry.Types,
@@ -900,13 +1183,14 @@ func file_synod_primitive_v1_reference_proto_init() {
 			FileRegistry:  registry.Files,
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_synod_primitive_v1_reference_proto_rawDesc), len(file_synod_primitive_v1_reference_proto_rawDesc)),
-			NumEnums:      0,
-			NumMessages:   14,
+			NumEnums:      1,
+			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
 		GoTypes:           file_synod_primitive_v1_reference_proto_goTypes,
 		DependencyIndexes: file_synod_primitive_v1_reference_proto_depIdxs,
+		EnumInfos:         file_synod_primitive_v1_reference_proto_enumTypes,
 		MessageInfos:      file_synod_primitive_v1_reference_proto_msgTypes,
 	}.Build()
 	File_synod_primitive_v1_reference_proto = out.File

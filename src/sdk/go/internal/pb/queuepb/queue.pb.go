@@ -468,12 +468,14 @@ func (x *ReceiveResponse) GetPosition() uint64 {
 }
 
 type Message struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Receipt       uint64                 `protobuf:"varint,1,opt,name=receipt,proto3" json:"receipt,omitempty"`
-	Value         []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
-	Deliveries    uint32                 `protobuf:"varint,3,opt,name=deliveries,proto3" json:"deliveries,omitempty"`
-	Priority      uint32                 `protobuf:"varint,4,opt,name=priority,proto3" json:"priority,omitempty"`
-	DeadLetterId  uint64                 `protobuf:"varint,5,opt,name=dead_letter_id,json=deadLetterId,proto3" json:"dead_letter_id,omitempty"`
+	state         protoimpl.MessageState       `protogen:"open.v1"`
+	Receipt       uint64                       `protobuf:"varint,1,opt,name=receipt,proto3" json:"receipt,omitempty"`
+	Value         []byte                       `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
+	Deliveries    uint32                       `protobuf:"varint,3,opt,name=deliveries,proto3" json:"deliveries,omitempty"`
+	Priority      uint32                       `protobuf:"varint,4,opt,name=priority,proto3" json:"priority,omitempty"`
+	DeadLetterId  uint64                       `protobuf:"varint,5,opt,name=dead_letter_id,json=deadLetterId,proto3" json:"dead_letter_id,omitempty"`
+	Failure       *primitivepb.DeliveryFailure `protobuf:"bytes,6,opt,name=failure,proto3" json:"failure,omitempty"`
+	TtlLeftMs     *uint64                      `protobuf:"varint,7,opt,name=ttl_left_ms,json=ttlLeftMs,proto3,oneof" json:"ttl_left_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -539,6 +541,20 @@ func (x *Message) GetPriority() uint32 {
 func (x *Message) GetDeadLetterId() uint64 {
 	if x != nil {
 		return x.DeadLetterId
+	}
+	return 0
+}
+
+func (x *Message) GetFailure() *primitivepb.DeliveryFailure {
+	if x != nil {
+		return x.Failure
+	}
+	return nil
+}
+
+func (x *Message) GetTtlLeftMs() uint64 {
+	if x != nil && x.TtlLeftMs != nil {
+		return *x.TtlLeftMs
 	}
 	return 0
 }
@@ -2425,7 +2441,7 @@ const file_synod_queue_v1_queue_proto_rawDesc = "" +
 	"\x0fReceiveResponse\x123\n" +
 	"\bmessages\x18\x01 \x03(\v2\x17.synod.queue.v1.MessageR\bmessages\x12\x18\n" +
 	"\awaiting\x18\x02 \x01(\bR\awaiting\x12\x1a\n" +
-	"\bposition\x18\x03 \x01(\x04R\bposition\"\x9b\x01\n" +
+	"\bposition\x18\x03 \x01(\x04R\bposition\"\x8f\x02\n" +
 	"\aMessage\x12\x18\n" +
 	"\areceipt\x18\x01 \x01(\x04R\areceipt\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x1e\n" +
@@ -2433,7 +2449,10 @@ const file_synod_queue_v1_queue_proto_rawDesc = "" +
 	"deliveries\x18\x03 \x01(\rR\n" +
 	"deliveries\x12\x1a\n" +
 	"\bpriority\x18\x04 \x01(\rR\bpriority\x12$\n" +
-	"\x0edead_letter_id\x18\x05 \x01(\x04R\fdeadLetterId\"\x95\x01\n" +
+	"\x0edead_letter_id\x18\x05 \x01(\x04R\fdeadLetterId\x12=\n" +
+	"\afailure\x18\x06 \x01(\v2#.synod.primitive.v1.DeliveryFailureR\afailure\x12#\n" +
+	"\vttl_left_ms\x18\a \x01(\x04H\x00R\tttlLeftMs\x88\x01\x01B\x0e\n" +
+	"\f_ttl_left_ms\"\x95\x01\n" +
 	"\x0fWithdrawRequest\x12D\n" +
 	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x1d\n" +
 	"\n" +
@@ -2622,77 +2641,79 @@ var file_synod_queue_v1_queue_proto_goTypes = []any{
 	(*Event_Redriven)(nil),                 // 39: synod.queue.v1.Event.Redriven
 	(*Event_Discarded)(nil),                // 40: synod.queue.v1.Event.Discarded
 	(*primitivepb.PrimitiveReference)(nil), // 41: synod.primitive.v1.PrimitiveReference
-	(*primitivepb.MoveRequest)(nil),        // 42: synod.primitive.v1.MoveRequest
-	(*primitivepb.VersionRequest)(nil),     // 43: synod.primitive.v1.VersionRequest
-	(*primitivepb.MoveResponse)(nil),       // 44: synod.primitive.v1.MoveResponse
-	(*primitivepb.VersionResponse)(nil),    // 45: synod.primitive.v1.VersionResponse
+	(*primitivepb.DeliveryFailure)(nil),    // 42: synod.primitive.v1.DeliveryFailure
+	(*primitivepb.MoveRequest)(nil),        // 43: synod.primitive.v1.MoveRequest
+	(*primitivepb.VersionRequest)(nil),     // 44: synod.primitive.v1.VersionRequest
+	(*primitivepb.MoveResponse)(nil),       // 45: synod.primitive.v1.MoveResponse
+	(*primitivepb.VersionResponse)(nil),    // 46: synod.primitive.v1.VersionResponse
 }
 var file_synod_queue_v1_queue_proto_depIdxs = []int32{
 	41, // 0: synod.queue.v1.PushRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
 	41, // 1: synod.queue.v1.PopRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
 	41, // 2: synod.queue.v1.ReceiveRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
 	7,  // 3: synod.queue.v1.ReceiveResponse.messages:type_name -> synod.queue.v1.Message
-	41, // 4: synod.queue.v1.WithdrawRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	41, // 5: synod.queue.v1.AcknowledgeRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	41, // 6: synod.queue.v1.RejectRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	41, // 7: synod.queue.v1.ExtendRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	41, // 8: synod.queue.v1.ListRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	7,  // 9: synod.queue.v1.ListResponse.messages:type_name -> synod.queue.v1.Message
-	41, // 10: synod.queue.v1.LenRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	41, // 11: synod.queue.v1.RedriveRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	41, // 12: synod.queue.v1.RedriveOneRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	41, // 13: synod.queue.v1.ClearRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	41, // 14: synod.queue.v1.WatchRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	27, // 15: synod.queue.v1.WatchResponse.event:type_name -> synod.queue.v1.Event
-	28, // 16: synod.queue.v1.Event.pushed:type_name -> synod.queue.v1.Event.Pushed
-	29, // 17: synod.queue.v1.Event.delivered:type_name -> synod.queue.v1.Event.Delivered
-	30, // 18: synod.queue.v1.Event.gave_up:type_name -> synod.queue.v1.Event.GaveUp
-	31, // 19: synod.queue.v1.Event.cleared:type_name -> synod.queue.v1.Event.Cleared
-	32, // 20: synod.queue.v1.Event.expired:type_name -> synod.queue.v1.Event.Expired
-	33, // 21: synod.queue.v1.Event.popped:type_name -> synod.queue.v1.Event.Popped
-	34, // 22: synod.queue.v1.Event.received:type_name -> synod.queue.v1.Event.Received
-	35, // 23: synod.queue.v1.Event.acknowledged:type_name -> synod.queue.v1.Event.Acknowledged
-	36, // 24: synod.queue.v1.Event.returned:type_name -> synod.queue.v1.Event.Returned
-	37, // 25: synod.queue.v1.Event.delay_ended:type_name -> synod.queue.v1.Event.DelayEnded
-	38, // 26: synod.queue.v1.Event.dead_lettered:type_name -> synod.queue.v1.Event.DeadLettered
-	39, // 27: synod.queue.v1.Event.redriven:type_name -> synod.queue.v1.Event.Redriven
-	40, // 28: synod.queue.v1.Event.discarded:type_name -> synod.queue.v1.Event.Discarded
-	7,  // 29: synod.queue.v1.Event.Delivered.messages:type_name -> synod.queue.v1.Message
-	1,  // 30: synod.queue.v1.Queue.Push:input_type -> synod.queue.v1.PushRequest
-	3,  // 31: synod.queue.v1.Queue.Pop:input_type -> synod.queue.v1.PopRequest
-	5,  // 32: synod.queue.v1.Queue.Receive:input_type -> synod.queue.v1.ReceiveRequest
-	8,  // 33: synod.queue.v1.Queue.Withdraw:input_type -> synod.queue.v1.WithdrawRequest
-	10, // 34: synod.queue.v1.Queue.Acknowledge:input_type -> synod.queue.v1.AcknowledgeRequest
-	12, // 35: synod.queue.v1.Queue.Reject:input_type -> synod.queue.v1.RejectRequest
-	14, // 36: synod.queue.v1.Queue.Extend:input_type -> synod.queue.v1.ExtendRequest
-	16, // 37: synod.queue.v1.Queue.List:input_type -> synod.queue.v1.ListRequest
-	18, // 38: synod.queue.v1.Queue.Len:input_type -> synod.queue.v1.LenRequest
-	20, // 39: synod.queue.v1.Queue.Redrive:input_type -> synod.queue.v1.RedriveRequest
-	21, // 40: synod.queue.v1.Queue.RedriveOne:input_type -> synod.queue.v1.RedriveOneRequest
-	23, // 41: synod.queue.v1.Queue.Clear:input_type -> synod.queue.v1.ClearRequest
-	42, // 42: synod.queue.v1.Queue.Move:input_type -> synod.primitive.v1.MoveRequest
-	43, // 43: synod.queue.v1.Queue.Version:input_type -> synod.primitive.v1.VersionRequest
-	25, // 44: synod.queue.v1.Queue.Watch:input_type -> synod.queue.v1.WatchRequest
-	2,  // 45: synod.queue.v1.Queue.Push:output_type -> synod.queue.v1.PushResponse
-	4,  // 46: synod.queue.v1.Queue.Pop:output_type -> synod.queue.v1.PopResponse
-	6,  // 47: synod.queue.v1.Queue.Receive:output_type -> synod.queue.v1.ReceiveResponse
-	9,  // 48: synod.queue.v1.Queue.Withdraw:output_type -> synod.queue.v1.WithdrawResponse
-	11, // 49: synod.queue.v1.Queue.Acknowledge:output_type -> synod.queue.v1.AcknowledgeResponse
-	13, // 50: synod.queue.v1.Queue.Reject:output_type -> synod.queue.v1.RejectResponse
-	15, // 51: synod.queue.v1.Queue.Extend:output_type -> synod.queue.v1.ExtendResponse
-	17, // 52: synod.queue.v1.Queue.List:output_type -> synod.queue.v1.ListResponse
-	19, // 53: synod.queue.v1.Queue.Len:output_type -> synod.queue.v1.LenResponse
-	22, // 54: synod.queue.v1.Queue.Redrive:output_type -> synod.queue.v1.RedriveResponse
-	22, // 55: synod.queue.v1.Queue.RedriveOne:output_type -> synod.queue.v1.RedriveResponse
-	24, // 56: synod.queue.v1.Queue.Clear:output_type -> synod.queue.v1.ClearResponse
-	44, // 57: synod.queue.v1.Queue.Move:output_type -> synod.primitive.v1.MoveResponse
-	45, // 58: synod.queue.v1.Queue.Version:output_type -> synod.primitive.v1.VersionResponse
-	26, // 59: synod.queue.v1.Queue.Watch:output_type -> synod.queue.v1.WatchResponse
-	45, // [45:60] is the sub-list for method output_type
-	30, // [30:45] is the sub-list for method input_type
-	30, // [30:30] is the sub-list for extension type_name
-	30, // [30:30] is the sub-list for extension extendee
-	0,  // [0:30] is the sub-list for field type_name
+	42, // 4: synod.queue.v1.Message.failure:type_name -> synod.primitive.v1.DeliveryFailure
+	41, // 5: synod.queue.v1.WithdrawRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	41, // 6: synod.queue.v1.AcknowledgeRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	41, // 7: synod.queue.v1.RejectRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	41, // 8: synod.queue.v1.ExtendRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	41, // 9: synod.queue.v1.ListRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	7,  // 10: synod.queue.v1.ListResponse.messages:type_name -> synod.queue.v1.Message
+	41, // 11: synod.queue.v1.LenRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	41, // 12: synod.queue.v1.RedriveRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	41, // 13: synod.queue.v1.RedriveOneRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	41, // 14: synod.queue.v1.ClearRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	41, // 15: synod.queue.v1.WatchRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	27, // 16: synod.queue.v1.WatchResponse.event:type_name -> synod.queue.v1.Event
+	28, // 17: synod.queue.v1.Event.pushed:type_name -> synod.queue.v1.Event.Pushed
+	29, // 18: synod.queue.v1.Event.delivered:type_name -> synod.queue.v1.Event.Delivered
+	30, // 19: synod.queue.v1.Event.gave_up:type_name -> synod.queue.v1.Event.GaveUp
+	31, // 20: synod.queue.v1.Event.cleared:type_name -> synod.queue.v1.Event.Cleared
+	32, // 21: synod.queue.v1.Event.expired:type_name -> synod.queue.v1.Event.Expired
+	33, // 22: synod.queue.v1.Event.popped:type_name -> synod.queue.v1.Event.Popped
+	34, // 23: synod.queue.v1.Event.received:type_name -> synod.queue.v1.Event.Received
+	35, // 24: synod.queue.v1.Event.acknowledged:type_name -> synod.queue.v1.Event.Acknowledged
+	36, // 25: synod.queue.v1.Event.returned:type_name -> synod.queue.v1.Event.Returned
+	37, // 26: synod.queue.v1.Event.delay_ended:type_name -> synod.queue.v1.Event.DelayEnded
+	38, // 27: synod.queue.v1.Event.dead_lettered:type_name -> synod.queue.v1.Event.DeadLettered
+	39, // 28: synod.queue.v1.Event.redriven:type_name -> synod.queue.v1.Event.Redriven
+	40, // 29: synod.queue.v1.Event.discarded:type_name -> synod.queue.v1.Event.Discarded
+	7,  // 30: synod.queue.v1.Event.Delivered.messages:type_name -> synod.queue.v1.Message
+	1,  // 31: synod.queue.v1.Queue.Push:input_type -> synod.queue.v1.PushRequest
+	3,  // 32: synod.queue.v1.Queue.Pop:input_type -> synod.queue.v1.PopRequest
+	5,  // 33: synod.queue.v1.Queue.Receive:input_type -> synod.queue.v1.ReceiveRequest
+	8,  // 34: synod.queue.v1.Queue.Withdraw:input_type -> synod.queue.v1.WithdrawRequest
+	10, // 35: synod.queue.v1.Queue.Acknowledge:input_type -> synod.queue.v1.AcknowledgeRequest
+	12, // 36: synod.queue.v1.Queue.Reject:input_type -> synod.queue.v1.RejectRequest
+	14, // 37: synod.queue.v1.Queue.Extend:input_type -> synod.queue.v1.ExtendRequest
+	16, // 38: synod.queue.v1.Queue.List:input_type -> synod.queue.v1.ListRequest
+	18, // 39: synod.queue.v1.Queue.Len:input_type -> synod.queue.v1.LenRequest
+	20, // 40: synod.queue.v1.Queue.Redrive:input_type -> synod.queue.v1.RedriveRequest
+	21, // 41: synod.queue.v1.Queue.RedriveOne:input_type -> synod.queue.v1.RedriveOneRequest
+	23, // 42: synod.queue.v1.Queue.Clear:input_type -> synod.queue.v1.ClearRequest
+	43, // 43: synod.queue.v1.Queue.Move:input_type -> synod.primitive.v1.MoveRequest
+	44, // 44: synod.queue.v1.Queue.Version:input_type -> synod.primitive.v1.VersionRequest
+	25, // 45: synod.queue.v1.Queue.Watch:input_type -> synod.queue.v1.WatchRequest
+	2,  // 46: synod.queue.v1.Queue.Push:output_type -> synod.queue.v1.PushResponse
+	4,  // 47: synod.queue.v1.Queue.Pop:output_type -> synod.queue.v1.PopResponse
+	6,  // 48: synod.queue.v1.Queue.Receive:output_type -> synod.queue.v1.ReceiveResponse
+	9,  // 49: synod.queue.v1.Queue.Withdraw:output_type -> synod.queue.v1.WithdrawResponse
+	11, // 50: synod.queue.v1.Queue.Acknowledge:output_type -> synod.queue.v1.AcknowledgeResponse
+	13, // 51: synod.queue.v1.Queue.Reject:output_type -> synod.queue.v1.RejectResponse
+	15, // 52: synod.queue.v1.Queue.Extend:output_type -> synod.queue.v1.ExtendResponse
+	17, // 53: synod.queue.v1.Queue.List:output_type -> synod.queue.v1.ListResponse
+	19, // 54: synod.queue.v1.Queue.Len:output_type -> synod.queue.v1.LenResponse
+	22, // 55: synod.queue.v1.Queue.Redrive:output_type -> synod.queue.v1.RedriveResponse
+	22, // 56: synod.queue.v1.Queue.RedriveOne:output_type -> synod.queue.v1.RedriveResponse
+	24, // 57: synod.queue.v1.Queue.Clear:output_type -> synod.queue.v1.ClearResponse
+	45, // 58: synod.queue.v1.Queue.Move:output_type -> synod.primitive.v1.MoveResponse
+	46, // 59: synod.queue.v1.Queue.Version:output_type -> synod.primitive.v1.VersionResponse
+	26, // 60: synod.queue.v1.Queue.Watch:output_type -> synod.queue.v1.WatchResponse
+	46, // [46:61] is the sub-list for method output_type
+	31, // [31:46] is the sub-list for method input_type
+	31, // [31:31] is the sub-list for extension type_name
+	31, // [31:31] is the sub-list for extension extendee
+	0,  // [0:31] is the sub-list for field type_name
 }
 
 func init() { file_synod_queue_v1_queue_proto_init() }
@@ -2702,6 +2723,7 @@ func file_synod_queue_v1_queue_proto_init() {
 	}
 	file_synod_queue_v1_queue_proto_msgTypes[1].OneofWrappers = []any{}
 	file_synod_queue_v1_queue_proto_msgTypes[5].OneofWrappers = []any{}
+	file_synod_queue_v1_queue_proto_msgTypes[7].OneofWrappers = []any{}
 	file_synod_queue_v1_queue_proto_msgTypes[12].OneofWrappers = []any{}
 	file_synod_queue_v1_queue_proto_msgTypes[25].OneofWrappers = []any{}
 	file_synod_queue_v1_queue_proto_msgTypes[27].OneofWrappers = []any{

@@ -1904,10 +1904,11 @@ func (x *FetchResponse) GetPosition() uint64 {
 }
 
 type Delivery struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Receipt       []byte                 `protobuf:"bytes,1,opt,name=receipt,proto3" json:"receipt,omitempty"`
-	Message       *Message               `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
-	Deliveries    uint32                 `protobuf:"varint,3,opt,name=deliveries,proto3" json:"deliveries,omitempty"`
+	state         protoimpl.MessageState       `protogen:"open.v1"`
+	Receipt       []byte                       `protobuf:"bytes,1,opt,name=receipt,proto3" json:"receipt,omitempty"`
+	Message       *Message                     `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
+	Deliveries    uint32                       `protobuf:"varint,3,opt,name=deliveries,proto3" json:"deliveries,omitempty"`
+	Failure       *primitivepb.DeliveryFailure `protobuf:"bytes,4,opt,name=failure,proto3" json:"failure,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1961,6 +1962,13 @@ func (x *Delivery) GetDeliveries() uint32 {
 		return x.Deliveries
 	}
 	return 0
+}
+
+func (x *Delivery) GetFailure() *primitivepb.DeliveryFailure {
+	if x != nil {
+		return x.Failure
+	}
+	return nil
 }
 
 type WithdrawRequest struct {
@@ -3508,13 +3516,14 @@ const file_synod_stream_v1_stream_proto_rawDesc = "" +
 	"deliveries\x18\x01 \x03(\v2\x19.synod.stream.v1.DeliveryR\n" +
 	"deliveries\x12\x18\n" +
 	"\awaiting\x18\x02 \x01(\bR\awaiting\x12\x1a\n" +
-	"\bposition\x18\x03 \x01(\x04R\bposition\"x\n" +
+	"\bposition\x18\x03 \x01(\x04R\bposition\"\xb7\x01\n" +
 	"\bDelivery\x12\x18\n" +
 	"\areceipt\x18\x01 \x01(\fR\areceipt\x122\n" +
 	"\amessage\x18\x02 \x01(\v2\x18.synod.stream.v1.MessageR\amessage\x12\x1e\n" +
 	"\n" +
 	"deliveries\x18\x03 \x01(\rR\n" +
-	"deliveries\"\x95\x01\n" +
+	"deliveries\x12=\n" +
+	"\afailure\x18\x04 \x01(\v2#.synod.primitive.v1.DeliveryFailureR\afailure\"\x95\x01\n" +
 	"\x0fWithdrawRequest\x12D\n" +
 	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x1d\n" +
 	"\n" +
@@ -3715,6 +3724,7 @@ var file_synod_stream_v1_stream_proto_goTypes = []any{
 	(*Event_Removed)(nil),                  // 53: synod.stream.v1.Event.Removed
 	(*Event_Purged)(nil),                   // 54: synod.stream.v1.Event.Purged
 	(*primitivepb.PrimitiveReference)(nil), // 55: synod.primitive.v1.PrimitiveReference
+	(*primitivepb.DeliveryFailure)(nil),    // 56: synod.primitive.v1.DeliveryFailure
 }
 var file_synod_stream_v1_stream_proto_depIdxs = []int32{
 	0,  // 0: synod.stream.v1.Options.retention:type_name -> synod.stream.v1.Retention
@@ -3741,65 +3751,66 @@ var file_synod_stream_v1_stream_proto_depIdxs = []int32{
 	55, // 21: synod.stream.v1.FetchRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
 	30, // 22: synod.stream.v1.FetchResponse.deliveries:type_name -> synod.stream.v1.Delivery
 	5,  // 23: synod.stream.v1.Delivery.message:type_name -> synod.stream.v1.Message
-	55, // 24: synod.stream.v1.WithdrawRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	55, // 25: synod.stream.v1.AcknowledgeRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	55, // 26: synod.stream.v1.RejectRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	55, // 27: synod.stream.v1.ExtendRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	55, // 28: synod.stream.v1.BacklogRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	55, // 29: synod.stream.v1.ListFailedRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	30, // 30: synod.stream.v1.ListFailedResponse.messages:type_name -> synod.stream.v1.Delivery
-	55, // 31: synod.stream.v1.RedriveRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	55, // 32: synod.stream.v1.WatchRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	47, // 33: synod.stream.v1.WatchResponse.event:type_name -> synod.stream.v1.Event
-	48, // 34: synod.stream.v1.Event.appended:type_name -> synod.stream.v1.Event.Appended
-	49, // 35: synod.stream.v1.Event.delivered:type_name -> synod.stream.v1.Event.Delivered
-	50, // 36: synod.stream.v1.Event.gave_up:type_name -> synod.stream.v1.Event.GaveUp
-	51, // 37: synod.stream.v1.Event.failed:type_name -> synod.stream.v1.Event.Failed
-	52, // 38: synod.stream.v1.Event.deleted:type_name -> synod.stream.v1.Event.Deleted
-	53, // 39: synod.stream.v1.Event.removed:type_name -> synod.stream.v1.Event.Removed
-	54, // 40: synod.stream.v1.Event.purged:type_name -> synod.stream.v1.Event.Purged
-	30, // 41: synod.stream.v1.Event.Delivered.deliveries:type_name -> synod.stream.v1.Delivery
-	6,  // 42: synod.stream.v1.Stream.Publish:input_type -> synod.stream.v1.PublishRequest
-	10, // 43: synod.stream.v1.Stream.Get:input_type -> synod.stream.v1.GetRequest
-	12, // 44: synod.stream.v1.Stream.List:input_type -> synod.stream.v1.ListRequest
-	14, // 45: synod.stream.v1.Stream.Info:input_type -> synod.stream.v1.InfoRequest
-	16, // 46: synod.stream.v1.Stream.Remove:input_type -> synod.stream.v1.RemoveRequest
-	18, // 47: synod.stream.v1.Stream.Purge:input_type -> synod.stream.v1.PurgeRequest
-	21, // 48: synod.stream.v1.Stream.CreateConsumer:input_type -> synod.stream.v1.CreateConsumerRequest
-	23, // 49: synod.stream.v1.Stream.DeleteConsumer:input_type -> synod.stream.v1.DeleteConsumerRequest
-	25, // 50: synod.stream.v1.Stream.ListConsumers:input_type -> synod.stream.v1.ListConsumersRequest
-	28, // 51: synod.stream.v1.Stream.Fetch:input_type -> synod.stream.v1.FetchRequest
-	31, // 52: synod.stream.v1.Stream.Withdraw:input_type -> synod.stream.v1.WithdrawRequest
-	33, // 53: synod.stream.v1.Stream.Acknowledge:input_type -> synod.stream.v1.AcknowledgeRequest
-	35, // 54: synod.stream.v1.Stream.Reject:input_type -> synod.stream.v1.RejectRequest
-	37, // 55: synod.stream.v1.Stream.Extend:input_type -> synod.stream.v1.ExtendRequest
-	39, // 56: synod.stream.v1.Stream.Backlog:input_type -> synod.stream.v1.BacklogRequest
-	41, // 57: synod.stream.v1.Stream.ListFailed:input_type -> synod.stream.v1.ListFailedRequest
-	43, // 58: synod.stream.v1.Stream.Redrive:input_type -> synod.stream.v1.RedriveRequest
-	45, // 59: synod.stream.v1.Stream.Watch:input_type -> synod.stream.v1.WatchRequest
-	8,  // 60: synod.stream.v1.Stream.Publish:output_type -> synod.stream.v1.PublishResponse
-	11, // 61: synod.stream.v1.Stream.Get:output_type -> synod.stream.v1.GetResponse
-	13, // 62: synod.stream.v1.Stream.List:output_type -> synod.stream.v1.ListResponse
-	15, // 63: synod.stream.v1.Stream.Info:output_type -> synod.stream.v1.InfoResponse
-	17, // 64: synod.stream.v1.Stream.Remove:output_type -> synod.stream.v1.RemoveResponse
-	19, // 65: synod.stream.v1.Stream.Purge:output_type -> synod.stream.v1.PurgeResponse
-	22, // 66: synod.stream.v1.Stream.CreateConsumer:output_type -> synod.stream.v1.CreateConsumerResponse
-	24, // 67: synod.stream.v1.Stream.DeleteConsumer:output_type -> synod.stream.v1.DeleteConsumerResponse
-	26, // 68: synod.stream.v1.Stream.ListConsumers:output_type -> synod.stream.v1.ListConsumersResponse
-	29, // 69: synod.stream.v1.Stream.Fetch:output_type -> synod.stream.v1.FetchResponse
-	32, // 70: synod.stream.v1.Stream.Withdraw:output_type -> synod.stream.v1.WithdrawResponse
-	34, // 71: synod.stream.v1.Stream.Acknowledge:output_type -> synod.stream.v1.AcknowledgeResponse
-	36, // 72: synod.stream.v1.Stream.Reject:output_type -> synod.stream.v1.RejectResponse
-	38, // 73: synod.stream.v1.Stream.Extend:output_type -> synod.stream.v1.ExtendResponse
-	40, // 74: synod.stream.v1.Stream.Backlog:output_type -> synod.stream.v1.BacklogResponse
-	42, // 75: synod.stream.v1.Stream.ListFailed:output_type -> synod.stream.v1.ListFailedResponse
-	44, // 76: synod.stream.v1.Stream.Redrive:output_type -> synod.stream.v1.RedriveResponse
-	46, // 77: synod.stream.v1.Stream.Watch:output_type -> synod.stream.v1.WatchResponse
-	60, // [60:78] is the sub-list for method output_type
-	42, // [42:60] is the sub-list for method input_type
-	42, // [42:42] is the sub-list for extension type_name
-	42, // [42:42] is the sub-list for extension extendee
-	0,  // [0:42] is the sub-list for field type_name
+	56, // 24: synod.stream.v1.Delivery.failure:type_name -> synod.primitive.v1.DeliveryFailure
+	55, // 25: synod.stream.v1.WithdrawRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	55, // 26: synod.stream.v1.AcknowledgeRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	55, // 27: synod.stream.v1.RejectRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	55, // 28: synod.stream.v1.ExtendRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	55, // 29: synod.stream.v1.BacklogRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	55, // 30: synod.stream.v1.ListFailedRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	30, // 31: synod.stream.v1.ListFailedResponse.messages:type_name -> synod.stream.v1.Delivery
+	55, // 32: synod.stream.v1.RedriveRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	55, // 33: synod.stream.v1.WatchRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	47, // 34: synod.stream.v1.WatchResponse.event:type_name -> synod.stream.v1.Event
+	48, // 35: synod.stream.v1.Event.appended:type_name -> synod.stream.v1.Event.Appended
+	49, // 36: synod.stream.v1.Event.delivered:type_name -> synod.stream.v1.Event.Delivered
+	50, // 37: synod.stream.v1.Event.gave_up:type_name -> synod.stream.v1.Event.GaveUp
+	51, // 38: synod.stream.v1.Event.failed:type_name -> synod.stream.v1.Event.Failed
+	52, // 39: synod.stream.v1.Event.deleted:type_name -> synod.stream.v1.Event.Deleted
+	53, // 40: synod.stream.v1.Event.removed:type_name -> synod.stream.v1.Event.Removed
+	54, // 41: synod.stream.v1.Event.purged:type_name -> synod.stream.v1.Event.Purged
+	30, // 42: synod.stream.v1.Event.Delivered.deliveries:type_name -> synod.stream.v1.Delivery
+	6,  // 43: synod.stream.v1.Stream.Publish:input_type -> synod.stream.v1.PublishRequest
+	10, // 44: synod.stream.v1.Stream.Get:input_type -> synod.stream.v1.GetRequest
+	12, // 45: synod.stream.v1.Stream.List:input_type -> synod.stream.v1.ListRequest
+	14, // 46: synod.stream.v1.Stream.Info:input_type -> synod.stream.v1.InfoRequest
+	16, // 47: synod.stream.v1.Stream.Remove:input_type -> synod.stream.v1.RemoveRequest
+	18, // 48: synod.stream.v1.Stream.Purge:input_type -> synod.stream.v1.PurgeRequest
+	21, // 49: synod.stream.v1.Stream.CreateConsumer:input_type -> synod.stream.v1.CreateConsumerRequest
+	23, // 50: synod.stream.v1.Stream.DeleteConsumer:input_type -> synod.stream.v1.DeleteConsumerRequest
+	25, // 51: synod.stream.v1.Stream.ListConsumers:input_type -> synod.stream.v1.ListConsumersRequest
+	28, // 52: synod.stream.v1.Stream.Fetch:input_type -> synod.stream.v1.FetchRequest
+	31, // 53: synod.stream.v1.Stream.Withdraw:input_type -> synod.stream.v1.WithdrawRequest
+	33, // 54: synod.stream.v1.Stream.Acknowledge:input_type -> synod.stream.v1.AcknowledgeRequest
+	35, // 55: synod.stream.v1.Stream.Reject:input_type -> synod.stream.v1.RejectRequest
+	37, // 56: synod.stream.v1.Stream.Extend:input_type -> synod.stream.v1.ExtendRequest
+	39, // 57: synod.stream.v1.Stream.Backlog:input_type -> synod.stream.v1.BacklogRequest
+	41, // 58: synod.stream.v1.Stream.ListFailed:input_type -> synod.stream.v1.ListFailedRequest
+	43, // 59: synod.stream.v1.Stream.Redrive:input_type -> synod.stream.v1.RedriveRequest
+	45, // 60: synod.stream.v1.Stream.Watch:input_type -> synod.stream.v1.WatchRequest
+	8,  // 61: synod.stream.v1.Stream.Publish:output_type -> synod.stream.v1.PublishResponse
+	11, // 62: synod.stream.v1.Stream.Get:output_type -> synod.stream.v1.GetResponse
+	13, // 63: synod.stream.v1.Stream.List:output_type -> synod.stream.v1.ListResponse
+	15, // 64: synod.stream.v1.Stream.Info:output_type -> synod.stream.v1.InfoResponse
+	17, // 65: synod.stream.v1.Stream.Remove:output_type -> synod.stream.v1.RemoveResponse
+	19, // 66: synod.stream.v1.Stream.Purge:output_type -> synod.stream.v1.PurgeResponse
+	22, // 67: synod.stream.v1.Stream.CreateConsumer:output_type -> synod.stream.v1.CreateConsumerResponse
+	24, // 68: synod.stream.v1.Stream.DeleteConsumer:output_type -> synod.stream.v1.DeleteConsumerResponse
+	26, // 69: synod.stream.v1.Stream.ListConsumers:output_type -> synod.stream.v1.ListConsumersResponse
+	29, // 70: synod.stream.v1.Stream.Fetch:output_type -> synod.stream.v1.FetchResponse
+	32, // 71: synod.stream.v1.Stream.Withdraw:output_type -> synod.stream.v1.WithdrawResponse
+	34, // 72: synod.stream.v1.Stream.Acknowledge:output_type -> synod.stream.v1.AcknowledgeResponse
+	36, // 73: synod.stream.v1.Stream.Reject:output_type -> synod.stream.v1.RejectResponse
+	38, // 74: synod.stream.v1.Stream.Extend:output_type -> synod.stream.v1.ExtendResponse
+	40, // 75: synod.stream.v1.Stream.Backlog:output_type -> synod.stream.v1.BacklogResponse
+	42, // 76: synod.stream.v1.Stream.ListFailed:output_type -> synod.stream.v1.ListFailedResponse
+	44, // 77: synod.stream.v1.Stream.Redrive:output_type -> synod.stream.v1.RedriveResponse
+	46, // 78: synod.stream.v1.Stream.Watch:output_type -> synod.stream.v1.WatchResponse
+	61, // [61:79] is the sub-list for method output_type
+	43, // [43:61] is the sub-list for method input_type
+	43, // [43:43] is the sub-list for extension type_name
+	43, // [43:43] is the sub-list for extension extendee
+	0,  // [0:43] is the sub-list for field type_name
 }
 
 func init() { file_synod_stream_v1_stream_proto_init() }

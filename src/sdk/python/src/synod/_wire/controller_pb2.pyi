@@ -273,7 +273,7 @@ class DeletePrimitiveResponse(_message.Message):
     def __init__(self) -> None: ...
 
 class Primitive(_message.Message):
-    __slots__ = ("namespace", "group", "application", "kind", "name", "partitions", "options")
+    __slots__ = ("namespace", "group", "application", "kind", "name", "partitions", "options", "usage")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     GROUP_FIELD_NUMBER: _ClassVar[int]
     APPLICATION_FIELD_NUMBER: _ClassVar[int]
@@ -281,6 +281,7 @@ class Primitive(_message.Message):
     NAME_FIELD_NUMBER: _ClassVar[int]
     PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     OPTIONS_FIELD_NUMBER: _ClassVar[int]
+    USAGE_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     group: str
     application: str
@@ -288,4 +289,5 @@ class Primitive(_message.Message):
     name: str
     partitions: _containers.RepeatedScalarFieldContainer[int]
     options: _command_pb2.Options
-    def __init__(self, namespace: _Optional[str] = ..., group: _Optional[str] = ..., application: _Optional[str] = ..., kind: _Optional[str] = ..., name: _Optional[str] = ..., partitions: _Optional[_Iterable[int]] = ..., options: _Optional[_Union[_command_pb2.Options, _Mapping]] = ...) -> None: ...
+    usage: _command_pb2.Usage
+    def __init__(self, namespace: _Optional[str] = ..., group: _Optional[str] = ..., application: _Optional[str] = ..., kind: _Optional[str] = ..., name: _Optional[str] = ..., partitions: _Optional[_Iterable[int]] = ..., options: _Optional[_Union[_command_pb2.Options, _Mapping]] = ..., usage: _Optional[_Union[_command_pb2.Usage, _Mapping]] = ...) -> None: ...

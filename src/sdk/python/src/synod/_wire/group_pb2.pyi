@@ -33,12 +33,14 @@ class DescribeResponse(_message.Message):
     def __init__(self, group: _Optional[str] = ..., partitions: _Optional[int] = ...) -> None: ...
 
 class ListPrimitivesRequest(_message.Message):
-    __slots__ = ("group", "application")
+    __slots__ = ("group", "application", "with_usage")
     GROUP_FIELD_NUMBER: _ClassVar[int]
     APPLICATION_FIELD_NUMBER: _ClassVar[int]
+    WITH_USAGE_FIELD_NUMBER: _ClassVar[int]
     group: str
     application: str
-    def __init__(self, group: _Optional[str] = ..., application: _Optional[str] = ...) -> None: ...
+    with_usage: bool
+    def __init__(self, group: _Optional[str] = ..., application: _Optional[str] = ..., with_usage: _Optional[bool] = ...) -> None: ...
 
 class ListPrimitivesResponse(_message.Message):
     __slots__ = ("primitives",)
@@ -53,6 +55,16 @@ class WholeRequest(_message.Message):
     primitive: _reference_pb2.PrimitiveReference
     kind: _types_pb2.Kind
     def __init__(self, primitive: _Optional[_Union[_reference_pb2.PrimitiveReference, _Mapping]] = ..., kind: _Optional[_Union[_types_pb2.Kind, str]] = ...) -> None: ...
+
+class TtlRequest(_message.Message):
+    __slots__ = ("primitive", "kind", "ttl")
+    PRIMITIVE_FIELD_NUMBER: _ClassVar[int]
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    TTL_FIELD_NUMBER: _ClassVar[int]
+    primitive: _reference_pb2.PrimitiveReference
+    kind: _types_pb2.Kind
+    ttl: _reference_pb2.TtlRequest
+    def __init__(self, primitive: _Optional[_Union[_reference_pb2.PrimitiveReference, _Mapping]] = ..., kind: _Optional[_Union[_types_pb2.Kind, str]] = ..., ttl: _Optional[_Union[_reference_pb2.TtlRequest, _Mapping]] = ...) -> None: ...
 
 class ConfigureRequest(_message.Message):
     __slots__ = ("primitive", "kind", "options")

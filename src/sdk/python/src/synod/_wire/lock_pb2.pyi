@@ -129,7 +129,7 @@ class GetRequest(_message.Message):
 class GetResponse(_message.Message):
     __slots__ = ("holders", "queue", "last_fence", "unavailable_ms")
     class Holder(_message.Message):
-        __slots__ = ("request_id", "session_id", "mode", "fence", "lease_left_ms", "metadata", "permits")
+        __slots__ = ("request_id", "session_id", "mode", "fence", "lease_left_ms", "metadata", "permits", "held_ms")
         REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
         SESSION_ID_FIELD_NUMBER: _ClassVar[int]
         MODE_FIELD_NUMBER: _ClassVar[int]
@@ -137,6 +137,7 @@ class GetResponse(_message.Message):
         LEASE_LEFT_MS_FIELD_NUMBER: _ClassVar[int]
         METADATA_FIELD_NUMBER: _ClassVar[int]
         PERMITS_FIELD_NUMBER: _ClassVar[int]
+        HELD_MS_FIELD_NUMBER: _ClassVar[int]
         request_id: str
         session_id: int
         mode: Mode
@@ -144,18 +145,21 @@ class GetResponse(_message.Message):
         lease_left_ms: int
         metadata: str
         permits: int
-        def __init__(self, request_id: _Optional[str] = ..., session_id: _Optional[int] = ..., mode: _Optional[_Union[Mode, str]] = ..., fence: _Optional[int] = ..., lease_left_ms: _Optional[int] = ..., metadata: _Optional[str] = ..., permits: _Optional[int] = ...) -> None: ...
+        held_ms: int
+        def __init__(self, request_id: _Optional[str] = ..., session_id: _Optional[int] = ..., mode: _Optional[_Union[Mode, str]] = ..., fence: _Optional[int] = ..., lease_left_ms: _Optional[int] = ..., metadata: _Optional[str] = ..., permits: _Optional[int] = ..., held_ms: _Optional[int] = ...) -> None: ...
     class Waiter(_message.Message):
-        __slots__ = ("request_id", "session_id", "mode", "metadata")
+        __slots__ = ("request_id", "session_id", "mode", "metadata", "waited_ms")
         REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
         SESSION_ID_FIELD_NUMBER: _ClassVar[int]
         MODE_FIELD_NUMBER: _ClassVar[int]
         METADATA_FIELD_NUMBER: _ClassVar[int]
+        WAITED_MS_FIELD_NUMBER: _ClassVar[int]
         request_id: str
         session_id: int
         mode: Mode
         metadata: str
-        def __init__(self, request_id: _Optional[str] = ..., session_id: _Optional[int] = ..., mode: _Optional[_Union[Mode, str]] = ..., metadata: _Optional[str] = ...) -> None: ...
+        waited_ms: int
+        def __init__(self, request_id: _Optional[str] = ..., session_id: _Optional[int] = ..., mode: _Optional[_Union[Mode, str]] = ..., metadata: _Optional[str] = ..., waited_ms: _Optional[int] = ...) -> None: ...
     HOLDERS_FIELD_NUMBER: _ClassVar[int]
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     LAST_FENCE_FIELD_NUMBER: _ClassVar[int]

@@ -85,18 +85,22 @@ class ReceiveResponse(_message.Message):
     def __init__(self, messages: _Optional[_Iterable[_Union[Message, _Mapping]]] = ..., waiting: _Optional[bool] = ..., position: _Optional[int] = ...) -> None: ...
 
 class Message(_message.Message):
-    __slots__ = ("receipt", "value", "deliveries", "priority", "dead_letter_id")
+    __slots__ = ("receipt", "value", "deliveries", "priority", "dead_letter_id", "failure", "ttl_left_ms")
     RECEIPT_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
     DELIVERIES_FIELD_NUMBER: _ClassVar[int]
     PRIORITY_FIELD_NUMBER: _ClassVar[int]
     DEAD_LETTER_ID_FIELD_NUMBER: _ClassVar[int]
+    FAILURE_FIELD_NUMBER: _ClassVar[int]
+    TTL_LEFT_MS_FIELD_NUMBER: _ClassVar[int]
     receipt: int
     value: bytes
     deliveries: int
     priority: int
     dead_letter_id: int
-    def __init__(self, receipt: _Optional[int] = ..., value: _Optional[bytes] = ..., deliveries: _Optional[int] = ..., priority: _Optional[int] = ..., dead_letter_id: _Optional[int] = ...) -> None: ...
+    failure: _reference_pb2.DeliveryFailure
+    ttl_left_ms: int
+    def __init__(self, receipt: _Optional[int] = ..., value: _Optional[bytes] = ..., deliveries: _Optional[int] = ..., priority: _Optional[int] = ..., dead_letter_id: _Optional[int] = ..., failure: _Optional[_Union[_reference_pb2.DeliveryFailure, _Mapping]] = ..., ttl_left_ms: _Optional[int] = ...) -> None: ...
 
 class WithdrawRequest(_message.Message):
     __slots__ = ("primitive", "request_id", "session_id")

@@ -356,6 +356,7 @@ class Group:
     Len = Method("/synod.group.v1.Group/Len", group_pb2.WholeRequest, group_pb2.LenResponse)
     Clear = Method("/synod.group.v1.Group/Clear", group_pb2.WholeRequest, group_pb2.ClearResponse)
     Stats = Method("/synod.group.v1.Group/Stats", group_pb2.WholeRequest, cache_pb2.StatsResponse)
+    Ttl = Method("/synod.group.v1.Group/Ttl", group_pb2.TtlRequest, reference_pb2.TtlResponse)
     List = Method("/synod.group.v1.Group/List", group_pb2.ListRequest, group_pb2.ListResponse)
     Watch = Method("/synod.group.v1.Group/Watch", group_pb2.WatchRequest, group_pb2.WatchResponse)
     Combine = Method("/synod.group.v1.Group/Combine", group_pb2.CombineRequest, group_pb2.CombineResponse)

@@ -327,14 +327,16 @@ class FetchResponse(_message.Message):
     def __init__(self, deliveries: _Optional[_Iterable[_Union[Delivery, _Mapping]]] = ..., waiting: _Optional[bool] = ..., position: _Optional[int] = ...) -> None: ...
 
 class Delivery(_message.Message):
-    __slots__ = ("receipt", "message", "deliveries")
+    __slots__ = ("receipt", "message", "deliveries", "failure")
     RECEIPT_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     DELIVERIES_FIELD_NUMBER: _ClassVar[int]
+    FAILURE_FIELD_NUMBER: _ClassVar[int]
     receipt: bytes
     message: Message
     deliveries: int
-    def __init__(self, receipt: _Optional[bytes] = ..., message: _Optional[_Union[Message, _Mapping]] = ..., deliveries: _Optional[int] = ...) -> None: ...
+    failure: _reference_pb2.DeliveryFailure
+    def __init__(self, receipt: _Optional[bytes] = ..., message: _Optional[_Union[Message, _Mapping]] = ..., deliveries: _Optional[int] = ..., failure: _Optional[_Union[_reference_pb2.DeliveryFailure, _Mapping]] = ...) -> None: ...
 
 class WithdrawRequest(_message.Message):
     __slots__ = ("primitive", "request_id", "session_id")

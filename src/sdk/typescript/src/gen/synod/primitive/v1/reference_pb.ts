@@ -2,15 +2,15 @@
 // @generated from file synod/primitive/v1/reference.proto (package synod.primitive.v1, syntax proto3)
 /* eslint-disable */
 
-import type { GenFile, GenMessage } from "@bufbuild/protobuf/codegenv2";
-import { fileDesc, messageDesc } from "@bufbuild/protobuf/codegenv2";
+import type { GenEnum, GenFile, GenMessage } from "@bufbuild/protobuf/codegenv2";
+import { enumDesc, fileDesc, messageDesc } from "@bufbuild/protobuf/codegenv2";
 import type { Message } from "@bufbuild/protobuf";
 
 /**
  * Describes the file synod/primitive/v1/reference.proto.
  */
 export const file_synod_primitive_v1_reference: GenFile = /*@__PURE__*/
-  fileDesc("CiJzeW5vZC9wcmltaXRpdmUvdjEvcmVmZXJlbmNlLnByb3RvEhJzeW5vZC5wcmltaXRpdmUudjEirQEKElByaW1pdGl2ZVJlZmVyZW5jZRINCgVncm91cBgBIAEoCRITCgthcHBsaWNhdGlvbhgCIAEoCRIMCgRuYW1lGAMgASgJEhAKCGV4aXN0aW5nGAQgASgIEisKCGlmX2ZlbmNlGAUgASgLMhkuc3lub2QucHJpbWl0aXZlLnYxLkZlbmNlEhcKCmlmX3ZlcnNpb24YBiABKARIAIgBAUINCgtfaWZfdmVyc2lvbiIkCgVGZW5jZRIMCgRsb2NrGAEgASgJEg0KBWZlbmNlGAIgASgEImoKDUV4cGlyZVJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRITCgZ0dGxfbXMYAiABKARIAIgBAUIJCgdfdHRsX21zIhAKDkV4cGlyZVJlc3BvbnNlIqIBCgtLZXlzUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEhEKCXBhcnRpdGlvbhgCIAEoDRINCgVhZnRlchgDIAEoCRINCgVsaW1pdBgEIAEoDRINCgVzdGFydBgFIAEoCRIQCgNlbmQYBiABKAlIAIgBAUIGCgRfZW5kIioKDEtleXNSZXNwb25zZRIMCgRrZXlzGAEgAygJEgwKBG1vcmUYAiABKAgiWgoKTGVuUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEhEKCXBhcnRpdGlvbhgCIAEoDSIbCgtMZW5SZXNwb25zZRIMCgRrZXlzGAEgASgEIlgKDlZlcnNpb25SZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USCwoDa2V5GAIgASgJIiIKD1ZlcnNpb25SZXNwb25zZRIPCgd2ZXJzaW9uGAEgASgEIoIBCgtNb3ZlUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEhMKC2Rlc3RpbmF0aW9uGAIgASgJEhEKCWZyb21fYmFjaxgDIAEoCBIQCgh0b19mcm9udBgEIAEoCCIsCgxNb3ZlUmVzcG9uc2USEgoFdmFsdWUYASABKAxIAIgBAUIICgZfdmFsdWUiPAoRQ29sbGVjdGlvbk9wdGlvbnMSDwoHbWF4X2xlbhgBIAEoBBIWCg5kZWZhdWx0X3R0bF9tcxgCIAEoBCIkCgpUdGxPcHRpb25zEhYKDmRlZmF1bHRfdHRsX21zGAEgASgEYgZwcm90bzM");
+  fileDesc("CiJzeW5vZC9wcmltaXRpdmUvdjEvcmVmZXJlbmNlLnByb3RvEhJzeW5vZC5wcmltaXRpdmUudjEirQEKElByaW1pdGl2ZVJlZmVyZW5jZRINCgVncm91cBgBIAEoCRITCgthcHBsaWNhdGlvbhgCIAEoCRIMCgRuYW1lGAMgASgJEhAKCGV4aXN0aW5nGAQgASgIEisKCGlmX2ZlbmNlGAUgASgLMhkuc3lub2QucHJpbWl0aXZlLnYxLkZlbmNlEhcKCmlmX3ZlcnNpb24YBiABKARIAIgBAUINCgtfaWZfdmVyc2lvbiIkCgVGZW5jZRIMCgRsb2NrGAEgASgJEg0KBWZlbmNlGAIgASgEImoKDUV4cGlyZVJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRITCgZ0dGxfbXMYAiABKARIAIgBAUIJCgdfdHRsX21zIhAKDkV4cGlyZVJlc3BvbnNlIjoKClR0bFJlcXVlc3QSDAoEa2V5cxgBIAMoCRITCgZvZl9rZXkYAiABKAlIAIgBAUIJCgdfb2Zfa2V5ImUKC1R0bFJlc3BvbnNlEjEKBHR0bHMYASADKAsyIy5zeW5vZC5wcmltaXRpdmUudjEuVHRsUmVzcG9uc2UuVHRsGiMKA1R0bBILCgNrZXkYASABKAkSDwoHbGVmdF9tcxgCIAEoBCLUAQoPRGVsaXZlcnlGYWlsdXJlEg8KB3RpbWVfbXMYASABKAQSOAoFY2F1c2UYAiABKA4yKS5zeW5vZC5wcmltaXRpdmUudjEuRGVsaXZlcnlGYWlsdXJlLkNhdXNlInYKBUNhdXNlEhUKEUNBVVNFX1VOU1BFQ0lGSUVEEAASEgoOQ0FVU0VfUkVKRUNURUQQARITCg9DQVVTRV9USU1FRF9PVVQQAhIUChBDQVVTRV9URVJNSU5BVEVEEAMSFwoTQ0FVU0VfTElNSVRfTE9XRVJFRBAEIqIBCgtLZXlzUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEhEKCXBhcnRpdGlvbhgCIAEoDRINCgVhZnRlchgDIAEoCRINCgVsaW1pdBgEIAEoDRINCgVzdGFydBgFIAEoCRIQCgNlbmQYBiABKAlIAIgBAUIGCgRfZW5kIioKDEtleXNSZXNwb25zZRIMCgRrZXlzGAEgAygJEgwKBG1vcmUYAiABKAgiWgoKTGVuUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEhEKCXBhcnRpdGlvbhgCIAEoDSIbCgtMZW5SZXNwb25zZRIMCgRrZXlzGAEgASgEIlgKDlZlcnNpb25SZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USCwoDa2V5GAIgASgJIiIKD1ZlcnNpb25SZXNwb25zZRIPCgd2ZXJzaW9uGAEgASgEIoIBCgtNb3ZlUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEhMKC2Rlc3RpbmF0aW9uGAIgASgJEhEKCWZyb21fYmFjaxgDIAEoCBIQCgh0b19mcm9udBgEIAEoCCIsCgxNb3ZlUmVzcG9uc2USEgoFdmFsdWUYASABKAxIAIgBAUIICgZfdmFsdWUiPAoRQ29sbGVjdGlvbk9wdGlvbnMSDwoHbWF4X2xlbhgBIAEoBBIWCg5kZWZhdWx0X3R0bF9tcxgCIAEoBCIkCgpUdGxPcHRpb25zEhYKDmRlZmF1bHRfdHRsX21zGAEgASgEYgZwcm90bzM");
 
 /**
  * Identifies a primitive in a unary call. Not set on session streams and in the log: there, the enclosing Command or
@@ -137,6 +137,147 @@ export const ExpireResponseSchema: GenMessage<ExpireResponse> = /*@__PURE__*/
   messageDesc(file_synod_primitive_v1_reference, 3);
 
 /**
+ * Reads how long data has left to live.
+ *
+ * @generated from message synod.primitive.v1.TtlRequest
+ */
+export type TtlRequest = Message<"synod.primitive.v1.TtlRequest"> & {
+  /**
+   * 1 to 1,000 keys, elements of a set, or names of objects. The empty key stands for a whole value, counter, list or sketch.
+   *
+   * @generated from field: repeated string keys = 1;
+   */
+  keys: string[];
+
+  /**
+   * Only for hashes: `keys` are fields of this key.
+   *
+   * @generated from field: optional string of_key = 2;
+   */
+  ofKey?: string;
+};
+
+/**
+ * Describes the message synod.primitive.v1.TtlRequest.
+ * Use `create(TtlRequestSchema)` to create a new message.
+ */
+export const TtlRequestSchema: GenMessage<TtlRequest> = /*@__PURE__*/
+  messageDesc(file_synod_primitive_v1_reference, 4);
+
+/**
+ * @generated from message synod.primitive.v1.TtlResponse
+ */
+export type TtlResponse = Message<"synod.primitive.v1.TtlResponse"> & {
+  /**
+   * Only the keys that exist and expire.
+   *
+   * @generated from field: repeated synod.primitive.v1.TtlResponse.Ttl ttls = 1;
+   */
+  ttls: TtlResponse_Ttl[];
+};
+
+/**
+ * Describes the message synod.primitive.v1.TtlResponse.
+ * Use `create(TtlResponseSchema)` to create a new message.
+ */
+export const TtlResponseSchema: GenMessage<TtlResponse> = /*@__PURE__*/
+  messageDesc(file_synod_primitive_v1_reference, 5);
+
+/**
+ * @generated from message synod.primitive.v1.TtlResponse.Ttl
+ */
+export type TtlResponse_Ttl = Message<"synod.primitive.v1.TtlResponse.Ttl"> & {
+  /**
+   * @generated from field: string key = 1;
+   */
+  key: string;
+
+  /**
+   * @generated from field: uint64 left_ms = 2;
+   */
+  leftMs: bigint;
+};
+
+/**
+ * Describes the message synod.primitive.v1.TtlResponse.Ttl.
+ * Use `create(TtlResponse_TtlSchema)` to create a new message.
+ */
+export const TtlResponse_TtlSchema: GenMessage<TtlResponse_Ttl> = /*@__PURE__*/
+  messageDesc(file_synod_primitive_v1_reference, 5, 0);
+
+/**
+ * When and why a message became a dead letter. Stored from feature level 3 on.
+ *
+ * PERSISTED.
+ *
+ * @generated from message synod.primitive.v1.DeliveryFailure
+ */
+export type DeliveryFailure = Message<"synod.primitive.v1.DeliveryFailure"> & {
+  /**
+   * In milliseconds since 1970.
+   *
+   * @generated from field: uint64 time_ms = 1;
+   */
+  timeMs: bigint;
+
+  /**
+   * @generated from field: synod.primitive.v1.DeliveryFailure.Cause cause = 2;
+   */
+  cause: DeliveryFailure_Cause;
+};
+
+/**
+ * Describes the message synod.primitive.v1.DeliveryFailure.
+ * Use `create(DeliveryFailureSchema)` to create a new message.
+ */
+export const DeliveryFailureSchema: GenMessage<DeliveryFailure> = /*@__PURE__*/
+  messageDesc(file_synod_primitive_v1_reference, 6);
+
+/**
+ * @generated from enum synod.primitive.v1.DeliveryFailure.Cause
+ */
+export enum DeliveryFailure_Cause {
+  /**
+   * @generated from enum value: CAUSE_UNSPECIFIED = 0;
+   */
+  UNSPECIFIED = 0,
+
+  /**
+   * A client rejected the last delivery.
+   *
+   * @generated from enum value: CAUSE_REJECTED = 1;
+   */
+  REJECTED = 1,
+
+  /**
+   * No client acknowledged the last delivery in time.
+   *
+   * @generated from enum value: CAUSE_TIMED_OUT = 2;
+   */
+  TIMED_OUT = 2,
+
+  /**
+   * A client reported that the message cannot be processed.
+   *
+   * @generated from enum value: CAUSE_TERMINATED = 3;
+   */
+  TERMINATED = 3,
+
+  /**
+   * The maximum of deliveries was lowered after the last delivery.
+   *
+   * @generated from enum value: CAUSE_LIMIT_LOWERED = 4;
+   */
+  LIMIT_LOWERED = 4,
+}
+
+/**
+ * Describes the enum synod.primitive.v1.DeliveryFailure.Cause.
+ */
+export const DeliveryFailure_CauseSchema: GenEnum<DeliveryFailure_Cause> = /*@__PURE__*/
+  enumDesc(file_synod_primitive_v1_reference, 6, 0);
+
+/**
  * Lists the keys of a multimap or hash.
  *
  * @generated from message synod.primitive.v1.KeysRequest
@@ -186,7 +327,7 @@ export type KeysRequest = Message<"synod.primitive.v1.KeysRequest"> & {
  * Use `create(KeysRequestSchema)` to create a new message.
  */
 export const KeysRequestSchema: GenMessage<KeysRequest> = /*@__PURE__*/
-  messageDesc(file_synod_primitive_v1_reference, 4);
+  messageDesc(file_synod_primitive_v1_reference, 7);
 
 /**
  * @generated from message synod.primitive.v1.KeysResponse
@@ -210,7 +351,7 @@ export type KeysResponse = Message<"synod.primitive.v1.KeysResponse"> & {
  * Use `create(KeysResponseSchema)` to create a new message.
  */
 export const KeysResponseSchema: GenMessage<KeysResponse> = /*@__PURE__*/
-  messageDesc(file_synod_primitive_v1_reference, 5);
+  messageDesc(file_synod_primitive_v1_reference, 8);
 
 /**
  * Counts the keys of a multimap or hash.
@@ -234,7 +375,7 @@ export type LenRequest = Message<"synod.primitive.v1.LenRequest"> & {
  * Use `create(LenRequestSchema)` to create a new message.
  */
 export const LenRequestSchema: GenMessage<LenRequest> = /*@__PURE__*/
-  messageDesc(file_synod_primitive_v1_reference, 6);
+  messageDesc(file_synod_primitive_v1_reference, 9);
 
 /**
  * @generated from message synod.primitive.v1.LenResponse
@@ -251,7 +392,7 @@ export type LenResponse = Message<"synod.primitive.v1.LenResponse"> & {
  * Use `create(LenResponseSchema)` to create a new message.
  */
 export const LenResponseSchema: GenMessage<LenResponse> = /*@__PURE__*/
-  messageDesc(file_synod_primitive_v1_reference, 7);
+  messageDesc(file_synod_primitive_v1_reference, 10);
 
 /**
  * Reads the version for `if_version`. Read it before the data on which the write depends.
@@ -277,7 +418,7 @@ export type VersionRequest = Message<"synod.primitive.v1.VersionRequest"> & {
  * Use `create(VersionRequestSchema)` to create a new message.
  */
 export const VersionRequestSchema: GenMessage<VersionRequest> = /*@__PURE__*/
-  messageDesc(file_synod_primitive_v1_reference, 8);
+  messageDesc(file_synod_primitive_v1_reference, 11);
 
 /**
  * @generated from message synod.primitive.v1.VersionResponse
@@ -296,7 +437,7 @@ export type VersionResponse = Message<"synod.primitive.v1.VersionResponse"> & {
  * Use `create(VersionResponseSchema)` to create a new message.
  */
 export const VersionResponseSchema: GenMessage<VersionResponse> = /*@__PURE__*/
-  messageDesc(file_synod_primitive_v1_reference, 9);
+  messageDesc(file_synod_primitive_v1_reference, 12);
 
 /**
  * Moves one value from a list to another list, or from a queue to another queue.
@@ -337,7 +478,7 @@ export type MoveRequest = Message<"synod.primitive.v1.MoveRequest"> & {
  * Use `create(MoveRequestSchema)` to create a new message.
  */
 export const MoveRequestSchema: GenMessage<MoveRequest> = /*@__PURE__*/
-  messageDesc(file_synod_primitive_v1_reference, 10);
+  messageDesc(file_synod_primitive_v1_reference, 13);
 
 /**
  * @generated from message synod.primitive.v1.MoveResponse
@@ -356,7 +497,7 @@ export type MoveResponse = Message<"synod.primitive.v1.MoveResponse"> & {
  * Use `create(MoveResponseSchema)` to create a new message.
  */
 export const MoveResponseSchema: GenMessage<MoveResponse> = /*@__PURE__*/
-  messageDesc(file_synod_primitive_v1_reference, 11);
+  messageDesc(file_synod_primitive_v1_reference, 14);
 
 /**
  * Changes apply to later writes.
@@ -387,7 +528,7 @@ export type CollectionOptions = Message<"synod.primitive.v1.CollectionOptions"> 
  * Use `create(CollectionOptionsSchema)` to create a new message.
  */
 export const CollectionOptionsSchema: GenMessage<CollectionOptions> = /*@__PURE__*/
-  messageDesc(file_synod_primitive_v1_reference, 12);
+  messageDesc(file_synod_primitive_v1_reference, 15);
 
 /**
  * Changes apply to later writes.
@@ -410,5 +551,5 @@ export type TtlOptions = Message<"synod.primitive.v1.TtlOptions"> & {
  * Use `create(TtlOptionsSchema)` to create a new message.
  */
 export const TtlOptionsSchema: GenMessage<TtlOptions> = /*@__PURE__*/
-  messageDesc(file_synod_primitive_v1_reference, 13);
+  messageDesc(file_synod_primitive_v1_reference, 16);
 

@@ -1,0 +1,45 @@
+//! When and why a message of a queue or stream has failed.
+
+use std::time::{Duration, SystemTime};
+
+use synod_proto::primitive::v1 as wire;
+use synod_proto::primitive::v1::delivery_failure::Cause;
+
+/// When and why a message became a dead letter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DeliveryFailure {
+    /// The time of the partition.
+    pub time: SystemTime,
+    /// What happened to the last delivery.
+    pub cause: FailureCause,
+}
+
+/// Why a message became a dead letter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum FailureCause {
+    /// A client rejected the last delivery.
+    Rejected,
+    /// No client acknowledged the last delivery in time.
+    TimedOut,
+    /// A client [terminated](crate::stream::Delivery::terminate) the message.
+    Terminated,
+    /// The maximum of deliveries was lowered after the last delivery.
+    LimitLowered,
+    /// A cause of a later version.
+    Unknown,
+}
+
+impl DeliveryFailure {
+    pub(super) fn from_wire(failure: wire::DeliveryFailure) -> Self {
+        let cause = match failure.cause() {
+            Cause::Rejected => FailureCause::Rejected,
+            Cause::TimedOut => FailureCause::TimedOut,
+            Cause::Terminated => FailureCause::Terminated,
+            Cause::LimitLowered => FailureCause::LimitLowered,
+            Cause::Unspecified => FailureCause::Unknown,
+        };
+        Self { time: SystemTime::UNIX_EPOCH + Duration::from_millis(failure.time_ms), cause }
+    }
+}
