@@ -111,7 +111,18 @@ async fn members(synod: &Synod) {
     let on = synod.ok(&["member", "snapshot", "-p", "1", "--on", "node-2"]).await;
     assert!(log_index > 0 && on.trim().parse::<u64>().unwrap() > 0);
 
-    for node in ["node-0", "node-1", "node-2"] {
+    // A node that leads both partitions hands one over.
+    let leader_of = |replicas: &serde_json::Value, partition: u32| {
+        let mut replicas = replicas.as_array()?.iter();
+        replicas
+            .find(|it| it["partition"] == partition && it["role"] == "leader")
+            .map(|it| it["node"].clone())
+    };
+    synod
+        .wait_until("member status", |it| leader_of(it, 0).zip(leader_of(it, 1)).is_some_and(|(a, b)| a != b))
+        .await;
+    let other = leader_of(&synod.json(&["member", "status"]).await, 1).unwrap();
+    for node in ["node-0", "node-1", "node-2"].into_iter().filter(|node| other != *node) {
         let leads = synod.ok(&["member", "transfer-leadership", "-p", "0", "--to", node]).await;
         let replicas = synod.json(&["member", "status"]).await;
         let leader = replicas.as_array().unwrap().iter().find(|replica| {

@@ -50,8 +50,12 @@ async fn workers_retry_until_a_message_has_failed_and_redrive_returns_one() {
     synod.line("stream redrive log c 5").await;
     let script = r#"echo "$SYNOD_STREAM $SYNOD_CONSUMER $SYNOD_SUBJECT $SYNOD_SEQUENCE""#;
     assert_eq!(work(&synod, "stream run log c", script).await, ["log c b 5"]);
-    let left = json!([{ "sequence": 3, "subject": "b", "value": "bad", "deliveries": 2 }]);
-    assert_eq!(synod.json(&words("stream failed log c")).await, left);
+    let mut failed = synod.json(&words("stream failed log c")).await;
+    assert!(failed[0].as_object_mut().unwrap().remove("failed_at").unwrap().is_string());
+    assert_eq!(
+        failed,
+        json!([{ "sequence": 3, "subject": "b", "value": "bad", "deliveries": 2, "cause": "rejected" }])
+    );
 
     synod.line("queue push mail letter card").await;
     let worker = synod.run(&words("queue run mail --max-deliveries 1 --until-empty -- grep -q card")).await;

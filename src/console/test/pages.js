@@ -160,7 +160,10 @@ inTab("markup and binary values are shown as text", async (page) => {
   await shows(page, "Live changes", "Live");
   await dev.run("map put", MARKUP, MARKUP, MARKUP);
   await shows(page, "Live changes", MARKUP + MARKUP);
+  await page.getByRole("link", { name: MARKUP.slice(0, MARKUP.indexOf("/") + 1) }).click();
   await shows(page, "Entries", MARKUP + MARKUP);
+  assert.equal(await page.locator("main img, main script").count(), 0);
+  await page.getByRole("link", { name: "Top" }).click();
   await shows(page, "Entries", "a\\u{202e}\\u{e0041}");
   assert.equal(await page.locator("main img, main script").count(), 0);
 
@@ -211,7 +214,7 @@ inTab("list of primitives sorts by each number", async (page) => {
   await dev.run("value set -a sorted large", "v".repeat(50_000));
   for (const key of "abcde") await dev.run("map put -a sorted many", key, "v");
   await page.goto("/#/default/sample/primitives?application=sorted");
-  const firsts = { Size: /^largevalue.*49 KiB/, Length: /^manymap.* B5$/, "Dead letters": /^failing.* B1010$/ };
+  const firsts = { Size: /^largevalue.*48.9 KiB/, Length: /^manymap.* B5$/, "Dead letters": /^failing.* B1010$/ };
   for (const [name, first] of Object.entries({ ...firsts, Backlog: /^backlogqueue.* B3300$/ })) {
     await page.getByRole("link", { name }).first().click();
     await page.locator("th[aria-sort]", { hasText: name }).waitFor();

@@ -38,7 +38,7 @@ enum Verb {
         /// List only primitives of this type.
         #[arg(long, value_name = "KIND")]
         kind: Option<PrimitiveKind>,
-        /// List only primitives with data on this partition. Their numbers still cover all partitions.
+        /// List only primitives with data on this partition. A map or set counts with its average share in the order.
         #[arg(long, value_name = "NUMBER")]
         partition: Option<u32>,
         /// The order. With a number, the largest comes first.
@@ -223,7 +223,10 @@ impl Arguments {
                         && partition.is_none_or(|partition| found.partitions.contains(&partition))
                 };
                 let mut found: Vec<_> = found.into_iter().filter(is_listed).map(Primitive::from).collect();
-                found.sort_by_key(|found| Reverse(found.numbers.get(sort)));
+                let parts = |found: &Primitive| partition.map_or(1, |_| found.partitions.len() as u64);
+                found.sort_by_key(|found| {
+                    Reverse(found.numbers.get(sort).map(|number| number / parts(found)))
+                });
                 printer.table(&found, &found)?;
             }
             Verb::Ttl { kind, name, key } => {

@@ -120,9 +120,9 @@ mod tests {
 
     #[test]
     fn every_row_builds_a_request_and_only_reads() {
-        let reading = "List Len Get Fields Range Info ListConsumers Backlog ListFailed Count Watch Follow";
+        let reading = "List Len Get Fields Range Info ListConsumers Backlog ListFailed Count Watch Follow GetOptions Ttl";
         for row in table::READS.iter().chain(table::WATCHES) {
-            let mut parameters = Parameters::parse("namespace=a&group=b&name=c&kind=map").unwrap();
+            let mut parameters = Parameters::parse("namespace=a&group=b&name=c&kind=map&keys=[]").unwrap();
             let call = Call::of(row, &mut parameters).unwrap();
             let verb = call.method.split_once('/').unwrap().1;
             assert!(reading.split(' ').any(|known| known == verb), "{row:?}");

@@ -139,7 +139,7 @@ impl Lease for Gateway {
     ) -> Result<Response<LeaseTimeToLiveResponse>, Status> {
         let session = self.session(&request)?.for_long_request();
         let LeaseTimeToLiveRequest { id, keys: with_keys } = request.into_inner();
-        // Time passes only with writes, so that all replicas agree on it.
+        // On a node of an earlier release, time passes only with writes.
         let now = session.transact(TxnRequest::default()).await?;
         let mut response = LeaseTimeToLiveResponse { id, ttl: -1, ..Default::default() };
         response.header = now.header;

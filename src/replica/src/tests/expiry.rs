@@ -84,6 +84,28 @@ fn client_can_read_and_watch_after_it_saw_an_expiry() {
 }
 
 #[test]
+fn remaining_time_falls_without_writes() {
+    use synod_proto::primitive::v1::{TtlRequest, TtlResponse};
+    let mut partition = Partition::new();
+    let map = partition.create(PrimitiveKind::Map, "m");
+    partition.propose(0, 0, 0, map, put_with_ttl("k", 60_000)).unwrap();
+    let applied = partition.replica.machine().applied().index;
+    partition.run(ms(20_000));
+    let operation = Some(query::Operation::Ttl(TtlRequest { keys: vec!["k".into()], of_key: None }));
+    let query = Query { primitive: map.get(), operation, ..Default::default() }.encode_to_vec().into();
+    let query = synod_proto::session::v1::Query {
+        consistency: Consistency::Linearizable as i32,
+        seen_index: 0,
+        query,
+    };
+    let Ok(reply::Body::Result(result)) = partition.call(request::Body::Query(query)) else {
+        panic!("no result")
+    };
+    assert_eq!(TtlResponse::decode(result).unwrap().ttls[0].left_ms, 40_000);
+    assert_eq!(partition.replica.machine().applied().index, applied);
+}
+
+#[test]
 fn entry_fires_a_bounded_number_of_timers_and_requests_do_not_wait_for_the_rest() {
     let options = Options { timers_per_entry_max: 10, ..Options::default() };
     let mut partition = Partition::with(Limits::default(), options);

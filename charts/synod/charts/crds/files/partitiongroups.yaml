@@ -254,7 +254,7 @@ spec:
                 description: The first data of a new group. Cannot be added to an existing group. Can be removed after the group has become ready. Defaults to no data.
                 properties:
                   fromBackup:
-                    description: The backup to restore. `spec.partitions` must be the same as in the backup.
+                    description: The backup to restore. `spec.partitions` must be as in the backup, or a multiple.
                     properties:
                       encryption:
                         description: The keys, if the backup is encrypted.
@@ -1928,7 +1928,7 @@ spec:
                   size: 10Gi
                   whenDeleted: Retain
                   whenScaled: Retain
-                description: Volumes of the replicas. `synod dev` stores data in a directory and uses only `whenDeleted`.
+                description: Volumes of the replicas. `synod dev` stores data in a directory and uses only `whenDeleted` and `whenScaled`.
                 properties:
                   annotations:
                     additionalProperties:

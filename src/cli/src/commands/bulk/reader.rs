@@ -60,7 +60,7 @@ impl Layout {
         if self.columns.is_empty() {
             return Ok(usual);
         }
-        if !(required(&usual).len()..=usual.len()).contains(&self.columns.len()) {
+        if self.columns.len() != required(&usual).len() {
             return Err(Failure::usage(format!("--columns needs one name for each of {}", names(&usual))));
         }
         Ok(usual
@@ -108,7 +108,7 @@ impl<R: Read> Reader<R> {
             // A title that is skipped can look like YAML.
             None if layout.delimiter.is_none()
                 && first_line <= 1
-                && yaml_format::is_start(lines.first_line()) =>
+                && yaml_format::is_start(&columns, lines.first_line()) =>
             {
                 State::Yaml(Default::default())
             }
@@ -187,7 +187,7 @@ impl<R: Read> Reader<R> {
                 Some(json_format::read(&self.columns, &mut self.skipped, text)?)
             }
             State::Yaml(_) => {
-                let json = yaml_format::to_json(&self.columns, text)?;
+                let json = yaml_format::to_json(text)?;
                 Some(json_format::read(&self.columns, &mut self.skipped, json.as_bytes())?)
             }
             State::Csv(rows) => {
@@ -221,7 +221,7 @@ impl<R: Read> Reader<R> {
 fn no_header(columns: &[Column], line: &[u8]) -> (String, bool) {
     let is_table = line.windows(3).any(|gap| gap == b"   ") && !line.iter().any(u8::is_ascii_lowercase);
     let foreign = match line {
-        _ if yaml_format::is_start(line) => Some("the file looks like YAML: use --format yaml"),
+        _ if yaml_format::is_start(columns, line) => Some("the file looks like YAML: use --format yaml"),
         _ if is_table => {
             Some("the file looks like a table, which is not exact: print it with -o json, or use `export`")
         }
@@ -301,6 +301,12 @@ mod tests {
         let written = ["1.50", "1e400", "123456789012345678901234567890", r#"{"b": [1, "}"],"a":2}"#, "true"];
         let file = written.map(|value| format!("{{\"value\":{value}}}\n")).concat();
         assert_eq!(values(Layout::default(), 1, &file).unwrap(), written);
+        let yaml = "- 1.10 # price\n- {value: 0x10}\n- value: {v: 1.10, a: [True, ~, 007]}\n---\nvalue: 1e3";
+        let written = ["1.10", "0x10", r#"{"v":1.10,"a":["True",null,"007"]}"#, "1e3"];
+        assert_eq!(values(Layout::default(), 1, yaml).unwrap(), written);
+        let yaml = Layout { format: Some(Syntax::Yaml), ..Layout::default() };
+        assert_eq!(values(yaml, 1, "[]\n  - a\n  - b\n").unwrap(), ["a", "b"]);
+        assert_eq!(values(Layout::default(), 1, "value: a\nversion: 7\n").unwrap(), ["a"]);
     }
 
     #[test]
@@ -341,12 +347,14 @@ mod tests {
 
     #[test]
     fn bad_line_is_named_with_its_cause() {
-        let files: [(&[u8], u64, &str); 22] = [
+        let files: [(&[u8], u64, &str); 24] = [
             (b"Prices\n", 1, "expected a header"),
             (b"Prices\nof May\nkey,value\n", 2, "--from-line"),
             (b"a,1\nkey,value\n", 1, "--no-header"),
-            (b"- key: a\n  value: b\n\n- key: b\n  value: 1.10\n", 4, "put it in quotes"),
+            (b"- key: a\n  value: b\n\n- key: b\n  value:\n", 4, "is null"),
+            (b"---\nvalue\nhello\n", 2, "--format lines"),
             (b"- &a [*a]\n", 1, "invalid YAML"),
+            (b"- key: a\n  value: |\n    b\xe2\x80\xa8", 1, "line separator"),
             (b"- key: a\n  key: b\n", 1, "invalid YAML"),
             (b"KEY   VERSION   VALUE\na     7         1\n", 1, "a table"),
             (b"key, value\n", 1, "a space follows"),
@@ -374,7 +382,7 @@ mod tests {
     proptest::proptest! {
         #[test]
         fn listing_as_yaml_gives_back_the_same_text(
-            texts in proptest::collection::vec("(---|- |: |\n|\r\n|\u{85}|\u{2028}|null|1\\.10|[ #%'\"\\[{a0\t\0])*", 1..4),
+            texts in proptest::collection::vec("(---|- |: |\n|\r\n|\u{85}|null|1\\.10|[ #%'\"\\[{a0\t\0])*", 1..4),
         ) {
             let item = |text| serde_yaml::to_string(&[serde_json::json!({"key": text, "value": text})]).unwrap();
             let expected = texts.iter().map(|text| [text.clone().into(), text.clone().into(), Bytes::new()]);

@@ -1,23 +1,34 @@
 //! Entries as YAML: the items of a sequence, or documents. Each is converted to JSON, with the limits of a manifest.
 
+use std::fmt;
 use std::io::Read;
 
+use serde::de::{
+    self, Deserialize as _, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor,
+};
 use serde_json::Value;
+use synod_api::manifest::{self, DOCUMENT_BYTES_MAX};
 
 use super::lines::Lines;
 use super::{BadLine, Column};
 
-fn starts_item(line: &[u8]) -> bool {
-    matches!(line, [b'-'] | [b'-', b' ', ..])
+/// The indentation of a line that starts an item.
+fn item_at(line: &[u8]) -> Option<usize> {
+    let rest = line.trim_ascii_start();
+    matches!(rest, [b'-'] | [b'-', b' ', ..]).then_some(line.len() - rest.len())
 }
 
-fn starts_document(line: &[u8]) -> bool {
-    line.strip_prefix(b"---").is_some_and(|rest| rest.first().is_none_or(u8::is_ascii_whitespace))
+fn is_separator(line: &[u8]) -> bool {
+    line.trim_ascii_end() == b"---"
 }
 
-/// Whether a file starts like a list or a series of documents.
-pub(super) fn is_start(line: &[u8]) -> bool {
-    starts_item(line) || starts_document(line)
+/// Whether a file starts like a list, a series of documents, or one entry.
+pub(super) fn is_start(columns: &[Column], line: &[u8]) -> bool {
+    let is_field = |column: &Column| {
+        let rest = line.strip_prefix(column.name.as_bytes());
+        rest.is_some_and(|rest| rest.strip_prefix(b"_base64").unwrap_or(rest).starts_with(b": "))
+    };
+    item_at(line).is_some() || is_separator(line) || columns.iter().any(is_field)
 }
 
 /// Splits a file into entries.
@@ -30,22 +41,24 @@ pub(super) struct Items {
 impl Items {
     /// Returns the next entry, and the line on which it starts.
     pub(super) fn next(&mut self, lines: &mut Lines<impl Read>) -> Result<Option<(u64, Vec<u8>)>, BadLine> {
-        let (mut start, mut text, mut is_item) = (None, Vec::new(), false);
+        let (mut start, mut text, mut indentation) = (None, Vec::new(), None);
         while let Some((line, next)) =
             self.ahead.take().map_or_else(|| lines.next_plain(), |ahead| Ok(Some(ahead)))?
         {
-            if start.is_some() && (starts_document(&next) || (is_item && starts_item(&next))) {
+            if start.is_some()
+                && (is_separator(&next) || (indentation.is_some() && item_at(&next) == indentation))
+            {
                 self.ahead = Some((line, next));
                 break;
             }
             if start.is_none() {
-                if matches!(next.trim_ascii(), [] | [b'#', ..] | b"---") {
+                if matches!(next.trim_ascii(), [] | [b'#', ..] | b"---" | b"[]") {
                     continue;
                 }
-                (start, is_item) = (Some(line), starts_item(&next));
+                (start, indentation) = (Some(line), item_at(&next));
             }
-            // The parser rejects an entry that is too large.
-            if text.len() <= synod_api::manifest::DOCUMENT_BYTES_MAX {
+            // An entry that is too large is rejected later.
+            if text.len() <= DOCUMENT_BYTES_MAX {
                 text.extend(next.into_iter().chain([b'\n']));
             }
         }
@@ -54,25 +67,78 @@ impl Items {
 }
 
 /// Returns an entry as JSON.
-pub(super) fn to_json(columns: &[Column], entry: &[u8]) -> Result<String, String> {
-    let text = std::str::from_utf8(entry).map_err(|_| "the text is not UTF-8: save the file as UTF-8")?;
-    if text.len() > synod_api::manifest::DOCUMENT_BYTES_MAX {
+pub(super) fn to_json(entry: &[u8]) -> Result<String, String> {
+    if entry.len() > DOCUMENT_BYTES_MAX {
         return Err("the entry has more than 256 KiB of YAML: use JSON or CSV".to_owned());
     }
-    let value =
-        match synod_api::manifest::parse_value(text).map_err(|error| format!("invalid YAML: {error}"))? {
-            Value::Array(mut items) if items.len() == 1 => items.swap_remove(0),
-            value => value,
-        };
-    // YAML reads 1.10 as 1.1, and 0x10 as 16.
-    let is_altered = |cell: &&Value| {
-        (cell.is_number() || cell.is_boolean())
-            && !text.lines().any(|line| line.trim_end().ends_with(&format!(" {cell}")))
-    };
-    match columns.iter().filter_map(|column| value.get(&column.name)).chain([&value]).find(is_altered) {
-        Some(cell) => {
-            Err(format!("YAML reads a value as {cell}, which might not be its text: put it in quotes"))
+    let text = std::str::from_utf8(entry).map_err(|_| "the text is not UTF-8: save the file as UTF-8")?;
+    // In YAML 1.1, these end a line.
+    if text.contains(['\u{85}', '\u{2028}', '\u{2029}']) {
+        return Err(
+            "the entry has a Unicode line separator, which parsers of YAML read differently: use JSON"
+                .to_owned(),
+        );
+    }
+    let invalid = |error: &dyn fmt::Display| format!("invalid YAML in the entry that starts here: {error}");
+    let parsed = manifest::parse_value(text).map_err(|error| invalid(&error))?;
+    let json = AsWritten(&parsed)
+        .deserialize(serde_yaml::Deserializer::from_str(text))
+        .map_err(|error| invalid(&error))?;
+    match (parsed, json.strip_prefix('[').and_then(|json| json.strip_suffix(']'))) {
+        (Value::Array(items), Some(item)) if items.len() == 1 => Ok(item.to_owned()),
+        (Value::Object(_), _) => Ok(json),
+        _ => {
+            Err("expected an item of a YAML list, or an object: use --format lines for plain lines"
+                .to_owned())
         }
-        None => Ok(value.to_string()),
+    }
+}
+
+/// Reads a parsed value again, as JSON with its order and its numbers as they are written. A parser reads 1.10 as 1.1, and
+/// 0x10 as 16.
+struct AsWritten<'a>(&'a Value);
+
+impl<'de> DeserializeSeed<'de> for AsWritten<'_> {
+    type Value = String;
+
+    fn deserialize<D: Deserializer<'de>>(self, from: D) -> Result<String, D::Error> {
+        match self.0 {
+            Value::Object(_) => from.deserialize_map(self),
+            Value::Array(_) => from.deserialize_seq(self),
+            Value::Null | Value::String(_) => IgnoredAny::deserialize(from).map(|_| self.0.to_string()),
+            Value::Bool(_) | Value::Number(_) => String::deserialize(from).map(|text| {
+                if serde_json::from_str::<IgnoredAny>(&text).is_ok() {
+                    text
+                } else {
+                    Value::from(text).to_string()
+                }
+            }),
+        }
+    }
+}
+
+impl<'de> Visitor<'de> for AsWritten<'_> {
+    type Value = String;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("a list or an object")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut from: A) -> Result<String, A::Error> {
+        let items = self.0.as_array().into_iter().flatten();
+        let items = items.filter_map(|item| from.next_element_seed(AsWritten(item)).transpose());
+        Ok(format!("[{}]", items.collect::<Result<Vec<_>, _>>()?.join(",")))
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut from: A) -> Result<String, A::Error> {
+        let mut fields = Vec::new();
+        while let Some(name) = from.next_key::<String>()? {
+            let parsed = self
+                .0
+                .get(&name)
+                .ok_or_else(|| de::Error::custom(format!("put the name {name:?} in quotes")))?;
+            fields.push(format!("{}:{}", Value::from(name), from.next_value_seed(AsWritten(parsed))?));
+        }
+        Ok(format!("{{{}}}", fields.join(",")))
     }
 }
