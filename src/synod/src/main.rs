@@ -7,11 +7,13 @@ mod allocator {
     static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
     /// Without huge pages: the kernel zeroes 2 MiB at a time when a page is first used, which delays requests. Free memory goes
-    /// back to the kernel within a second, because it counts toward the limit of a pod.
+    /// back to the kernel within a second, because it counts toward the limit of a pod. Buffers of 1 MiB or more have one arena for all
+    /// threads, so that each thread can reuse those that another one has freed.
     #[expect(unsafe_code, reason = "jemalloc lets a program define this symbol, as a pointer to a C string")]
     #[unsafe(export_name = "_rjem_malloc_conf")]
     #[used]
-    static OPTIONS: &[u8; 55] = b"thp:never,dirty_decay_ms:1000,max_background_threads:1\0";
+    static OPTIONS: &[u8; 82] =
+        b"thp:never,dirty_decay_ms:1000,max_background_threads:1,oversize_threshold:1048576\0";
 }
 
 /// The standard library replaces a closed standard output by `/dev/null` before `main`, so writes would seem to succeed. This runs

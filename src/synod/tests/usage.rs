@@ -35,7 +35,8 @@ fn allocator_has_the_options_of_the_program() {
     let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
     let output = command.arg("--version").env("_RJEM_MALLOC_CONF", "confirm_conf:true").output().unwrap();
     let stderr = String::from_utf8(output.stderr).unwrap();
-    for option in ["thp:never", "dirty_decay_ms:1000", "background_thread:true"] {
+    for option in ["thp:never", "dirty_decay_ms:1000", "oversize_threshold:1048576", "background_thread:true"]
+    {
         assert!(stderr.contains(&format!("Set conf value: {option}")), "{option}: {stderr}");
     }
 }
