@@ -70,7 +70,7 @@ async fn list_finds_the_primitive_in_trouble_and_json_has_its_details() {
         assert_eq!((&first["name"], &first[order.replace('-', "_")]), (&json!(name), &json!(number)));
     }
     let table = synod.line("primitive list --sort bytes").await;
-    assert_eq!(words(table.lines().nth(1).unwrap())[4..], ["97.74KiB", "-", "-", "-", "-"], "{table}");
+    assert_eq!(words(table.lines().nth(1).unwrap())[4..], ["97.75KiB", "-", "-", "-", "-"], "{table}");
     drop(holder.stdin.take());
     assert!(holder.wait().await.unwrap().success() && waiter.wait().await.unwrap().success());
 

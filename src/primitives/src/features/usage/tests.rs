@@ -1,3 +1,5 @@
+//! The usage of every type.
+
 use synod_proto::primitive::v1::command::Operation as Write;
 use synod_proto::primitive::v1::options::OfType;
 use synod_proto::primitive::v1::query::Operation as Read;
