@@ -114,7 +114,7 @@ impl PartitionView<'_> {
         wire::Member {
             id: member.id.get(),
             node: member.node.clone(),
-            role: running.map_or(wire::Role::Unspecified, |running| role(running.role)) as i32,
+            role: running.map_or(wire::Role::Unspecified, |running| role(running, leader)) as i32,
             endpoint: member.client_address.clone(),
             // Known only to the program that manages the nodes.
             admin_endpoint: String::new(),
@@ -184,11 +184,30 @@ fn not_running_message(node: Option<&Node>, member: MemberId) -> String {
     }
 }
 
-const fn role(role: Role) -> wire::Role {
-    match role {
+/// The nodes answer at different times, so a replaced leader can still report its earlier role.
+fn role(running: &Running, leader: Option<&Running>) -> wire::Role {
+    match running.role {
+        Role::Leader if leader.is_some_and(|leader| leader.term > running.term) => wire::Role::Follower,
         Role::Leader => wire::Role::Leader,
         Role::Follower => wire::Role::Follower,
         Role::Candidate => wire::Role::Candidate,
         Role::Learner => wire::Role::Learner,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use synod_types::Term;
+
+    use super::*;
+
+    #[test]
+    fn leader_of_an_earlier_term_is_a_follower() {
+        let [old, new] =
+            [4, 5].map(|term| Running { role: Role::Leader, term: Term(term), ..Running::default() });
+        assert_eq!(
+            [&old, &new].map(|running| role(running, Some(&new))),
+            [wire::Role::Follower, wire::Role::Leader]
+        );
     }
 }
