@@ -12,7 +12,8 @@ use tonic::transport::{Channel, Endpoint, Error};
 use crate::net::forwarding_mark::HEADER_LIST_BYTES;
 use crate::net::tls::{Tls, dial};
 
-const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_000);
+/// Maximum time for a TCP connection. It excludes the name lookup and the TLS handshake, which take longer on a busy node.
+pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_000);
 
 /// Who decides how fast the responses of a connection are read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -61,7 +62,6 @@ impl Dialer {
             Reader::Client => (64 << 10, 1 << 30),
         };
         let endpoint = Endpoint::from_shared(format!("http://{address}"))?
-            .connect_timeout(CONNECT_TIMEOUT)
             .tcp_nodelay(true)
             .http2_max_header_list_size(HEADER_LIST_BYTES)
             .initial_stream_window_size(stream_bytes)
@@ -69,7 +69,9 @@ impl Dialer {
             .http2_keep_alive_interval(Duration::from_secs(2))
             .keep_alive_timeout(Duration::from_secs(3))
             .keep_alive_while_idle(true);
-        let Some(tls) = self.tls.clone() else { return endpoint.connect().await };
+        let Some(tls) = self.tls.clone() else {
+            return endpoint.connect_timeout(CONNECT_TIMEOUT).connect().await;
+        };
         let connector = tower::service_fn(move |uri: Uri| {
             let (tls, replica_of) = (tls.clone(), replica_of.clone());
             async move {

@@ -163,6 +163,24 @@ async fn administration_requires_a_certificate_for_the_group_or_its_administrati
 }
 
 #[tokio::test]
+async fn node_connects_to_a_member_whose_handshake_is_slow() {
+    let cluster = Cluster::default().with_tls(WHOLE_GROUP).started(1).await;
+    let (ca, dir) = (cluster.ca(), tempfile::tempdir().unwrap());
+    ca.issue(&["synod://default/sample/0"]).write(dir.path(), &ca.pem());
+    let dialer = Dialer::new(Some(Arc::new(Tls::open(dir.path()).unwrap())));
+    let node = cluster.nodes[&0].client_address();
+    let listener = tokio::net::TcpListener::bind((node.ip(), 0)).await.unwrap();
+    let slow = listener.local_addr().unwrap().to_string();
+    tokio::spawn(async move {
+        let (mut incoming, _) = listener.accept().await.unwrap();
+        // Longer than a TCP connection may take.
+        tokio::time::sleep(std::time::Duration::from_millis(1_200)).await;
+        tokio::io::copy_bidirectional(&mut incoming, &mut TcpStream::connect(node).await.unwrap()).await
+    });
+    assert_eq!(dialer.connect(&slow).await.map(drop).map_err(|error| reason(&error)), Ok(()));
+}
+
+#[tokio::test]
 async fn node_connects_only_to_members_of_its_partition() {
     let cluster = secured_group().await;
     let ca = cluster.ca();

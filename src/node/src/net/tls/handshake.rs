@@ -12,7 +12,7 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::stream::{BoxStream, FuturesUnordered};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, lookup_host};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
@@ -22,6 +22,7 @@ use tonic::transport::server::Connected;
 use super::common_name::common_name;
 use super::{LogThrottle, Memberships, Peer, PeerIdentity, Tls};
 use crate::net::accept::{Acceptor, Connection, REJECTION_TIMEOUT, reject};
+use crate::net::dialer::CONNECT_TIMEOUT;
 use crate::net::forwarding_mark::read_marked;
 use crate::telemetry::metrics::Counter;
 
@@ -211,7 +212,8 @@ pub(crate) async fn dial(
     let name = ServerName::try_from(host.to_owned())
         .map_err(|_| io::Error::new(io::ErrorKind::InvalidInput, format!("invalid host name \"{host}\"")))?;
     let connected = async {
-        let stream = TcpStream::connect((host, port)).await?;
+        let addresses: Vec<_> = lookup_host((host, port)).await?.collect();
+        let stream = timeout(CONNECT_TIMEOUT, TcpStream::connect(addresses.as_slice())).await??;
         stream.set_nodelay(true)?;
         let current = tls.current();
         let stream = TlsConnector::from(current.outbound.clone()).connect(name, stream).await?;
