@@ -2,6 +2,7 @@
 
 use std::io::Write as _;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use synod_client::ErrorCode;
 use synod_client::admin::{Phase, Replica, ReplicaName, Role};
@@ -166,9 +167,12 @@ fn partition_that_fills_the_volumes_of_a_set_leaves_space_for_its_neighbors() {
             group
                 .stream(names.find(|it| slots.partition_of(it.as_bytes()) == PartitionId(partition)).unwrap())
         };
+        // A snapshot and a new segment can use up the reserve for rejections. The client then retries until its timeout.
+        let large = stream(0).request_timeout(Duration::from_secs(2));
         let fill = async || loop {
-            if let Err(error) = stream(0).publish("orders", payload.clone()).await {
-                break error;
+            match large.publish("orders", payload.clone()).await {
+                Err(error) if error.code() != ErrorCode::Timeout => break error,
+                _ => {}
             }
         };
         for partition in (1..PARTITIONS as u32).flat_map(|partition| [partition; 4]) {
