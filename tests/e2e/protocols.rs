@@ -111,6 +111,8 @@ fn log_group_continues_with_an_excluded_replica_only_on_request() {
     namespace.wait(GROUP, |group| configured(group) == 1);
     namespace.kubectl(&["delete", "persistentvolumeclaim", &format!("data-{primary}"), "--wait=false"]);
     namespace.kubectl(&["delete", "pod", primary]);
+    // Otherwise the scheduler can give it the machine that the other pod waits for.
+    namespace.wait(&format!("pod/{primary}"), |pod| pod["spec"]["nodeName"].is_string());
     drop(machine);
     namespace.wait(GROUP, |group| condition(group, "QuorumLost").2.contains("set spec.recovery"));
     let recovery =

@@ -105,7 +105,13 @@ fn existing_group_adopts_sets_and_gives_them_up() {
     namespace.wait_ready("shared");
     under_load(&namespace, "adopting sets", || {
         for (sets, pods) in [(json!(1), 0), (Value::Null, 3)] {
+            let first_set = ["pod/shared-p0-0", "pod/shared-p0-1", "pod/shared-p0-2"];
+            let before = first_set.map(|pod| (pod, namespace.get(pod)["metadata"]["uid"].clone()));
             namespace.patch(OBJECT, &json!({"spec": {"sets": sets}}));
+            // On a slow host, all restarts and the move together exceed one timeout.
+            for (pod, uid) in before {
+                namespace.wait(pod, |now| now["metadata"]["uid"] != uid);
+            }
             namespace.wait(OBJECT, |group| is_ready(group) && group["status"]["sets"]["current"] == sets);
             namespace.wait("statefulset/shared-p1", |set| set["spec"]["replicas"] == pods);
         }
