@@ -21,7 +21,7 @@ struct Elsewhere(String);
 
 impl Elsewhere {
     fn new(name: &str) -> Self {
-        kubectl(&["delete", "namespace", name, "--ignore-not-found", "--timeout=180s"]);
+        kubectl(&["delete", "namespace", name, "--ignore-not-found"]);
         kubectl(&["create", "namespace", name]);
         Self(name.to_owned())
     }

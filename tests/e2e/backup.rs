@@ -49,7 +49,7 @@ fn claim_shared_volume(namespace: &Namespace, keeps_files: bool) -> Option<Clust
     });
     let volume = std::env::var_os("CLUSTER").map(|cluster| {
         let path = PathBuf::from(cluster).join(name);
-        kubectl(&["delete", "persistentvolume", name, "--ignore-not-found", "--timeout=180s"]);
+        kubectl(&["delete", "persistentvolume", name, "--ignore-not-found"]);
         if path.exists() && !keeps_files {
             std::fs::remove_dir_all(&path).unwrap();
         }
@@ -173,7 +173,7 @@ fn write_and_delete(namespace: &Namespace, numbers: &AtomicU64) -> Vec<(u64, Tim
             [(_, first), .., (_, last)] if last > first + 2 * LOSS_MAX => Ok(()),
             ref writes => Err(format!("only {}", writes.len())),
         });
-        kubectl(&["delete", "namespace", &namespace.name, "--timeout=180s"]);
+        kubectl(&["delete", "namespace", &namespace.name]);
     });
     writes.into_inner().unwrap()
 }

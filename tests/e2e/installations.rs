@@ -44,7 +44,7 @@ struct Narrowed;
 
 impl Narrowed {
     fn new() -> Self {
-        kubectl(&["delete", "namespace", OF_FIRST, "--ignore-not-found", "--timeout=180s"]);
+        kubectl(&["delete", "namespace", OF_FIRST, "--ignore-not-found"]);
         kubectl(&["create", "namespace", OF_FIRST]);
         let narrowed = Self;
         assert!(upgrade(&format!("watchedNamespace={OF_FIRST}")), "cannot restrict the first installation");

@@ -45,7 +45,7 @@ impl Namespace {
 
     fn create(name: &str, turn: Turn) -> Self {
         let name = format!("e2e-{name}");
-        run(&["delete", "namespace", &name, "--ignore-not-found", "--timeout=180s"], None);
+        run(&["delete", "namespace", &name, "--ignore-not-found"], None);
         run(&["create", "namespace", &name], None);
         let accounts = format!("--group=system:serviceaccounts:{name}");
         let binding = ["create", "rolebinding", "clients", "--clusterrole=synod-client", &accounts];
@@ -276,8 +276,30 @@ fn text(output: &Output) -> String {
     if output.status.success() { out.into_owned() } else { format!("{out}{err}") }
 }
 
-/// Runs kubectl, and again if a killed replica of the datastore has interrupted it.
+/// Runs kubectl. This function waits for deletions: kubectl can wait forever for an object that a controller creates again.
 fn start(arguments: &[&str], input: Option<&str>) -> Output {
+    let verb = arguments.iter().position(|argument| *argument == "delete");
+    let Some(verb) = verb.filter(|_| !arguments.contains(&"--wait=false")) else {
+        return repeat(arguments, input);
+    };
+    let output = repeat(&[arguments, &["--wait=false", "--output=name"]].concat(), input);
+    let printed = String::from_utf8_lossy(&output.stdout);
+    let deleted: Vec<_> = printed.lines().filter(|line| line.contains('/')).collect();
+    if !deleted.is_empty() {
+        let mut get = arguments[..verb].to_vec();
+        get.extend(arguments[verb..].iter().filter(|argument| argument.starts_with("--namespace=")));
+        get.extend(["get", "--ignore-not-found", "--output=jsonpath={..deletionTimestamp}"]);
+        get.extend(&deleted);
+        wait_until(&format!("the deletion of {deleted:?}"), || match run(&get, None).trim() {
+            "" => Ok(()),
+            since => Err(format!("terminating since {since}")),
+        });
+    }
+    output
+}
+
+/// Runs kubectl, and again if a killed replica of the datastore has interrupted it.
+fn repeat(arguments: &[&str], input: Option<&str>) -> Output {
     let mut output = attempt(arguments, input);
     for _ in 0..20 {
         if output.status.success() || !is_interruption(&String::from_utf8_lossy(&output.stderr)) {

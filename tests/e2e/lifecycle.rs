@@ -113,7 +113,7 @@ fn deleted_group_comes_back_with_its_data_or_empty() {
     namespace.apply(SMALL);
     namespace.wait_ready("small");
     let before = members(&namespace.get("partitiongroup/small"), 0);
-    let delete = || namespace.kubectl(&["delete", "partitiongroup", "small", "--timeout=180s"]);
+    let delete = || namespace.kubectl(&["delete", "partitiongroup", "small"]);
     let finds_volumes = |group: &Value| {
         let (_, reason, message) = condition(group, "Ready");
         reason == "VolumesKept" && message.contains("restoreFrom")

@@ -24,8 +24,8 @@ fn bootstrap_completes_after_the_operator_was_killed() {
         kill_all();
         namespace.wait_ready("small");
         assert_eq!(members(&namespace.get("partitiongroup/small"), 0).len(), 3);
-        namespace.kubectl(&["delete", "partitiongroup", "small", "--timeout=180s"]);
-        namespace.kubectl(&["delete", "persistentvolumeclaims", "--all", "--timeout=180s"]);
+        namespace.kubectl(&["delete", "partitiongroup", "small"]);
+        namespace.kubectl(&["delete", "persistentvolumeclaims", "--all"]);
     }
 }
 

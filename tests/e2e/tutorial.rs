@@ -48,7 +48,7 @@ fn run(home: &Path, command: &str, shown: &str) -> Result<(), String> {
 #[test]
 fn commands_of_the_tutorial_print_what_it_shows() {
     let (_turn, home) = (Turn::exclusive(), tempfile::tempdir().unwrap());
-    kubectl(&["delete", "namespace", "tutorial", "--ignore-not-found", "--timeout=180s"]);
+    kubectl(&["delete", "namespace", "tutorial", "--ignore-not-found"]);
     // The tutorial changes the namespace of the context.
     let config = kubectl(&["config", "view", "--minify", "--flatten"]);
     std::fs::write(home.path().join("kubeconfig"), config).unwrap();

@@ -51,13 +51,7 @@ impl Drop for NewerDefinition<'_> {
 
 fn restart_operators() {
     const NAMESPACE: &str = "--namespace=synod-system";
-    kubectl(&[
-        NAMESPACE,
-        "delete",
-        "pods",
-        "--selector=app.kubernetes.io/component=operator",
-        "--timeout=180s",
-    ]);
+    kubectl(&[NAMESPACE, "delete", "pods", "--selector=app.kubernetes.io/component=operator"]);
     kubectl(&[NAMESPACE, "rollout", "status", "deployment/synod-operator", "--timeout=180s"]);
 }
 
