@@ -1,12 +1,16 @@
 //! Rolling updates while other users evict pods.
 
 use std::collections::BTreeSet;
+use std::sync::Once;
 
 use axum::http::StatusCode;
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::{Api, Patch, PatchParams};
 use serde_json::json;
 use synod_harness::eventually_blocking;
 
-use crate::proxy::RecordedRequest;
+use crate::objects::complete;
+use crate::proxy::{Decision, RecordedRequest};
 use crate::test_cluster::TestCluster;
 
 /// The UIDs of all pods.
@@ -14,6 +18,15 @@ fn pods(cluster: &TestCluster) -> BTreeSet<String> {
     let pods = cluster.plane.find("pods").unwrap();
     let uid = |pod: &serde_json::Value| pod["metadata"]["uid"].as_str().unwrap().to_owned();
     pods["items"].as_array().unwrap().iter().map(uid).collect()
+}
+
+fn is_eviction(request: &RecordedRequest) -> bool {
+    request.path.ends_with("/eviction")
+}
+
+/// Whether the operator reads the pods of a partition, to check a destructive step.
+fn is_check(request: &RecordedRequest) -> bool {
+    request.path.ends_with("/namespaces/default/pods") && request.query.contains("partition")
 }
 
 /// Lets the simulation update the PodDisruptionBudget.
@@ -35,18 +48,55 @@ fn rolling_update_waits_for_evictions_of_other_users() {
 
     cluster.patch_group(json!({"spec": {"pod": {"annotations": {"changed": "yes"}}}}));
     let is_rejected = |request: &RecordedRequest| {
-        request.path.ends_with("/eviction") && request.response == Some(StatusCode::TOO_MANY_REQUESTS)
+        is_eviction(request) && request.response == Some(StatusCode::TOO_MANY_REQUESTS)
     };
     eventually_blocking("two evictions are rejected", || {
         cluster.proxy.traffic().into_iter().filter(is_rejected).count() >= 2
     });
     assert_eq!(pods(&cluster), before, "no pod is replaced");
+    let steps: Vec<_> =
+        cluster.proxy.traffic().into_iter().filter(|it| is_eviction(it) || is_check(it)).collect();
+    let is_repeated = steps.windows(2).any(|pair| pair.iter().all(is_eviction));
+    assert!(!is_repeated, "an eviction was repeated without a new check: {steps:#?}");
 
     cluster.simulation.members.block_evictions(false);
     touch_stateful_set(&cluster, "2");
     eventually_blocking("all pods are replaced", || {
         pods(&cluster).is_disjoint(&before) && cluster.is_group_ready_with(3)
     });
+}
+
+/// The API server takes an eviction from the budget before it checks the preconditions. Kubernetes returns it after two minutes.
+#[test]
+fn bug_pod_that_has_changed_is_observed_again_before_its_eviction() {
+    let cluster = TestCluster::start();
+    cluster.create_group();
+    eventually_blocking("the group is ready", || cluster.is_group_ready_with(3));
+    let (api, once) = (Api::<Pod>::default_namespaced(cluster.simulation.client.clone()), Once::new());
+    let change_pods = move || {
+        let api = api.clone();
+        complete(async move {
+            let patch = Patch::Merge(json!({"metadata": {"annotations": {"touched": "yes"}}}));
+            for pod in ["sample-p0-0", "sample-p0-1", "sample-p0-2"] {
+                api.patch(pod, &PatchParams::default(), &patch).await.unwrap();
+            }
+        });
+    };
+    cluster.proxy.decide(move |request| {
+        if is_check(request) {
+            once.call_once(&change_pods);
+        }
+        Decision::Forward
+    });
+
+    cluster.patch_group(json!({"spec": {"pod": {"annotations": {"changed": "yes"}}}}));
+    let response = eventually_blocking("the budget admits an eviction", || {
+        let mut responses =
+            cluster.proxy.traffic().into_iter().filter(is_eviction).filter_map(|it| it.response);
+        responses.find(|response| *response != StatusCode::TOO_MANY_REQUESTS)
+    });
+    assert!(cluster.proxy.traffic().iter().any(is_check), "the pods were not changed");
+    assert_eq!(response, StatusCode::CREATED);
 }
 
 #[test]

@@ -133,7 +133,7 @@ async fn run_until(
     stop: impl Future<Output = ()>,
 ) -> Result<(), OperatorError> {
     let metrics = Arc::new(Metrics::new());
-    let client = connect(metrics.clone()).await.map_err(OperatorError::Client)?;
+    let (client, client_without_retries) = connect(&metrics).await.map_err(OperatorError::Client)?;
     let controller = listen(settings.controller_listen).await?;
     let health = listen(settings.health_listen).await?;
     let (groups, primitives, unreadable) = (WorkQueue::new(), WorkQueue::new(), WorkQueue::new());
@@ -163,6 +163,7 @@ async fn run_until(
         settings: &settings,
         cluster: &cluster,
         client: &client,
+        client_without_retries: &client_without_retries,
         cache: &cache,
         directory: &directory,
         metrics: &metrics,
@@ -256,13 +257,21 @@ async fn serve(
 /// Time until the API server must begin to respond, including retries that it requests.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Creates a client for the API server that counts write requests and fails requests without a timely response.
-async fn connect(metrics: Arc<Metrics>) -> Result<Client, Box<dyn std::error::Error + Send + Sync>> {
+/// Creates two clients for the API server: one that retries after the responses 429, 503 and 504, and one that does not.
+async fn connect(metrics: &Arc<Metrics>) -> Result<(Client, Client), BoxError> {
+    let config = Config::infer().await?;
+    let mut without_retries = config.clone();
+    without_retries.default_retry = false;
+    Ok((client(config, metrics.clone())?, client(without_retries, metrics.clone())?))
+}
+
+/// Creates a client that counts write requests and fails requests without a timely response.
+fn client(config: Config, metrics: Arc<Metrics>) -> Result<Client, kube::Error> {
     let count = move |request: axum::http::Request<Body>| {
         metrics.request(request.method(), request.uri().path());
         request
     };
-    let builder = ClientBuilder::try_from(Config::infer().await?)?;
+    let builder = ClientBuilder::try_from(config)?;
     let with_timeout = MapFutureLayer::new(|response: BoxFuture<'static, Result<_, BoxError>>| async move {
         timeout(RESPONSE_TIMEOUT, response).await.unwrap_or_else(|elapsed| Err(elapsed.into()))
     });
@@ -282,6 +291,7 @@ struct Reconcilers<'a> {
     settings: &'a Settings,
     cluster: &'a ClusterSettings,
     client: &'a Client,
+    client_without_retries: &'a Client,
     cache: &'a Arc<Cache>,
     directory: &'a Arc<ClusterDirectory>,
     metrics: &'a Metrics,
@@ -316,6 +326,7 @@ impl Reconcilers<'_> {
     fn group_context(&self) -> group::Context {
         group::Context {
             client: self.client.clone(),
+            client_without_retries: self.client_without_retries.clone(),
             cache: self.cache.clone(),
             connections: group::Connections::default(),
             stalls: group::GroupStalls::default(),

@@ -87,8 +87,9 @@ impl Task<'_> {
                 Ok(false) => {}
                 Err(error) => {
                     tracing::info!(group, %partition, pod, %error, "cannot replace pod yet, will retry");
-                    // The others are about a changed object, or about a budget that is used up.
-                    if matches!(&error, kube::Error::Api(status) if !matches!(status.code, 404 | 409 | 429)) {
+                    // The others are about a changed object, a budget that is used up, or a busy API server.
+                    if matches!(&error, kube::Error::Api(status) if !matches!(status.code, 404 | 409 | 429 | 503 | 504))
+                    {
                         rejected.get_or_insert_with(|| (format!("replacing {pod}"), api_message(&error)));
                     }
                 }

@@ -18,16 +18,21 @@ use super::guard::{Destruction, Partition, permit};
 use super::lookup::{PartitionObjects, ReplicaObjects, belongs_to, has_same_spec};
 use super::pod_state::pod_state;
 use super::retention::unless_changed;
-use super::sets;
+use super::{Context, sets};
 
 /// Executes the destructive steps of a group.
 #[derive(Clone, Copy)]
 pub(super) struct Destroyer<'a> {
-    pub(super) client: &'a Client,
-    pub(super) group: &'a PartitionGroup,
+    /// Does not retry: a later attempt would rely on an old answer of the guard, and the whole group would wait for it.
+    client: &'a Client,
+    group: &'a PartitionGroup,
 }
 
-impl Destroyer<'_> {
+impl<'a> Destroyer<'a> {
+    pub(super) const fn new(context: &'a Context, group: &'a PartitionGroup) -> Self {
+        Self { client: &context.client_without_retries, group }
+    }
+
     fn api<K>(self) -> Api<K>
     where
         K: kube::Resource<DynamicType = (), Scope = k8s_openapi::NamespaceResourceScope>,
@@ -92,7 +97,9 @@ impl Destroyer<'_> {
         let Some(objects) = &self.current(partition.objects).await? else { return Ok(false) };
         let pod = partition.objects.replica(ordinal).and_then(|replica| replica.pod.as_deref());
         let Some((pod, replica)) = pod.zip(objects.replica(ordinal)) else { return Ok(false) };
-        if permit(Destruction::Pod(Partition { objects, ..partition }, ordinal)).is_err() {
+        // An eviction that fails its precondition would still use up the budget, for two minutes.
+        let has_changed = replica.pod.as_deref().and_then(Pod::resource_version) != pod.resource_version();
+        if has_changed || permit(Destruction::Pod(Partition { objects, ..partition }, ordinal)).is_err() {
             return Ok(false);
         }
         if let Some(claim) = replica.claim.as_deref()

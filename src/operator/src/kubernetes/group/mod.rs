@@ -110,6 +110,8 @@ const SETTLED: Duration = Duration::from_secs(10);
 /// Shared by the reconciliations of all groups.
 pub(super) struct Context {
     pub(super) client: Client,
+    /// For [`destroy`].
+    pub(super) client_without_retries: Client,
     pub(super) cache: Arc<Cache>,
     pub(super) connections: Connections,
     pub(super) stalls: GroupStalls,

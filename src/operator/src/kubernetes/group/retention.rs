@@ -40,7 +40,7 @@ pub(super) async fn finalize(
     }
     let current = groups(context, cached).get_opt(&scope.name).await?;
     let Some(group) = &current.filter(|current| current.uid() == cached.uid()) else { return Ok(true) };
-    Destroyer { client: &context.client, group }.delete_all_claims().await?;
+    Destroyer::new(context, group).delete_all_claims().await?;
     set_finalizer(context, group, false).await
 }
 

@@ -70,7 +70,7 @@ impl Writes<'_> {
     }
 
     pub(super) const fn destroyer(&self) -> Destroyer<'_> {
-        Destroyer { client: &self.context.client, group: self.group }
+        Destroyer::new(self.context, self.group)
     }
 
     /// Returns whether the StatefulSets can shrink. Afterward, such claims look like those that were retained earlier.
