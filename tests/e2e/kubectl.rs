@@ -1,6 +1,7 @@
 //! Access to the cluster through kubectl.
 
 use std::io::Write as _;
+use std::os::unix::process::ExitStatusExt as _;
 use std::process::{Command, ExitStatus, Output, Stdio};
 use std::sync::{Arc, LazyLock};
 use std::thread::sleep;
@@ -20,7 +21,10 @@ const EVENTS_SHOWN: usize = 20;
 const LOG_LINES_SHOWN: usize = 8;
 
 /// A condition that does not hold after this time never will. It is three times the maximum backoff of the operator.
-const TIMEOUT: Duration = Duration::from_secs(180);
+/// A kill of the datastore can also interrupt an eviction. Kubernetes then rejects further ones for two minutes.
+pub(crate) fn timeout() -> Duration {
+    Duration::from_secs(if has_kills() { 180 + 120 } else { 180 })
+}
 
 static OBJECTS: LazyLock<Objects> = LazyLock::new(|| Objects::connect(Kubeconfig::read().unwrap()));
 
@@ -234,7 +238,7 @@ impl Drop for Namespace {
 
 /// Reads an object, and again if a killed replica of the datastore has interrupted that.
 pub(crate) fn get(namespace: &str, what: &str) -> Value {
-    eventually_blocking_within(TIMEOUT, what, || {
+    eventually_blocking_within(timeout(), what, || {
         OBJECTS.get(namespace, what).inspect_err(|error| assert!(is_interruption(error), "{error}"))
     })
 }
@@ -267,7 +271,7 @@ fn run(arguments: &[&str], input: Option<&str>) -> String {
 /// Waits until a check succeeds, and returns how long that took. After the timeout, this panics with its last error.
 pub(crate) fn wait_until(what: &str, check: impl Fn() -> Result<(), String>) -> Duration {
     let started = Instant::now();
-    eventually_blocking_within(TIMEOUT, what, check);
+    eventually_blocking_within(timeout(), what, check);
     started.elapsed()
 }
 
@@ -330,7 +334,13 @@ fn attempt(arguments: &[&str], input: Option<&str>) -> Output {
     if let (Some(mut stdin), Some(input)) = (child.stdin.take(), input) {
         stdin.write_all(input.as_bytes()).unwrap();
     }
-    child.wait_with_output().unwrap()
+    let mut output = child.wait_with_output().unwrap();
+    // kubectl prints these errors, but exits with 0.
+    let errors = String::from_utf8_lossy(&output.stderr);
+    if ["unable to cordon node", "unable to uncordon node"].iter().any(|error| errors.contains(error)) {
+        output.status = ExitStatus::from_raw(1 << 8);
+    }
+    output
 }
 
 /// Status, reason and message of a condition.
