@@ -29,6 +29,13 @@ fn is_check(request: &RecordedRequest) -> bool {
     request.path.ends_with("/namespaces/default/pods") && request.query.contains("partition")
 }
 
+fn assert_each_eviction_is_checked(cluster: &TestCluster) {
+    let steps: Vec<_> =
+        cluster.proxy.traffic().into_iter().filter(|it| is_eviction(it) || is_check(it)).collect();
+    let is_repeated = steps.windows(2).any(|pair| pair.iter().all(is_eviction));
+    assert!(!is_repeated, "an eviction was repeated without a new check: {steps:#?}");
+}
+
 /// Lets the simulation update the PodDisruptionBudget.
 fn touch_stateful_set(cluster: &TestCluster, value: &str) {
     cluster.plane.kubectl(&["annotate", "--overwrite", "statefulset/sample-p0", &format!("touched={value}")]);
@@ -54,13 +61,38 @@ fn rolling_update_waits_for_evictions_of_other_users() {
         cluster.proxy.traffic().into_iter().filter(is_rejected).count() >= 2
     });
     assert_eq!(pods(&cluster), before, "no pod is replaced");
-    let steps: Vec<_> =
-        cluster.proxy.traffic().into_iter().filter(|it| is_eviction(it) || is_check(it)).collect();
-    let is_repeated = steps.windows(2).any(|pair| pair.iter().all(is_eviction));
-    assert!(!is_repeated, "an eviction was repeated without a new check: {steps:#?}");
+    assert_each_eviction_is_checked(&cluster);
 
     cluster.simulation.members.block_evictions(false);
     touch_stateful_set(&cluster, "2");
+    eventually_blocking("all pods are replaced", || {
+        pods(&cluster).is_disjoint(&before) && cluster.is_group_ready_with(3)
+    });
+}
+
+#[test]
+fn rolling_update_waits_for_a_busy_api_server_without_reporting_a_rejection() {
+    let cluster = TestCluster::start();
+    cluster.create_group();
+    eventually_blocking("the group is ready", || cluster.is_group_ready_with(3));
+    let before = pods(&cluster);
+
+    for code in [StatusCode::SERVICE_UNAVAILABLE, StatusCode::GATEWAY_TIMEOUT] {
+        cluster
+            .proxy
+            .decide(move |it| if is_eviction(it) { Decision::Fail(code) } else { Decision::Forward });
+        cluster.patch_group(json!({"spec": {"pod": {"annotations": {"changed": "yes"}}}}));
+        // The status of a reconciliation is written before the next one starts.
+        eventually_blocking("two evictions fail", || {
+            cluster.proxy.traffic().iter().filter(|it| is_eviction(it) && it.response == Some(code)).count()
+                >= 2
+        });
+        let conditions = cluster.group().status.unwrap().conditions;
+        assert!(conditions.iter().all(|it| it.reason != "NotApplied"), "{conditions:#?}");
+    }
+    assert_each_eviction_is_checked(&cluster);
+
+    cluster.proxy.decide(|_| Decision::Forward);
     eventually_blocking("all pods are replaced", || {
         pods(&cluster).is_disjoint(&before) && cluster.is_group_ready_with(3)
     });
