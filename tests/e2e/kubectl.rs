@@ -21,9 +21,11 @@ const EVENTS_SHOWN: usize = 20;
 const LOG_LINES_SHOWN: usize = 8;
 
 /// A condition that does not hold after this time never will. It is three times the maximum backoff of the operator.
-/// A kill of the datastore can also interrupt an eviction. Kubernetes then rejects further ones for two minutes.
-pub(crate) fn timeout() -> Duration {
-    Duration::from_secs(if has_kills() { 180 + 120 } else { 180 })
+const TIMEOUT: Duration = Duration::from_secs(180);
+
+/// A kill of the datastore can interrupt an eviction. Kubernetes then rejects further ones for two minutes.
+pub(crate) fn timeout_with_evictions() -> Duration {
+    if has_kills() { TIMEOUT + Duration::from_secs(120) } else { TIMEOUT }
 }
 
 static OBJECTS: LazyLock<Objects> = LazyLock::new(|| Objects::connect(Kubeconfig::read().unwrap()));
@@ -238,14 +240,16 @@ impl Drop for Namespace {
 
 /// Reads an object, and again if a killed replica of the datastore has interrupted that.
 pub(crate) fn get(namespace: &str, what: &str) -> Value {
-    eventually_blocking_within(timeout(), what, || {
+    eventually_blocking_within(TIMEOUT, what, || {
         OBJECTS.get(namespace, what).inspect_err(|error| assert!(is_interruption(error), "{error}"))
     })
 }
 
 /// As [`Namespace::wait`], in any namespace.
 pub(crate) fn wait(namespace: &str, what: &str, condition: impl Fn(&Value) -> bool) -> Duration {
-    wait_until(what, || {
+    let kind = what.split('/').next().unwrap_or_default().trim_end_matches('s');
+    let timeout = if ["partitiongroup", "pod"].contains(&kind) { timeout_with_evictions() } else { TIMEOUT };
+    wait_within(timeout, what, || {
         let object = OBJECTS.get(namespace, what)?;
         if condition(&object) { Ok(()) } else { Err(object["status"].to_string()) }
     })
@@ -270,8 +274,12 @@ fn run(arguments: &[&str], input: Option<&str>) -> String {
 
 /// Waits until a check succeeds, and returns how long that took. After the timeout, this panics with its last error.
 pub(crate) fn wait_until(what: &str, check: impl Fn() -> Result<(), String>) -> Duration {
+    wait_within(TIMEOUT, what, check)
+}
+
+fn wait_within(timeout: Duration, what: &str, check: impl Fn() -> Result<(), String>) -> Duration {
     let started = Instant::now();
-    eventually_blocking_within(timeout(), what, check);
+    eventually_blocking_within(timeout, what, check);
     started.elapsed()
 }
 

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use serde_json::Value;
 
-use crate::kubectl::{Namespace, condition, is_ready, leader, members, timeout};
+use crate::kubectl::{Namespace, condition, is_ready, leader, members, timeout_with_evictions};
 use crate::workload::under_load;
 use crate::{SAMPLE, SMALL};
 
@@ -97,7 +97,7 @@ fn drain_evicts_one_replica_of_a_partition_at_a_time() {
         assert!(pods(&node) > 0);
         // Drain only the replicas, because the workload must continue. Their volumes are bound to the node, so the new
         // pods wait.
-        let timeout = format!("--timeout={}s", timeout().as_secs());
+        let timeout = format!("--timeout={}s", timeout_with_evictions().as_secs());
         let (drained, output) = namespace.try_kubectl(
             &["drain", &node, "--pod-selector=synod.dev/group", "--delete-emptydir-data", &timeout],
             None,
