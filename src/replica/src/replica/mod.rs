@@ -564,19 +564,14 @@ impl Replica {
     /// Proposes the queued writes. Without any, proposes an empty batch if a timer is due, the leader change must be
     /// announced, or wall time must be corrected.
     fn propose(&mut self) {
-        while self.can_propose()
-            && let Some(leading) = &mut self.leading
-        {
+        while self.can_propose() {
+            let space = self.admit_to_volume();
+            let Some(leading) = &mut self.leading else { return };
             let wall = self.wall_clocks.agreed(self.now, self.machine.members());
             let entry = leading.next_entry(&self.clock, wall, &self.machine);
             if !entry.is_due() && !self.proposals.has_queued() {
                 return;
             }
-            let space = self.snapshots.space_for_writes(
-                &self.options,
-                &self.machine,
-                self.proposals.proposed_bytes(),
-            );
             let neighbor_bytes = space::neighbor_bytes(&self.machine);
             let (batch, waiters) = self.proposals.next_batch(
                 entry,

@@ -7,7 +7,7 @@ use synod_proto::log::v1::Proposal;
 use synod_proto::log::v1::proposal::Body;
 use synod_proto::primitive::v1::Command;
 use synod_storage::state::{Fault, FileTables};
-use synod_types::{Error, Feature, MemberId};
+use synod_types::{Error, Feature, MemberId, Reason};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::Neighbors;
@@ -98,7 +98,11 @@ impl Replica {
     /// Rejects a command without logging it, if rejections and the locks of etcd clients have used up their part of the reserve.
     pub(super) fn check_space(&self, proposal: &Proposal) -> Result<(), Error> {
         let is_rejected = match self.snapshots.space(&self.options, &self.machine) {
-            Space::Exhausted => volume_use(proposal, &self.machine) > VolumeUse::None,
+            Space::Exhausted => match volume_use(proposal, &self.machine) {
+                VolumeUse::None => false,
+                VolumeUse::History => true,
+                VolumeUse::Data => !self.snapshots.volume.is_in_grace(self.now),
+            },
             _ if self.snapshots.are_only_others_full(&self.options, &self.machine) => {
                 volume_use(proposal, &self.machine) == VolumeUse::History
             }
@@ -109,6 +113,25 @@ impl Replica {
         } else {
             Ok(())
         }
+    }
+
+    /// Returns the space for the next entry. Shortly after the volume has become full, this removes the queued commands that add
+    /// data. Their clients send them again.
+    pub(super) fn admit_to_volume(&mut self) -> Space {
+        let machine = &self.machine;
+        let space = self.snapshots.space_for_writes(&self.options, machine, self.proposals.proposed_bytes());
+        self.snapshots.volume.observe(space, self.now);
+        if space >= Space::Full && self.snapshots.volume.is_in_grace(self.now) {
+            let must_wait = |proposal: &Proposal| {
+                volume_use(proposal, machine) == VolumeUse::Data
+                    && !machine.has_result_of(proposal).unwrap_or(false)
+            };
+            for waiter in self.proposals.remove_queued(must_wait) {
+                let message = "the volume is full, unless a snapshot frees space: try again";
+                self.reply_to_waiter(waiter, &Reason::WriteInProgress.error(message));
+            }
+        }
+        space
     }
 
     /// Lets another voter lead if only the volume of this leader is full. The partition then accepts all writes again.

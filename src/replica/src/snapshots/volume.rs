@@ -4,12 +4,17 @@
 //! snapshot, and for the log until it is complete. That is the *reserve*.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use synod_storage::state::FileTables;
-use synod_types::MemberId;
+use synod_types::{MemberId, Monotonic};
 
 use crate::event::Options;
 use crate::machine::Machine;
+
+/// How long writes wait for space before they fail. If the log has only outrun a snapshot, on any member or of any partition of
+/// the volume, the space returns by itself. It is below the default timeout of a request, so that a client learns the cause.
+const GRACE: Duration = Duration::from_secs(6);
 
 /// How much space a volume has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,6 +49,8 @@ pub(crate) struct Volume {
     writing: Option<(u64, u64)>,
     /// The other members whose volumes are full.
     full: BTreeSet<MemberId>,
+    /// Since when this leader has had no space for writes.
+    full_since: Option<Monotonic>,
 }
 
 impl Volume {
@@ -57,6 +64,16 @@ impl Volume {
         } else {
             self.full.remove(&member)
         };
+    }
+
+    /// Records the space that this leader has for writes.
+    pub(crate) fn observe(&mut self, space: Space, now: Monotonic) {
+        self.full_since = (space >= Space::Full).then(|| self.full_since.unwrap_or(now));
+    }
+
+    /// Whether writes that do not fit still wait for space.
+    pub(crate) fn is_in_grace(&self, now: Monotonic) -> bool {
+        self.full_since.is_none_or(|since| now < since + GRACE)
     }
 
     pub(crate) fn is_any_other_full(&self) -> bool {

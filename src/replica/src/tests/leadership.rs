@@ -2,7 +2,7 @@
 
 use synod_proto::peer::v1 as peer;
 use synod_protocol::{Entry, EntryKind, Message, Role};
-use synod_types::{LogIndex, Term};
+use synod_types::{LogIndex, Reason, Term};
 
 use super::*;
 use crate::wire::{message_from_wire, message_to_wire};
@@ -140,6 +140,21 @@ fn leader_hands_over_if_only_its_volume_is_full() {
         leader.set_volume_full(MemberId(2), is_other_full);
         assert_eq!(hands_over(&mut leader), !is_other_full);
     }
+}
+
+#[test]
+fn bug_writes_wait_for_the_space_of_followers() {
+    let mut leader = elected();
+    assert!(!hands_over(&mut leader));
+    [2, 3].into_iter().for_each(|member| leader.set_volume_full(MemberId(member), true));
+    let propose = Propose { command: command(PrimitiveId(1), put("k", "v")), ..Default::default() };
+    let (now, body) = (leader.now(), Some(request::Body::Propose(propose)));
+    leader.handle(now, Input::Request(CLIENT, Request { tag: 7, body }));
+    let reason = leader.flush(now).into_iter().find_map(|effect| match effect {
+        Effect::Reply { body: reply::Body::Error(error), .. } => Reason::from_number(error.reason),
+        _ => None,
+    });
+    assert_eq!(reason, Some(Reason::WriteInProgress));
 }
 
 #[test]

@@ -17,6 +17,12 @@ fn partition() -> (Partition, PrimitiveId) {
     (partition, orders)
 }
 
+/// Sets the free space, and waits until writes no longer wait for more.
+fn leave_free(partition: &mut Partition, bytes: u64) {
+    partition.replica.set_free_bytes(bytes);
+    partition.run(ms(7_000));
+}
+
 fn publish(bytes: usize) -> Operation {
     let message =
         stream::NewMessage { subject: "a".into(), payload: vec![1; bytes].into(), ..Default::default() };
@@ -55,7 +61,7 @@ fn full_volume_rejects_what_adds_data() {
     for (free_bytes, expected) in [(reserve, Err(ErrorCode::ResourceExhausted)), (2 * reserve, Ok(()))] {
         partition.replica.set_free_bytes(u64::MAX);
         partition.put(map, "k", "v");
-        partition.replica.set_free_bytes(free_bytes);
+        leave_free(&mut partition, free_bytes);
         assert_eq!(partition.propose(0, 0, 0, orders, publish(100)).map(drop), expected);
         assert_eq!(partition.propose(0, 0, 0, jobs, push.clone()).map(drop), expected);
         assert_eq!(
@@ -70,10 +76,29 @@ fn full_volume_rejects_what_adds_data() {
 }
 
 #[test]
+fn bug_writes_that_outrun_a_snapshot_wait_for_its_space() {
+    let (mut partition, orders) = partition();
+    let session = partition.open(60_000);
+    let cases = [(2 * SNAPSHOT_LOG_BYTES, 100), (2 * SNAPSHOT_LOG_BYTES, 5_000), (0, 5_000)];
+    for (sequence, (free_bytes, bytes)) in (1..).zip(cases) {
+        let attempt = |partition: &mut Partition| {
+            partition.propose(session, sequence, 0, orders, publish(bytes)).map(drop)
+        };
+        partition.replica.set_free_bytes(free_bytes);
+        assert_eq!(attempt(&mut partition), Err(ErrorCode::Unavailable));
+        partition.propose(0, 0, 0, orders, purge()).unwrap();
+        partition.run(ms(5_000));
+        assert_eq!(attempt(&mut partition), Err(ErrorCode::Unavailable));
+        partition.replica.set_free_bytes(u64::MAX);
+        assert_eq!(attempt(&mut partition), Ok(()));
+    }
+}
+
+#[test]
 fn bug_rejected_message_is_not_logged() {
     let (mut partition, orders) = partition();
     let session_id = partition.open(10_000);
-    partition.replica.set_free_bytes(2 * SNAPSHOT_LOG_BYTES);
+    leave_free(&mut partition, 2 * SNAPSHOT_LOG_BYTES);
     partition.disk_works = false;
     let propose =
         Propose { session_id, sequence: 1, acknowledged: 0, command: command(orders, publish(500_000)) };
@@ -107,7 +132,7 @@ fn bug_locks_of_etcd_clients_continue_until_their_part_of_the_reserve_is_used() 
     let (mut partition, _) = partition();
     let keys = partition.create(PrimitiveKind::Keyspace, "k");
     let (put, full) = (leased_put, Err(ErrorCode::ResourceExhausted));
-    partition.replica.set_free_bytes(2 * SNAPSHOT_LOG_BYTES);
+    leave_free(&mut partition, 2 * SNAPSHOT_LOG_BYTES);
     let grant = keyspace::GrantLeaseRequest { id: 7, ttl_ms: 60_000, ..Default::default() };
     partition.propose(0, 0, 0, keys, Operation::KeyspaceGrantLease(grant)).unwrap();
     for (lease, value_bytes, expected) in [(7, 0, Ok(())), (7, 1_000, Ok(())), (7, 3_000, full), (0, 0, full)]
@@ -126,6 +151,8 @@ fn retry_of_a_stored_message_succeeds_on_a_full_volume() {
     let session = partition.open(10_000);
     let stored = partition.propose(session, 1, 0, orders, publish(100)).unwrap();
     partition.replica.set_free_bytes(0);
+    assert_eq!(partition.propose(session, 1, 0, orders, publish(100)), Ok(stored.clone()));
+    leave_free(&mut partition, 0);
     assert_eq!(partition.propose(session, 1, 0, orders, publish(100)), Ok(stored));
     assert_eq!(partition.propose(session, 2, 0, orders, publish(100)), Err(ErrorCode::ResourceExhausted));
 }

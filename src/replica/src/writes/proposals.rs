@@ -81,6 +81,21 @@ impl Proposals {
         self.queued.insert(position, (proposal, waiter, bytes));
     }
 
+    /// Removes the matching writes from the queue, and returns their waiters.
+    pub(crate) fn remove_queued(&mut self, matches: impl Fn(&Proposal) -> bool) -> Vec<Waiter> {
+        let mut removed = Vec::new();
+        self.queued.retain(|(proposal, waiter, bytes)| {
+            let is_removed = matches(proposal);
+            if is_removed {
+                self.queued_bytes -= bytes;
+                removed.push(*waiter);
+            }
+            !is_removed
+        });
+        self.in_flight -= removed.len();
+        removed
+    }
+
     /// Takes a batch from the queue: as many writes as fit, but at least one. `shorten` can make each one smaller.
     pub(crate) fn next_batch(
         &mut self,
