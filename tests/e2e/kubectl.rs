@@ -183,6 +183,8 @@ spec:
     args: [{}]
     stdin: true
     stdinOnce: true
+    # Without a request, a busy replica on the same node leaves this pod less than 1 % of the CPU.
+    resources: {{requests: {{cpu: 100m}}}}
     securityContext: {{allowPrivilegeEscalation: false, capabilities: {{drop: [ALL]}}}}
     volumeMounts: [{{name: token, mountPath: /var/run/secrets/synod.dev}}]
   volumes:
