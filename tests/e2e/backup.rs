@@ -11,6 +11,7 @@ use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 use synod_tests::running::binary;
 
+use crate::datastore::without_kills;
 use crate::kubectl::{Namespace, condition, kubectl, wait_until};
 use crate::shortage::ClusterObjects;
 
@@ -253,6 +254,7 @@ fn use_plugin(namespace: &Namespace, keys: usize) {
     let plugin = dir.path().join("kubectl-synod");
     std::os::unix::fs::symlink(binary(), &plugin).unwrap();
     let run = |command: &str| {
+        let _paused = without_kills();
         let mut timeout = Command::new("timeout");
         timeout.arg("120").arg(&plugin).args(["--namespace", &namespace.name]).args(command.split(' '));
         let output = timeout.current_dir(dir.path()).output().unwrap();

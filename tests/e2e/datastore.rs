@@ -20,10 +20,15 @@ const PAUSE: Duration = Duration::from_secs(15);
 /// Number of kills in all tests so far.
 static KILLS: AtomicUsize = AtomicUsize::new(0);
 
-/// Postpones kills until the result is dropped. For Helm, which cannot repeat an interrupted upgrade.
+/// Waits until the last kill is over, and postpones the next one until the result is dropped. For commands that a test cannot
+/// repeat after an interruption.
 pub(crate) fn without_kills() -> MutexGuard<'static, ()> {
     static TURN: Mutex<()> = Mutex::new(());
-    TURN.lock().unwrap_or_else(PoisonError::into_inner)
+    let turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
+    if has_kills() {
+        wait_until_ready();
+    }
+    turn
 }
 
 /// The directory of the group, if the cluster runs on Synod.

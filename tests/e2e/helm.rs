@@ -27,6 +27,7 @@ pub(crate) fn upgrade(value: &str) -> bool {
 fn notes_of_the_chart_lead_to_a_working_client() {
     let namespace = Namespace::new("notes");
     namespace.kubectl(&["label", "namespace", &namespace.name, "pod-security.kubernetes.io/enforce-"]);
+    let _paused = crate::datastore::without_kills();
     let notes =
         Command::new("helm").args(["get", "notes", "synod", "--namespace=synod-system"]).output().unwrap();
     let notes = String::from_utf8(notes.stdout).unwrap();

@@ -5,6 +5,7 @@ use std::process::Command;
 use synod_tests::running::binary;
 
 use crate::SINGLE;
+use crate::datastore::without_kills;
 use crate::kubectl::{Namespace, kubectl};
 
 #[test]
@@ -28,6 +29,7 @@ fn plugin_uses_local_files_and_the_permissions_of_its_user() {
     std::os::unix::fs::symlink(binary(), dir.path().join("kubectl-synod")).unwrap();
     let path = format!("{}:{}", dir.path().display(), std::env::var("PATH").unwrap());
     let run = |command: &str, namespace: &str| {
+        let _paused = without_kills();
         let mut plugin = Command::new("kubectl");
         plugin.arg("synod").args(command.split(' ')).args(["-n", namespace, "--kubeconfig=alice"]);
         let output = plugin.env("PATH", &path).current_dir(dir.path()).output().unwrap();
