@@ -333,23 +333,39 @@ async fn stream_ends_when_its_grant_expires_and_continues_with_a_new_one() {
     assert_eq!(ErrorCode::from_number(end.await.code), ErrorCode::Forbidden, "a stream keeps its user");
 }
 
-/// A message that goes to a request whose caller is gone stays hidden until its timeout.
-#[tokio::test]
-async fn messages_that_arrive_as_a_grant_expires_reach_their_caller_or_return() {
-    use synod_proto::queue::v1::queue_client::QueueClient;
-    use synod_proto::queue::v1::{LenRequest, PushRequest, ReceiveRequest};
+/// A grant that the nodes accept until this time.
+fn grant_until(ca: &Certificates, end_s: u64) -> Vec<u8> {
+    sign(ca, &Grant { expires_s: end_s - CLOCK_SKEW.as_secs(), ..grant(Some(AccessLevel::Write)) })
+}
 
+/// A follower forwards the requests of a call, and a leader executes them.
+#[tokio::test]
+async fn expiry_of_a_grant_loses_no_message_and_no_result_on_a_leader_or_a_follower() {
     let mut group = start_node(ClientAccess::Restricted).await;
     group.start(1).await;
     group.start(2).await;
     let group = group.bootstrapped(1).await;
     group.raise_feature_level().await;
-    let (ca, follower) = (group.ca(), (group.leader().await + 1) % 3);
-    let queue = QueueClient::new(ca.connect(group.ports[&follower].client, None).await.unwrap());
-    let primitive = || Some(PrimitiveReference { name: "jobs".into(), ..PrimitiveReference::default() });
-    let (valid, end_s) = (grant(Some(AccessLevel::Write)), now_s() + 5);
-    let brief = sign(ca, &Grant { expires_s: end_s - CLOCK_SKEW.as_secs(), ..valid.clone() });
-    let valid = sign(ca, &valid);
+    let (ca, leader) = (group.ca(), group.leader().await);
+    for (name, node) in [("leader", leader), ("follower", (leader + 1) % 3)] {
+        let channel = ca.connect(group.ports[&node].client, None).await.unwrap();
+        let end_s = now_s() + 5;
+        let (queue, counter) = (format!("jobs-{name}"), format!("count-{name}"));
+        tokio::join!(
+            messages_reach_their_caller_or_return(ca, &channel, &queue, end_s),
+            rejected_writes_have_no_effect(ca, &channel, &counter, end_s),
+        );
+    }
+}
+
+/// A message that goes to a request whose caller is gone stays hidden until its timeout.
+async fn messages_reach_their_caller_or_return(ca: &Certificates, channel: &Channel, name: &str, end_s: u64) {
+    use synod_proto::queue::v1::queue_client::QueueClient;
+    use synod_proto::queue::v1::{LenRequest, PushRequest, ReceiveRequest};
+
+    let queue = QueueClient::new(channel.clone());
+    let primitive = || Some(PrimitiveReference { name: name.into(), ..PrimitiveReference::default() });
+    let (brief, valid) = (grant_until(ca, end_s), sign(ca, &grant(Some(AccessLevel::Write))));
     let receive = async |number: u32| {
         let (request_id, max_wait_ms) = (number.to_string(), Some(600_000));
         let (primitive, count, visibility_ms) = (primitive(), 1, 600_000);
@@ -372,5 +388,29 @@ async fn messages_that_arrive_as_a_grant_expires_reach_their_caller_or_return() 
     let (received, _) = tokio::join!(join_all((0..100).map(receive)), join_all((0..100).map(push)));
     let len = queue.clone().len(with_grant(LenRequest { primitive: primitive() }, Some(&valid))).await;
     let len = len.unwrap().into_inner();
-    assert_eq!((len.received, len.waiting), (received.iter().sum(), 0));
+    assert_eq!((len.received, len.waiting), (received.iter().sum(), 0), "{name}");
+}
+
+/// Writes are in flight as the grant expires.
+async fn rejected_writes_have_no_effect(ca: &Certificates, channel: &Channel, name: &str, end_s: u64) {
+    use synod_proto::counter::v1::counter_client::CounterClient;
+    use synod_proto::counter::v1::{GetRequest, IncrementRequest};
+
+    let counter = CounterClient::new(channel.clone());
+    let primitive = || Some(PrimitiveReference { name: name.into(), ..PrimitiveReference::default() });
+    let (brief, valid) = (grant_until(ca, end_s), sign(ca, &grant(Some(AccessLevel::Write))));
+    let write_until_rejected = async |_| {
+        let mut written = 0;
+        loop {
+            let request = IncrementRequest { primitive: primitive(), delta: 1 };
+            match counter.clone().increment(with_grant(request, Some(&brief))).await {
+                Ok(_) => written += 1,
+                Err(status) if status.code() == Code::Unauthenticated => return written,
+                Err(status) => panic!("{status}"),
+            }
+        }
+    };
+    let written: i64 = join_all((0..4).map(write_until_rejected)).await.iter().sum();
+    let found = counter.clone().get(with_grant(GetRequest { primitive: primitive() }, Some(&valid))).await;
+    assert_eq!(found.unwrap().into_inner().value, written, "{name}");
 }

@@ -363,6 +363,17 @@ impl Caller {
         Self::Granted(Arc::new(Grant { expires: grant.expires + CLEANUP_TIME, ..Grant::clone(grant) }))
     }
 
+    /// Checks that a node can still send requests for a call of this sender.
+    ///
+    /// # Errors
+    /// [`ErrorCode::Unauthenticated`].
+    pub(crate) fn check_cleanup_time(&self) -> Result<(), Error> {
+        match self {
+            Self::Granted(grant) if Instant::now() >= grant.expires + CLEANUP_TIME => Err(expiry()),
+            _ => Ok(()),
+        }
+    }
+
     /// Waits until the grant has expired, and returns the reason for ending a stream.
     pub(crate) fn expired(&self) -> impl Future<Output = Error> + Send + use<> {
         let expires = match self {
@@ -374,9 +385,13 @@ impl Caller {
                 Some(expires) => tokio::time::sleep_until(expires).await,
                 None => std::future::pending().await,
             }
-            let message = "the grant of this stream has expired: send a new one before that. The Synod client does \
-                           this by itself while it can reach the controller";
-            Error::new(ErrorCode::Unauthenticated, message)
+            expiry()
         }
     }
+}
+
+fn expiry() -> Error {
+    let message = "the grant of this stream has expired: send a new one before that. The Synod client does \
+                   this by itself while it can reach the controller";
+    Error::new(ErrorCode::Unauthenticated, message)
 }

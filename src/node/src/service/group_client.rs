@@ -357,7 +357,7 @@ impl GroupClient {
     ) -> Result<Reply, Error> {
         let answer = async {
             match route {
-                Route::Local(running) => self.begin(running, body)?.answer().await,
+                Route::Local(running) => self.ask(running, body).await,
                 Route::Remote(address) => {
                     let is_read = matches!(body, request::Body::Query(_));
                     let destination = self.destination(address, partition);
@@ -391,8 +391,8 @@ impl GroupClient {
 
     async fn try_here(&self, partition: u32, body: &request::Body) -> Result<Reply, WireError> {
         self.caller.check(&self.group, partition)?;
-        let call = self.begin(self.host.running(&self.group, partition)?, body.clone())?;
-        match timeout_at(self.deadline, call.answer()).await.unwrap_or_else(|_| Err(no_answer()))? {
+        let answer = self.ask(self.host.running(&self.group, partition)?, body.clone());
+        match timeout_at(self.deadline, answer).await.unwrap_or_else(|_| Err(no_answer()))? {
             Reply { body: Some(reply::Body::Error(error)), .. } => Err(error),
             reply => Ok(reply),
         }
@@ -405,16 +405,25 @@ impl GroupClient {
     /// If that replica is not running or not reachable, or its queue is full.
     pub(crate) async fn stream(&self, partition: u32, body: request::Body) -> Result<Call, Error> {
         self.caller.check(&self.group, partition)?;
-        if let Some(running) = self.locate(partition)? {
-            return self.begin(running, body);
-        }
-        let destination = self.destination(self.address_of(partition, 0), partition);
-        let opened = Box::pin(self.host.forwarder.begin(&destination, body)).await?;
-        Ok(Call { replica: Replica::Remote(Box::new(opened)), expired: Box::pin(self.caller.expired()) })
+        let replica = if let Some(running) = self.locate(partition)? {
+            Replica::Local(self.begin(running, body)?)
+        } else {
+            let destination = self.destination(self.address_of(partition, 0), partition);
+            Replica::Remote(Box::new(Box::pin(self.host.forwarder.begin(&destination, body)).await?))
+        };
+        Ok(Call { replica, expired: Box::pin(self.caller.expired()) })
+    }
+
+    /// Sends a request with one response to a replica on this node. As for a forwarded request, the grant can have expired a moment
+    /// ago. Its expiry does not end the wait, because the replica still executes the request.
+    async fn ask(&self, running: Arc<Running>, body: request::Body) -> Result<Reply, Error> {
+        self.caller.check_cleanup_time()?;
+        let reply = self.begin(running, body)?.next().await?.replies.pop();
+        reply.ok_or_else(|| Error::new(ErrorCode::Internal, "the replica sent an empty response"))
     }
 
     /// Starts a request to a replica on this node.
-    fn begin(&self, running: Arc<Running>, body: request::Body) -> Result<Call, Error> {
+    fn begin(&self, running: Arc<Running>, body: request::Body) -> Result<Local, Error> {
         let client = self.host.next_client();
         let (sender, receiver) = outbox();
         running.send(Mail::Connect(client, sender, self.source.clone()));
@@ -424,7 +433,7 @@ impl GroupClient {
         if let Some(trace_id) = self.trace_id {
             local.running.send(Mail::TraceIds(client, vec![(1, trace_id)]));
         }
-        Ok(Call { replica: Replica::Local(local), expired: Box::pin(self.caller.expired()) })
+        Ok(local)
     }
 }
 
@@ -502,7 +511,7 @@ pub(super) fn timeout_of(metadata: &MetadataMap) -> Option<Duration> {
     }
 }
 
-/// A request to a replica. Dropping it cancels the request if possible.
+/// A request with many responses. Dropping it cancels the request if possible.
 pub(crate) struct Call {
     replica: Replica,
     /// Completes when the grant of the caller expires.
@@ -522,14 +531,6 @@ struct Local {
 }
 
 impl Call {
-    async fn answer(mut self) -> Result<Reply, Error> {
-        let mut outgoing = self.next().await?;
-        outgoing
-            .replies
-            .pop()
-            .ok_or_else(|| Error::new(ErrorCode::Internal, "the replica sent an empty response"))
-    }
-
     /// The next responses and events.
     pub(crate) async fn next(&mut self) -> Result<Outgoing, Error> {
         tokio::select! {
