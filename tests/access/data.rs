@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use futures::future::join_all;
 use futures::stream::{self, FuturesUnordered, StreamExt as _, TryStreamExt as _};
 use synod_grants::{CLOCK_SKEW, Signer, signer_uri};
-use synod_harness::{Certificates, DEADLINE, GROUP, Group, Pair};
+use synod_harness::{Certificates, DEADLINE, GROUP, Group, Pair, check, eventually, soon};
 use synod_node::ClientAccess;
 use synod_proto::GRANT_METADATA;
 use synod_proto::access::v1::{ApplicationGrant, Grant};
@@ -413,4 +413,26 @@ async fn rejected_writes_have_no_effect(ca: &Certificates, channel: &Channel, na
     let written: i64 = join_all((0..4).map(write_until_rejected)).await.iter().sum();
     let found = counter.clone().get(with_grant(GetRequest { primitive: primitive() }, Some(&valid))).await;
     assert_eq!(found.unwrap().into_inner().value, written, "{name}");
+}
+
+/// Later, the node could not remove its chunks.
+#[tokio::test]
+async fn upload_ends_when_its_grant_expires() {
+    use synod_proto::group::v1::PutObjectRequest;
+    use synod_proto::group::v1::group_client::GroupClient;
+    use synod_proto::objects::v1::CommitRequest;
+
+    let (group, ca) = start().await;
+    let client = GroupClient::new(ca.connect(group.ports[&0].client, None).await.unwrap());
+    let primitive = Some(PrimitiveReference { name: "files".into(), ..PrimitiveReference::default() });
+    let object = Some(CommitRequest { primitive, name: "a".into(), ..Default::default() });
+    let first = PutObjectRequest { object, data: "part".into(), last: false };
+    eventually("the grant arrives before its expiry", async || {
+        let parts = stream::iter([first.clone()]).chain(stream::pending());
+        let request = with_grant(parts, Some(&grant_until(&ca, now_s() + 2)));
+        let ended = soon("the upload ends", client.clone().put_object(request)).await.unwrap_err();
+        assert_eq!(ended.code(), Code::Unauthenticated, "{ended}");
+        check(ended.message().to_owned(), |message| message.contains("the grant of this stream has expired"))
+    })
+    .await;
 }

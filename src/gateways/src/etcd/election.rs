@@ -49,7 +49,7 @@ impl Observer {
                 return Ok(LeaderResponse { header: self.session.header(revision), kv: Some(kv) });
             }
             let name = self.name.clone();
-            self.gateway.event_after(revision, |event| event.key.starts_with(&name)).await?;
+            self.gateway.event_after(&self.session, revision, |event| event.key.starts_with(&name)).await?;
         }
     }
 }

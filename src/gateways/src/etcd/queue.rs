@@ -136,7 +136,8 @@ impl Gateway {
             };
             let (previous, revision) = session.first(range).await?;
             let Some(previous) = previous else { break };
-            self.event_after(revision, |event| event.key == previous.key && event.is_deletion).await?;
+            self.event_after(session, revision, |event| event.key == previous.key && event.is_deletion)
+                .await?;
         }
         let own = RangeRequest { key: place.key.clone(), ..Default::default() };
         let (own, revision) = session.first(own).await?;
@@ -147,14 +148,17 @@ impl Gateway {
         Ok((place, session.header(revision)))
     }
 
-    /// Waits for an event after a revision. Can also return if events were missed, so read the keys again.
+    /// Waits for an event after a revision. Can also return if events were missed, so read the keys again. Fails when the
+    /// grant of the session expires, while the node can still clean up with it.
     pub(super) async fn event_after(
         &self,
+        session: &Session,
         revision: i64,
         is_wanted: impl Fn(&Event) -> bool,
     ) -> Result<(), Status> {
         let feed: Arc<Feed> = self.feed()?;
         let (mut progress, mut next) = (feed.progress(), revision + 1);
+        let mut expired = std::pin::pin!(session.keyspace.expired());
         loop {
             let now = progress.borrow_and_update().clone();
             if let Some(error) = now.error {
@@ -168,8 +172,11 @@ impl Gateway {
                 }
                 next = changes.last().map_or(next, |last| last.revision + 1);
             }
-            // The feed reports an error before it ends.
-            progress.changed().await.map_err(|_| Status::unavailable("the node is shutting down"))?;
+            tokio::select! {
+                // The feed reports an error before it ends.
+                changed = progress.changed() => changed.map_err(|_| Status::unavailable("the node is shutting down"))?,
+                error = &mut expired => return Err(status(error)),
+            }
         }
     }
 }

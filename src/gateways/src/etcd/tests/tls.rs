@@ -4,12 +4,14 @@ use std::time::{Duration, SystemTime};
 
 use rcgen::DnType;
 use synod_grants::{CLOCK_SKEW, Signer, signer_uri};
-use synod_harness::{GROUP, Group, Pair, eventually, soon};
+use synod_harness::{GROUP, Group, Pair, check, eventually, soon};
 use synod_proto::GRANT_METADATA;
 use synod_proto::access::v1::{ApplicationGrant, Grant};
 use synod_proto::admin::v1::RaiseFeatureLevelRequest;
 use synod_proto::admin::v1::admin_client::AdminClient;
 use synod_proto::etcd::etcdserverpb::*;
+use synod_proto::etcd::v3lockpb::LockRequest;
+use synod_proto::etcd::v3lockpb::lock_client::LockClient;
 use synod_proto::peer::v1::Frame;
 use synod_proto::peer::v1::peer_client::PeerClient;
 use synod_proto::session::v1::session_client::SessionClient;
@@ -171,4 +173,23 @@ async fn watch_ends_when_the_grant_of_its_client_has_expired() {
     let mut responses = eventually("the grant arrives before its expiry", open).await.into_inner();
     let ended = soon("the stream ends", responses.next()).await.unwrap().unwrap_err();
     assert_eq!(ended.code(), Code::Unauthenticated, "{ended}");
+}
+
+/// Later, the node could not delete its key, and the caller would hold the lock after an error.
+#[tokio::test]
+async fn wait_for_a_lock_ends_when_the_grant_of_its_client_has_expired() {
+    let server = TlsServer::start().await;
+    let own = server.certificate(&format!("synod://{GROUP}"), "synod");
+    let (mut clients, lock) = (server.clients(Some(&own)), LockClient::new(server.channel()));
+    clients.put("", "deploy/holder").await.unwrap();
+    let lease = LeaseGrantRequest { ttl: 3_600, id: 0 };
+    let lease = clients.lease.lease_grant(lease).await.unwrap().into_inner().id;
+    eventually("the grant arrives before its expiry", async || {
+        let request = with_short_grant::<()>(&server).map(|_| LockRequest { name: "deploy".into(), lease });
+        let ended = soon("the wait ends", lock.clone().lock(request)).await.unwrap_err();
+        check(ended, |it| it.code() == Code::Unknown && it.message() == "etcdserver: invalid auth token")
+    })
+    .await;
+    let keys = async || check(clients.get("", "deploy/", "deploy0").await.unwrap(), |count| *count == 1);
+    eventually("only the holder has a key", keys).await;
 }

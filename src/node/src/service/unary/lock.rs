@@ -7,7 +7,7 @@
 //!
 //! The request of a session keeps its position in the queue until the session ends. The caller can continue to wait by
 //! sending the same request ID again, or release the request. The same applies to every caller whose wait ends with
-//! UNAVAILABLE, because the node shut down or is cut off.
+//! UNAVAILABLE, because the node shut down or is cut off, or with UNAUTHENTICATED, because its grant has expired.
 
 use synod_proto::lock::v1::acquire_response::{Granted, Outcome, Queued};
 use synod_proto::lock::v1::event::{Event as LockEvent, Reason};

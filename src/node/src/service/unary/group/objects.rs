@@ -48,7 +48,12 @@ pub(super) async fn put(
         if part.last {
             break;
         }
-        part = next(&mut parts).await?;
+        part = tokio::select! {
+            biased;
+            // The node can remove the chunks only for a moment after this.
+            error = target.client.expired() => return Err(status(error)),
+            part = next(&mut parts) => part?,
+        };
         if part.object.is_some() {
             return Err(invalid("only the first message can name the object"));
         }
