@@ -1,11 +1,10 @@
 //! Access to the data of a group: every RPC of the client port, with every kind of grant.
 
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
-use futures::future::join_all;
 use futures::stream::{self, FuturesUnordered, StreamExt as _, TryStreamExt as _};
 use synod_grants::{CLOCK_SKEW, Signer, signer_uri};
-use synod_harness::{Certificates, DEADLINE, GROUP, Group, Pair, check, eventually, soon};
+use synod_harness::{Certificates, DEADLINE, GROUP, Group, Pair};
 use synod_node::ClientAccess;
 use synod_proto::GRANT_METADATA;
 use synod_proto::access::v1::{ApplicationGrant, Grant};
@@ -14,13 +13,9 @@ use synod_proto::admin::v1::admin_client::AdminClient;
 use synod_proto::map::v1::PutRequest;
 use synod_proto::map::v1::map_client::MapClient;
 use synod_proto::primitive::v1::PrimitiveReference;
-use synod_proto::session::v1::session_client::SessionClient;
-use synod_proto::session::v1::{ClientFrame, Hello};
 use synod_proto::types::v1::Error;
-use synod_types::{AccessLevel, ErrorCode};
-use tokio::sync::mpsc;
-use tokio::time::{sleep, timeout};
-use tokio_stream::wrappers::ReceiverStream;
+use synod_types::AccessLevel;
+use tokio::time::timeout;
 use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
@@ -37,19 +32,19 @@ struct AnyRequest {
 }
 
 /// A node whose only partition has a leader.
-async fn start() -> (Group, Certificates) {
+pub(super) async fn start() -> (Group, Certificates) {
     let group = start_node(ClientAccess::Restricted).await.bootstrapped(1).await;
     group.raise_feature_level().await;
     let ca = group.ca().clone();
     (group, ca)
 }
 
-fn now_s() -> u64 {
+pub(super) fn now_s() -> u64 {
     SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap().as_secs()
 }
 
 /// A grant that is valid for a minute.
-fn grant(level: Option<AccessLevel>) -> Grant {
+pub(super) fn grant(level: Option<AccessLevel>) -> Grant {
     Grant {
         group: GROUP.into(),
         user: "alice".into(),
@@ -61,7 +56,7 @@ fn grant(level: Option<AccessLevel>) -> Grant {
 }
 
 /// Signs a grant with the certificate of the operator for its group.
-fn sign(ca: &Certificates, grant: &Grant) -> Vec<u8> {
+pub(super) fn sign(ca: &Certificates, grant: &Grant) -> Vec<u8> {
     sign_as(ca, &signer_uri(&grant.group), grant)
 }
 
@@ -71,7 +66,7 @@ fn sign_as(ca: &Certificates, uri: &str, grant: &Grant) -> Vec<u8> {
     Signer::from_pem(&certificate, &key).unwrap().sign(grant).unwrap()
 }
 
-fn with_grant<T>(message: T, signed: Option<&[u8]>) -> Request<T> {
+pub(super) fn with_grant<T>(message: T, signed: Option<&[u8]>) -> Request<T> {
     let mut request = Request::new(message);
     if let Some(signed) = signed {
         request.metadata_mut().insert_bin(GRANT_METADATA, MetadataValue::from_bytes(signed));
@@ -283,156 +278,4 @@ async fn incomplete_requests_of_a_user_are_limited_to_its_share() {
 
     let of_other_user = with_grant(put.clone(), Some(&sign_for("bob")));
     MapClient::new(channel.clone()).put(of_other_user).await.unwrap();
-}
-
-/// Opens a session stream, and returns the sender of its frames and the error with which the node ends it.
-async fn open(
-    channel: &Channel,
-    signed: &[u8],
-) -> (mpsc::Sender<ClientFrame>, impl Future<Output = Error> + use<>) {
-    let (frames, outbound) = mpsc::channel(4);
-    let hello = Hello { group: GROUP.into(), partition: 0, client: "test".into() };
-    frames.send(ClientFrame { hello: Some(hello), ..ClientFrame::default() }).await.unwrap();
-    let request = with_grant(ReceiverStream::new(outbound), Some(signed));
-    let mut replies = SessionClient::new(channel.clone()).stream(request).await.unwrap().into_inner();
-    let end = async move {
-        loop {
-            match timeout(DEADLINE, replies.message()).await.expect("the stream does not end") {
-                Ok(Some(_)) => {}
-                Ok(None) => panic!("the stream ended without a reason"),
-                Err(status) => return Error::from_status(&status),
-            }
-        }
-    };
-    (frames, end)
-}
-
-#[tokio::test]
-async fn stream_ends_when_its_grant_expires_and_continues_with_a_new_one() {
-    let (group, ca) = start().await;
-    let channel = ca.connect(group.ports[&0].client, None).await.unwrap();
-    let almost_expired = |later_s: u64| {
-        let expires_s = now_s() + 5 + later_s - CLOCK_SKEW.as_secs();
-        sign(&ca, &Grant { expires_s, ..grant(Some(AccessLevel::Read)) })
-    };
-    let (frames, renewed_end) = open(&channel, &almost_expired(0)).await;
-    let renewed = sign(&ca, &grant(Some(AccessLevel::Read))).into();
-    frames.send(ClientFrame { grant: renewed, ..ClientFrame::default() }).await.unwrap();
-    let (_frames, later_end) = open(&channel, &almost_expired(1)).await;
-    let error = tokio::select! {
-        biased;
-        error = renewed_end => panic!("the renewed stream ended: {error:?}"),
-        error = later_end => error,
-    };
-    assert_eq!(ErrorCode::from_number(error.code), ErrorCode::Unauthenticated, "{error:?}");
-    assert!(error.message.contains("has expired"), "{error:?}");
-
-    let (frames, end) = open(&channel, &sign(&ca, &grant(Some(AccessLevel::Read)))).await;
-    let bob = Grant { user: "bob".into(), ..grant(Some(AccessLevel::Read)) };
-    frames.send(ClientFrame { grant: sign(&ca, &bob).into(), ..ClientFrame::default() }).await.unwrap();
-    assert_eq!(ErrorCode::from_number(end.await.code), ErrorCode::Forbidden, "a stream keeps its user");
-}
-
-/// A grant that the nodes accept until this time.
-fn grant_until(ca: &Certificates, end_s: u64) -> Vec<u8> {
-    sign(ca, &Grant { expires_s: end_s - CLOCK_SKEW.as_secs(), ..grant(Some(AccessLevel::Write)) })
-}
-
-/// A follower forwards the requests of a call, and a leader executes them.
-#[tokio::test]
-async fn expiry_of_a_grant_loses_no_message_and_no_result_on_a_leader_or_a_follower() {
-    let mut group = start_node(ClientAccess::Restricted).await;
-    group.start(1).await;
-    group.start(2).await;
-    let group = group.bootstrapped(1).await;
-    group.raise_feature_level().await;
-    let (ca, leader) = (group.ca(), group.leader().await);
-    for (name, node) in [("leader", leader), ("follower", (leader + 1) % 3)] {
-        let channel = ca.connect(group.ports[&node].client, None).await.unwrap();
-        let end_s = now_s() + 5;
-        let (queue, counter) = (format!("jobs-{name}"), format!("count-{name}"));
-        tokio::join!(
-            messages_reach_their_caller_or_return(ca, &channel, &queue, end_s),
-            rejected_writes_have_no_effect(ca, &channel, &counter, end_s),
-        );
-    }
-}
-
-/// A message that goes to a request whose caller is gone stays hidden until its timeout.
-async fn messages_reach_their_caller_or_return(ca: &Certificates, channel: &Channel, name: &str, end_s: u64) {
-    use synod_proto::queue::v1::queue_client::QueueClient;
-    use synod_proto::queue::v1::{LenRequest, PushRequest, ReceiveRequest};
-
-    let queue = QueueClient::new(channel.clone());
-    let primitive = || Some(PrimitiveReference { name: name.into(), ..PrimitiveReference::default() });
-    let (brief, valid) = (grant_until(ca, end_s), sign(ca, &grant(Some(AccessLevel::Write))));
-    let receive = async |number: u32| {
-        let (request_id, max_wait_ms) = (number.to_string(), Some(600_000));
-        let (primitive, count, visibility_ms) = (primitive(), 1, 600_000);
-        let request =
-            ReceiveRequest { primitive, request_id, count, max_wait_ms, visibility_ms, ..Default::default() };
-        match queue.clone().receive(with_grant(request, Some(&brief))).await {
-            Ok(response) => response.into_inner().messages.len() as u64,
-            Err(status) if status.code() == Code::Unauthenticated => 0,
-            Err(status) => panic!("{status}"),
-        }
-    };
-    // One message for each request, spread over the half second around the expiry.
-    let push = async |number: u64| {
-        let at = SystemTime::UNIX_EPOCH + Duration::from_millis(end_s * 1_000 - 250 + 5 * number);
-        sleep(at.duration_since(SystemTime::now()).unwrap_or_default()).await;
-        let request =
-            PushRequest { primitive: primitive(), values: vec!["job".into()], ..Default::default() };
-        queue.clone().push(with_grant(request, Some(&valid))).await.unwrap();
-    };
-    let (received, _) = tokio::join!(join_all((0..100).map(receive)), join_all((0..100).map(push)));
-    let len = queue.clone().len(with_grant(LenRequest { primitive: primitive() }, Some(&valid))).await;
-    let len = len.unwrap().into_inner();
-    assert_eq!((len.received, len.waiting), (received.iter().sum(), 0), "{name}");
-}
-
-/// Writes are in flight as the grant expires.
-async fn rejected_writes_have_no_effect(ca: &Certificates, channel: &Channel, name: &str, end_s: u64) {
-    use synod_proto::counter::v1::counter_client::CounterClient;
-    use synod_proto::counter::v1::{GetRequest, IncrementRequest};
-
-    let counter = CounterClient::new(channel.clone());
-    let primitive = || Some(PrimitiveReference { name: name.into(), ..PrimitiveReference::default() });
-    let (brief, valid) = (grant_until(ca, end_s), sign(ca, &grant(Some(AccessLevel::Write))));
-    let write_until_rejected = async |_| {
-        let mut written = 0;
-        loop {
-            let request = IncrementRequest { primitive: primitive(), delta: 1 };
-            match counter.clone().increment(with_grant(request, Some(&brief))).await {
-                Ok(_) => written += 1,
-                Err(status) if status.code() == Code::Unauthenticated => return written,
-                Err(status) => panic!("{status}"),
-            }
-        }
-    };
-    let written: i64 = join_all((0..4).map(write_until_rejected)).await.iter().sum();
-    let found = counter.clone().get(with_grant(GetRequest { primitive: primitive() }, Some(&valid))).await;
-    assert_eq!(found.unwrap().into_inner().value, written, "{name}");
-}
-
-/// Later, the node could not remove its chunks.
-#[tokio::test]
-async fn upload_ends_when_its_grant_expires() {
-    use synod_proto::group::v1::PutObjectRequest;
-    use synod_proto::group::v1::group_client::GroupClient;
-    use synod_proto::objects::v1::CommitRequest;
-
-    let (group, ca) = start().await;
-    let client = GroupClient::new(ca.connect(group.ports[&0].client, None).await.unwrap());
-    let primitive = Some(PrimitiveReference { name: "files".into(), ..PrimitiveReference::default() });
-    let object = Some(CommitRequest { primitive, name: "a".into(), ..Default::default() });
-    let first = PutObjectRequest { object, data: "part".into(), last: false };
-    eventually("the grant arrives before its expiry", async || {
-        let parts = stream::iter([first.clone()]).chain(stream::pending());
-        let request = with_grant(parts, Some(&grant_until(&ca, now_s() + 2)));
-        let ended = soon("the upload ends", client.clone().put_object(request)).await.unwrap_err();
-        assert_eq!(ended.code(), Code::Unauthenticated, "{ended}");
-        check(ended.message().to_owned(), |message| message.contains("the grant of this stream has expired"))
-    })
-    .await;
 }

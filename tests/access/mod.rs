@@ -3,6 +3,7 @@
 mod atomix;
 mod controller;
 mod data;
+mod expiry;
 mod rules;
 
 use std::collections::BTreeSet;
