@@ -69,7 +69,7 @@ soak: ## Run many simulations: make soak SEEDS=100000
 
 fuzz: ## Fuzz a decoder (needs a nightly toolchain): make fuzz DECODER=manifest ARGUMENTS=-max_total_time=60
 	SYNOD_FUZZ_CORPUS=write cargo test --workspace --test offline samples_of_every_type
-	cd tests/fuzz && cargo +nightly fuzz run --fuzz-dir . $(DECODER) corpus/$(DECODER) -- $(ARGUMENTS)
+	cd tests/offline/fuzz && cargo +nightly fuzz run --fuzz-dir . $(DECODER) corpus/$(DECODER) -- $(ARGUMENTS)
 
 mutants: ## Insert known bugs into a copy and check that the tests find them.
 	cargo xtask mutants

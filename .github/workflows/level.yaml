@@ -40,7 +40,7 @@ jobs:
       uses: actions/upload-artifact@v4
       with:
         name: failing-inputs
-        path: tests/fuzz/artifacts
+        path: tests/offline/fuzz/artifacts
   dockerfile:
     if: inputs.level == 'release'
     strategy:

@@ -15,7 +15,7 @@ mod learner;
 mod lifecycle;
 mod many_objects;
 mod node_failures;
-#[path = "../apiserver/objects.rs"]
+#[path = "../external/apiserver/objects.rs"]
 mod objects;
 mod operator;
 mod placement;

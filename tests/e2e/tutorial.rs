@@ -2,7 +2,7 @@
 //!
 //! The README's commands have installed the chart, so the first command changes nothing.
 
-#[path = "../docs/output.rs"]
+#[path = "../system/docs/output.rs"]
 mod output;
 
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! The requests of the client for S3, as a proxy on loopback sees them. `tests/backup/run` uses real servers.
+//! The requests of the client for S3, as a proxy on loopback sees them. `tests/external/backup/run` uses real servers.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};

@@ -43,7 +43,7 @@
 //!   reached is not checked.
 //! - **Effects that no client observed.** If no client reads a write afterwards, its loss stays unnoticed. Read
 //!   everything back after the faults have ended.
-//! - **Errors that the models share with the product.** `tests/linearizability` compares the models with the product's
+//! - **Errors that the models share with the product.** `tests/offline/linearizability` compares the models with the product's
 //!   own state machines.
 //!
 //! Not in this module: recording histories (see the simulator and the tests), and linear-time checks of a single

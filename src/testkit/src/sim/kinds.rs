@@ -26,7 +26,7 @@ pub fn profile(kind: PrimitiveKind) -> Profile {
         Kind::IndexedMap => contents::indexed_map::profile(),
         Kind::Queue => contents::queue::profile(),
         Kind::Semaphore => contents::semaphore::profile(),
-        // Its model is a recording of etcd, in `tests/etcd`.
+        // Its model is a recording of etcd, in `tests/system/etcd`.
         Kind::Keyspace => Profile::default(),
         Kind::Stream => Profile { reads: Some(stream_reads), ..contents::stream::profile() },
         Kind::Bloom => Profile::of_histories(bloom_reads)

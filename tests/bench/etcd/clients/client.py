@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The Python client aetcd as a program for tests/etcd/histories.rs. Checks its other features first."""
+"""The Python client aetcd as a program for tests/system/etcd/histories.rs. Checks its other features first."""
 
 import asyncio
 import sys

@@ -1,4 +1,4 @@
-// The Go client of etcd as a program for tests/etcd/histories.rs, which describes the requests.
+// The Go client of etcd as a program for tests/system/etcd/histories.rs, which describes the requests.
 package main
 
 import (

@@ -2,7 +2,7 @@
 //! violation names its guarantee. The reference state machine is read after every entry, and
 //! [`state_hash`](super::state_hash) extends the result to all replicas, also after snapshots and restarts.
 //!
-//! Not in this module: the streams of the gateway, which the simulator does not run. See `tests/etcd`.
+//! Not in this module: the streams of the gateway, which the simulator does not run. See `tests/system/etcd`.
 
 use std::collections::BTreeMap;
 

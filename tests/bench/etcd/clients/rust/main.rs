@@ -1,4 +1,4 @@
-//! The crate `etcd-client` as a program for `tests/etcd/histories.rs`. Checks its other features first.
+//! The crate `etcd-client` as a program for `tests/system/etcd/histories.rs`. Checks its other features first.
 
 use std::time::Duration;
 

@@ -1,0 +1,95 @@
+//! Locates the binaries, and builds them if necessary.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::OnceLock;
+use std::time::SystemTime;
+
+/// The `synod` binary, built from the current sources with the profile of the calling test.
+///
+/// `cargo test --workspace` builds it before any test runs. With a narrower command, this function builds it if it is stale.
+/// `SYNOD_BINARY` names another one, such as an optimized one for a measurement.
+///
+/// # Panics
+/// If the build fails.
+pub fn binary() -> &'static Path {
+    static BINARY: OnceLock<PathBuf> = OnceLock::new();
+    BINARY.get_or_init(|| {
+        if let Some(path) = std::env::var_os("SYNOD_BINARY") {
+            return path.into();
+        }
+        // The test `usage` needs the binary. This command selects the same features of all dependencies as
+        // `cargo test --workspace`, so nothing is compiled twice.
+        built("synod", "synod", "synod/src/main.rs", &["test", "--workspace", "--test", "usage", "--no-run"])
+    })
+}
+
+/// The binary of an example of the client crate, built in the same way.
+///
+/// # Panics
+/// If the build fails.
+pub fn example(name: &str) -> PathBuf {
+    let (binary, source) = (format!("examples/{name}"), format!("client/examples/{name}.rs"));
+    built(&binary, "synod_client", &source, &["build", "--workspace", "--example", name])
+}
+
+/// The conformance driver of the Rust client, built in the same way.
+///
+/// # Panics
+/// If the build fails.
+pub fn rust_driver() -> &'static Path {
+    static DRIVER: OnceLock<PathBuf> = OnceLock::new();
+    let command = ["build", "--workspace", "--example", "rust_driver"];
+    DRIVER.get_or_init(|| {
+        built("examples/rust_driver", "synod_client", "../tests/system/sdk/rust_driver.rs", &command)
+    })
+}
+
+/// A binary that consists of a library and one source file. The tests depend on the library, so Cargo has compiled it after the
+/// last change of any of its inputs. The binary is current if it was linked later.
+fn built(name: &str, library: &str, source: &str, command: &[&str]) -> PathBuf {
+    let (profile, prefix) = (profile(), format!("lib{library}-"));
+    let binary = profile.join(name);
+    let files = std::fs::read_dir(profile.join("deps")).into_iter().flatten().flatten();
+    let is_library = |name: &str| name.starts_with(&prefix) && name.ends_with(".rlib");
+    let libraries = files.filter(|file| file.file_name().to_str().is_some_and(is_library));
+    let compiled = libraries.filter_map(|file| modified(&file.path())).max();
+    let edited = modified(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../src").join(source));
+    if compiled.is_none() || modified(&binary) < compiled.max(edited) {
+        build(&profile, command);
+    }
+    assert!(binary.exists(), "\"{}\" is missing: run cargo {}", binary.display(), command.join(" "));
+    binary
+}
+
+/// The directory of the profile that the calling test was built with.
+fn profile() -> PathBuf {
+    let test = std::env::current_exe().unwrap();
+    test.ancestors().nth(2).unwrap().to_owned()
+}
+
+fn build(profile: &Path, arguments: &[&str]) {
+    let name = match profile.file_name().unwrap().to_str().unwrap() {
+        "debug" => "dev",
+        name => name,
+    };
+    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
+    let mut command = Command::new(cargo);
+    command
+        .args(arguments)
+        .args(["--quiet", "--profile", name, "--target-dir"])
+        .arg(profile.parent().unwrap())
+        .current_dir(env!("CARGO_MANIFEST_DIR"));
+    // Cargo sets these for the test. The build script of `ring` runs again if they change, and most crates depend on it.
+    let describes_test = |name: &str| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
+    for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_str().is_some_and(describes_test)) {
+        command.env_remove(name);
+    }
+    let output = command.output().unwrap_or_else(|error| panic!("{command:?} cannot be run: {error}"));
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{command:?} failed: {}\n{errors}", output.status);
+}
+
+fn modified(path: &Path) -> Option<SystemTime> {
+    std::fs::metadata(path).ok()?.modified().ok()
+}

@@ -1,0 +1,16 @@
+//! The conformance suite: all clients use one group at the same time, through their drivers. `docs/protocol.md` describes the
+//! drivers. `cargo test` runs the Rust client, and `tests/system/sdk/run` all of them.
+
+mod cancellation;
+mod cluster;
+mod controller;
+mod drivers;
+mod errors;
+mod faults;
+mod inspector;
+mod ownership;
+mod proxy;
+mod recovery;
+mod seed;
+mod traces;
+mod workers;
