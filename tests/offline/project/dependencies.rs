@@ -12,9 +12,11 @@ use super::root;
 
 /// The allowed dependencies of each crate. `client` can use `node` only through an optional feature, to run a group
 /// inside the caller's process.
-const ALLOWED: [(&str, &[&str]); 29] = [
+const ALLOWED: [(&str, &[&str]); 31] = [
     ("types", &[]),
     ("signals", &[]),
+    ("effort", &[]),
+    ("workspace-hack", &["client?"]),
     ("api", &["types"]),
     ("service-macro", &[]),
     ("proto", &["types", "service-macro"]),
@@ -93,12 +95,13 @@ const ALLOWED: [(&str, &[&str]); 29] = [
             "controller",
             "testkit",
             "harness",
+            "effort",
         ],
     ),
 ];
 
 /// Additional dependencies allowed for tests.
-const ALLOWED_IN_TESTS: [&str; 5] = ["harness", "testkit", "node", "grants", "transactions"];
+const ALLOWED_IN_TESTS: [&str; 6] = ["effort", "harness", "testkit", "node", "grants", "transactions"];
 
 pub(super) fn packages() -> Vec<Package> {
     let metadata = MetadataCommand::new().manifest_path(root().join("Cargo.toml")).no_deps().exec().unwrap();
