@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use synod_types::{Error, OutOfRange};
+use synod_types::Error;
+use synod_types::internal::OutOfRange;
 
 use crate::output;
 

@@ -99,7 +99,6 @@ impl Config {
 /// How a node hosts its replicas. By default, everything runs on the runtime that starts the node, and replicas share nothing.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
-#[doc(hidden)]
 pub struct Hosting {
     /// The runtime of the port for clients and of the gateways, with their TLS.
     pub connections: Option<Handle>,

@@ -33,6 +33,8 @@ mod config;
 mod disk;
 mod drain;
 mod host;
+#[doc(hidden)]
+pub mod internal;
 mod memory;
 mod net;
 mod node;
@@ -41,16 +43,10 @@ mod service;
 mod telemetry;
 
 pub use clock::SystemClock;
-#[doc(hidden)]
-pub use config::Hosting;
 pub use config::{Config, ListenError};
 pub use disk::log::{LogWriter, Write};
-#[doc(hidden)]
-pub use disk::replica_dir::CatchUp;
 pub use disk::replica_dir::{Opened, ReplicaDir, ReplicaDirError};
 pub use memory::buffers::Buffers;
-#[doc(hidden)]
-pub use memory::responses::PagedResponse;
 pub use memory::responses::Unread;
 pub use net::accept::{connections, grpc_server};
 pub use net::tls::{TlsError, check_gateway_certificates};
@@ -60,8 +56,6 @@ pub use service::{
     AppliedIndex, GatewayRoutes, Primitive, Primitives, ReplicaProgress, ReplicaView, UnaryService, Watch,
     call_timeout, client_common_name, is_encrypted, running_replica,
 };
-#[doc(hidden)]
-pub use service::{WholeRevisions, read_whole_revisions};
 pub use synod_storage::state::FileThresholds;
 pub use telemetry::audit::AuditLevel;
 pub use telemetry::http::http_paths;

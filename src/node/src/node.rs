@@ -131,89 +131,6 @@ impl Node {
         Self::start_with(config, Hosting { connections: Some(connections), ..Hosting::default() }).await
     }
 
-    /// As [`Node::start`], with other runtimes or in a set. All runtimes must run until the node has stopped.
-    ///
-    /// # Errors
-    /// As [`Node::start`].
-    #[doc(hidden)]
-    pub async fn start_with(config: Config, hosting: Hosting) -> Result<Self, StartError> {
-        let connections = hosting.connections.clone().unwrap_or_else(Handle::current);
-        let disk: Arc<dyn Disk> = Arc::new(RealDisk);
-        let lock = disk.create_dir_all(&config.data_dir).and_then(|()| disk.lock_dir(&config.data_dir));
-        let lock = lock.map_err(|error| StartError::Data {
-            dir: config.data_dir.display().to_string(),
-            source: Error::new(ErrorCode::Unavailable, error.to_string()),
-        })?;
-        let tls = config.tls_dir.as_deref().map(Tls::open).transpose()?.map(Arc::new);
-        let clients = within(&connections, || listen(config.client_listen, "clients"))?;
-        let peers = listen(config.peer_listen, "other nodes")?;
-        let administrators = listen(config.admin_listen, "administrators")?;
-        let metrics = config.metrics_listen.map(|address| listen(address, "metrics")).transpose()?;
-        let (client_address, peer_address) = (bound(&clients), bound(&peers));
-        let (admin_address, metrics_address) = (bound(&administrators), metrics.as_ref().map(bound));
-        let hello = Hello {
-            node: config.name.clone(),
-            peer_address: config.peer_address.clone().unwrap_or_else(|| peer_address.to_string()),
-        };
-        let (lost, lost_nodes) = mpsc::unbounded_channel();
-        let runtime = Handle::current();
-        let counters = Arc::new(Metrics::new(&config.name, env!("CARGO_PKG_VERSION")));
-        counters.add_certificate(tls.clone());
-        let links =
-            Arc::new(Peers::new(hello, Dialer::new(tls.clone()), runtime.clone(), lost, counters.clone()));
-        let host = Arc::new(Host::new(config, hosting, disk, links, counters, runtime));
-        let (shutdown, stopping) = watch::channel(false);
-        let mut servers = JoinSet::new();
-        let limit = connection_limit();
-        let accept = |listener, port, max: usize| {
-            Acceptor::new(listener, max.min(limit / PORTS), host.metrics.connections(port))
-        };
-        // The kubelet restarts a container that does not answer. So this server runs before the data is loaded.
-        let http = metrics
-            .map(|listener| serve_http(&host, listener, |it| accept(it, "metrics", SCRAPERS_MAX)))
-            .transpose()?;
-        let dir = host.config().data_dir.display().to_string();
-        host.load().await.map_err(|source| StartError::Data { dir, source })?;
-        let (health, reporting) = health(host.clone()).await;
-        servers.spawn(reporting);
-        let authenticator = Authenticator::new(tls.as_ref(), host.config().client_access);
-        let routes = client_routes(&host, authenticator.clone(), health.clone());
-        let incoming = |acceptor, side, port| {
-            tls::serve(acceptor, tls.clone(), side, host.metrics.handshake_failures(port))
-        };
-        // Half of the share of nodes is for replication, and half for the requests that they forward to the port for clients.
-        let of_nodes = NODES_MAX.min(limit / PORTS / 2);
-        let acceptor = accept(clients, "clients", CLIENTS_MAX).with_reserve(of_nodes);
-        let from_clients = incoming(acceptor, Port::Clients, "clients");
-        within(&connections, || serve(&mut servers, server(), routes, from_clients, stopping.clone()));
-        let from_nodes = incoming(accept(peers, "nodes", of_nodes), Port::Nodes, "nodes");
-        serve(&mut servers, server(), peer_routes(&host, stopping.clone()), from_nodes, stopping.clone());
-        let admin = AdminService { host: host.clone(), authenticator, tls: tls.clone() };
-        let acceptor = accept(administrators, "administrators", ADMINISTRATORS_MAX);
-        let callers = incoming(acceptor, Port::Administrators, "administrators");
-        serve(&mut servers, server(), Routes::new(AdminServer::new(admin)), callers, stopping.clone());
-        if let Some(tls) = tls.clone() {
-            servers.spawn(until_shutdown(tls.watch_files(), stopping));
-        }
-        servers.spawn(report_lost_nodes(host.clone(), lost_nodes));
-        maintain_replicas(&mut servers, &host, &shutdown);
-        tracing::info!(node = host.config().name, clients = %client_address, peers = %peer_address, "node started");
-        Ok(Self {
-            host,
-            client_address,
-            peer_address,
-            admin_address,
-            metrics_address,
-            shutdown,
-            servers,
-            connections,
-            tls,
-            health: axum::Router::new().route_service("/grpc.health.v1.Health/{method}", health),
-            _http: http,
-            _lock: lock,
-        })
-    }
-
     /// Serves another protocol on a port of its own, with the certificates and permissions of the port for clients. `name`
     /// is the name of the protocol. Returns the bound address.
     ///
@@ -314,12 +231,6 @@ impl Node {
         address
     }
 
-    /// Replaces [`Config::partition_addresses`], after the group has got other nodes.
-    #[doc(hidden)]
-    pub fn set_partition_addresses(&self, addresses: Vec<String>) {
-        self.host.set_partition_addresses(addresses);
-    }
-
     /// The bound address for clients.
     pub const fn client_address(&self) -> SocketAddr {
         self.client_address
@@ -396,6 +307,97 @@ impl Node {
         if timeout(HAND_OVER_TIMEOUT, all).await.is_err() {
             tracing::warn!("timeout while handing over leadership");
         }
+    }
+}
+
+/// Internal methods.
+#[doc(hidden)]
+impl Node {
+    /// As [`Node::start`], with other runtimes or in a set. All runtimes must run until the node has stopped.
+    ///
+    /// # Errors
+    /// As [`Node::start`].
+    pub async fn start_with(config: Config, hosting: Hosting) -> Result<Self, StartError> {
+        let connections = hosting.connections.clone().unwrap_or_else(Handle::current);
+        let disk: Arc<dyn Disk> = Arc::new(RealDisk);
+        let lock = disk.create_dir_all(&config.data_dir).and_then(|()| disk.lock_dir(&config.data_dir));
+        let lock = lock.map_err(|error| StartError::Data {
+            dir: config.data_dir.display().to_string(),
+            source: Error::new(ErrorCode::Unavailable, error.to_string()),
+        })?;
+        let tls = config.tls_dir.as_deref().map(Tls::open).transpose()?.map(Arc::new);
+        let clients = within(&connections, || listen(config.client_listen, "clients"))?;
+        let peers = listen(config.peer_listen, "other nodes")?;
+        let administrators = listen(config.admin_listen, "administrators")?;
+        let metrics = config.metrics_listen.map(|address| listen(address, "metrics")).transpose()?;
+        let (client_address, peer_address) = (bound(&clients), bound(&peers));
+        let (admin_address, metrics_address) = (bound(&administrators), metrics.as_ref().map(bound));
+        let hello = Hello {
+            node: config.name.clone(),
+            peer_address: config.peer_address.clone().unwrap_or_else(|| peer_address.to_string()),
+        };
+        let (lost, lost_nodes) = mpsc::unbounded_channel();
+        let runtime = Handle::current();
+        let counters = Arc::new(Metrics::new(&config.name, env!("CARGO_PKG_VERSION")));
+        counters.add_certificate(tls.clone());
+        let links =
+            Arc::new(Peers::new(hello, Dialer::new(tls.clone()), runtime.clone(), lost, counters.clone()));
+        let host = Arc::new(Host::new(config, hosting, disk, links, counters, runtime));
+        let (shutdown, stopping) = watch::channel(false);
+        let mut servers = JoinSet::new();
+        let limit = connection_limit();
+        let accept = |listener, port, max: usize| {
+            Acceptor::new(listener, max.min(limit / PORTS), host.metrics.connections(port))
+        };
+        // The kubelet restarts a container that does not answer. So this server runs before the data is loaded.
+        let http = metrics
+            .map(|listener| serve_http(&host, listener, |it| accept(it, "metrics", SCRAPERS_MAX)))
+            .transpose()?;
+        let dir = host.config().data_dir.display().to_string();
+        host.load().await.map_err(|source| StartError::Data { dir, source })?;
+        let (health, reporting) = health(host.clone()).await;
+        servers.spawn(reporting);
+        let authenticator = Authenticator::new(tls.as_ref(), host.config().client_access);
+        let routes = client_routes(&host, authenticator.clone(), health.clone());
+        let incoming = |acceptor, side, port| {
+            tls::serve(acceptor, tls.clone(), side, host.metrics.handshake_failures(port))
+        };
+        // Half of the share of nodes is for replication, and half for the requests that they forward to the port for clients.
+        let of_nodes = NODES_MAX.min(limit / PORTS / 2);
+        let acceptor = accept(clients, "clients", CLIENTS_MAX).with_reserve(of_nodes);
+        let from_clients = incoming(acceptor, Port::Clients, "clients");
+        within(&connections, || serve(&mut servers, server(), routes, from_clients, stopping.clone()));
+        let from_nodes = incoming(accept(peers, "nodes", of_nodes), Port::Nodes, "nodes");
+        serve(&mut servers, server(), peer_routes(&host, stopping.clone()), from_nodes, stopping.clone());
+        let admin = AdminService { host: host.clone(), authenticator, tls: tls.clone() };
+        let acceptor = accept(administrators, "administrators", ADMINISTRATORS_MAX);
+        let callers = incoming(acceptor, Port::Administrators, "administrators");
+        serve(&mut servers, server(), Routes::new(AdminServer::new(admin)), callers, stopping.clone());
+        if let Some(tls) = tls.clone() {
+            servers.spawn(until_shutdown(tls.watch_files(), stopping));
+        }
+        servers.spawn(report_lost_nodes(host.clone(), lost_nodes));
+        maintain_replicas(&mut servers, &host, &shutdown);
+        tracing::info!(node = host.config().name, clients = %client_address, peers = %peer_address, "node started");
+        Ok(Self {
+            host,
+            client_address,
+            peer_address,
+            admin_address,
+            metrics_address,
+            shutdown,
+            servers,
+            connections,
+            tls,
+            health: axum::Router::new().route_service("/grpc.health.v1.Health/{method}", health),
+            _http: http,
+            _lock: lock,
+        })
+    }
+
+    /// Replaces [`Config::partition_addresses`], after the group has got other nodes.
+    pub fn set_partition_addresses(&self, addresses: Vec<String>) {
+        self.host.set_partition_addresses(addresses);
     }
 }
 

@@ -18,6 +18,8 @@
 
 mod engine;
 mod features;
+#[doc(hidden)]
+pub mod internal;
 mod kinds;
 mod records;
 
@@ -35,14 +37,6 @@ pub use engine::recovery::{raise_floor, skip_numbers};
 pub use engine::restore::release_all;
 pub use engine::scan::{ScanChunks, scan};
 pub use engine::timers::next_deadline;
-#[doc(hidden)]
-pub use engine::{
-    deferred::{Completed, Deferred},
-    files::{discard_lost, might_need, might_read_files, name_pieces, read_ahead},
-    quota::{VolumeUse, message_limit, set_message_limit, volume_full, volume_use},
-    references::{References, piece_from_wire, piece_to_wire},
-    split::{end_transaction, keep_share},
-};
 pub use features::cache::{
     CacheEntries, CacheEntry, CacheExcess, cache_entries, cache_excess, caches, crowded_caches,
 };

@@ -15,9 +15,9 @@ use synod_types::{
     PrimitiveKind, Sequence, SessionId, SlotTable,
 };
 
+use crate::internal::{Completed, Deferred};
 use crate::{
-    Change, Completed, Deferred, Environment, Meter, Placement, UnfinishedTransaction, apply, fire_timer,
-    query, session_ended,
+    Change, Environment, Meter, Placement, UnfinishedTransaction, apply, fire_timer, query, session_ended,
 };
 
 /// Applies commands one by one, each at its own index, as a replica does. After every rejected command it checks that

@@ -14,7 +14,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 /// The most bytes that wait. A larger write is not worth a copy.
 const BUFFER_BYTES: usize = 16 << 10;
 
-/// Internal: the transport of an HTTP/2 connection, with a buffer for its writes.
+/// The transport of an HTTP/2 connection, with a buffer for its writes.
 #[derive(Debug)]
 pub struct Corked<T> {
     transport: T,

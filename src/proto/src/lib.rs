@@ -23,6 +23,9 @@ mod convert;
 #[cfg(feature = "grpc")]
 mod corked;
 mod envelopes;
+#[cfg(feature = "grpc")]
+#[doc(hidden)]
+pub mod internal;
 mod kind;
 #[cfg(feature = "grpc")]
 mod known_fields;
@@ -42,13 +45,7 @@ pub use by_name::{ByName, EncodedCall};
 #[cfg(feature = "grpc")]
 pub use codec::decode as decode_call;
 pub use convert::ERROR_METADATA;
-#[cfg(feature = "grpc")]
-#[doc(hidden)]
-pub use corked::Corked;
 pub use limited::{REQUEST_PARTS_MAX, decode_request};
-#[cfg(feature = "grpc")]
-#[doc(hidden)]
-pub use synod_service_macro::service;
 
 /// The encoded file descriptors of all services except those of etcd, for gRPC reflection.
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));

@@ -2,7 +2,8 @@
 //!
 //! No other code reads the message of an error. New errors get their reason and fields where they are created.
 
-use synod_types::{Error, ErrorCode, OutOfRange, Reason};
+use synod_types::internal::{OutOfRange, Reason};
+use synod_types::{Error, ErrorCode};
 
 /// Completes an error that has arrived without a reason and without fields.
 pub(crate) fn complete(error: Error) -> Error {

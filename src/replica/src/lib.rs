@@ -29,6 +29,8 @@ mod access;
 mod admin;
 mod buffers;
 mod event;
+#[doc(hidden)]
+pub mod internal;
 mod leader;
 mod legacy;
 pub mod machine;
@@ -48,10 +50,6 @@ pub use buffers::buffer_bytes;
 pub use event::{Admin, ClientId, DamagedFile, Effect, Input, Options, SnapshotJob, Tag};
 pub use machine::feature_level::{FIRST_LEVEL, Features};
 pub use machine::{BootstrapConfiguration, Configuration, History};
-#[doc(hidden)]
-pub use neighbors::Neighbors;
 pub use reads::reply_budget::{SMALL_BYTES as SMALL_REPLY_BYTES, payload_bytes};
-#[doc(hidden)]
-pub use repair::{Copies, Damage, PIECES_BYTES_MAX, RepairHost, RepairReport, take_batch};
 pub use replica::{Replica, Status};
 pub use snapshots::recovery::{PersistedState, Recovered, recover};

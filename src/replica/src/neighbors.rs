@@ -1,6 +1,7 @@
 //! The other replicas on a node of a set. They divide the buffers, and can share the limit of the state.
 
 use crate::Options;
+use crate::machine::Machine;
 
 /// One part in this number of the limit of the state is divided evenly. So a full partition does not stop a small one, and the
 /// states together can exceed the limit by this part.
@@ -10,8 +11,7 @@ const GUARANTEED_SHARE: u64 = 8;
 const SNAPSHOT_LOG_BYTES_MIN: u64 = 8 << 20;
 const LOG_TAIL_BYTES_MIN: u64 = 256 << 10;
 
-/// Internal: the other replicas of a node.
-#[doc(hidden)]
+/// The other replicas of a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Neighbors {
     /// Their number.
@@ -39,4 +39,9 @@ impl Neighbors {
             ..options.clone()
         }
     }
+}
+
+/// The part of the limit of the state by which a replica [sizes its buffers](crate::buffer_bytes).
+pub fn memory_share(machine: &Machine) -> u64 {
+    machine.neighbors.share(machine.configuration().limits.state_bytes, 1)
 }

@@ -11,11 +11,10 @@
 
 use bytes::Bytes;
 use synod_proto::types::v1::Member;
-use synod_storage::state::Piece;
+use synod_storage::internal::Piece;
 use synod_types::{LogIndex, MemberId};
 
-/// Internal: the size from which a batch of pieces is full.
-#[doc(hidden)]
+/// The size from which a batch of pieces is full.
 pub const PIECES_BYTES_MAX: u64 = 4 << 20;
 
 /// What a piece adds to a batch in addition to its key and value.
@@ -24,8 +23,7 @@ const OVERHEAD_BYTES: u64 = 128;
 /// Maximum number of pieces that a round reports. The next rounds find the others.
 const UNREPAIRED_MAX: usize = 100_000;
 
-/// Internal: the next pieces, up to [`PIECES_BYTES_MAX`] and one more.
-#[doc(hidden)]
+/// The next pieces, up to [`PIECES_BYTES_MAX`] and one more.
 pub fn take_batch(pieces: impl Iterator<Item = Piece>) -> Vec<Piece> {
     let (mut batch, mut bytes) = (Vec::new(), 0);
     for piece in pieces {
@@ -38,8 +36,7 @@ pub fn take_batch(pieces: impl Iterator<Item = Piece>) -> Vec<Piece> {
     batch
 }
 
-/// Internal: the answer of another member.
-#[doc(hidden)]
+/// The answer of another member.
 #[derive(Debug)]
 pub struct Copies {
     /// In the order of the request. Empty if the member has no intact copy.
@@ -48,8 +45,7 @@ pub struct Copies {
     pub applied: LogIndex,
 }
 
-/// Internal: what a round of repair needs from the driver.
-#[doc(hidden)]
+/// What a round of repair needs from the driver.
 pub trait RepairHost {
     /// Asks another member for pieces. `blocked` is the entry that needs them, or 0. `None` if it does not answer.
     fn ask(&mut self, member: &Member, pieces: &[Piece], blocked: LogIndex) -> Option<Copies>;
@@ -58,8 +54,7 @@ pub trait RepairHost {
     fn rewrite(&mut self, pieces: Vec<Piece>) -> bool;
 }
 
-/// Internal: the work of one round.
-#[doc(hidden)]
+/// The work of one round.
 pub struct Damage {
     /// The pieces that might be damaged.
     pub(crate) suspects: Box<dyn Iterator<Item = Piece> + Send>,
@@ -70,8 +65,7 @@ pub struct Damage {
     pub(crate) snapshot: LogIndex,
 }
 
-/// Internal: the result of a round.
-#[doc(hidden)]
+/// The result of a round.
 #[derive(Debug, Default)]
 pub struct RepairReport {
     /// How many damaged pieces another member has sent.

@@ -17,6 +17,8 @@ pub mod disk;
 mod fields;
 pub mod formats;
 pub mod identity;
+#[doc(hidden)]
+pub mod internal;
 pub mod snapshot;
 pub mod state;
 pub mod wal;

@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use synod_gateways::{atomix_2019, etcd};
-use synod_node::{AuditLevel, ClientAccess, Config, Hosting, Node};
+use synod_node::internal::Hosting;
+use synod_node::{AuditLevel, ClientAccess, Config, Node};
 use synod_protocol::{ProtocolKind, raft};
 use synod_replica::{self as replica, Features};
 use tokio::runtime::{Builder, Runtime};

@@ -7,7 +7,7 @@
 
 use std::fmt;
 
-use crate::{InvalidField, OutOfRange, Reason};
+use crate::internal::{InvalidField, OutOfRange, Reason};
 
 /// A result whose error is [`Error`].
 pub type Result<T, E = Error> = std::result::Result<T, E>;
@@ -218,36 +218,35 @@ impl Error {
         self.message = format!("{context}: {}", self.message);
         self
     }
+}
 
-    /// Internal: the cause, if code must distinguish it from others with the same code.
-    #[doc(hidden)]
+/// Internal methods.
+#[doc(hidden)]
+impl Error {
+    /// The cause, if code must distinguish it from others with the same code.
     pub const fn reason(&self) -> Option<Reason> {
         self.reason
     }
 
-    /// Internal: the fields of the request that the message names.
-    #[doc(hidden)]
+    /// The fields of the request that the message names.
     pub fn fields(&self) -> &[InvalidField] {
         &self.fields
     }
 
-    /// Internal: the same error with this reason.
-    #[doc(hidden)]
+    /// The same error with this reason.
     #[must_use]
     pub fn with_reason(self, reason: Option<Reason>) -> Self {
         Self { reason, ..self }
     }
 
-    /// Internal: the same error with one more field.
-    #[doc(hidden)]
+    /// The same error with one more field.
     #[must_use]
     pub fn with_field(self, name: impl Into<String>, range: Option<OutOfRange>) -> Self {
         let field = InvalidField { name: name.into(), range };
         Self { fields: self.fields.into_iter().chain([field]).collect(), ..self }
     }
 
-    /// Internal: the same error with this result of [`Error::may_have_happened`].
-    #[doc(hidden)]
+    /// The same error with this result of [`Error::may_have_happened`].
     #[must_use]
     pub fn with_ambiguity(self, ambiguous: bool) -> Self {
         Self { ambiguous, ..self }

@@ -1,10 +1,10 @@
-//! Internal: the features that depend on the feature level of a partition, and the level of each.
+//! The features that depend on the feature level of a partition, and the level of each.
 
 use crate::FeatureLevel;
 
 macro_rules! features {
     ($($level:literal => { $($(#[$doc:meta])* $name:ident,)* })*) => {
-        /// Internal: a command or a behavior that a feature level added.
+        /// A command or a behavior that a feature level added.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         #[non_exhaustive]
         pub enum Feature {

@@ -1,8 +1,8 @@
-//! Internal: the field of a request that an error is about.
+//! The field of a request that an error is about.
 
 use std::fmt;
 
-/// Internal: a field that the message of an error names.
+/// A field that the message of an error names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InvalidField {
     /// The name, as in the message.
@@ -11,7 +11,7 @@ pub struct InvalidField {
     pub range: Option<OutOfRange>,
 }
 
-/// Internal: a value and the bounds that it violates. Both bounds are allowed.
+/// A value and the bounds that it violates. Both bounds are allowed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OutOfRange<T = u64> {
     /// The value in the request.

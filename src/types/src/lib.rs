@@ -12,6 +12,8 @@ mod controller;
 mod error;
 mod feature;
 mod ids;
+#[doc(hidden)]
+pub mod internal;
 mod invalid_field;
 mod kind;
 mod limits;
@@ -30,11 +32,7 @@ pub use controller::{
     CONTROLLER_CA_CONFIG_MAP, CONTROLLER_CA_KEY, CONTROLLER_SERVICE, CONTROLLER_TOKEN_AUDIENCE,
 };
 pub use error::{Error, ErrorCode, Result};
-#[doc(hidden)]
-pub use feature::Feature;
 pub use ids::{MemberId, PartitionId, PrimitiveId, Sequence, SessionId};
-#[doc(hidden)]
-pub use invalid_field::{InvalidField, OutOfRange};
 pub use kind::PrimitiveKind;
 pub use limits::{Limits, REQUEST_BYTES_MAX};
 pub use listen::without_ipv6;
@@ -42,8 +40,6 @@ pub use name::{Application, DEFAULT_APPLICATION, DEFAULT_NAMESPACE, PrimitiveNam
 pub use order::{FeatureLevel, Fence, Index, LogIndex, Position, Term, Version};
 pub use purpose::Purpose;
 pub use quorums::Quorums;
-#[doc(hidden)]
-pub use reason::{CANNOT_APPLY, Reason};
 pub use slots::{Slot, SlotTable, fnv1a32, partition_of_new_group, slot_count, slot_of};
 pub use state_pressure::{REDUCE_STATE, StatePressure};
 pub use time::{Clock, LogTime, Monotonic, Random};

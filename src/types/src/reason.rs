@@ -1,13 +1,13 @@
-//! Internal: the causes of errors that code must distinguish within one [`ErrorCode`].
+//! The causes of errors that code must distinguish within one [`ErrorCode`].
 
 use crate::{Error, ErrorCode};
 
-/// Internal: the start of the problem of a running replica that waits for a value. Its status has only the text.
+/// The start of the problem of a running replica that waits for a value. Its status has only the text.
 pub const CANNOT_APPLY: &str = "cannot apply the next log entry";
 
 macro_rules! reasons {
     ($($name:ident = $number:literal, $code:ident, $title:expr;)*) => {
-        /// Internal: the cause of an error. The numbers are on the wire: they never change.
+        /// The cause of an error. The numbers are on the wire: they never change.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         #[non_exhaustive]
         pub enum Reason {

@@ -42,13 +42,12 @@ impl Monotonic {
     pub const fn since(self, earlier: Self) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }
+}
 
-    /// Internal: the next multiple of an interval. Periodic work that is due at such times shares one wake-up.
-    #[doc(hidden)]
-    pub fn next_multiple_of(self, interval: Duration) -> Self {
-        let nanos = u64::try_from(interval.as_nanos()).unwrap_or(u64::MAX);
-        Self(self.0 - self.0.checked_rem(nanos).unwrap_or(0)) + interval
-    }
+/// The first multiple of an interval after `time`. Periodic work that is due at such times shares one wake-up.
+pub fn next_multiple(time: Monotonic, interval: Duration) -> Monotonic {
+    let nanos = u64::try_from(interval.as_nanos()).unwrap_or(u64::MAX);
+    Monotonic(time.0 - time.0.checked_rem(nanos).unwrap_or(0)) + interval
 }
 
 impl Add<Duration> for Monotonic {

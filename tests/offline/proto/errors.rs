@@ -2,7 +2,8 @@
 
 use prost::Message;
 use synod_proto::types::v1 as wire;
-use synod_types::{Error, ErrorCode, Limits, OutOfRange, Reason};
+use synod_types::internal::{OutOfRange, Reason};
+use synod_types::{Error, ErrorCode, Limits};
 use tonic::{Code, Status};
 
 /// `google.rpc.Status`.

@@ -2,7 +2,7 @@
 
 use synod_harness::eventually;
 use synod_storage::disk::RealDisk;
-use synod_storage::wal::needs_replay;
+use synod_storage::internal::needs_replay;
 use synod_tests::workload::agreement::Agreement;
 use synod_tests::workload::history_checker::check_history;
 use synod_tests::workload::holders::Holders;

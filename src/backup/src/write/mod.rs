@@ -17,7 +17,8 @@ use prost::Message as _;
 use synod_proto::admin::v1::{BackupStatus, CreateBackupResponse, ExportBackupResponse};
 use synod_replica::machine::{AppliedEntry, Machine};
 use synod_storage::state::{StatePairs, StateSnapshot};
-use synod_types::{Error, ErrorCode, Feature, Result};
+use synod_types::internal::Feature;
+use synod_types::{Error, ErrorCode, Result};
 
 use self::export::Pipe;
 use self::queue::{Found, Point, Queue, Queued, Spill};
@@ -98,7 +99,7 @@ impl Checkpoint {
         let pairs = if header.packs.is_empty() {
             StatePairs::new(state)
         } else {
-            StatePairs::without_contents(state)
+            synod_storage::internal::pairs_without_contents(state)
         };
         Ok(std::iter::once(Ok(header.encode_to_vec())).chain(StateFrames::new(pairs)))
     }
@@ -145,7 +146,7 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 fn queue_bytes(machine: &Machine) -> usize {
-    synod_replica::buffer_bytes(machine.memory_share(), QUEUE_BYTES_MAX)
+    synod_replica::buffer_bytes(synod_replica::internal::memory_share(machine), QUEUE_BYTES_MAX)
 }
 
 impl Shared {

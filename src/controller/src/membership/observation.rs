@@ -2,7 +2,8 @@
 
 use synod_api::Configuration;
 use synod_proto::admin::v1 as wire;
-use synod_types::{CANNOT_APPLY, FeatureLevel, Limits, LogIndex, MemberId, PartitionId, StatePressure, Term};
+use synod_types::internal::CANNOT_APPLY;
+use synod_types::{FeatureLevel, Limits, LogIndex, MemberId, PartitionId, StatePressure, Term};
 
 use super::bootstrap_configuration::NewMember;
 

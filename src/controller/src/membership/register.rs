@@ -24,7 +24,8 @@ use std::time::Duration;
 use futures::future::join_all;
 use synod_api::Configuration;
 use synod_proto::admin::v1 as wire;
-use synod_types::{Feature, PartitionId};
+use synod_types::PartitionId;
+use synod_types::internal::Feature;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 

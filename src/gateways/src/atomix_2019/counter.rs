@@ -15,7 +15,7 @@ use super::session::Gateway;
 /// The timeout of a session. After it, a counter can still be used.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(3_600);
 
-#[synod_proto::service]
+#[synod_proto::internal::service]
 impl CounterService for Gateway {
     async fn create(&self, request: Request<CreateRequest>) -> Result<Response<CreateResponse>, Status> {
         let (call, _) = self.query(request).await?;

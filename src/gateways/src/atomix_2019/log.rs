@@ -113,7 +113,7 @@ fn record(message: synod::Message) -> Result<ConsumeResponse, Status> {
     Ok(ConsumeResponse { offset: sequence, timestamp: time_ms, value: payload })
 }
 
-#[synod_proto::service]
+#[synod_proto::internal::service]
 impl LogService for Gateway {
     async fn produce(
         &self,

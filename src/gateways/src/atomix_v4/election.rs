@@ -82,7 +82,7 @@ impl Gateway {
     }
 }
 
-#[synod_proto::service]
+#[synod_proto::internal::service]
 impl LeaderElections for Gateway {
     async fn create(&self, request: Request<CreateRequest>) -> Answer<CreateResponse> {
         let caller = self.caller(&request)?;
@@ -115,7 +115,7 @@ macro_rules! changes {
     }};
 }
 
-#[synod_proto::service]
+#[synod_proto::internal::service]
 impl LeaderElection for Gateway {
     async fn create(&self, request: Request<CreateRequest>) -> Answer<CreateResponse> {
         LeaderElections::create(self, request).await

@@ -128,7 +128,7 @@ impl Gateway {
     }
 }
 
-#[synod_proto::service]
+#[synod_proto::internal::service]
 impl List for Gateway {
     async fn create(&self, request: Request<CreateRequest>) -> Answer<CreateResponse> {
         Lists::create(self, request).await

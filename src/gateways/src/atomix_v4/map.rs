@@ -106,7 +106,7 @@ impl Gateway {
     }
 }
 
-#[synod_proto::service]
+#[synod_proto::internal::service]
 impl Map for Gateway {
     async fn create(&self, request: Request<CreateRequest>) -> Answer<CreateResponse> {
         Maps::create(self, request).await

@@ -40,7 +40,7 @@ fn not_connected() -> Status {
     Status::not_found("the store is not connected")
 }
 
-#[synod_proto::service]
+#[synod_proto::internal::service]
 impl Runtime for Gateway {
     async fn program(&self, _: Request<ProgramRequest>) -> Answer<ProgramResponse> {
         if std::mem::replace(&mut self.stores.configured().has_routes, true) {

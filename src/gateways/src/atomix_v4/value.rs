@@ -41,7 +41,7 @@ impl Gateway {
     }
 }
 
-#[synod_proto::service]
+#[synod_proto::internal::service]
 impl Value for Gateway {
     async fn create(&self, request: Request<CreateRequest>) -> Answer<CreateResponse> {
         Values::create(self, request).await

@@ -42,7 +42,7 @@ impl Gateway {
     }
 }
 
-#[synod_proto::service]
+#[synod_proto::internal::service]
 impl Cluster for Gateway {
     async fn member_list(
         &self,

@@ -57,7 +57,7 @@ impl Observer {
 /// The service, which needs a shared gateway for its streams.
 pub(super) struct Elections(pub(super) Arc<Gateway>);
 
-#[synod_proto::service]
+#[synod_proto::internal::service]
 impl Election for Elections {
     async fn campaign(
         &self,

@@ -1,6 +1,7 @@
 //! The errors of etcd. Clients compare the messages, so they are exact.
 
-use synod_types::{Error, ErrorCode, Reason};
+use synod_types::internal::Reason;
+use synod_types::{Error, ErrorCode};
 use tonic::{Code, Status};
 
 /// The error of etcd for a reason that the state machine of the keyspace reports.

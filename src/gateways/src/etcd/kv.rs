@@ -5,7 +5,8 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
 use prost::Message;
-use synod_node::{PagedResponse, Unread};
+use synod_node::Unread;
+use synod_node::internal::PagedResponse;
 use synod_proto::etcd::etcdserverpb::kv_server::Kv;
 use synod_proto::etcd::etcdserverpb::range_request::{SortOrder, SortTarget};
 use synod_proto::etcd::etcdserverpb::request_op::Request as Operation;
@@ -231,7 +232,7 @@ pub(super) fn reserved<R>(response: R, unread: Option<Unread>) -> Response<R> {
     response
 }
 
-#[synod_proto::service]
+#[synod_proto::internal::service]
 impl Kv for Gateway {
     async fn range(&self, request: Request<RangeRequest>) -> Result<Response<RangeResponse>, Status> {
         let session = self.session(&request)?;

@@ -94,7 +94,7 @@ impl Session {
     }
 }
 
-#[synod_proto::service]
+#[synod_proto::internal::service]
 impl Lease for Gateway {
     async fn lease_grant(
         &self,

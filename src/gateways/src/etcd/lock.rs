@@ -8,7 +8,7 @@ use tonic::{Request, Response, Status};
 use super::queue::{deletion, raw};
 use super::session::Gateway;
 
-#[synod_proto::service]
+#[synod_proto::internal::service]
 impl Lock for Gateway {
     async fn lock(&self, request: Request<LockRequest>) -> Result<Response<LockResponse>, Status> {
         let session = self.session(&request)?;

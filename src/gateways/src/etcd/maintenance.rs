@@ -44,7 +44,7 @@ impl Session {
     }
 }
 
-#[synod_proto::service]
+#[synod_proto::internal::service]
 impl Maintenance for Gateway {
     async fn status(&self, request: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
         // Works without a leader, so that the problem can be found.

@@ -12,7 +12,8 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak, mpsc};
 use std::time::Instant;
 
 use synod_storage::disk::Disk;
-use synod_storage::wal::{self, Journal, JournalSizes, WalError};
+use synod_storage::internal::{Journal, JournalSizes, needs_replay};
+use synod_storage::wal::WalError;
 use synod_types::Random as _;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
@@ -60,7 +61,7 @@ impl Rounds {
 
     /// Completes a log that has stopped with an error, before it is opened again.
     pub(crate) fn replay(&self, log: PathBuf) -> Result<(), WalError> {
-        if wal::needs_replay(&*self.disk, &log)? { self.journal().replay(&[log]) } else { Ok(()) }
+        if needs_replay(&*self.disk, &log)? { self.journal().replay(&[log]) } else { Ok(()) }
     }
 
     pub(super) fn add_log(&self) {

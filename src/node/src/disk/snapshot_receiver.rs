@@ -14,15 +14,16 @@ use bytes::Bytes;
 use synod_proto::peer::v1::{Message, OfferFilesRequest, SnapshotChunk};
 use synod_protocol::{Message as ReplicaMessage, SnapshotMetadata};
 use synod_replica::{Input, wire};
+use synod_storage::internal::Piece;
 use synod_storage::snapshot::{SnapshotError, SnapshotId, SnapshotReceiver};
-use synod_storage::state::{ChunkId, Piece};
+use synod_storage::state::ChunkId;
 use synod_types::{Error, ErrorCode, LogIndex, MemberId};
 use tokio::time::timeout;
 use tonic::Streaming;
 
 use crate::clock::SystemRandom;
 use crate::disk::pieces::PieceReader;
-use crate::disk::replica_dir::{CatchUp, ReplicaDirError};
+use crate::disk::replica_dir::{CatchUp, ReplicaDirError, accept_snapshot};
 use crate::disk::snapshots::{blocking, file_ids, offered, snapshot_of};
 use crate::host::Host;
 use crate::host::driver::Mail;
@@ -163,7 +164,7 @@ fn install(
     let catch_up =
         serves_pieces.then(|| CatchUp { sender: message.from, own, free_bytes: host.free_bytes(), read });
     let (store, history, bytes) =
-        handle.dir().accept(receiver, metadata, (handle.group(), handle.partition()), catch_up)?;
+        accept_snapshot(handle.dir(), receiver, metadata, (handle.group(), handle.partition()), catch_up)?;
     tracing::info!(replica = %handle.name(), log_index = %metadata.index, bytes, read_bytes, "snapshot received");
     let _lifecycle = host.lock_lifecycle(handle)?;
     if let ReplicaStatus::Running(running) = handle.status() {

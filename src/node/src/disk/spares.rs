@@ -4,7 +4,8 @@ use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use synod_storage::wal::{SpareFiller, WalError};
+use synod_storage::internal::SpareFiller;
+use synod_storage::wal::WalError;
 
 use crate::disk::log::LogWriter;
 

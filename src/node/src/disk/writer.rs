@@ -13,7 +13,8 @@ use std::time::{Duration, Instant};
 use synod_proto::admin::v1::VolumeStatus;
 use synod_protocol::Token;
 use synod_replica::Input;
-use synod_storage::wal::{Invitation, Wal, WalError};
+use synod_storage::internal::Invitation;
+use synod_storage::wal::{Wal, WalError};
 
 use crate::disk::log::{LogWriter, Write};
 use crate::disk::replica_dir::ReplicaDirError;

@@ -4,7 +4,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use synod_replica::{Neighbors, Replica};
+use synod_replica::Replica;
+use synod_replica::internal::Neighbors;
 
 /// One part in this number of the volume is divided evenly, so that a full partition does not stop a small one.
 const GUARANTEED_SHARE: u64 = 8;

@@ -13,16 +13,19 @@ use synod_proto::log::v1::proposal;
 use synod_proto::session::v1::{Delivery, Reply, Request, reply};
 use synod_proto::types::v1::{Member, MemberRole};
 use synod_protocol::{Leadership, Message, Persist};
+use synod_replica::internal::memory_share;
 use synod_replica::{ClientId, DamagedFile, Effect, Input, Replica, Status, Tag, wire};
-use synod_storage::state::{Fault, Piece};
+use synod_storage::internal::Piece;
+use synod_storage::state::Fault;
+use synod_types::internal::Feature;
 use synod_types::{
-    Clock as _, Error, ErrorCode, Feature, Index, LogIndex, MemberId, Monotonic, REDUCE_STATE, StatePressure,
+    Clock as _, Error, ErrorCode, Index, LogIndex, MemberId, Monotonic, REDUCE_STATE, StatePressure,
 };
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
 use crate::clock::SystemClock;
 use crate::disk::log::Write;
-use crate::disk::replica_dir::ReplicaDir;
+use crate::disk::replica_dir::{ReplicaDir, set_space_short};
 use crate::disk::snapshots;
 use crate::disk::writer::Writer;
 use crate::host::backup::{self, BackupMail, Backups};
@@ -487,7 +490,7 @@ impl Worker {
             Effect::Send(to, message) => self.send(to, message),
             Effect::SendSnapshot(to, message) => self.send_snapshot(to, message),
             Effect::SaveSnapshot(job) => {
-                self.context.dir.set_space_short(self.replica.is_saving_space());
+                set_space_short(&self.context.dir, self.replica.is_saving_space());
                 snapshots::save(self.context.clone(), self.inbox.clone(), job);
             }
             Effect::Scan { client, tag, index, chunks } => {
@@ -588,7 +591,7 @@ impl Worker {
         if now >= self.next_count {
             self.next_count = now + COUNT_INTERVAL;
             let status = self.replica.status();
-            let message_limit = synod_primitives::message_limit(self.replica.machine().store());
+            let message_limit = synod_primitives::internal::message_limit(self.replica.machine().store());
             metrics.observe_counts(&status, message_limit.ok().flatten());
             let reserve_bytes = self.replica.reserve_bytes() + self.claimed_bytes();
             self.backups.measure(&mut self.replica, self.writer.free_bytes().saturating_sub(reserve_bytes));
@@ -602,7 +605,7 @@ impl Worker {
             if !self.has_failed {
                 self.health.observe(&status, &self.replica, volume, self.context.dir.path());
             }
-            self.context.buffers.set_state_bytes(&self.context.name, self.replica.machine().memory_share());
+            self.context.buffers.set_state_bytes(&self.context.name, memory_share(self.replica.machine()));
             self.warn_of_pressure(&status);
         }
     }

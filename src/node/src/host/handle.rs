@@ -7,7 +7,8 @@ use synod_proto::session::v1::{InChosenSession, Request, in_chosen_session, requ
 use synod_protocol::{Leadership, Message, Role};
 use synod_replica::{ClientId, Replica};
 use synod_storage::identity::Identity;
-use synod_types::{Clock as _, Error, ErrorCode, LogIndex, MemberId, Reason, SlotTable};
+use synod_types::internal::Reason;
+use synod_types::{Clock as _, Error, ErrorCode, LogIndex, MemberId, SlotTable};
 use tokio::sync::{oneshot, watch};
 
 use crate::clock::SystemClock;

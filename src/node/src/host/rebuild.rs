@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use synod_storage::state::Piece;
+use synod_storage::internal::Piece;
 use synod_types::{Error, ErrorCode};
 
 use super::Host;

@@ -119,8 +119,7 @@ impl Responses {
     }
 }
 
-/// Internal: the memory of a response that is read page by page.
-#[doc(hidden)]
+/// The memory of a response that is read page by page.
 #[derive(Debug, Default)]
 pub struct PagedResponse {
     unread: Option<Unread>,

@@ -53,7 +53,7 @@ pub(crate) struct AdminService {
     pub(crate) tls: Option<Arc<Tls>>,
 }
 
-#[synod_proto::service]
+#[synod_proto::internal::service]
 impl Admin for AdminService {
     async fn status(&self, request: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
         let administrator = PeerIdentity::of(&request);
@@ -379,7 +379,7 @@ async fn describe(handle: &ReplicaHandle) -> Replica {
 fn inspect(core: &synod_replica::Replica, base: Replica) -> Replica {
     let status = core.status();
     let message_bytes =
-        synod_primitives::message_limit(core.machine().store()).ok().flatten().unwrap_or_default();
+        synod_primitives::internal::message_limit(core.machine().store()).ok().flatten().unwrap_or_default();
     Replica {
         problem: problem_text(core.blocked().as_ref().or(status.snapshot_problem.as_ref())),
         limits: Some(WireLimits { message_bytes, ..(&status.limits).into() }),

@@ -8,15 +8,13 @@ use synod_proto::keyspace::v1::{ChangesRequest, ChangesResponse};
 /// Size of the previous values of one revision from which on its events have none.
 const PREVIOUS_BYTES_MAX: usize = 32 << 20;
 
-/// Internal: whole revisions with their events, and the response that they end with. That has no changes.
-#[doc(hidden)]
+/// Whole revisions with their events, and the response that they end with. That has no changes.
 pub type WholeRevisions<T> = (Vec<(i64, Vec<T>)>, ChangesResponse);
 
-/// Internal: reads at least one revision if there is one, and ends at the end of a revision. Converts the events page by page.
+/// Reads at least one revision if there is one, and ends at the end of a revision. Converts the events page by page.
 ///
 /// # Errors
 /// Those of `read`.
-#[doc(hidden)]
 pub async fn read_whole_revisions<T, E, F: Future<Output = Result<ChangesResponse, E>>>(
     request: ChangesRequest,
     read: impl Fn(ChangesRequest) -> F,

@@ -14,7 +14,8 @@ use synod_proto::primitive::v1::{PrimitiveReference, Query, command, query};
 use synod_proto::session::v1::session_server::Session;
 use synod_proto::session::v1::{Consistency, Query as SessionQuery, Reply, reply, request};
 use synod_proto::types::v1::{Error as WireError, Member};
-use synod_types::{Error, ErrorCode, Index, PrimitiveKind, PrimitiveName, Reason, SessionId};
+use synod_types::internal::Reason;
+use synod_types::{Error, ErrorCode, Index, PrimitiveKind, PrimitiveName, SessionId};
 use tokio::sync::oneshot;
 use tokio::time::timeout_at;
 use tonic::metadata::MetadataMap;
@@ -247,37 +248,6 @@ impl Primitive {
         timeout_at(self.0.client.deadline(), has_space).await.map_err(|_| no_memory())
     }
 
-    /// Internal: the same primitive for a read that can take long. A caller without a deadline gets more time.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn for_long_request(&self) -> Self {
-        Self(self.0.with_client(self.0.client.for_long_request()))
-    }
-
-    /// Internal: reserves memory for the next page of a response. After `false`, drop all pages, call
-    /// [`Primitive::until_turn`] and start again.
-    ///
-    /// # Errors
-    /// [`ErrorCode::ResourceExhausted`] if the response would not fit alone, and at the deadline of the call.
-    #[doc(hidden)]
-    pub async fn add_page(&self, response: &mut PagedResponse, bytes: usize) -> Result<bool, Error> {
-        let responses = &self.0.client.host().responses;
-        match timeout_at(self.0.client.deadline(), responses.add_page(response, bytes)).await {
-            Ok(is_added) if is_added || responses.can_grow(response) => Ok(is_added),
-            _ => Err(no_memory()),
-        }
-    }
-
-    /// Internal: waits until a response that had no memory can start again.
-    ///
-    /// # Errors
-    /// [`ErrorCode::ResourceExhausted`] at the deadline of the call.
-    #[doc(hidden)]
-    pub async fn until_turn(&self, response: &mut PagedResponse) -> Result<(), Error> {
-        let turn = self.0.client.host().responses.take_turn(response);
-        timeout_at(self.0.client.deadline(), turn).await.map_err(|_| no_memory())
-    }
-
     /// A number that identifies the group. Never 0.
     pub fn group_id(&self) -> u64 {
         group_hash(self.0.client.group()).max(1)
@@ -377,6 +347,38 @@ impl Primitive {
             last_index: status.protocol.last_index.get(),
             applied_index: status.applied.get(),
         })
+    }
+}
+
+/// Internal methods.
+#[doc(hidden)]
+impl Primitive {
+    /// The same primitive for a read that can take long. A caller without a deadline gets more time.
+    #[must_use]
+    pub fn for_long_request(&self) -> Self {
+        Self(self.0.with_client(self.0.client.for_long_request()))
+    }
+
+    /// Reserves memory for the next page of a response. After `false`, drop all pages, call
+    /// [`Primitive::until_turn`] and start again.
+    ///
+    /// # Errors
+    /// [`ErrorCode::ResourceExhausted`] if the response would not fit alone, and at the deadline of the call.
+    pub async fn add_page(&self, response: &mut PagedResponse, bytes: usize) -> Result<bool, Error> {
+        let responses = &self.0.client.host().responses;
+        match timeout_at(self.0.client.deadline(), responses.add_page(response, bytes)).await {
+            Ok(is_added) if is_added || responses.can_grow(response) => Ok(is_added),
+            _ => Err(no_memory()),
+        }
+    }
+
+    /// Waits until a response that had no memory can start again.
+    ///
+    /// # Errors
+    /// [`ErrorCode::ResourceExhausted`] at the deadline of the call.
+    pub async fn until_turn(&self, response: &mut PagedResponse) -> Result<(), Error> {
+        let turn = self.0.client.host().responses.take_turn(response);
+        timeout_at(self.0.client.deadline(), turn).await.map_err(|_| no_memory())
     }
 }
 

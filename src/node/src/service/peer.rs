@@ -26,7 +26,7 @@ pub(crate) struct PeerService {
     pub(crate) stopping: watch::Receiver<bool>,
 }
 
-#[synod_proto::service]
+#[synod_proto::internal::service]
 impl Peer for PeerService {
     type StreamStream = futures::stream::BoxStream<'static, Result<FrameResponse, Status>>;
 

@@ -122,7 +122,7 @@ fn response(replies: ReplyStream, partitions: u32) -> Response<ReplyStream> {
     response
 }
 
-#[synod_proto::service]
+#[synod_proto::internal::service]
 impl Session for SessionService {
     type StreamStream = ReplyStream;
 

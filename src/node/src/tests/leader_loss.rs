@@ -13,7 +13,7 @@ use synod_proto::session::v1::session_client::SessionClient;
 use synod_proto::session::v1::session_server::{Session, SessionServer};
 use synod_proto::session::v1::{self as session, ClientFrame, Reply, ServerFrame, reply, request};
 use synod_proto::types::v1::Kind;
-use synod_types::Reason;
+use synod_types::internal::Reason;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::{TcpListenerStream, UnboundedReceiverStream};
@@ -28,7 +28,7 @@ struct Port {
     replies: Mutex<Option<mpsc::UnboundedReceiver<Reply>>>,
 }
 
-#[synod_proto::service]
+#[synod_proto::internal::service]
 impl Session for Port {
     type StreamStream = BoxStream<'static, Result<ServerFrame, Status>>;
 

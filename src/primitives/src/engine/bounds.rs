@@ -1,6 +1,7 @@
 //! Validation of request fields. Every error names the field, the received value and the allowed values.
 
-use synod_types::{Error, ErrorCode, Limits, OutOfRange};
+use synod_types::internal::OutOfRange;
+use synod_types::{Error, ErrorCode, Limits};
 
 use crate::Environment;
 

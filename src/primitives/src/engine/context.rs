@@ -6,10 +6,12 @@ use synod_proto::map::v1::Transaction;
 use synod_proto::primitive::v1::FenceGuard;
 use synod_proto::primitive::v1::event::Event;
 use synod_proto::primitive::v1::options::OfType as Options;
-use synod_storage::state::{Blob, Fault, KeyRange, Piece, StateRead, StateStore, Table};
+use synod_storage::internal::Piece;
+use synod_storage::state::{Blob, Fault, KeyRange, StateRead, StateStore, Table};
+use synod_types::internal::{Feature, Reason};
 use synod_types::{
-    Error, ErrorCode, Feature, FeatureLevel, Index, Limits, LogTime, PartitionId, Position, PrimitiveId,
-    Reason, Sequence, SessionId, SlotTable, Version,
+    Error, ErrorCode, FeatureLevel, Index, Limits, LogTime, PartitionId, Position, PrimitiveId, Sequence,
+    SessionId, SlotTable, Version,
 };
 
 use crate::Change;
@@ -114,9 +116,8 @@ pub struct Environment<'a> {
 }
 
 impl Environment<'_> {
-    /// Internal: whether the feature level of the partition has a feature.
-    #[doc(hidden)]
-    pub const fn has(&self, feature: Feature) -> bool {
+    /// Whether the feature level of the partition has a feature.
+    pub(crate) const fn has(&self, feature: Feature) -> bool {
         self.level.has(feature)
     }
 

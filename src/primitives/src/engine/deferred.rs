@@ -5,8 +5,7 @@ use synod_types::{Index, Sequence, SessionId};
 
 use crate::engine::references::References;
 
-/// Internal: what the operations since the last [`Meter::take_deferred`](crate::Meter::take_deferred) have left.
-#[doc(hidden)]
+/// What the operations since the last [`Meter::take_deferred`](crate::Meter::take_deferred) have left.
 #[derive(Debug, Default)]
 pub struct Deferred {
     /// The payloads that the result of the command lacks.
@@ -19,8 +18,7 @@ pub struct Deferred {
     pub completed: Vec<Completed>,
 }
 
-/// Internal: a command that has continued over several entries.
-#[doc(hidden)]
+/// A command that has continued over several entries.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Completed {
     /// The index at which it began.

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use synod_proto::primitive::v1::Command;
 use synod_proto::primitive::v1::command::Operation;
-use synod_storage::state::{Fault, PieceId, StateRead, StateStore};
+use synod_storage::internal::PieceId;
+use synod_storage::state::{Fault, StateRead, StateStore};
 use synod_types::{PrimitiveId, PrimitiveKind};
 
 use crate::Change;
@@ -42,8 +43,7 @@ pub(crate) trait WithFiles: Sync {
     fn discard(&self, context: &mut Context<'_>, pieces: &[&PieceId]) -> Outcome<()>;
 }
 
-/// Internal: whether a command can read a file. It must then be possible to undo its entry.
-#[doc(hidden)]
+/// Whether a command can read a file. It must then be possible to undo its entry.
 pub fn might_read_files(Command { primitive, operation, .. }: &Command) -> bool {
     let Some((operation, kind)) = operation.as_ref().and_then(|it| Some((it, it.kind()?))) else {
         return true;
@@ -52,12 +52,11 @@ pub fn might_read_files(Command { primitive, operation, .. }: &Command) -> bool 
         || state_machine(kind).files().is_some_and(|files| files.might_read(operation))
 }
 
-/// Internal: reads the values that a command will need. The leader does this before it logs the command, because no replica
+/// Reads the values that a command will need. The leader does this before it logs the command, because no replica
 /// could apply it without them.
 ///
 /// # Errors
 /// [`Fault`] if one cannot be read.
-#[doc(hidden)]
 pub fn read_ahead(
     store: &dyn StateRead,
     environment: Environment<'_>,
@@ -115,8 +114,7 @@ fn owners<'a>(
     Ok(owners)
 }
 
-/// Internal: what users call these pieces, in the same order.
-#[doc(hidden)]
+/// What users call these pieces, in the same order.
 pub fn name_pieces(store: &dyn StateRead, environment: Environment<'_>, pieces: &[PieceId]) -> Vec<String> {
     let mut names = BTreeMap::new();
     for owner in owners(store, environment, pieces).unwrap_or_default() {
@@ -133,11 +131,10 @@ pub fn name_pieces(store: &dyn StateRead, environment: Environment<'_>, pieces: 
     pieces.iter().map(|piece| names.get(piece).cloned().unwrap_or_else(|| removed(piece))).collect()
 }
 
-/// Internal: removes the pieces that the state still has, and the messages, objects and revisions that need them.
+/// Removes the pieces that the state still has, and the messages, objects and revisions that need them.
 ///
 /// # Errors
 /// [`Fault`] if the store fails.
-#[doc(hidden)]
 pub fn discard_lost(
     store: &mut dyn StateStore,
     environment: Environment<'_>,
@@ -160,8 +157,7 @@ pub fn discard_lost(
     stored.iter().try_for_each(|piece| store.delete(piece.table, &piece.key).map(drop))
 }
 
-/// Internal: one of these pieces that a command could need, depending on the commands that are logged before it.
-#[doc(hidden)]
+/// One of these pieces that a command could need, depending on the commands that are logged before it.
 pub fn might_need<'a>(
     store: &dyn StateRead,
     environment: Environment<'_>,

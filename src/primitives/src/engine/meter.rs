@@ -58,34 +58,8 @@ impl Meter {
     /// The work after which an operation leaves the rest to a later one, if it can.
     pub const SHARE: u64 = Self::BUDGET / 5;
 
-    /// Internal: a meter whose operations can [leave work](Meter::take_deferred) to the caller.
-    #[doc(hidden)]
-    pub fn deferring() -> Self {
-        Self { deferred: Some(Mutex::default()), ..Self::default() }
-    }
-
-    /// Internal: what the operations since the last call have left, if anything. Call it after each one.
-    #[doc(hidden)]
-    pub fn take_deferred(&self) -> Option<Deferred> {
-        let deferred = self.deferred.as_ref().filter(|_| self.has_deferred.load(Relaxed))?;
-        self.has_deferred.store(false, Relaxed);
-        Some(std::mem::take(&mut deferred.lock().unwrap_or_else(PoisonError::into_inner)))
-    }
-
-    /// Internal: sets whether the following commands find the volume full.
-    #[doc(hidden)]
-    pub fn set_volume_full(&self, is_full: bool) {
-        self.is_volume_full.store(is_full, Relaxed);
-    }
-
     pub(crate) fn is_volume_full(&self) -> bool {
         self.is_volume_full.load(Relaxed)
-    }
-
-    /// Internal: sets how much of the limit of the state the following commands must leave to other partitions.
-    #[doc(hidden)]
-    pub fn set_neighbor_bytes(&self, bytes: u64) {
-        self.neighbor_bytes.store(bytes, Relaxed);
     }
 
     pub(crate) fn neighbor_bytes(&self) -> u64 {
@@ -186,6 +160,32 @@ impl Meter {
     /// Whether the current operation must be rejected.
     pub(crate) fn is_over_budget(&self) -> bool {
         self.has_budget.load(Relaxed) && self.is_above(Self::BUDGET + self.earned.load(Relaxed))
+    }
+}
+
+/// Internal methods.
+#[doc(hidden)]
+impl Meter {
+    /// A meter whose operations can [leave work](Meter::take_deferred) to the caller.
+    pub fn deferring() -> Self {
+        Self { deferred: Some(Mutex::default()), ..Self::default() }
+    }
+
+    /// What the operations since the last call have left, if anything. Call it after each one.
+    pub fn take_deferred(&self) -> Option<Deferred> {
+        let deferred = self.deferred.as_ref().filter(|_| self.has_deferred.load(Relaxed))?;
+        self.has_deferred.store(false, Relaxed);
+        Some(std::mem::take(&mut deferred.lock().unwrap_or_else(PoisonError::into_inner)))
+    }
+
+    /// Sets whether the following commands find the volume full.
+    pub fn set_volume_full(&self, is_full: bool) {
+        self.is_volume_full.store(is_full, Relaxed);
+    }
+
+    /// Sets how much of the limit of the state the following commands must leave to other partitions.
+    pub fn set_neighbor_bytes(&self, bytes: u64) {
+        self.neighbor_bytes.store(bytes, Relaxed);
     }
 }
 

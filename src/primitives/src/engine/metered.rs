@@ -3,9 +3,9 @@
 use std::ops::{Deref, DerefMut};
 
 use smallvec::SmallVec;
+use synod_storage::internal::{Piece, Replaced};
 use synod_storage::state::{
-    Blob, Fault, KeyRange, Piece, Replaced, SMALL_BYTES, Scan, StateHash, StateRead, StateSnapshot,
-    StateStore, Table,
+    Blob, Fault, KeyRange, SMALL_BYTES, Scan, StateHash, StateRead, StateSnapshot, StateStore, Table,
 };
 
 use crate::engine::context::{Failure, Outcome};
@@ -219,7 +219,7 @@ impl<S: Deref<Target: StateRead>> StateRead for Metered<'_, S> {
         self.store.payload_bytes()
     }
 
-    fn size(&self, table: Table, prefix: &[u8]) -> synod_storage::state::Size {
+    fn size(&self, table: Table, prefix: &[u8]) -> synod_storage::internal::Size {
         self.meter.charge(LOOKUP);
         self.store.size(table, prefix)
     }

@@ -21,7 +21,8 @@ use synod_proto::primitive::v1::Command;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::transfer_request::Step;
 use synod_storage::state::{Fault, StateRead, StateStore, Table};
-use synod_types::{Error, ErrorCode, Feature, Limits, PrimitiveKind, REDUCE_STATE, Reason, SessionId};
+use synod_types::internal::{Feature, Reason};
+use synod_types::{Error, ErrorCode, Limits, PrimitiveKind, REDUCE_STATE, SessionId};
 
 use crate::engine::context::{Environment, Outcome, View};
 use crate::engine::state_machine::state_machine;
@@ -44,21 +45,19 @@ pub fn message_bytes_max(limits: &Limits) -> u64 {
     limits.object_bytes.max(limits.state_bytes)
 }
 
-/// Internal: the limit of the messages on disk, if they have one of their own.
+/// The limit of the messages on disk, if they have one of their own.
 ///
 /// # Errors
 /// [`Fault`] if the store cannot be read.
-#[doc(hidden)]
 pub fn message_limit(store: &dyn StateRead) -> Result<Option<u64>, Fault> {
     let stored = store.get(Table::Registry, keys::REGISTRY_MESSAGE_LIMIT)?;
     Ok(stored.and_then(|stored| stored.last_chunk().copied().map(u64::from_be_bytes)))
 }
 
-/// Internal: sets the limit of the messages on disk. 0 removes it.
+/// Sets the limit of the messages on disk. 0 removes it.
 ///
 /// # Errors
 /// [`Fault`] if the store fails.
-#[doc(hidden)]
 pub fn set_message_limit(store: &mut dyn StateStore, bytes: u64) -> Result<(), Fault> {
     let stored = [&[1][..], &bytes.to_be_bytes()].concat();
     store.replace(Table::Registry, keys::REGISTRY_MESSAGE_LIMIT, (bytes > 0).then_some(&stored)).map(drop)
@@ -237,8 +236,7 @@ pub(crate) fn ends_something(operation: &Operation) -> bool {
     sets_ttl || operation.kind().is_none_or(|kind| state_machine(kind).ends_something(operation))
 }
 
-/// Internal: what a command means for a full volume.
-#[doc(hidden)]
+/// What a command means for a full volume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum VolumeUse {
     /// It adds nothing that lasts. Locks, permits, candidates and leases are small and end by themselves, and programs need them
@@ -250,8 +248,7 @@ pub enum VolumeUse {
     Data,
 }
 
-/// Internal: what a command means for a full volume.
-#[doc(hidden)]
+/// What a command means for a full volume.
 pub fn volume_use(operation: &Operation) -> VolumeUse {
     let adds = match (operation, operation.kind()) {
         (_, Some(PrimitiveKind::Lock | PrimitiveKind::Semaphore | PrimitiveKind::Election))
@@ -277,8 +274,7 @@ const fn ends_transfer(operation: &Operation) -> bool {
     matches!(request.step, Some(Step::Resolve(_) | Step::End(_)))
 }
 
-/// Internal: the rejection of a command for which the volume has no space.
-#[doc(hidden)]
+/// The rejection of a command for which the volume has no space.
 pub fn volume_full() -> Error {
     Reason::VolumeFull.error(
         "the volume of the partition's leader is full, or those of most replicas are: delete data, purge messages, or raise \

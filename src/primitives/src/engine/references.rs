@@ -9,7 +9,8 @@ use synod_proto::log::v1 as log;
 use synod_proto::primitive::v1::Event;
 use synod_proto::primitive::v1::event::Event as AnyEvent;
 use synod_proto::{queue, stream};
-use synod_storage::state::{Blob, Fault, Piece, PieceId, Table};
+use synod_storage::internal::{Piece, PieceId};
+use synod_storage::state::{Blob, Fault, Table};
 
 use crate::engine::context::{Outcome, View, decode};
 
@@ -42,8 +43,7 @@ impl Payloads {
     }
 }
 
-/// Internal: the payloads that one result or event lacks. Cheap to clone.
-#[doc(hidden)]
+/// The payloads that one result or event lacks. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct References {
     holder: Holder,
@@ -180,8 +180,7 @@ fn unreadable() -> Fault {
     Fault("cannot add the payloads to a delivery: unknown format or damaged".to_owned())
 }
 
-/// Internal: the ID of a piece as a message.
-#[doc(hidden)]
+/// The ID of a piece as a message.
 pub fn piece_to_wire(PieceId { table, key, hash, bytes }: &PieceId) -> log::Piece {
     log::Piece {
         table: *table as u32,
@@ -191,8 +190,7 @@ pub fn piece_to_wire(PieceId { table, key, hash, bytes }: &PieceId) -> log::Piec
     }
 }
 
-/// Internal: the ID in a message, if it is valid.
-#[doc(hidden)]
+/// The ID in a message, if it is valid.
 pub fn piece_from_wire(log::Piece { table, key, hash, bytes }: &log::Piece) -> Option<PieceId> {
     let table = Table::from_number(u8::try_from(*table).ok()?).filter(|table| table.is_in_files())?;
     Some(PieceId {

@@ -18,12 +18,11 @@ use crate::kinds::keyspace;
 use crate::records::item::Item;
 use crate::records::{collection, contents, count};
 
-/// Internal: ends one transaction or transfer, as the leader would, and returns whether there was one. `committed` has the decisions
+/// Ends one transaction or transfer, as the leader would, and returns whether there was one. `committed` has the decisions
 /// of the other partitions. Each call needs an index of its own.
 ///
 /// # Errors
 /// [`Fault`] if the store fails.
-#[doc(hidden)]
 pub fn end_transaction(
     store: &mut dyn StateStore,
     environment: Environment<'_>,
@@ -52,12 +51,11 @@ pub fn end_transaction(
     expect_no_rejection(ended.map(drop)).map(|()| true)
 }
 
-/// Internal: removes what belongs to other partitions than that of `environment`. The state was that of `parent`, one of `parents`
+/// Removes what belongs to other partitions than that of `environment`. The state was that of `parent`, one of `parents`
 /// partitions, and has no open transactions.
 ///
 /// # Errors
 /// [`Fault`] if the store fails.
-#[doc(hidden)]
 pub fn keep_share(
     store: &mut dyn StateStore,
     environment: Environment<'_>,

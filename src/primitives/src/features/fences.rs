@@ -15,7 +15,8 @@
 use prost::Message as _;
 use synod_proto::primitive::v1::FenceGuard;
 use synod_storage::state::{StateRead, StateStore, Table};
-use synod_types::{ErrorCode, PrimitiveId, Reason};
+use synod_types::internal::Reason;
+use synod_types::{ErrorCode, PrimitiveId};
 
 use crate::engine::context::{Context, Environment, Failure, Outcome, View};
 use crate::engine::quota;

@@ -10,7 +10,8 @@ use synod_proto::primitive::v1::Usage;
 use synod_proto::primitive::v1::command::Operation as Command;
 use synod_proto::primitive::v1::options::OfType as Options;
 use synod_proto::primitive::v1::query::Operation as Query;
-use synod_types::{AccessLevel, ErrorCode, Feature};
+use synod_types::internal::Feature;
+use synod_types::{AccessLevel, ErrorCode};
 
 use crate::engine::apply::Apply as _;
 use crate::engine::bounds;

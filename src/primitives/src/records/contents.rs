@@ -10,7 +10,8 @@
 //! An index is never equal to the ID of a primitive, whose highest bit is set.
 
 use synod_storage::state::{Fault, KeyRange, StateStore, Table};
-use synod_types::{Feature, Limits, PrimitiveId};
+use synod_types::internal::Feature;
+use synod_types::{Limits, PrimitiveId};
 
 use crate::engine::context::Environment;
 use crate::engine::timers::{self, Due};

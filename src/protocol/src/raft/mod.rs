@@ -36,6 +36,7 @@ mod tests;
 use bytes::Bytes;
 use raft::eraftpb::{ConfChangeTransition, EntryType, MessageType};
 use raft::{Config, RawNode, StateRole};
+use synod_types::internal::next_multiple;
 use synod_types::{LogIndex, MemberId, Monotonic, Term};
 
 pub use crate::Options;
@@ -270,7 +271,7 @@ impl Protocol for Raft {
         if self.now < self.next_tick {
             return;
         }
-        self.next_tick = self.now.next_multiple_of(self.options.tick);
+        self.next_tick = next_multiple(self.now, self.options.tick);
         let active = self.node.raft.prs().iter().filter(|(_, it)| self.is_leader() && it.recent_active);
         self.active_before_tick = active.map(|(member, _)| *member).collect();
         if self.pending.is_installing() {

@@ -14,6 +14,7 @@ mod primary;
 mod quorum;
 mod rounds;
 
+use synod_types::internal::next_multiple;
 use synod_types::{LogIndex, MemberId, Monotonic, Term};
 
 pub(crate) use self::peer::Peer;
@@ -180,7 +181,7 @@ impl Replication {
         self.broadcast_commit_if_due();
         let is_due = self.now >= self.next_tick;
         if is_due {
-            self.next_tick = self.now.next_multiple_of(self.options.tick);
+            self.next_tick = next_multiple(self.now, self.options.tick);
             self.tick_primary();
             self.tick_backup();
         }

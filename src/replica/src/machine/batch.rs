@@ -11,9 +11,8 @@ use synod_proto::primitive::v1::Command;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::types::v1 as wire;
 use synod_storage::state::Fault;
-use synod_types::{
-    Error, ErrorCode, Feature, FeatureLevel, Index, LogTime, PrimitiveId, Reason, Sequence, SessionId,
-};
+use synod_types::internal::{Feature, Reason};
+use synod_types::{Error, ErrorCode, FeatureLevel, Index, LogTime, PrimitiveId, Sequence, SessionId};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::chosen_sessions::{self, Name};
@@ -86,7 +85,8 @@ impl Machine {
 
     /// Whether the current entry has done less than this work, or is not limited.
     fn has_work_left(&self, max: u64) -> bool {
-        self.context.meter.since(self.entry_start) < max || !self.query_environment().has(Feature::WorkBudget)
+        self.context.meter.since(self.entry_start) < max
+            || !self.query_environment().level.has(Feature::WorkBudget)
     }
 
     /// Fires at most `max` of the timers that are due at `until`. The others stay due, and the leader proposes another
@@ -169,7 +169,8 @@ impl Machine {
             }
             (Some(Body::SetLimits(limits)), _) => Ok(self.set_limits(&limits)?),
             (Some(Body::DiscardLost(lost)), _) => {
-                let pieces: Vec<_> = lost.pieces.iter().filter_map(primitives::piece_from_wire).collect();
+                let pieces: Vec<_> =
+                    lost.pieces.iter().filter_map(primitives::internal::piece_from_wire).collect();
                 Ok(self.discard_lost(&pieces)?)
             }
             (None, _) => {
@@ -182,7 +183,7 @@ impl Machine {
 
     fn set_limits(&mut self, limits: &wire::Limits) -> Result<(), Fault> {
         self.context.configuration.limits = limits.into();
-        primitives::set_message_limit(&mut *self.store, limits.message_bytes)?;
+        primitives::internal::set_message_limit(&mut *self.store, limits.message_bytes)?;
         self.context.configuration.save(&mut *self.store)
     }
 
@@ -195,7 +196,7 @@ impl Machine {
         user: u64,
         effects: &mut Effects,
     ) -> Result<Result<SessionId, Error>, Fault> {
-        if self.query_environment().has(Feature::UniqueSessionIds) {
+        if self.query_environment().level.has(Feature::UniqueSessionIds) {
             let (placement, index) =
                 (&self.context.configuration.placement, self.context.applied.index.get());
             let (here, partitions) =
@@ -250,7 +251,7 @@ impl Machine {
         sequence: Sequence,
     ) -> Result<bool, Fault> {
         let name = chosen.and_then(|chosen| Name::new(&chosen.uuid, user).ok());
-        match name.filter(|_| self.query_environment().has(Feature::LastWriteOfEndedSession)) {
+        match name.filter(|_| self.query_environment().level.has(Feature::LastWriteOfEndedSession)) {
             Some(name) => chosen_sessions::ended_before(&*self.store, name, sequence),
             None => Ok(false),
         }
@@ -263,7 +264,7 @@ impl Machine {
         user: u64,
         effects: &mut Effects,
     ) -> Result<Result<(), Error>, Fault> {
-        let remembers = self.query_environment().has(Feature::LastWriteOfEndedSession);
+        let remembers = self.query_environment().level.has(Feature::LastWriteOfEndedSession);
         let last = remembers.then(|| Results::last(&*self.store, session).unwrap_or_default());
         let Some(record) = sessions::close(&mut *self.store, &mut self.results, session, user)? else {
             return Ok(Err(sessions::not_found()));
@@ -335,7 +336,7 @@ impl Machine {
             }
             Admission::Reject(mut error) => {
                 if error.code() == ErrorCode::SessionNotFound
-                    && self.query_environment().has(Feature::UniqueSessionIds)
+                    && self.query_environment().level.has(Feature::UniqueSessionIds)
                 {
                     error = sessions::not_found_here(session, &self.context.configuration.placement)
                         .unwrap_or(error);
@@ -350,7 +351,9 @@ impl Machine {
         request_id: &RequestId,
         command: Logged<'_>,
     ) -> Result<Result<Bytes, Error>, Fault> {
-        let Some((command, bytes, restriction)) = command else { return Ok(Err(primitives::volume_full())) };
+        let Some((command, bytes, restriction)) = command else {
+            return Ok(Err(primitives::internal::volume_full()));
+        };
         let limit = self.context.configuration.limits.request_bytes;
         if bytes as u64 > limit {
             let message = format!("{bytes} bytes, at most {limit} are allowed");
@@ -362,9 +365,9 @@ impl Machine {
                 return Ok(Err(error));
             }
         }
-        let is_by_type = self.is_volume_full && !self.query_environment().has(Feature::VolumeGuard);
+        let is_by_type = self.is_volume_full && !self.query_environment().level.has(Feature::VolumeGuard);
         if is_by_type && command.operation.as_ref().is_some_and(fills_volume) {
-            return Ok(Err(primitives::volume_full()));
+            return Ok(Err(primitives::internal::volume_full()));
         }
         let RequestId { session, sequence, acknowledged, user, .. } = *request_id;
         let environment = primitives::Environment {

@@ -26,7 +26,8 @@ use synod_proto::primitive::v1::eviction::Policy;
 use synod_proto::primitive::v1::options::OfType;
 use synod_proto::primitive::v1::{Command, Eviction};
 use synod_proto::stream::v1::{Acknowledgment, ConsumerOptions, Retention, Start, consumer_options};
-use synod_types::{Error, ErrorCode, Feature, FeatureLevel, LogIndex, PrimitiveKind, Term};
+use synod_types::internal::Feature;
+use synod_types::{Error, ErrorCode, FeatureLevel, LogIndex, PrimitiveKind, Term};
 
 use super::Machine;
 

@@ -25,12 +25,14 @@
 use bytes::{Bytes, BytesMut};
 use imbl::{OrdMap, Vector};
 use prost::Message as _;
-use synod_primitives::{Change, References};
+use synod_primitives::Change;
+use synod_primitives::internal::References;
 use synod_proto::primitive::v1 as wire;
-use synod_storage::state::{Fault, Piece};
+use synod_storage::internal::Piece;
+use synod_storage::state::Fault;
 use synod_types::{Limits, LogTime, Position, PrimitiveId, Sequence, SessionId};
 
-use crate::Neighbors;
+use crate::internal::Neighbors;
 
 const FORMAT: u8 = 1;
 
@@ -291,36 +293,6 @@ impl History {
         })
     }
 
-    /// Internal: the payloads of these changes and of the stored results, as snapshot records. Reads files.
-    #[doc(hidden)]
-    pub fn payload_records(&self) -> impl Iterator<Item = Result<([u8; 16], Vec<u8>), Fault>> + '_ {
-        let first = self.recent().next().map_or(u64::MAX, |first| first.position.get());
-        self.references.range((SessionId::default(), first)..).map(|((session, number), references)| {
-            Ok(((u128::from(session.get()) << 64 | u128::from(*number)).to_be_bytes(), references.encode()?))
-        })
-    }
-
-    /// Internal: adds such a record from a snapshot, after all changes.
-    ///
-    /// # Errors
-    /// [`Fault`] if the record cannot be read, or its change is missing.
-    #[doc(hidden)]
-    pub fn restore_payloads(&mut self, key: &[u8], value: &[u8]) -> Result<(), Fault> {
-        let unreadable = || Fault("cannot read stored payloads: unknown format or corrupt data".to_owned());
-        let ([session, number], []) = key.as_chunks::<8>() else { return Err(unreadable()) };
-        let (session, number) = (SessionId(u64::from_be_bytes(*session)), u64::from_be_bytes(*number));
-        let references = References::decode(value).ok_or_else(unreadable)?;
-        if session == SessionId::default() {
-            let first = self.changes.front().map_or(u64::MAX, |first| first.position.get());
-            let at = number.checked_sub(first).and_then(|at| usize::try_from(at).ok());
-            let recorded = at.and_then(|at| self.changes.get_mut(at)).filter(|it| it.references.is_none());
-            recorded.ok_or_else(unreadable)?.references = Some(references.clone());
-            self.bytes += references.bytes();
-        }
-        self.references.insert((session, number), references);
-        Ok(())
-    }
-
     /// Adds a record from a snapshot.
     ///
     /// # Errors
@@ -339,6 +311,38 @@ impl History {
         // Restored changes are the newest of their time, and the first to go when there are enough new ones.
         let (time, content) = (LogTime::default(), Bytes::copy_from_slice(content));
         self.append(Recorded { position, primitive, time, key_bytes, content, references: None });
+        Ok(())
+    }
+}
+
+/// Internal methods.
+#[doc(hidden)]
+impl History {
+    /// The payloads of these changes and of the stored results, as snapshot records. Reads files.
+    pub fn payload_records(&self) -> impl Iterator<Item = Result<([u8; 16], Vec<u8>), Fault>> + '_ {
+        let first = self.recent().next().map_or(u64::MAX, |first| first.position.get());
+        self.references.range((SessionId::default(), first)..).map(|((session, number), references)| {
+            Ok(((u128::from(session.get()) << 64 | u128::from(*number)).to_be_bytes(), references.encode()?))
+        })
+    }
+
+    /// Adds such a record from a snapshot, after all changes.
+    ///
+    /// # Errors
+    /// [`Fault`] if the record cannot be read, or its change is missing.
+    pub fn restore_payloads(&mut self, key: &[u8], value: &[u8]) -> Result<(), Fault> {
+        let unreadable = || Fault("cannot read stored payloads: unknown format or corrupt data".to_owned());
+        let ([session, number], []) = key.as_chunks::<8>() else { return Err(unreadable()) };
+        let (session, number) = (SessionId(u64::from_be_bytes(*session)), u64::from_be_bytes(*number));
+        let references = References::decode(value).ok_or_else(unreadable)?;
+        if session == SessionId::default() {
+            let first = self.changes.front().map_or(u64::MAX, |first| first.position.get());
+            let at = number.checked_sub(first).and_then(|at| usize::try_from(at).ok());
+            let recorded = at.and_then(|at| self.changes.get_mut(at)).filter(|it| it.references.is_none());
+            recorded.ok_or_else(unreadable)?.references = Some(references.clone());
+            self.bytes += references.bytes();
+        }
+        self.references.insert((session, number), references);
         Ok(())
     }
 }

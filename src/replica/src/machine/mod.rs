@@ -26,7 +26,7 @@ pub(crate) mod feature_level;
 mod history;
 mod meta;
 pub mod migration;
-mod restore;
+pub(crate) mod restore;
 mod results;
 mod sessions;
 pub(crate) mod state_check;
@@ -38,8 +38,6 @@ pub use meta::{
     feature_level_of, stored_feature_level,
 };
 pub use restore::AppliedEntry;
-#[doc(hidden)]
-pub use restore::number_by_clock;
 pub use sessions::check_client_name;
 pub(crate) use sessions::check_open;
 pub(crate) use step::{Step, Wait};
@@ -48,9 +46,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use prost::Message as _;
-use synod_primitives::{
-    Change, Completed, Environment, Meter, References, TransactionStep, UnfinishedTransaction,
-};
+use synod_primitives::internal::{Completed, References};
+use synod_primitives::{Change, Environment, Meter, TransactionStep, UnfinishedTransaction};
 use synod_proto::types::v1::Member;
 use synod_protocol::{Entry, EntryKind, Membership};
 use synod_storage::state::{Fault, StateHash, StateStore};
@@ -151,7 +148,7 @@ pub struct Machine {
     /// Whether the last entry says that the volume of its leader is full.
     is_volume_full: bool,
     /// Not replicated: it only sizes the history and buffers.
-    pub(crate) neighbors: crate::Neighbors,
+    pub(crate) neighbors: crate::internal::Neighbors,
     entry_work_max: u64,
 }
 
@@ -207,7 +204,7 @@ impl Machine {
             needs_migration,
             entry_start: 0,
             is_volume_full: false,
-            neighbors: crate::Neighbors::default(),
+            neighbors: crate::internal::Neighbors::default(),
             entry_work_max: 0,
         })
     }
@@ -230,12 +227,6 @@ impl Machine {
     /// The members and their addresses.
     pub const fn members(&self) -> &Members {
         &self.members
-    }
-
-    /// Internal: the part of the limit of the state by which this replica [sizes its buffers](crate::buffer_bytes).
-    #[doc(hidden)]
-    pub fn memory_share(&self) -> u64 {
-        self.neighbors.share(self.configuration().limits.state_bytes, 1)
     }
 
     /// The changes that watches can still read.

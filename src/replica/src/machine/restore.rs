@@ -6,7 +6,8 @@ use synod_primitives::{self as primitives, Placement, TransactionStep};
 use synod_proto::map::v1::Transaction;
 use synod_protocol::{EntryKind, Membership};
 use synod_storage::state::StateHash;
-use synod_types::{Error, ErrorCode, Feature, Index, LogTime, Position, SessionId};
+use synod_types::internal::Feature;
+use synod_types::{Error, ErrorCode, Index, LogTime, Position, SessionId};
 
 use super::meta::NUMBERS_PER_MS;
 use super::{
@@ -29,8 +30,7 @@ pub struct AppliedEntry {
     pub state_hash: StateHash,
 }
 
-/// Internal: from feature level 3 on, the numbers of a group that is restored at this time begin at least here.
-#[doc(hidden)]
+/// From feature level 3 on, the numbers of a group that is restored at this time begin at least here.
 pub const fn number_by_clock(now: LogTime) -> u64 {
     now.get().saturating_mul(NUMBERS_PER_MS).saturating_add(GAP)
 }
@@ -60,9 +60,55 @@ impl Machine {
         self.start_as_share(bootstrap, highest, &[])
     }
 
-    /// Internal: as [`Self::start_new_group`], also for a group with a multiple of the partitions. This must be the state of the new
+    /// Ends all transactions, because their records name the old partitions. Then keeps only what belongs to the new one.
+    fn divide(&mut self, new: &Placement, committed: &[Transaction]) -> Result<(), Error> {
+        loop {
+            self.context.applied.index = self.context.applied.index.next();
+            let environment = self.context.environment(self.context.applied.index, SessionId::default());
+            if !primitives::internal::end_transaction(&mut *self.store, environment, committed)? {
+                break;
+            }
+        }
+        let old = std::mem::replace(&mut self.context.configuration.placement, new.clone());
+        let environment = self.context.environment(self.context.applied.index, SessionId::default());
+        Ok(primitives::internal::keep_share(
+            &mut *self.store,
+            environment,
+            old.partition,
+            old.slots.partitions(),
+        )?)
+    }
+
+    fn check_placement(&self, new: &Configuration) -> Result<(), Error> {
+        let (old, new) = (&self.configuration().placement, &new.placement);
+        if old == new {
+            return Ok(());
+        }
+        let [old, new] = [old, new].map(|it| {
+            format!("partition {} of {} with {} slots", it.partition, it.slots.partitions(), it.slots.slots())
+        });
+        let message = format!("the backup has {old}, not {new}: use the same number of partitions");
+        Err(Error::new(ErrorCode::Invalid, message))
+    }
+
+    fn check_size(&self, new: &Configuration) -> Result<(), Error> {
+        let bytes = self.store.bytes();
+        if bytes <= primitives::state_bytes_with_reserve(&new.limits) {
+            return Ok(());
+        }
+        let message = format!(
+            "the state in the backup has {bytes} bytes, but the limit is {}: raise limits.stateBytes",
+            new.limits.state_bytes
+        );
+        Err(Error::new(ErrorCode::Invalid, message))
+    }
+}
+
+/// Internal methods.
+#[doc(hidden)]
+impl Machine {
+    /// As [`Self::start_new_group`], also for a group with a multiple of the partitions. This must be the state of the new
     /// partition's number modulo the old count. `committed` has the transactions that other partitions have decided so.
-    #[doc(hidden)]
     pub fn start_as_share(
         &mut self,
         bootstrap: &BootstrapConfiguration,
@@ -122,48 +168,9 @@ impl Machine {
         Ok(self.finish(metadata.index, metadata.term)?)
     }
 
-    /// Internal: call this before [`Self::start_new_group`], so that the time since this state does not count for its deadlines.
-    #[doc(hidden)]
+    /// Call this before [`Self::start_new_group`], so that the time since this state does not count for its deadlines.
     pub const fn keep_time(&mut self) {
         // The first leader then measures the offset, and log time continues.
         self.context.applied.wall_offset_ms = None;
-    }
-
-    /// Ends all transactions, because their records name the old partitions. Then keeps only what belongs to the new one.
-    fn divide(&mut self, new: &Placement, committed: &[Transaction]) -> Result<(), Error> {
-        loop {
-            self.context.applied.index = self.context.applied.index.next();
-            let environment = self.context.environment(self.context.applied.index, SessionId::default());
-            if !primitives::end_transaction(&mut *self.store, environment, committed)? {
-                break;
-            }
-        }
-        let old = std::mem::replace(&mut self.context.configuration.placement, new.clone());
-        let environment = self.context.environment(self.context.applied.index, SessionId::default());
-        Ok(primitives::keep_share(&mut *self.store, environment, old.partition, old.slots.partitions())?)
-    }
-
-    fn check_placement(&self, new: &Configuration) -> Result<(), Error> {
-        let (old, new) = (&self.configuration().placement, &new.placement);
-        if old == new {
-            return Ok(());
-        }
-        let [old, new] = [old, new].map(|it| {
-            format!("partition {} of {} with {} slots", it.partition, it.slots.partitions(), it.slots.slots())
-        });
-        let message = format!("the backup has {old}, not {new}: use the same number of partitions");
-        Err(Error::new(ErrorCode::Invalid, message))
-    }
-
-    fn check_size(&self, new: &Configuration) -> Result<(), Error> {
-        let bytes = self.store.bytes();
-        if bytes <= primitives::state_bytes_with_reserve(&new.limits) {
-            return Ok(());
-        }
-        let message = format!(
-            "the state in the backup has {bytes} bytes, but the limit is {}: raise limits.stateBytes",
-            new.limits.state_bytes
-        );
-        Err(Error::new(ErrorCode::Invalid, message))
     }
 }

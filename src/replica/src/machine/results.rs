@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use synod_primitives::Completed;
+use synod_primitives::internal::Completed;
 use synod_proto::log::v1::result_record::Outcome as StoredOutcome;
 use synod_proto::log::v1::{ResultRecord, SessionRecord};
 use synod_storage::state::{Fault, KeyRange, StateRead, StateStore, Table, pair_bytes};
@@ -198,7 +198,8 @@ fn key(session: SessionId, sequence: Sequence) -> [u8; 16] {
 mod tests {
     use prost::Message as _;
     use synod_storage::state::MemoryStore;
-    use synod_types::{Index, Reason};
+    use synod_types::Index;
+    use synod_types::internal::Reason;
 
     use super::*;
 

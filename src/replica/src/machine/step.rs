@@ -2,13 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use synod_primitives::{self as primitives, Completed, References};
+use synod_primitives as primitives;
+use synod_primitives::internal::{Completed, References};
 use synod_proto::log::v1::Proposal;
 use synod_proto::log::v1::proposal::Body;
 use synod_proto::primitive::v1::Command;
 use synod_protocol::Entry;
-use synod_storage::state::{Fault, FileTables, PieceId, StateStore};
-use synod_types::{Error, Index, LogTime, Reason, Sequence, SessionId};
+use synod_storage::internal::PieceId;
+use synod_storage::state::{Fault, FileTables, StateStore};
+use synod_types::internal::Reason;
+use synod_types::{Error, Index, LogTime, Sequence, SessionId};
 
 use super::chosen_sessions::Name;
 use super::feature_level::DecodedBatch;
@@ -92,7 +95,9 @@ impl Machine {
             .next_deadline
             .is_some_and(|due| due <= LogTime(batch.time_ms).max(self.context.applied.time));
         let might_read = has_timers
-            || commands.iter().any(|command| command.as_ref().is_none_or(primitives::might_read_files));
+            || commands
+                .iter()
+                .any(|command| command.as_ref().is_none_or(primitives::internal::might_read_files));
         if !might_read || !self.store.files()?.has_files() {
             return None;
         }
@@ -120,10 +125,10 @@ impl Machine {
         let Ok(command) = Command::decode(encoded.clone()) else { return Ok(()) };
         let (store, environment) = (&*self.store, self.query_environment());
         let stored = lost.values().map(|(id, _)| id).filter(|id| self.has_piece(id));
-        let needed = primitives::might_need(store, environment, &command, stored);
+        let needed = primitives::internal::might_need(store, environment, &command, stored);
         let loss = needed.and_then(|needed| lost.iter().find(|(_, (id, _))| id == needed));
         match loss.map_or_else(
-            || primitives::read_ahead(store, environment, &command),
+            || primitives::internal::read_ahead(store, environment, &command),
             |(fault, _)| Err(Fault(fault.clone())),
         ) {
             Err(fault) if !self.has_result_of(proposal)? => Err(fault),
@@ -154,7 +159,7 @@ impl Machine {
         let applied = &mut self.context.applied;
         applied.index = applied.index.next();
         let environment = self.context.environment(self.context.applied.index, SessionId::default());
-        primitives::discard_lost(&mut *self.store, environment, pieces, &mut self.changes)?;
+        primitives::internal::discard_lost(&mut *self.store, environment, pieces, &mut self.changes)?;
         self.record_changes()?;
         // Outside of an entry, the state must be complete by itself.
         self.next_deadline = primitives::next_deadline(&*self.store)?;

@@ -1,11 +1,13 @@
 //! Applies committed entries to the state machine in order, and installs snapshots received from other members.
 
 use bytes::Bytes;
-use synod_primitives::{Completed, TransactionStep};
+use synod_primitives::TransactionStep;
+use synod_primitives::internal::Completed;
 use synod_proto::session::v1::{Opened, reply};
 use synod_proto::types::v1::Error as WireError;
 use synod_protocol::{EntryKind, Role, SnapshotMetadata};
-use synod_storage::state::{Fault, Piece, StateStore};
+use synod_storage::internal::Piece;
+use synod_storage::state::{Fault, StateStore};
 use synod_types::{Error, ErrorCode, Monotonic};
 
 use crate::event::Effect;

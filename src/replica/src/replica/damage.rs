@@ -8,8 +8,10 @@ use synod_primitives as primitives;
 use synod_proto::log::v1::DiscardLost;
 use synod_proto::log::v1::proposal::Body;
 use synod_protocol::{EntryKind, Message, MessageKind, Role};
-use synod_storage::state::{Fault, FileTables, Piece, PieceId};
-use synod_types::{CANNOT_APPLY, Error, ErrorCode, LogIndex, MemberId, Monotonic, Reason};
+use synod_storage::internal::{Piece, PieceId};
+use synod_storage::state::{Fault, FileTables};
+use synod_types::internal::{CANNOT_APPLY, Reason};
+use synod_types::{Error, ErrorCode, LogIndex, MemberId, Monotonic};
 
 use crate::admin::CAUGHT_UP_ENTRIES;
 use crate::event::Effect;
@@ -128,7 +130,7 @@ impl Replica {
         let names = if new.is_empty() {
             Vec::new()
         } else {
-            primitives::name_pieces(self.machine.store(), self.machine.query_environment(), &new)
+            primitives::internal::name_pieces(self.machine.store(), self.machine.query_environment(), &new)
         };
         self.repairs.lost.extend(faults.into_iter().zip(new.into_iter().zip(names)));
     }
@@ -173,7 +175,7 @@ impl Replica {
         let lost = self.lost_pieces().map(|(id, _)| id.clone());
         if self.check_not_stuck().is_ok() || self.protocol.leadership().role != Role::Leader {
             let (mut pieces, mut bytes) = (Vec::new(), 0);
-            for piece in lost.map(|id| primitives::piece_to_wire(&id)) {
+            for piece in lost.map(|id| primitives::internal::piece_to_wire(&id)) {
                 bytes += piece.encoded_len();
                 pieces.push(piece);
                 if bytes >= DISCARDED_BYTES_MAX {

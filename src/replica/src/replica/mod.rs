@@ -28,6 +28,7 @@ use crate::leader::wall_time::{Reading, WallClocks};
 use crate::legacy::LegacyClients;
 use crate::machine::state_check::{StateChecks, StateReport};
 use crate::machine::{AppliedEntry, Machine};
+use crate::neighbors::memory_share;
 use crate::reads::Reads;
 use crate::reads::reply_budget::Replies;
 use crate::reads::watches::{Delivery, Watches};
@@ -436,7 +437,7 @@ impl Replica {
 
     /// The size of a buffer with this maximum size.
     fn buffer_bytes(&self, max: usize) -> usize {
-        crate::buffer_bytes(self.machine.memory_share(), max)
+        crate::buffer_bytes(memory_share(&self.machine), max)
     }
 
     fn advance_time(&mut self, now: Monotonic) {

@@ -12,7 +12,8 @@ use synod_proto::types::v1::{ChosenSession, Error as WireError, LeaderHint};
 use synod_proto::{REQUEST_PARTS_MAX, decode_request};
 use synod_protocol::{Leadership, Role};
 use synod_storage::state::Fault;
-use synod_types::{Error, ErrorCode, Index, Position, PrimitiveId, Reason, SessionId, Term};
+use synod_types::internal::Reason;
+use synod_types::{Error, ErrorCode, Index, Position, PrimitiveId, SessionId, Term};
 
 use crate::event::{ClientId, Effect, Options, Tag};
 use crate::leader::expiry::Renewal;

@@ -2,16 +2,18 @@
 
 use std::time::Duration;
 
-use synod_primitives::{self as primitives, VolumeUse};
+use synod_primitives as primitives;
+use synod_primitives::internal::VolumeUse;
 use synod_proto::log::v1::Proposal;
 use synod_proto::log::v1::proposal::Body;
 use synod_proto::primitive::v1::Command;
 use synod_storage::state::{Fault, FileTables};
-use synod_types::{Error, Feature, MemberId, Reason};
+use synod_types::internal::{Feature, Reason};
+use synod_types::{Error, MemberId};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::Neighbors;
 use crate::admin::transfer_target;
+use crate::internal::Neighbors;
 use crate::machine::Machine;
 use crate::replica::Replica;
 use crate::snapshots::volume::Space;
@@ -33,7 +35,7 @@ fn volume_use(proposal: &Proposal, machine: &Machine) -> VolumeUse {
         }
         _ => None,
     };
-    command.and_then(|it| it.operation).as_ref().map_or(VolumeUse::None, primitives::volume_use)
+    command.and_then(|it| it.operation).as_ref().map_or(VolumeUse::None, primitives::internal::volume_use)
 }
 
 /// Replaces a large command by its hash if the volume is full. It is still logged, because it might repeat a request that was
@@ -109,7 +111,7 @@ impl Replica {
             _ => false,
         };
         if is_rejected && !self.machine.has_result_of(proposal)? {
-            Err(primitives::volume_full())
+            Err(primitives::internal::volume_full())
         } else {
             Ok(())
         }

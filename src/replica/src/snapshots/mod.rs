@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use synod_protocol::{Protocol, SnapshotMetadata};
 use synod_storage::state::FileTables;
-use synod_types::{Error, ErrorCode, Feature, LogIndex, Monotonic};
+use synod_types::internal::Feature;
+use synod_types::{Error, ErrorCode, LogIndex, Monotonic};
 
 use self::volume::{Space, Volume};
 use crate::Effect;

@@ -2,7 +2,8 @@
 
 use synod_proto::peer::v1 as peer;
 use synod_protocol::{Entry, EntryKind, Message, Role};
-use synod_types::{LogIndex, Reason, Term};
+use synod_types::internal::Reason;
+use synod_types::{LogIndex, Term};
 
 use super::*;
 use crate::wire::{message_from_wire, message_to_wire};

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use synod_proto::queue::v1 as queue;
 use synod_proto::stream::v1 as stream;
 use synod_storage::disk::{Disk as _, DiskErrorKind, Operation as DiskOperation, SimDisk};
-use synod_storage::state::{ChunkDir, FileThresholds, KeyRange, Piece};
+use synod_storage::internal::Piece;
+use synod_storage::state::{ChunkDir, FileThresholds, KeyRange};
 
 use super::*;
 
@@ -117,8 +118,8 @@ fn retry_of_a_fetch_has_its_payloads_after_a_purge() {
 /// A partition with one member has no other one to ask.
 struct Alone(Vec<Piece>);
 
-impl crate::RepairHost for Alone {
-    fn ask(&mut self, _: &Member, _: &[Piece], _: synod_types::LogIndex) -> Option<crate::Copies> {
+impl crate::internal::RepairHost for Alone {
+    fn ask(&mut self, _: &Member, _: &[Piece], _: synod_types::LogIndex) -> Option<crate::internal::Copies> {
         None
     }
 

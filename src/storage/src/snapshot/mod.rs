@@ -18,9 +18,9 @@
 mod block;
 mod error;
 mod files;
-mod reader;
-mod receiver;
-mod store;
+pub(crate) mod reader;
+pub(crate) mod receiver;
+pub(crate) mod store;
 mod temporary;
 #[cfg(test)]
 mod tests;

@@ -124,7 +124,7 @@ impl SnapshotReader {
     /// # Errors
     /// As [`SnapshotReader::open`].
     pub fn verify_paced(&self, pause: &mut dyn FnMut(u64)) -> Result<()> {
-        self.verify_content(pause)?;
+        verify_content(self, pause)?;
         for file in self.handles() {
             if !file.is_intact()? {
                 let reason = format!("its file {} is missing or damaged", file.id());
@@ -132,24 +132,6 @@ impl SnapshotReader {
             }
         }
         Ok(())
-    }
-
-    /// Internal: as [`SnapshotReader::verify_paced`], without the files that it refers to. Their values are repaired one by one.
-    ///
-    /// # Errors
-    /// As [`SnapshotReader::open`].
-    #[doc(hidden)]
-    pub fn verify_content(&self, pause: &mut dyn FnMut(u64)) -> Result<()> {
-        let mut hash = StateHash::default();
-        let add = if self.is_first_version() { StateHash::add_as_first_version } else { StateHash::add };
-        let put = &mut |table, key: &[u8], value: &[u8]| {
-            add(&mut hash, table, key, value);
-            Ok(())
-        };
-        let mut loader = Loader::new(&[], None);
-        let footer = self.visit(put, &mut loader, &mut |_, _, _| Ok(()), pause)?;
-        hash.add_hash(loader.hash.as_u128());
-        self.check_hash(&footer, hash)
     }
 
     /// Loads the state into an empty store, and passes the records of sections to `section` in the order in which they
@@ -260,6 +242,23 @@ impl SnapshotReader {
             reason: format!("the hash of the state is {found} instead of {}", footer.hash),
         })
     }
+}
+
+/// As [`SnapshotReader::verify_paced`], without the files that it refers to. Their values are repaired one by one.
+///
+/// # Errors
+/// As [`SnapshotReader::open`].
+pub fn verify_content(reader: &SnapshotReader, pause: &mut dyn FnMut(u64)) -> Result<()> {
+    let mut hash = StateHash::default();
+    let add = if reader.is_first_version() { StateHash::add_as_first_version } else { StateHash::add };
+    let put = &mut |table, key: &[u8], value: &[u8]| {
+        add(&mut hash, table, key, value);
+        Ok(())
+    };
+    let mut loader = Loader::new(&[], None);
+    let footer = reader.visit(put, &mut loader, &mut |_, _, _| Ok(()), pause)?;
+    hash.add_hash(loader.hash.as_u128());
+    reader.check_hash(&footer, hash)
 }
 
 /// Reads the blocks before the records.

@@ -93,22 +93,6 @@ impl SnapshotReceiver {
         Ok(SnapshotFile { id: self.id, path, bytes: self.total_bytes })
     }
 
-    /// Internal: opens the received data without making it a snapshot. The files that it refers to are those of the sender: a
-    /// state that is loaded from it cannot read them.
-    ///
-    /// # Errors
-    /// As [`SnapshotReceiver::finish`].
-    #[doc(hidden)]
-    pub fn open_foreign(&self) -> Result<SnapshotReader> {
-        let mut reader = self.open()?;
-        if let Some(dir) =
-            self.files.as_ref().filter(|_| !reader.file_ids().is_empty()).map(|files| files.dir.foreign())
-        {
-            reader.files = Some((dir.clone(), reader.file_ids().iter().map(|id| dir.listed(*id)).collect()));
-        }
-        Ok(reader)
-    }
-
     fn open(&self) -> Result<SnapshotReader> {
         if self.received_bytes < self.total_bytes {
             return Err(SnapshotError::Incomplete { received: self.received_bytes, total: self.total_bytes });
@@ -120,4 +104,19 @@ impl SnapshotReceiver {
         }
         Ok(reader)
     }
+}
+
+/// Opens the received data without making it a snapshot. The files that it refers to are those of the sender: a
+/// state that is loaded from it cannot read them.
+///
+/// # Errors
+/// As [`SnapshotReceiver::finish`].
+pub fn open_foreign(receiver: &SnapshotReceiver) -> Result<SnapshotReader> {
+    let mut reader = receiver.open()?;
+    if let Some(dir) =
+        receiver.files.as_ref().filter(|_| !reader.file_ids().is_empty()).map(|files| files.dir.foreign())
+    {
+        reader.files = Some((dir.clone(), reader.file_ids().iter().map(|id| dir.listed(*id)).collect()));
+    }
+    Ok(reader)
 }

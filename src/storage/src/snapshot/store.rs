@@ -8,6 +8,7 @@ use super::files::Files;
 use super::temporary;
 use super::{SnapshotId, SnapshotMeta, SnapshotReader, SnapshotReceiver, SnapshotWriter};
 use crate::disk::{Disk, remove_if_exists};
+use crate::internal::verify_content;
 use crate::state::{ChunkDir, StateSnapshot};
 
 /// Size in bytes at which a block of records is written.
@@ -111,19 +112,6 @@ impl SnapshotStore {
         self.newest_with(SnapshotReader::verify)
     }
 
-    /// Internal: as [`SnapshotStore::newest`], but the files that the snapshot refers to can be damaged.
-    ///
-    /// # Errors
-    /// As [`SnapshotStore::newest`].
-    #[doc(hidden)]
-    pub fn newest_despite_files(&self) -> Result<Newest> {
-        self.newest_with(|reader| {
-            reader.verify_content(&mut |_| {})?;
-            // This notes the missing ones.
-            reader.handles().iter().try_for_each(|file| Ok(file.is_intact().map(drop)?))
-        })
-    }
-
     fn newest_with(&self, verify: impl Fn(&SnapshotReader) -> Result<()>) -> Result<Newest> {
         let mut damaged = Vec::new();
         for id in self.list()? {
@@ -199,4 +187,16 @@ impl SnapshotStore {
         remove_if_exists(&*self.disk, &id.path(&self.dir))?;
         Ok(self.disk.sync_dir(&self.dir)?)
     }
+}
+
+/// As [`SnapshotStore::newest`], but the files that the snapshot refers to can be damaged.
+///
+/// # Errors
+/// As [`SnapshotStore::newest`].
+pub fn newest_despite_files(store: &SnapshotStore) -> Result<Newest> {
+    store.newest_with(|reader| {
+        verify_content(reader, &mut |_| {})?;
+        // This notes the missing ones.
+        reader.handles().iter().try_for_each(|file| Ok(file.is_intact().map(drop)?))
+    })
 }

@@ -11,32 +11,28 @@
 //! - Every access can [`Fault`], because the state is not necessarily in memory.
 
 mod chunk_dir;
-mod file_table;
+pub(crate) mod file_table;
 mod hash;
 mod memory;
 mod pair;
-mod pairs;
-mod piece;
+pub(crate) mod pairs;
+pub(crate) mod piece;
 mod range;
-mod sizes;
+pub(crate) mod sizes;
 mod sorted;
 mod tree;
 
 pub(crate) use chunk_dir::ChunkFile;
 pub use chunk_dir::{ChunkDir, ChunkId, FileThresholds};
-#[doc(hidden)]
-pub use file_table::Replaced;
 pub use file_table::stored::FileTables;
 pub(crate) use file_table::stored::{Loader, Records};
 pub use hash::StateHash;
 pub use memory::MemoryStore;
 pub use pair::Blob;
 pub use pairs::StatePairs;
-#[doc(hidden)]
-pub use piece::{Piece, PieceId};
+pub(crate) use piece::{Piece, PieceId};
 pub use range::KeyRange;
-#[doc(hidden)]
-pub use sizes::Size;
+pub(crate) use sizes::Size;
 
 use synod_types::{Error, ErrorCode};
 
@@ -159,18 +155,6 @@ const fn disk_bytes(table: Table, value_bytes: usize) -> u64 {
 
 /// The (key, value) pairs of a scan.
 pub type Scan<'a> = Box<dyn Iterator<Item = Result<(Blob, Blob), Fault>> + 'a>;
-
-/// Internal: the space of the tables with files, in bytes. It differs between replicas.
-#[doc(hidden)]
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct FileUsage {
-    /// All segments, including the records that were removed.
-    pub stored_bytes: u64,
-    /// The part of it that can be in memory. Snapshots copy it.
-    pub recent_bytes: u64,
-    /// The part of [`StateRead::bytes`] that is in these segments.
-    pub archived_bytes: u64,
-}
 
 /// Read access to a store or a snapshot.
 pub trait StateRead {

@@ -26,13 +26,6 @@ impl StatePairs {
         Self::of(state, others.chain([Table::Archive]).collect())
     }
 
-    /// Internal: the pairs of the tables that are always in memory, and those of the archive.
-    #[doc(hidden)]
-    pub fn without_contents(state: Box<dyn StateSnapshot>) -> Self {
-        let others = Table::ALL.into_iter().filter(|table| !table.is_in_files());
-        Self::of(state, others.chain([Table::Archive]).collect())
-    }
-
     /// The pairs of the tables that are always in memory.
     pub(crate) fn without_files(state: Box<dyn StateSnapshot>) -> Self {
         Self::of(state, Table::ALL.into_iter().filter(|table| !table.is_in_files()).collect())
@@ -63,6 +56,12 @@ impl StatePairs {
         self.tables.pop_front();
         Ok(())
     }
+}
+
+/// The pairs of the tables that are always in memory, and those of the archive.
+pub fn pairs_without_contents(state: Box<dyn StateSnapshot>) -> StatePairs {
+    let others = Table::ALL.into_iter().filter(|table| !table.is_in_files());
+    StatePairs::of(state, others.chain([Table::Archive]).collect())
 }
 
 impl Iterator for StatePairs {

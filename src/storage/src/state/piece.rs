@@ -12,8 +12,7 @@ use super::chunk_dir::{ChunkFile, ChunkId, OpenFile};
 use super::pair::Pair;
 use super::{Blob, Fault, Table, hash};
 
-/// Internal: identifies a value and its content, on every replica.
-#[doc(hidden)]
+/// Identifies a value and its content, on every replica.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PieceId {
     /// The table.
@@ -32,8 +31,7 @@ impl PieceId {
     }
 }
 
-/// Internal: a value that can be read on any thread, also after the store has removed it. Clones share what is loaded.
-#[doc(hidden)]
+/// A value that can be read on any thread, also after the store has removed it. Clones share what is loaded.
 #[derive(Clone)]
 pub struct Piece(Arc<(PieceId, Mutex<Source>)>);
 

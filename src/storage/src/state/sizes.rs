@@ -9,8 +9,7 @@ use super::{Table, disk_bytes, memory_bytes};
 /// The length of the counted prefixes: a primitive or its contents, and the type of a record.
 const PREFIX_BYTES: usize = 9;
 
-/// Internal: the size of some pairs.
-#[doc(hidden)]
+/// The size of some pairs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Size {
     /// Their number.

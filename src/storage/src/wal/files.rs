@@ -28,8 +28,7 @@ struct Filling {
     filled: u64,
 }
 
-/// Internal: fills the next spare segment of a log with zeros. Any thread can do that while the log is written.
-#[doc(hidden)]
+/// Fills the next spare segment of a log with zeros. Any thread can do that while the log is written.
 #[derive(Clone)]
 pub struct SpareFiller {
     disk: Arc<dyn Disk>,

@@ -92,12 +92,13 @@ impl Membership {
     }
 }
 
+/// Internal methods.
+#[doc(hidden)]
 impl Wal {
-    /// Internal: lets a journal make writes durable from now on.
+    /// Lets a journal make writes durable from now on.
     ///
     /// # Errors
     /// Disk errors. The log continues without the journal.
-    #[doc(hidden)]
     pub fn join_journal(&mut self, invitation: Invitation) -> Result<()> {
         let (disk, path) = (&self.files.disk, marker(&self.files.dir, invitation.journal));
         // Even an attempt can leave a marker, which only this journal can remove.
@@ -110,17 +111,15 @@ impl Wal {
         Ok(())
     }
 
-    /// Internal: whether the log has joined a journal.
-    #[doc(hidden)]
+    /// Whether the log has joined a journal.
     pub const fn is_in_journal(&self) -> bool {
         self.journal.is_some()
     }
 
-    /// Internal: syncs the log, and makes it independent of its journal.
+    /// Syncs the log, and makes it independent of its journal.
     ///
     /// # Errors
     /// As [`Wal::sync`], and disk errors.
-    #[doc(hidden)]
     pub fn leave_journal(&mut self) -> Result<()> {
         self.sync()?;
         let Some(Membership { invitation, salt, .. }) = self.journal.take() else { return Ok(()) };

@@ -53,68 +53,6 @@ impl Wal {
         Self::create_small(disk, dir, salt, options.segment_bytes, options)
     }
 
-    /// Internal: as [`Wal::create`], with a first segment of `first_bytes`. If that is smaller than the others, the next one is
-    /// prepared only when half of it is used. So a log that is hardly used stays small.
-    ///
-    /// # Errors
-    /// As [`Wal::create`].
-    #[doc(hidden)]
-    pub fn create_small(
-        disk: Arc<dyn Disk>,
-        dir: &Path,
-        salt: u64,
-        first_bytes: u64,
-        options: WalOptions,
-    ) -> Result<Self> {
-        check_segment_bytes(first_bytes)?;
-        check_segment_bytes(options.segment_bytes)?;
-        disk.create_dir_all(dir)?;
-        let lock = disk.lock_dir(dir)?;
-        if disk.list(dir)?.iter().any(|name| segment::sequence_of(name).is_some()) {
-            return Err(WalError::LogExists { dir: dir.to_owned() });
-        }
-        let header = Header {
-            member: options.member,
-            salt,
-            sequence: 1,
-            epoch: 1,
-            first_lsn: Lsn(1),
-            size: first_bytes as u32,
-        };
-        let temporary = dir.join(PREPARING);
-        remove_if_exists(&*disk, &temporary)?;
-        let file = disk.create(&temporary)?;
-        zero_fill(&*file, &mut 0, first_bytes, first_bytes)?;
-        let files = files(&disk, dir, &options, Spare { sequence: 1, file }, VecDeque::new());
-        let mut group = Group::continuing(1, &[], 0);
-        group.buffer().extend_from_slice(&header.encode());
-        let current = Segment { sequence: 1, size: first_bytes, index_max: LogIndex(0), preamble: Lsn(1) };
-        let mut wal = Self {
-            files,
-            group,
-            options,
-            journal: None,
-            salt,
-            seed: header.seed(),
-            epoch: 1,
-            next_lsn: Lsn(1),
-            synced: Lsn(0),
-            closed: VecDeque::new(),
-            current,
-            extent: Extent::default(),
-            hard_state: HardState::default(),
-            synced_mark: SnapshotMark::default(),
-            checker: LogChecker::new(disk.clone(), dir),
-            poison: None,
-            _lock: lock,
-        };
-        wal.begin_epoch();
-        wal.sync()?;
-        disk.rename(&temporary, &segment::path(dir, 1))?;
-        disk.sync_dir(dir)?;
-        Ok(wal)
-    }
-
     /// Opens the log in a directory and returns its content, which is durable. Discards records at the end that cannot
     /// have been acknowledged.
     ///
@@ -315,19 +253,6 @@ impl Wal {
         self.closed.front().map(|oldest| oldest.index_max)
     }
 
-    /// Internal: whether [`Wal::prepare_spare`] has work.
-    #[doc(hidden)]
-    pub fn needs_spare(&self) -> bool {
-        let is_small = self.current.size < self.options.segment_bytes;
-        !(self.files.has_spare() || (is_small && self.group.position() < self.current.size / 2))
-    }
-
-    /// Internal: does the slow part of [`Wal::prepare_spare`] on another thread. That must end before the log is dropped.
-    #[doc(hidden)]
-    pub fn spare_filler(&self) -> SpareFiller {
-        self.files.filler.clone()
-    }
-
     fn first_sequence(&self) -> u64 {
         self.closed.front().unwrap_or(&self.current).sequence
     }
@@ -441,6 +366,82 @@ impl Wal {
             self.poison = Some(error.clone());
         }
         Ok(result?)
+    }
+}
+
+/// Internal methods.
+#[doc(hidden)]
+impl Wal {
+    /// As [`Wal::create`], with a first segment of `first_bytes`. If that is smaller than the others, the next one is
+    /// prepared only when half of it is used. So a log that is hardly used stays small.
+    ///
+    /// # Errors
+    /// As [`Wal::create`].
+    pub fn create_small(
+        disk: Arc<dyn Disk>,
+        dir: &Path,
+        salt: u64,
+        first_bytes: u64,
+        options: WalOptions,
+    ) -> Result<Self> {
+        check_segment_bytes(first_bytes)?;
+        check_segment_bytes(options.segment_bytes)?;
+        disk.create_dir_all(dir)?;
+        let lock = disk.lock_dir(dir)?;
+        if disk.list(dir)?.iter().any(|name| segment::sequence_of(name).is_some()) {
+            return Err(WalError::LogExists { dir: dir.to_owned() });
+        }
+        let header = Header {
+            member: options.member,
+            salt,
+            sequence: 1,
+            epoch: 1,
+            first_lsn: Lsn(1),
+            size: first_bytes as u32,
+        };
+        let temporary = dir.join(PREPARING);
+        remove_if_exists(&*disk, &temporary)?;
+        let file = disk.create(&temporary)?;
+        zero_fill(&*file, &mut 0, first_bytes, first_bytes)?;
+        let files = files(&disk, dir, &options, Spare { sequence: 1, file }, VecDeque::new());
+        let mut group = Group::continuing(1, &[], 0);
+        group.buffer().extend_from_slice(&header.encode());
+        let current = Segment { sequence: 1, size: first_bytes, index_max: LogIndex(0), preamble: Lsn(1) };
+        let mut wal = Self {
+            files,
+            group,
+            options,
+            journal: None,
+            salt,
+            seed: header.seed(),
+            epoch: 1,
+            next_lsn: Lsn(1),
+            synced: Lsn(0),
+            closed: VecDeque::new(),
+            current,
+            extent: Extent::default(),
+            hard_state: HardState::default(),
+            synced_mark: SnapshotMark::default(),
+            checker: LogChecker::new(disk.clone(), dir),
+            poison: None,
+            _lock: lock,
+        };
+        wal.begin_epoch();
+        wal.sync()?;
+        disk.rename(&temporary, &segment::path(dir, 1))?;
+        disk.sync_dir(dir)?;
+        Ok(wal)
+    }
+
+    /// Whether [`Wal::prepare_spare`] has work.
+    pub fn needs_spare(&self) -> bool {
+        let is_small = self.current.size < self.options.segment_bytes;
+        !(self.files.has_spare() || (is_small && self.group.position() < self.current.size / 2))
+    }
+
+    /// Does the slow part of [`Wal::prepare_spare`] on another thread. That must end before the log is dropped.
+    pub fn spare_filler(&self) -> SpareFiller {
+        self.files.filler.clone()
     }
 }
 

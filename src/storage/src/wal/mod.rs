@@ -26,9 +26,9 @@
 mod check;
 mod error;
 mod extent;
-mod files;
+pub(crate) mod files;
 pub(crate) mod group;
-mod journal;
+pub(crate) mod journal;
 mod log;
 pub(crate) mod record;
 mod recovery;
@@ -39,10 +39,6 @@ mod tests;
 
 pub use check::{LogChecker, owner};
 pub use error::{Result, WalError};
-#[doc(hidden)]
-pub use files::SpareFiller;
-#[doc(hidden)]
-pub use journal::{Invitation, Journal, JournalSizes, needs_replay};
 pub use log::Wal;
 pub use segment::check_versions;
 

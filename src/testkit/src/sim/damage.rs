@@ -3,7 +3,8 @@
 use synod_node::Write;
 use synod_replica::{DamagedFile, Input};
 use synod_storage::disk::Disk as _;
-use synod_storage::state::{KeyRange, Piece, PieceId, Table};
+use synod_storage::internal::{Piece, PieceId};
+use synod_storage::state::{KeyRange, Table};
 
 use super::node::Mail;
 use super::plan::Fault;

@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_node::{CatchUp, ReplicaDirError, Write};
+use synod_node::internal::{CatchUp, accept_snapshot, set_space_short};
+use synod_node::{ReplicaDirError, Write};
 use synod_protocol::{Message, SnapshotMetadata};
 use synod_replica::{Input, SnapshotJob};
 use synod_storage::disk::Operation;
+use synod_storage::internal::Piece;
 use synod_storage::snapshot::{SnapshotId, SnapshotReceiver};
-use synod_storage::state::{ChunkId, Piece};
+use synod_storage::state::ChunkId;
 use synod_types::{Error, ErrorCode, LogIndex, MemberId};
 
 use super::invariants::{Check, Violation, failed_sync};
@@ -149,7 +151,7 @@ impl World {
         let (incarnation, took) = (self.nodes[node].incarnation, self.random.ms(2, 80));
         let replica_dir = self.nodes[node].replica_dir.clone();
         if let Some(process) = self.nodes[node].process_mut() {
-            replica_dir.set_space_short(process.replica.is_saving_space());
+            set_space_short(&replica_dir, process.replica.is_saving_space());
             process.saving = Some(job);
         }
         self.schedule.at(self.now + took, Event::Save { node, incarnation });
@@ -297,7 +299,7 @@ impl World {
         };
         let catch_up =
             serves_pieces.then_some(CatchUp { sender: message.from, own, free_bytes: u64::MAX, read });
-        let (store, history, bytes) = match replica_dir.accept(receiver, offered, of, catch_up) {
+        let (store, history, bytes) = match accept_snapshot(&replica_dir, receiver, offered, of, catch_up) {
             Ok(loaded) => loaded,
             Err(ReplicaDirError::Inconsistent(error))
                 if !matches!(error.code(), ErrorCode::Unavailable | ErrorCode::ResourceExhausted)

@@ -7,7 +7,7 @@ use synod_node::Write;
 use synod_proto::session::v1::reply;
 use synod_protocol::Message;
 use synod_replica::{Effect, Input, payload_bytes, wire};
-use synod_storage::state::Piece;
+use synod_storage::internal::Piece;
 use synod_types::{Error, MemberId, Monotonic, Position};
 
 use super::invariant_checker::Step;

@@ -8,7 +8,8 @@ use synod_proto::session::v1::Request;
 use synod_protocol::{Entry, EntryKind, Membership, Persist, ProtocolKind, Start, Token};
 use synod_replica::{BootstrapConfiguration, ClientId, Effect, Replica};
 use synod_storage::state::Fault;
-use synod_types::{Error, Feature, LogIndex, MemberId, Monotonic, Quorums, SessionId};
+use synod_types::internal::Feature;
+use synod_types::{Error, LogIndex, MemberId, Monotonic, Quorums, SessionId};
 
 use super::committed_log::{Committed, CommittedLog};
 use super::invariants::capacity::Capacity;
@@ -221,10 +222,10 @@ impl InvariantChecker {
                 holders.check(change)?;
             }
             let machine = committed_log.machine();
-            if self.is_strict || machine.query_environment().has(Feature::WorkBudget) {
+            if self.is_strict || machine.query_environment().level.has(Feature::WorkBudget) {
                 work::check(machine)?;
             }
-            if self.is_strict || machine.query_environment().has(Feature::QuotaByEffect) {
+            if self.is_strict || machine.query_environment().level.has(Feature::QuotaByEffect) {
                 self.state_limit.check(machine, &committed)?;
             }
             self.evicted += eviction::check(machine, &committed)?;

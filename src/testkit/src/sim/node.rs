@@ -6,10 +6,11 @@ use std::sync::Arc;
 
 use synod_node::{FileThresholds, LogWriter, ReplicaDir, Write};
 use synod_protocol::Message;
-use synod_replica::{Admin, ClientId, Damage, Features, Input, Replica, SnapshotJob};
+use synod_replica::internal::Damage;
+use synod_replica::{Admin, ClientId, Features, Input, Replica, SnapshotJob};
 use synod_storage::disk::SimDisk;
 use synod_storage::identity::Identity;
-use synod_storage::state::Piece;
+use synod_storage::internal::Piece;
 use synod_types::{MemberId, Monotonic};
 
 use super::clock::NodeClock;

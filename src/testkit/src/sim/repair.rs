@@ -2,8 +2,8 @@
 
 use synod_node::ReplicaDir;
 use synod_proto::types::v1::Member;
-use synod_replica::{Copies, RepairHost};
-use synod_storage::state::Piece;
+use synod_replica::internal::{Copies, RepairHost};
+use synod_storage::internal::Piece;
 use synod_types::{LogIndex, MemberId};
 
 use super::invariants::{Check, Violation};

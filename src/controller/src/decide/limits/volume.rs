@@ -3,7 +3,8 @@
 //! A partition starts without them, so a backup of any size can be restored. They then fall only as far as its data allows.
 
 use synod_api::PartitionGroupSpec;
-use synod_types::{Feature, Limits};
+use synod_types::Limits;
+use synod_types::internal::Feature;
 
 use super::{STATE_BYTES_MIN, is_state_limited};
 use crate::decide::usage::{Usage, message_limit, shared_message_limit};

@@ -7,16 +7,17 @@ use std::sync::PoisonError;
 
 use bytes::Bytes;
 use synod_protocol::SnapshotMetadata;
+use synod_replica::internal::take_batch;
 use synod_replica::machine::Machine;
-use synod_replica::{History, SnapshotJob, take_batch};
+use synod_replica::{History, SnapshotJob};
+use synod_storage::internal::{Piece, open_foreign};
 use synod_storage::snapshot::SnapshotReceiver;
-use synod_storage::state::{Fault, FileTables, MemoryStore, Piece, StateRead as _, StateStore as _};
+use synod_storage::state::{Fault, FileTables, MemoryStore, StateRead as _, StateStore as _};
 use synod_types::{Error, ErrorCode, LogIndex, MemberId};
 
 use super::{ReplicaDir, ReplicaDirError, check_content};
 
-/// Internal: what a replica needs to receive a snapshot without its files.
-#[doc(hidden)]
+/// What a replica needs to receive a snapshot without its files.
 pub struct CatchUp<'a> {
     /// The member that has sent the snapshot.
     pub sender: MemberId,
@@ -32,61 +33,58 @@ pub struct CatchUp<'a> {
 type ReadPieces<'a> = dyn FnMut(&str, &[Piece]) -> Result<Vec<Bytes>, Error> + 'a;
 
 impl ReplicaDir {
-    /// Internal: makes a received snapshot durable, checks it against the offer, and loads it. Returns its size, too. Without
-    /// `catch_up`, the files that it refers to must have been received.
-    ///
-    /// # Errors
-    /// If the snapshot is damaged or does not match the offer, or the disk or the sender fails. Another attempt continues with
-    /// the values that were read.
-    #[doc(hidden)]
-    pub fn accept(
-        &self,
-        receiver: SnapshotReceiver,
-        offered: &SnapshotMetadata,
-        of: (&str, u32),
-        catch_up: Option<CatchUp<'_>>,
-    ) -> Result<(MemoryStore, History, u64), ReplicaDirError> {
-        let reader = receiver.open_foreign()?;
-        let Some(catch_up) = catch_up.filter(|_| !reader.file_ids().is_empty()) else {
-            let file = receiver.finish()?;
-            let loaded = self.load(&file, offered, of);
-            if loaded.is_err() {
-                self.snapshots()?.remove(file.id)?;
-            }
-            return loaded.map(|(store, history)| (store, history, file.bytes));
-        };
-        let (mut store, history) = self.load_state(&reader)?;
-        drop((reader, receiver));
-        let machine = Machine::load(Box::new(store.clone()), history.clone(), self.features)?;
-        check_content(&machine, offered, of)?;
-        let sender = machine.members().get(catch_up.sender).map(|member| member.peer_address.clone());
-        let sender = sender.ok_or_else(|| {
-            Error::new(ErrorCode::Unavailable, "the sender is not a member in its snapshot")
-        })?;
-        let read = |pieces: &[Piece]| (catch_up.read)(&sender, pieces);
-
-        let (target, hash) = (store.files().cloned().unwrap_or_default(), store.hash());
-        let resumed = self.unfinished_transfer().take().map(|(_, tables)| tables);
-        let empty = self.new_store()?.files().cloned().unwrap_or_default();
-        let mut own = resumed.or(catch_up.own).unwrap_or(empty);
-        if let Err(error) = complete(&mut own, &target, catch_up.free_bytes, read) {
-            *self.unfinished_transfer() = Some((offered.index, own));
-            return Err(self.chunks.take_load_error().map_or(error, Into::into));
-        }
-        store.set_file_tables(own)?;
-        if store.hash() != hash {
-            return Err(Fault("the state differs from the snapshot that was received".to_owned()).into());
-        }
-        let job =
-            SnapshotJob { metadata: offered.clone(), state: store.snapshot(), history: history.clone() };
-        let bytes = self.save(job, false, || {}).map_err(ReplicaDirError::of_saving)?;
-        Ok((store, history, bytes))
-    }
-
     /// The entry of a snapshot whose transfer has failed, and the tables so far.
     pub(super) fn unfinished_transfer(&self) -> std::sync::MutexGuard<'_, Option<(LogIndex, FileTables)>> {
         self.unfinished_transfer.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Makes a received snapshot durable, checks it against the offer, and loads it. Returns its size, too. Without
+/// `catch_up`, the files that it refers to must have been received.
+///
+/// # Errors
+/// If the snapshot is damaged or does not match the offer, or the disk or the sender fails. Another attempt continues with
+/// the values that were read.
+pub fn accept_snapshot(
+    dir: &ReplicaDir,
+    receiver: SnapshotReceiver,
+    offered: &SnapshotMetadata,
+    of: (&str, u32),
+    catch_up: Option<CatchUp<'_>>,
+) -> Result<(MemoryStore, History, u64), ReplicaDirError> {
+    let reader = open_foreign(&receiver)?;
+    let Some(catch_up) = catch_up.filter(|_| !reader.file_ids().is_empty()) else {
+        let file = receiver.finish()?;
+        let loaded = dir.load(&file, offered, of);
+        if loaded.is_err() {
+            dir.snapshots()?.remove(file.id)?;
+        }
+        return loaded.map(|(store, history)| (store, history, file.bytes));
+    };
+    let (mut store, history) = dir.load_state(&reader)?;
+    drop((reader, receiver));
+    let machine = Machine::load(Box::new(store.clone()), history.clone(), dir.features)?;
+    check_content(&machine, offered, of)?;
+    let sender = machine.members().get(catch_up.sender).map(|member| member.peer_address.clone());
+    let sender = sender
+        .ok_or_else(|| Error::new(ErrorCode::Unavailable, "the sender is not a member in its snapshot"))?;
+    let read = |pieces: &[Piece]| (catch_up.read)(&sender, pieces);
+
+    let (target, hash) = (store.files().cloned().unwrap_or_default(), store.hash());
+    let resumed = dir.unfinished_transfer().take().map(|(_, tables)| tables);
+    let empty = dir.new_store()?.files().cloned().unwrap_or_default();
+    let mut own = resumed.or(catch_up.own).unwrap_or(empty);
+    if let Err(error) = complete(&mut own, &target, catch_up.free_bytes, read) {
+        *dir.unfinished_transfer() = Some((offered.index, own));
+        return Err(dir.chunks.take_load_error().map_or(error, Into::into));
+    }
+    store.set_file_tables(own)?;
+    if store.hash() != hash {
+        return Err(Fault("the state differs from the snapshot that was received".to_owned()).into());
+    }
+    let job = SnapshotJob { metadata: offered.clone(), state: store.snapshot(), history: history.clone() };
+    let bytes = dir.save(job, false, || {}).map_err(ReplicaDirError::of_saving)?;
+    Ok((store, history, bytes))
 }
 
 /// Gives the tables the content of `target`.

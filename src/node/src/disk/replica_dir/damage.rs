@@ -10,8 +10,9 @@ use bytes::Bytes;
 use synod_replica::machine::Machine;
 use synod_storage::disk::DiskErrorKind;
 use synod_storage::identity::{Identity, Stage};
+use synod_storage::internal::{Piece, PieceId, newest_despite_files, verify_content};
 use synod_storage::snapshot::{SnapshotError, SnapshotId, SnapshotReader};
-use synod_storage::state::{ChunkId, Fault, Piece, PieceId};
+use synod_storage::state::{ChunkId, Fault};
 use synod_storage::wal::{self, LogChecker};
 use synod_types::{Error, ErrorCode, LogIndex};
 
@@ -45,31 +46,6 @@ impl ReplicaDir {
     /// [`ReplicaDir::open`] unless all snapshots refer to it.
     pub fn chunk_damage(&self) -> Option<Fault> {
         self.chunks.damage()
-    }
-
-    /// Internal: whether [`ReplicaDir::open`] might rebuild a file of these pieces, because a snapshot does not refer to it.
-    #[doc(hidden)]
-    pub fn can_rebuild(&self, pieces: &[Piece]) -> bool {
-        let untried = &self.chunks.damaged_files() - &self.findings().unrebuilt;
-        let files = pieces.iter().filter_map(|piece| Some(piece.location()?.0));
-        let files: BTreeSet<_> = files.filter(|file| untried.contains(file)).collect();
-        let Some(store) = self.snapshots().ok().filter(|_| !files.is_empty()) else { return false };
-        let mut readers = store.list().into_iter().flatten().filter_map(|id| store.reader(id).ok());
-        readers.any(|reader| files.iter().any(|file| reader.file_ids().binary_search(file).is_err()))
-    }
-
-    /// Internal: reads values for another member: each from the first of its copies that is intact. It is empty if none is.
-    #[doc(hidden)]
-    pub fn read_copies(copies: &[Vec<Piece>]) -> Vec<Bytes> {
-        Piece::load_all(copies.iter().filter_map(|copies| copies.first()));
-        let first_intact = |copies: &Vec<Piece>| copies.iter().find_map(|piece| piece.load().ok());
-        copies.iter().map(|copies| first_intact(copies).map(Bytes::from_owner).unwrap_or_default()).collect()
-    }
-
-    /// Internal: the piece whose record is at an offset of a file, if a state or an open snapshot has the file.
-    #[doc(hidden)]
-    pub fn piece_at(&self, (file, offset): (ChunkId, u64), id: PieceId) -> Option<Piece> {
-        self.chunks.piece_at(file, offset, id)
     }
 
     /// The reason why a replica has stopped. A fault of the state is not damage if the disk could not write a file.
@@ -117,7 +93,7 @@ impl ReplicaDir {
             )
         });
         for id in ids {
-            match store.reader(id).and_then(|reader| reader.verify_content(pause)) {
+            match store.reader(id).and_then(|reader| verify_content(&reader, pause)) {
                 Ok(()) => drop(self.findings().snapshots.remove(&id)),
                 // A newer snapshot has replaced it.
                 Err(SnapshotError::Disk(error)) if error.kind == DiskErrorKind::NotFound => {}
@@ -178,7 +154,7 @@ impl ReplicaDir {
     pub(crate) fn rebuild_identity(&self, node: &str, group: &str, partition: u32) -> Option<Identity> {
         let member = wal::owner(&*self.disk, &self.log_dir())?;
         self.check_versions().ok()?;
-        let newest = self.inspect_snapshots().ok()??.newest_despite_files().ok()?;
+        let newest = newest_despite_files(&self.inspect_snapshots().ok()??).ok()?;
         let reader = newest.reader.filter(|_| newest.damaged.is_empty())?;
         let (store, history) = self.load_state(&reader).ok()?;
         let machine = Machine::load(Box::new(store), history, self.features).ok()?;
@@ -192,6 +168,32 @@ impl ReplicaDir {
         let identity = Identity { node, group, partition, member, stage: Stage::HoldsData };
         identity.write(&*self.disk, &self.path).ok()?;
         Some(identity)
+    }
+}
+
+/// Internal methods.
+#[doc(hidden)]
+impl ReplicaDir {
+    /// Whether [`ReplicaDir::open`] might rebuild a file of these pieces, because a snapshot does not refer to it.
+    pub fn can_rebuild(&self, pieces: &[Piece]) -> bool {
+        let untried = &self.chunks.damaged_files() - &self.findings().unrebuilt;
+        let files = pieces.iter().filter_map(|piece| Some(piece.location()?.0));
+        let files: BTreeSet<_> = files.filter(|file| untried.contains(file)).collect();
+        let Some(store) = self.snapshots().ok().filter(|_| !files.is_empty()) else { return false };
+        let mut readers = store.list().into_iter().flatten().filter_map(|id| store.reader(id).ok());
+        readers.any(|reader| files.iter().any(|file| reader.file_ids().binary_search(file).is_err()))
+    }
+
+    /// Reads values for another member: each from the first of its copies that is intact. It is empty if none is.
+    pub fn read_copies(copies: &[Vec<Piece>]) -> Vec<Bytes> {
+        Piece::load_all(copies.iter().filter_map(|copies| copies.first()));
+        let first_intact = |copies: &Vec<Piece>| copies.iter().find_map(|piece| piece.load().ok());
+        copies.iter().map(|copies| first_intact(copies).map(Bytes::from_owner).unwrap_or_default()).collect()
+    }
+
+    /// The piece whose record is at an offset of a file, if a state or an open snapshot has the file.
+    pub fn piece_at(&self, (file, offset): (ChunkId, u64), id: PieceId) -> Option<Piece> {
+        self.chunks.piece_at(file, offset, id)
     }
 }
 

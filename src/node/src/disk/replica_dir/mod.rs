@@ -28,6 +28,7 @@ use synod_replica::machine::{Machine, feature_level_of, migration};
 use synod_replica::{BootstrapConfiguration, Features, History, PersistedState, SnapshotJob, recover};
 use synod_storage::disk::{Disk, DiskError, DiskErrorKind, Operation};
 use synod_storage::identity::{Identity, IdentityError, Stage};
+use synod_storage::internal::newest_despite_files;
 use synod_storage::snapshot::{
     Newest, Progress, SnapshotError, SnapshotFile, SnapshotId, SnapshotMeta, SnapshotReader, SnapshotStore,
 };
@@ -35,9 +36,10 @@ use synod_storage::state::{
     ChunkDir, Fault, FileTables, FileThresholds, MemoryStore, StateSnapshot, StateStore as _,
 };
 use synod_storage::wal::{self, Batch, SnapshotMark, Wal, WalError, WalOptions};
-use synod_types::{Error, ErrorCode, Feature, LogIndex, MemberId, Random};
+use synod_types::internal::Feature;
+use synod_types::{Error, ErrorCode, LogIndex, MemberId, Random};
 
-pub use self::catch_up::CatchUp;
+pub use self::catch_up::{CatchUp, accept_snapshot};
 use self::damage::Findings;
 use crate::disk::log::from_record;
 
@@ -368,7 +370,7 @@ impl ReplicaDir {
         let opened = match self.read(identity, SnapshotStore::newest) {
             Err(_) if !self.findings().snapshots.is_empty() => {
                 self.forget_replica();
-                self.read(identity, SnapshotStore::newest_despite_files)?
+                self.read(identity, newest_despite_files)?
             }
             opened => opened?,
         };
@@ -438,20 +440,13 @@ impl ReplicaDir {
         saved
     }
 
-    /// Internal: sets whether the next snapshots [save space](synod_replica::Replica::is_saving_space).
-    #[doc(hidden)]
-    pub fn set_space_short(&self, is_short: bool) {
-        self.is_space_short.store(is_short, Ordering::Relaxed);
-        self.chunks.set_space_short(is_short);
-    }
-
     /// Removes what a full volume can spare: the older snapshot if the newest is intact, and the values of an unfinished transfer.
     pub(crate) fn free_space(&self) {
         let _saving = self.saving.lock().unwrap_or_else(PoisonError::into_inner);
         *self.unfinished_transfer() = None;
         if let Ok(store) = self.snapshots()
             && store.list().is_ok_and(|ids| ids.len() > 1)
-            && store.newest_despite_files().is_ok_and(|newest| newest.damaged.is_empty())
+            && newest_despite_files(&store).is_ok_and(|newest| newest.damaged.is_empty())
             && let Err(error) = store.prune(1)
         {
             tracing::warn!(%error, "cannot remove the older snapshot");
@@ -567,6 +562,12 @@ impl ReplicaDir {
     fn snapshot_dir(&self) -> PathBuf {
         self.path.join("snapshots")
     }
+}
+
+/// Sets whether the next snapshots [save space](synod_replica::Replica::is_saving_space).
+pub fn set_space_short(dir: &ReplicaDir, is_short: bool) {
+    dir.is_space_short.store(is_short, Ordering::Relaxed);
+    dir.chunks.set_space_short(is_short);
 }
 
 /// A new, random member ID.

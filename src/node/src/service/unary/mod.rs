@@ -51,7 +51,8 @@ use synod_proto::session::v1::{Reply, reply};
 use synod_proto::types::v1::Error as WireError;
 use synod_proto::{ByName as _, EncodedCall};
 use synod_transactions::{locks_of_command, locks_of_query};
-use synod_types::{Error, ErrorCode, Index, PrimitiveKind, Reason};
+use synod_types::internal::Reason;
+use synod_types::{Error, ErrorCode, Index, PrimitiveKind};
 use tokio::time::timeout_at;
 use tonic::server::NamedService;
 use tonic::service::RoutesBuilder;
@@ -161,7 +162,7 @@ macro_rules! service {
         read { $($read:ident: $ReadRequest:ident -> $ReadResponse:ident = $query:ident,)* }
         $($other:tt)*
     ) => {
-        #[synod_proto::service]
+        #[synod_proto::internal::service]
         impl $Service for $crate::service::unary::UnaryService {
             type WatchStream = $crate::service::unary::answers::Answers<WatchResponse>;
             $(type ListStream = $crate::service::unary::answers::Answers<$ListResponse>;)?

@@ -5,7 +5,8 @@ use prost::Message;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::{Command, Create, DeleteResponse, FenceGuard, MoveRequest};
 use synod_storage::state::{Fault, StateStore};
-use synod_types::{Error, ErrorCode, Feature, LogTime, PrimitiveId, PrimitiveKind, SessionId};
+use synod_types::internal::Feature;
+use synod_types::{Error, ErrorCode, LogTime, PrimitiveId, PrimitiveKind, SessionId};
 
 use crate::engine::context::{Context, Environment, Failure, Outcome, View};
 use crate::engine::metered::Metered;

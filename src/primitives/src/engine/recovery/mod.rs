@@ -5,7 +5,8 @@
 //! ones start above the *floor* of the partition, which grows with each recovery.
 
 use synod_storage::state::{Fault, StateRead, StateStore, Table};
-use synod_types::{Feature, PrimitiveId, PrimitiveKind};
+use synod_types::internal::Feature;
+use synod_types::{PrimitiveId, PrimitiveKind};
 
 use crate::engine::apply::expect_no_rejection;
 use crate::engine::context::{Context, Environment, Failure, Outcome, View};

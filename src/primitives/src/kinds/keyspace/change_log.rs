@@ -6,7 +6,7 @@
 
 use prost::encoding::{decode_varint, encode_varint};
 use synod_storage::state::{Blob, Fault, KeyRange, Table};
-use synod_types::Feature;
+use synod_types::internal::Feature;
 
 use super::history::Section;
 use crate::engine::context::{Context, Failure, Outcome, View};

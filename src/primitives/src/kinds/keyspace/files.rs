@@ -2,7 +2,8 @@
 
 use synod_proto::keyspace::v1::TransactRequest;
 use synod_proto::primitive::v1::command::Operation;
-use synod_storage::state::{PieceId, Table};
+use synod_storage::internal::PieceId;
+use synod_storage::state::Table;
 
 use super::budget::Budget;
 use super::history::{self, Section};

@@ -11,7 +11,8 @@ use synod_proto::keyspace::v1::{
     record,
 };
 use synod_storage::state::Blob;
-use synod_types::{Feature, LogTime, Reason};
+use synod_types::LogTime;
+use synod_types::internal::{Feature, Reason};
 
 use super::budget::Budget;
 use super::history;

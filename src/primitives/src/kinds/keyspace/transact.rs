@@ -15,7 +15,7 @@ use synod_proto::etcd::etcdserverpb::{
 };
 use synod_proto::etcd::mvccpb::KeyValue;
 use synod_proto::keyspace::v1::{TransactRequest, TransactResponse};
-use synod_types::{Feature, Reason};
+use synod_types::internal::{Feature, Reason};
 
 use super::budget::Budget;
 use super::interval::Interval;

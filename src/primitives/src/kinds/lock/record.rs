@@ -2,7 +2,8 @@
 
 use synod_proto::lock::v1::Mode;
 use synod_storage::state::Fault;
-use synod_types::{Feature, Fence, Index, LogTime, SessionId};
+use synod_types::internal::Feature;
+use synod_types::{Fence, Index, LogTime, SessionId};
 
 use crate::engine::context::{Context, Environment, Failure, Outcome, View};
 use crate::engine::timers::StoredTimer;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use synod_proto::objects::v1::{AbortRequest, DeleteRequest};
-use synod_storage::state::PieceId;
+use synod_storage::internal::PieceId;
 
 use super::Objects;
 use super::record::{self, Header, Stored, Upload};

@@ -4,7 +4,7 @@
 
 use synod_proto::primitive::v1::options::OfType as Options;
 use synod_proto::queue::v1::event::{DeadLettered, Event as EventKind};
-use synod_types::Feature;
+use synod_types::internal::Feature;
 
 use super::record::{Header, Stored};
 use super::transition::Transition;

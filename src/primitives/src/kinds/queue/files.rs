@@ -6,7 +6,7 @@ use synod_proto::primitive::v1::TransferRequest;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::transfer_request::Step;
 use synod_proto::queue::v1::event::{Discarded, Event as EventKind};
-use synod_storage::state::PieceId;
+use synod_storage::internal::PieceId;
 
 use super::Queue;
 use super::record::{Header, Stored};

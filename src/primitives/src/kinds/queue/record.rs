@@ -3,8 +3,9 @@
 use bytes::Bytes;
 use synod_proto::primitive::v1::DeliveryFailure;
 use synod_proto::queue::v1::Message;
-use synod_storage::state::{Piece, Table};
-use synod_types::Feature;
+use synod_storage::internal::Piece;
+use synod_storage::state::Table;
+use synod_types::internal::Feature;
 
 use crate::engine::context::{Context, Failure, Outcome, View, decode};
 use crate::engine::references::Payloads;

@@ -4,7 +4,8 @@ use synod_proto::primitive::v1::event::Event as AnyEvent;
 use synod_proto::primitive::v1::options::OfType;
 use synod_proto::queue::v1::event::{Cleared, DeadLettered, Delivered, Event as EventKind, Expired, GaveUp};
 use synod_proto::queue::v1::{Event, Message};
-use synod_types::{Feature, LogTime};
+use synod_types::LogTime;
+use synod_types::internal::Feature;
 
 use super::record::{Header, Stored};
 use crate::engine::context::{Context, Failure, Outcome};

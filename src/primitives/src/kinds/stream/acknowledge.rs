@@ -7,7 +7,8 @@ use synod_proto::stream::v1::{
     AcknowledgeRequest, AcknowledgeResponse, Acknowledgment, ExtendRequest, ExtendResponse, RejectRequest,
     RejectResponse,
 };
-use synod_types::{Feature, LogTime};
+use synod_types::LogTime;
+use synod_types::internal::Feature;
 
 use super::record::{Consumer, Receipt};
 use super::transition::Transition;

@@ -6,7 +6,8 @@
 //! Records in the contents: `Delivered`, the pending messages by sequence number; `Removed` and `Retired`, the causes.
 
 use synod_proto::stream::v1::Acknowledgment;
-use synod_types::{Feature, LogTime};
+use synod_types::LogTime;
+use synod_types::internal::Feature;
 
 use super::record::{self, Consumer, Receipt};
 use super::transition::Transition;

@@ -5,7 +5,8 @@ use synod_proto::stream::v1::{
     Acknowledgment, ConsumerOptions, CreateConsumerRequest, CreateConsumerResponse, DeleteConsumerRequest,
     DeleteConsumerResponse, Retention, Start,
 };
-use synod_types::{ErrorCode, Feature, LogTime};
+use synod_types::internal::Feature;
+use synod_types::{ErrorCode, LogTime};
 
 use super::limits::{self, LONGEST_MS, or};
 use super::record::{self, Consumer};

@@ -6,7 +6,8 @@
 use prost::Message as _;
 use synod_proto::stream::v1::Message;
 use synod_storage::state::{Blob, KeyRange, Table};
-use synod_types::{Feature, LogTime};
+use synod_types::LogTime;
+use synod_types::internal::Feature;
 
 use super::record::{self, Stored};
 use crate::engine::context::{Failure, Outcome, View, decode};

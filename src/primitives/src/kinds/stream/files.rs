@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use synod_proto::stream::v1::Message;
 use synod_proto::stream::v1::event::{Event as EventKind, Removed};
-use synod_storage::state::{PieceId, Table};
+use synod_storage::internal::PieceId;
+use synod_storage::state::Table;
 
 use super::record::{Header, Stored};
 use super::transition::Transition;

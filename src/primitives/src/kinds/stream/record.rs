@@ -5,7 +5,8 @@ use std::ops::Range;
 use bytes::Bytes;
 use synod_proto::stream::v1::{self as wire, ConsumerOptions, Message};
 use synod_storage::state::{KeyRange, Table};
-use synod_types::{Feature, LogTime};
+use synod_types::LogTime;
+use synod_types::internal::Feature;
 
 use super::envelope;
 use crate::engine::context::{Outcome, View, decode};

@@ -7,7 +7,8 @@ use synod_proto::primitive::v1::DeliveryFailure;
 use synod_proto::stream::v1::{
     Delivery, ListFailedRequest, ListFailedResponse, RedriveRequest, RedriveResponse,
 };
-use synod_types::{ErrorCode, Feature};
+use synod_types::ErrorCode;
+use synod_types::internal::Feature;
 
 use super::record::{Consumer, Header, Receipt};
 use super::transition::Transition;

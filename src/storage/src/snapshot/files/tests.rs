@@ -6,6 +6,7 @@ use synod_types::{LogIndex, Term};
 
 use super::*;
 use crate::disk::{Disk as _, DiskErrorKind, Operation, SimDisk};
+use crate::internal::newest_despite_files;
 use crate::snapshot::{Progress, SnapshotFile, SnapshotMeta};
 use crate::state::{FileThresholds, KeyRange, MemoryStore, StateRead as _, StateStore as _, Table};
 
@@ -204,7 +205,7 @@ fn damaged_or_missing_file_disqualifies_only_the_snapshots_that_refer_to_it() {
         assert!(replica.chunks.damage().is_some());
         drop(state);
         replica.chunks.reset();
-        assert_eq!(replica.snapshots.newest_despite_files().unwrap().reader.unwrap().meta().id, id(2));
+        assert_eq!(newest_despite_files(&replica.snapshots).unwrap().reader.unwrap().meta().id, id(2));
         let newest = replica.snapshots.newest().unwrap();
         assert_eq!((newest.reader.unwrap().meta().id, newest.damaged.len()), (id(1), 1));
         assert_eq!(replica.chunks.damage(), None);

@@ -122,46 +122,9 @@ impl ChunkDir {
         files.suspects.iter().find(|(id, _)| files.is_in_state(id)).map(|(_, fault)| fault.clone())
     }
 
-    /// Internal: all files of the state with [damage](ChunkDir::damage).
-    #[doc(hidden)]
-    pub fn damaged_files(&self) -> BTreeSet<ChunkId> {
-        let files = self.files();
-        files.suspects.keys().filter(|id| files.is_in_state(id)).copied().collect()
-    }
-
     /// Reads and checks all files of the state, to find [damage](ChunkDir::damage). Calls `pause` with the size of each.
     pub fn check(&self, pause: &mut dyn FnMut(u64)) {
         self.check_from(0, pause);
-    }
-
-    /// Internal: as [`ChunkDir::check`], beginning at the file that a number selects. With a random one, checks that are
-    /// interrupted still cover all files.
-    #[doc(hidden)]
-    pub fn check_from(&self, start: u64, pause: &mut dyn FnMut(u64)) {
-        let mut ids: Vec<_> = self.files().used.keys().copied().collect();
-        let first = start.checked_rem(ids.len() as u64).and_then(|first| usize::try_from(first).ok());
-        ids.rotate_left(first.unwrap_or(0));
-        for id in ids.into_iter().filter(|id| self.files().is_in_state(id)) {
-            match self.read(id) {
-                Ok(Some(_)) => {}
-                Ok(None) => drop(self.damaged(id)),
-                Err(error) => drop(self.unreadable(id, &error)),
-            }
-            pause(id.bytes);
-        }
-    }
-
-    /// Internal: the piece whose record is at an offset of a file, if the file is in use.
-    #[doc(hidden)]
-    pub fn piece_at(self: &Arc<Self>, file: ChunkId, offset: u64, id: PieceId) -> Option<Piece> {
-        self.update(file, |file| file.handles += 1)?;
-        Some(Piece::in_file(id, ChunkFile::counted(self.clone(), file), offset))
-    }
-
-    /// Internal: sets whether snapshots must save space, and refer to all files instead of copying small states.
-    #[doc(hidden)]
-    pub fn set_space_short(&self, is_short: bool) {
-        self.files().is_space_short = is_short;
     }
 
     /// The size of all files up to which a snapshot copies them.
@@ -351,5 +314,42 @@ impl ChunkDir {
     fn note(&self, id: ChunkId, fault: Fault) -> Fault {
         self.files().suspects.entry(id).or_insert_with(|| fault.clone());
         fault
+    }
+}
+
+/// Internal methods.
+#[doc(hidden)]
+impl ChunkDir {
+    /// All files of the state with [damage](ChunkDir::damage).
+    pub fn damaged_files(&self) -> BTreeSet<ChunkId> {
+        let files = self.files();
+        files.suspects.keys().filter(|id| files.is_in_state(id)).copied().collect()
+    }
+
+    /// As [`ChunkDir::check`], beginning at the file that a number selects. With a random one, checks that are
+    /// interrupted still cover all files.
+    pub fn check_from(&self, start: u64, pause: &mut dyn FnMut(u64)) {
+        let mut ids: Vec<_> = self.files().used.keys().copied().collect();
+        let first = start.checked_rem(ids.len() as u64).and_then(|first| usize::try_from(first).ok());
+        ids.rotate_left(first.unwrap_or(0));
+        for id in ids.into_iter().filter(|id| self.files().is_in_state(id)) {
+            match self.read(id) {
+                Ok(Some(_)) => {}
+                Ok(None) => drop(self.damaged(id)),
+                Err(error) => drop(self.unreadable(id, &error)),
+            }
+            pause(id.bytes);
+        }
+    }
+
+    /// The piece whose record is at an offset of a file, if the file is in use.
+    pub fn piece_at(self: &Arc<Self>, file: ChunkId, offset: u64, id: PieceId) -> Option<Piece> {
+        self.update(file, |file| file.handles += 1)?;
+        Some(Piece::in_file(id, ChunkFile::counted(self.clone(), file), offset))
+    }
+
+    /// Sets whether snapshots must save space, and refer to all files instead of copying small states.
+    pub fn set_space_short(&self, is_short: bool) {
+        self.files().is_space_short = is_short;
     }
 }

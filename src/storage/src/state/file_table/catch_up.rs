@@ -9,12 +9,13 @@ use super::stored::FileTables;
 use crate::disk;
 use crate::state::{Fault, KeyRange, Piece};
 
+/// Internal methods.
+#[doc(hidden)]
 impl FileTables {
-    /// Internal: removes the pairs that `target` does not have.
+    /// Removes the pairs that `target` does not have.
     ///
     /// # Errors
     /// [`Fault`] if the index is damaged.
-    #[doc(hidden)]
     pub fn keep_common(&mut self, target: &Self) -> Result<(), Fault> {
         for (own, target) in self.all().map(Clone::clone).into_iter().zip(target.all()) {
             for (key, place) in own.index.ascending(KeyRange::all()) {
@@ -26,18 +27,16 @@ impl FileTables {
         Ok(())
     }
 
-    /// Internal: the pieces of `target` whose keys these tables do not have.
-    #[doc(hidden)]
+    /// The pieces of `target` whose keys these tables do not have.
     pub fn lacking(&self, target: &Self) -> impl Iterator<Item = Result<Piece, Fault>> + use<> {
         let tables = self.all().map(Clone::clone).into_iter().zip(target.all().map(Clone::clone));
         tables.flat_map(|(own, target)| target.into_pieces(move |key, _| own.index.get(key).is_none()))
     }
 
-    /// Internal: adds a piece. If it is not in memory, it counts as damaged until it is repaired.
+    /// Adds a piece. If it is not in memory, it counts as damaged until it is repaired.
     ///
     /// # Errors
     /// [`Fault`] if the value cannot be written.
-    #[doc(hidden)]
     pub fn add(&mut self, piece: &Piece) -> Result<(), Fault> {
         let (id, table) = (piece.id(), self.get_mut(piece.id().table));
         if let Some(value) = piece.value() {
@@ -49,12 +48,11 @@ impl FileTables {
             .map(drop)
     }
 
-    /// Internal: removes all other files of the directory, although earlier states and snapshots still refer to them. Only for
+    /// Removes all other files of the directory, although earlier states and snapshots still refer to them. Only for
     /// the values that a committed state no longer has, if their space is needed to reach that state.
     ///
     /// # Errors
     /// Disk errors.
-    #[doc(hidden)]
     pub fn remove_other_files(&self) -> disk::Result<()> {
         let segments = self.all().into_iter().flat_map(|table| table.segments.all());
         let kept: BTreeSet<_> = segments.filter_map(|(_, segment)| Some(segment.file()?.id())).collect();

@@ -12,7 +12,7 @@ mod catch_up;
 mod index;
 mod page;
 mod place;
-mod repair;
+pub(crate) mod repair;
 mod segments;
 pub(crate) mod stored;
 
@@ -51,8 +51,7 @@ impl Totals {
     }
 }
 
-/// Internal: a value that was replaced or removed. It can be put back without access to its file.
-#[doc(hidden)]
+/// A value that was replaced or removed. It can be put back without access to its file.
 pub struct Replaced {
     place: Encoded,
     /// The segment of the value and its position, unless the value was in the index.

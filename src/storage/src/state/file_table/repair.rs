@@ -3,17 +3,28 @@
 
 use super::place::Place;
 use super::stored::FileTables;
-use crate::state::{Fault, FileUsage, Piece};
+use crate::state::{Fault, Piece};
 
+/// The space of the tables with files, in bytes. It differs between replicas.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct FileUsage {
+    /// All segments, including the records that were removed.
+    pub stored_bytes: u64,
+    /// The part of it that can be in memory. Snapshots copy it.
+    pub recent_bytes: u64,
+    /// The part of [`StateRead::bytes`] that is in these segments.
+    pub archived_bytes: u64,
+}
+
+/// Internal methods.
+#[doc(hidden)]
 impl FileTables {
-    /// Internal: whether a read can access the disk.
-    #[doc(hidden)]
+    /// Whether a read can access the disk.
     pub fn has_files(&self) -> bool {
         self.dir().is_some_and(crate::state::ChunkDir::has_files)
     }
 
-    /// Internal: the space of the segments.
-    #[doc(hidden)]
+    /// The space of the segments.
     pub fn usage(&self) -> FileUsage {
         let sum = |of: fn([u64; 3]) -> u64| self.all().iter().map(|table| of(table.segments.sizes())).sum();
         let [_, _, archived_bytes] = self.archive.segments.sizes();
@@ -24,26 +35,23 @@ impl FileTables {
         }
     }
 
-    /// Internal: moves the values of one sparse segment, which can read its file. Returns whether there was one.
+    /// Moves the values of one sparse segment, which can read its file. Returns whether there was one.
     ///
     /// # Errors
     /// [`Fault`] if the values cannot be written.
-    #[doc(hidden)]
     pub fn reclaim(&mut self, is_space_short: bool) -> Result<bool, Fault> {
         Ok(self.payloads.reclaim(is_space_short)?
             || self.chunks.reclaim(is_space_short)?
             || self.archive.reclaim(is_space_short)?)
     }
 
-    /// Internal: whether a file of a state in this directory is known to be damaged.
-    #[doc(hidden)]
+    /// Whether a file of a state in this directory is known to be damaged.
     pub fn has_damage(&self) -> bool {
         self.dir().is_some_and(|dir| dir.damage().is_some())
     }
 
-    /// Internal: all values in the files that are known to be damaged. Most of them can be intact. The iterator passes the
+    /// All values in the files that are known to be damaged. Most of them can be intact. The iterator passes the
     /// whole index of a table with such a file, so use it on another thread.
-    #[doc(hidden)]
     pub fn suspects(&self) -> impl Iterator<Item = Piece> + Send + use<> {
         let tables = self.all().map(Clone::clone).into_iter().filter_map(|table| {
             let segments = Some(table.segments.suspects()).filter(|segments| !segments.is_empty())?;
@@ -57,11 +65,10 @@ impl FileTables {
         tables.flatten().filter_map(Result::ok)
     }
 
-    /// Internal: writes a piece again that is in memory now, if this state has it in a damaged file. Returns whether it has.
+    /// Writes a piece again that is in memory now, if this state has it in a damaged file. Returns whether it has.
     ///
     /// # Errors
     /// [`Fault`] if the value cannot be written.
-    #[doc(hidden)]
     pub fn rewrite(&mut self, piece: &Piece) -> Result<bool, Fault> {
         let (id, table) = (piece.id(), self.get_mut(piece.id().table));
         let is_needed = table.piece(&id.key)?.is_some_and(|own| own.id() == id && own.is_suspect());

@@ -46,30 +46,6 @@ impl FileTables {
         Self { dir, chunks, archive, payloads, writes: 0 }
     }
 
-    /// Internal: sets a value of a table with files, or removes the key. Does not read the previous value.
-    ///
-    /// # Errors
-    /// [`Fault`] if the value cannot be written.
-    #[doc(hidden)]
-    pub fn replace(
-        &mut self,
-        table: Table,
-        key: &[u8],
-        value: Option<&[u8]>,
-    ) -> Result<Option<Replaced>, Fault> {
-        self.writes += 1;
-        self.get_mut(table).replace(key, value)
-    }
-
-    /// Internal: undoes a [`FileTables::replace`] with its result, after all later ones. Accesses no file.
-    ///
-    /// # Errors
-    /// [`Fault`] if the memory is damaged.
-    #[doc(hidden)]
-    pub fn restore(&mut self, table: Table, key: &[u8], replaced: Option<Replaced>) -> Result<(), Fault> {
-        self.get_mut(table).restore(key, replaced)
-    }
-
     pub(super) fn dir(&self) -> Option<&ChunkDir> {
         self.dir.as_deref()
     }
@@ -120,6 +96,32 @@ impl FileTables {
         let is_kept = |file: &ChunkFile| file.is_suspect() && !file.is_temporary();
         (bytes > dir.copied_bytes() || files.iter().any(is_kept))
             .then(|| (files, Box::new(tables.into_iter().flatten()) as Records))
+    }
+}
+
+/// Internal methods.
+#[doc(hidden)]
+impl FileTables {
+    /// Sets a value of a table with files, or removes the key. Does not read the previous value.
+    ///
+    /// # Errors
+    /// [`Fault`] if the value cannot be written.
+    pub fn replace(
+        &mut self,
+        table: Table,
+        key: &[u8],
+        value: Option<&[u8]>,
+    ) -> Result<Option<Replaced>, Fault> {
+        self.writes += 1;
+        self.get_mut(table).replace(key, value)
+    }
+
+    /// Undoes a [`FileTables::replace`] with its result, after all later ones. Accesses no file.
+    ///
+    /// # Errors
+    /// [`Fault`] if the memory is damaged.
+    pub fn restore(&mut self, table: Table, key: &[u8], replaced: Option<Replaced>) -> Result<(), Fault> {
+        self.get_mut(table).restore(key, replaced)
     }
 }
 

@@ -5,6 +5,7 @@ use proptest::prelude::*;
 use super::crash::{End, Run, Step, end, make_flaky, step};
 use super::*;
 use crate::disk::{DiskErrorKind, Operation};
+use crate::internal::{Journal, JournalSizes};
 
 const JOURNAL: &str = "/journal";
 const LOGS: usize = 3;

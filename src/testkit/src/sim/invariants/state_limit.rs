@@ -10,7 +10,8 @@ use synod_proto::primitive::v1::Command;
 use synod_proto::primitive::v1::command::Operation;
 use synod_replica::machine::{Machine, Outcome};
 use synod_storage::state::{Fault, KeyRange, MemoryStore, StateRead, StateStore as _, Table};
-use synod_types::{Error, Index, Limits, PrimitiveKind, Reason, Sequence, SessionId};
+use synod_types::internal::Reason;
+use synod_types::{Error, Index, Limits, PrimitiveKind, Sequence, SessionId};
 
 use super::super::committed_log::Committed;
 use super::{Check, Violation};

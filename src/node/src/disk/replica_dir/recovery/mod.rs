@@ -8,6 +8,7 @@ use synod_protocol::Membership;
 use synod_replica::SnapshotJob;
 use synod_replica::machine::Machine;
 use synod_storage::identity::{Identity, Stage};
+use synod_storage::internal::newest_despite_files;
 use synod_types::{Error, ErrorCode, Random};
 
 use super::{Opened, ReplicaDir, ReplicaDirError, metadata_of, new_member_id};
@@ -63,7 +64,7 @@ impl ReplicaDir {
         }
         let gone =
             || Error::new(ErrorCode::Corrupt, "the snapshot for the recovery of the partition is missing");
-        let reader = self.snapshots()?.newest_despite_files()?.reader.ok_or_else(gone)?;
+        let reader = newest_despite_files(&*self.snapshots()?)?.reader.ok_or_else(gone)?;
         let (store, history) = self.load_state(&reader)?;
         let machine = Machine::load(Box::new(store), history, self.features)?;
         let metadata = metadata_of(&machine);

@@ -31,7 +31,7 @@ use crate::service::status;
 
 type Reply<A> = Result<Response<A>, Status>;
 
-#[synod_proto::service]
+#[synod_proto::internal::service]
 impl Group for UnaryService {
     type BatchStream = Answers<BatchResponse>;
     type CombineStream = Answers<CombineResponse>;

@@ -251,7 +251,7 @@ fn ready_group_reports_a_filling_volume_and_lost_data() {
 
     for node in &mut observed.observation.nodes {
         let Replica::Running(running) = &mut node.replica else { panic!("{node:?}") };
-        running.problem = format!("{}: the object is lost", synod_types::CANNOT_APPLY);
+        running.problem = format!("{}: the object is lost", synod_types::internal::CANNOT_APPLY);
     }
     let status = status_of(&group("{partitions: 1}"), &objects(true), &observed, &settled);
     assert_eq!((status_and_reason(&status, "Ready").as_str(), status.ready_members), ("False DataLost", 0));

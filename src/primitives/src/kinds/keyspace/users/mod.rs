@@ -13,7 +13,7 @@ mod tests;
 
 use bytes::Bytes;
 use synod_proto::etcd::authpb::Permission;
-use synod_types::Reason;
+use synod_types::internal::Reason;
 
 pub(super) use self::change::set_token_key;
 pub(super) use self::permissions::Access;

@@ -1,0 +1,6 @@
+//! Items for the other crates of Synod. They can change in any release.
+
+pub use crate::config::Hosting;
+pub use crate::disk::replica_dir::{CatchUp, accept_snapshot, set_space_short};
+pub use crate::memory::responses::PagedResponse;
+pub use crate::service::{WholeRevisions, read_whole_revisions};

@@ -1,0 +1,5 @@
+//! Items for the other crates of Synod. They can change in any release.
+
+pub use synod_service_macro::service;
+
+pub use crate::corked::Corked;

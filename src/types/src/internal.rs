@@ -1,0 +1,6 @@
+//! Items for the other crates of Synod. They can change in any release.
+
+pub use crate::feature::Feature;
+pub use crate::invalid_field::{InvalidField, OutOfRange};
+pub use crate::reason::{CANNOT_APPLY, Reason};
+pub use crate::time::next_multiple;
