@@ -7,8 +7,8 @@ use synod_proto::log::v1::{Proposal, RaiseFeatureLevel};
 use synod_protocol::{Change, Protocol, Rejected, Role, Status};
 use synod_types::{Error, ErrorCode, FeatureLevel, LogIndex, MemberId, Monotonic, Quorums};
 
-use crate::Effect;
 use crate::event::{Admin, Options};
+use crate::internal::Effect;
 use crate::leader::not_leader;
 use crate::machine::{Machine, check_member};
 use crate::snapshots::Snapshots;

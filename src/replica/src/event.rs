@@ -5,15 +5,19 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_primitives::{ScanChunks, UnfinishedTransaction};
+use synod_proto::log::v1::proposal;
 use synod_proto::session::v1::{Request, reply};
 use synod_proto::types::v1::Member;
 use synod_protocol::{Configuration, Message, Persist, Role, SnapshotMetadata, Token};
+use synod_storage::internal::{Piece, PieceId};
 use synod_storage::state::{StateSnapshot, StateStore};
 use synod_types::{Error, FeatureLevel, Index, Limits, LogIndex, MemberId, Position, Term};
 
 use crate::Features;
 use crate::access::Caller;
-use crate::machine::History;
+use crate::machine::{AppliedEntry, History};
+use crate::neighbors::Neighbors;
+use crate::repair::RepairReport;
 
 /// Identifies a client connection: a session stream or a unary call. Chosen by the driver and never reused.
 pub type ClientId = u64;
@@ -162,6 +166,32 @@ pub enum Input {
     DiskFailed(Error),
     /// A durable file is damaged or missing. The replica replaces it from its state.
     Damaged(DamagedFile),
+    /// The wall clock, in milliseconds since 1970. Without wall clocks, log time stops while no replica runs.
+    WallClock(u64),
+    /// The free space of the volume, beyond the next segments of the log. If the log and a snapshot could need all of it, a leader
+    /// rejects writes that add data. So the partition can still be emptied.
+    FreeBytes(u64),
+    /// The other replicas of a node in a set.
+    Neighbors(Neighbors),
+    /// Whether the volume of another member is full, according to its latest message.
+    PeerVolumeFull(MemberId, bool),
+    /// A client can name primitives by the IDs of release `cd5f0c6`. Must precede its requests. These IDs can collide, so admit
+    /// only a client that is not authenticated and can access everything.
+    LegacyClient(ClientId),
+    /// Whether a backup needs [`Effect::Applied`] from now on.
+    RecordEntries(bool),
+    /// As `Admin`, for a request that is a proposal for the log.
+    Propose(u64, proposal::Body),
+    /// As `Admin`, for a request to discard the next lost pieces.
+    DiscardLost(u64),
+    /// The pieces of the last [`Effect::LoadPayloads`] were loaded, as far as possible.
+    PayloadsLoaded,
+    /// A round of repair has these pieces of damaged files in memory. The replica writes them again.
+    Rewrite(Vec<Piece>),
+    /// A round of repair has ended. Do not report it if a restart can still rebuild the pieces.
+    Repaired(RepairReport),
+    /// Another member cannot apply this entry, and has asked for these pieces. If one is gone, a leader sends it a snapshot.
+    PeerBlocked(MemberId, LogIndex, Vec<PieceId>),
 }
 
 /// A kind of file that a running replica can replace.
@@ -194,7 +224,18 @@ pub enum Effect {
     /// Send the newest snapshot and this message to a member, then report `SnapshotSent`.
     SendSnapshot(MemberId, Message),
     /// Write a snapshot, then report `SnapshotSaved`.
-    SaveSnapshot(SnapshotJob),
+    SaveSnapshot {
+        /// The snapshot.
+        job: SnapshotJob,
+        /// Whether the snapshot must refer to all files, and replace all earlier snapshots.
+        saves_space: bool,
+    },
+    /// [Load](Piece::load_all) the payloads that replies wait for on another thread, then report `PayloadsLoaded`. It is the last
+    /// effect of a flush, and only one load is in progress at a time.
+    LoadPayloads(Vec<Piece>),
+    /// Pass these applied entries to the backup. It is the first effect of a flush, so the backup has every entry that a reply
+    /// reflects. If a snapshot has replaced the state, their indexes have a gap.
+    Applied(Vec<AppliedEntry>),
     /// A durable snapshot covers the log up to this entry, which has this term: remove the log up to it.
     TruncateLog(LogIndex, Term),
     /// Reply to a client.

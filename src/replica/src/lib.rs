@@ -13,10 +13,39 @@
 //! A replica owns no socket, file, clock, thread or random number generator. The server (threads, tonic, disk) and the
 //! simulator (one thread, a seed) therefore run the same code.
 //!
-//! A driver calls [`Replica::handle`] for each input, then [`Replica::flush`], and carries out the [`Effect`]s in
-//! order. It calls [`Replica::flush`] again no later than [`Replica::deadline`].
+//! # The contract of a driver
 //!
-//! Invariants:
+//! The server and the simulator drive the `Replica` of the module `internal`, which can change in any release. [`Replica`],
+//! [`Input`] and [`Effect`] adapt it for drivers that were written against a release.
+//!
+//! Only `handle`, `flush_writes` and `flush` change a replica. In each step, a driver does the following:
+//!
+//! 1. It reports its measurements to `handle`: `WallClock`, `FreeBytes` and `Neighbors`. Each is optional, and holds until the next
+//!    report.
+//! 2. It calls `handle` for each input that has arrived.
+//! 3. It can call `flush_writes` and carry out those effects, so that the disk of a follower starts early.
+//! 4. It calls `flush`, and carries out the effects in order.
+//! 5. It begins the next step when an input arrives, and no later than `deadline`.
+//!
+//! | effect | input that reports its end |
+//! |---|---|
+//! | `Persist` | `Persisted`, or `DiskFailed` |
+//! | `SaveSnapshot` | `SnapshotSaved` |
+//! | `SendSnapshot` | `SnapshotSent` |
+//! | `LoadPayloads` | `PayloadsLoaded` |
+//! | `Reply` | `RepliesSent` |
+//! | `Deliver` | `EventsSent` |
+//!
+//! All other methods only read. Three of them describe a state that the driver must act on:
+//!
+//! - While `needs_repair` is true, it runs rounds of repair at its own pace. Any thread that reads a file can find damage, so this is
+//!   not the effect of a step. A round begins with `damage`, and reports `Rewrite` and `Repaired`. The drivers of the other members
+//!   answer it from `copies`, and report `PeerBlocked`.
+//! - It sends `is_volume_full` with each message. The receiving driver reports `PeerVolumeFull`.
+//! - With a primary and backups, it passes `proposed_configuration` to the register, and reports `Configured`.
+//!
+//! # Invariants
+//!
 //! - The reply to a write is returned only after the write is committed and applied here.
 //! - A linearizable read sees every write that was acknowledged before the read arrived.
 //! - A session never ends before its timeout has passed since the last answered keep-alive.
@@ -36,6 +65,7 @@ mod legacy;
 pub mod machine;
 mod neighbors;
 mod reads;
+mod released;
 mod repair;
 mod replica;
 mod snapshots;
@@ -47,9 +77,11 @@ mod tests;
 
 pub use access::Caller;
 pub use buffers::buffer_bytes;
-pub use event::{Admin, ClientId, DamagedFile, Effect, Input, Options, SnapshotJob, Tag};
+pub use event::{Admin, ClientId, DamagedFile, Options, SnapshotJob, Tag};
 pub use machine::feature_level::{FIRST_LEVEL, Features};
 pub use machine::{BootstrapConfiguration, Configuration, History};
 pub use reads::reply_budget::{SMALL_BYTES as SMALL_REPLY_BYTES, payload_bytes};
-pub use replica::{Replica, Status};
+#[allow(deprecated)]
+pub use released::{Effect, Input, Replica};
+pub use replica::Status;
 pub use snapshots::recovery::{PersistedState, Recovered, recover};

@@ -50,7 +50,8 @@ pub trait RepairHost {
     /// Asks another member for pieces. `blocked` is the entry that needs them, or 0. `None` if it does not answer.
     fn ask(&mut self, member: &Member, pieces: &[Piece], blocked: LogIndex) -> Option<Copies>;
 
-    /// Passes pieces to [`Replica::rewrite`](crate::Replica::rewrite). Returns false if the replica has stopped.
+    /// Reports [`Rewrite`](crate::internal::Input::Rewrite), and waits until the replica has processed it. Returns false if the replica
+    /// has stopped.
     fn rewrite(&mut self, pieces: Vec<Piece>) -> bool;
 }
 
@@ -66,7 +67,7 @@ pub struct Damage {
 }
 
 /// The result of a round.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct RepairReport {
     /// How many damaged pieces another member has sent.
     pub repaired: u64,

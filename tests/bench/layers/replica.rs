@@ -12,10 +12,10 @@ use synod_proto::types::v1::Member;
 use synod_protocol::Role;
 use synod_protocol::Start;
 use synod_protocol::raft::{self, Raft};
+use synod_replica::internal::{Effect, Input, Replica};
 use synod_replica::machine::Machine;
 use synod_replica::{
-    BootstrapConfiguration, ClientId, Configuration, Effect, Features, History, Input, Options, Replica,
-    payload_bytes,
+    BootstrapConfiguration, ClientId, Configuration, Features, History, Options, payload_bytes,
 };
 use synod_storage::state::MemoryStore;
 use synod_types::{Limits, LogTime, MemberId, Monotonic, PartitionId, PrimitiveId, PrimitiveKind, SlotTable};
@@ -129,7 +129,7 @@ impl Partition {
                 let bytes = events.iter().map(Bytes::len).sum();
                 self.replica.handle(self.now, Input::EventsSent(client, bytes));
             }
-            Effect::SaveSnapshot(job) => {
+            Effect::SaveSnapshot { job, .. } => {
                 let saved = Input::SnapshotSaved(job.metadata, Ok(TAIL_REPLIES));
                 self.replica.handle(self.now, saved);
             }

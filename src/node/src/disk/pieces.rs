@@ -6,7 +6,7 @@ use std::time::Duration;
 use synod_primitives::internal::{piece_from_wire, piece_to_wire};
 use synod_proto::peer::v1::peer_client::PeerClient;
 use synod_proto::peer::v1::{Message, ReadPiecesRequest, ReadPiecesResponse, WantedPiece};
-use synod_replica::internal::{Copies, PIECES_BYTES_MAX};
+use synod_replica::internal::{Copies, Input, PIECES_BYTES_MAX};
 use synod_storage::internal::Piece;
 use synod_storage::state::ChunkId;
 use synod_types::{Error, ErrorCode, LogIndex, MemberId};
@@ -14,6 +14,7 @@ use tonic::transport::Channel;
 
 use crate::disk::replica_dir::ReplicaDir;
 use crate::disk::snapshots::{blocking, file_ids};
+use crate::host::driver::Mail;
 use crate::host::handle::{ReplicaHandle, ReplicaStatus};
 use crate::host::{Host, group_hash};
 use crate::net::dialer::reason;
@@ -132,9 +133,11 @@ pub(crate) async fn serve(
     let ids: Vec<_> =
         ids.into_iter().zip(&values).filter(|(_, value)| value.is_empty()).map(|(id, _)| id).collect();
     let (from, blocked) = (MemberId(message.from), LogIndex(request.blocked_log_index));
-    let (copies, applied) = running
-        .with(move |replica| (replica.copies(&ids, from, blocked), replica.machine().applied().log_index))
-        .await?;
+    if blocked != LogIndex(0) {
+        running.send(Mail::Input(Input::PeerBlocked(from, blocked, ids.clone())));
+    }
+    let (copies, applied) =
+        running.inspect(move |replica| (replica.copies(&ids), replica.machine().applied().log_index)).await?;
     let found = blocking(move || ReplicaDir::read_copies(&copies)).await?;
     values.iter_mut().filter(|value| value.is_empty()).zip(found).for_each(|(value, found)| *value = found);
     Ok(ReadPiecesResponse { values, applied_log_index: applied.get() })

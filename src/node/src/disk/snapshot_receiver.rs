@@ -13,7 +13,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use synod_proto::peer::v1::{Message, OfferFilesRequest, SnapshotChunk};
 use synod_protocol::{Message as ReplicaMessage, SnapshotMetadata};
-use synod_replica::{Input, wire};
+use synod_replica::internal::Input;
+use synod_replica::wire;
 use synod_storage::internal::Piece;
 use synod_storage::snapshot::{SnapshotError, SnapshotId, SnapshotReceiver};
 use synod_storage::state::ChunkId;
@@ -148,7 +149,7 @@ fn install(
 ) -> Result<(), Error> {
     let own = match handle.status() {
         ReplicaStatus::Running(running) => {
-            host.wait_for(async move { running.with(|it| it.machine().store().files().cloned()).await })
+            host.wait_for(async move { running.inspect(|it| it.machine().store().files().cloned()).await })
         }
         _ => None,
     };

@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 
 use synod_proto::peer::v1::{Message, OfferFilesRequest, SnapshotChunk};
 use synod_protocol::SnapshotMetadata;
-use synod_replica::{DamagedFile, Input, SnapshotJob, wire};
+use synod_replica::internal::Input;
+use synod_replica::{DamagedFile, SnapshotJob, wire};
 use synod_storage::snapshot::{SnapshotId, SnapshotReader};
 use synod_storage::state::ChunkId;
 use synod_types::{Error, ErrorCode, MemberId};

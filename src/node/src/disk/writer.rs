@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use synod_proto::admin::v1::VolumeStatus;
 use synod_protocol::Token;
-use synod_replica::Input;
+use synod_replica::internal::Input;
 use synod_storage::internal::Invitation;
 use synod_storage::wal::{Wal, WalError};
 

@@ -9,7 +9,9 @@ use synod_backup::{Checkpoint, Settings, Status, Uploader};
 use synod_proto::admin::v1::{BackupStatus, CreateBackupResponse, ExportBackupResponse};
 use synod_proto::session::v1::{KeepAlive, Request, reply, request};
 use synod_protocol::{Leadership, Role};
-use synod_replica::{ClientId, Input, Replica, Tag};
+use synod_replica::internal::{Input, Replica};
+use synod_replica::machine::AppliedEntry;
+use synod_replica::{ClientId, Tag};
 use synod_types::{Clock as _, Error, ErrorCode, LogIndex, Monotonic, Term};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
@@ -78,7 +80,7 @@ impl Backups {
         replica: &mut Replica,
         inbox: Arc<Inbox<Mail>>,
     ) -> Result<Self, Error> {
-        replica.record_entries(backup.is_some());
+        replica.handle(SystemClock.now(), Input::RecordEntries(backup.is_some()));
         let mut continuous = None;
         if let Some((settings, metrics)) = backup {
             continuous =
@@ -97,13 +99,10 @@ impl Backups {
     /// Queues the entries that the last flush has applied. `arrivals` has the last index and the time of each write to the log.
     pub(super) fn queue_applied(
         &mut self,
-        replica: &mut Replica,
+        entries: Vec<AppliedEntry>,
+        replica: &Replica,
         arrivals: &VecDeque<(LogIndex, Monotonic)>,
     ) {
-        let entries = replica.take_recorded();
-        if entries.is_empty() {
-            return;
-        }
         let (Leadership { role, term, .. }, now, wall_ms) =
             (replica.leadership(), SystemClock.now(), SystemClock.wall_ms());
         for entry in entries {
@@ -188,7 +187,7 @@ impl Backups {
         let export = Uploader::export(replica.machine(), source(self.inbox.clone()), send)?;
         export.wake();
         self.exports.push(export);
-        replica.record_entries(true);
+        replica.handle(SystemClock.now(), Input::RecordEntries(true));
         Ok(messages)
     }
 
@@ -208,7 +207,10 @@ impl Backups {
             metrics.observe(status);
         }
         self.exports.retain(|export| !export.has_ended());
-        replica.record_entries(self.continuous.is_some() || !self.exports.is_empty());
+        replica.handle(
+            SystemClock.now(),
+            Input::RecordEntries(self.continuous.is_some() || !self.exports.is_empty()),
+        );
     }
 }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use synod_proto::types::v1::{Member, MemberRole};
-use synod_replica::Replica;
+use synod_replica::internal::Replica;
 use synod_types::{ErrorCode, MemberId};
 
 use super::Host;

@@ -4,8 +4,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use synod_replica::Replica;
-use synod_replica::internal::Neighbors;
+use synod_replica::internal::{Neighbors, Replica};
 
 /// One part in this number of the volume is divided evenly, so that a full partition does not stop a small one.
 const GUARANTEED_SHARE: u64 = 8;

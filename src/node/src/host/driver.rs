@@ -13,10 +13,9 @@ use synod_proto::log::v1::proposal;
 use synod_proto::session::v1::{Delivery, Reply, Request, reply};
 use synod_proto::types::v1::{Member, MemberRole};
 use synod_protocol::{Leadership, Message, Persist};
-use synod_replica::internal::memory_share;
-use synod_replica::{ClientId, DamagedFile, Effect, Input, Replica, Status, Tag, wire};
+use synod_replica::internal::{Effect, Input, Replica, memory_share};
+use synod_replica::{ClientId, DamagedFile, Status, Tag, wire};
 use synod_storage::internal::Piece;
-use synod_storage::state::Fault;
 use synod_types::internal::Feature;
 use synod_types::{
     Clock as _, Error, ErrorCode, Index, LogIndex, MemberId, Monotonic, REDUCE_STATE, StatePressure,
@@ -59,8 +58,6 @@ pub(crate) enum Mail {
     Message(Message, Sender),
     /// A new client, the outbox for its replies, and where it is, for the audit log.
     Connect(ClientId, Outbox, Option<Source>),
-    /// A new client can use the primitive IDs of release `cd5f0c6`.
-    AdmitLegacy(ClientId),
     /// Requests of a client, their size in bytes, and the time of their arrival.
     Requests(ClientId, Vec<Request>, usize, Monotonic),
     /// The trace IDs of the last requests of a client.
@@ -71,8 +68,6 @@ pub(crate) enum Mail {
     PeerLost(Address),
     /// A request for the current status.
     Status(oneshot::Sender<Status>),
-    /// A request for the timeout of a session in milliseconds.
-    SessionTimeout(synod_types::SessionId, oneshot::Sender<Result<Option<u64>, Fault>>),
     /// A request that concerns the backup.
     Backup(BackupMail),
     /// A request from an operator.
@@ -83,8 +78,8 @@ pub(crate) enum Mail {
     DiscardLost(oneshot::Sender<Result<u64, Error>>),
     /// An offer of the leadership to a member. The answer is [`ErrorCode::Conflict`] if clients would notice the transfer.
     HandOver(MemberId, oneshot::Sender<Result<u64, Error>>),
-    /// Work that needs the core.
-    With(Box<dyn FnOnce(&mut Replica) + Send>),
+    /// A short read of the core. Only an input can change it.
+    Inspect(Box<dyn FnOnce(&Replica) + Send>),
 }
 
 /// What a node adds to the messages of its replicas.
@@ -278,13 +273,14 @@ struct Worker {
 impl Worker {
     fn step(&mut self, mail: &mut Vec<Mail>) {
         let begin = SystemClock.now();
-        self.replica.set_wall_clock(begin, SystemClock.wall_ms());
+        self.replica.handle(begin, Input::WallClock(SystemClock.wall_ms()));
         if let Some(share) = &mut self.share {
             let (segment_bytes, total_bytes) = self.writer.reserved_and_total_bytes();
             share.report(&self.replica, segment_bytes, total_bytes);
-            self.replica.set_neighbors(share.neighbors());
+            self.replica.handle(begin, Input::Neighbors(share.neighbors()));
         }
-        self.replica.set_free_bytes(self.writer.free_bytes().saturating_sub(self.claimed_bytes()));
+        let free_bytes = self.writer.free_bytes().saturating_sub(self.claimed_bytes());
+        self.replica.handle(begin, Input::FreeBytes(free_bytes));
         self.context.metrics.step_started(mail.len());
         self.slow.step_started(begin);
         mail.drain(..).for_each(|item| self.process(item));
@@ -293,9 +289,7 @@ impl Worker {
         self.is_executing.store(true, Ordering::Relaxed);
         let effects = self.replica.flush(SystemClock.now());
         self.is_executing.store(false, Ordering::Relaxed);
-        self.backups.queue_applied(&mut self.replica, &self.unapplied);
         self.carry_out(effects);
-        self.load_payloads();
         let now = (self.replica.has_caught_up(), self.replica.needs_repair());
         let before = {
             let summary = self.summary.borrow();
@@ -328,13 +322,12 @@ impl Worker {
                 self.clients.insert(client, outbox);
                 self.audit.connected(client, source);
             }
-            Mail::AdmitLegacy(client) => self.replica.admit_legacy_client(client),
             Mail::Message(message, Sender { address, is_volume_full }) => {
                 self.note_unknown_sender(message.from, address);
                 if self.leader_heard.0 == Some(message.from) {
                     self.leader_heard.1 = now;
                 }
-                self.replica.set_volume_full(message.from, is_volume_full);
+                self.replica.handle(now, Input::PeerVolumeFull(message.from, is_volume_full));
                 self.replica.handle(now, Input::Message(message));
             }
             // The core would keep reads and watches of a client that is gone.
@@ -368,46 +361,25 @@ impl Worker {
             }
             // The receiver can be gone if it did not wait.
             Mail::Status(answer) => drop(answer.send(self.replica.status())),
-            Mail::SessionTimeout(id, to) => drop(to.send(self.replica.machine().session_timeout_ms(id))),
             Mail::Backup(mail) => self.backups.process(mail, &mut self.replica),
-            Mail::Admin(admin, answer) => {
-                self.administer(answer, |replica, request| replica.handle(now, Input::Admin(request, admin)))
-            }
-            Mail::Propose(body, answer) => {
-                self.administer(answer, |replica, request| replica.propose_for_admin(request, body))
-            }
-            Mail::DiscardLost(answer) => self.administer(answer, Replica::discard_lost),
+            Mail::Admin(admin, answer) => self.administer(answer, |request| Input::Admin(request, admin)),
+            Mail::Propose(body, answer) => self.administer(answer, |request| Input::Propose(request, body)),
+            Mail::DiscardLost(answer) => self.administer(answer, Input::DiscardLost),
             Mail::HandOver(to, answer) if can_lead(&self.replica, to) && !self.backups.is_exporting() => {
                 self.process(Mail::Admin(synod_replica::Admin::Transfer(Some(to)), answer));
             }
             Mail::HandOver(_, answer) => {
                 drop(answer.send(Err(Error::new(ErrorCode::Conflict, "a transfer would disturb clients"))));
             }
-            Mail::With(work) => work(&mut self.replica),
+            Mail::Inspect(read) => read(&self.replica),
         }
     }
 
     /// Starts a request of an operator under a new number.
-    fn administer(
-        &mut self,
-        answer: oneshot::Sender<Result<u64, Error>>,
-        start: impl FnOnce(&mut Replica, u64),
-    ) {
+    fn administer(&mut self, answer: oneshot::Sender<Result<u64, Error>>, input: impl FnOnce(u64) -> Input) {
         self.last_admin += 1;
         self.admin.insert(self.last_admin, answer);
-        start(&mut self.replica, self.last_admin);
-    }
-
-    /// Reads the payloads that replies wait for, on another thread.
-    fn load_payloads(&mut self) {
-        let (pieces, inbox) = (self.replica.take_payloads(), &self.inbox);
-        if !pieces.is_empty() {
-            let inbox = inbox.clone();
-            self.context.runtime.spawn_blocking(move || {
-                Piece::load_all(&pieces);
-                inbox.push(Mail::With(Box::new(Replica::payloads_loaded)));
-            });
-        }
+        self.replica.handle(SystemClock.now(), input(self.last_admin));
     }
 
     /// Keeps the address of a sender that is not a known member. It can be a leader that this lagging replica must
@@ -489,8 +461,16 @@ impl Worker {
             Effect::TruncateLog(index, term) => self.write(Write::Truncate(index, term)),
             Effect::Send(to, message) => self.send(to, message),
             Effect::SendSnapshot(to, message) => self.send_snapshot(to, message),
-            Effect::SaveSnapshot(job) => {
-                set_space_short(&self.context.dir, self.replica.is_saving_space());
+            Effect::Applied(entries) => self.backups.queue_applied(entries, &self.replica, &self.unapplied),
+            Effect::LoadPayloads(pieces) => {
+                let inbox = self.inbox.clone();
+                self.context.runtime.spawn_blocking(move || {
+                    Piece::load_all(&pieces);
+                    inbox.push(Mail::Input(Input::PayloadsLoaded));
+                });
+            }
+            Effect::SaveSnapshot { job, saves_space } => {
+                set_space_short(&self.context.dir, saves_space);
                 snapshots::save(self.context.clone(), self.inbox.clone(), job);
             }
             Effect::Scan { client, tag, index, chunks } => {

@@ -5,7 +5,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use prost::Message as _;
 use synod_proto::session::v1::{InChosenSession, Request, in_chosen_session, request};
 use synod_protocol::{Leadership, Message, Role};
-use synod_replica::{ClientId, Replica};
+use synod_replica::ClientId;
+use synod_replica::internal::Replica;
 use synod_storage::identity::Identity;
 use synod_types::internal::Reason;
 use synod_types::{Clock as _, Error, ErrorCode, LogIndex, MemberId, SlotTable};
@@ -246,16 +247,16 @@ impl Running {
         self.driver.inbox.push(mail)
     }
 
-    /// Runs short work on the core, between two of its steps.
+    /// Runs a short read of the core, after it has processed the mail that was sent before.
     ///
     /// # Errors
     /// [`ErrorCode::Unavailable`] if the replica has stopped.
-    pub(crate) async fn with<T: Send + 'static>(
+    pub(crate) async fn inspect<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&mut Replica) -> T + Send + 'static,
+        read: impl FnOnce(&Replica) -> T + Send + 'static,
     ) -> Result<T, Error> {
         let (answer, answered) = oneshot::channel();
-        self.send(Mail::With(Box::new(|replica| drop(answer.send(work(replica))))));
+        self.send(Mail::Inspect(Box::new(|replica| drop(answer.send(read(replica))))));
         answered.await.map_err(|_| Error::new(ErrorCode::Unavailable, "the replica does not respond"))
     }
 

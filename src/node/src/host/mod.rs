@@ -32,7 +32,8 @@ use std::sync::{Arc, MutexGuard, OnceLock, PoisonError, RwLock};
 
 use synod_proto::admin::v1::StoredReplica;
 use synod_protocol::{Protocol, Start};
-use synod_replica::{BootstrapConfiguration, ClientId, Replica};
+use synod_replica::internal::Replica;
+use synod_replica::{BootstrapConfiguration, ClientId};
 use synod_storage::disk::Disk;
 use synod_storage::identity::{Identity, Stage};
 use synod_types::{

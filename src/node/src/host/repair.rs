@@ -8,8 +8,7 @@ use std::time::{Duration, Instant};
 use synod_proto::admin::v1::DiscardLostResponse;
 use synod_proto::types::v1::Member;
 use synod_protocol::Role;
-use synod_replica::Replica;
-use synod_replica::internal::{Copies, RepairHost, RepairReport};
+use synod_replica::internal::{Copies, Input, RepairHost, RepairReport, Replica};
 use synod_storage::internal::Piece;
 use synod_types::{Error, ErrorCode, LogIndex, MemberId};
 
@@ -43,9 +42,15 @@ struct Round<'a> {
 }
 
 impl Round<'_> {
-    fn with<T: Send + 'static>(&self, work: impl FnOnce(&mut Replica) -> T + Send + 'static) -> Option<T> {
+    fn inspect<T: Send + 'static>(&self, read: impl FnOnce(&Replica) -> T + Send + 'static) -> Option<T> {
         let running = self.running.clone();
-        self.host.wait_for(async move { running.with(work).await })?.ok()
+        self.host.wait_for(async move { running.inspect(read).await })?.ok()
+    }
+
+    /// Passes an input to the replica, and waits until it is processed. So a round has only one batch in memory.
+    fn report(&self, input: Input) -> Option<()> {
+        self.running.send(Mail::Input(input));
+        self.inspect(|_| ())
     }
 }
 
@@ -70,7 +75,7 @@ impl RepairHost for Round<'_> {
     }
 
     fn rewrite(&mut self, pieces: Vec<Piece>) -> bool {
-        self.with(move |replica| replica.rewrite(&pieces)).is_some()
+        self.report(Input::Rewrite(pieces)).is_some()
     }
 }
 
@@ -111,19 +116,15 @@ impl Host {
             report.as_ref().is_some_and(|report| report.unrepaired.is_empty() || report.ahead.is_some());
         *next =
             (!is_complete).then(|| Instant::now() + (PAUSE + begin.elapsed() * PAUSE_FACTOR).min(PAUSE_MAX));
-        report.map(|report| report.undecided.clone()).ok_or_else(|| {
+        report.map(|report| report.undecided).ok_or_else(|| {
             Error::new(ErrorCode::Unavailable, "the replica is rebuilding its files: try again")
         })
     }
 
-    fn round(
-        self: &Arc<Self>,
-        handle: &Arc<ReplicaHandle>,
-        running: &Arc<Running>,
-    ) -> Option<Arc<RepairReport>> {
+    fn round(self: &Arc<Self>, handle: &Arc<ReplicaHandle>, running: &Arc<Running>) -> Option<RepairReport> {
         let mut round = Round { host: self, handle, running, readers: BTreeMap::new() };
-        let (damage, known) = round.with(|replica| (replica.damage(), replica.damaged_pieces()))?;
-        let report = Arc::new(damage.repair(&mut round));
+        let (damage, known) = round.inspect(|replica| (replica.damage(), replica.damaged_pieces()))?;
+        let report = damage.repair(&mut round);
         if report.repaired > 0 {
             tracing::warn!(
                 replica = handle.name(),
@@ -138,8 +139,7 @@ impl Host {
             let (values, error) = (report.unrepaired.len(), first.damage());
             tracing::error!(replica = handle.name(), values, %error, "no other replica has sent a copy of damaged values");
         }
-        let finished = report.clone();
-        round.with(move |replica| replica.repaired(&finished)).map(|()| report)
+        round.report(Input::Repaired(report.clone())).map(|()| report)
     }
 
     /// Discards the data that the leader on this node has found damaged, and of which no member has a copy.
@@ -165,15 +165,15 @@ impl Host {
             );
             return Err(Error::new(ErrorCode::Unavailable, message));
         }
-        let lost = |replica: &mut Replica| DiscardLostResponse {
+        let lost = |replica: &Replica| DiscardLostResponse {
             lost: replica.lost_pieces().take(NAMES_MAX).map(|(_, name)| name.clone()).collect(),
             count: replica.lost_pieces().count() as u64,
         };
-        let found = running.with(lost).await?;
+        let found = running.inspect(lost).await?;
         // Each command discards at least one.
         for _ in 0..if is_dry_run { 0 } else { found.count } {
             ask(&running, Mail::DiscardLost).await?;
-            if running.with(|replica| replica.lost_pieces().next().is_none()).await? {
+            if running.inspect(|replica| replica.lost_pieces().next().is_none()).await? {
                 break;
             }
         }

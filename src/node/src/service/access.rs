@@ -23,6 +23,7 @@ use bytes::Bytes;
 use synod_grants::CLOCK_SKEW;
 use synod_proto::GRANT_METADATA;
 use synod_replica as replica;
+use synod_replica::internal::Input;
 use synod_types::{AccessLevel, Error, ErrorCode};
 use tokio::time::Instant;
 use tonic::codegen::http;
@@ -345,7 +346,7 @@ impl Caller {
     /// Tells a replica which user a client is. Must precede the requests of the client.
     pub(crate) fn introduce(&self, client: replica::ClientId, running: &Running) {
         if let Self::Granted(grant) = self {
-            running.send(Mail::Input(replica::Input::Caller(client, grant.user.clone())));
+            running.send(Mail::Input(Input::Caller(client, grant.user.clone())));
         }
     }
 

@@ -20,9 +20,10 @@ use synod_proto::admin::v1::{
 use synod_proto::log::v1::proposal::Body;
 use synod_proto::types::v1::{Limits as WireLimits, MemberRole};
 use synod_protocol as protocol;
+use synod_replica::internal::Input;
 use synod_replica::machine::check_member;
 use synod_replica::{
-    Admin as Command, BootstrapConfiguration, Configuration, FIRST_LEVEL, Input, Status as CoreStatus,
+    Admin as Command, BootstrapConfiguration, Configuration, FIRST_LEVEL, Status as CoreStatus,
 };
 use synod_types::{
     Error, ErrorCode, FeatureLevel, Limits, LogIndex, LogTime, MemberId, PartitionId, SlotTable, Term,
@@ -357,7 +358,7 @@ async fn describe(handle: &ReplicaHandle) -> Replica {
         ReplicaStatus::Failed(member, error) => failed(handle, base, member, &error),
         ReplicaStatus::Running(running) => {
             let of_running = base.clone();
-            match running.with(|core| inspect(core, of_running)).await {
+            match running.inspect(|core| inspect(core, of_running)).await {
                 Ok(mut replica) => {
                     // A full disk can also prevent its own snapshot, but this is why the replica does not catch up.
                     if let Some(error) = handle.receive_error(LogIndex(replica.applied_log_index)) {
@@ -376,7 +377,7 @@ async fn describe(handle: &ReplicaHandle) -> Replica {
 }
 
 /// Adds all that the core of a running replica knows to `base`.
-fn inspect(core: &synod_replica::Replica, base: Replica) -> Replica {
+fn inspect(core: &synod_replica::internal::Replica, base: Replica) -> Replica {
     let status = core.status();
     let message_bytes =
         synod_primitives::internal::message_limit(core.machine().store()).ok().flatten().unwrap_or_default();

@@ -97,9 +97,9 @@ impl Primitives {
     /// The timeout of a session, if the replica on this node is running and knows the session.
     pub async fn session_timeout(&self, partition: u32, session: u64) -> Option<Duration> {
         let running = self.0.running(self.client().ok()?.group(), partition).ok()?;
-        let (answer, answered) = oneshot::channel();
-        running.send(Mail::SessionTimeout(SessionId(session), answer));
-        answered.await.ok()?.ok()?.map(Duration::from_millis)
+        let timeout_ms =
+            running.inspect(move |replica| replica.machine().session_timeout_ms(SessionId(session)));
+        timeout_ms.await.ok()?.ok()?.map(Duration::from_millis)
     }
 
     /// Whether the node is shutting down: new calls fail.

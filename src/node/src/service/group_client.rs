@@ -565,7 +565,7 @@ impl Local {
         let events = outgoing.deliveries.iter().flat_map(|delivery| &delivery.events);
         let bytes: usize = events.map(|event| event.len()).sum();
         if bytes > 0 {
-            self.running.send(Mail::Input(synod_replica::Input::EventsSent(self.client, bytes)));
+            self.running.send(Mail::Input(synod_replica::internal::Input::EventsSent(self.client, bytes)));
         }
         Ok(outgoing)
     }

@@ -13,8 +13,9 @@ use synod_proto::session::v1::{
     ClientFrame, Close, CloseRequest, CloseResponse, Hello, KeepAlive, KeepAliveRequest, KeepAliveResponse,
     Open, OpenRequest, OpenResponse, Reply, ServerFrame, reply, request,
 };
+use synod_replica::internal::Input;
 use synod_replica::machine::check_client_name;
-use synod_replica::{ClientId, Input, SMALL_REPLY_BYTES, Tag, payload_bytes};
+use synod_replica::{ClientId, SMALL_REPLY_BYTES, Tag, payload_bytes};
 use synod_types::{Error, ErrorCode};
 use tokio::sync::Notify;
 use tonic::{Request, Response, Status, Streaming};
@@ -101,7 +102,7 @@ impl SessionService {
         let replies = ReplyStream::new(receiver, connection.clone());
         caller.introduce(connection.client, &connection.replica);
         if can_be_legacy {
-            connection.replica.send(Mail::AdmitLegacy(connection.client));
+            connection.replica.send(Mail::Input(Input::LegacyClient(connection.client)));
         }
         let authenticator = self.authenticator.clone();
         tokio::spawn(async move {

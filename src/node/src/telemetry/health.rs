@@ -13,8 +13,9 @@ use prometheus_client::registry::Registry;
 use rustix::time::{ClockId, clock_gettime};
 use synod_proto::admin::v1::VolumeStatus;
 use synod_protocol::Role;
+use synod_replica::Status;
+use synod_replica::internal::Replica;
 use synod_replica::machine::Machine;
-use synod_replica::{Replica, Status};
 use synod_types::Quorums;
 
 use super::backlogs::{self, Backlogs, Named};

@@ -12,7 +12,8 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Registry, Unit};
 use synod_protocol::Role;
-use synod_replica::{Replica, Status};
+use synod_replica::Status;
+use synod_replica::internal::Replica;
 use synod_types::ErrorCode;
 
 use super::backup::BackupFamilies;

@@ -6,12 +6,11 @@ use synod_primitives::internal::Completed;
 use synod_proto::session::v1::{Opened, reply};
 use synod_proto::types::v1::Error as WireError;
 use synod_protocol::{EntryKind, Role, SnapshotMetadata};
-use synod_storage::internal::Piece;
 use synod_storage::state::{Fault, StateStore};
 use synod_types::{Error, ErrorCode, Monotonic};
 
 use crate::event::Effect;
-use crate::machine::{AppliedEntry, History, Machine, Outcome, Step, Wait};
+use crate::machine::{History, Machine, Outcome, Step, Wait};
 use crate::replica::Replica;
 use crate::writes::answers::Unread;
 use crate::writes::proposals::Waiter;
@@ -40,16 +39,6 @@ impl Replica {
             self.fail(error);
         }
         std::mem::take(&mut self.effects)
-    }
-
-    /// Starts or ends recording the applied entries for a backup. While it is on, take them after each flush.
-    pub fn record_entries(&mut self, is_on: bool) {
-        self.recorded = is_on.then(|| self.recorded.take().unwrap_or_default());
-    }
-
-    /// The entries that were applied since the last call. If a snapshot has replaced the state, their indexes have a gap.
-    pub fn take_recorded(&mut self) -> Vec<AppliedEntry> {
-        self.recorded.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
     fn record(&mut self, entry: &synod_protocol::Entry, data: &Bytes, steps: Vec<TransactionStep>) {
@@ -179,7 +168,7 @@ impl Replica {
             Some(Wait::Payloads(references)) => {
                 let is_in_files = references.pieces().any(|piece| piece.value().is_none());
                 let unread = Unread { waiter, outcome, references, since: self.now };
-                if !(is_in_files && self.answers.is_read_elsewhere) {
+                if !is_in_files || self.answers.reads_inline {
                     return self.answer_with_payloads(unread);
                 }
                 self.answers.queued.push_back(unread);
@@ -188,17 +177,13 @@ impl Replica {
         Ok(())
     }
 
-    /// Internal: the payloads that replies wait for. The driver [loads](Piece::load_all) them on another thread, and then calls
-    /// [`Replica::payloads_loaded`]. Call it after each flush. Until the first call, the replica reads them itself.
-    #[doc(hidden)]
-    pub fn take_payloads(&mut self) -> Vec<Piece> {
-        self.answers.is_read_elsewhere = true;
-        self.answers.begin_reading()
+    /// Lets each flush read the payloads of its replies, for a driver that does not know [`Effect::LoadPayloads`].
+    pub(crate) const fn read_payloads_inline(&mut self) {
+        self.answers.reads_inline = true;
     }
 
-    /// Internal: the pieces of the last [`Replica::take_payloads`] were loaded, as far as possible.
-    #[doc(hidden)]
-    pub fn payloads_loaded(&mut self) {
+    /// Answers the writes whose payloads the driver has loaded.
+    pub(super) fn payloads_loaded(&mut self) {
         if let Err(fault) = std::mem::take(&mut self.answers.reading)
             .into_iter()
             .try_for_each(|it| self.answer_with_payloads(it))

@@ -67,15 +67,13 @@ impl Repairs {
 }
 
 impl Replica {
-    /// Internal: whether a round of repair has work. Cheap.
-    #[doc(hidden)]
+    /// Whether a round of repair has work. Cheap.
     pub fn needs_repair(&self) -> bool {
         let has_damage = self.machine.store().files().is_some_and(FileTables::has_damage);
         !self.failed && (has_damage || self.repairs.retry_at.is_some() || self.repairs.unrepaired > 0)
     }
 
-    /// Internal: the work for a round of repair. Pass its result to [`Replica::repaired`].
-    #[doc(hidden)]
+    /// The work for a round of repair. Report its result as [`Repaired`](crate::internal::Input::Repaired).
     pub fn damage(&self) -> Damage {
         let referenced = self.machine.history().pieces().chain(self.answers.pieces());
         let referenced: Vec<_> = referenced.filter(|piece| piece.is_suspect()).cloned().collect();
@@ -92,9 +90,8 @@ impl Replica {
         self.repairs.blocked.as_ref().and(self.deferred.front()).map(|entry| entry.index)
     }
 
-    /// Internal: writes pieces of damaged files again, and continues what has waited for them.
-    #[doc(hidden)]
-    pub fn rewrite(&mut self, pieces: &[Piece]) {
+    /// Writes pieces of damaged files again, and continues what has waited for them.
+    pub(super) fn rewrite(&mut self, pieces: &[Piece]) {
         let Some(files) = self.machine.files_mut() else { return };
         match pieces.iter().try_fold(false, |any, piece| files.rewrite(piece).map(|is_new| any || is_new)) {
             Ok(true) => self.snapshots.make_repair_durable(),
@@ -104,9 +101,8 @@ impl Replica {
         self.repairs.retry_at = self.repairs.retry_at.map(|_| self.now);
     }
 
-    /// Internal: ends a round of repair. Do not call it if a restart can still rebuild the pieces.
-    #[doc(hidden)]
-    pub fn repaired(&mut self, report: &RepairReport) {
+    /// Ends a round of repair.
+    pub(super) fn repaired(&mut self, report: &RepairReport) {
         self.repairs.unrepaired = report.unrepaired.len();
         report.unrepaired.iter().for_each(Piece::accept_loss);
         if let Some(ahead) = report.ahead.filter(|_| self.repairs.blocked.is_some()) {
@@ -135,14 +131,12 @@ impl Replica {
         self.repairs.lost.extend(faults.into_iter().zip(new.into_iter().zip(names)));
     }
 
-    /// Internal: the number of damaged pieces that the last round could not repair.
-    #[doc(hidden)]
+    /// The number of damaged pieces that the last round could not repair.
     pub const fn damaged_pieces(&self) -> usize {
         self.repairs.unrepaired
     }
 
-    /// Internal: the pieces of the state of which no member has a copy, with their names.
-    #[doc(hidden)]
+    /// The pieces of the state of which no member has a copy, with their names.
     pub fn lost_pieces(&self) -> impl Iterator<Item = &(PieceId, String)> {
         self.repairs.lost.values().filter(|(id, _)| self.machine.has_piece(id))
     }
@@ -158,20 +152,18 @@ impl Replica {
         ))
     }
 
-    /// Internal: why this replica applies no entries at present.
-    #[doc(hidden)]
+    /// Why this replica applies no entries at present.
     pub fn blocked(&self) -> Option<Error> {
         let (fault, _) = self.repairs.blocked.as_ref()?;
         let cause = self.repairs.loss(fault).unwrap_or_else(|| fault.clone().into());
         Some(cause.context(CANNOT_APPLY))
     }
 
-    /// Internal: discards the next lost pieces. The answer is an [`Effect::AdminReply`].
+    /// Discards the next lost pieces. The answer is an [`Effect::AdminReply`].
     ///
     /// If an entry needs one of them, no later one could do that. The leader then changes its own state. The other members cannot
     /// apply that entry either, so they get this state as a snapshot.
-    #[doc(hidden)]
-    pub fn discard_lost(&mut self, request: u64) {
+    pub(super) fn discard_lost(&mut self, request: u64) {
         let lost = self.lost_pieces().map(|(id, _)| id.clone());
         if self.check_not_stuck().is_ok() || self.protocol.leadership().role != Role::Leader {
             let (mut pieces, mut bytes) = (Vec::new(), 0);
@@ -192,11 +184,8 @@ impl Replica {
         discarded.unwrap_or_else(|error| self.fail(error));
     }
 
-    /// Internal: the copies that this replica has of each piece, for another member. They can be damaged.
-    ///
-    /// If the member cannot apply the entry `blocked` and a piece is gone here, a leader that has applied it sends a snapshot.
-    #[doc(hidden)]
-    pub fn copies(&mut self, ids: &[PieceId], member: MemberId, blocked: LogIndex) -> Vec<Vec<Piece>> {
+    /// The copies that this replica has of each piece, for another member. They can be damaged.
+    pub fn copies(&self, ids: &[PieceId]) -> Vec<Vec<Piece>> {
         let store = self.machine.store();
         let stored =
             |id: &PieceId| store.piece(id.table, &id.key).ok().flatten().filter(|own| own.id() == id);
@@ -208,14 +197,18 @@ impl Replica {
             .iter_mut()
             .zip(ids)
             .for_each(|(copies, id)| copies.extend(referenced.get(id).copied().cloned()));
-        let is_ahead = blocked != LogIndex(0) && self.machine.applied().log_index >= blocked;
+        copies
+    }
+
+    /// Sends a snapshot to a member that cannot apply the entry `blocked`, if this leader has applied it and a piece is gone here.
+    pub(super) fn unblock(&mut self, member: MemberId, blocked: LogIndex, ids: &[PieceId]) {
+        let is_ahead = self.machine.applied().log_index >= blocked;
         if is_ahead
             && self.leading.is_some()
-            && copies.iter().any(|copies| copies.iter().all(Piece::is_suspect))
+            && self.copies(ids).iter().any(|copies| copies.iter().all(Piece::is_suspect))
         {
             self.replace_state_of(member, blocked);
         }
-        copies
     }
 
     /// Sends a snapshot that includes an entry, or takes one for the next request. The protocol has no part in this.

@@ -46,7 +46,7 @@ const NO_DEADLINE: Duration = Duration::from_secs(3_600);
 /// Maximum size of the entries that wait for their commit.
 const PROPOSED_BYTES_MAX: usize = 64 << 20;
 
-/// One replica of a partition.
+/// One replica of a partition. The [crate] describes how to drive it.
 pub struct Replica {
     member: MemberId,
     options: Options,
@@ -92,7 +92,7 @@ pub struct Replica {
     /// The snapshots that have arrived since the last flush. The protocol can accept any of them.
     received: Vec<ReceivedSnapshot>,
     checks: StateChecks,
-    /// The applied entries that a backup has not taken yet. `None` without a backup.
+    /// The entries that this flush has applied. `None` without a backup.
     recorded: Option<Vec<AppliedEntry>>,
     failed: bool,
 }
@@ -196,10 +196,12 @@ impl Replica {
     /// Processes one input. The next [`Replica::flush`] returns the resulting effects.
     pub fn handle(&mut self, now: Monotonic, input: Input) {
         self.advance_time(now);
-        if self.failed {
-            return self.reject(input);
-        }
         match input {
+            Input::WallClock(wall_ms) => self.wall_clocks.set_own(Reading { wall_ms, at: now }),
+            Input::FreeBytes(bytes) => self.set_free_bytes(bytes),
+            Input::Neighbors(neighbors) => self.set_neighbors(neighbors),
+            // The node sizes its buffers and reserves by all of its replicas, so a stopped one still takes the reports above.
+            input if self.failed => self.reject(input),
             Input::Tick => {}
             Input::Message(message) => self.step(message),
             Input::Configured(configuration) => self.protocol.configured(self.now, &configuration),
@@ -240,26 +242,21 @@ impl Replica {
             }
             Input::DiskFailed(error) => self.fail(error),
             Input::Damaged(file) => self.snapshots.replace(file),
+            Input::PeerVolumeFull(member, is_full) => self.set_volume_full(member, is_full),
+            Input::LegacyClient(client) => self.legacy.admit(client),
+            Input::RecordEntries(is_on) => self.recorded = is_on.then(Vec::new),
+            Input::Propose(request, body) => self.propose_for_admin(request, body),
+            Input::DiscardLost(request) => self.discard_lost(request),
+            Input::PayloadsLoaded => self.payloads_loaded(),
+            Input::Rewrite(pieces) => self.rewrite(&pieces),
+            Input::Repaired(report) => self.repaired(&report),
+            Input::PeerBlocked(member, entry, pieces) => self.unblock(member, entry, &pieces),
         }
     }
 
-    /// Internal: as [`Input::Admin`], for a request that is a proposal for the log.
-    #[doc(hidden)]
-    pub fn propose_for_admin(&mut self, request: u64, body: synod_proto::log::v1::proposal::Body) {
-        let started = if self.failed { Err(stopped()) } else { self.administration().propose(request, body) };
+    fn propose_for_admin(&mut self, request: u64, body: synod_proto::log::v1::proposal::Body) {
+        let started = self.administration().propose(request, body);
         self.effects.extend(started.err().map(|error| Effect::AdminReply(request, Err(error))));
-    }
-
-    /// Reports what the wall clock shows at `now`, in milliseconds since 1970. Call it before each step. Without wall clocks,
-    /// log time stops while no replica runs.
-    pub fn set_wall_clock(&mut self, now: Monotonic, wall_ms: u64) {
-        self.wall_clocks.set_own(Reading { wall_ms, at: now });
-    }
-
-    /// Lets a client name primitives by the IDs of release `cd5f0c6`. Must precede its requests. These IDs can collide, so
-    /// admit only a client that is not authenticated and can access everything.
-    pub fn admit_legacy_client(&mut self, client: ClientId) {
-        self.legacy.admit(client);
     }
 
     /// The application and the name of the primitive that a client names by this ID, if it exists.
@@ -272,7 +269,9 @@ impl Replica {
         let error = stopped();
         match input {
             Input::Request(client, request) => self.reject_request(client, request.tag, &error),
-            Input::Admin(request, _) => self.effects.push(Effect::AdminReply(request, Err(error))),
+            Input::Admin(request, _) | Input::Propose(request, _) | Input::DiscardLost(request) => {
+                self.effects.push(Effect::AdminReply(request, Err(error)))
+            }
             _ => {}
         }
     }
@@ -286,6 +285,12 @@ impl Replica {
                 self.retry_files().and_then(|()| self.apply_deferred()).and_then(|()| self.run())
         {
             self.fail(error);
+        }
+        if let Some(entries) = self.recorded.as_mut().filter(|entries| !entries.is_empty()) {
+            self.effects.insert(0, Effect::Applied(std::mem::take(entries)));
+        }
+        if let Some(pieces) = self.answers.begin_reading() {
+            self.effects.push(Effect::LoadPayloads(pieces));
         }
         std::mem::take(&mut self.effects)
     }
@@ -339,8 +344,7 @@ impl Replica {
         self.protocol.leadership()
     }
 
-    /// Internal: whether a transfer of the leadership is in progress. Cheap.
-    #[doc(hidden)]
+    /// Whether a transfer of the leadership is in progress. Cheap.
     pub const fn is_transferring_leadership(&self) -> bool {
         self.requests.is_transferring()
     }
@@ -399,7 +403,6 @@ impl Replica {
     }
 
     /// The latest time that a call has reported.
-    #[cfg(test)]
     pub(crate) const fn now(&self) -> Monotonic {
         self.now
     }
@@ -441,8 +444,10 @@ impl Replica {
     }
 
     fn advance_time(&mut self, now: Monotonic) {
-        self.now = self.now.max(now);
-        self.clock.advance(self.now);
+        if now > self.now {
+            self.now = now;
+            self.clock.advance(now);
+        }
     }
 
     fn step(&mut self, message: Message) {

@@ -58,43 +58,29 @@ pub(super) fn neighbor_bytes(machine: &Machine) -> u64 {
 }
 
 impl Replica {
-    /// Reports the free space of the volume, beyond the next segments of the log. If the log and a snapshot could need all of it,
-    /// this leader rejects writes that add data. So the partition can still be emptied.
-    pub const fn set_free_bytes(&mut self, bytes: u64) {
+    pub(crate) const fn set_free_bytes(&mut self, bytes: u64) {
         self.snapshots.volume.set_free_bytes(bytes);
     }
 
-    /// Internal: reports the other replicas of a node in a set.
-    #[doc(hidden)]
-    pub fn set_neighbors(&mut self, neighbors: Neighbors) {
+    pub(super) fn set_neighbors(&mut self, neighbors: Neighbors) {
         if std::mem::replace(&mut self.machine.neighbors, neighbors).replicas != neighbors.replicas {
             self.options = neighbors.divide(&self.undivided_options);
         }
     }
 
-    /// Internal: reports whether the volume of another member is full.
-    #[doc(hidden)]
-    pub fn set_volume_full(&mut self, member: MemberId, is_full: bool) {
+    pub(super) fn set_volume_full(&mut self, member: MemberId, is_full: bool) {
         self.snapshots.volume.set_full(member, is_full && self.machine.members().get(member).is_some());
     }
 
-    /// Internal: whether the volume of this replica is full.
-    #[doc(hidden)]
+    /// Whether the volume of this replica is full.
     pub fn is_volume_full(&self) -> bool {
         self.snapshots.space(&self.options, &self.machine) >= Space::Full
     }
 
-    /// Internal: the part of the [free space](Replica::set_free_bytes) that the next snapshot and the log need. It is smaller while
+    /// The part of the [free space](crate::internal::Input::FreeBytes) that the next snapshot and the log need. It is smaller while
     /// that snapshot is written.
-    #[doc(hidden)]
     pub fn reserve_bytes(&self) -> u64 {
         self.snapshots.reserve_bytes(&self.options, &self.machine)
-    }
-
-    /// Internal: whether the snapshot in progress must save space: it refers to all files, and replaces all earlier snapshots.
-    #[doc(hidden)]
-    pub const fn is_saving_space(&self) -> bool {
-        self.snapshots.is_saving_space()
     }
 
     /// Rejects a command without logging it, if rejections and the locks of etcd clients have used up their part of the reserve.

@@ -12,8 +12,8 @@ use synod_types::internal::Feature;
 use synod_types::{Error, ErrorCode, LogIndex, Monotonic};
 
 use self::volume::{Space, Volume};
-use crate::Effect;
 use crate::event::{DamagedFile, Options, SnapshotJob};
+use crate::internal::Effect;
 use crate::machine::Machine;
 
 /// Delay after a failed snapshot. The usual cause, a full disk, is rarely fixed immediately.
@@ -129,10 +129,6 @@ impl Snapshots {
     pub(crate) fn can_reclaim(&self, options: &Options, machine: &Machine) -> bool {
         self.free_and_reserve(options, machine)
             .is_none_or(|(free, reserve)| free > reserve - volume::log_bytes(options) / 8 * 7)
-    }
-
-    pub(crate) const fn is_saving_space(&self) -> bool {
-        self.is_saving_space
     }
 
     /// Requests a snapshot that refers to repaired values, without a delay after one that has failed because of the damage.
@@ -267,11 +263,9 @@ impl Snapshots {
             term: applied.term,
             membership: machine.members().membership().clone(),
         };
-        effects.push(Effect::SaveSnapshot(SnapshotJob {
-            metadata,
-            state: machine.store().snapshot(),
-            history: machine.history().clone(),
-        }));
+        let job =
+            SnapshotJob { metadata, state: machine.store().snapshot(), history: machine.history().clone() };
+        effects.push(Effect::SaveSnapshot { job, saves_space: self.is_saving_space });
     }
 
     /// Records the result of a snapshot. After a success, the log up to the previous snapshot can be removed: if the

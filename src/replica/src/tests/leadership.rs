@@ -137,8 +137,8 @@ fn leader_hands_over_if_only_its_volume_is_full() {
     for is_other_full in [false, true] {
         let mut leader = elected();
         assert!(!hands_over(&mut leader));
-        leader.set_free_bytes(0);
-        leader.set_volume_full(MemberId(2), is_other_full);
+        leader.handle(leader.now(), Input::FreeBytes(0));
+        leader.handle(leader.now(), Input::PeerVolumeFull(MemberId(2), is_other_full));
         assert_eq!(hands_over(&mut leader), !is_other_full);
     }
 }
@@ -147,7 +147,9 @@ fn leader_hands_over_if_only_its_volume_is_full() {
 fn bug_writes_wait_for_the_space_of_followers() {
     let mut leader = elected();
     assert!(!hands_over(&mut leader));
-    [2, 3].into_iter().for_each(|member| leader.set_volume_full(MemberId(member), true));
+    [2, 3]
+        .into_iter()
+        .for_each(|member| leader.handle(leader.now(), Input::PeerVolumeFull(MemberId(member), true)));
     let propose = Propose { command: command(PrimitiveId(1), put("k", "v")), ..Default::default() };
     let (now, body) = (leader.now(), Some(request::Body::Propose(propose)));
     leader.handle(now, Input::Request(CLIENT, Request { tag: 7, body }));
@@ -162,9 +164,11 @@ fn bug_writes_wait_for_the_space_of_followers() {
 fn locks_of_etcd_clients_do_not_fill_the_smaller_volumes_of_followers() {
     for (above_reserve, is_rejected) in [(1, false), (Options::default().snapshot_log_bytes, true)] {
         let mut leader = elected();
-        leader.set_free_bytes(u64::MAX);
-        leader.set_free_bytes(leader.reserve_bytes() + above_reserve);
-        [2, 3].into_iter().for_each(|member| leader.set_volume_full(MemberId(member), true));
+        leader.handle(leader.now(), Input::FreeBytes(u64::MAX));
+        leader.handle(leader.now(), Input::FreeBytes(leader.reserve_bytes() + above_reserve));
+        [2, 3]
+            .into_iter()
+            .for_each(|member| leader.handle(leader.now(), Input::PeerVolumeFull(MemberId(member), true)));
         let propose =
             Propose { command: command(PrimitiveId(1), volume::leased_put(7, 0)), ..Default::default() };
         let (now, body) = (leader.now(), Some(request::Body::Propose(propose)));

@@ -61,7 +61,7 @@ impl Partition {
     /// Sends the following requests on a new stream, of which the replica knows only that it is not authenticated.
     fn reconnect(&mut self) {
         self.input(Input::Disconnected(CLIENT));
-        self.replica.admit_legacy_client(CLIENT);
+        self.report(Input::LegacyClient(CLIENT));
     }
 
     /// Executes a command of a client of this release, which creates the primitive if necessary.

@@ -12,6 +12,7 @@ mod limits;
 mod payloads;
 mod placement;
 mod reads;
+mod released;
 mod sessions;
 mod snapshots;
 mod state_check;
@@ -40,6 +41,7 @@ use synod_proto::session::v1::{
 use synod_proto::types::v1::Member;
 use synod_protocol::raft::{self, Raft};
 use synod_protocol::{Persist, SnapshotMetadata, Start};
+use synod_storage::internal::Piece;
 use synod_storage::state::{MemoryStore, StateStore, Table};
 use synod_types::{
     ErrorCode, FeatureLevel, Index, Limits, LogTime, MemberId, Monotonic, PartitionId, Position, PrimitiveId,
@@ -47,8 +49,9 @@ use synod_types::{
 };
 
 use crate::event::{ClientId, Effect, Input, Options, SnapshotJob, Tag};
+use crate::internal::Replica;
 use crate::machine::Machine;
-use crate::{Admin, BootstrapConfiguration, Configuration, Features, History, Replica, payload_bytes};
+use crate::{Admin, BootstrapConfiguration, Configuration, Features, History, payload_bytes};
 
 const MEMBER: MemberId = MemberId(1);
 const CLIENT: ClientId = 10;
@@ -72,6 +75,8 @@ struct Partition {
     /// Whether clients receive their replies and events.
     clients_read: bool,
     snapshots: Vec<SnapshotJob>,
+    /// The payloads that the test must load. `None` if each load ends immediately.
+    held_payloads: Option<Vec<Piece>>,
     unfinished: Vec<UnfinishedTransaction>,
     admin_replies: BTreeMap<u64, Result<u64, ErrorCode>>,
     failed: Option<String>,
@@ -138,6 +143,7 @@ impl Partition {
             unsent_bytes: BTreeMap::new(),
             clients_read: true,
             snapshots: Vec::new(),
+            held_payloads: None,
             unfinished: Vec::new(),
             admin_replies: BTreeMap::new(),
             failed: None,
@@ -159,8 +165,13 @@ impl Partition {
         }
     }
 
-    fn input(&mut self, input: Input) {
+    /// Passes an input without a flush.
+    fn report(&mut self, input: Input) {
         self.replica.handle(self.now, input);
+    }
+
+    fn input(&mut self, input: Input) {
+        self.report(input);
         self.flush();
     }
 
@@ -201,7 +212,13 @@ impl Partition {
                     *self.unsent_bytes.entry(client).or_default() += bytes;
                 }
             }
-            Effect::SaveSnapshot(job) => self.snapshots.push(job),
+            Effect::SaveSnapshot { job, .. } => self.snapshots.push(job),
+            Effect::LoadPayloads(pieces) => match &mut self.held_payloads {
+                Some(held) => held.extend(pieces),
+                // The replica reads the pieces that were not loaded.
+                None => self.report(Input::PayloadsLoaded),
+            },
+            Effect::Applied(_) => panic!("no backup has asked for entries"),
             Effect::AdminReply(request, answer) => {
                 self.admin_replies.insert(request, answer.map_err(|error| error.code()));
             }

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use synod_proto::queue::v1 as queue;
 use synod_proto::stream::v1 as stream;
 use synod_storage::disk::{Disk as _, DiskErrorKind, Operation as DiskOperation, SimDisk};
-use synod_storage::internal::Piece;
 use synod_storage::state::{ChunkDir, FileThresholds, KeyRange};
 
 use super::*;
@@ -14,7 +13,7 @@ use super::*;
 const MESSAGES: u8 = 8;
 const PAYLOAD_BYTES: usize = 50_000;
 
-fn payload(number: u8) -> Bytes {
+pub(super) fn payload(number: u8) -> Bytes {
     vec![number; PAYLOAD_BYTES].into()
 }
 
@@ -43,7 +42,7 @@ fn partition_at(level: FeatureLevel) -> (Partition, SimDisk, [PrimitiveId; 2]) {
     (partition, disk, ids)
 }
 
-fn create_consumer(name: &str, filters: Vec<String>) -> Operation {
+pub(super) fn create_consumer(name: &str, filters: Vec<String>) -> Operation {
     let options = Some(stream::ConsumerOptions { filters, ..Default::default() });
     Operation::StreamCreateConsumer(stream::CreateConsumerRequest {
         name: name.into(),
@@ -52,12 +51,12 @@ fn create_consumer(name: &str, filters: Vec<String>) -> Operation {
     })
 }
 
-fn fetch(consumer: &str) -> Operation {
+pub(super) fn fetch(consumer: &str) -> Operation {
     let (request_id, consumer) = (consumer.to_owned(), consumer.to_owned());
     Operation::StreamFetch(stream::FetchRequest { request_id, consumer, count: 2, ..Default::default() })
 }
 
-fn payloads(result: Bytes) -> Vec<Bytes> {
+pub(super) fn payloads(result: Bytes) -> Vec<Bytes> {
     let deliveries = stream::FetchResponse::decode(result).unwrap().deliveries;
     deliveries.into_iter().map(|delivery| delivery.message.unwrap().payload).collect()
 }
@@ -66,7 +65,8 @@ fn payloads(result: Bytes) -> Vec<Bytes> {
 fn no_entry_reads_or_stores_a_payload_that_it_hands_out() {
     let (mut partition, disk, [stream, queue]) = partition();
     let (session_id, before) = (partition.open(10_000), partition.replica.machine().store().bytes());
-    assert!(partition.replica.take_payloads().is_empty());
+    assert!(partition.replica.flush(partition.now).is_empty());
+    partition.held_payloads = Some(Vec::new());
     disk.fail_nth(DiskOperation::Open, 1, DiskErrorKind::Io);
     let purge = stream::PurgeRequest { filter: "*".into(), keep: 1, ..Default::default() };
     let commands = [
@@ -94,9 +94,8 @@ fn no_entry_reads_or_stores_a_payload_that_it_hands_out() {
     assert_eq!((disk.failures(DiskOperation::Open), partition.reply(tags[0])), (0, None));
 
     disk.clear_faults();
-    Piece::load_all(&partition.replica.take_payloads());
-    partition.replica.payloads_loaded();
-    partition.flush();
+    Piece::load_all(&partition.held_payloads.take().unwrap());
+    partition.input(Input::PayloadsLoaded);
     let mut results = tags.into_iter().map(|tag| match partition.reply(tag) {
         Some(Ok(reply::Body::Result(result))) => result,
         other => panic!("{tag}: {other:?}"),
@@ -138,7 +137,7 @@ fn bug_move_that_could_reach_a_lost_message_is_not_logged() {
     let store = partition.replica.machine().store();
     assert_eq!(store.scan(Table::Payloads, KeyRange::all()).filter(Result::is_err).count(), 1);
     let report = partition.replica.damage().repair(&mut Alone(Vec::new()));
-    partition.replica.repaired(&report);
+    partition.report(Input::Repaired(report));
     let (_, name) = partition.replica.lost_pieces().next().unwrap();
     assert!(name.contains("queue \"q\""), "{name}");
 
@@ -158,14 +157,14 @@ fn entry_that_needs_a_lost_message_of_level_2_stops_the_partition_until_it_is_di
     let propose = Propose { command: command(stream, fetch("c")), ..Default::default() };
     let tag = partition.send(request::Body::Propose(propose));
     let report = partition.replica.damage().repair(&mut Alone(Vec::new()));
-    partition.replica.repaired(&report);
+    partition.report(Input::Repaired(report));
     partition.run(ms(500));
     assert_eq!(partition.reply(tag), None);
     let cause = partition.replica.blocked().unwrap();
     assert!(cause.message().contains("message 1 in stream \"s\""), "{cause}");
     assert_eq!(partition.propose(0, 0, 0, map, put("k", "v")), Err(ErrorCode::Unavailable));
 
-    partition.replica.discard_lost(2);
+    partition.report(Input::DiscardLost(2));
     partition.run(ms(500));
     let Some(Ok(reply::Body::Result(result))) = partition.reply(tag) else { panic!("no result") };
     assert_eq!(payloads(result), [payload(1), payload(2)]);

@@ -65,7 +65,7 @@ impl Partition {
     /// Writes a command to the log as the leader of a release does.
     fn write_unchecked(&mut self, command: Bytes) {
         self.last_tag += 1;
-        self.replica.propose_for_admin(self.last_tag, Body::Command(command));
+        self.report(Input::Propose(self.last_tag, Body::Command(command)));
         self.flush();
         self.admin_replies[&self.last_tag].unwrap();
     }

@@ -331,7 +331,7 @@ fn log_grows_to_four_snapshots_only_while_the_volume_has_room() {
         let options = Options { snapshot_log_bytes: 20_000, ..Options::default() };
         let mut partition = Partition::with(Limits::default(), options);
         let map = partition.create(PrimitiveKind::Map, "m");
-        partition.replica.set_free_bytes(free_bytes);
+        partition.report(Input::FreeBytes(free_bytes));
         partition.input(Input::Admin(1, Admin::Snapshot));
         let job = partition.snapshots.pop().unwrap();
         partition.input(Input::SnapshotSaved(job.metadata, Ok(snapshot_bytes)));

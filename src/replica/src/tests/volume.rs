@@ -19,7 +19,7 @@ fn partition() -> (Partition, PrimitiveId) {
 
 /// Sets the free space, and waits until writes no longer wait for more.
 fn leave_free(partition: &mut Partition, bytes: u64) {
-    partition.replica.set_free_bytes(bytes);
+    partition.report(Input::FreeBytes(bytes));
     partition.run(ms(7_000));
 }
 
@@ -59,7 +59,7 @@ fn full_volume_rejects_what_adds_data() {
         objects::AppendRequest { upload_id: "u".into(), data: vec![1; 4_097].into(), ..Default::default() };
     let reserve = 2 * SNAPSHOT_LOG_BYTES;
     for (free_bytes, expected) in [(reserve, Err(ErrorCode::ResourceExhausted)), (2 * reserve, Ok(()))] {
-        partition.replica.set_free_bytes(u64::MAX);
+        partition.report(Input::FreeBytes(u64::MAX));
         partition.put(map, "k", "v");
         leave_free(&mut partition, free_bytes);
         assert_eq!(partition.propose(0, 0, 0, orders, publish(100)).map(drop), expected);
@@ -84,12 +84,12 @@ fn bug_writes_that_outrun_a_snapshot_wait_for_its_space() {
         let attempt = |partition: &mut Partition| {
             partition.propose(session, sequence, 0, orders, publish(bytes)).map(drop)
         };
-        partition.replica.set_free_bytes(free_bytes);
+        partition.report(Input::FreeBytes(free_bytes));
         assert_eq!(attempt(&mut partition), Err(ErrorCode::Unavailable));
         partition.propose(0, 0, 0, orders, purge()).unwrap();
         partition.run(ms(5_000));
         assert_eq!(attempt(&mut partition), Err(ErrorCode::Unavailable));
-        partition.replica.set_free_bytes(u64::MAX);
+        partition.report(Input::FreeBytes(u64::MAX));
         assert_eq!(attempt(&mut partition), Ok(()));
     }
 }
@@ -107,7 +107,7 @@ fn bug_rejected_message_is_not_logged() {
         partition.writes.iter().flat_map(|write| &write.entries).map(|entry| entry.data.len()).sum();
     assert!((1..200).contains(&logged), "{logged}");
     partition.disk_works = true;
-    partition.replica.set_free_bytes(u64::MAX);
+    partition.report(Input::FreeBytes(u64::MAX));
     partition.flush();
     assert_eq!(
         partition.propose(session_id, 1, 0, orders, publish(500_000)),
@@ -120,7 +120,7 @@ fn bug_rejected_message_is_not_logged() {
 fn locks_continue_without_any_free_space() {
     let (mut partition, _) = partition();
     let (session, lock) = (partition.open(10_000), partition.create(PrimitiveKind::Lock, "l"));
-    partition.replica.set_free_bytes(0);
+    partition.report(Input::FreeBytes(0));
     let acquire =
         lock::AcquireRequest { request_id: "r".into(), mode: lock::Mode::Write.into(), ..Default::default() };
     partition.propose(session, 1, 0, lock, Operation::LockAcquire(acquire)).unwrap();
@@ -141,7 +141,7 @@ fn bug_locks_of_etcd_clients_continue_until_their_part_of_the_reserve_is_used() 
     }
     let copy = PutRequest { key: "lock/7".into(), lease: 7, ignore_value: true, ..Default::default() };
     assert_eq!(partition.propose(0, 0, 0, keys, transact(copy)).map(drop), full);
-    partition.replica.set_free_bytes(SNAPSHOT_LOG_BYTES);
+    partition.report(Input::FreeBytes(SNAPSHOT_LOG_BYTES));
     assert_eq!(partition.propose(0, 0, 0, keys, put(7, 0)).map(drop), full);
 }
 
@@ -150,7 +150,7 @@ fn retry_of_a_stored_message_succeeds_on_a_full_volume() {
     let (mut partition, orders) = partition();
     let session = partition.open(10_000);
     let stored = partition.propose(session, 1, 0, orders, publish(100)).unwrap();
-    partition.replica.set_free_bytes(0);
+    partition.report(Input::FreeBytes(0));
     assert_eq!(partition.propose(session, 1, 0, orders, publish(100)), Ok(stored.clone()));
     leave_free(&mut partition, 0);
     assert_eq!(partition.propose(session, 1, 0, orders, publish(100)), Ok(stored));
@@ -162,7 +162,7 @@ fn small_purge_starts_a_snapshot_only_on_a_full_volume() {
     for (free_bytes, snapshots) in [(u64::MAX, 0), (0, 1)] {
         let (mut partition, orders) = partition();
         partition.propose(0, 0, 0, orders, publish(200 << 10)).unwrap();
-        partition.replica.set_free_bytes(free_bytes);
+        partition.report(Input::FreeBytes(free_bytes));
         partition.propose(0, 0, 0, orders, purge()).unwrap();
         assert_eq!(partition.snapshots.len(), snapshots);
     }
@@ -173,6 +173,6 @@ fn small_purge_starts_a_snapshot_only_on_a_full_volume() {
 fn first_feature_level_does_not_log_a_full_volume() {
     let mut partition = feature_level::partition(Features::default());
     let orders = partition.create(PrimitiveKind::Stream, "orders");
-    partition.replica.set_free_bytes(0);
+    partition.report(Input::FreeBytes(0));
     partition.propose(0, 0, 0, orders, publish(100)).unwrap();
 }

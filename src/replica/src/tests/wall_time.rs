@@ -46,7 +46,7 @@ impl Partition {
     }
 
     fn set_wall_clock(&mut self, wall_ms: u64) {
-        self.replica.set_wall_clock(self.now, wall_ms);
+        self.report(Input::WallClock(wall_ms));
         self.flush();
     }
 

@@ -96,3 +96,28 @@ fn set_limits_goes_before_queued_writes_while_writes_are_at_their_limit() {
     });
     assert_eq!(counts.collect::<Vec<_>>(), [1, 2, 3, 4, 5], "the writes of clients keep their order");
 }
+
+#[test]
+fn backup_gets_an_entry_before_its_reply() {
+    let mut partition = Partition::new();
+    let map = partition.create(PrimitiveKind::Map, "m");
+    partition.disk_works = false;
+    partition.report(Input::RecordEntries(true));
+    partition
+        .send(request::Body::Propose(Propose { command: command(map, put("k", "v")), ..Default::default() }));
+    let token = partition.writes.pop().unwrap().token;
+    partition.report(Input::Persisted(token));
+    let effects = partition.replica.flush(partition.now);
+    assert!(matches!(&effects[0], Effect::Applied(entries) if entries.len() == 1));
+    assert!(effects.iter().any(|effect| matches!(effect, Effect::Reply { .. })));
+}
+
+#[test]
+fn stopped_replica_rejects_every_request_of_an_administrator() {
+    let mut partition = Partition::new();
+    partition.input(Input::DiskFailed(synod_types::Error::new(ErrorCode::Internal, "the disk failed")));
+    partition.input(Input::Admin(1, Admin::Snapshot));
+    partition.input(Input::Propose(2, synod_proto::log::v1::proposal::Body::Command(Bytes::new())));
+    partition.input(Input::DiscardLost(3));
+    assert_eq!(Vec::from_iter(partition.admin_replies.into_values()), [Err(ErrorCode::Unavailable); 3]);
+}

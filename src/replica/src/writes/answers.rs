@@ -31,8 +31,8 @@ pub(crate) struct Answers {
     pub(crate) queued: VecDeque<Unread>,
     pub(crate) reading: Vec<Unread>,
     pub(crate) failed: Vec<Unread>,
-    /// Whether the driver reads payloads on another thread.
-    pub(crate) is_read_elsewhere: bool,
+    /// Whether the replica reads payloads itself, instead of its driver.
+    pub(crate) reads_inline: bool,
 }
 
 impl Answers {
@@ -71,15 +71,15 @@ impl Answers {
     }
 
     /// The payloads of the next results, unless others are being read.
-    pub(crate) fn begin_reading(&mut self) -> Vec<Piece> {
-        if !self.reading.is_empty() {
-            return Vec::new();
+    pub(crate) fn begin_reading(&mut self) -> Option<Vec<Piece>> {
+        if self.queued.is_empty() || !self.reading.is_empty() {
+            return None;
         }
         let mut bytes = 0;
         while let Some(unread) = self.queued.pop_front_if(|_| bytes < PIECES_BYTES_MAX) {
             bytes += unread.references.bytes();
             self.reading.push(unread);
         }
-        self.reading.iter().flat_map(|unread| unread.references.pieces()).cloned().collect()
+        Some(self.reading.iter().flat_map(|unread| unread.references.pieces()).cloned().collect())
     }
 }

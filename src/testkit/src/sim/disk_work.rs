@@ -7,7 +7,8 @@ use bytes::Bytes;
 use synod_node::internal::{CatchUp, accept_snapshot, set_space_short};
 use synod_node::{ReplicaDirError, Write};
 use synod_protocol::{Message, SnapshotMetadata};
-use synod_replica::{Input, SnapshotJob};
+use synod_replica::SnapshotJob;
+use synod_replica::internal::Input;
 use synod_storage::disk::Operation;
 use synod_storage::internal::Piece;
 use synod_storage::snapshot::{SnapshotId, SnapshotReceiver};
@@ -147,11 +148,11 @@ impl World {
         Ok(())
     }
 
-    pub(super) fn begin_save(&mut self, node: usize, job: SnapshotJob) {
+    pub(super) fn begin_save(&mut self, node: usize, job: SnapshotJob, saves_space: bool) {
         let (incarnation, took) = (self.nodes[node].incarnation, self.random.ms(2, 80));
         let replica_dir = self.nodes[node].replica_dir.clone();
         if let Some(process) = self.nodes[node].process_mut() {
-            set_space_short(&replica_dir, process.replica.is_saving_space());
+            set_space_short(&replica_dir, saves_space);
             process.saving = Some(job);
         }
         self.schedule.at(self.now + took, Event::Save { node, incarnation });

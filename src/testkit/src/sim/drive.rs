@@ -6,7 +6,8 @@ use std::time::Duration;
 use synod_node::Write;
 use synod_proto::session::v1::reply;
 use synod_protocol::Message;
-use synod_replica::{Effect, Input, payload_bytes, wire};
+use synod_replica::internal::{Effect, Input};
+use synod_replica::{payload_bytes, wire};
 use synod_storage::internal::Piece;
 use synod_types::{Error, MemberId, Monotonic, Position};
 
@@ -140,10 +141,9 @@ impl World {
             process.check_idle_turns(now, local)?;
         }
         let deadline = clock.when(process.replica.deadline());
-        let payloads = process.replica.take_payloads();
-        if !payloads.is_empty() {
-            let (at, mail) = (now + self.random.ms(0, 20), Mail::Payloads(payloads));
-            self.schedule.at(at, Event::Arrival { node, incarnation: Some(incarnation), mail });
+        // A kill between two effects does not count a load, which changes nothing outside of the process.
+        if let Some(load) = effects.pop_if(|effect| matches!(effect, Effect::LoadPayloads(_))) {
+            self.carry_out_one(node, load);
         }
         if let Some(Effect::Failed(error)) = effects.iter().find(|effect| matches!(effect, Effect::Failed(_)))
         {
@@ -186,7 +186,14 @@ impl World {
             Effect::TruncateLog(index, term) => self.push_write(node, Write::Truncate(index, term)),
             Effect::Send(to, message) => self.send(node, to, message),
             Effect::SendSnapshot(to, message) => self.send_snapshot(node, to, message),
-            Effect::SaveSnapshot(job) => self.begin_save(node, job),
+            Effect::SaveSnapshot { job, saves_space } => self.begin_save(node, job, saves_space),
+            Effect::LoadPayloads(pieces) => {
+                let (incarnation, mail) = (Some(self.nodes[node].incarnation), Mail::Payloads(pieces));
+                self.schedule
+                    .at(self.now + self.random.ms(0, 20), Event::Arrival { node, incarnation, mail });
+            }
+            // No simulated node has a backup.
+            Effect::Applied(_) => {}
             Effect::Reply { client, tag, index, body } => {
                 self.keep_direct_reply(client, &body);
                 self.read_reply(node, client, payload_bytes(&body));
@@ -344,7 +351,7 @@ impl Process {
             Mail::Admin(request, admin) => self.replica.handle(local, Input::Admin(request, admin)),
             Mail::Payloads(pieces) => {
                 Piece::load_all(&pieces);
-                self.replica.payloads_loaded();
+                self.replica.handle(local, Input::PayloadsLoaded);
             }
         }
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use synod_node::LogWriter;
-use synod_replica::Replica;
+use synod_replica::internal::Replica;
 use synod_storage::identity::{Identity, Stage as IdentityStage};
 use synod_types::{Error, ErrorCode};
 

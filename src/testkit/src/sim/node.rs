@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use synod_node::{FileThresholds, LogWriter, ReplicaDir, Write};
 use synod_protocol::Message;
-use synod_replica::internal::Damage;
-use synod_replica::{Admin, ClientId, Features, Input, Replica, SnapshotJob};
+use synod_replica::internal::{Damage, Input, Replica};
+use synod_replica::{Admin, ClientId, Features, SnapshotJob};
 use synod_storage::disk::SimDisk;
 use synod_storage::identity::Identity;
 use synod_storage::internal::Piece;

@@ -2,7 +2,7 @@
 
 use synod_node::ReplicaDir;
 use synod_proto::types::v1::Member;
-use synod_replica::internal::{Copies, RepairHost};
+use synod_replica::internal::{Copies, Input, RepairHost, Replica};
 use synod_storage::internal::Piece;
 use synod_types::{LogIndex, MemberId};
 
@@ -23,11 +23,19 @@ impl RepairHost for Round<'_> {
     }
 
     fn rewrite(&mut self, pieces: Vec<Piece>) -> bool {
-        self.world.nodes[self.node].process_mut().map(|process| process.replica.rewrite(&pieces)).is_some()
+        self.world.handle_now(self.node, Input::Rewrite(pieces)).is_some()
     }
 }
 
 impl World {
+    /// Passes an input to a replica between two of its turns. `None` if it does not run.
+    fn handle_now(&mut self, node: usize, input: Input) -> Option<&Replica> {
+        let local = self.nodes[node].clock.read(self.now);
+        let replica = &mut self.nodes[node].process_mut()?.replica;
+        replica.handle(local, input);
+        Some(replica)
+    }
+
     /// Begins a round, or runs the one that began at the last call. The state has changed in between.
     pub(super) fn repair(&mut self, node: usize) -> Check {
         let is_paused = self.nodes[node].paused_until.is_some_and(|until| until > self.now);
@@ -43,14 +51,13 @@ impl World {
         let report = damage.repair(&mut Round { world: self, node, member });
         self.repaired += report.repaired;
         self.note(node, format_args!("repairs: {report:?}"));
-        let state = &mut self.nodes[node];
-        if report.ahead.is_none() && state.replica_dir.can_rebuild(&report.unrepaired) {
+        if report.ahead.is_none() && self.nodes[node].replica_dir.can_rebuild(&report.unrepaired) {
             self.kill(node, "to rebuild its files");
             return Ok(());
         }
-        let Some(process) = state.process_mut() else { return Ok(()) };
-        process.replica.repaired(&report);
-        if let Some((_, name)) = process.replica.lost_pieces().next().filter(|_| self.plan.damages_values) {
+        let must_heal = self.plan.damages_values;
+        let Some(replica) = self.handle_now(node, Input::Repaired(report)) else { return Ok(()) };
+        if let Some((_, name)) = replica.lost_pieces().next().filter(|_| must_heal) {
             return Err(Violation::new(
                 "damage heals",
                 format!("node-{node} reports as lost what another node has: {name}"),
@@ -76,12 +83,15 @@ impl World {
         let process =
             state.process_mut().filter(|it| !is_paused && it.member == asked && it.failed.is_none())?;
         let ids: Vec<_> = pieces.iter().map(|piece| piece.id().clone()).collect();
-        let mut copies = process.replica.copies(&ids, asking, blocked);
+        let mut copies = process.replica.copies(&ids);
         for (copies, piece) in copies.iter_mut().zip(pieces) {
             // In a transfer, the locations are those of the sender.
             copies.extend(piece.location().and_then(|location| dir.piece_at(location, piece.id().clone())));
         }
         let applied = process.replica.machine().applied().log_index;
+        if blocked != LogIndex(0) {
+            self.handle_now(to, Input::PeerBlocked(asking, blocked, ids));
+        }
         self.plan_turn(to, self.now);
         Some(Copies { values: ReplicaDir::read_copies(&copies), applied })
     }

@@ -113,7 +113,7 @@ impl From<ReplicaDirError> for Error {
 }
 
 impl ReplicaDirError {
-    /// The error for [`Input::SnapshotSaved`](synod_replica::Input::SnapshotSaved). It is permanent only if the memory is damaged: files are repaired.
+    /// The error for [`Input::SnapshotSaved`](synod_replica::internal::Input::SnapshotSaved). It is permanent only if the memory is damaged: files are repaired.
     pub fn of_saving(self) -> Error {
         match self {
             Self::Snapshot(SnapshotError::State(fault)) if !fault.is_of_file() => fault.into(),
@@ -564,7 +564,7 @@ impl ReplicaDir {
     }
 }
 
-/// Sets whether the next snapshots [save space](synod_replica::Replica::is_saving_space).
+/// Sets whether the next snapshots [save space](synod_replica::internal::Effect::SaveSnapshot).
 pub fn set_space_short(dir: &ReplicaDir, is_short: bool) {
     dir.is_space_short.store(is_short, Ordering::Relaxed);
     dir.chunks.set_space_short(is_short);

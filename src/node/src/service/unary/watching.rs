@@ -54,7 +54,7 @@ impl Watching {
         // The leader checks this itself. A follower has everything that a client can have seen only because of `seen_index`.
         if after_position > 0
             && let Ok(Some(running)) = target.client.locate(target.partition)
-            && let Ok(last) = running.with(|replica| replica.machine().history().last().get()).await
+            && let Ok(last) = running.inspect(|replica| replica.machine().history().last().get()).await
             && after_position > last
         {
             let message = format!(

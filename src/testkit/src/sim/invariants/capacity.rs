@@ -7,8 +7,9 @@ use std::collections::BTreeMap;
 
 use synod_proto::log::v1::proposal::Body as ProposalBody;
 use synod_proto::session::v1::{Request, reply, request};
+use synod_replica::internal::{Effect, Input};
 use synod_replica::machine::Outcome;
-use synod_replica::{ClientId, Effect, Input, Options, Tag, payload_bytes};
+use synod_replica::{ClientId, Options, Tag, payload_bytes};
 use synod_types::{ErrorCode, Index, MemberId, SessionId};
 
 use super::super::committed_log::{Committed, CommittedLog};

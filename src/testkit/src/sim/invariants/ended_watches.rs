@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use synod_proto::session::v1::{Request, reply, request};
-use synod_replica::{ClientId, Effect, History, Tag};
+use synod_replica::internal::Effect;
+use synod_replica::{ClientId, History, Tag};
 use synod_types::{ErrorCode, MemberId, Position};
 
 use super::{Check, Violation};

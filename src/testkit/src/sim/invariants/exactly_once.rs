@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use synod_proto::log::v1::proposal::Body;
 use synod_proto::session::v1::{Request, reply, request};
-use synod_replica::{ClientId, Effect, Tag};
+use synod_replica::internal::Effect;
+use synod_replica::{ClientId, Tag};
 use synod_types::{Error, ErrorCode, MemberId, SessionId};
 
 use super::super::committed_log::{Committed, CommittedLog};
