@@ -43,7 +43,7 @@ impl Replica {
 
     fn record(&mut self, entry: &synod_protocol::Entry, data: &Bytes, steps: Vec<TransactionStep>) {
         // No replay would give this state. After the gap, the backup takes a new base.
-        if std::mem::take(&mut self.has_diverged_from_log) {
+        if std::mem::take(&mut self.repairs.has_diverged_from_log) {
             return;
         }
         // No later release has to replay the entries of a migration.

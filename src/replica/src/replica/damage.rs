@@ -40,6 +40,9 @@ pub(super) struct Repairs {
     pub(super) replacement: Option<ReceivedSnapshot>,
     /// The pieces of which no member has a copy, and their names, by the fault of their reads.
     pub(super) lost: BTreeMap<String, (PieceId, String)>,
+    /// Whether lost pieces were discarded outside of the log since the last entry.
+    pub(super) has_diverged_from_log: bool,
+    /// The number of damaged pieces that the last round has left.
     unrepaired: usize,
 }
 
@@ -178,7 +181,7 @@ impl Replica {
         }
         let lost: Vec<_> = lost.collect();
         let discarded = self.machine.discard_lost(&lost).map_err(Error::from);
-        (self.repairs.retry_at, self.has_diverged_from_log) = (Some(self.now), true);
+        (self.repairs.retry_at, self.repairs.has_diverged_from_log) = (Some(self.now), true);
         self.snapshots.make_repair_durable();
         self.effects.push(Effect::AdminReply(request, discarded.clone().map(|()| 0)));
         discarded.unwrap_or_else(|error| self.fail(error));
@@ -228,6 +231,21 @@ impl Replica {
             ..Message::default()
         };
         self.effects.push(Effect::SendSnapshot(to, offer));
+    }
+
+    /// Continues the watches, replies and entries that have waited for a file, if that is due.
+    pub(super) fn retry_files(&mut self) -> Result<(), Error> {
+        if self.repairs.retry_at.take_if(|at| *at <= self.now).is_some() {
+            self.watches.retry();
+            std::mem::take(&mut self.answers.failed)
+                .into_iter()
+                .try_for_each(|it| self.answer_with_payloads(it))?;
+            // Replies that still wait must not postpone the entry.
+            let next = self.repairs.retry_at.take();
+            self.apply_deferred()?;
+            self.repairs.retry_at = self.repairs.retry_at.or(next);
+        }
+        Ok(())
     }
 
     /// Records that the first deferred entry needs a file that cannot be read.

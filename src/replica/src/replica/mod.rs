@@ -57,12 +57,6 @@ pub struct Replica {
     proposals: Proposals,
     answers: Answers,
     repairs: Repairs,
-    /// When to look for unused space in the files.
-    next_reclaim: Monotonic,
-    /// When a leader with a full volume can next try to hand over.
-    next_hand_over: Monotonic,
-    /// Whether the state was changed outside of the log since the last entry.
-    has_diverged_from_log: bool,
     reads: Reads,
     callers: Callers,
     legacy: LegacyClients,
@@ -159,9 +153,6 @@ impl Replica {
             proposals: Proposals::default(),
             answers: Answers::default(),
             repairs: Repairs::default(),
-            next_reclaim: now,
-            next_hand_over: now,
-            has_diverged_from_log: false,
             reads: Reads::default(),
             callers: Callers::default(),
             legacy: LegacyClients::default(),
@@ -169,7 +160,7 @@ impl Replica {
             watches: Watches::new(machine.history().last(), options.events_in_flight_bytes_max),
             leading: None,
             uses: Uses::default(),
-            snapshots: Snapshots::new(snapshot, snapshot_bytes),
+            snapshots: Snapshots::new(now, snapshot, snapshot_bytes),
             requests: AdminRequests::default(),
             effects: vec![Effect::Members(members)],
             now,
@@ -307,9 +298,14 @@ impl Replica {
         let timer = self.machine.next_deadline().filter(|_| self.can_propose());
         let leader =
             self.leading.as_ref().and_then(|leading| leading.deadline(self.now, self.clock.now(), timer));
-        let own = [leader, self.requests.deadline(), self.repairs.retry_at, Some(self.next_reclaim)]
-            .into_iter()
-            .flatten();
+        let own = [
+            leader,
+            self.requests.deadline(),
+            self.repairs.retry_at,
+            Some(self.snapshots.volume.next_reclaim()),
+        ]
+        .into_iter()
+        .flatten();
         own.chain([self.next_progress, self.next_overdue_reads, self.now + CALL_INTERVAL_MAX])
             .fold(self.protocol.deadline(), Monotonic::min)
     }
@@ -380,21 +376,6 @@ impl Replica {
     /// The number of entries that are known to be committed, but not applied here.
     fn lag(&self) -> u64 {
         self.protocol.known_commit().get().saturating_sub(self.machine.applied().log_index.get())
-    }
-
-    /// Continues what has waited for a file, if that is due.
-    fn retry_files(&mut self) -> Result<(), Error> {
-        if self.repairs.retry_at.take_if(|at| *at <= self.now).is_some() {
-            self.watches.retry();
-            std::mem::take(&mut self.answers.failed)
-                .into_iter()
-                .try_for_each(|it| self.answer_with_payloads(it))?;
-            // Replies that still wait must not postpone the entry.
-            let next = self.repairs.retry_at.take();
-            self.apply_deferred()?;
-            self.repairs.retry_at = self.repairs.retry_at.or(next);
-        }
-        Ok(())
     }
 
     /// The state machine, for inspection.

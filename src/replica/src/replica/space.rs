@@ -1,7 +1,5 @@
 //! What a replica does about the space of its volume: it keeps commands out of the log, and returns unused space.
 
-use std::time::Duration;
-
 use synod_primitives as primitives;
 use synod_primitives::internal::VolumeUse;
 use synod_proto::log::v1::Proposal;
@@ -20,13 +18,6 @@ use crate::snapshots::volume::Space;
 
 /// On a full volume, commands up to this size are still logged, so that their effect decides.
 const SMALL_COMMAND_BYTES: usize = 256;
-
-/// The time between two segments whose space is reclaimed, and until the next search if there was none.
-const RECLAIM_PAUSE: Duration = Duration::from_millis(10);
-const RECLAIM_INTERVAL: Duration = Duration::from_secs(1);
-
-/// The time between two attempts of a leader with a full volume to hand over.
-const HAND_OVER_INTERVAL: Duration = Duration::from_secs(10);
 
 fn volume_use(proposal: &Proposal, machine: &Machine) -> VolumeUse {
     let command = match &proposal.body {
@@ -125,10 +116,10 @@ impl Replica {
     /// Lets another voter lead if only the volume of this leader is full. The partition then accepts all writes again.
     pub(super) fn transfer_if_full(&mut self) {
         let is_due = self.leading.is_some()
-            && self.now >= self.next_hand_over
+            && self.snapshots.volume.can_hand_over(self.now)
             && self.machine.configuration().feature_level.has(Feature::VolumeGuard);
         if is_due && self.is_volume_full() && !self.snapshots.volume.is_any_other_full() {
-            self.next_hand_over = self.now + HAND_OVER_INTERVAL;
+            self.snapshots.volume.hand_over_began(self.now);
             if let Some(target) = transfer_target(&self.protocol.status(), self.member) {
                 // Another attempt follows if it fails.
                 let _ = self.protocol.transfer(target);
@@ -138,14 +129,14 @@ impl Replica {
 
     /// Moves the values out of one sparse file, if that is due. Later snapshots then remove the file.
     pub(super) fn reclaim(&mut self) -> Result<(), Fault> {
-        if self.now < self.next_reclaim {
+        if self.now < self.snapshots.volume.next_reclaim() {
             return Ok(());
         }
         let is_short = self.snapshots.space(&self.options, &self.machine) >= Space::Short;
         let can_write = self.snapshots.can_reclaim(&self.options, &self.machine);
         let files = self.machine.files_mut().filter(|_| can_write);
         let has_moved = files.map_or(Ok(false), |files: &mut FileTables| files.reclaim(is_short))?;
-        self.next_reclaim = self.now + if has_moved { RECLAIM_PAUSE } else { RECLAIM_INTERVAL };
+        self.snapshots.volume.reclaimed(self.now, has_moved);
         Ok(())
     }
 }

@@ -71,8 +71,8 @@ pub(crate) struct Snapshots {
 }
 
 impl Snapshots {
-    pub(crate) fn new(newest: SnapshotMetadata, newest_bytes: u64) -> Self {
-        Self { newest, newest_bytes, ..Self::default() }
+    pub(crate) fn new(now: Monotonic, newest: SnapshotMetadata, newest_bytes: u64) -> Self {
+        Self { newest, newest_bytes, volume: Volume::new(now), ..Self::default() }
     }
 
     /// The space for the rest of the next snapshot, and for the log.

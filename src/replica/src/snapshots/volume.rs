@@ -16,6 +16,13 @@ use crate::machine::Machine;
 /// the volume, the space returns by itself. It is below the default timeout of a request, so that a client learns the cause.
 const GRACE: Duration = Duration::from_secs(6);
 
+/// The time between two segments whose space is reclaimed, and until the next search if there was none.
+const RECLAIM_PAUSE: Duration = Duration::from_millis(10);
+const RECLAIM_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The time between two attempts of a leader with a full volume to hand over.
+const HAND_OVER_INTERVAL: Duration = Duration::from_secs(10);
+
 /// How much space a volume has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Space {
@@ -51,9 +58,34 @@ pub(crate) struct Volume {
     full: BTreeSet<MemberId>,
     /// Since when this leader has had no space for writes.
     full_since: Option<Monotonic>,
+    /// When to look for unused space in the files.
+    next_reclaim: Monotonic,
+    /// When a leader with a full volume can next try to hand over.
+    next_hand_over: Monotonic,
 }
 
 impl Volume {
+    pub(super) fn new(now: Monotonic) -> Self {
+        Self { next_reclaim: now, ..Self::default() }
+    }
+
+    pub(crate) const fn next_reclaim(&self) -> Monotonic {
+        self.next_reclaim
+    }
+
+    /// Records a search for unused space, and whether it has moved values.
+    pub(crate) fn reclaimed(&mut self, now: Monotonic, has_moved: bool) {
+        self.next_reclaim = now + if has_moved { RECLAIM_PAUSE } else { RECLAIM_INTERVAL };
+    }
+
+    pub(crate) fn can_hand_over(&self, now: Monotonic) -> bool {
+        now >= self.next_hand_over
+    }
+
+    pub(crate) fn hand_over_began(&mut self, now: Monotonic) {
+        self.next_hand_over = now + HAND_OVER_INTERVAL;
+    }
+
     pub(crate) const fn set_free_bytes(&mut self, bytes: u64) {
         self.free_bytes = Some(bytes);
     }
