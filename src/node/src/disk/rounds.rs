@@ -8,9 +8,10 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak, mpsc};
+use std::sync::{Arc, OnceLock, Weak, mpsc};
 use std::time::Instant;
 
+use parking_lot::Mutex;
 use synod_storage::disk::Disk;
 use synod_storage::internal::{Journal, JournalSizes, needs_replay};
 use synod_storage::wal::WalError;
@@ -54,14 +55,14 @@ impl Rounds {
     /// Completes the logs in these directories, which are all of the node, from the journal of an earlier process.
     pub(crate) fn recover(&self, logs: &[PathBuf]) {
         // Each replica that needs the journal reports its own error.
-        if let Err(error) = self.journal().recover(logs) {
+        if let Err(error) = self.journal.lock().recover(logs) {
             self.fail(&error);
         }
     }
 
     /// Completes a log that has stopped with an error, before it is opened again.
     pub(crate) fn replay(&self, log: PathBuf) -> Result<(), WalError> {
-        if needs_replay(&*self.disk, &log)? { self.journal().replay(&[log]) } else { Ok(()) }
+        if needs_replay(&*self.disk, &log)? { self.journal.lock().replay(&[log]) } else { Ok(()) }
     }
 
     pub(super) fn add_log(&self) {
@@ -71,7 +72,7 @@ impl Rounds {
     /// The journal ends with the last log.
     pub(super) fn remove_log(&self) {
         if self.logs.fetch_sub(1, Ordering::Relaxed) == 1
-            && let Err(error) = self.journal().close()
+            && let Err(error) = self.journal.lock().close()
         {
             self.fail(&error);
         }
@@ -104,7 +105,7 @@ impl Rounds {
 
     /// Makes the queued writes of these logs durable, or leaves them to their threads.
     fn write(&self, logs: &[Arc<Log>]) {
-        let mut journal = self.journal();
+        let mut journal = self.journal.lock();
         let mut appended: Vec<_> = logs.iter().filter_map(|log| Some((log, log.try_append()?))).collect();
         if let [(log, held)] = appended.as_mut_slice() {
             // A copy would save no sync.
@@ -152,10 +153,6 @@ impl Rounds {
         if !self.has_failed.swap(true, Ordering::Relaxed) {
             tracing::warn!(%error, "cannot use the journal: each log syncs itself until the node restarts");
         }
-    }
-
-    fn journal(&self) -> MutexGuard<'_, Journal> {
-        self.journal.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -4,12 +4,13 @@
 //! It also measures the free space of the volume, because a disk that hangs must not block the replica.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{self, Receiver, Sender};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, MutexGuard};
 use synod_proto::admin::v1::VolumeStatus;
 use synod_protocol::Token;
 use synod_replica::internal::Input;
@@ -142,7 +143,7 @@ impl Writer {
         if self.is_closed {
             return;
         }
-        let mut queue = lock(&self.log.queue);
+        let mut queue = self.log.queue.lock();
         queue.push(write);
         // Otherwise, a thread is about to take the queue.
         let is_first = queue.len() == 1;
@@ -200,10 +201,6 @@ pub(super) struct State {
     failure: Option<WalError>,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Log {
     pub(super) fn wake(&self, why: Wake) {
         // The thread ends early only after it has reported a failure.
@@ -213,9 +210,9 @@ impl Log {
     /// Appends the queued writes for a round, without I/O. If that is not possible now, it wakes the thread instead.
     pub(super) fn try_append(&self) -> Option<MutexGuard<'_, Option<State>>> {
         let append = || {
-            let mut held = self.state.try_lock().ok()?;
+            let mut held = self.state.try_lock()?;
             let state = held.as_mut().filter(|state| state.failure.is_none())?;
-            let mut queue = lock(&self.queue);
+            let mut queue = self.queue.lock();
             let is_plain = !queue.is_empty() && queue.iter().all(|write| matches!(write, Write::Persist(_)));
             let writes = is_plain.then(|| std::mem::take(&mut *queue))?;
             drop(queue);
@@ -258,7 +255,7 @@ impl Log {
 
     /// Reports a token, unless a later one has overtaken it.
     pub(super) fn report(&self, token: Token) {
-        let mut reported = lock(&self.reported);
+        let mut reported = self.reported.lock();
         if token >= *reported {
             *reported = token;
             self.driver.push(Mail::Input(Input::Persisted(token)));
@@ -276,7 +273,7 @@ struct Worker {
 impl Worker {
     fn run(self) {
         let written = self.write_until_closed();
-        let state = lock(&self.log.state).take();
+        let state = self.log.state.lock().take();
         drop(state);
         if let Err(error) = written {
             tracing::error!(%error, "write-ahead log failed, stopping replica");
@@ -289,7 +286,7 @@ impl Worker {
         loop {
             let wakes: Vec<_> =
                 self.woken.recv_timeout(timeout).into_iter().chain(self.woken.try_iter()).collect();
-            let mut held = lock(&self.log.state);
+            let mut held = self.log.state.lock();
             let Some(state) = held.as_mut() else { return Ok(()) };
             let has_written = self.write(state)?;
             for wake in wakes {
@@ -326,7 +323,7 @@ impl Worker {
     /// Makes all queued writes durable and reports them. Returns whether there were any.
     fn write(&self, state: &mut State) -> Result<bool, WalError> {
         state.failure.clone().map_or(Ok(()), Err)?;
-        let writes = std::mem::take(&mut *lock(&self.log.queue));
+        let writes = std::mem::take(&mut *self.log.queue.lock());
         if writes.is_empty() && !state.writer.has_unreported() {
             return Ok(false);
         }

@@ -1,6 +1,6 @@
 //! Delivery of messages from other nodes to their replicas.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use prost::Message as _;
 use synod_proto::peer::v1::Message;
@@ -71,7 +71,7 @@ impl Host {
         peer: &PeerIdentity,
         message: &Message,
     ) -> Result<Arc<ReplicaHandle>, Error> {
-        let handles = self.handles.read().unwrap_or_else(PoisonError::into_inner);
+        let handles = self.handles.read();
         let fits = |handle: &&Arc<ReplicaHandle>| {
             handle.partition() == message.partition && group_hash(handle.group()) == message.group
         };

@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use synod_primitives::UnfinishedTransaction;
 use synod_proto::admin::v1::VolumeStatus;
 use synod_proto::log::v1::proposal;
@@ -175,7 +176,7 @@ impl Driver {
     /// Stops the task after its current step, and the writer after its queued writes. Blocks until both have ended.
     pub(crate) fn stop(&self) {
         self.inbox.abandon();
-        let worker = self.worker.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let worker = self.worker.lock().take();
         // Outside the lock: the runtime must not wait for the disk.
         drop(worker);
         self.due.store(u64::MAX, Ordering::Relaxed);
@@ -218,7 +219,7 @@ impl EventLoop {
 
     /// Runs one step of the replica. Returns the time of the next one, or `None` if the replica has ended.
     fn step(&self, mail: &mut Vec<Mail>) -> Option<Monotonic> {
-        let mut held = self.worker.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut held = self.worker.lock();
         let mut worker = held.take()?;
         // A panic is a bug, and ends the program `synod`. Where it unwinds, as in an embedded group, it must not block clients.
         let result = catch_unwind(AssertUnwindSafe(move || {

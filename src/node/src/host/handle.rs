@@ -1,7 +1,8 @@
 //! A replica on this node: its directory, its state, and access to it while it is running.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use prost::Message as _;
 use synod_proto::session::v1::{InChosenSession, Request, in_chosen_session, request};
 use synod_protocol::{Leadership, Message, Role};
@@ -107,7 +108,7 @@ impl ReplicaHandle {
     }
 
     pub(crate) fn status(&self) -> ReplicaStatus {
-        match &*self.state.lock().unwrap_or_else(PoisonError::into_inner) {
+        match &*self.state.lock() {
             State::Uninitialized => ReplicaStatus::Uninitialized,
             State::Waiting(identity) => ReplicaStatus::Waiting(identity.member),
             State::Running(running) => match running.summary().borrow().failed.clone() {
@@ -123,7 +124,7 @@ impl ReplicaHandle {
     /// # Errors
     /// If the replica is not waiting.
     pub(crate) fn waiting(&self) -> Result<Identity, Error> {
-        match &*self.state.lock().unwrap_or_else(PoisonError::into_inner) {
+        match &*self.state.lock() {
             State::Waiting(identity) => Ok(identity.clone()),
             State::Uninitialized => Err(Error::new(ErrorCode::Conflict, "the replica is not prepared yet")),
             State::Running(_) => Err(Error::new(ErrorCode::AlreadyExists, "the replica already has data")),
@@ -132,14 +133,14 @@ impl ReplicaHandle {
     }
 
     pub(crate) fn set(&self, state: State) {
-        *self.receive_error.lock().unwrap_or_else(PoisonError::into_inner) = None;
-        *self.state.lock().unwrap_or_else(PoisonError::into_inner) = state;
+        *self.receive_error.lock() = None;
+        *self.state.lock() = state;
         self.changed.send_replace(());
     }
 
     /// Stops the replica if it is running, even if it has failed.
     pub(crate) fn stop(&self) {
-        let running = match &*self.state.lock().unwrap_or_else(PoisonError::into_inner) {
+        let running = match &*self.state.lock() {
             State::Running(running) => Some(running.clone()),
             State::Uninitialized | State::Waiting(_) | State::Failed(..) => None,
         };
@@ -161,7 +162,7 @@ impl ReplicaHandle {
 
     /// Records whether an offered snapshot was stored. Only errors of this node are kept: the sender reports all others.
     pub(crate) fn note_received(&self, index: LogIndex, outcome: &Result<(), Error>) {
-        let mut receive_error = self.receive_error.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut receive_error = self.receive_error.lock();
         match outcome {
             Ok(()) => *receive_error = None,
             Err(error)
@@ -182,7 +183,7 @@ impl ReplicaHandle {
     /// The disk error that prevents this replica from receiving a snapshot that it needs. The leader offers the
     /// snapshot again. `None` if the replica has applied everything in that snapshot.
     pub(crate) fn receive_error(&self, applied: LogIndex) -> Option<Error> {
-        let receive_error = self.receive_error.lock().unwrap_or_else(PoisonError::into_inner);
+        let receive_error = self.receive_error.lock();
         receive_error.as_ref().filter(|(index, _)| applied < *index).map(|(_, error)| error.clone())
     }
 

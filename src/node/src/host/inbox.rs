@@ -3,9 +3,9 @@
 //! Any thread can add items. The first item wakes the consumer, which runs after all tasks that are ready already. So
 //! the requests that arrive on several connections at the same time are processed together.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 /// A queue whose consumer takes all items at once, so that it locks only once per batch.
@@ -40,7 +40,7 @@ impl<T> Inbox<T> {
 
     /// Like [`Inbox::push`], for an item whose size counts in [`Inbox::load`].
     pub(crate) fn push_sized(&self, item: T, bytes: usize) -> bool {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if state.closed {
             return false;
         }
@@ -56,7 +56,7 @@ impl<T> Inbox<T> {
     /// Waits for an item, the timeout or `abandon`, and takes all items. Always yields to other tasks.
     pub(crate) async fn take(&self, into: &mut Vec<T>, timeout: Duration) {
         let sleeps = {
-            let mut state = self.lock();
+            let mut state = self.state.lock();
             state.asleep = state.mail.is_empty() && !state.closed && !timeout.is_zero();
             state.asleep
         };
@@ -65,7 +65,7 @@ impl<T> Inbox<T> {
         } else {
             tokio::task::yield_now().await;
         }
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.asleep = false;
         std::mem::swap(&mut state.mail, into);
         state.bytes = 0;
@@ -73,7 +73,7 @@ impl<T> Inbox<T> {
 
     /// Rejects new items, drops the queued ones, and wakes the consumer.
     pub(crate) fn abandon(&self) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.closed = true;
         state.asleep = false;
         let mail = std::mem::take(&mut state.mail);
@@ -84,18 +84,13 @@ impl<T> Inbox<T> {
 
     /// Whether the inbox is closed.
     pub(crate) fn is_closed(&self) -> bool {
-        self.lock().closed
+        self.state.lock().closed
     }
 
     /// Number of queued items, and their total size in bytes.
     pub(crate) fn load(&self) -> (usize, usize) {
-        let state = self.lock();
+        let state = self.state.lock();
         (state.mail.len(), state.bytes)
-    }
-
-    /// Ignores poisoning: the queue is consistent even if a thread panicked while it held the lock.
-    fn lock(&self) -> MutexGuard<'_, State<T>> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

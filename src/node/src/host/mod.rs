@@ -28,8 +28,9 @@ mod volume;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, MutexGuard, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock};
 
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use synod_proto::admin::v1::StoredReplica;
 use synod_protocol::{Protocol, Start};
 use synod_replica::internal::Replica;
@@ -94,7 +95,7 @@ pub(crate) struct Host {
     started_with_data: AtomicBool,
     has_been_ready: AtomicBool,
     /// Held while a replica loads a backup, which can take the memory of several partitions.
-    restoring: std::sync::Mutex<()>,
+    restoring: Mutex<()>,
     stored_replicas: OnceLock<Vec<StoredReplica>>,
     planner: planner::Planner,
 }
@@ -137,7 +138,7 @@ impl Host {
             is_loading: AtomicBool::new(true),
             started_with_data: AtomicBool::new(false),
             has_been_ready: AtomicBool::new(false),
-            restoring: std::sync::Mutex::default(),
+            restoring: Mutex::default(),
             stored_replicas: OnceLock::new(),
             planner: planner::Planner::default(),
         }
@@ -154,11 +155,11 @@ impl Host {
 
     /// The current value of [`Config::partition_addresses`].
     pub(crate) fn partition_addresses(&self) -> Arc<[String]> {
-        self.partition_addresses.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.partition_addresses.read().clone()
     }
 
     pub(crate) fn set_partition_addresses(&self, addresses: Vec<String>) {
-        *self.partition_addresses.write().unwrap_or_else(PoisonError::into_inner) = addresses.into();
+        *self.partition_addresses.write() = addresses.into();
     }
 
     pub(crate) const fn runtime(&self) -> &tokio::runtime::Handle {
@@ -181,7 +182,7 @@ impl Host {
 
     /// All replicas, ordered by group and partition.
     pub(crate) fn handles(&self) -> Vec<Arc<ReplicaHandle>> {
-        self.handles.read().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
+        self.handles.read().values().cloned().collect()
     }
 
     /// The directory of all replicas. The data directory can contain other files.
@@ -192,7 +193,7 @@ impl Host {
     /// The handle of a replica. The first call opens the replica's directory and starts the replica if it has data.
     pub(crate) fn handle(self: &Arc<Self>, group: &str, partition: u32) -> Result<Arc<ReplicaHandle>, Error> {
         let key = (group.to_owned(), partition);
-        let mut handles = self.handles.write().unwrap_or_else(PoisonError::into_inner);
+        let mut handles = self.handles.write();
         if let Some(handle) = handles.get(&key) {
             return Ok(handle.clone());
         }
@@ -314,7 +315,7 @@ impl Host {
     /// node hosts only one group.
     pub(crate) fn running(&self, group: &str, partition: u32) -> Result<Arc<Running>, Error> {
         let status_in = |group: &str| {
-            let handles = self.handles.read().unwrap_or_else(PoisonError::into_inner);
+            let handles = self.handles.read();
             handles.get(&(group.to_owned(), partition)).map(|handle| handle.status())
         };
         // Most callers have the full name. To resolve a name takes a pass over all replicas.
@@ -349,7 +350,7 @@ impl Host {
     /// # Errors
     /// [`ErrorCode::Unavailable`] if no replica of the group is running on this node.
     pub(crate) fn placement(&self, group: &str) -> Result<SlotTable, Error> {
-        let handles = self.handles.read().unwrap_or_else(PoisonError::into_inner);
+        let handles = self.handles.read();
         let of_group = handles.range((group.to_owned(), 0)..=(group.to_owned(), u32::MAX));
         let mut placements = of_group.filter_map(|(_, handle)| match handle.status() {
             ReplicaStatus::Running(running) => Some(running.slots.clone()),
@@ -374,7 +375,7 @@ impl Host {
 
     /// The full name of a group that this node hosts.
     pub(crate) fn resolve(&self, group: &str) -> Result<String, Error> {
-        let handles = self.handles.read().unwrap_or_else(PoisonError::into_inner);
+        let handles = self.handles.read();
         let fits = |name: &&String| {
             group.is_empty() || *name == group || name.split_once('/').is_some_and(|(_, name)| name == group)
         };
@@ -527,7 +528,7 @@ impl Host {
     /// # Errors
     /// [`ErrorCode::Unavailable`] during the last phase of a shutdown: identities no longer change.
     pub(crate) fn lock_lifecycle<'a>(&self, handle: &'a ReplicaHandle) -> Result<MutexGuard<'a, ()>, Error> {
-        let guard = handle.lifecycle.lock().unwrap_or_else(PoisonError::into_inner);
+        let guard = handle.lifecycle.lock();
         self.drain.admit_stream()?;
         Ok(guard)
     }
@@ -537,7 +538,7 @@ impl Host {
     pub(crate) fn stop(&self) {
         self.drain.close();
         for handle in self.handles() {
-            let _lifecycle = handle.lifecycle.lock().unwrap_or_else(PoisonError::into_inner);
+            let _lifecycle = handle.lifecycle.lock();
             handle.stop();
             handle.retire();
         }

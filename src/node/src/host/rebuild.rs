@@ -6,10 +6,11 @@
 
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, MutexGuard};
 use synod_storage::internal::Piece;
 use synod_types::{Error, ErrorCode};
 
@@ -36,7 +37,7 @@ pub(super) struct Rebuilds {
 impl Rebuilds {
     /// The start of each one in the last period.
     fn recent(&self) -> MutexGuard<'_, VecDeque<Instant>> {
-        let mut started = self.started.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut started = self.started.lock();
         started.retain(|at| at.elapsed() < REBUILD_PERIOD);
         started
     }
@@ -96,7 +97,7 @@ impl Host {
         let (dir, aside) = (handle.dir().path(), aside_of(handle));
         handle.dir().forget_replica();
         handle.rebuilds.recent().clear();
-        let mut aside_bytes = handle.rebuilds.aside_bytes.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut aside_bytes = handle.rebuilds.aside_bytes.lock();
         *aside_bytes = None;
         if self.disk.exists(dir)? {
             // If anything remains, the rename reports it.
@@ -111,7 +112,7 @@ impl Host {
     /// Deletes data that was set aside, unless the disk has space for as much again. A majority has had the data since.
     fn free_space(&self, handle: &ReplicaHandle) {
         let aside = aside_of(handle);
-        let mut aside_bytes = handle.rebuilds.aside_bytes.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut aside_bytes = handle.rebuilds.aside_bytes.lock();
         if aside.exists()
             && !self.has_space_beyond(*aside_bytes.get_or_insert_with(|| size_of(&aside)))
             && std::fs::remove_dir_all(&aside).is_ok()

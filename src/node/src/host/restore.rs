@@ -3,8 +3,9 @@
 //! The state is loaded in the background, and the replica keeps waiting meanwhile. So it can also receive the state from an initial
 //! member that was faster. After a crash it still waits, and the restore begins again.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use synod_backup::{Progress, Repository, RestorePlan};
 use synod_proto::admin::v1::{PlanRestoreRequest, RestoreResponse};
 use synod_replica::BootstrapConfiguration;
@@ -24,7 +25,7 @@ pub(super) struct Restoring(Mutex<Option<Result<Progress, Error>>>);
 
 impl Restoring {
     fn lock(&self) -> MutexGuard<'_, Option<Result<Progress, Error>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 
@@ -106,7 +107,7 @@ impl Host {
             self.drain.admit_stream()?;
             handle.waiting().map(drop)
         };
-        let _alone = self.restoring.lock().unwrap_or_else(PoisonError::into_inner);
+        let _alone = self.restoring.lock();
         let restored =
             self.restore_source()?.restore(plan, bootstrap, handle.dir().new_store()?, &mut report);
         let _lifecycle = self.lock_lifecycle(handle)?;

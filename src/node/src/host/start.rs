@@ -5,8 +5,8 @@
 
 use std::panic::resume_unwind;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, PoisonError};
 use std::thread;
 use std::time::Duration;
 
@@ -80,7 +80,7 @@ impl Host {
         self.open_all(found)?;
         if self.started_with_data.load(Ordering::Relaxed) {
             // The empty directories of partitions that have moved to other nodes.
-            let mut handles = self.handles.write().unwrap_or_else(PoisonError::into_inner);
+            let mut handles = self.handles.write();
             handles.retain(|_, handle| !matches!(handle.status(), ReplicaStatus::Uninitialized));
         }
         Ok(())
@@ -101,10 +101,7 @@ impl Host {
                 let has_data =
                     matches!(handle.status(), ReplicaStatus::Running(_) | ReplicaStatus::Failed(..));
                 self.started_with_data.fetch_or(has_data, Ordering::Relaxed);
-                self.handles
-                    .write()
-                    .unwrap_or_else(PoisonError::into_inner)
-                    .insert((group.clone(), *partition), handle);
+                self.handles.write().insert((group.clone(), *partition), handle);
             }
             Ok(())
         };

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
+// With `parking_lot`, the released `Buffers` would not be `RefUnwindSafe`.
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// Sizes buffers by the limits of all states on a node. Cloning is cheap. Until a replica runs, buffers have their maximum size.

@@ -4,10 +4,11 @@
 //! because they are the first sign of a crash: every replica then suspects the members on that node.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::StreamExt as _;
+use parking_lot::Mutex;
 use prost::Message as _;
 use synod_proto::peer::v1::peer_client::PeerClient;
 use synod_proto::peer::v1::{Frame, Hello, Message};
@@ -98,7 +99,7 @@ impl Peers {
 
     /// Queues a message for a node. Drops the message if that is not possible.
     pub(crate) fn send(&self, address: &Address, message: Message) {
-        let mut queues = self.queues.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut queues = self.queues.lock();
         let sent = match queues.get(address) {
             Some(queue) => queue.push(message),
             None if queues.len() >= PEERS_MAX => false,
@@ -206,7 +207,7 @@ impl Link {
 
     /// Forgets the node unless there are messages for it. Returns whether it did.
     fn close(&self, messages: &mut mpsc::Receiver<Queued>) -> bool {
-        let mut queues = self.queues.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut queues = self.queues.lock();
         let is_idle = messages.is_empty();
         if is_idle {
             queues.remove(&self.address);

@@ -1,9 +1,10 @@
 //! The metrics at `/metrics`. All names start with `synod_`. Metrics of a replica have the labels `group` and
 //! `partition`.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::encoding::text::encode;
 pub(crate) use prometheus_client::metrics::counter::Counter;
@@ -224,7 +225,7 @@ impl Metrics {
     }
 
     fn register(&self) {
-        let mut registry = self.registry.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut registry = self.registry.lock();
         let Families { errors, snapshot_seconds, snapshots_failed, .. } = &self.replicas;
         let help = "Requests that failed, by error code";
         registry.register("replica_errors", help, errors.clone());
@@ -273,7 +274,7 @@ impl Metrics {
     pub(crate) fn add_certificate(&self, tls: Option<Arc<Tls>>) {
         let help =
             "Time at which the certificate of this node or its newest trusted CA expires; 0 without TLS";
-        let mut registry = self.registry.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut registry = self.registry.lock();
         registry.register_with_unit("node_certificate_expiry_timestamp", help, Unit::Seconds, Expiry(tls));
     }
 
@@ -329,7 +330,7 @@ impl Metrics {
     /// All metrics in OpenMetrics text format.
     pub(crate) fn page(&self) -> String {
         self.resident.set(number(resident_bytes().unwrap_or(0)));
-        let registry = self.registry.lock().unwrap_or_else(PoisonError::into_inner);
+        let registry = self.registry.lock();
         let mut page = String::new();
         match encode(&mut page, &registry) {
             Ok(()) => page,

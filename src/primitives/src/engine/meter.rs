@@ -18,6 +18,7 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
+// With `parking_lot`, the released `Meter` would not be `RefUnwindSafe`.
 use std::sync::{Mutex, PoisonError};
 
 use synod_types::{Error, ErrorCode};

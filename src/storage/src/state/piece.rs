@@ -6,6 +6,7 @@
 //! Source: the repair of single blocks in TigerBeetle, and Alagappan et al., "Protocol-Aware Recovery for Consensus-Based Storage".
 
 use std::fmt;
+// With `parking_lot`, the released `History` would not be `RefUnwindSafe`.
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::chunk_dir::{ChunkFile, ChunkId, OpenFile};

@@ -1,8 +1,9 @@
 //! Checks the durable records of a log that is in use, from another thread.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use synod_types::MemberId;
 
 use super::error::{Result, WalError};
@@ -38,16 +39,16 @@ impl LogChecker {
 
     /// Must be called before the segments before `first` are removed.
     pub(super) fn start_at(&self, first: u64) {
-        self.durable.lock().unwrap_or_else(PoisonError::into_inner).first = first;
+        self.durable.lock().first = first;
     }
 
     /// Must be called after each sync.
     pub(super) fn publish(&self, durable: Durable) {
-        *self.durable.lock().unwrap_or_else(PoisonError::into_inner) = durable;
+        *self.durable.lock() = durable;
     }
 
     fn durable(&self) -> Durable {
-        *self.durable.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.durable.lock()
     }
 
     /// Reads all durable records. Calls `pause` with the number of bytes after each read. Ends early if the log removes the

@@ -8,7 +8,9 @@
 
 use std::collections::VecDeque;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use super::segment::{self, PREPARING};
 use crate::disk::{Disk, DiskFile, Result, remove_if_exists};
@@ -59,7 +61,7 @@ impl SpareFiller {
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<Filling>> {
-        self.filling.lock().unwrap_or_else(PoisonError::into_inner)
+        self.filling.lock()
     }
 }
 

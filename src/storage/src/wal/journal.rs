@@ -15,8 +15,9 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use synod_types::{LogIndex, MemberId, Term};
 
 use super::error::{Result, WalError};
@@ -61,13 +62,11 @@ struct Member {
 }
 
 impl Invitation {
-    fn members(&self) -> MutexGuard<'_, BTreeMap<u64, Member>> {
-        self.members.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Forgets the members that need copies, but whose directory is gone.
     fn forget_removed(&self, disk: &dyn Disk) {
-        self.members().retain(|_, member| member.needs.is_none() || disk.exists(&member.marker) != Ok(false));
+        self.members
+            .lock()
+            .retain(|_, member| member.needs.is_none() || disk.exists(&member.marker) != Ok(false));
     }
 }
 
@@ -88,7 +87,7 @@ impl Membership {
     }
 
     fn set_need(&self, index: Option<LogIndex>) {
-        self.invitation.members().entry(self.salt).and_modify(|member| member.needs = index);
+        self.invitation.members.lock().entry(self.salt).and_modify(|member| member.needs = index);
     }
 }
 
@@ -102,7 +101,11 @@ impl Wal {
     pub fn join_journal(&mut self, invitation: Invitation) -> Result<()> {
         let (disk, path) = (&self.files.disk, marker(&self.files.dir, invitation.journal));
         // Even an attempt can leave a marker, which only this journal can remove.
-        invitation.members().entry(self.salt).or_insert_with(|| Member { marker: path.clone(), needs: None });
+        invitation
+            .members
+            .lock()
+            .entry(self.salt)
+            .or_insert_with(|| Member { marker: path.clone(), needs: None });
         if !disk.exists(&path)? {
             disk.create(&path)?;
         }
@@ -128,7 +131,7 @@ impl Wal {
             remove_if_exists(disk, &marker(dir, invitation.journal))?;
             disk.sync_dir(dir)?;
         }
-        invitation.members().remove(&salt);
+        invitation.members.lock().remove(&salt);
         Ok(())
     }
 }
@@ -212,7 +215,7 @@ impl Journal {
         remove_if_exists(disk, &marker(log, journal))?;
         disk.sync_dir(log)?;
         if let Some(open) = &self.open {
-            open.invitation.members().remove(&header.salt);
+            open.invitation.members.lock().remove(&header.salt);
         }
         Ok(())
     }
@@ -288,7 +291,7 @@ impl Journal {
         if wal.size_bytes() > 3 * self.sizes.segment_bytes {
             invitation.forget_removed(&*self.disk);
         }
-        if invitation.members().values().filter_map(|member| member.needs).all(|needed| needed > index) {
+        if invitation.members.lock().values().filter_map(|member| member.needs).all(|needed| needed > index) {
             let snapshot_mark = Some(SnapshotMark { index, term: VERSION });
             wal.append(&Batch { snapshot_mark, ..Batch::default() })?;
             wal.sync()?;
@@ -303,7 +306,7 @@ impl Journal {
     /// Disk errors.
     pub fn close(&mut self) -> Result<()> {
         self.open.iter().for_each(|open| open.invitation.forget_removed(&*self.disk));
-        match self.open.take_if(|open| open.invitation.members().is_empty()) {
+        match self.open.take_if(|open| open.invitation.members.lock().is_empty()) {
             Some(_locked) => self.remove_files(),
             None => Ok(()),
         }

@@ -3,8 +3,6 @@
 //! The files of two replicas differ, although their values are equal. So the replica keeps its own files, reads only the values
 //! that it lacks from the sender, and saves a snapshot of its own.
 
-use std::sync::PoisonError;
-
 use bytes::Bytes;
 use synod_protocol::SnapshotMetadata;
 use synod_replica::internal::take_batch;
@@ -13,7 +11,7 @@ use synod_replica::{History, SnapshotJob};
 use synod_storage::internal::{Piece, open_foreign};
 use synod_storage::snapshot::SnapshotReceiver;
 use synod_storage::state::{Fault, FileTables, MemoryStore, StateRead as _, StateStore as _};
-use synod_types::{Error, ErrorCode, LogIndex, MemberId};
+use synod_types::{Error, ErrorCode, MemberId};
 
 use super::{ReplicaDir, ReplicaDirError, check_content};
 
@@ -31,13 +29,6 @@ pub struct CatchUp<'a> {
 
 /// Reads pieces from the member with a peer address. A value is empty if the member has no intact copy.
 type ReadPieces<'a> = dyn FnMut(&str, &[Piece]) -> Result<Vec<Bytes>, Error> + 'a;
-
-impl ReplicaDir {
-    /// The entry of a snapshot whose transfer has failed, and the tables so far.
-    pub(super) fn unfinished_transfer(&self) -> std::sync::MutexGuard<'_, Option<(LogIndex, FileTables)>> {
-        self.unfinished_transfer.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
 
 /// Makes a received snapshot durable, checks it against the offer, and loads it. Returns its size, too. Without
 /// `catch_up`, the files that it refers to must have been received.
@@ -71,11 +62,11 @@ pub fn accept_snapshot(
     let read = |pieces: &[Piece]| (catch_up.read)(&sender, pieces);
 
     let (target, hash) = (store.files().cloned().unwrap_or_default(), store.hash());
-    let resumed = dir.unfinished_transfer().take().map(|(_, tables)| tables);
+    let resumed = dir.unfinished_transfer.lock().take().map(|(_, tables)| tables);
     let empty = dir.new_store()?.files().cloned().unwrap_or_default();
     let mut own = resumed.or(catch_up.own).unwrap_or(empty);
     if let Err(error) = complete(&mut own, &target, catch_up.free_bytes, read) {
-        *dir.unfinished_transfer() = Some((offered.index, own));
+        *dir.unfinished_transfer.lock() = Some((offered.index, own));
         return Err(dir.chunks.take_load_error().map_or(error, Into::into));
     }
     store.set_file_tables(own)?;

@@ -4,7 +4,6 @@
 //! no damage, such as too many open files, is not a finding.
 
 use std::collections::BTreeSet;
-use std::sync::{MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use synod_replica::machine::Machine;
@@ -30,15 +29,11 @@ pub(super) struct Findings {
 }
 
 impl ReplicaDir {
-    pub(super) fn findings(&self) -> MutexGuard<'_, Findings> {
-        self.findings.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Waits until a stopped replica no longer saves a snapshot, and forgets all findings.
     pub(crate) fn forget_replica(&self) {
-        let _saving = self.saving.lock().unwrap_or_else(PoisonError::into_inner);
-        *self.findings() = Findings::default();
-        *self.unfinished_transfer() = None;
+        let _saving = self.saving.lock();
+        *self.findings.lock() = Findings::default();
+        *self.unfinished_transfer.lock() = None;
         self.chunks.reset();
     }
 
@@ -55,7 +50,7 @@ impl ReplicaDir {
 
     /// Whether the log or a snapshot was found damaged, and is not known to be replaced.
     pub(crate) fn has_findings(&self) -> bool {
-        let findings = self.findings();
+        let findings = self.findings.lock();
         findings.is_log_damaged || !findings.snapshots.is_empty()
     }
 
@@ -71,9 +66,9 @@ impl ReplicaDir {
 
     /// Reads the log. Returns the first damage.
     pub fn check_log(&self, pause: &mut dyn FnMut(u64)) -> Option<Error> {
-        let checker = self.findings().log.clone()?;
+        let checker = self.findings.lock().log.clone()?;
         let damage = checker.check(pause).err().and_then(as_damage);
-        self.findings().is_log_damaged = damage.is_some();
+        self.findings.lock().is_log_damaged = damage.is_some();
         damage
     }
 
@@ -84,7 +79,7 @@ impl ReplicaDir {
             Ok(ids) => ids,
             Err(error) => return as_damage(error),
         };
-        self.findings().snapshots.retain(|id| ids.contains(id));
+        self.findings.lock().snapshots.retain(|id| ids.contains(id));
         let mut damage = ids.iter().all(|id| id.index < newest).then(|| {
             let dir = self.snapshot_dir();
             Error::new(
@@ -94,7 +89,7 @@ impl ReplicaDir {
         });
         for id in ids {
             match store.reader(id).and_then(|reader| verify_content(&reader, pause)) {
-                Ok(()) => drop(self.findings().snapshots.remove(&id)),
+                Ok(()) => drop(self.findings.lock().snapshots.remove(&id)),
                 // A newer snapshot has replaced it.
                 Err(SnapshotError::Disk(error)) if error.kind == DiskErrorKind::NotFound => {}
                 Err(error) => damage = damage.or(self.note_snapshot(id, &error)),
@@ -105,18 +100,18 @@ impl ReplicaDir {
 
     pub(super) fn note_snapshot(&self, id: SnapshotId, error: &SnapshotError) -> Option<Error> {
         let damage = as_damage(error.clone())?;
-        self.findings().snapshots.insert(id);
+        self.findings.lock().snapshots.insert(id);
         Some(damage)
     }
 
     /// Removes the damaged snapshots that a new one replaces. They must not displace an older one that is intact.
     pub(super) fn remove_damaged_snapshots(&self, saved: SnapshotId) -> Result<(), ReplicaDirError> {
-        let replaced: Vec<_> = self.findings().snapshots.range(..=saved).copied().collect();
+        let replaced: Vec<_> = self.findings.lock().snapshots.range(..=saved).copied().collect();
         for id in replaced {
             if id != saved {
                 self.snapshots()?.remove(id)?;
             }
-            self.findings().snapshots.remove(&id);
+            self.findings.lock().snapshots.remove(&id);
         }
         Ok(())
     }
@@ -127,7 +122,7 @@ impl ReplicaDir {
     /// [`ErrorCode::Unavailable`] if it is known to be damaged or was replaced, [`ErrorCode::Corrupt`] if it turns out to be damaged or missing,
     /// and if the disk fails.
     pub fn snapshot_to_send(&self, id: SnapshotId) -> Result<SnapshotReader, Error> {
-        if self.findings().snapshots.contains(&id) {
+        if self.findings.lock().snapshots.contains(&id) {
             let message = format!("the snapshot at {id} is damaged: waiting for a new one");
             return Err(Error::new(ErrorCode::Unavailable, message));
         }
@@ -176,7 +171,7 @@ impl ReplicaDir {
 impl ReplicaDir {
     /// Whether [`ReplicaDir::open`] might rebuild a file of these pieces, because a snapshot does not refer to it.
     pub fn can_rebuild(&self, pieces: &[Piece]) -> bool {
-        let untried = &self.chunks.damaged_files() - &self.findings().unrebuilt;
+        let untried = &self.chunks.damaged_files() - &self.findings.lock().unrebuilt;
         let files = pieces.iter().filter_map(|piece| Some(piece.location()?.0));
         let files: BTreeSet<_> = files.filter(|file| untried.contains(file)).collect();
         let Some(store) = self.snapshots().ok().filter(|_| !files.is_empty()) else { return false };

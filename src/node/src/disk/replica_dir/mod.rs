@@ -20,9 +20,10 @@ mod recovery;
 mod versions;
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use synod_protocol::{HardState, SnapshotMetadata, Start};
 use synod_replica::machine::{Machine, feature_level_of, migration};
 use synod_replica::{BootstrapConfiguration, Features, History, PersistedState, SnapshotJob, recover};
@@ -368,14 +369,14 @@ impl ReplicaDir {
         self.forget_replica();
         // An older snapshot and the log can rebuild damaged files. If not, the other members can repair them.
         let opened = match self.read(identity, SnapshotStore::newest) {
-            Err(_) if !self.findings().snapshots.is_empty() => {
+            Err(_) if !self.findings.lock().snapshots.is_empty() => {
                 self.forget_replica();
                 self.read(identity, newest_despite_files)?
             }
             opened => opened?,
         };
-        self.findings().log = Some(opened.wal.checker());
-        self.findings().unrebuilt = self.chunks.damaged_files();
+        self.findings.lock().log = Some(opened.wal.checker());
+        self.findings.lock().unrebuilt = self.chunks.damaged_files();
         Ok(opened)
     }
 
@@ -442,8 +443,8 @@ impl ReplicaDir {
 
     /// Removes what a full volume can spare: the older snapshot if the newest is intact, and the values of an unfinished transfer.
     pub(crate) fn free_space(&self) {
-        let _saving = self.saving.lock().unwrap_or_else(PoisonError::into_inner);
-        *self.unfinished_transfer() = None;
+        let _saving = self.saving.lock();
+        *self.unfinished_transfer.lock() = None;
         if let Ok(store) = self.snapshots()
             && store.list().is_ok_and(|ids| ids.len() > 1)
             && newest_despite_files(&store).is_ok_and(|newest| newest.damaged.is_empty())
@@ -459,7 +460,7 @@ impl ReplicaDir {
         replaces_all: bool,
         mut pause: impl FnMut(),
     ) -> Result<u64, ReplicaDirError> {
-        let _saving = self.saving.lock().unwrap_or_else(PoisonError::into_inner);
+        let _saving = self.saving.lock();
         let SnapshotJob { metadata, state, history } = job;
         let store = self.snapshots()?;
         let id = SnapshotId { index: metadata.index, term: metadata.term };
@@ -481,7 +482,7 @@ impl ReplicaDir {
         }
         let file = writer.finish()?;
         self.remove_damaged_snapshots(id)?;
-        self.unfinished_transfer().take_if(|(index, _)| *index <= id.index);
+        self.unfinished_transfer.lock().take_if(|(index, _)| *index <= id.index);
         // A snapshot that was received meanwhile can be newer.
         let kept = if replaces_all {
             store.list()?.iter().filter(|other| **other >= id).count()
@@ -497,7 +498,7 @@ impl ReplicaDir {
     /// # Errors
     /// If the disk fails.
     pub fn snapshots(&self) -> Result<Arc<SnapshotStore>, ReplicaDirError> {
-        let mut opened = self.snapshots.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut opened = self.snapshots.lock();
         if let Some(store) = &*opened {
             return Ok(store.clone());
         }
@@ -521,7 +522,7 @@ impl ReplicaDir {
         let (store, history) = self.load_state(&self.snapshots()?.reader(file.id)?)?;
         let machine = Machine::load(Box::new(store.clone()), history.clone(), self.features)?;
         check_content(&machine, offered, of)?;
-        self.findings().snapshots.remove(&file.id);
+        self.findings.lock().snapshots.remove(&file.id);
         Ok((store, history))
     }
 

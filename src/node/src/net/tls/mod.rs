@@ -20,8 +20,10 @@ mod handshake;
 mod identity;
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
+
+use parking_lot::{Mutex, RwLock};
 
 pub(crate) use files::Credentials;
 pub use files::TlsError;
@@ -40,7 +42,7 @@ struct LogThrottle(Mutex<Option<Instant>>);
 
 impl LogThrottle {
     fn is_due(&self) -> bool {
-        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.0.lock();
         let is_due = last.is_none_or(|last| last.elapsed() >= LOG_INTERVAL);
         if is_due {
             *last = Some(Instant::now());
@@ -86,7 +88,7 @@ impl Tls {
 
     /// The TLS configurations for the next connection.
     pub(crate) fn current(&self) -> Arc<Credentials> {
-        self.current.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.current.read().clone()
     }
 
     /// Reads the files again. Returns whether they have changed.
@@ -95,7 +97,7 @@ impl Tls {
     /// Like [`Tls::open`]. The previous certificates remain in use then.
     pub(crate) fn reload(&self) -> Result<bool, TlsError> {
         let Some(reloaded) = self.current().reload(&self.dir)? else { return Ok(false) };
-        *self.current.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(reloaded);
+        *self.current.write() = Arc::new(reloaded);
         Ok(true)
     }
 

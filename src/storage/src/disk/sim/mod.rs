@@ -21,6 +21,7 @@ pub use faults::{FaultRule, Trigger};
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+// With `parking_lot`, the released `SimDisk` would not be `RefUnwindSafe`.
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use content::Content;

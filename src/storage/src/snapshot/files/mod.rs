@@ -5,7 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use super::error::{Result, SnapshotError};
 use super::temporary::TemporaryFile;
@@ -27,7 +29,7 @@ impl Files {
 
     /// The files of a received snapshot.
     pub(super) fn take_received(&self, ids: &[ChunkId]) -> Result<(Arc<ChunkDir>, Vec<ChunkFile>)> {
-        let mut expected = self.expected();
+        let mut expected = self.expected.lock();
         let file = |id: &ChunkId| {
             expected.get(id).cloned().flatten().ok_or(SnapshotError::InvalidFile { file: *id })
         };
@@ -37,11 +39,7 @@ impl Files {
     }
 
     pub(super) fn forget_received(&self) {
-        self.expected().clear();
-    }
-
-    fn expected(&self) -> MutexGuard<'_, BTreeMap<ChunkId, Option<ChunkFile>>> {
-        self.expected.lock().unwrap_or_else(PoisonError::into_inner)
+        self.expected.lock().clear();
     }
 }
 
@@ -89,7 +87,7 @@ impl SnapshotStore {
         let found =
             ids.iter().map(|id| Ok((*id, files.dir.find(*id)?))).collect::<Result<BTreeMap<_, _>>>()?;
         let missing = found.iter().filter(|(_, file)| file.is_none()).map(|(id, _)| *id).collect();
-        *files.expected() = found;
+        *files.expected.lock() = found;
         self.sweep()?;
         Ok(missing)
     }
@@ -99,11 +97,13 @@ impl SnapshotStore {
     /// # Errors
     /// [`SnapshotError::InvalidFile`] if it is not expected or has the wrong content, and disk errors.
     pub fn add_file(&self, id: ChunkId, content: &[u8]) -> Result<()> {
-        let files =
-            self.files.as_ref().filter(|files| files.expected().contains_key(&id) && id.matches(content));
+        let files = self
+            .files
+            .as_ref()
+            .filter(|files| files.expected.lock().contains_key(&id) && id.matches(content));
         let files = files.ok_or(SnapshotError::InvalidFile { file: id })?;
         let file = files.dir.receive(id, content)?;
-        files.expected().insert(id, Some(file));
+        files.expected.lock().insert(id, Some(file));
         Ok(())
     }
 }

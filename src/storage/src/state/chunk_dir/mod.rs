@@ -15,7 +15,9 @@ mod id;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
 
 pub(crate) use self::file::ChunkFile;
 pub(super) use self::file::{OpenFile, RECORD_HEADER_BYTES};
@@ -186,7 +188,7 @@ impl ChunkDir {
     }
 
     pub(crate) fn lock_listing(&self) -> MutexGuard<'_, ()> {
-        self.listing.lock().unwrap_or_else(PoisonError::into_inner)
+        self.listing.lock()
     }
 
     /// A file that a complete snapshot refers to.
@@ -293,7 +295,7 @@ impl ChunkDir {
     }
 
     fn files(&self) -> MutexGuard<'_, Files> {
-        self.files.lock().unwrap_or_else(PoisonError::into_inner)
+        self.files.lock()
     }
 
     fn path_of(&self, id: ChunkId) -> PathBuf {

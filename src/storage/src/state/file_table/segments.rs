@@ -4,9 +4,10 @@
 //! number of bytes that were appended before it. A segment is removed when its last record is released.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::Arc;
 
 use imbl::OrdMap;
+use parking_lot::{RwLock, RwLockReadGuard};
 
 use super::place::Record;
 use crate::disk;
@@ -119,7 +120,7 @@ impl Segment {
     }
 
     fn content(&self) -> RwLockReadGuard<'_, Content> {
-        self.content.read().unwrap_or_else(PoisonError::into_inner)
+        self.content.read()
     }
 
     /// Appends a record, unless the segment is full or a copy of the store has appended to it. Returns whether it did.
@@ -127,7 +128,7 @@ impl Segment {
         if self.bytes >= full_bytes {
             return false;
         }
-        match &mut *self.content.write().unwrap_or_else(PoisonError::into_inner) {
+        match &mut *self.content.write() {
             Content::Memory(bytes) if bytes.len() as u64 == self.bytes => {
                 parts.into_iter().for_each(|part| bytes.extend_from_slice(part));
                 if bytes.len() as u64 >= full_bytes {
@@ -140,7 +141,7 @@ impl Segment {
     }
 
     fn move_to(&self, dir: &Arc<ChunkDir>) -> disk::Result<()> {
-        let mut content = self.content.write().unwrap_or_else(PoisonError::into_inner);
+        let mut content = self.content.write();
         if let Content::Memory(bytes) = &*content {
             *content = Content::File(dir.write(bytes)?);
         }
