@@ -14,7 +14,7 @@ const LOG_TAIL_BYTES_MIN: u64 = 256 << 10;
 /// The other replicas of a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Neighbors {
-    /// Their number.
+    /// The number of other replicas.
     pub replicas: u64,
     /// The size of their states, if it counts toward the limit of this one.
     pub state_bytes: u64,

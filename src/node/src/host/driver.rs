@@ -83,7 +83,7 @@ pub(crate) enum Mail {
     Inspect(Box<dyn FnOnce(&Replica) + Send>),
 }
 
-/// What a node adds to the messages of its replicas.
+/// The facts about the sender that a node adds to each message of its replicas.
 pub(crate) struct Sender {
     /// The address for replies.
     pub(crate) address: Option<Address>,
@@ -245,7 +245,7 @@ struct Worker {
     writer: Writer,
     backups: Backups,
     health: Health,
-    /// Its part of the memory and the disk of a node in a set.
+    /// This replica's part of the memory and the disk of a node in a set.
     share: Option<Share>,
     /// The requests since the last count.
     requests: usize,
@@ -628,9 +628,9 @@ pub(crate) struct Summary {
     pub(crate) members: Vec<Member>,
     pub(crate) has_caught_up: bool,
     pub(crate) needs_repair: bool,
-    /// Updated each second, without a notification.
+    /// The space of the volume. Updated each second, without a notification.
     pub(crate) volume: Option<VolumeStatus>,
-    /// Likewise.
+    /// The average rate of requests. Updated each second, without a notification.
     pub(crate) requests_per_second: f64,
     /// The reason why the replica has stopped, if it has.
     pub(crate) failed: Option<Error>,

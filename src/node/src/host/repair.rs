@@ -30,7 +30,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// Maximum number of names in the response of a discard.
 const NAMES_MAX: usize = 1_000;
 
-/// Held during a round. It has the earliest time of the next one.
+/// The earliest time of the next round of repair. A round holds the lock while it runs.
 pub(super) type Rounds = tokio::sync::Mutex<Option<Instant>>;
 
 /// The connections of one round.

@@ -26,7 +26,7 @@ use crate::telemetry::metrics::Counter;
 /// Maximum total size of incomplete requests.
 const BYTES_MAX: usize = 256 << 20;
 
-/// The same on a node with small buffers. The share of a user has space for the largest frame.
+/// Maximum total size of incomplete requests on a node with small buffers. The share of a user has space for the largest frame.
 const BYTES_MIN: usize = USER_SHARE * FRAME_BYTES_MAX;
 
 /// The incomplete requests of one user can have one part in this number of the total size.
@@ -59,7 +59,8 @@ const STREAMS: [&str; 8] = [
 /// The total size of the incomplete requests of this process.
 static TOTAL: AtomicUsize = AtomicUsize::new(0);
 
-/// The same for health checks and reflection, which need no credentials. It starts so that 8 MiB of small requests fit.
+/// The total size of the incomplete requests for health checks and reflection, which need no credentials.
+/// It starts so that 8 MiB of small requests fit.
 static ANONYMOUS_TOTAL: AtomicUsize = AtomicUsize::new(2 * BYTES_MAX - (8 << 20));
 
 /// The part of [`TOTAL`] of each user, by its ID, which is a hash. This needs no lock. Rarely, two users have the same counter.

@@ -37,7 +37,7 @@ pub(crate) struct BackupMetrics {
     gauges: [IntGauge; GAUGES.len()],
     uploaded_bytes: Counter,
     errors: Counter,
-    /// What the counters include.
+    /// The last status that was added to the counters.
     counted: Status,
 }
 

@@ -5,7 +5,7 @@ use synod_types::{Index, Sequence, SessionId};
 
 use crate::engine::references::References;
 
-/// What the operations since the last [`Meter::take_deferred`](crate::Meter::take_deferred) have left.
+/// The payloads to read and the late results of the operations since the last [`Meter::take_deferred`](crate::Meter::take_deferred).
 #[derive(Debug, Default)]
 pub struct Deferred {
     /// The payloads that the result of the command lacks.

@@ -172,7 +172,7 @@ impl Meter {
         Self { deferred: Some(Mutex::default()), ..Self::default() }
     }
 
-    /// What the operations since the last call have left, if anything. Call it after each one.
+    /// Takes the payloads to read and the late results that operations have left to the caller. Call it after each operation.
     pub fn take_deferred(&self) -> Option<Deferred> {
         let deferred = self.deferred.as_ref().filter(|_| self.has_deferred.load(Relaxed))?;
         self.has_deferred.store(false, Relaxed);

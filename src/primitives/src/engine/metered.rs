@@ -70,7 +70,7 @@ type Key = SmallVec<[u8; 48]>;
 
 enum Previous {
     Value(Option<Blob>),
-    /// Of a table with files. Neither the write nor its undoing reads a file.
+    /// The place of the previous value in a table with files. Neither the write nor its undoing reads a file.
     Place(Option<Replaced>),
 }
 

@@ -26,7 +26,7 @@ pub(crate) struct Waiter {
     /// Maximum number of messages.
     #[prost(uint64, tag = "3")]
     pub(crate) count: u64,
-    /// Only for queues.
+    /// Only for queues: the visibility timeout of the messages that the request receives.
     #[prost(uint64, tag = "4")]
     pub(crate) visibility_ms: u64,
     #[prost(uint32, tag = "5")]

@@ -59,7 +59,7 @@ const LIST_BYTES_MAX: usize = 32 << 20;
 /// What is known about an admitted client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Release {
-    /// Its requests so far fit every release.
+    /// The requests of the client so far fit every release.
     Unknown,
     /// It has used a legacy ID.
     Legacy,

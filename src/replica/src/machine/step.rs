@@ -30,7 +30,7 @@ pub(crate) enum Wait {
 #[derive(Debug, Default)]
 pub(crate) struct Step {
     pub(crate) effects: Effects,
-    /// By the position of the proposal.
+    /// The reason why an answer must wait, by the position of its proposal in the entry.
     pub(crate) waits: BTreeMap<usize, Wait>,
     /// The commands of earlier entries that have ended.
     pub(crate) completed: Vec<Completed>,

@@ -29,14 +29,14 @@ const BLOCKED_BYTES_MAX: usize = 256 << 20;
 /// The size from which a command that discards pieces is full. It fits into the smallest segment of a log.
 const DISCARDED_BYTES_MAX: usize = 32 << 10;
 
-/// What a replica knows about its damage.
+/// The damaged and lost pieces of a replica, and the work that waits for them.
 #[derive(Default)]
 pub(super) struct Repairs {
     /// Why the first deferred entry cannot be applied, and since when.
     pub(super) blocked: Option<(Fault, Monotonic)>,
-    /// When to read again what could not be read.
+    /// When to repeat the reads of files that have failed.
     pub(super) retry_at: Option<Monotonic>,
-    /// The snapshot that the leader has sent because of that.
+    /// The snapshot that the leader has sent in place of the blocked entry.
     pub(super) replacement: Option<ReceivedSnapshot>,
     /// The pieces of which no member has a copy, and their names, by the fault of their reads.
     pub(super) lost: BTreeMap<String, (PieceId, String)>,
@@ -93,7 +93,7 @@ impl Replica {
         self.repairs.blocked.as_ref().and(self.deferred.front()).map(|entry| entry.index)
     }
 
-    /// Writes pieces of damaged files again, and continues what has waited for them.
+    /// Writes pieces of damaged files again, and continues the work that has waited for them.
     pub(super) fn rewrite(&mut self, pieces: &[Piece]) {
         let Some(files) = self.machine.files_mut() else { return };
         match pieces.iter().try_fold(false, |any, piece| files.rewrite(piece).map(|is_new| any || is_new)) {

@@ -63,7 +63,7 @@ pub struct Replica {
     replies: Replies,
     watches: Watches,
     leading: Option<Leading>,
-    /// The reads of caches.
+    /// How recently and how often clients have read the keys of caches. A leader selects the entries to evict by it.
     uses: Uses,
     snapshots: Snapshots,
     requests: AdminRequests,

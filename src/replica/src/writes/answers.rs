@@ -25,7 +25,7 @@ pub(crate) struct Unread {
 
 #[derive(Debug, Default)]
 pub(crate) struct Answers {
-    /// By the index at which the command began.
+    /// The requests that wait for the end of a command, by the index at which it began.
     in_progress: BTreeMap<Index, VecDeque<Waiter>>,
     /// The results whose payloads must be read, are being read, and could not be read.
     pub(crate) queued: VecDeque<Unread>,

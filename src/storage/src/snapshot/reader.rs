@@ -32,7 +32,7 @@ pub struct SnapshotReader {
     version: u32,
     /// The files that it refers to, in ascending order.
     ids: Vec<ChunkId>,
-    /// Their directory and their handles, if the snapshot was opened with them.
+    /// The directory and the handles of these files, if the snapshot was opened with them.
     pub(super) files: Option<(Arc<ChunkDir>, Vec<ChunkFile>)>,
 }
 

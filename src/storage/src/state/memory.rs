@@ -21,7 +21,7 @@ pub struct MemoryStore {
     /// The hash and the size of these tables.
     hash: StateHash,
     bytes: u64,
-    /// Those of the table `Data`.
+    /// The sizes of the pairs in the table `Data`, by the prefix of their keys.
     sizes: Sizes,
     files: FileTables,
     writes: u64,

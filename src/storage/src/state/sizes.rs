@@ -12,9 +12,9 @@ const PREFIX_BYTES: usize = 9;
 /// The size of some pairs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Size {
-    /// Their number.
+    /// The number of pairs.
     pub pairs: u64,
-    /// What they count in memory and on disk.
+    /// The size of the pairs in memory and on disk.
     pub bytes: u64,
 }
 

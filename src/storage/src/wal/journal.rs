@@ -51,7 +51,7 @@ impl Default for JournalSizes {
 #[derive(Clone)]
 pub struct Invitation {
     journal: u64,
-    /// By their salt. A member that has failed stays until its replay or its removal.
+    /// The logs that have joined, by their salt. A member that has failed stays until its replay or its removal.
     members: Arc<Mutex<BTreeMap<u64, Member>>>,
 }
 

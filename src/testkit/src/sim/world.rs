@@ -107,7 +107,7 @@ pub(super) struct World {
     pub(super) network: Network,
     pub(super) nodes: Vec<Node>,
     pub(super) clients: Vec<Client>,
-    /// Their numbers follow those of the other clients.
+    /// The clients that run the real library. Their numbers follow those of the other clients.
     pub(super) library_clients: Vec<LibraryClient>,
     pub(super) streams: BTreeMap<ClientId, Stream>,
     pub(super) last_stream: ClientId,

@@ -238,7 +238,7 @@ pub(crate) async fn dial(
 pub(crate) struct ServerConnection {
     transport: Box<dyn Transport>,
     peer: Peer,
-    /// Its place in the reserve for other nodes.
+    /// The place of this connection in the reserve for other nodes.
     _reserved: Option<OwnedSemaphorePermit>,
 }
 

@@ -92,7 +92,7 @@ impl StateMachine for Counter {
         false
     }
 
-    /// Its number is stored only once.
+    /// A counter stores only one number, so its commands do not accumulate data.
     fn ends_something(&self, _: &Command) -> bool {
         true
     }

@@ -31,7 +31,7 @@ const NUMBER_MAX: u64 = 1 << 62;
 /// An import in progress. The tags are persisted.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub(super) struct Import {
-    /// Also the ID of the import.
+    /// The contents that the import fills. This number is also the ID of the import.
     #[prost(uint64, tag = "1")]
     pub(super) contents: u64,
     /// The current and the compacted revision of the source.

@@ -43,7 +43,8 @@ const WAIT_MS: u64 = 500;
 /// Before feature level 3: how many keys of an ended lease one command deletes. All replicas must use the same number.
 const KEYS_AT_ONCE: usize = 10_000;
 
-/// The same in work. More than the usual share, because etcd deletes all keys of a lease in one revision.
+/// From feature level 3 on: the work that one command spends on the keys of an ended lease. It is more than the usual share,
+/// because etcd deletes all keys of a lease in one revision.
 const WORK_AT_ONCE: u64 = 4 * Meter::SHARE;
 
 /// A lease that has not ended.

@@ -63,7 +63,7 @@ pub(super) struct Share {
     /// The lock delay: how long the lock stays unavailable if this request loses it.
     #[prost(uint64, tag = "5")]
     pub(super) delay_ms: u64,
-    /// Only for semaphores.
+    /// Only for semaphores: the number of permits of the request.
     #[prost(uint64, tag = "6")]
     pub(super) permits: u64,
     /// Whether the request holds the lock until its lease expires, even if its session ends. Only for requests of sessions.
@@ -92,7 +92,7 @@ pub(super) struct Waiter {
     pub(super) metadata: String,
     #[prost(uint64, tag = "7")]
     pub(super) delay_ms: u64,
-    /// Only for semaphores.
+    /// Only for semaphores: the number of permits of the request.
     #[prost(uint64, tag = "8")]
     pub(super) permits: u64,
     /// Only for semaphores: how many permits can be in use at once. 0 for a lock.

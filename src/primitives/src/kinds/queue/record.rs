@@ -72,7 +72,7 @@ pub(super) struct Stored {
     /// The subkey of the value in the table `Payloads`: the first order of the message.
     #[prost(fixed64, optional, tag = "9")]
     pub(super) payload: Option<u64>,
-    /// Only of a dead letter.
+    /// When and why the message became a dead letter. `None` for all other messages.
     #[prost(message, optional, tag = "10")]
     pub(super) failure: Option<DeliveryFailure>,
 }

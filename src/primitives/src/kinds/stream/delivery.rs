@@ -38,7 +38,7 @@ const EXAMINED_MAX: usize = 1_000;
 pub(super) struct Deliveries {
     pub(super) page: Page<Delivery>,
     pub(super) payloads: Payloads,
-    /// Their size in the stream.
+    /// The size of these messages in the stream.
     bytes: usize,
 }
 

@@ -156,7 +156,7 @@ pub(super) struct Segments {
     layout: Layout,
     /// Where older segments are. Without it, all are in memory.
     dir: Option<Arc<ChunkDir>>,
-    /// By the position of their first byte.
+    /// The segments, by the position of their first byte.
     segments: OrdMap<u64, Segment>,
     /// The position after the last record.
     end: u64,

@@ -65,7 +65,7 @@ pub(super) struct Group {
     now: Monotonic,
     exchange: Exchange,
     tasks: Vec<Task>,
-    /// By the number of the transaction.
+    /// The outcome of each transaction, by its number.
     outcomes: Vec<Outcome>,
 }
 
