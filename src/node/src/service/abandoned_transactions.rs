@@ -20,8 +20,8 @@ use synod_types::{Error, ErrorCode, PrimitiveId};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
+use super::calls::decode_reply;
 use super::group_client::{GroupClient, Retry};
-use super::unary::decode_reply;
 use crate::host::Host;
 
 /// Maximum number of transactions of one partition that are ended at the same time.

@@ -21,9 +21,9 @@ use tokio::time::timeout_at;
 use tonic::metadata::MetadataMap;
 use tonic::{Extensions, Status};
 
+use super::calls::{Filter, RequestId, Target, UnaryService, Watching};
 use super::group_client::GroupClient;
 use super::session::SessionService;
-use super::unary::{Filter, RequestId, Target, UnaryService, Watching};
 use crate::host::driver::Mail;
 use crate::host::{Host, group_hash};
 use crate::memory::buffers::Buffers;

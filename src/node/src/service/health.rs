@@ -14,7 +14,7 @@ use tonic_health::server::{HealthReporter, health_reporter};
 
 use crate::host::Host;
 use crate::host::handle::ReplicaStatus;
-use crate::service::unary::SERVICE_NAMES;
+use crate::service::calls::SERVICE_NAMES;
 
 /// The health service, and a task that updates it.
 pub(crate) async fn health(host: Arc<Host>) -> (HealthServer<impl Health>, impl Future<Output = ()>) {

@@ -3,6 +3,7 @@
 mod abandoned_transactions;
 pub(crate) mod access;
 mod admin;
+mod calls;
 mod changes;
 mod cut_off;
 mod forward;
@@ -13,7 +14,6 @@ mod peer;
 mod relay;
 pub(crate) mod scans;
 mod session;
-mod unary;
 pub(crate) mod waiting_calls;
 mod waits;
 
@@ -24,6 +24,8 @@ use tonic::Status;
 pub(crate) use abandoned_transactions::finisher;
 pub use admin::running_replica;
 pub(crate) use admin::{AdminService, ask, reject_on_client_port, run_command};
+pub use calls::{AppliedIndex, UnaryService};
+pub(crate) use calls::{SERVICE_NAMES, add_services, serve_batch};
 pub use changes::{WholeRevisions, read_whole_revisions};
 pub(crate) use forward::{Destination, Forwarder};
 pub use gateway::{
@@ -33,8 +35,6 @@ pub use gateway::{
 pub(crate) use health::health;
 pub(crate) use peer::PeerService;
 pub(crate) use session::SessionService;
-pub use unary::{AppliedIndex, UnaryService};
-pub(crate) use unary::{SERVICE_NAMES, add_services, serve_batch};
 
 /// Converts an error into a gRPC status.
 pub(crate) fn status(error: Error) -> Status {

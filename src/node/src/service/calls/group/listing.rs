@@ -16,8 +16,8 @@ use synod_types::PrimitiveKind;
 use tonic::{Request, Status};
 
 use super::{Answers, Whole as _, invalid, kind_of, not_for, read};
+use crate::service::calls::{Target, UnaryService};
 use crate::service::status;
-use crate::service::unary::{Target, UnaryService};
 
 /// Size from which on a response is complete.
 const CHUNK_BYTES: usize = 64 << 10;

@@ -14,9 +14,9 @@ use synod_types::{ErrorCode, PrimitiveKind};
 use tonic::{Request, Status};
 
 use super::Whole as _;
+use crate::service::calls::{RequestId, Target, UnaryService};
 use crate::service::group_client::Retry;
 use crate::service::status;
-use crate::service::unary::{RequestId, Target, UnaryService};
 
 /// The name alone determines the partition of a primitive that sessions can hold.
 const ANY_KIND: PrimitiveKind = PrimitiveKind::Election;

@@ -17,9 +17,9 @@ use tokio::time::timeout;
 use tonic::{Request, Status, Streaming};
 
 use super::{Answers, Whole as _, invalid, read};
+use crate::service::calls::waiting::{Withdrawal, new_request_id};
+use crate::service::calls::{RequestId, Target, UnaryService, decode_reply};
 use crate::service::status;
-use crate::service::unary::waiting::{Withdrawal, new_request_id};
-use crate::service::unary::{RequestId, Target, UnaryService, decode_reply};
 
 /// Size of the chunks in which an object is stored.
 const CHUNK_BYTES: usize = 256 << 10;

@@ -1,4 +1,4 @@
-//! Unary calls, for scripts and for clients in other languages: one call per operation of each primitive type.
+//! The calls of scripts and SDKs: one for each operation of each primitive type. Most are unary. Watches, listings and objects are streams.
 //!
 //! Every node of the group accepts a call, and the leader executes it. The partition is
 //! determined by the key in the request, by its field `partition`, or by the name of the primitive. The first write
@@ -130,12 +130,12 @@ impl Typed for scan::Operation {
 /// Declares requests that find their partition in the same way.
 macro_rules! primitive_requests {
     (|$message:ident| $routing:expr, $($request:ident),+) => {$(
-        impl $crate::service::unary::PrimitiveRequest for $request {
+        impl $crate::service::calls::PrimitiveRequest for $request {
             fn take_reference(&mut self) -> synod_proto::primitive::v1::PrimitiveReference {
                 self.primitive.take().unwrap_or_default()
             }
 
-            fn routing(&self) -> $crate::service::unary::Routing<'_> {
+            fn routing(&self) -> $crate::service::calls::Routing<'_> {
                 let $message = self;
                 $routing
             }
@@ -163,9 +163,9 @@ macro_rules! service {
         $($other:tt)*
     ) => {
         #[synod_proto::internal::service]
-        impl $Service for $crate::service::unary::UnaryService {
-            type WatchStream = $crate::service::unary::answers::Answers<WatchResponse>;
-            $(type ListStream = $crate::service::unary::answers::Answers<$ListResponse>;)?
+        impl $Service for $crate::service::calls::UnaryService {
+            type WatchStream = $crate::service::calls::answers::Answers<WatchResponse>;
+            $(type ListStream = $crate::service::calls::answers::Answers<$ListResponse>;)?
 
             $(async fn $write(
                 &self,
@@ -198,7 +198,7 @@ macro_rules! service {
                 let filter = filter.map_err($crate::service::status)?;
                 let kind = synod_types::PrimitiveKind::$kind;
                 self.events(kind, request, after, filter, |position, index, event| {
-                    let event = $crate::service::unary::answers::event_of!(event, $event);
+                    let event = $crate::service::calls::answers::event_of!(event, $event);
                     WatchResponse { position, index, event }
                 })
                 .await

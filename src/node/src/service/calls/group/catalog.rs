@@ -18,9 +18,9 @@ use synod_types::{Application, Error, ErrorCode, PrimitiveKind};
 use tonic::{Request, Status};
 
 use super::{Answers, Whole as _, kind_of, not_for, partial, read, write_all};
+use crate::service::calls::{RequestId, Target, UnaryService, decode_reply};
 use crate::service::group_client::Retry;
 use crate::service::status;
-use crate::service::unary::{RequestId, Target, UnaryService, decode_reply};
 
 const KEYED: &str = "map, set, multimap or hash";
 

@@ -10,9 +10,9 @@ use tonic::{Request, Status};
 
 use super::{Answers, Whole as _, invalid, kind_of, until_interrupted};
 use crate::memory::outbox::Outgoing;
+use crate::service::calls::answers::{Filter, interrupted};
+use crate::service::calls::{Target, UnaryService, Watching};
 use crate::service::status;
-use crate::service::unary::answers::{Filter, interrupted};
-use crate::service::unary::{Target, UnaryService, Watching};
 
 pub(super) async fn watch(
     service: &UnaryService,

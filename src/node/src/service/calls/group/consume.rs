@@ -13,9 +13,9 @@ use tokio::time::Instant;
 use tonic::{Request, Status, Streaming};
 
 use super::{Answers, Whole as _, invalid, until_interrupted};
+use crate::service::calls::waiting::{Waits, new_request_id};
+use crate::service::calls::{Target, UnaryService};
 use crate::service::status;
-use crate::service::unary::waiting::{Waits, new_request_id};
-use crate::service::unary::{Target, UnaryService};
 
 /// How long one request waits. So a request that cannot be withdrawn ends soon.
 const WAIT_MS: u64 = 20_000;

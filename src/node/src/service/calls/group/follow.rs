@@ -11,7 +11,7 @@ use synod_types::{Error, ErrorCode, PrimitiveKind};
 use tonic::{Request, Status};
 
 use super::{Answers, Whole as _, read, until_interrupted, watch};
-use crate::service::unary::{Filter, Target, UnaryService};
+use crate::service::calls::{Filter, Target, UnaryService};
 use crate::service::{read_whole_revisions, status};
 
 struct Follower {

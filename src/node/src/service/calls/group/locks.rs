@@ -15,8 +15,8 @@ use tokio::time::{Instant, sleep};
 use tonic::{Request, Status};
 
 use super::{Whole as _, invalid};
-use crate::service::unary::UnaryService;
-use crate::service::unary::lock::{Waiter, new_call};
+use crate::service::calls::UnaryService;
+use crate::service::calls::lock::{Waiter, new_call};
 
 /// A lock that the call has. Dropping it releases the lock.
 struct Held {

@@ -19,9 +19,9 @@ use crate::memory::responses::Unread;
 use crate::memory::streams::Requests;
 use crate::net::tls::Peer;
 use crate::service::access::Caller;
+use crate::service::calls::{RequestId, UnaryService, call_by_path};
 use crate::service::group_client::Timeout;
 use crate::service::status;
-use crate::service::unary::{RequestId, UnaryService, call_by_path};
 use crate::telemetry::trace_id::TraceId;
 
 /// Maximum number of calls in flight.
