@@ -16,9 +16,9 @@ use synod_proto::primitive::v1::query::Operation as Read;
 use tokio::sync::Semaphore;
 use tonic::{Code, Request, Response, Status};
 
+use super::caller::{Caller, Gateway};
 use super::errors::{etcd, status};
 use super::identity::{credentials, sign};
-use super::session::{Gateway, Session};
 
 /// The cost of a hash, as in etcd: about 50 ms of processor time.
 const COST: u32 = 10;
@@ -78,7 +78,7 @@ fn failed() -> Status {
     etcd(Code::InvalidArgument, "authentication failed, invalid user ID or password")
 }
 
-impl Session {
+impl Caller {
     /// Changes users, roles or permissions.
     async fn change(&self, change: Change) -> Result<Option<ResponseHeader>, Status> {
         let request = keyspace::ChangeUsersRequest { identity: None, change: Some(change) };
@@ -107,8 +107,8 @@ macro_rules! service {
         #[synod_proto::internal::service]
         impl Auth for Gateway {
             $(async fn $name(&self, request: Request<$Request>) -> Result<Response<$Response>, Status> {
-                let session = self.session(&request)?;
-                let header = session.change(Change::$Change(request.into_inner())).await?;
+                let caller = self.caller(&request)?;
+                let header = caller.change(Change::$Change(request.into_inner())).await?;
                 Ok(Response::new($Response { header }))
             })*
 
@@ -131,9 +131,9 @@ service! {
             &self,
             request: Request<AuthEnableRequest>,
         ) -> Result<Response<AuthEnableResponse>, Status> {
-            let session = self.session(&request)?;
+            let caller = self.caller(&request)?;
             let key = secret()?;
-            let header = session.change(Change::Enable(key.to_vec().into())).await?;
+            let header = caller.change(Change::Enable(key.to_vec().into())).await?;
             Ok(Response::new(AuthEnableResponse { header }))
         }
 
@@ -141,18 +141,18 @@ service! {
             &self,
             request: Request<AuthStatusRequest>,
         ) -> Result<Response<AuthStatusResponse>, Status> {
-            let session = self.session(&request)?;
+            let caller = self.caller(&request)?;
             let check = Read::KeyspaceCheckIdentity(keyspace::CheckIdentityRequest::default());
-            let (found, _) = session.read::<keyspace::CheckIdentityResponse>(check).await.map_err(status)?;
+            let (found, _) = caller.read::<keyspace::CheckIdentityResponse>(check).await.map_err(status)?;
             let keyspace::CheckIdentityResponse { revision, enabled, auth_revision } = found;
-            Ok(Response::new(AuthStatusResponse { header: session.header(revision), enabled, auth_revision }))
+            Ok(Response::new(AuthStatusResponse { header: caller.header(revision), enabled, auth_revision }))
         }
 
         async fn authenticate(
             &self,
             request: Request<AuthenticateRequest>,
         ) -> Result<Response<AuthenticateResponse>, Status> {
-            let session = self.session(&request)?;
+            let caller = self.caller(&request)?;
             let AuthenticateRequest { name, password } = request.into_inner();
             let (user, index) = credentials(self.keyspace()?, name.clone()).await.map_err(status)?;
             if !user.enabled {
@@ -169,22 +169,22 @@ service! {
                 return Err(failed());
             }
             let token = sign(&user.token_key, &name, index);
-            Ok(Response::new(AuthenticateResponse { header: session.header(user.revision), token }))
+            Ok(Response::new(AuthenticateResponse { header: caller.header(user.revision), token }))
         }
 
         async fn user_add(
             &self,
             request: Request<AuthUserAddRequest>,
         ) -> Result<Response<AuthUserAddResponse>, Status> {
-            let session = self.session(&request)?;
-            session.require(Requirement::Root).await?;
+            let caller = self.caller(&request)?;
+            caller.require(Requirement::Root).await?;
             let mut user = request.into_inner();
             let (password, hashed) =
                 (std::mem::take(&mut user.password), std::mem::take(&mut user.hashed_password));
             if !user.options.unwrap_or_default().no_password {
                 user.hashed_password = hash(password, hashed).await?;
             }
-            let header = session.change(Change::AddUser(user)).await?;
+            let header = caller.change(Change::AddUser(user)).await?;
             Ok(Response::new(AuthUserAddResponse { header }))
         }
 
@@ -192,8 +192,8 @@ service! {
             &self,
             request: Request<AuthUserChangePasswordRequest>,
         ) -> Result<Response<AuthUserChangePasswordResponse>, Status> {
-            let session = self.session(&request)?;
-            session.require(Requirement::Root).await?;
+            let caller = self.caller(&request)?;
+            caller.require(Requirement::Root).await?;
             let AuthUserChangePasswordRequest { name, mut password, hashed_password } = request.into_inner();
             if password.is_empty() && hashed_password.is_empty() {
                 // As in etcd, no password is valid after this change, not even an empty one.
@@ -201,7 +201,7 @@ service! {
             }
             let hashed_password = hash(password, hashed_password).await?;
             let user = AuthUserChangePasswordRequest { name, password: String::new(), hashed_password };
-            let header = session.change(Change::ChangePassword(user)).await?;
+            let header = caller.change(Change::ChangePassword(user)).await?;
             Ok(Response::new(AuthUserChangePasswordResponse { header }))
         }
 
@@ -209,18 +209,18 @@ service! {
             &self,
             request: Request<AuthUserGetRequest>,
         ) -> Result<Response<AuthUserGetResponse>, Status> {
-            let session = self.session(&request)?;
+            let caller = self.caller(&request)?;
             let user = request.into_inner().name;
             let get = Read::KeyspaceGetUser(keyspace::GetUserRequest { identity: None, user });
-            let (found, _) = session.read::<keyspace::GetUserResponse>(get).await.map_err(status)?;
-            Ok(Response::new(AuthUserGetResponse { header: session.header(found.revision), roles: found.roles }))
+            let (found, _) = caller.read::<keyspace::GetUserResponse>(get).await.map_err(status)?;
+            Ok(Response::new(AuthUserGetResponse { header: caller.header(found.revision), roles: found.roles }))
         }
 
         async fn user_list(
             &self,
             request: Request<AuthUserListRequest>,
         ) -> Result<Response<AuthUserListResponse>, Status> {
-            let (header, users) = self.session(&request)?.names(false).await?;
+            let (header, users) = self.caller(&request)?.names(false).await?;
             Ok(Response::new(AuthUserListResponse { header, users }))
         }
 
@@ -228,11 +228,11 @@ service! {
             &self,
             request: Request<AuthRoleGetRequest>,
         ) -> Result<Response<AuthRoleGetResponse>, Status> {
-            let session = self.session(&request)?;
+            let caller = self.caller(&request)?;
             let role = request.into_inner().role;
             let get = Read::KeyspaceGetRole(keyspace::GetRoleRequest { identity: None, role });
-            let (found, _) = session.read::<keyspace::GetRoleResponse>(get).await.map_err(status)?;
-            let header = session.header(found.revision);
+            let (found, _) = caller.read::<keyspace::GetRoleResponse>(get).await.map_err(status)?;
+            let header = caller.header(found.revision);
             Ok(Response::new(AuthRoleGetResponse { header, perm: found.permissions }))
         }
 
@@ -240,7 +240,7 @@ service! {
             &self,
             request: Request<AuthRoleListRequest>,
         ) -> Result<Response<AuthRoleListResponse>, Status> {
-            let (header, roles) = self.session(&request)?.names(true).await?;
+            let (header, roles) = self.caller(&request)?.names(true).await?;
             Ok(Response::new(AuthRoleListResponse { header, roles }))
         }
     }

@@ -6,8 +6,8 @@ use synod_proto::keyspace::v1::check_identity_request::Requirement;
 use synod_proto::types::v1::{Member as SynodMember, MemberRole};
 use tonic::{Request, Response, Status};
 
+use super::caller::{Caller, Gateway};
 use super::errors::{status, unsupported};
-use super::session::{Gateway, Session};
 
 const MEMBERSHIP: &str = "change the replicas of the PartitionGroup instead";
 
@@ -17,9 +17,9 @@ fn port_of(address: &str) -> Option<u16> {
 }
 
 impl Gateway {
-    fn members(&self, session: &Session, is_encrypted: bool) -> Result<Vec<Member>, Status> {
-        let members = session.keyspace.members().map_err(status)?;
-        let own = session.keyspace.replica().map_err(status)?.member;
+    fn members(&self, caller: &Caller, is_encrypted: bool) -> Result<Vec<Member>, Status> {
+        let members = caller.keyspace.members().map_err(status)?;
+        let own = caller.keyspace.replica().map_err(status)?.member;
         let own = members.iter().find(|member| member.id == own).and_then(|own| port_of(&own.client_address));
         Ok(members.iter().map(|member| self.member(member, own, is_encrypted)).collect())
     }
@@ -48,10 +48,10 @@ impl Cluster for Gateway {
         &self,
         request: Request<MemberListRequest>,
     ) -> Result<Response<MemberListResponse>, Status> {
-        let session = self.session(&request)?;
-        let revision = session.require(Requirement::User).await?;
-        let members = self.members(&session, synod_node::is_encrypted(request.extensions()))?;
-        Ok(Response::new(MemberListResponse { header: session.header(revision), members }))
+        let caller = self.caller(&request)?;
+        let revision = caller.require(Requirement::User).await?;
+        let members = self.members(&caller, synod_node::is_encrypted(request.extensions()))?;
+        Ok(Response::new(MemberListResponse { header: caller.header(revision), members }))
     }
 
     async fn member_add(&self, _: Request<MemberAddRequest>) -> Result<Response<MemberAddResponse>, Status> {

@@ -14,7 +14,7 @@ use synod_proto::primitive::v1::query::Operation as Query;
 use synod_types::{Error, ErrorCode, Index};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use super::session::Gateway;
+use super::caller::Gateway;
 
 /// How many times during the maximum age the revision is remembered.
 const SAMPLES: u32 = 20;

@@ -13,10 +13,10 @@ use synod_proto::etcd::v3electionpb::{
 };
 use tonic::{Request, Response, Status};
 
+use super::caller::{Caller, Gateway};
 use super::queue::{deletion, is_created_at, operation, raw};
-use super::session::{Gateway, Session};
 
-impl Session {
+impl Caller {
     /// Executes an operation if a leader still leads.
     async fn as_leader(&self, leader: &LeaderKey, request: Operation) -> Result<TxnResponse, Status> {
         let (compare, success) = (vec![is_created_at(&leader.key, leader.rev)], operation(request));
@@ -31,7 +31,7 @@ fn required(leader: Option<LeaderKey>) -> Result<LeaderKey, Status> {
 /// A stream of the leaders of an election.
 struct Observer {
     gateway: Arc<Gateway>,
-    session: Session,
+    caller: Caller,
     name: bytes::Bytes,
     /// The revision of the last leader and value that was reported.
     reported: i64,
@@ -43,13 +43,13 @@ impl Observer {
         // A new feed has missed the writes since the read, so each of them would cause another read.
         let _feed = self.gateway.feed()?;
         loop {
-            let (leader, revision) = self.session.leader(&self.name).await.map_err(raw)?;
+            let (leader, revision) = self.caller.leader(&self.name).await.map_err(raw)?;
             if let Some(kv) = leader.filter(|leader| leader.mod_revision != self.reported) {
                 self.reported = kv.mod_revision;
-                return Ok(LeaderResponse { header: self.session.header(revision), kv: Some(kv) });
+                return Ok(LeaderResponse { header: self.caller.header(revision), kv: Some(kv) });
             }
             let name = self.name.clone();
-            self.gateway.event_after(&self.session, revision, |event| event.key.starts_with(&name)).await?;
+            self.gateway.event_after(&self.caller, revision, |event| event.key.starts_with(&name)).await?;
         }
     }
 }
@@ -63,9 +63,9 @@ impl Election for Elections {
         &self,
         request: Request<CampaignRequest>,
     ) -> Result<Response<CampaignResponse>, Status> {
-        let session = self.0.session(&request)?;
+        let caller = self.0.caller(&request)?;
         let CampaignRequest { name, lease, value } = request.into_inner();
-        let (place, header) = self.0.wait_in_queue(&session, &name, lease, value).await.map_err(raw)?;
+        let (place, header) = self.0.wait_in_queue(&caller, &name, lease, value).await.map_err(raw)?;
         let leader = LeaderKey { name, key: place.key, rev: place.revision, lease: place.lease };
         Ok(Response::new(CampaignResponse { header, leader: Some(leader) }))
     }
@@ -74,11 +74,11 @@ impl Election for Elections {
         &self,
         request: Request<ProclaimRequest>,
     ) -> Result<Response<ProclaimResponse>, Status> {
-        let session = self.0.session(&request)?;
+        let caller = self.0.caller(&request)?;
         let ProclaimRequest { leader, value } = request.into_inner();
         let leader = required(leader)?;
         let put = PutRequest { key: leader.key.clone(), value, lease: leader.lease, ..Default::default() };
-        let done = session.as_leader(&leader, Operation::RequestPut(put)).await?;
+        let done = caller.as_leader(&leader, Operation::RequestPut(put)).await?;
         if !done.succeeded {
             return Err(Status::unknown("election: not leader"));
         }
@@ -86,10 +86,10 @@ impl Election for Elections {
     }
 
     async fn leader(&self, request: Request<LeaderRequest>) -> Result<Response<LeaderResponse>, Status> {
-        let session = self.0.session(&request)?;
-        let (leader, revision) = session.leader(&request.into_inner().name).await.map_err(raw)?;
+        let caller = self.0.caller(&request)?;
+        let (leader, revision) = caller.leader(&request.into_inner().name).await.map_err(raw)?;
         let kv = leader.ok_or_else(|| Status::unknown("election: no leader"))?;
-        Ok(Response::new(LeaderResponse { header: session.header(revision), kv: Some(kv) }))
+        Ok(Response::new(LeaderResponse { header: caller.header(revision), kv: Some(kv) }))
     }
 
     type ObserveStream = BoxStream<'static, Result<LeaderResponse, Status>>;
@@ -98,9 +98,9 @@ impl Election for Elections {
         &self,
         request: Request<LeaderRequest>,
     ) -> Result<Response<Self::ObserveStream>, Status> {
-        let session = self.0.session(&request)?;
+        let caller = self.0.caller(&request)?;
         let name = request.into_inner().name;
-        let observer = Observer { gateway: self.0.clone(), session, name, reported: 0 };
+        let observer = Observer { gateway: self.0.clone(), caller, name, reported: 0 };
         let leaders = stream::unfold(Some(observer), |observer| async {
             let mut observer = observer?;
             let next = observer.next().await;
@@ -111,9 +111,9 @@ impl Election for Elections {
     }
 
     async fn resign(&self, request: Request<ResignRequest>) -> Result<Response<ResignResponse>, Status> {
-        let session = self.0.session(&request)?;
+        let caller = self.0.caller(&request)?;
         let leader = required(request.into_inner().leader)?;
-        let done = session.as_leader(&leader, deletion(&leader.key)).await?;
+        let done = caller.as_leader(&leader, deletion(&leader.key)).await?;
         Ok(Response::new(ResignResponse { header: done.header }))
     }
 }

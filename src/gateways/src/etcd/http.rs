@@ -9,8 +9,8 @@ use axum::response::IntoResponse;
 use axum::routing::{MethodRouter, get};
 
 use super::VERSION;
+use super::caller::Gateway;
 use super::front::NOT_FOUND;
-use super::session::Gateway;
 
 /// The paths and their handlers. Everyone can use them.
 pub(super) fn open_routes() -> [(&'static str, MethodRouter<Arc<Gateway>>); 7] {

@@ -18,8 +18,8 @@ use synod_proto::primitive::v1::query::Operation as Read;
 use synod_types::{Error, ErrorCode, Index};
 use tonic::{Code, Request, Response, Status};
 
+use super::caller::{Caller, Gateway};
 use super::errors::{etcd, status};
-use super::session::{Gateway, Session};
 
 /// How often a range is read again from the start, because its revision was compacted in between.
 const ATTEMPTS: usize = 5;
@@ -35,7 +35,7 @@ const CHUNK_BYTES: usize = 3 << 19;
 
 /// A range that is read page by page, at one revision.
 struct Pages {
-    session: Session,
+    caller: Caller,
     /// What is left to read; `None` after the last page.
     next: Option<RangeRequest>,
     /// The current revision and the index of the first page.
@@ -44,8 +44,8 @@ struct Pages {
 }
 
 impl Pages {
-    fn new(session: Session, range: RangeRequest) -> Self {
-        Self { session, only_counts: range.count_only, next: Some(range), first: None }
+    fn new(caller: Caller, range: RangeRequest) -> Self {
+        Self { caller, only_counts: range.count_only, next: Some(range), first: None }
     }
 
     /// The next page, or `None` after the last one. Only the counts of all pages together are the count of the range.
@@ -55,14 +55,14 @@ impl Pages {
         // The rarer reads are boxed, which keeps the future of each call small.
         let mut page: keyspace::RangeResponse = match self.first {
             // The state of the first page is on this node, too, and its revision does not change.
-            Some((_, seen)) => Box::pin(self.session.read_here(read, seen)).await?,
-            None if range.serializable => Box::pin(self.session.read_here(read, Index(0))).await?,
+            Some((_, seen)) => Box::pin(self.caller.read_here(read, seen)).await?,
+            None if range.serializable => Box::pin(self.caller.read_here(read, Index(0))).await?,
             None => {
                 let is_short = range.range_end.is_empty() || range.count_only || range.limit == 1;
                 let found = if is_short { None } else { Box::pin(self.read_on_follower(&range)).await };
                 let (page, seen) = match found {
                     Some(found) => found,
-                    None => self.session.read(read).await?,
+                    None => self.caller.read(read).await?,
                 };
                 self.first = Some((page.revision, seen));
                 page
@@ -86,16 +86,16 @@ impl Pages {
     /// Reads the first page of many keys on this node, at exactly the revision that the leader returns. The result is that of
     /// the leader, but the keys do not cross the network twice. `None` if the leader must read the page.
     async fn read_on_follower(&self, range: &RangeRequest) -> Option<(keyspace::RangeResponse, Index)> {
-        self.session.keyspace.replica().ok().filter(|own| own.leader != Some(own.member))?;
+        self.caller.keyspace.replica().ok().filter(|own| own.leader != Some(own.member))?;
         let read = async {
             let first = RangeRequest { key: range.key.clone(), count_only: true, ..Default::default() };
             let (keyspace::RangeResponse { revision, .. }, seen) =
-                self.session.read(query(first)).await.ok()?;
+                self.caller.read(query(first)).await.ok()?;
             if range.revision > revision {
                 return None;
             }
             let at = if range.revision > 0 { range.revision } else { revision };
-            let page = self.session.read_here(query(RangeRequest { revision: at, ..range.clone() }), seen);
+            let page = self.caller.read_here(query(RangeRequest { revision: at, ..range.clone() }), seen);
             Some((keyspace::RangeResponse { revision, ..page.await.ok()? }, seen))
         };
         tokio::time::timeout(FOLLOWER_TIMEOUT, read).await.ok()?
@@ -107,15 +107,12 @@ fn query(range: RangeRequest) -> Read {
 }
 
 /// Reads a range, and reserves memory for the response. Waits for the memory if the range fits alone.
-async fn read_range(
-    session: &Session,
-    range: &RangeRequest,
-) -> Result<(RangeResponse, Option<Unread>), Error> {
+async fn read_range(caller: &Caller, range: &RangeRequest) -> Result<(RangeResponse, Option<Unread>), Error> {
     let (mut memory, mut attempts) = (PagedResponse::default(), 1);
     loop {
-        match read_pages(session, range, &mut memory).await {
+        match read_pages(caller, range, &mut memory).await {
             Ok(Some(response)) => return Ok((response, memory.finish())),
-            Ok(None) => session.keyspace.until_turn(&mut memory).await?,
+            Ok(None) => caller.keyspace.until_turn(&mut memory).await?,
             // The client has not asked for a revision, so it must not get an error about it.
             Err(error)
                 if error.code() == ErrorCode::Compacted && range.revision <= 0 && attempts < ATTEMPTS =>
@@ -129,13 +126,13 @@ async fn read_range(
 
 /// `None` if another range must get the memory first.
 async fn read_pages(
-    session: &Session,
+    caller: &Caller,
     range: &RangeRequest,
     memory: &mut PagedResponse,
 ) -> Result<Option<RangeResponse>, Error> {
-    let (mut pages, mut response) = (Pages::new(session.clone(), range.clone()), RangeResponse::default());
+    let (mut pages, mut response) = (Pages::new(caller.clone(), range.clone()), RangeResponse::default());
     while let Some(page) = pages.next().await? {
-        if !session.keyspace.add_page(memory, page.kvs.iter().map(Message::encoded_len).sum()).await? {
+        if !caller.keyspace.add_page(memory, page.kvs.iter().map(Message::encoded_len).sum()).await? {
             return Ok(None);
         }
         if response.kvs.is_empty() {
@@ -146,7 +143,7 @@ async fn read_pages(
         response.count += page.count;
         response.more |= page.more;
     }
-    response.header = session.header(pages.first.map_or(0, |(revision, _)| revision));
+    response.header = caller.header(pages.first.map_or(0, |(revision, _)| revision));
     Ok(Some(response))
 }
 
@@ -154,7 +151,7 @@ async fn read_pages(
 fn chunks(pages: Pages) -> BoxStream<'static, Result<RangeStreamResponse, Status>> {
     let chunks = stream::unfold(Some((pages, 0, false)), |state| async {
         let (mut pages, mut count, mut more) = state?;
-        pages.session = pages.session.renewed();
+        pages.caller = pages.caller.renewed();
         let page = match pages.next().await {
             Ok(page) => page.unwrap_or_default(),
             Err(error) => return Some((Err(status(error)), None)),
@@ -164,7 +161,7 @@ fn chunks(pages: Pages) -> BoxStream<'static, Result<RangeStreamResponse, Status
         let mut chunk = RangeResponse { kvs: page.kvs, ..Default::default() };
         let is_last = pages.next.is_none();
         if is_last {
-            chunk.header = pages.session.header(pages.first.map_or(0, |(revision, _)| revision));
+            chunk.header = pages.caller.header(pages.first.map_or(0, |(revision, _)| revision));
             (chunk.count, chunk.more) = (count, more);
         }
         let chunk = RangeStreamResponse { range_response: Some(chunk) };
@@ -173,7 +170,7 @@ fn chunks(pages: Pages) -> BoxStream<'static, Result<RangeStreamResponse, Status
     chunks.boxed()
 }
 
-impl Session {
+impl Caller {
     async fn delete(&self, delete: DeleteRangeRequest) -> Result<DeleteRangeResponse, Status> {
         match self.execute(Operation::RequestDeleteRange(delete)).await? {
             (header, Answer::ResponseDeleteRange(deleted)) => Ok(DeleteRangeResponse { header, ..deleted }),
@@ -191,21 +188,21 @@ impl Gateway {
     /// Deletes a range whose previous values do not fit into the result of a write. They are read at the revision before.
     async fn delete_and_read(
         &self,
-        session: &Session,
+        caller: &Caller,
         delete: DeleteRangeRequest,
     ) -> Result<Response<DeleteRangeResponse>, Status> {
         let DeleteRangeRequest { key, range_end, .. } = delete.clone();
         let range = RangeRequest { key, range_end, ..Default::default() };
         // A range that the node cannot return must not be deleted.
-        let (mut before, mut unread) = read_range(session, &range).await.map_err(status)?;
-        let mut deleted = session.delete(DeleteRangeRequest { prev_kv: false, ..delete }).await?;
+        let (mut before, mut unread) = read_range(caller, &range).await.map_err(status)?;
+        let mut deleted = caller.delete(DeleteRangeRequest { prev_kv: false, ..delete }).await?;
         if deleted.deleted == 0 {
             return Ok(Response::new(deleted));
         }
         let revision = deleted.header.map_or(0, |header| header.revision) - 1;
         if before.header.is_none_or(|header| header.revision != revision) {
             drop((before, unread));
-            let read = read_range(session, &RangeRequest { revision, ..range }).await;
+            let read = read_range(caller, &RangeRequest { revision, ..range }).await;
             (before, unread) = read.map_err(|_| not_returned())?;
         }
         deleted.prev_kvs = before.kvs;
@@ -235,10 +232,10 @@ pub(super) fn reserved<R>(response: R, unread: Option<Unread>) -> Response<R> {
 #[synod_proto::internal::service]
 impl Kv for Gateway {
     async fn range(&self, request: Request<RangeRequest>) -> Result<Response<RangeResponse>, Status> {
-        let session = self.session(&request)?;
+        let caller = self.caller(&request)?;
         let range = request.into_inner();
-        let session = if range.range_end.is_empty() { session } else { session.for_long_request() };
-        let (response, unread) = read_range(&session, &range).await.map_err(status)?;
+        let caller = if range.range_end.is_empty() { caller } else { caller.for_long_request() };
+        let (response, unread) = read_range(&caller, &range).await.map_err(status)?;
         Ok(reserved(response, unread))
     }
 
@@ -248,7 +245,7 @@ impl Kv for Gateway {
         &self,
         request: Request<RangeRequest>,
     ) -> Result<Response<Self::RangeStreamStream>, Status> {
-        let session = self.session(&request)?;
+        let caller = self.caller(&request)?;
         let range = request.into_inner();
         let is_default = range.sort_order == i32::from(SortOrder::None)
             || (range.sort_order == i32::from(SortOrder::Ascend)
@@ -265,9 +262,9 @@ impl Kv for Gateway {
         if filters != [0; 4] {
             return Err(Status::unimplemented("RangeStream does not support revision filters"));
         }
-        let session = session.for_long_request();
+        let caller = caller.for_long_request();
         loop {
-            let mut chunks = chunks(Pages::new(session.clone(), range.clone()));
+            let mut chunks = chunks(Pages::new(caller.clone(), range.clone()));
             let first = chunks.next().await.transpose()?;
             // The node holds one chunk until the client has received it. Only the last one has a header.
             let only =
@@ -276,13 +273,13 @@ impl Kv for Gateway {
                 return Ok(reserved(stream::iter(first.map(Ok)).chain(chunks).boxed(), Some(unread)));
             }
             drop((first, chunks));
-            session.keyspace.until_space().await.map_err(status)?;
+            caller.keyspace.until_space().await.map_err(status)?;
         }
     }
 
     async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
-        let session = self.session(&request)?;
-        match session.execute(Operation::RequestPut(request.into_inner())).await? {
+        let caller = self.caller(&request)?;
+        match caller.execute(Operation::RequestPut(request.into_inner())).await? {
             (header, Answer::ResponsePut(put)) => self.written(PutResponse { header, ..put }),
             _ => Err(unexpected()),
         }
@@ -292,35 +289,35 @@ impl Kv for Gateway {
         &self,
         request: Request<DeleteRangeRequest>,
     ) -> Result<Response<DeleteRangeResponse>, Status> {
-        let session = self.session(&request)?;
+        let caller = self.caller(&request)?;
         let delete = request.into_inner();
         if !delete.prev_kv || delete.range_end.is_empty() {
-            return self.written(session.delete(delete).await?);
+            return self.written(caller.delete(delete).await?);
         }
-        let session = session.for_long_request();
-        match session.delete(delete.clone()).await {
+        let caller = caller.for_long_request();
+        match caller.delete(delete.clone()).await {
             // Nothing was deleted.
             Err(status) if status.code() == Code::ResourceExhausted => {
-                Box::pin(self.delete_and_read(&session, delete)).await
+                Box::pin(self.delete_and_read(&caller, delete)).await
             }
             deleted => self.written(deleted?),
         }
     }
 
     async fn txn(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
-        let session = self.session(&request)?;
-        self.written(session.transact(request.into_inner()).await?)
+        let caller = self.caller(&request)?;
+        self.written(caller.transact(request.into_inner()).await?)
     }
 
     async fn compact(
         &self,
         request: Request<CompactionRequest>,
     ) -> Result<Response<CompactionResponse>, Status> {
-        let session = self.session(&request)?;
+        let caller = self.caller(&request)?;
         let CompactionRequest { revision, physical: _ } = request.into_inner();
         let compact = keyspace::CompactRequest { revision, ..Default::default() };
-        let compacted: keyspace::CompactResponse = session.write(Write::KeyspaceCompact(compact)).await?;
-        Ok(Response::new(CompactionResponse { header: session.header(compacted.revision) }))
+        let compacted: keyspace::CompactResponse = caller.write(Write::KeyspaceCompact(compact)).await?;
+        Ok(Response::new(CompactionResponse { header: caller.header(compacted.revision) }))
     }
 }
 

@@ -12,9 +12,9 @@ use synod_proto::primitive::v1::query::Operation as Read;
 use synod_types::{ErrorCode, Index};
 use tonic::{Code, Request, Response, Status, Streaming};
 
+use super::caller::{Caller, Gateway};
 use super::errors::{etcd, status};
 use super::kv::reserved;
-use super::session::{Gateway, Session};
 
 /// Shortest TTL: a lease must survive an election. Shorter ones are raised.
 const TTL_MIN_S: i64 = 2;
@@ -33,7 +33,7 @@ const fn seconds(ms: u64) -> i64 {
     ms.div_ceil(1_000) as i64
 }
 
-impl Session {
+impl Caller {
     /// Creates a lease. `id` 0 lets the server choose the ID.
     pub(super) async fn grant(&self, id: i64, ttl_s: i64) -> Result<LeaseGrantResponse, Status> {
         if ttl_s > TTL_MAX_S {
@@ -100,20 +100,19 @@ impl Lease for Gateway {
         &self,
         request: Request<LeaseGrantRequest>,
     ) -> Result<Response<LeaseGrantResponse>, Status> {
-        let session = self.session(&request)?;
+        let caller = self.caller(&request)?;
         let LeaseGrantRequest { ttl, id } = request.into_inner();
-        session.grant(id, ttl).await.map(Response::new)
+        caller.grant(id, ttl).await.map(Response::new)
     }
 
     async fn lease_revoke(
         &self,
         request: Request<LeaseRevokeRequest>,
     ) -> Result<Response<LeaseRevokeResponse>, Status> {
-        let session = self.session(&request)?;
+        let caller = self.caller(&request)?;
         let revoke = keyspace::RevokeLeaseRequest { id: request.into_inner().id, ..Default::default() };
-        let revoked: keyspace::RevokeLeaseResponse =
-            session.write(Write::KeyspaceRevokeLease(revoke)).await?;
-        Ok(Response::new(LeaseRevokeResponse { header: session.header(revoked.revision) }))
+        let revoked: keyspace::RevokeLeaseResponse = caller.write(Write::KeyspaceRevokeLease(revoke)).await?;
+        Ok(Response::new(LeaseRevokeResponse { header: caller.header(revoked.revision) }))
     }
 
     type LeaseKeepAliveStream = BoxStream<'static, Result<LeaseKeepAliveResponse, Status>>;
@@ -122,13 +121,13 @@ impl Lease for Gateway {
         &self,
         request: Request<Streaming<LeaseKeepAliveRequest>>,
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
-        let session = Arc::new(self.session_without_leader(&request)?);
+        let caller = Arc::new(self.caller_without_leader(&request)?);
         // The replica on this node does not check the expiry. The client opens another stream, with a new grant.
-        let requests = request.into_inner().take_until(session.keyspace.expired());
+        let requests = request.into_inner().take_until(caller.keyspace.expired());
         let batches = requests.ready_chunks(RENEWALS_AT_ONCE);
         let responses = batches.then(move |requests| {
-            let session = session.clone();
-            async move { session.keep_alive(requests).await }
+            let caller = caller.clone();
+            async move { caller.keep_alive(requests).await }
         });
         Ok(Response::new(responses.flat_map(stream::iter).boxed()))
     }
@@ -137,17 +136,17 @@ impl Lease for Gateway {
         &self,
         request: Request<LeaseTimeToLiveRequest>,
     ) -> Result<Response<LeaseTimeToLiveResponse>, Status> {
-        let session = self.session(&request)?.for_long_request();
+        let caller = self.caller(&request)?.for_long_request();
         let LeaseTimeToLiveRequest { id, keys: with_keys } = request.into_inner();
         // On a node of an earlier release, time passes only with writes.
-        let now = session.transact(TxnRequest::default()).await?;
+        let now = caller.transact(TxnRequest::default()).await?;
         let mut response = LeaseTimeToLiveResponse { id, ttl: -1, ..Default::default() };
         response.header = now.header;
         let (mut after_key, mut unread) = (bytes::Bytes::new(), None);
         loop {
             let get =
                 keyspace::GetLeaseRequest { id, after_key, without_keys: !with_keys, ..Default::default() };
-            let found = session.read::<keyspace::GetLeaseResponse>(Read::KeyspaceGetLease(get)).await;
+            let found = caller.read::<keyspace::GetLeaseResponse>(Read::KeyspaceGetLease(get)).await;
             let found = match found {
                 Ok((found, _)) => found,
                 Err(error) if error.code() == ErrorCode::NotFound => return Ok(reserved(response, unread)),
@@ -174,22 +173,22 @@ impl Lease for Gateway {
         &self,
         request: Request<LeaseLeasesRequest>,
     ) -> Result<Response<LeaseLeasesResponse>, Status> {
-        let session = self.session(&request)?;
+        let caller = self.caller(&request)?;
         let (mut leases, mut after_id, mut unread) = (Vec::new(), 0, None);
         loop {
             let list =
                 Read::KeyspaceListLeases(keyspace::ListLeasesRequest { after_id, ..Default::default() });
             let (page, seen) =
-                session.renewed().read::<keyspace::ListLeasesResponse>(list).await.map_err(status)?;
+                caller.renewed().read::<keyspace::ListLeasesResponse>(list).await.map_err(status)?;
             self.primitives.reserve_page(&mut unread, 4 * size_of_val(&*page.ids)).map_err(status)?;
             after_id = page.ids.last().copied().unwrap_or(after_id);
-            let reads = stream::iter(page.ids).map(|id| session.renewed().remaining_ms(id, seen));
+            let reads = stream::iter(page.ids).map(|id| caller.renewed().remaining_ms(id, seen));
             leases.extend(reads.buffer_unordered(READS_AT_ONCE).try_collect::<Vec<_>>().await?);
             if !page.more {
                 leases.sort_unstable();
                 let leases = leases.into_iter().map(|(_, id)| LeaseStatus { id }).collect();
                 return Ok(reserved(
-                    LeaseLeasesResponse { header: session.header(page.revision), leases },
+                    LeaseLeasesResponse { header: caller.header(page.revision), leases },
                     unread,
                 ));
             }

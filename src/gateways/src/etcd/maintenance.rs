@@ -12,10 +12,10 @@ use synod_types::Index;
 use tonic::{Request, Response, Status};
 
 use super::VERSION;
+use super::caller::{Caller, Gateway};
 use super::errors::{status, unsupported};
-use super::session::{Gateway, Session};
 
-impl Session {
+impl Caller {
     /// The current and the compacted revision of the replica on this node.
     async fn changes(&self) -> Result<keyspace::ChangesResponse, Status> {
         let changes = keyspace::ChangesRequest { after_revision: i64::MAX, ..Default::default() };
@@ -30,9 +30,9 @@ impl Session {
         let mut hash = 0;
         loop {
             let request = keyspace::RangeRequest { range: Some(range.clone()), ..Default::default() };
-            let session = self.renewed();
+            let caller = self.renewed();
             let page: keyspace::RangeResponse =
-                session.read_here(Operation::KeyspaceRange(request), Index(0)).await.map_err(status)?;
+                caller.read_here(Operation::KeyspaceRange(request), Index(0)).await.map_err(status)?;
             for found in &page.kvs {
                 hash = crc32c::crc32c_append(hash, &found.encode_to_vec());
             }
@@ -48,10 +48,10 @@ impl Session {
 impl Maintenance for Gateway {
     async fn status(&self, request: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
         // Works without a leader, so that the problem can be found.
-        let session = self.session_without_leader(&request)?;
-        let header = session.header(session.require(Requirement::User).await?);
-        let replica = session.keyspace.replica().map_err(status)?;
-        let progress = session.keyspace.progress().await.map_err(status)?;
+        let caller = self.caller_without_leader(&request)?;
+        let header = caller.header(caller.require(Requirement::User).await?);
+        let replica = caller.keyspace.replica().map_err(status)?;
+        let progress = caller.keyspace.progress().await.map_err(status)?;
         let bytes = |bytes| i64::try_from(bytes).unwrap_or(i64::MAX);
         let errors = match replica.leader {
             Some(_) => Vec::new(),
@@ -76,16 +76,16 @@ impl Maintenance for Gateway {
 
     /// A full partition is the only alarm. It ends by itself.
     async fn alarm(&self, request: Request<AlarmRequest>) -> Result<Response<AlarmResponse>, Status> {
-        let session = self.session(&request)?;
+        let caller = self.caller(&request)?;
         let only_reads = request.get_ref().action == i32::from(AlarmAction::Get);
         let requirement = if only_reads { Requirement::User } else { Requirement::Root };
-        let header = session.header(session.require(requirement).await?);
+        let header = caller.header(caller.require(requirement).await?);
         if request.get_ref().action == i32::from(AlarmAction::Activate) {
             return Err(unsupported("only a full partition raises an alarm"));
         }
-        let progress = session.keyspace.progress().await.map_err(status)?;
+        let progress = caller.keyspace.progress().await.map_err(status)?;
         let is_full = progress.state_bytes.saturating_add(1 << 20) > progress.state_bytes_max;
-        let member_id = session.keyspace.replica().map_err(status)?.member;
+        let member_id = caller.keyspace.replica().map_err(status)?.member;
         let full = AlarmMember { member_id, alarm: AlarmType::Nospace.into() };
         let alarms = if is_full { vec![full] } else { Vec::new() };
         Ok(Response::new(AlarmResponse { header, alarms }))
@@ -96,9 +96,9 @@ impl Maintenance for Gateway {
         &self,
         request: Request<DefragmentRequest>,
     ) -> Result<Response<DefragmentResponse>, Status> {
-        let session = self.session(&request)?;
-        let revision = session.require(Requirement::Root).await?;
-        Ok(Response::new(DefragmentResponse { header: session.header(revision) }))
+        let caller = self.caller(&request)?;
+        let revision = caller.require(Requirement::Root).await?;
+        Ok(Response::new(DefragmentResponse { header: caller.header(revision) }))
     }
 
     async fn hash(&self, request: Request<HashRequest>) -> Result<Response<HashResponse>, Status> {
@@ -108,13 +108,13 @@ impl Maintenance for Gateway {
     }
 
     async fn hash_kv(&self, request: Request<HashKvRequest>) -> Result<Response<HashKvResponse>, Status> {
-        let session = self.session(&request)?;
-        session.require(Requirement::Root).await?;
-        let state = session.changes().await?;
+        let caller = self.caller(&request)?;
+        caller.require(Requirement::Root).await?;
+        let state = caller.changes().await?;
         let requested = request.into_inner().revision;
         let hash_revision = if requested > 0 { requested } else { state.revision };
-        let hash = session.hash(hash_revision).await?;
-        let (header, compact_revision) = (session.header(state.revision), state.compacted_revision);
+        let hash = caller.hash(hash_revision).await?;
+        let (header, compact_revision) = (caller.header(state.revision), state.compacted_revision);
         Ok(Response::new(HashKvResponse { header, hash, compact_revision, hash_revision }))
     }
 
@@ -124,7 +124,7 @@ impl Maintenance for Gateway {
         &self,
         request: Request<SnapshotRequest>,
     ) -> Result<Response<Self::SnapshotStream>, Status> {
-        self.snapshots.save(self.session(&request)?, self.primitives.clone()).await.map(Response::new)
+        self.snapshots.save(self.caller(&request)?, self.primitives.clone()).await.map(Response::new)
     }
 
     async fn move_leader(

@@ -9,8 +9,8 @@ use synod_proto::keyspace::v1::{ChangesRequest, ChangesResponse};
 use synod_proto::primitive::v1::query::Operation;
 use synod_types::{Error, Index};
 
+use super::caller::Gateway;
 use super::calls::Calls;
-use super::session::Gateway;
 
 /// The last line of a page.
 const END: &str = "# EOF\n";

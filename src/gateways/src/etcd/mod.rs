@@ -1,7 +1,7 @@
 //! The API of etcd v3, for one keyspace.
 //!
 //! ```text
-//!   client ──► Kv, Lease, Watch, … ──► Session (caller, identity, deadline) ──► keyspace
+//!   client ──► Kv, Lease, Watch, … ──► Caller (grant, identity, deadline) ──► keyspace
 //!                           ▲
 //!                         Feed: the latest changes, read once for all watches of the node
 //! ```
@@ -16,6 +16,7 @@
 //! Not supported: changes of the membership. They belong to the group, not to its clients.
 
 mod auth;
+mod caller;
 mod calls;
 mod cluster;
 mod compaction;
@@ -35,7 +36,6 @@ mod maintenance;
 mod metrics;
 mod outbox;
 mod queue;
-mod session;
 mod snapshot;
 mod watch;
 mod watch_memory;
@@ -59,9 +59,9 @@ use synod_proto::etcd::v3electionpb::election_server::ElectionServer;
 use synod_proto::etcd::v3lockpb::lock_server::LockServer;
 use tonic::service::RoutesBuilder;
 
+use self::caller::Gateway;
 use self::election::Elections;
 pub use self::metrics::sample_metrics;
-use self::session::Gateway;
 
 /// The version of etcd whose API this is. Clients enable features by it.
 const VERSION: &str = "3.6.0";

@@ -17,10 +17,10 @@ use synod_proto::keyspace::v1 as keyspace;
 use synod_proto::primitive::v1::query::Operation as Read;
 use tonic::{Code, Status};
 
+use super::caller::{Caller, Gateway};
 use super::errors::status;
 use super::events::Event;
 use super::feed::Feed;
-use super::session::{Gateway, Session};
 
 /// TTL of the lease that the server creates if the caller has none. Nothing renews it.
 const DEFAULT_TTL_S: i64 = 60;
@@ -68,12 +68,12 @@ pub(super) fn deletion(key: &Bytes) -> Operation {
     Operation::RequestDeleteRange(DeleteRangeRequest { key: key.clone(), ..Default::default() })
 }
 
-impl Session {
+impl Caller {
     /// The first key of a range, if there is one, and the current revision.
     async fn first(&self, range: RangeRequest) -> Result<(Option<KeyValue>, i64), Status> {
         let range = Read::KeyspaceRange(keyspace::RangeRequest { range: Some(range), ..Default::default() });
-        let session = self.renewed();
-        let (found, _) = session.read::<keyspace::RangeResponse>(range).await.map_err(status)?;
+        let caller = self.renewed();
+        let (found, _) = caller.read::<keyspace::RangeResponse>(range).await.map_err(status)?;
         Ok((found.kvs.into_iter().next(), found.revision))
     }
 
@@ -114,18 +114,18 @@ impl Gateway {
     /// Adds a caller to a queue and waits until it is the first one. If the call is cancelled, its key is deleted.
     pub(super) async fn wait_in_queue(
         &self,
-        session: &Session,
+        caller: &Caller,
         name: &[u8],
         lease: i64,
         value: Bytes,
     ) -> Result<(Place, Option<ResponseHeader>), Status> {
-        let (place, is_first) = session.enqueue(name, lease, value).await?;
+        let (place, is_first) = caller.enqueue(name, lease, value).await?;
         // An earlier call with the same lease might own the place already: never withdraw it.
         if is_first {
-            let header = session.header(place.written);
+            let header = caller.header(place.written);
             return Ok((place, header));
         }
-        let withdrawal = Withdrawal { session: session.clone(), place: place.clone(), is_needed: true };
+        let withdrawal = Withdrawal { caller: caller.clone(), place: place.clone(), is_needed: true };
         // A new feed has missed the writes since the read, so each of them would cause another read.
         let _feed = self.feed()?;
         loop {
@@ -134,31 +134,31 @@ impl Gateway {
                 sort_order: SortOrder::Descend.into(),
                 ..members_of(name)
             };
-            let (previous, revision) = session.first(range).await?;
+            let (previous, revision) = caller.first(range).await?;
             let Some(previous) = previous else { break };
-            self.event_after(session, revision, |event| event.key == previous.key && event.is_deletion)
+            self.event_after(caller, revision, |event| event.key == previous.key && event.is_deletion)
                 .await?;
         }
         let own = RangeRequest { key: place.key.clone(), ..Default::default() };
-        let (own, revision) = session.first(own).await?;
+        let (own, revision) = caller.first(own).await?;
         if own.is_none_or(|own| own.create_revision != place.revision) {
             return Err(Status::unknown("mutex: session is expired"));
         }
         withdrawal.forget();
-        Ok((place, session.header(revision)))
+        Ok((place, caller.header(revision)))
     }
 
     /// Waits for an event after a revision. Can also return if events were missed, so read the keys again. Fails when the
-    /// grant of the session expires, while the node can still clean up with it.
+    /// grant of the caller expires, while the node can still clean up with it.
     pub(super) async fn event_after(
         &self,
-        session: &Session,
+        caller: &Caller,
         revision: i64,
         is_wanted: impl Fn(&Event) -> bool,
     ) -> Result<(), Status> {
         let feed: Arc<Feed> = self.feed()?;
         let (mut progress, mut next) = (feed.progress(), revision + 1);
-        let mut expired = std::pin::pin!(session.keyspace.expired());
+        let mut expired = std::pin::pin!(caller.keyspace.expired());
         loop {
             let now = progress.borrow_and_update().clone();
             if let Some(error) = now.error {
@@ -183,7 +183,7 @@ impl Gateway {
 
 /// Deletes the key of a caller that no longer waits, unless it is forgotten.
 struct Withdrawal {
-    session: Session,
+    caller: Caller,
     place: Place,
     is_needed: bool,
 }
@@ -198,7 +198,7 @@ impl Drop for Withdrawal {
     fn drop(&mut self) {
         let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
         if self.is_needed {
-            runtime.spawn(withdraw(self.session.clone(), self.place.clone()));
+            runtime.spawn(withdraw(self.caller.clone(), self.place.clone()));
         }
     }
 }
@@ -232,12 +232,12 @@ impl Place {
 }
 
 /// Gives up a place. While its key exists, no later client gets the lock, so this is tried several times.
-async fn withdraw(session: Session, place: Place) {
+async fn withdraw(caller: Caller, place: Place) {
     let withdrawal = place.withdrawal();
     for _ in 0..WITHDRAWALS_MAX {
-        let Err(status) = session.renewed().transact(withdrawal.clone()).await else { return };
+        let Err(status) = caller.renewed().transact(withdrawal.clone()).await else { return };
         tracing::warn!(%status, "cannot delete the key of a client that no longer waits");
-        if session.keyspace.replica().is_err() {
+        if caller.keyspace.replica().is_err() {
             // The node is shutting down.
             return;
         }

@@ -31,8 +31,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
 use super::VERSION;
+use super::caller::Caller;
 use super::errors::status;
-use super::session::Session;
 
 /// Size of a response.
 const BLOB_BYTES: usize = 256 << 10;
@@ -56,11 +56,11 @@ impl Snapshots {
     /// Reads the keyspace, and streams the file.
     pub(super) async fn save(
         &self,
-        session: Session,
+        caller: Caller,
         node: Primitives,
     ) -> Result<BoxStream<'static, Result<SnapshotResponse, Status>>, Status> {
         // A client without the permission must not wait, or make others wait.
-        first_page(&session).await?;
+        first_page(&caller).await?;
         let turn = timeout(WAIT_MAX, self.0.clone().acquire_owned()).await.ok().and_then(Result::ok);
         let turn = turn
             .ok_or_else(|| Status::unavailable("this node is sending another snapshot: try again later"))?;
@@ -69,7 +69,7 @@ impl Snapshots {
             let _turn = turn;
             write(&node, unwritten, &blobs)
         });
-        let header = session.header(read(&session, pages).await?);
+        let header = caller.header(read(&caller, pages).await?);
         let response = move |blob| Ok(SnapshotResponse { header, version: VERSION.to_owned(), ..blob });
         let failure = async { writing.await.unwrap_or_else(|error| Err(io::Error::other(error))).err() };
         let failure = stream::once(failure).filter_map(async |error| Some(Err(not_written(&error?))));
@@ -78,15 +78,15 @@ impl Snapshots {
 }
 
 /// The first page is linearizable. Returns it with its index.
-async fn first_page(session: &Session) -> Result<(ExportResponse, Index), Status> {
-    session.renewed().read(Operation::KeyspaceExport(ExportRequest::default())).await.map_err(status)
+async fn first_page(caller: &Caller) -> Result<(ExportResponse, Index), Status> {
+    caller.renewed().read(Operation::KeyspaceExport(ExportRequest::default())).await.map_err(status)
 }
 
 /// Passes all pages of one revision to the writer, unless that fails. Returns the revision.
-async fn read(session: &Session, pages: Sender<ExportResponse>) -> Result<i64, Status> {
-    let (mut page, index) = first_page(session).await?;
+async fn read(caller: &Caller, pages: Sender<ExportResponse>) -> Result<i64, Status> {
+    let (mut page, index) = first_page(caller).await?;
     let ExportResponse { revision, users_index, first_write_index, .. } = page;
-    page.records.extend(deletions(session, revision, index).await?);
+    page.records.extend(deletions(caller, revision, index).await?);
     loop {
         // Users and roles come first. So they are from one moment, unless a later page has seen a change.
         let has_users =
@@ -99,15 +99,15 @@ async fn read(session: &Session, pages: Sender<ExportResponse>) -> Result<i64, S
             return Ok(revision);
         }
         let next = Operation::KeyspaceExport(ExportRequest { revision, start, ..Default::default() });
-        page = session.renewed().read_here(next, index).await.map_err(status)?;
+        page = caller.renewed().read_here(next, index).await.map_err(status)?;
     }
 }
 
 /// The keys that a revision has deleted.
-async fn deletions(session: &Session, revision: i64, index: Index) -> Result<Vec<Record>, Status> {
+async fn deletions(caller: &Caller, revision: i64, index: Index) -> Result<Vec<Record>, Status> {
     let request = ChangesRequest { after_revision: revision - 1, ..Default::default() };
     let read =
-        |page| async move { session.renewed().read_here(Operation::KeyspaceChanges(page), index).await };
+        |page| async move { caller.renewed().read_here(Operation::KeyspaceChanges(page), index).await };
     // A decoded key keeps the whole buffer of its page.
     let deleted = |event: Event| {
         let version = event.kv.filter(|version| version.version == 0)?;

@@ -24,11 +24,11 @@ use tokio::time::{Instant, MissedTickBehavior, interval_at, timeout};
 use tonic::{Code, Request, Status, Streaming};
 
 use super::FRAME_BYTES_MAX;
+use super::caller::{CATCH_UP_TIMEOUT, Caller, Gateway};
 use super::errors::status;
 use super::events::{Event, Revision, WatchDecoder};
 use super::feed::{Feed, Progress};
 use super::outbox::{End, Outbox};
-use super::session::{CATCH_UP_TIMEOUT, Gateway, Session};
 use super::watch_memory::{Held, WatchMemory};
 
 /// How often to check that there is a leader, and how often it can be missing in a row.
@@ -67,13 +67,13 @@ impl Gateway {
             return Err(Status::unimplemented("compressed requests are not supported: turn compression off"));
         }
         // Clients reconnect during the election after a crash. On "no leader", Kubernetes would rebuild all its caches.
-        let session = self.session_without_leader(&request)?;
+        let caller = self.caller_without_leader(&request)?;
         let feed = self.feed()?;
         let (outbox, body) = Outbox::new(self.watch_memory.clone());
         let (progress, memory) = (feed.progress(), self.watch_memory.clone());
         let (watches, next_id, users_index) = (BTreeMap::new(), 0, 0);
         let watches =
-            Watches { session, feed, progress, outbox, watches, memory, next_id, users_index, next_min: 0 };
+            Watches { caller, feed, progress, outbox, watches, memory, next_id, users_index, next_min: 0 };
         tokio::spawn(async move {
             let (outbox, status) = watches.run(request.into_inner(), progress_interval).await;
             outbox.end(status).await;
@@ -94,7 +94,7 @@ struct Watcher {
 
 /// All watches of one stream.
 struct Watches {
-    session: Session,
+    caller: Caller,
     feed: Arc<Feed>,
     progress: watch::Receiver<Progress>,
     outbox: Outbox,
@@ -131,7 +131,7 @@ impl Watches {
         let mut leader_checks = interval_at(Instant::now() + LEADER_INTERVAL, LEADER_INTERVAL);
         leader_checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut missing, mut has_requests) = (0, true);
-        let mut expired = std::pin::pin!(self.session.keyspace.expired());
+        let mut expired = std::pin::pin!(self.caller.keyspace.expired());
         loop {
             self.deliver().await?;
             self.outbox.flush().await?;
@@ -144,7 +144,7 @@ impl Watches {
                 },
                 changed = self.progress.changed() => changed.map_err(|_| None)?,
                 _ = notifications.tick() => self.notify().await?,
-                _ = leader_checks.tick() => match self.session.check_leader() {
+                _ = leader_checks.tick() => match self.caller.check_leader() {
                     Ok(()) => missing = 0,
                     Err(status) if missing >= LEADER_MISSING_MAX => return Err(Some(status)),
                     Err(_) => missing += 1,
@@ -160,7 +160,7 @@ impl Watches {
     }
 
     fn header(&self, revision: i64) -> Option<ResponseHeader> {
-        self.session.header(revision)
+        self.caller.header(revision)
     }
 
     async fn handle(&mut self, request: WatchRequest) -> Result<(), End> {
@@ -261,8 +261,8 @@ impl Watches {
     async fn deliver_acknowledged(&mut self) -> Result<Option<i64>, End> {
         let Some(watcher) = self.watches.values().next() else { return Ok(None) };
         let query = Operation::KeyspaceChanges(changes_after(i64::MAX, &watcher.request));
-        let session = self.session.renewed();
-        let Some(current) = session.read_caught_up::<ChangesResponse>(query).await else { return Ok(None) };
+        let caller = self.caller.renewed();
+        let Some(current) = caller.read_caught_up::<ChangesResponse>(query).await else { return Ok(None) };
         let fed = self.progress.wait_for(|feed| feed.revision >= current.revision || feed.error.is_some());
         if timeout(CATCH_UP_TIMEOUT, fed).await.is_err() {
             return Ok(None);
@@ -277,7 +277,7 @@ impl Watches {
             if error.code() == ErrorCode::UnknownPrimitive {
                 self.cancel_all().await?;
             }
-            self.session.check_leader().map_err(Some)?;
+            self.caller.check_leader().map_err(Some)?;
             return Err(Some(status(error)));
         }
         if users_index != self.users_index {
@@ -400,7 +400,7 @@ impl Watches {
     }
 
     async fn page(&self, request: ChangesRequest) -> Result<ChangesResponse, Status> {
-        self.session.renewed().read_here(Operation::KeyspaceChanges(request), Index(0)).await.map_err(status)
+        self.caller.renewed().read_here(Operation::KeyspaceChanges(request), Index(0)).await.map_err(status)
     }
 
     /// Sends progress notifications to the watches that have requested them, and had no events since the last ones.

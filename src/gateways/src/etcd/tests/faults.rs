@@ -14,8 +14,8 @@ use synod_types::{ErrorCode, PrimitiveKind};
 use tonic::Code;
 use tonic::transport::{Channel, Endpoint};
 
+use super::super::caller::Gateway;
 use super::super::feed::Feed;
-use super::super::session::Gateway;
 use super::{Clients, Server, Watching};
 
 /// The version of the key of a lock: how many calls have written it. 0 if it does not exist.
@@ -57,9 +57,9 @@ async fn lock_stays_when_another_call_with_its_lease_is_cancelled() {
     let mut clients = server.clients();
     let gateway = Arc::new(Gateway::new(server.primitives.clone(), "etcd".to_owned(), 2379));
     let [holder, _] = leases(&mut clients).await;
-    let session = gateway.trusted_session();
-    gateway.wait_in_queue(&session, b"deploy", holder, Bytes::new()).await.unwrap();
-    let mut again = Box::pin(gateway.wait_in_queue(&session, b"deploy", holder, Bytes::new()));
+    let caller = gateway.trusted_caller();
+    gateway.wait_in_queue(&caller, b"deploy", holder, Bytes::new()).await.unwrap();
+    let mut again = Box::pin(gateway.wait_in_queue(&caller, b"deploy", holder, Bytes::new()));
     run(&mut again, &mut clients, holder, 2).await;
     drop(again);
     assert_stays(&mut clients, holder).await;
@@ -71,11 +71,11 @@ async fn lock_stays_when_another_call_that_waited_for_it_is_cancelled() {
     let mut clients = server.clients();
     let gateway = Arc::new(Gateway::new(server.primitives.clone(), "etcd".to_owned(), 2379));
     let [holder, next] = leases(&mut clients).await;
-    let session = gateway.trusted_session();
-    gateway.wait_in_queue(&session, b"deploy", holder, Bytes::new()).await.unwrap();
-    let mut first = Box::pin(gateway.wait_in_queue(&session, b"deploy", next, Bytes::new()));
+    let caller = gateway.trusted_caller();
+    gateway.wait_in_queue(&caller, b"deploy", holder, Bytes::new()).await.unwrap();
+    let mut first = Box::pin(gateway.wait_in_queue(&caller, b"deploy", next, Bytes::new()));
     assert!(!run(&mut first, &mut clients, next, 1).await);
-    let mut second = Box::pin(gateway.wait_in_queue(&session, b"deploy", next, Bytes::new()));
+    let mut second = Box::pin(gateway.wait_in_queue(&caller, b"deploy", next, Bytes::new()));
     assert!(!run(&mut second, &mut clients, next, 2).await);
     clients.lease.lease_revoke(LeaseRevokeRequest { id: holder }).await.unwrap();
     first.await.unwrap();
@@ -303,7 +303,7 @@ async fn parallel_ranges_wait_for_memory_after_their_first_page() {
     let _taken = server.primitives.reserve((64 << 20) - 1).unwrap();
     let range = RangeRequest { key: "k".into(), range_end: "l".into(), ..Default::default() };
     let gateway = Gateway::new(server.primitives.clone(), "etcd".to_owned(), 2379);
-    let (keyspace, mut memory) = (gateway.trusted_session().keyspace.for_long_request(), Default::default());
+    let (keyspace, mut memory) = (gateway.trusted_caller().keyspace.for_long_request(), Default::default());
     assert!(keyspace.add_page(&mut memory, 1 << 20).await.unwrap());
     let other = server.primitives.reserve(64 << 20).unwrap();
     let mut second_page = Box::pin(keyspace.add_page(&mut memory, 1 << 20));
@@ -371,9 +371,9 @@ async fn call_that_waits_for_a_lock_keeps_the_feed_while_it_reads_the_queue() {
     let mut clients = server.clients();
     let gateway = Gateway::new(server.primitives.clone(), "etcd".to_owned(), 2379);
     let [holder, next] = leases(&mut clients).await;
-    let (session, feed) = (gateway.trusted_session(), gateway.feed().unwrap());
-    gateway.wait_in_queue(&session, b"deploy", holder, Bytes::new()).await.unwrap();
-    let mut waiting = Box::pin(gateway.wait_in_queue(&session, b"deploy", next, Bytes::new()));
+    let (caller, feed) = (gateway.trusted_caller(), gateway.feed().unwrap());
+    gateway.wait_in_queue(&caller, b"deploy", holder, Bytes::new()).await.unwrap();
+    let mut waiting = Box::pin(gateway.wait_in_queue(&caller, b"deploy", next, Bytes::new()));
     while Arc::strong_count(&feed) == 1 {
         assert!(!run(&mut waiting, &mut clients, next, 1).await);
     }

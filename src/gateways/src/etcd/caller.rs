@@ -80,14 +80,14 @@ impl Gateway {
     }
 
     /// Access for the sender of a call.
-    pub(super) fn session<T>(&self, request: &Request<T>) -> Result<Session, Status> {
-        let session = self.session_without_leader(request)?;
-        session.check_leader()?;
-        Ok(session)
+    pub(super) fn caller<T>(&self, request: &Request<T>) -> Result<Caller, Status> {
+        let caller = self.caller_without_leader(request)?;
+        caller.check_leader()?;
+        Ok(caller)
     }
 
-    /// As [`Gateway::session`], also if the caller requires a leader and there is none.
-    pub(super) fn session_without_leader<T>(&self, request: &Request<T>) -> Result<Session, Status> {
+    /// As [`Gateway::caller`], also if the caller requires a leader and there is none.
+    pub(super) fn caller_without_leader<T>(&self, request: &Request<T>) -> Result<Caller, Status> {
         let metadata = request.metadata();
         if metadata
             .get("client-api-version")
@@ -98,7 +98,7 @@ impl Gateway {
         let keyspace = self.keyspace()?.for_call(metadata, request.extensions()).map_err(status)?;
         let requires_leader = metadata.get("hasleader").is_some_and(|value| value == "true");
         let credentials = Credentials::of(request, self.keyspace()?, &self.token_key);
-        Ok(Session {
+        Ok(Caller {
             keyspace,
             requires_leader,
             credentials,
@@ -119,9 +119,9 @@ impl Gateway {
     }
 }
 
-/// The keyspace, for one caller.
+/// The sender of a call, with its access to the keyspace.
 #[derive(Clone)]
-pub(super) struct Session {
+pub(super) struct Caller {
     pub(super) keyspace: Primitive,
     /// The caller prefers an error if the node has no leader.
     requires_leader: bool,
@@ -139,7 +139,7 @@ enum Operation {
     ReadHere(query::Operation, Index),
 }
 
-impl Session {
+impl Caller {
     /// The same caller with a new deadline, for another request of a stream.
     pub(super) fn renewed(&self) -> Self {
         self.with(self.keyspace.with_new_deadline())
@@ -165,7 +165,7 @@ impl Session {
         self.keyspace.replica().is_ok_and(|replica| replica.leader.is_some())
     }
 
-    /// As [`Session::check_leader`], but an election can take 3 seconds. On this error, clients give up their leases.
+    /// As [`Caller::check_leader`], but an election can take 3 seconds. On this error, clients give up their leases.
     pub(super) async fn wait_for_leader(&self) -> Result<(), Status> {
         for _ in 0..30 {
             if self.check_leader().is_ok() {
@@ -267,7 +267,7 @@ impl Session {
         Ok(self.send(Operation::ReadHere(query, seen)).await?.0)
     }
 
-    /// As [`Session::read_here`] without an index, but `None` if the replica cannot catch up.
+    /// As [`Caller::read_here`] without an index, but `None` if the replica cannot catch up.
     pub(super) async fn read_caught_up<R: Message + Default>(&self, query: query::Operation) -> Option<R> {
         let read = Operation::ReadHere(query, Index(self.returned.load(Ordering::Relaxed)));
         Some(tokio::time::timeout(CATCH_UP_TIMEOUT, self.send(read)).await.ok()?.ok()?.0)
@@ -320,10 +320,10 @@ impl Session {
 
 #[cfg(test)]
 impl Gateway {
-    /// A session with all permissions, for calls without a connection.
-    pub(super) fn trusted_session(&self) -> Session {
+    /// A caller with all permissions, for calls without a connection.
+    pub(super) fn trusted_caller(&self) -> Caller {
         let keyspace = self.open().unwrap().with_new_deadline();
-        Session {
+        Caller {
             keyspace,
             requires_leader: false,
             credentials: Credentials::Nothing,
