@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
+use parking_lot::Mutex;
 use synod_client::Error;
 
 use super::mix::Mix;
@@ -60,7 +60,7 @@ impl Recorder {
         if !self.is_measuring.load(Ordering::Relaxed) {
             return;
         }
-        let mut tallies = self.tallies();
+        let mut tallies = self.tallies.lock();
         let Some(tally) = tallies.iter_mut().find(|tally| tally.operation == operation) else { return };
         match outcome {
             Ok(()) => tally.latency_ns.saturating_record(u64::try_from(took.as_nanos()).unwrap_or(u64::MAX)),
@@ -79,10 +79,6 @@ impl Recorder {
 
     /// Returns the results of the measurement.
     pub(super) fn results(&self) -> Vec<Tally> {
-        self.tallies().clone()
-    }
-
-    fn tallies(&self) -> MutexGuard<'_, Vec<Tally>> {
-        self.tallies.lock().unwrap_or_else(PoisonError::into_inner)
+        self.tallies.lock().clone()
     }
 }

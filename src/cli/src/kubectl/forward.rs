@@ -8,11 +8,12 @@ use std::io::{self, BufRead as _, BufReader};
 use std::net::SocketAddr;
 use std::os::unix::process::CommandExt as _;
 use std::process::{Command, Stdio};
-use std::sync::{Arc, Mutex, Once, PoisonError};
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use synod_client::tunnel::Tunnel;
 use synod_types::{CONTROLLER_SERVICE, check_label};
 use tokio::sync::watch;
@@ -82,7 +83,7 @@ impl Forwards {
     }
 
     fn start(&self, destination: Destination) -> Result<watch::Receiver<State>, Failure> {
-        let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut running = self.running.lock();
         running.retain(|_, state| state.has_changed().is_ok());
         if let Some(state) = running.get(&destination) {
             return Ok(state.clone());

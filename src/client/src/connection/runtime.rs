@@ -1,7 +1,6 @@
 //! The Tokio runtimes of a client.
 
-use std::sync::{Mutex, PoisonError};
-
+use parking_lot::Mutex;
 use synod_types::ErrorCode;
 use tokio::runtime::{Builder, EnterGuard, Handle};
 use tokio::sync::watch;
@@ -34,7 +33,7 @@ impl Runtime {
     /// [`ErrorCode::Unavailable`] if the runtime cannot be created.
     pub(crate) fn background() -> Result<Self> {
         static BACKGROUND: Mutex<Option<(Runtime, tokio::runtime::Runtime)>> = Mutex::new(None);
-        let mut background = BACKGROUND.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut background = BACKGROUND.lock();
         if let Some((running, _)) = &*background {
             return Ok(running.clone());
         }

@@ -11,10 +11,10 @@
 //! - An existing alias comes first, also if the name has become free.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures::future::join;
+use parking_lot::Mutex;
 use synod_types::{ErrorCode, PrimitiveKind, PrimitiveName};
 use tokio::time::{Instant, timeout};
 
@@ -69,10 +69,6 @@ type Key = (String, PrimitiveKind, String);
 pub(crate) struct Names(Mutex<BTreeMap<Key, (String, Instant)>>);
 
 impl Names {
-    fn known(&self) -> MutexGuard<'_, BTreeMap<Key, (String, Instant)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// The name under which a primitive is stored.
     pub(crate) async fn resolve<C: Catalog>(
         &self,
@@ -81,7 +77,7 @@ impl Names {
         name: &str,
     ) -> Result<String, C::Error> {
         let key = (catalog.application().to_owned(), kind, name.to_owned());
-        let outdated = match self.known().get_mut(&key) {
+        let outdated = match self.0.lock().get_mut(&key) {
             Some((stored, at)) if at.elapsed() < REFRESH_INTERVAL => return Ok(stored.clone()),
             Some((stored, at)) => {
                 *at = Instant::now();
@@ -97,7 +93,7 @@ impl Names {
                 timeout(REFRESH_TIMEOUT, claim).await.ok().and_then(Result::ok).unwrap_or(Some(stored))
             }
         };
-        let mut known = self.known();
+        let mut known = self.0.lock();
         let Some(stored) = claimed else {
             known.remove(&key);
             return Ok(key.2);
@@ -111,7 +107,7 @@ impl Names {
 
     /// Forgets a name after its primitive was deleted.
     pub(crate) fn forget(&self, application: &str, kind: PrimitiveKind, name: &str) {
-        self.known().remove(&(application.to_owned(), kind, name.to_owned()));
+        self.0.lock().remove(&(application.to_owned(), kind, name.to_owned()));
     }
 }
 

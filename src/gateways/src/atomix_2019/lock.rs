@@ -1,6 +1,5 @@
 //! The service `LockService`.
 
-use std::sync::PoisonError;
 use std::time::Duration;
 
 use synod_proto::atomix_2019::lock::lock_service_server::LockService;
@@ -106,7 +105,7 @@ impl Call {
     /// A keep-alive contains the highest index that the client has received, and the index of a grant is its fencing token. The
     /// response can arrive during the first keep-alive without this index. So only a later keep-alive ends the grant.
     pub(super) async fn end_lost_grant(&self, session: &Session) -> Result<(), Status> {
-        let earlier = || session.earlier_grant.lock().unwrap_or_else(PoisonError::into_inner);
+        let earlier = || session.earlier_grant.lock();
         let known = *earlier();
         if matches!(known, EarlierGrant::None) {
             return Ok(());

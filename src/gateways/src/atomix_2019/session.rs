@@ -4,10 +4,11 @@
 //! continue the session.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{BoxFuture, join};
+use parking_lot::Mutex;
 use synod_node::{AppliedIndex, Primitive, Primitives, UnaryService};
 use synod_proto::atomix_2019::headers::{Name, RequestHeader, ResponseHeader};
 use synod_proto::primitive::v1::command::Operation;
@@ -83,10 +84,6 @@ impl Session {
         let life = Mutex::new(Life { confirmed, timeout, has_ended: false });
         Arc::new(Self { id, turns, life, earlier_grant: Mutex::new(earlier_grant) })
     }
-
-    fn life(&self) -> MutexGuard<'_, Life> {
-        self.life.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Gateway {
@@ -103,12 +100,8 @@ impl Gateway {
         self.partition
     }
 
-    fn sessions(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<Session>>> {
-        self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn remember(&self, session: Arc<Session>) {
-        let mut sessions = self.sessions();
+        let mut sessions = self.sessions.lock();
         if sessions.len() >= SESSIONS_MAX {
             sessions.clear();
         }
@@ -120,7 +113,7 @@ impl Gateway {
         if id == 0 {
             return None;
         }
-        if let Some(known) = self.sessions().get(&id) {
+        if let Some(known) = self.sessions.lock().get(&id) {
             return Some(known.clone());
         }
         let session = Session::new(id, None, Turns::default(), None);
@@ -179,7 +172,7 @@ impl Gateway {
         if let Some(session) = call.session.clone() {
             call.is_command = true;
             session.turns.begin(call.sequence, is_first).await;
-            let life = *session.life();
+            let life = *session.life.lock();
             let is_recent = life.confirmed.is_some_and(|at| at.elapsed() < life.timeout() / 2);
             if !is_recent && !life.has_ended {
                 // After another error, the command itself fails with the reason.
@@ -224,7 +217,7 @@ impl Gateway {
     }
 
     async fn extend(&self, call: &Call, session: &Session) -> Result<(), Status> {
-        let life = *session.life();
+        let life = *session.life.lock();
         if life.has_ended {
             sleep(KEEP_ALIVE_PAUSE_MAX).await;
             return Err(ended());
@@ -239,7 +232,7 @@ impl Gateway {
         } else if life.timeout.is_none() {
             let found =
                 timeout(RETRY_DELAY, self.primitives.session_timeout(self.partition, session.id)).await;
-            session.life().timeout = found.ok().flatten();
+            session.life.lock().timeout = found.ok().flatten();
         }
         confirmed
     }
@@ -260,7 +253,7 @@ impl Gateway {
         let sessions = self.primitives.sessions();
         let closed = until_known(|| sessions.close(call.request(close.clone()))).await;
         unless(closed, &[ErrorCode::SessionNotFound])?;
-        self.sessions().remove(&session.id);
+        self.sessions.lock().remove(&session.id);
         Ok(call.header(0))
     }
 }
@@ -405,7 +398,7 @@ impl Call {
     /// As [`Call::request`], for the next command of the session. If the session has ended, the command has none.
     fn next_request<R>(&mut self, message: R) -> Request<R> {
         let mut request = self.request(message);
-        let Some(session) = self.session.as_ref().filter(|session| !session.life().has_ended) else {
+        let Some(session) = self.session.as_ref().filter(|session| !session.life.lock().has_ended) else {
             return request;
         };
         let number = |sequence: u64| sequence.saturating_mul(ATTEMPTS_MAX);
@@ -454,14 +447,14 @@ impl Call {
     /// Remembers that the session has ended if this is the reason of an error.
     fn note_end(&self, status: &Status) {
         if let Some(session) = self.session.as_ref().filter(|_| code(status) == ErrorCode::SessionNotFound) {
-            session.life().has_ended = true;
+            session.life.lock().has_ended = true;
         }
     }
 
     /// Fails if the session has ended. For commands whose effect ends with it.
     pub(super) fn require_session(&self) -> Result<(), Status> {
         match &self.session {
-            Some(session) if !session.life().has_ended => Ok(()),
+            Some(session) if !session.life.lock().has_ended => Ok(()),
             _ => Err(ended()),
         }
     }
@@ -484,7 +477,7 @@ impl Call {
         if let Err(status) = &confirmed {
             self.note_end(status);
         } else {
-            let mut life = session.life();
+            let mut life = session.life.lock();
             life.confirmed = life.confirmed.max(Some(begun));
         }
         confirmed.map(drop)

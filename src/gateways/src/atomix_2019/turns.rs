@@ -5,9 +5,9 @@
 
 use std::collections::BTreeSet;
 use std::pin::pin;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
@@ -40,16 +40,12 @@ impl Turns {
         Self { commands: Mutex::new(commands), changed: Notify::new() }
     }
 
-    fn commands(&self) -> MutexGuard<'_, Commands> {
-        self.commands.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Waits until a condition holds, but not longer than until the deadline.
     async fn wait(&self, deadline: Option<Instant>, is_met: impl Fn(&Commands) -> bool) {
         loop {
             let mut changed = pin!(self.changed.notified());
             changed.as_mut().enable();
-            if is_met(&self.commands()) {
+            if is_met(&self.commands.lock()) {
                 return;
             }
             let is_late = match deadline {
@@ -70,7 +66,7 @@ impl Turns {
         let follows = |it: &Commands| it.arrived.is_none_or(|arrived| sequence <= arrived.saturating_add(1));
         self.wait(Some(Instant::now() + GAP_TIMEOUT), follows).await;
         {
-            let mut commands = self.commands();
+            let mut commands = self.commands.lock();
             commands.arrived = commands.arrived.max(Some(sequence));
             commands.running.insert(sequence);
             if is_first {
@@ -83,7 +79,7 @@ impl Turns {
 
     /// Ends a command, or lets later ones start.
     pub(super) fn end(&self, sequence: u64) {
-        let mut commands = self.commands();
+        let mut commands = self.commands.lock();
         commands.running.remove(&sequence);
         commands.first.remove(&sequence);
         drop(commands);
@@ -92,7 +88,7 @@ impl Turns {
 
     /// The highest number up to which no result is needed, if this many results of finished commands are kept.
     pub(super) fn acknowledged(&self, results_kept: u64) -> u64 {
-        let commands = self.commands();
+        let commands = self.commands.lock();
         let next = commands.running.first().copied().or(commands.arrived).unwrap_or(0);
         next.saturating_sub(results_kept + 1)
     }

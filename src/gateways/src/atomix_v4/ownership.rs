@@ -11,9 +11,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv6Addr};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use parking_lot::Mutex;
 use synod_client::Ownership as State;
 use synod_client::election::Candidacy;
 use synod_client::lock::Guard;
@@ -98,14 +99,10 @@ impl Ownership {
         Arc::new(Self { gateway, items, removals: watch::Sender::new(()), runtime: Handle::current() })
     }
 
-    fn items(&self) -> MutexGuard<'_, Items> {
-        self.items.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Registers a connection. It gets what belongs to earlier connections of the client.
     pub(super) fn connected(&self, address: Option<IpAddr>) -> Caller {
         let address = address.unwrap_or(Ipv6Addr::UNSPECIFIED.into());
-        let mut items = self.items();
+        let mut items = self.items.lock();
         items.last_connection += 1;
         let caller = Caller { connection: items.last_connection, address };
         let open: BTreeSet<_> = items.connections.keys().copied().collect();
@@ -123,7 +120,7 @@ impl Ownership {
 
     /// Removes a connection. Unless the client still runs, also releases what belongs to it.
     pub(super) fn disconnected(self: &Arc<Self>, caller: Caller, end: End) {
-        let mut items = self.items();
+        let mut items = self.items.lock();
         items.connections.remove(&caller.connection);
         if end == End::Closed {
             items.owners().filter(|owner| **owner == caller).for_each(|owner| owner.connection = CLOSED);
@@ -143,7 +140,7 @@ impl Ownership {
 
     /// Releases what belongs to a connection.
     fn release(&self, caller: Caller) {
-        let mut items = self.items();
+        let mut items = self.items.lock();
         let locks: Vec<_> = items.locks.extract_if(.., |_, lock| lock.owner == caller).collect();
         let is_owned = |_: &_, candidate: &mut Owned<Candidacy>| candidate.owner == caller;
         let candidates: Vec<_> = items.candidates.extract_if(.., is_owned).collect();
@@ -159,7 +156,7 @@ impl Ownership {
 
     /// Counts that a client has opened a lock or election.
     pub(super) fn opened(&self, caller: Caller, name: &str) -> Result<(), Status> {
-        let mut items = self.items();
+        let mut items = self.items.lock();
         let Some(Connection { opened, .. }) = items.connections.get_mut(&caller.connection) else {
             return Ok(());
         };
@@ -172,7 +169,7 @@ impl Ownership {
 
     /// Counts that a client has closed a lock or election. Returns whether it was the last time.
     pub(super) fn closed(&self, caller: Caller, name: &str) -> bool {
-        let mut items = self.items();
+        let mut items = self.items.lock();
         let Some(Connection { opened, .. }) = items.connections.get_mut(&caller.connection) else {
             return true;
         };
@@ -191,7 +188,7 @@ impl Ownership {
     /// # Errors
     /// If the connection has ended, or there are too many locks. Then the lock is released.
     pub(super) fn add_lock(&self, owner: Caller, guard: Guard) -> Result<(), Status> {
-        let mut items = self.items();
+        let mut items = self.items.lock();
         if !items.connections.contains_key(&owner.connection) {
             return Err(Status::cancelled("the connection has ended"));
         }
@@ -208,14 +205,14 @@ impl Ownership {
 
     /// Removes a lock, if a client from this address has it.
     pub(super) fn take_lock(&self, caller: Caller, name: &str) -> Option<Guard> {
-        let mut items = self.items();
+        let mut items = self.items.lock();
         let is_owner = items.locks.get(name).is_some_and(|lock| lock.owner.address == caller.address);
         is_owner.then(|| items.locks.remove(name)).flatten().map(|lock| lock.item)
     }
 
     /// Removes a lock, if it belongs to this connection.
     pub(super) fn take_own_lock(&self, caller: Caller, name: &str) -> Option<Guard> {
-        let mut items = self.items();
+        let mut items = self.items.lock();
         let is_owner = items.locks.get(name).is_some_and(|lock| lock.owner == caller);
         is_owner.then(|| items.locks.remove(name)).flatten().map(|lock| lock.item)
     }
@@ -225,7 +222,7 @@ impl Ownership {
         let mut removals = self.removals.subscribe();
         let key = (election.to_owned(), candidate.to_owned());
         loop {
-            match self.items().candidates.get_mut(&key) {
+            match self.items.lock().candidates.get_mut(&key) {
                 Some(found) if found.item.state() == State::Lost => return false,
                 Some(found) if found.owner.address == caller.address => {
                     found.owner = caller;
@@ -249,7 +246,7 @@ impl Ownership {
         election: &str,
         candidacy: Candidacy,
     ) -> Result<(), Status> {
-        let mut items = self.items();
+        let mut items = self.items.lock();
         if !items.connections.contains_key(&owner.connection) {
             return Err(Status::cancelled("the connection has ended"));
         }
@@ -279,7 +276,7 @@ impl Ownership {
         election: &str,
         candidate: Option<&str>,
     ) -> Vec<Candidacy> {
-        let mut items = self.items();
+        let mut items = self.items.lock();
         let is_taken = |(of, name): &(String, String), found: &mut Owned<Candidacy>| {
             let is_owner = match candidate {
                 Some(candidate) => candidate == name && found.owner.address == caller.address,
@@ -297,7 +294,7 @@ impl Ownership {
     /// Atomix, all such candidates are one, and each of them leads.
     pub(super) fn unnamed_candidate(&self, caller: Caller, election: &str) -> String {
         let prefix = format!("{}/", self.gateway);
-        let items = self.items();
+        let items = self.items.lock();
         let entered = items
             .candidates
             .range((election.to_owned(), prefix.clone())..)

@@ -3,8 +3,8 @@
 //! All primitives are in the group of the gateway, so stores and routes have no effect. The service responds as if they had.
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::Mutex;
 use synod_proto::atomix_v4::v1::runtime_server::Runtime;
 use synod_proto::atomix_v4::v1::*;
 use tonic::{Request, Response, Status};
@@ -25,12 +25,6 @@ struct Configured {
     stores: BTreeSet<(String, String)>,
 }
 
-impl Stores {
-    fn configured(&self) -> MutexGuard<'_, Configured> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 fn key(id: Option<StoreId>) -> (String, String) {
     let StoreId { namespace, name } = id.unwrap_or_default();
     (namespace, name)
@@ -43,7 +37,7 @@ fn not_connected() -> Status {
 #[synod_proto::internal::service]
 impl Runtime for Gateway {
     async fn program(&self, _: Request<ProgramRequest>) -> Answer<ProgramResponse> {
-        if std::mem::replace(&mut self.stores.configured().has_routes, true) {
+        if std::mem::replace(&mut self.stores.0.lock().has_routes, true) {
             return Err(Status::permission_denied("the routes are already set"));
         }
         tracing::info!(
@@ -53,7 +47,7 @@ impl Runtime for Gateway {
     }
 
     async fn connect(&self, request: Request<ConnectRequest>) -> Answer<ConnectResponse> {
-        let mut configured = self.stores.configured();
+        let mut configured = self.stores.0.lock();
         if configured.stores.len() >= STORES_MAX {
             return Err(Status::resource_exhausted("too many stores: disconnect some"));
         }
@@ -64,12 +58,12 @@ impl Runtime for Gateway {
     }
 
     async fn configure(&self, request: Request<ConfigureRequest>) -> Answer<ConfigureResponse> {
-        let is_connected = self.stores.configured().stores.contains(&key(request.into_inner().store_id));
+        let is_connected = self.stores.0.lock().stores.contains(&key(request.into_inner().store_id));
         if is_connected { Ok(Response::new(ConfigureResponse {})) } else { Err(not_connected()) }
     }
 
     async fn disconnect(&self, request: Request<DisconnectRequest>) -> Answer<DisconnectResponse> {
-        let was_connected = self.stores.configured().stores.remove(&key(request.into_inner().store_id));
+        let was_connected = self.stores.0.lock().stores.remove(&key(request.into_inner().store_id));
         if was_connected { Ok(Response::new(DisconnectResponse {})) } else { Err(not_connected()) }
     }
 }

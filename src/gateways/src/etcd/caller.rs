@@ -1,9 +1,10 @@
 //! The keyspace that the gateway serves, and one caller's access to it.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use prost::Message;
 use synod_node::{Primitive, Primitives};
 use synod_proto::etcd::etcdserverpb::request_op::Request as KeyOperation;
@@ -109,7 +110,7 @@ impl Gateway {
 
     /// The latest changes of the keyspace.
     pub(super) fn feed(&self) -> Result<Arc<Feed>, Status> {
-        let mut feed = self.feed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut feed = self.feed.lock();
         if let Some(feed) = feed.upgrade().filter(|feed| feed.is_running()) {
             return Ok(feed);
         }

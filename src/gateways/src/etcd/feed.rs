@@ -4,8 +4,9 @@
 //! their clients then continue on another node.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use synod_node::Primitive;
 use synod_node::internal::read_whole_revisions;
 use synod_proto::keyspace::v1::{ChangesRequest, ChangesResponse};
@@ -79,10 +80,6 @@ impl Recent {
     }
 }
 
-fn lock(recent: &Mutex<Recent>) -> MutexGuard<'_, Recent> {
-    recent.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Feed {
     /// Starts to follow a keyspace.
     pub(super) fn start(keyspace: Primitive, memory: WatchMemory) -> Arc<Self> {
@@ -109,7 +106,7 @@ impl Feed {
 
     /// The changes from a revision on, or `None` if some of them are no longer kept.
     pub(super) fn since(&self, first: i64) -> Option<Vec<Arc<Revision>>> {
-        let recent = lock(&self.recent);
+        let recent = self.recent.lock();
         if first <= recent.after {
             return None;
         }
@@ -144,7 +141,7 @@ impl Follower {
     async fn follow(&self) -> Result<std::convert::Infallible, Error> {
         let mut watch = self.keyspace.with_new_deadline().watch(Index(0)).await?;
         let started = self.page(changes_after(i64::MAX)).await?;
-        lock(&self.recent).after = started.revision;
+        self.recent.lock().after = started.revision;
         self.progress.send_if_modified(|progress| progress.advance(&started));
         loop {
             watch.changed().await?;
@@ -161,7 +158,7 @@ impl Follower {
                     return Err(Error::new(ErrorCode::Unavailable, message));
                 }
                 for change in changes {
-                    lock(&self.recent).push(Revision::new(change, &self.memory), &self.memory);
+                    self.recent.lock().push(Revision::new(change, &self.memory), &self.memory);
                 }
                 self.progress.send_if_modified(|progress| progress.advance(&page));
                 if page.through_revision == page.revision {

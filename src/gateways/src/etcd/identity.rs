@@ -7,11 +7,12 @@
 //! A token is not stored anywhere: every node can verify it with a key from the keyspace. The keyspace rejects it if the
 //! password was changed after that index. So while users are disabled, nothing is checked here either.
 
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use parking_lot::Mutex;
 use ring::hmac;
 use synod_node::{Primitive, client_common_name};
 use synod_proto::keyspace::v1::{GetCredentialsRequest, GetCredentialsResponse, Identity};
@@ -109,8 +110,7 @@ impl Credentials {
         let (current, _) = credentials(&token.keyspace, String::new()).await?;
         // There is no key while users are disabled. Anyone could sign a token with an empty one.
         let key = Some(current.token_key).filter(|key| !key.is_empty());
-        *token.key.0.lock().unwrap_or_else(PoisonError::into_inner) =
-            key.map(|key| hmac::Key::new(hmac::HMAC_SHA256, &key));
+        *token.key.0.lock() = key.map(|key| hmac::Key::new(hmac::HMAC_SHA256, &key));
         Ok(Some(token.identity()).filter(|identity| identity != rejected))
     }
 }
@@ -120,7 +120,7 @@ impl Token {
         if let Some(verified) = self.verified.get() {
             return verified.clone();
         }
-        let key = self.key.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let key = self.key.0.lock().clone();
         match key.and_then(|key| verify(&key, &self.text)) {
             Some(identity) => self.verified.get_or_init(|| identity).clone(),
             // Stands for an invalid token.

@@ -16,10 +16,11 @@
 //! Which request needs which permission is decided by the replica.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use synod_grants::CLOCK_SKEW;
 use synod_proto::GRANT_METADATA;
 use synod_replica as replica;
@@ -174,10 +175,6 @@ impl Interceptor for Authenticator {
 }
 
 impl Verifier {
-    fn known(&self) -> std::sync::MutexGuard<'_, HashMap<Box<[u8]>, Arc<Grant>>> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn is_etcd_client(&self, other: &Memberships) -> bool {
         self.tls.current().memberships().groups().any(|group| other.is_etcd_client_of(group))
     }
@@ -195,7 +192,7 @@ impl Verifier {
     }
 
     fn remember(&self, encoded: Box<[u8]>, grant: Arc<Grant>) {
-        let mut known = self.known();
+        let mut known = self.known.lock();
         if known.len() >= KNOWN_MAX {
             known.clear();
         }
@@ -204,7 +201,7 @@ impl Verifier {
 
     fn known_or_verified(&self, grant: &MetadataValue<Binary>, grace: Duration) -> Result<Arc<Grant>, Error> {
         let encoded = grant.as_encoded_bytes();
-        let known = self.known().get(encoded).cloned();
+        let known = self.known.lock().get(encoded).cloned();
         if let Some(known) = known.filter(|known| Instant::now() < known.expires) {
             return Ok(known);
         }

@@ -5,13 +5,14 @@
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
+use parking_lot::Mutex;
 use synod_proto::GRANT_METADATA;
 use synod_proto::session::v1::session_client::SessionClient;
 use synod_proto::session::v1::{ClientFrame, Hello, Reply, Request, ServerFrame, request};
@@ -95,20 +96,20 @@ impl Forwarder {
 
     /// The address of the leader of a partition that this node does not host, if it has answered last time.
     pub(crate) fn leader(&self, group: &Arc<str>, partition: u32) -> Option<String> {
-        self.leaders.lock().unwrap_or_else(PoisonError::into_inner).get(&(group.clone(), partition)).cloned()
+        self.leaders.lock().get(&(group.clone(), partition)).cloned()
     }
 
     /// Remembers that a destination is the leader.
     pub(crate) fn note_leader(&self, Destination { address, group, partition, .. }: Destination) {
-        self.leaders.lock().unwrap_or_else(PoisonError::into_inner).insert((group, partition), address);
+        self.leaders.lock().insert((group, partition), address);
     }
 
     /// Forgets the connections to a replica that knows no leader. Behind the address of a Service, the next ones can reach another
     /// replica. Streams in use continue.
     pub(crate) fn disconnect(&self, destination: &Destination) {
-        self.streams.lock().unwrap_or_else(PoisonError::into_inner).remove(destination);
+        self.streams.lock().remove(destination);
         let replica = Destination { grant: None, ..destination.clone() };
-        self.channels.lock().unwrap_or_else(PoisonError::into_inner).retain(|(to, _), _| *to != replica);
+        self.channels.lock().retain(|(to, _), _| *to != replica);
     }
 
     /// Starts a request with many responses on another node.
@@ -147,7 +148,7 @@ impl Forwarder {
     }
 
     fn existing_stream(&self, destination: &Destination) -> Option<mpsc::UnboundedSender<PendingRequest>> {
-        self.streams.lock().unwrap_or_else(PoisonError::into_inner).get(destination).and_then(if_open)
+        self.streams.lock().get(destination).and_then(if_open)
     }
 
     async fn stream(
@@ -155,7 +156,7 @@ impl Forwarder {
         destination: &Destination,
     ) -> Result<mpsc::UnboundedSender<PendingRequest>, Error> {
         let shared = {
-            let mut streams = self.streams.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut streams = self.streams.lock();
             // Forget closed streams that are no longer used.
             streams.retain(|_, shared| Arc::strong_count(shared) > 1 || if_open(shared).is_some());
             streams.entry(destination.clone()).or_default().clone()
@@ -207,7 +208,7 @@ impl Forwarder {
     ) -> Result<Streaming<ServerFrame>, Error> {
         let Destination { address, group, partition, .. } = destination;
         let key = (Destination { grant: None, ..destination.clone() }, reader);
-        let channels = || self.channels.lock().unwrap_or_else(PoisonError::into_inner);
+        let channels = || self.channels.lock();
         let known = channels().get(&key).cloned();
         let opening = async {
             let channel = match known {

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::Request;
@@ -13,6 +13,7 @@ use axum::response::Response;
 use futures::FutureExt as _;
 use futures::future::{self, BoxFuture};
 use http_body_util::BodyExt as _;
+use parking_lot::Mutex;
 use synod_types::{Error, ErrorCode};
 
 use crate::net::tls::Peer;
@@ -61,19 +62,15 @@ impl WaitingCalls {
     }
 
     fn admit(&self, client: SocketAddr) -> Option<Permit> {
-        let mut counts = self.lock();
+        let mut counts = self.0.lock();
         *Some(counts.entry(client).or_default()).filter(|count| **count < WAITING_MAX)? += 1;
         Some(Permit(self.clone(), client))
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<SocketAddr, u32>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Drop for Permit {
     fn drop(&mut self) {
-        let mut counts = self.0.lock();
+        let mut counts = self.0.0.lock();
         match counts.get_mut(&self.1) {
             Some(count @ 2..) => *count -= 1,
             _ => drop(counts.remove(&self.1)),

@@ -5,8 +5,8 @@
 //! session.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::Mutex;
 use prost::Message as _;
 use synod_proto::primitive::v1::Command;
 use synod_proto::primitive::v1::command::Operation;
@@ -80,7 +80,7 @@ pub(super) struct Waits(Mutex<BTreeMap<Tag, Wait>>);
 impl Waits {
     /// Follows requests of the client.
     pub(super) fn requested(&self, requests: &[Request]) {
-        let mut waits = self.lock();
+        let mut waits = self.0.lock();
         for Request { tag, body } in requests {
             match body {
                 Some(request::Body::Propose(propose)) => {
@@ -107,7 +107,7 @@ impl Waits {
 
     /// Forgets the requests that were answered without a wait.
     pub(super) fn answered(&self, replies: &[Reply]) {
-        let mut waits = self.lock();
+        let mut waits = self.0.lock();
         for Reply { tag, body, .. } in replies {
             let has_ended = || match body {
                 Some(reply::Body::Result(result)) => !Response::decode(&**result).is_ok_and(|it| it.waiting),
@@ -123,17 +123,13 @@ impl Waits {
     /// Proposes the end of all waits, with the permissions of the client. Call it before the replica forgets the client.
     pub(super) fn withdraw(&self, replica: &Running, client: ClientId) {
         // Held until the requests are queued: both ends of a stream call this, and then disconnect.
-        let mut waits = self.lock();
+        let mut waits = self.0.lock();
         let requests = withdrawals(std::mem::take(&mut waits));
         if !requests.is_empty()
             && let Err(error) = replica.send_requests(client, requests)
         {
             tracing::debug!(%error, "cannot withdraw the waits of a client");
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Tag, Wait>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -179,9 +175,9 @@ mod tests {
         let watch = Watch { primitive: 9, filter: Some(watch::Filter::Key("r3".into())), ..Watch::default() };
         let cancel = request::Body::CancelWatch(CancelWatch { watch: 6 });
         waits.requested(&[request(6, request::Body::Watch(watch)), request(7, cancel)]);
-        assert_eq!(Vec::from_iter(waits.lock().keys().copied()), [4, 5]);
+        assert_eq!(Vec::from_iter(waits.0.lock().keys().copied()), [4, 5]);
 
         waits.requested(&Vec::from_iter((10..2_000).map(|tag| receive(tag, 50))));
-        assert_eq!(waits.lock().len(), WAITS_MAX);
+        assert_eq!(waits.0.lock().len(), WAITS_MAX);
     }
 }

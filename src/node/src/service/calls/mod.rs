@@ -39,9 +39,10 @@ mod waiting;
 mod watching;
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use prost::Message;
 use synod_proto::group::v1::group_server::GroupServer;
 use synod_proto::primitive::v1::{
@@ -420,11 +421,11 @@ struct KnownPrimitives(Mutex<BTreeSet<(String, u32, u64)>>);
 
 impl KnownPrimitives {
     fn contains(&self, target: &Target) -> bool {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).contains(&target.key())
+        self.0.lock().contains(&target.key())
     }
 
     fn note(&self, target: &Target) {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.0.lock();
         if known.len() >= KNOWN_MAX {
             known.clear();
         }
@@ -432,7 +433,7 @@ impl KnownPrimitives {
     }
 
     fn forget(&self, target: &Target) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&target.key());
+        self.0.lock().remove(&target.key());
     }
 }
 

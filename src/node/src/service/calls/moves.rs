@@ -2,8 +2,7 @@
 //!
 //! In a session, the partitions store the results of the steps. So a retry on any node continues the same transfer.
 
-use std::sync::{Mutex, PoisonError};
-
+use parking_lot::Mutex;
 use prost::Message as _;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::transfer_request::Step;
@@ -46,7 +45,7 @@ impl UnaryService {
         let (source, destination) = (source.checked().await?, destination.checked().await?);
         let ends = Ends { source, destination, id, failure: Mutex::default() };
         let value = transfer(&ends, ends.source.partition, &request).await.map_err(|error| {
-            let failure = ends.failure.lock().unwrap_or_else(PoisonError::into_inner).take();
+            let failure = ends.failure.lock().take();
             let may_have_happened = error.may_have_happened();
             WireError { may_have_happened, ..failure.unwrap_or_else(|| error.into()) }
         })?;
@@ -76,7 +75,7 @@ impl Sides for Ends {
         };
         // Another node might execute the step for a retry.
         error.may_have_happened |= id.has_session() && !error.is_final;
-        *self.failure.lock().unwrap_or_else(PoisonError::into_inner) = Some(error.clone());
+        *self.failure.lock() = Some(error.clone());
         Err(error.into())
     }
 

@@ -3,11 +3,11 @@
 //! In a session, each partition stores the results of `Prepare` and `Decide`. So a retry on any node continues the same transaction,
 //! and has the same outcome, even while the first node is still at work.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use prost::Message;
 use synod_proto::map::v1::{LocksRequest, TransactRequest, TransactResponse};
 use synod_proto::primitive::v1::command::Operation as Write;
@@ -65,7 +65,7 @@ impl UnaryService {
         let partitions = MapPartitions::new(self, target, id.for_any_partition().map_err(status)?);
         let results =
             commit(&partitions, operations, partition_of).await.map_err(|error| {
-                match partitions.last.lock().unwrap_or_else(PoisonError::into_inner).take() {
+                match partitions.last.lock().take() {
                     Some(Ok(())) => WireError { is_final: true, ..error.into() },
                     Some(Err(last)) => WireError { may_have_happened: error.may_have_happened(), ..last },
                     None => error.into(),
@@ -97,7 +97,7 @@ impl Partitions for MapPartitions {
         let reply = self.service.write_to(&target, id, command).await;
         if id.has_session() && (decides || reply.is_err()) {
             let last = reply.as_ref().map(drop).map_err(Clone::clone);
-            *self.last.lock().unwrap_or_else(PoisonError::into_inner) = Some(last);
+            *self.last.lock() = Some(last);
         }
         match reply {
             // If the map was deleted there, nothing is left to do.
