@@ -32,8 +32,7 @@ impl Process {
         self.child.id()
     }
 
-    /// Internal: whether the process has ended.
-    #[doc(hidden)]
+    /// Whether the process has ended.
     pub fn has_ended(&mut self) -> bool {
         self.child.try_wait().unwrap().is_some()
     }

@@ -6,6 +6,8 @@
 mod atomix;
 mod backup;
 mod help;
+#[doc(hidden)]
+pub mod internal;
 mod logging;
 mod node;
 #[cfg(feature = "operator")]
@@ -14,7 +16,7 @@ mod operator;
 use std::process::ExitCode;
 use std::sync::LazyLock;
 
-use clap::{CommandFactory as _, FromArgMatches as _, Parser};
+use clap::{FromArgMatches as _, Parser};
 use synod_commands::{bench, commands, exit, kubectl};
 
 static VERSION: LazyLock<String> = LazyLock::new(|| [synod_commands::VERSION, env!("COMMIT_NOTE")].concat());
@@ -50,18 +52,13 @@ enum Command {
     },
 }
 
-/// Internal: the definition of all commands, for the generated reference.
-#[doc(hidden)]
-pub fn program() -> clap::Command {
-    synod_commands::with_shared_rules(Arguments::command())
-}
-
 /// Runs the command that the arguments of this process name.
 pub fn run() -> ExitCode {
     if kubectl::is_called() {
         return kubectl::run();
     }
-    let matches = synod_commands::parse(help::with_groups(program()), std::env::args_os().collect());
+    let matches =
+        synod_commands::parse(help::with_groups(internal::program()), std::env::args_os().collect());
     let Arguments { logging, command } =
         Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     logging.start(match command {
@@ -70,7 +67,7 @@ pub fn run() -> ExitCode {
         Command::Atomix(_) | Command::Dev(_) | Command::Node(_) | Command::Operator { .. } => "info",
     });
     let result = match command {
-        Command::Client(command) => Ok(command.run(program)),
+        Command::Client(command) => Ok(command.run(internal::program)),
         Command::Atomix(arguments) => Ok(commands::run(arguments.run())),
         Command::Bench(arguments) => bench::run(arguments),
         Command::Dev(arguments) => synod_dev::run(arguments),

@@ -8,7 +8,7 @@
 mod commit;
 mod finish;
 #[doc(hidden)]
-pub mod lock_order;
+pub mod internal;
 mod locks;
 mod read;
 mod transfer;

@@ -25,7 +25,7 @@ type Row = (String, String);
 
 /// Renders the page.
 pub(super) fn render() -> anyhow::Result<String> {
-    let program = synod::program();
+    let program = synod::internal::program();
     let mut counts = BTreeMap::<Row, usize>::new();
     for argument in listed(&program).flat_map(arguments).filter(|argument| argument.is_global_set()) {
         *counts.entry(row(argument)).or_default() += 1;

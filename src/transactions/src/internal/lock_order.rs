@@ -1,4 +1,4 @@
-//! Internal: the order in which clients and nodes acquire several locks, so that two callers never wait for each other.
+//! The order in which clients and nodes acquire several locks, so that two callers never wait for each other.
 
 use std::collections::BTreeMap;
 

@@ -1,0 +1,3 @@
+//! Rules that the client and the node share. They are not part of the API.
+
+pub mod lock_order;
