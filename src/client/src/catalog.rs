@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use futures::future::try_join_all;
+pub use synod_proto::primitive::v1::Usage as PrimitiveUsage;
 use synod_proto::primitive::v1::command::Operation as Write;
 pub use synod_proto::primitive::v1::options::OfType as PrimitiveOptions;
 use synod_proto::primitive::v1::query::Operation as Read;
-use synod_proto::primitive::v1::{Delete, DeleteResponse, Describe, DescribeResponse, Query, Usage};
+use synod_proto::primitive::v1::{Delete, DeleteResponse, Describe, DescribeResponse, Query};
 use synod_types::{ErrorCode, PartitionId, PrimitiveId, PrimitiveKind};
 
 use crate::clock;
@@ -30,7 +31,15 @@ pub struct PrimitiveDescription {
     pub options: Option<PrimitiveOptions>,
 }
 
-type Described = (PrimitiveDescription, Option<Usage>);
+/// An existing primitive with its size.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PrimitiveDetails {
+    /// The name, type and options.
+    pub description: PrimitiveDescription,
+    /// The size and the backlog, summed over all partitions. `None` if a replica is too old to count them.
+    pub usage: Option<PrimitiveUsage>,
+}
 
 impl Group {
     /// Lists the primitives of the group, sorted by application and name.
@@ -41,22 +50,21 @@ impl Group {
     /// # Errors
     /// Fails if a partition does not respond within the request timeout.
     pub async fn primitives(&self, application: Option<&str>) -> Result<Vec<PrimitiveDescription>> {
-        Ok(self.describe(application, false).await?.into_iter().map(|(found, _)| found).collect())
+        Ok(self.describe(application, false).await?.into_iter().map(|found| found.description).collect())
     }
 
-    /// Internal: as [`Group::primitives`], with the usage of each one unless a replica is too old to count it.
+    /// As [`Group::primitives`], with the size and the backlog of each primitive.
     ///
     /// # Errors
     /// As [`Group::primitives`].
-    #[doc(hidden)]
-    pub async fn primitives_with_usage(&self, application: Option<&str>) -> Result<Vec<Described>> {
+    pub async fn primitive_details(&self, application: Option<&str>) -> Result<Vec<PrimitiveDetails>> {
         match self.describe(application, true).await {
             Err(error) if error.code() == ErrorCode::NotSupported => self.describe(application, false).await,
             found => found,
         }
     }
 
-    async fn describe(&self, application: Option<&str>, with_usage: bool) -> Result<Vec<Described>> {
+    async fn describe(&self, application: Option<&str>, with_usage: bool) -> Result<Vec<PrimitiveDetails>> {
         let deadline = clock::now() + self.request_timeout();
         self.authorized(deadline).await?;
         let application = application.unwrap_or_default();
@@ -77,26 +85,20 @@ impl Group {
                 page = described.next_page;
             }
         });
-        let mut found: BTreeMap<PrimitiveId, Described> = BTreeMap::new();
+        let mut found: BTreeMap<PrimitiveId, PrimitiveDetails> = BTreeMap::new();
         for (partition, described) in try_join_all(queries).await? {
             for primitive in described {
                 // Skip primitive types that only newer versions know.
                 let Some(kind) = PrimitiveKind::from_number(primitive.kind) else { continue };
-                let (description, _) = found
+                let PrimitiveDetails { description, .. } = found
                     .entry(PrimitiveId(primitive.primitive))
-                    .and_modify(|(_, usage)| *usage = Usage::sum(*usage, primitive.usage))
+                    .and_modify(|found| found.usage = PrimitiveUsage::sum(found.usage, primitive.usage))
                     .or_insert_with(|| {
                         let (application, name) = (primitive.application, primitive.name);
-                        (
-                            PrimitiveDescription {
-                                application,
-                                name,
-                                kind,
-                                partitions: Vec::new(),
-                                options: None,
-                            },
-                            primitive.usage,
-                        )
+                        let (partitions, options) = (Vec::new(), None);
+                        let description =
+                            PrimitiveDescription { application, name, kind, partitions, options };
+                        PrimitiveDetails { description, usage: primitive.usage }
                     });
                 // A change of the options reaches the name partition first.
                 if partition == self.partition_of(description.name.as_bytes()) {
@@ -106,7 +108,8 @@ impl Group {
             }
         }
         let mut found: Vec<_> = found.into_values().collect();
-        found.sort_by(|(a, _), (b, _)| {
+        found.sort_by(|a, b| {
+            let (a, b) = (&a.description, &b.description);
             (&a.application, &a.name, a.kind).cmp(&(&b.application, &b.name, b.kind))
         });
         Ok(found)

@@ -58,6 +58,7 @@
 //! | Reject writes of a process that has lost its lock | [`Map::if_fence`], and `if_fence` of every other primitive |
 //! | Elect a leader | [`Election::run_while_leader`] |
 //! | Notice an outage | [`Group::is_connected`], [`EventStream::is_stale`] |
+//! | Inspect sizes, TTLs and the holders of a lock | [`Group::primitive_details`], [`Group::ttls_left`], [`Lock::details`] |
 //! | Trace requests | [`ClientBuilder::tracing`] |
 //! | React to changes | [`Map::events`], and the method `events` of every other primitive |
 //! | Keep a local copy of a map or set | [`Map::watch`], [`Set::watch`] |
@@ -126,6 +127,8 @@
 
 pub mod admin;
 pub mod controller;
+#[doc(hidden)]
+pub mod internal;
 pub mod tunnel;
 pub mod worker;
 
@@ -145,6 +148,7 @@ mod health;
 mod ownership;
 mod partition;
 mod primitives;
+mod released;
 #[cfg(feature = "simulation")]
 pub mod simulation;
 
@@ -156,7 +160,7 @@ mod tests;
 extern crate self as synod_client;
 
 pub use builder::ClientBuilder;
-pub use catalog::{PrimitiveDescription, PrimitiveOptions};
+pub use catalog::{PrimitiveDescription, PrimitiveDetails, PrimitiveOptions, PrimitiveUsage};
 pub use client::Client;
 pub use connection::credentials::Credentials;
 pub use connection::resolver;

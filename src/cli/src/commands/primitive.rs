@@ -5,9 +5,8 @@ use std::cmp::Reverse;
 use indicatif::HumanBytes;
 use serde::Serialize;
 use serde_json::Value;
-use synod_client::PrimitiveKind;
 use synod_client::controller::{self, Options, PrimitiveAddress};
-use synod_proto::primitive::v1::Usage;
+use synod_client::{PrimitiveDetails, PrimitiveKind, PrimitiveUsage as Usage};
 use synod_types::DEFAULT_APPLICATION;
 
 use super::ttls::Expiring;
@@ -276,7 +275,7 @@ async fn print_ttl(
 ) -> Result<(), Failure> {
     let what =
         key.as_ref().map_or_else(|| format!("{kind} {name:?}"), |key| format!("{key:?} in {kind} {name:?}"));
-    let found = group.ttls(kind, name, None, vec![key.unwrap_or_default()]).await?.pop_first();
+    let found = group.ttls_left(kind, name, [key.unwrap_or_default()]).await?.pop_first();
     let (_, left) =
         found.ok_or_else(|| Failure::not_found(format!("{what} does not exist, or has no TTL")))?;
     printing.printer().result(&Expiring::new((), Some(output::millis(left))), &output::duration(left))
@@ -290,19 +289,19 @@ async fn from_nodes(
 ) -> Result<Vec<controller::Primitive>, Failure> {
     let list = async |group: synod_client::Group| {
         let topology = group.topology();
-        let found =
-            group.primitives_with_usage(Some(application)).await?.into_iter().map(|(found, usage)| {
-                controller::Primitive {
-                    usage,
-                    namespace: topology.namespace.clone(),
-                    group: topology.name.clone(),
-                    application: found.application,
-                    kind: found.kind.as_str().to_owned(),
-                    name: found.name,
-                    partitions: found.partitions.into_iter().map(|partition| partition.get()).collect(),
-                    options: found.options.map(|options| Options { of_type: Some(options) }),
-                }
-            });
+        let found = group.primitive_details(Some(application)).await?;
+        let found = found.into_iter().map(|PrimitiveDetails { description: found, usage, .. }| {
+            controller::Primitive {
+                usage,
+                namespace: topology.namespace.clone(),
+                group: topology.name.clone(),
+                application: found.application,
+                kind: found.kind.as_str().to_owned(),
+                name: found.name,
+                partitions: found.partitions.into_iter().map(|partition| partition.get()).collect(),
+                options: found.options.map(|options| Options { of_type: Some(options) }),
+            }
+        });
         Ok(found.collect())
     };
     target.with_group(owner, None, list).await

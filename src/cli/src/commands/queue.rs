@@ -5,8 +5,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::Serialize;
 use synod_client::Queue;
-use synod_client::queue::{Change, Counts, DeadLetter, Message as QueueMessage, Options, Push, Receive};
-use synod_proto::queue::v1::Message as WireMessage;
+use synod_client::queue::{
+    Change, Counts, DeadLetter, Message as QueueMessage, Options, Push, ReadyMessage, Receive,
+};
 
 use super::bulk::{Collection, Export, Import};
 use super::collections::{self, Limits, Route};
@@ -19,7 +20,7 @@ use super::versions::{self, Expected};
 use super::watching::{self, Report, Since};
 use super::worker::Worker;
 use crate::exit::{Exit, Failure};
-use crate::output::{Encoding, Printing, RecordValue, Row};
+use crate::output::{self, Encoding, Printing, RecordValue, Row};
 use crate::stop::Stop;
 use crate::target::{Access, Target};
 use crate::{input, progress};
@@ -266,13 +267,18 @@ struct Message {
     text: String,
 }
 
-impl From<WireMessage> for Message {
-    fn from(message: WireMessage) -> Self {
-        let (encoding, ttl_left_ms) = (Encoding::default(), message.ttl_left_ms);
-        let DeadLetter { message: QueueMessage { value, deliveries, priority }, failure, .. } =
-            message.into();
-        let (text, failure) = (encoding.text(&value), failure.map(Cause::from));
-        Self { value: encoding.shown(&value), priority, deliveries, ttl_left_ms, failure, text }
+impl Message {
+    fn new(QueueMessage { value, deliveries, priority }: QueueMessage) -> Self {
+        let (value, text) = (Encoding::default().shown(&value), Encoding::default().text(&value));
+        Self { value, priority, deliveries, ttl_left_ms: None, failure: None, text }
+    }
+
+    fn ready(ReadyMessage { message, ttl_left, .. }: ReadyMessage) -> Self {
+        Self { ttl_left_ms: ttl_left.map(output::millis), ..Self::new(message) }
+    }
+
+    fn dead(DeadLetter { message, failure, .. }: DeadLetter) -> Self {
+        Self { failure: failure.map(Cause::from), ..Self::new(message) }
     }
 }
 
@@ -313,9 +319,9 @@ struct Dead {
     message: Message,
 }
 
-impl From<WireMessage> for Dead {
-    fn from(message: WireMessage) -> Self {
-        Self { id: message.dead_letter_id.to_string(), message: message.into() }
+impl From<DeadLetter> for Dead {
+    fn from(letter: DeadLetter) -> Self {
+        Self { id: letter.id.to_string(), message: Message::dead(letter) }
     }
 }
 
@@ -385,13 +391,12 @@ async fn run(
         }
         Verb::Pop { back, show, .. } => pop(&queue, &unconditional, back, show, printing).await?,
         Verb::Failed { limit, .. } => {
-            records::list(printing, records::limited(queue.list::<Dead>(true), limit), |row| row).await?;
+            records::list(printing, records::limited(queue.dead_letters_with_ids(), limit), Dead::from)
+                .await?;
         }
         Verb::Import(import) => import.run(Collection::Queue(queue), printing).await?,
         Verb::Export(arguments) => export(queue, arguments).await?,
-        Verb::List { dead, limit, .. } => {
-            records::list(printing, records::limited(queue.list::<Message>(dead), limit), |row| row).await?;
-        }
+        Verb::List { dead, limit, .. } => list(&queue, dead, limit, printing).await?,
         Verb::Status { .. } => {
             let Counts { ready, delayed, received, dead, waiting } = queue.counts().await?;
             let status = Status { ready, delayed, received, dead, waiting };
@@ -439,6 +444,14 @@ async fn pop(
         })?;
     }
     printed
+}
+
+async fn list(queue: &Queue, dead: bool, limit: Option<usize>, printing: Printing) -> Result<(), Failure> {
+    if dead {
+        records::list(printing, records::limited(queue.dead_letters_with_ids(), limit), Message::dead).await
+    } else {
+        records::list(printing, records::limited(queue.messages_with_ttls(), limit), Message::ready).await
+    }
 }
 
 async fn export(queue: Queue, export: Export) -> Result<(), Failure> {

@@ -155,7 +155,7 @@ async fn run(semaphore: Semaphore, verb: Verb, printing: Printing) -> Result<Exi
             return acquisition.run(program).await;
         }
         Verb::Status { .. } => {
-            let record = Status::from(semaphore.status_with_ages().await?);
+            let record = Status::from(semaphore.details().await?);
             printing.printer().table(&record, &record.rows())?;
         }
         Verb::Check { fence, .. } => {

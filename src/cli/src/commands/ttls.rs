@@ -62,7 +62,11 @@ impl Ttls {
         if self.printing.is_text() {
             return Ok(BTreeMap::new());
         }
-        match self.group.ttls(self.kind, &self.name, self.of_key.as_deref(), keys).await {
+        let found = match &self.of_key {
+            Some(key) => self.group.hash(&self.name).ttls_left(key, keys).await,
+            None => self.group.ttls_left(self.kind, &self.name, keys).await,
+        };
+        match found {
             Err(error) if error.code() == ErrorCode::NotSupported => Ok(BTreeMap::new()),
             found => found,
         }

@@ -62,13 +62,12 @@ impl Semaphore {
         self.lock().status().await
     }
 
-    /// Internal: as [`Lock::status_with_ages`](crate::Lock::status_with_ages).
+    /// As [`Semaphore::status`], with the time for which each request has held its permits or waited for them.
     ///
     /// # Errors
     /// See [`Error`](crate::Error).
-    #[doc(hidden)]
-    pub async fn status_with_ages(&self) -> Result<synod_proto::lock::v1::GetResponse> {
-        self.lock().status_with_ages().await
+    pub async fn details(&self) -> Result<lock::Details> {
+        self.lock().details().await
     }
 
     /// Returns whether a fencing token belongs to a current holder.
@@ -102,7 +101,7 @@ impl Semaphore {
     }
 
     /// The operations that are the same for a lock.
-    fn lock(&self) -> lock::Lock {
+    pub(crate) fn lock(&self) -> lock::Lock {
         lock::Lock { handle: self.handle.clone() }
     }
 }

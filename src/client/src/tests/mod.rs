@@ -2,6 +2,7 @@
 
 mod cluster;
 mod collections;
+mod details;
 mod elections;
 mod events;
 mod exactly_once;

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use serde::Serialize;
 use synod_client::ErrorCode;
+use synod_client::internal::{export_page, import_step};
 use synod_client::keyspace::Keyspace;
 use synod_etcd_file::{Checksum, Error, Snapshot, Summary};
 use synod_proto::keyspace::v1::import_request::{Abort, Add, Begin, Commit, Step};
@@ -174,7 +175,7 @@ impl Import<'_> {
     }
 
     async fn step(&self, step: Step) -> synod_client::Result<ImportResponse> {
-        self.keyspace.import_step(ImportRequest { import_id: self.id, step: Some(step) }).await
+        import_step(&self.keyspace, ImportRequest { import_id: self.id, step: Some(step) }).await
     }
 
     /// An error before the commit. Whatever has happened to the step, nothing is visible.
@@ -229,10 +230,11 @@ impl Import<'_> {
         let reading = async {
             let (mut found, mut start) = (Summary::default(), Bytes::new());
             for number in 1_u64.. {
-                let page = self
-                    .keyspace
-                    .export_page(ExportRequest { import_id: self.id, start, ..Default::default() })
-                    .await?;
+                let page = export_page(
+                    &self.keyspace,
+                    ExportRequest { import_id: self.id, start, ..Default::default() },
+                )
+                .await?;
                 page.records
                     .iter()
                     .filter_map(|record| record.item.as_ref())

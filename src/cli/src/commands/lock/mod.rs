@@ -8,9 +8,10 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use serde::Serialize;
-use synod_client::lock::{Acquire, AcquireAll, Guard, Mode as LockMode, Status as LockStatus};
+use synod_client::lock::{
+    Acquire, AcquireAll, Details, Guard, HolderDetails, Mode as LockMode, Status as LockStatus, WaiterDetails,
+};
 use synod_client::{ErrorCode, Fence, Group, Lock};
-use synod_proto::lock::v1::{GetResponse, Mode as WireMode};
 
 use super::command_runner::{Ended, Held, Program, Signals};
 use super::watching::{self, Since};
@@ -239,7 +240,7 @@ async fn run(lock: Lock, verb: Verb, printing: Printing) -> Result<Exit, Failure
             return acquisition.run(program.with_lease(options.lease)).await;
         }
         Verb::Status { .. } => {
-            let record = Status::from(lock.status_with_ages().await?);
+            let record = Status::from(lock.details().await?);
             printer.table(&record, &record.rows())?;
         }
         Verb::Check { fence, .. } => return print_current(lock.is_current(Fence(fence)).await?, printing),
@@ -370,38 +371,38 @@ pub(super) const fn mode(mode: LockMode) -> &'static str {
     }
 }
 
-impl From<GetResponse> for Status {
-    fn from(status: GetResponse) -> Self {
-        let name_of = |of| mode(if of == WireMode::Read { LockMode::Read } else { LockMode::Write });
-        let holders = status.holders.into_iter().map(|holder| Request {
+impl From<Details> for Status {
+    fn from(status: Details) -> Self {
+        let holders = status.holders.into_iter().map(|HolderDetails { holder, held, .. }| Request {
             place: "holds".to_owned(),
-            fence: Some(holder.fence),
-            mode: name_of(holder.mode()),
-            session: holder.session_id,
+            fence: Some(holder.fence.get()),
+            mode: mode(holder.mode),
+            session: holder.session.get(),
             request_id: holder.request_id,
             metadata: holder.metadata,
-            lease_left_ms: holder.lease_left_ms,
+            lease_left_ms: holder.lease_left.map(output::millis),
             permits: Some(holder.permits).filter(|permits| *permits > 0),
-            held_ms: holder.held_ms,
+            held_ms: held.map(output::millis),
             waited_ms: None,
         });
-        let queue = status.queue.into_iter().zip(1..).map(|(waiter, place)| Request {
-            place: format!("waits {place}"),
-            fence: None,
-            mode: name_of(waiter.mode()),
-            session: waiter.session_id,
-            request_id: waiter.request_id,
-            metadata: waiter.metadata,
-            lease_left_ms: None,
-            permits: None,
-            held_ms: None,
-            waited_ms: waiter.waited_ms,
-        });
+        let queue =
+            status.queue.into_iter().zip(1..).map(|(WaiterDetails { waiter, waited, .. }, place)| Request {
+                place: format!("waits {place}"),
+                fence: None,
+                mode: mode(waiter.mode),
+                session: waiter.session.get(),
+                request_id: waiter.request_id,
+                metadata: waiter.metadata,
+                lease_left_ms: None,
+                permits: None,
+                held_ms: None,
+                waited_ms: waited.map(output::millis),
+            });
         Self {
             holders: holders.collect(),
             queue: queue.collect(),
-            last_fence: status.last_fence,
-            unavailable_ms: status.unavailable_ms,
+            last_fence: status.last_fence.get(),
+            unavailable_ms: output::millis(status.unavailable),
         }
     }
 }

@@ -4,7 +4,6 @@ mod background;
 mod lease;
 mod ownership;
 mod transaction;
-mod transfer;
 mod watch;
 
 use std::time::Duration;

@@ -16,7 +16,7 @@ mod withdrawal;
 pub use acquire::Acquire;
 pub use acquire_all::{AcquireAll, Guards, LOCKS_MAX};
 pub use guard::Guard;
-pub use status::{Holder, Status, Waiter};
+pub use status::{Details, Holder, HolderDetails, Status, Waiter, WaiterDetails};
 
 use std::time::Duration;
 
@@ -129,15 +129,18 @@ impl Lock {
     /// # Errors
     /// See [`Error`](crate::Error).
     pub async fn status(&self) -> Result<Status> {
-        Ok(self.status_with_ages().await?.into())
+        Ok(self.wire_status().await?.into())
     }
 
-    /// Internal: the status with the times since grants and requests, which [`Status`] cannot get.
+    /// As [`Lock::status`], with the time for which each request has held the lock or waited for it.
     ///
     /// # Errors
     /// See [`Error`](crate::Error).
-    #[doc(hidden)]
-    pub async fn status_with_ages(&self) -> Result<wire::GetResponse> {
+    pub async fn details(&self) -> Result<Details> {
+        Ok(Details::from_wire(self.wire_status().await?))
+    }
+
+    pub(crate) async fn wire_status(&self) -> Result<wire::GetResponse> {
         let get = operations::get(&self.handle);
         Ok(self.handle.read(self.handle.name_partition(), get).await?.unwrap_or_default())
     }

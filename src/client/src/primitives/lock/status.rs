@@ -77,3 +77,49 @@ impl From<wire::GetResponse> for Status {
         }
     }
 }
+
+/// The holders and the queue of a lock or semaphore, with their ages.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Details {
+    /// The current holders.
+    pub holders: Vec<HolderDetails>,
+    /// The waiting requests, in the order in which they will be granted.
+    pub queue: Vec<WaiterDetails>,
+    /// As [`Status::last_fence`].
+    pub last_fence: Fence,
+    /// As [`Status::unavailable`].
+    pub unavailable: Duration,
+}
+
+/// A current holder with the age of its grant.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct HolderDetails {
+    /// The holder.
+    pub holder: Holder,
+    /// The time since the grant. `None` if that was before feature level 3.
+    pub held: Option<Duration>,
+}
+
+/// A waiting request with its age.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct WaiterDetails {
+    /// The request.
+    pub waiter: Waiter,
+    /// The time in the queue. `None` if the request joined it before feature level 3.
+    pub waited: Option<Duration>,
+}
+
+impl Details {
+    pub(super) fn from_wire(response: wire::GetResponse) -> Self {
+        let held: Vec<_> = response.holders.iter().map(|it| it.held_ms.map(Duration::from_millis)).collect();
+        let waited: Vec<_> =
+            response.queue.iter().map(|it| it.waited_ms.map(Duration::from_millis)).collect();
+        let Status { holders, queue, last_fence, unavailable } = response.into();
+        let holders = holders.into_iter().zip(held).map(|(holder, held)| HolderDetails { holder, held });
+        let queue = queue.into_iter().zip(waited).map(|(waiter, waited)| WaiterDetails { waiter, waited });
+        Self { holders: holders.collect(), queue: queue.collect(), last_fence, unavailable }
+    }
+}

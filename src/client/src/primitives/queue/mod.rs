@@ -97,6 +97,16 @@ impl From<wire::Message> for Message {
     }
 }
 
+/// A message that can be delivered now.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ReadyMessage {
+    /// The message.
+    pub message: Message,
+    /// The remaining time to live. `None` if the message does not expire, or the replica is too old to report it.
+    pub ttl_left: Option<Duration>,
+}
+
 /// A message that was delivered too often.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -220,22 +230,33 @@ impl Queue {
     ///
     /// Messages have no stable position, so the stream always starts at the front. Use `skip` and `take` for a part of it.
     pub fn messages(&self) -> BoxStream<'static, Result<Message>> {
-        self.list(false)
+        self.listed(false, From::from)
+    }
+
+    /// As [`Queue::messages`], with their remaining times to live.
+    pub fn messages_with_ttls(&self) -> BoxStream<'static, Result<ReadyMessage>> {
+        self.listed(false, |message| ReadyMessage {
+            ttl_left: message.ttl_left_ms.map(Duration::from_millis),
+            message: message.into(),
+        })
     }
 
     /// Streams the dead letters: messages that were delivered as often as [`Receive::max_deliveries`] allows.
     pub fn dead_letters(&self) -> BoxStream<'static, Result<Message>> {
-        self.list(true)
+        self.listed(true, From::from)
     }
 
     /// As [`Queue::dead_letters`], with their IDs.
     pub fn dead_letters_with_ids(&self) -> BoxStream<'static, Result<DeadLetter>> {
-        self.list(true)
+        self.listed(true, From::from)
     }
 
-    /// Internal: streams the dead letters or the ready messages, as any type that has their fields.
-    #[doc(hidden)]
-    pub fn list<M: From<wire::Message> + Send + 'static>(&self, dead: bool) -> BoxStream<'static, Result<M>> {
+    /// Streams the dead letters or the ready messages.
+    pub(crate) fn listed<M: Send + 'static>(
+        &self,
+        dead: bool,
+        convert: fn(wire::Message) -> M,
+    ) -> BoxStream<'static, Result<M>> {
         let handle = self.handle.clone();
         pages::pages(Bytes::new(), move |after| {
             let handle = handle.clone();
@@ -243,7 +264,7 @@ impl Queue {
                 let list = Read::QueueList(wire::ListRequest { primitive: None, dead, after, limit: 0 });
                 let page: Option<wire::ListResponse> = handle.read(handle.name_partition(), list).await?;
                 let wire::ListResponse { messages, next } = page.unwrap_or_default();
-                let messages = messages.into_iter().map(M::from).collect();
+                let messages = messages.into_iter().map(convert).collect();
                 Ok((messages, Some(next).filter(|next| !next.is_empty())))
             })
         })
