@@ -12,6 +12,7 @@ use serde::Serialize;
 use serde_json::Value;
 use synod_client::controller::Options;
 
+use super::verbs::Call;
 use crate::exit::Failure;
 use crate::output::{self, Printing};
 use crate::{progress, syntax};
@@ -100,15 +101,14 @@ impl<T: Args> Configure<T> {
     }
 
     /// Stores the options of a primitive, and prints the changes.
-    pub(super) async fn apply(
+    pub(super) async fn apply<F: Future<Output = synod_client::Result<()>>>(
         self,
-        stored: impl AsyncFn() -> synod_client::Result<Option<Options>>,
-        store: impl AsyncFnOnce(T) -> synod_client::Result<()>,
-        printing: Printing,
+        call: Call<'_>,
+        store: impl FnOnce(T) -> F,
     ) -> Result<(), Failure> {
-        let before = flags_of::<T>(stored().await?);
+        let before = flags_of::<T>(call.stored_options().await?);
         store(self.options(&before)?).await?;
-        self.report(&before, &flags_of::<T>(stored().await?), printing)
+        self.report(&before, &flags_of::<T>(call.stored_options().await?), call.printing)
     }
 
     /// Returns the options to store. `before` are the stored ones.

@@ -1,40 +1,23 @@
 //! `synod count-min`.
 
+use synod_client::CountMin;
 use synod_client::count_min::Options;
-use synod_client::{CountMin, Group};
 
 use super::configure::Configure;
 use super::records::Count;
 use super::sketches::{self, Removal};
-use super::versions::{self, Expected};
-use super::watching::{self, Since};
+use super::verbs::{Call, Verbs};
+use super::versions;
+use super::watching::Since;
 use crate::exit::{Exit, Failure};
-use crate::output::Printing;
-use crate::target::{Access, Target};
 
 /// Estimate the count of each item, with count-min sketches.
 ///
 /// An estimate is never too low. The size does not depend on the number of items.
-#[derive(clap::Args)]
-pub(crate) struct Arguments {
-    #[command(flatten)]
-    target: Target,
-    #[command(flatten)]
-    access: Access,
-    #[command(flatten)]
-    expected: Expected,
-    #[command(flatten)]
-    printing: Printing,
-    #[command(subcommand)]
-    verb: Verb,
-}
-
 #[derive(clap::Subcommand)]
-enum Verb {
+pub(super) enum Verb {
     /// Add to the count of an item and print the estimated result.
     Increment {
-        /// Name of the sketch.
-        name: String,
         /// The item.
         item: String,
         /// Number to add.
@@ -43,8 +26,6 @@ enum Verb {
     },
     /// Print the estimated count of an item.
     Count {
-        /// Name of the sketch.
-        name: String,
         /// The item [default: the sum of all counts].
         item: Option<String>,
     },
@@ -56,32 +37,18 @@ enum Verb {
         other: String,
     },
     /// Create a sketch with options. They cannot change after the first item.
-    Configure {
-        /// Name of the sketch.
-        name: String,
-        #[command(flatten)]
-        options: Configure<Settings>,
-    },
+    Configure(Configure<Settings>),
     #[command(flatten)]
     Removal(Removal),
-    /// Print the version for --if-version: 0 if there is no data.
-    Version {
-        /// Name of the primitive.
-        name: String,
-    },
+    Version(versions::Arguments),
     /// Print every change until Ctrl-C.
-    Watch {
-        /// Name of the sketch.
-        name: String,
-        #[command(flatten)]
-        from: Since,
-    },
+    Watch(Since),
 }
 
 /// The options of `configure`.
 #[derive(clap::Args)]
 #[group(skip)]
-struct Settings {
+pub(super) struct Settings {
     /// Cells in each row. The error bound is 2 / width of the sum of all counts. Width x depth is at most 262,144.
     #[arg(long, value_name = "NUMBER", default_value_t = Options::default().width)]
     width: u32,
@@ -90,73 +57,31 @@ struct Settings {
     depth: u32,
 }
 
-impl Verb {
-    const fn name(&self) -> &String {
+impl Verbs for Verb {
+    const NOUN: &str = "sketch";
+    const HAS_VERSION: bool = true;
+
+    async fn run(self, call: Call<'_>) -> Result<Exit, Failure> {
+        let Call { expected, printing, .. } = call;
+        let sketch = expected.apply(call.count_min(), CountMin::if_version);
         match self {
-            Self::Increment { name, .. }
-            | Self::Count { name, .. }
-            | Self::Merge { name, .. }
-            | Self::Configure { name, .. }
-            | Self::Removal(Removal::Expire { name, .. } | Removal::Reset { name })
-            | Self::Version { name, .. }
-            | Self::Watch { name, .. } => name,
+            Self::Increment { item, by } => {
+                let counts = sketch.increment([(item, by)]).await?;
+                Count::print(counts.first().copied().unwrap_or(0).into(), printing)?;
+            }
+            Self::Count { item: Some(item) } => Count::print(sketch.count(item).await?.into(), printing)?,
+            Self::Count { item: None } => Count::print(sketch.total().await?, printing)?,
+            Self::Merge { other, .. } => sketch.merge(&call.named(&other).count_min()).await?,
+            Self::Configure(options) => {
+                options
+                    .apply(call, |Settings { width, depth }| sketch.configure(Options { width, depth }))
+                    .await?;
+            }
+            Self::Removal(Removal::Expire { ttl, .. }) => sketch.expire(ttl).await?,
+            Self::Removal(Removal::Reset { .. }) => sketch.reset().await?,
+            Self::Version(_) => versions::print(sketch.version().await?, printing)?,
+            Self::Watch(from) => from.watch(sketch.events(), printing, sketches::report).await?,
         }
+        Ok(Exit::SUCCESS)
     }
-}
-
-impl Arguments {
-    pub(crate) async fn run(self) -> Result<Exit, Failure> {
-        let Self { target, access, expected, printing, verb } = self;
-        let run = async |group| run(&access, &group, expected, verb, printing).await;
-        target.with_group(&access.owner, None, run).await
-    }
-}
-
-async fn run(
-    access: &Access,
-    group: &Group,
-    expected: Expected,
-    verb: Verb,
-    printing: Printing,
-) -> Result<Exit, Failure> {
-    let sketch = expected.apply(access.count_min(group, verb.name().clone()), CountMin::if_version);
-    let count = match verb {
-        Verb::Increment { item, by, .. } => {
-            sketch.increment([(item, by)]).await?.first().copied().unwrap_or(0).into()
-        }
-        Verb::Count { item: Some(item), .. } => sketch.count(item).await?.into(),
-        Verb::Count { item: None, .. } => sketch.total().await?,
-        Verb::Merge { other, .. } => {
-            sketch.merge(&access.count_min(group, other)).await?;
-            return Ok(Exit::SUCCESS);
-        }
-        Verb::Configure { options, .. } => {
-            options
-                .apply(
-                    async || sketch.stored_options().await,
-                    async |Settings { width, depth }| sketch.configure(Options { width, depth }).await,
-                    printing,
-                )
-                .await?;
-            return Ok(Exit::SUCCESS);
-        }
-        Verb::Removal(Removal::Expire { ttl, .. }) => {
-            sketch.expire(ttl).await?;
-            return Ok(Exit::SUCCESS);
-        }
-        Verb::Removal(Removal::Reset { .. }) => {
-            sketch.reset().await?;
-            return Ok(Exit::SUCCESS);
-        }
-        Verb::Version { .. } => {
-            versions::print(sketch.version().await?, printing)?;
-            return Ok(Exit::SUCCESS);
-        }
-        Verb::Watch { from, .. } => {
-            watching::changes(from.apply(sketch.events()), printing, sketches::report).await?;
-            return Ok(Exit::SUCCESS);
-        }
-    };
-    printing.printer().result(&Count { count }, &count.to_string())?;
-    Ok(Exit::SUCCESS)
 }

@@ -4,38 +4,27 @@ use std::time::Duration;
 
 use serde::Serialize;
 use synod_client::election::{Candidacy, Term as ElectionTerm};
-use synod_client::{Election, ErrorCode, Fence, Group};
+use synod_client::{Election, ErrorCode, Fence};
 
 use super::command_runner::{Ended, Held, Program, Signals};
 use super::lock::events;
-use super::watching::{self, Report, Since};
+use super::verbs::{Call, Verbs};
+use super::watching::{Report, Since};
 use crate::exit::{Exit, Failure};
-use crate::output::{Printing, Row, quoted};
+use crate::output::{Row, quoted};
 use crate::progress;
-use crate::target::{Access, Target, process_name};
-
-/// Run, inspect and change leader elections.
-///
-/// An election has one leader. The other candidates wait and become leader in the order in which they entered.
-#[derive(clap::Args)]
-pub(crate) struct Arguments {
-    #[command(flatten)]
-    target: Target,
-    #[command(flatten)]
-    access: Access,
-    #[command(flatten)]
-    printing: Printing,
-    #[command(subcommand)]
-    verb: Verb,
-}
+use crate::target::process_name;
 
 const EXAMPLES: &str = "\
 Examples:
   synod election run main -- echo leading
   synod election run main --candidate alice -- sh -c 'echo leading in term $SYNOD_FENCE; sleep 60'";
 
+/// Run, inspect and change leader elections.
+///
+/// An election has one leader. The other candidates wait and become leader in the order in which they entered.
 #[derive(clap::Subcommand)]
-enum Verb {
+pub(super) enum Verb {
     /// Enter an election and run a command while leading.
     ///
     /// The command gets the term in SYNOD_FENCE and the name of the election in SYNOD_ELECTION. The term grows with
@@ -45,8 +34,6 @@ enum Verb {
     /// then 8.
     #[command(after_long_help = EXAMPLES)]
     Run {
-        /// Name of the election.
-        name: String,
         /// Name of the candidate, unique in the election [default: process ID and host name].
         #[arg(long, value_name = "NAME")]
         candidate: Option<String>,
@@ -54,72 +41,27 @@ enum Verb {
         program: Program,
     },
     /// Print the leader and the waiting candidates.
-    Get {
-        /// Name of the election.
-        name: String,
-    },
+    Get,
     /// Print only the leader; exit code 3 if there is none.
-    Leader {
-        /// Name of the election.
-        name: String,
-    },
+    Leader,
     /// Make a waiting candidate the leader. The old leader becomes the first waiting candidate.
-    Anoint {
-        #[command(flatten)]
-        selected: CandidateArguments,
-    },
+    Anoint(CandidateArguments),
     /// Move a candidate up by one place.
-    Promote {
-        #[command(flatten)]
-        selected: CandidateArguments,
-    },
+    Promote(CandidateArguments),
     /// Move a candidate down by one place.
-    Demote {
-        #[command(flatten)]
-        selected: CandidateArguments,
-    },
+    Demote(CandidateArguments),
     /// Remove a candidate.
-    Evict {
-        #[command(flatten)]
-        selected: CandidateArguments,
-    },
+    Evict(CandidateArguments),
     /// Print the leader and the waiting candidates after every change until Ctrl-C.
-    Watch {
-        /// Name of the election.
-        name: String,
-        #[command(flatten)]
-        from: Since,
-    },
+    Watch(Since),
 }
 
 /// The arguments that select a candidate.
 #[derive(clap::Args)]
 #[group(skip)]
-struct CandidateArguments {
-    /// Name of the election.
-    name: String,
+pub(super) struct CandidateArguments {
     /// Name of the candidate.
     candidate: String,
-}
-
-impl Verb {
-    const fn name(&self) -> &String {
-        match self {
-            Self::Run { name, .. } | Self::Get { name } | Self::Leader { name } => name,
-            Self::Watch { name, .. } => name,
-            Self::Anoint { selected }
-            | Self::Promote { selected }
-            | Self::Demote { selected }
-            | Self::Evict { selected } => &selected.name,
-        }
-    }
-
-    fn session_timeout(&self) -> Option<Duration> {
-        match self {
-            Self::Run { program, .. } => Some(program.session_timeout),
-            _ => None,
-        }
-    }
 }
 
 /// The state of an election, for output.
@@ -168,45 +110,46 @@ impl From<ElectionTerm> for Term {
     }
 }
 
-impl Arguments {
-    pub(crate) async fn run(self) -> Result<Exit, Failure> {
-        let Self { target, access, printing, verb } = self;
-        let session_timeout = verb.session_timeout();
-        let run = async |group: Group| {
-            let election = access.election(&group, verb.name().clone());
-            run(election, verb, printing).await
-        };
-        target.with_group(&access.owner, session_timeout, run).await
-    }
-}
+impl Verbs for Verb {
+    const NOUN: &str = "election";
 
-async fn run(election: Election, verb: Verb, printing: Printing) -> Result<Exit, Failure> {
-    let mut printer = printing.printer();
-    let term = match verb {
-        Verb::Run { candidate, program, .. } => {
-            return run_leading(&election, candidate.unwrap_or_else(process_name), program).await;
+    fn session_timeout(&self) -> Option<Duration> {
+        match self {
+            Self::Run { program, .. } => Some(program.session_timeout),
+            _ => None,
         }
-        Verb::Watch { from, .. } => {
-            watching::changes(from.apply(election.events()), printing, report).await?;
-            return Ok(Exit::SUCCESS);
-        }
-        Verb::Leader { name } => {
-            let term = Term::from(election.get().await?);
-            let Some(leader) = term.leader.clone() else {
-                return Err(Failure::not_found(format!("election {name:?} has no leader")));
-            };
-            printer.result(&term, &quoted(&leader))?;
-            return Ok(Exit::SUCCESS);
-        }
-        Verb::Get { .. } => election.get().await?,
-        Verb::Anoint { selected } => election.anoint(selected.candidate).await?,
-        Verb::Promote { selected } => election.promote(selected.candidate).await?,
-        Verb::Demote { selected } => election.demote(selected.candidate).await?,
-        Verb::Evict { selected } => election.evict(selected.candidate).await?,
-    };
-    let term = Term::from(term);
-    printer.table(&term, &term.rows())?;
-    Ok(Exit::SUCCESS)
+    }
+
+    async fn run(self, call: Call<'_>) -> Result<Exit, Failure> {
+        let Call { name, printing, .. } = call;
+        let election = call.election();
+        let mut printer = printing.printer();
+        let term = match self {
+            Self::Run { candidate, program } => {
+                return run_leading(&election, candidate.unwrap_or_else(process_name), program).await;
+            }
+            Self::Watch(from) => {
+                from.watch(election.events(), printing, report).await?;
+                return Ok(Exit::SUCCESS);
+            }
+            Self::Leader => {
+                let term = Term::from(election.get().await?);
+                let Some(leader) = term.leader.clone() else {
+                    return Err(Failure::not_found(format!("election {name:?} has no leader")));
+                };
+                printer.result(&term, &quoted(&leader))?;
+                return Ok(Exit::SUCCESS);
+            }
+            Self::Get => election.get().await?,
+            Self::Anoint(selected) => election.anoint(selected.candidate).await?,
+            Self::Promote(selected) => election.promote(selected.candidate).await?,
+            Self::Demote(selected) => election.demote(selected.candidate).await?,
+            Self::Evict(selected) => election.evict(selected.candidate).await?,
+        };
+        let term = Term::from(term);
+        printer.table(&term, &term.rows())?;
+        Ok(Exit::SUCCESS)
+    }
 }
 
 async fn run_leading(election: &Election, candidate: String, program: Program) -> Result<Exit, Failure> {

@@ -5,7 +5,6 @@ use std::time::Duration;
 use futures::TryStreamExt as _;
 use serde::Serialize;
 use synod_client::hash::{Change, Field as HashField, Remove};
-use synod_client::{Hash, PrimitiveKind};
 
 use super::bulk::{Collection, Export, Import};
 use super::caches::{self, Limits};
@@ -14,29 +13,17 @@ use super::configure::Configure;
 use super::records::{self, Added, Cleared, Condition, Count, Number, Text};
 use super::show::Show;
 use super::ttls::Ttls;
-use super::watching::{self, Report, Since};
+use super::verbs::{Call, Verbs};
+use super::watching::{Report, Since};
 use crate::exit::{Exit, Failure};
 use crate::input::{self, TimeToLive};
-use crate::output::{Encoding, Printing, Row, Versioned, quoted};
-use crate::target::{Access, Target};
+use crate::output::{Encoding, Row, Versioned, quoted};
 
 /// Read and change hashes, which have a small map under each key.
 ///
 /// The keys are distributed over all partitions of the group. All fields of a key change atomically.
-#[derive(clap::Args)]
-pub(crate) struct Arguments {
-    #[command(flatten)]
-    target: Target,
-    #[command(flatten)]
-    access: Access,
-    #[command(flatten)]
-    printing: Printing,
-    #[command(subcommand)]
-    verb: Verb,
-}
-
 #[derive(clap::Subcommand)]
-enum Verb {
+pub(super) enum Verb {
     /// Set fields of a key.
     Set {
         #[command(flatten)]
@@ -97,49 +84,25 @@ enum Verb {
         ttl: Option<Duration>,
     },
     /// Remove a key with all its fields.
-    Delete {
-        #[command(flatten)]
-        at: Key,
-    },
+    Delete(Key),
     /// List the keys.
-    Keys {
-        /// Name of the hash.
-        name: String,
-        #[command(flatten)]
-        part: Part,
-    },
+    Keys(Part),
     /// Print the number of keys.
-    Len {
-        /// Name of the hash.
-        name: String,
-    },
+    Len,
     /// Create a hash with limits, or replace all its limits. The hash is then a cache, which evicts keys.
     ///
     /// Without --merge, an option that you leave out returns to its default. Prints what has changed.
-    Configure {
-        /// Name of the hash.
-        name: String,
-        #[command(flatten)]
-        options: Configure<Limits>,
-    },
+    Configure(Configure<Limits>),
     /// Print the statistics of a hash. Without limits, it counts only its entries.
-    Stats {
-        /// Name of the hash.
-        name: String,
-    },
+    Stats,
     /// Remove all keys.
-    Clear {
-        /// Name of the hash.
-        name: String,
-    },
+    Clear,
     /// Create or replace fields from JSON or CSV with the columns key, field and value.
     Import(Import),
     /// Write all fields as JSON lines or CSV, for import.
     Export(Export),
     /// Print every change until Ctrl-C.
     Watch {
-        /// Name of the hash.
-        name: String,
         /// Print only changes of this key.
         #[arg(long, value_name = "KEY")]
         key: Option<String>,
@@ -151,9 +114,7 @@ enum Verb {
 /// The arguments that select a key.
 #[derive(clap::Args)]
 #[group(skip)]
-struct Key {
-    /// Name of the hash.
-    name: String,
+pub(super) struct Key {
     /// The key.
     key: String,
 }
@@ -190,108 +151,76 @@ impl Row for Field {
     }
 }
 
-impl Verb {
-    const fn name(&self) -> &String {
+impl Verbs for Verb {
+    const NOUN: &str = "hash";
+
+    async fn run(self, call: Call<'_>) -> Result<Exit, Failure> {
+        let (hash, printing) = (call.hash(), call.printing);
+        let mut printer = printing.printer();
         match self {
-            Self::Import(Import { name, .. }) | Self::Export(Export { name, .. }) => name,
-            Self::Set { at, .. }
-            | Self::Get { at, .. }
-            | Self::Fields { at, .. }
-            | Self::Remove { at, .. }
-            | Self::Increment { at, .. }
-            | Self::Expire { at, .. }
-            | Self::Delete { at } => &at.name,
-            Self::Keys { name, .. }
-            | Self::Len { name }
-            | Self::Configure { name, .. }
-            | Self::Stats { name }
-            | Self::Clear { name }
-            | Self::Watch { name, .. } => name,
+            Self::Import(import) => import.run(Collection::Hash(hash), printing).await?,
+            Self::Export(export) => export.run(Collection::Hash(hash)).await?,
+            Self::Set { at, fields, if_absent, condition, ttl } => {
+                let mut set = hash.set(at.key, fields);
+                if if_absent {
+                    set = set.if_absent();
+                }
+                if let Some(version) = condition.if_version {
+                    set = set.if_version(version);
+                }
+                if let Some(ttl) = ttl.ttl {
+                    set = set.ttl(ttl);
+                }
+                printer.result(&Added { added: set.await? }, "")?;
+            }
+            Self::Get { at, field, show } => {
+                let found = hash.get(&*at.key, &*field).await?;
+                let found =
+                    found.ok_or_else(|| Failure::not_found(format!("field {field:?} does not exist")))?;
+                let HashField { value, version, .. } = found;
+                Ttls::of(call)
+                    .of_key(&at.key)
+                    .print(show, &field, &synod_client::Versioned { value, version })
+                    .await?;
+            }
+            Self::Fields { at, part } => {
+                let fields = hash.fields_in(&*at.key, part.span()).map_ok(Field::from);
+                Ttls::of(call).of_key(&at.key).list(fields, |row| &row.field).await?;
+            }
+            Self::Remove { at, fields, condition } => {
+                let remove =
+                    condition.if_version.into_iter().fold(hash.remove(at.key, fields), Remove::if_version);
+                printer.result(&Cleared { removed: remove.await? }, "")?;
+            }
+            Self::Increment { at, field, by } => {
+                let value = hash.increment(at.key, field, by).await?;
+                printer.result(&Number { value }, &value.to_string())?;
+            }
+            Self::Expire { at, ttl } => {
+                if !hash.expire(&*at.key, ttl).await? {
+                    return Err(Failure::not_found(format!("key {:?} does not exist", at.key)));
+                }
+            }
+            Self::Delete(at) => {
+                printer.result(&Cleared { removed: hash.delete(at.key).await? }, "")?;
+            }
+            Self::Keys(part) => records::list(printing, hash.keys_in(part.span()), Text).await?,
+            Self::Len => Count::print(hash.len().await?, printing)?,
+            Self::Configure(options) => options.apply(call, |limits| hash.configure(limits.into())).await?,
+            Self::Stats => {
+                caches::print(printing, hash.stored_options().await?, hash.stats(), hash.len()).await?
+            }
+            Self::Clear => printer.result(&Cleared { removed: hash.clear().await? }, "")?,
+            Self::Watch { key, from } => {
+                let mut events = hash.events();
+                if let Some(key) = key {
+                    events = events.key(key);
+                }
+                from.watch(events, printing, report).await?;
+            }
         }
+        Ok(Exit::SUCCESS)
     }
-}
-
-impl Arguments {
-    pub(crate) async fn run(self) -> Result<Exit, Failure> {
-        let Self { target, access, printing, verb } = self;
-        let run = async |group| {
-            let hash = access.hash(&group, verb.name().clone());
-            let ttls = Ttls::new(&group, PrimitiveKind::Hash, verb.name(), printing);
-            run(hash, ttls, verb, printing).await
-        };
-        target.with_group(&access.owner, None, run).await
-    }
-}
-
-async fn run(hash: Hash, ttls: Ttls, verb: Verb, printing: Printing) -> Result<Exit, Failure> {
-    let mut printer = printing.printer();
-    match verb {
-        Verb::Import(import) => import.run(Collection::Hash(hash), printing).await?,
-        Verb::Export(export) => export.run(Collection::Hash(hash)).await?,
-        Verb::Set { at, fields, if_absent, condition, ttl } => {
-            let mut set = hash.set(at.key, fields);
-            if if_absent {
-                set = set.if_absent();
-            }
-            if let Some(version) = condition.if_version {
-                set = set.if_version(version);
-            }
-            if let Some(ttl) = ttl.ttl {
-                set = set.ttl(ttl);
-            }
-            printer.result(&Added { added: set.await? }, "")?;
-        }
-        Verb::Get { at, field, show } => {
-            let found = hash.get(&*at.key, &*field).await?;
-            let found = found.ok_or_else(|| Failure::not_found(format!("field {field:?} does not exist")))?;
-            let HashField { value, version, .. } = found;
-            ttls.of_key(&at.key).print(show, &field, &synod_client::Versioned { value, version }).await?;
-        }
-        Verb::Fields { at, part } => {
-            let fields = hash.fields_in(&*at.key, part.span()).map_ok(Field::from);
-            ttls.of_key(&at.key).list(fields, |row| &row.field).await?;
-        }
-        Verb::Remove { at, fields, condition } => {
-            let remove =
-                condition.if_version.into_iter().fold(hash.remove(at.key, fields), Remove::if_version);
-            printer.result(&Cleared { removed: remove.await? }, "")?;
-        }
-        Verb::Increment { at, field, by } => {
-            let value = hash.increment(at.key, field, by).await?;
-            printer.result(&Number { value }, &value.to_string())?;
-        }
-        Verb::Expire { at, ttl } => {
-            if !hash.expire(&*at.key, ttl).await? {
-                return Err(Failure::not_found(format!("key {:?} does not exist", at.key)));
-            }
-        }
-        Verb::Delete { at } => {
-            printer.result(&Cleared { removed: hash.delete(at.key).await? }, "")?;
-        }
-        Verb::Keys { part, .. } => records::list(printing, hash.keys_in(part.span()), Text).await?,
-        Verb::Len { .. } => Count::print(hash.len().await?, printing)?,
-        Verb::Configure { options, .. } => {
-            options
-                .apply(
-                    async || hash.stored_options().await,
-                    async |limits| hash.configure(limits.into()).await,
-                    printing,
-                )
-                .await?;
-        }
-        Verb::Stats { .. } => {
-            caches::print(printing, hash.stored_options().await?, hash.stats(), hash.len()).await?
-        }
-        Verb::Clear { .. } => printer.result(&Cleared { removed: hash.clear().await? }, "")?,
-        Verb::Watch { key, from, .. } => {
-            let mut events = from.apply(hash.events());
-            if let Some(key) = key {
-                events = events.key(key);
-            }
-            watching::changes(events, printing, report).await?;
-        }
-    }
-    Ok(Exit::SUCCESS)
 }
 
 #[derive(Serialize)]

@@ -3,7 +3,6 @@
 use futures::TryStreamExt as _;
 use serde::Serialize;
 use synod_client::indexed_map::{Change, Entry as MapEntry, EntryId};
-use synod_client::{IndexedMap, PrimitiveKind};
 
 use super::bulk::{Collection, Export, Import};
 use super::collections::{self, Limits, Part};
@@ -11,33 +10,19 @@ use super::configure::Configure;
 use super::records::{Cleared, Condition, Count};
 use super::show::Show;
 use super::ttls::Ttls;
-use super::watching::{self, Report, Since};
+use super::verbs::{Call, Verbs};
+use super::watching::{Report, Since};
 use crate::exit::{Exit, Failure};
 use crate::input::{TimeToLive, ValueArgument};
-use crate::output::{Encoding, Printing, Row, Versioned, quoted};
-use crate::target::{Access, Target};
+use crate::output::{Encoding, Row, Versioned, quoted};
 
 /// Read and change indexed maps, whose entries keep the order in which they were added.
 ///
 /// Each entry has a key and an index: 1, 2, 3, and so on. No index is used twice.
-#[derive(clap::Args)]
-pub(crate) struct Arguments {
-    #[command(flatten)]
-    target: Target,
-    #[command(flatten)]
-    access: Access,
-    #[command(flatten)]
-    printing: Printing,
-    #[command(subcommand)]
-    verb: Verb,
-}
-
 #[derive(clap::Subcommand)]
-enum Verb {
+pub(super) enum Verb {
     /// Add an entry and print its index; exit code 4 if the key exists.
     Append {
-        /// Name of the indexed map.
-        name: String,
         /// The key.
         key: String,
         #[command(flatten)]
@@ -64,16 +49,9 @@ enum Verb {
         show: Show,
     },
     /// List the entries in the order of their indexes.
-    List {
-        /// Name of the indexed map.
-        name: String,
-        #[command(flatten)]
-        part: Part,
-    },
+    List(Part),
     /// Print the entry with the largest index; exit code 3 if there is none.
     Last {
-        /// Name of the indexed map.
-        name: String,
         /// Print the last entry before this index.
         #[arg(long, value_name = "INDEX")]
         before: Option<u64>,
@@ -86,32 +64,19 @@ enum Verb {
         condition: Condition,
     },
     /// Print the number of entries.
-    Len {
-        /// Name of the indexed map.
-        name: String,
-    },
+    Len,
     /// Remove all entries.
-    Clear {
-        /// Name of the indexed map.
-        name: String,
-    },
+    Clear,
     /// Create the indexed map with options, or replace its options.
     #[command(mut_arg("max_len", collections::max_len_help("entries")))]
     #[command(mut_arg("default_ttl", collections::default_ttl_help("entry")))]
-    Configure {
-        /// Name of the indexed map.
-        name: String,
-        #[command(flatten)]
-        options: Configure<Limits>,
-    },
+    Configure(Configure<Limits>),
     /// Append entries from JSON or CSV with the columns key and value.
     Import(Import),
     /// Write all entries as JSON lines or CSV, for import.
     Export(Export),
     /// Print every change until Ctrl-C.
     Watch {
-        /// Name of the indexed map.
-        name: String,
         /// Print only changes of this key.
         #[arg(long, value_name = "KEY")]
         key: Option<String>,
@@ -123,9 +88,7 @@ enum Verb {
 /// The arguments that select an entry.
 #[derive(clap::Args)]
 #[group(skip)]
-struct EntryArguments {
-    /// Name of the indexed map.
-    name: String,
+pub(super) struct EntryArguments {
     /// The key, or with --by-index the index.
     entry: String,
     /// Select the entry by its index.
@@ -178,101 +141,71 @@ struct Index {
     version: u64,
 }
 
-impl Verb {
-    const fn name(&self) -> &String {
+impl Verbs for Verb {
+    const NOUN: &str = "indexed map";
+
+    async fn run(self, call: Call<'_>) -> Result<Exit, Failure> {
+        let (map, printing) = (call.indexed_map(), call.printing);
+        let mut printer = printing.printer();
         match self {
-            Self::Import(Import { name, .. }) | Self::Export(Export { name, .. }) => name,
-            Self::Update { entry, .. } | Self::Get { entry, .. } | Self::Remove { entry, .. } => &entry.name,
-            Self::Append { name, .. }
-            | Self::List { name, .. }
-            | Self::Last { name, .. }
-            | Self::Len { name }
-            | Self::Clear { name }
-            | Self::Configure { name, .. }
-            | Self::Watch { name, .. } => name,
+            Self::Import(import) => import.run(Collection::IndexedMap(map), printing).await?,
+            Self::Export(export) => export.run(Collection::IndexedMap(map)).await?,
+            Self::Append { key, value, ttl } => {
+                let mut append = map.append(key, value.read()?);
+                if let Some(ttl) = ttl.ttl {
+                    append = append.ttl(ttl);
+                }
+                let MapEntry { index, version, .. } = append.entry().await?;
+                printer.result(&Index { index, version: version.get() }, &index.to_string())?;
+            }
+            Self::Update { entry, value, ttl, condition } => {
+                let mut update = map.update(entry.id()?, value.read()?);
+                if let Some(ttl) = ttl.ttl {
+                    update = update.ttl(ttl);
+                }
+                if let Some(version) = condition.if_version {
+                    update = update.if_version(version);
+                }
+                let MapEntry { index, version, .. } = update.entry().await?;
+                printer.result(&Index { index, version: version.get() }, "")?;
+            }
+            Self::Get { entry, show } => {
+                let found = map.get(entry.id()?).await?;
+                let missing = || Failure::not_found(format!("entry {:?} does not exist", entry.entry));
+                let MapEntry { key, value, version, .. } = found.ok_or_else(missing)?;
+                Ttls::of(call).print(show, &key, &synod_client::Versioned { value, version }).await?;
+            }
+            Self::List(part) => {
+                Ttls::of(call)
+                    .list(map.entries_in(part.numbers()?, part.limit).map_ok(Entry::from), |row| &row.key)
+                    .await?;
+            }
+            Self::Last { before } => {
+                let found = map.last_before(before.unwrap_or(u64::MAX)).await?;
+                let entry = Entry::from(found.ok_or_else(|| Failure::not_found("there is no such entry"))?);
+                printer.table(&entry, std::slice::from_ref(&entry))?;
+            }
+            Self::Remove { entry, condition } => {
+                let mut remove = map.remove(entry.id()?);
+                if let Some(version) = condition.if_version {
+                    remove = remove.if_version(version);
+                }
+                let removed = u64::from(remove.await?.is_some());
+                printer.result(&Cleared { removed }, "")?;
+            }
+            Self::Configure(options) => options.apply(call, |limits| map.configure(limits.into())).await?,
+            Self::Len => Count::print(map.len().await?, printing)?,
+            Self::Clear => printer.result(&Cleared { removed: map.clear().await? }, "")?,
+            Self::Watch { key, from } => {
+                let mut events = map.events();
+                if let Some(key) = key {
+                    events = events.key(key);
+                }
+                from.watch(events, printing, report).await?;
+            }
         }
+        Ok(Exit::SUCCESS)
     }
-}
-
-impl Arguments {
-    pub(crate) async fn run(self) -> Result<Exit, Failure> {
-        let Self { target, access, printing, verb } = self;
-        let run = async |group| {
-            let map = access.indexed_map(&group, verb.name().clone());
-            let ttls = Ttls::new(&group, PrimitiveKind::IndexedMap, verb.name(), printing);
-            run(map, ttls, verb, printing).await
-        };
-        target.with_group(&access.owner, None, run).await
-    }
-}
-
-async fn run(map: IndexedMap, ttls: Ttls, verb: Verb, printing: Printing) -> Result<Exit, Failure> {
-    let mut printer = printing.printer();
-    match verb {
-        Verb::Import(import) => import.run(Collection::IndexedMap(map), printing).await?,
-        Verb::Export(export) => export.run(Collection::IndexedMap(map)).await?,
-        Verb::Append { key, value, ttl, .. } => {
-            let mut append = map.append(key, value.read()?);
-            if let Some(ttl) = ttl.ttl {
-                append = append.ttl(ttl);
-            }
-            let MapEntry { index, version, .. } = append.entry().await?;
-            printer.result(&Index { index, version: version.get() }, &index.to_string())?;
-        }
-        Verb::Update { entry, value, ttl, condition } => {
-            let mut update = map.update(entry.id()?, value.read()?);
-            if let Some(ttl) = ttl.ttl {
-                update = update.ttl(ttl);
-            }
-            if let Some(version) = condition.if_version {
-                update = update.if_version(version);
-            }
-            let MapEntry { index, version, .. } = update.entry().await?;
-            printer.result(&Index { index, version: version.get() }, "")?;
-        }
-        Verb::Get { entry, show } => {
-            let found = map.get(entry.id()?).await?;
-            let missing = || Failure::not_found(format!("entry {:?} does not exist", entry.entry));
-            let MapEntry { key, value, version, .. } = found.ok_or_else(missing)?;
-            ttls.print(show, &key, &synod_client::Versioned { value, version }).await?;
-        }
-        Verb::List { part, .. } => {
-            ttls.list(map.entries_in(part.numbers()?, part.limit).map_ok(Entry::from), |row| &row.key)
-                .await?;
-        }
-        Verb::Last { before, .. } => {
-            let found = map.last_before(before.unwrap_or(u64::MAX)).await?;
-            let entry = Entry::from(found.ok_or_else(|| Failure::not_found("there is no such entry"))?);
-            printer.table(&entry, std::slice::from_ref(&entry))?;
-        }
-        Verb::Remove { entry, condition } => {
-            let mut remove = map.remove(entry.id()?);
-            if let Some(version) = condition.if_version {
-                remove = remove.if_version(version);
-            }
-            let removed = u64::from(remove.await?.is_some());
-            printer.result(&Cleared { removed }, "")?;
-        }
-        Verb::Configure { options, .. } => {
-            options
-                .apply(
-                    async || map.stored_options().await,
-                    async |limits| map.configure(limits.into()).await,
-                    printing,
-                )
-                .await?;
-        }
-        Verb::Len { .. } => Count::print(map.len().await?, printing)?,
-        Verb::Clear { .. } => printer.result(&Cleared { removed: map.clear().await? }, "")?,
-        Verb::Watch { key, from, .. } => {
-            let mut events = from.apply(map.events());
-            if let Some(key) = key {
-                events = events.key(key);
-            }
-            watching::changes(events, printing, report).await?;
-        }
-    }
-    Ok(Exit::SUCCESS)
 }
 
 #[derive(Serialize)]

@@ -3,40 +3,25 @@
 use std::time::Duration;
 
 use serde::Serialize;
-use synod_client::Keyspace;
 use synod_client::keyspace::{Change, Entry as KeyEntry, Keys, Options};
 
 use super::bulk::{Collection, Export, Import};
 use super::configure::Configure;
 use super::records::{self, Cleared};
 use super::show::Show;
+use super::verbs::{Call, Verbs};
 use crate::exit::{Exit, Failure};
 use crate::input::{self, ValueArgument};
-use crate::output::{Encoding, Printing, Row, Versioned};
+use crate::output::{Encoding, Row, Versioned};
 use crate::stop::Stop;
-use crate::target::{Access, Target};
 
 /// Read and change keyspaces, which keep the history of their keys.
 ///
 /// Each write has a revision. Clients of etcd use the keyspace "etcd" if the group allows it with spec.etcd.
-#[derive(clap::Args)]
-pub(crate) struct Arguments {
-    #[command(flatten)]
-    target: Target,
-    #[command(flatten)]
-    access: Access,
-    #[command(flatten)]
-    printing: Printing,
-    #[command(subcommand)]
-    verb: Verb,
-}
-
 #[derive(clap::Subcommand)]
-enum Verb {
+pub(super) enum Verb {
     /// Set a key and print the new revision.
     Put {
-        /// Name of the keyspace.
-        name: String,
         /// The key.
         key: String,
         #[command(flatten)]
@@ -47,8 +32,6 @@ enum Verb {
     },
     /// Print the value of a key; exit code 3 if it does not exist.
     Get {
-        /// Name of the keyspace.
-        name: String,
         /// The key.
         key: String,
         #[command(flatten)]
@@ -58,8 +41,6 @@ enum Verb {
     },
     /// List keys and their values, sorted.
     List {
-        /// Name of the keyspace.
-        name: String,
         #[command(flatten)]
         keys: Selection,
         #[command(flatten)]
@@ -70,8 +51,6 @@ enum Verb {
     },
     /// Delete a key, or all keys with a prefix.
     Delete {
-        /// Name of the keyspace.
-        name: String,
         /// The key.
         #[arg(required_unless_present = "prefix")]
         key: Option<String>,
@@ -81,8 +60,6 @@ enum Verb {
     },
     /// List the stored versions of a key, the newest first.
     History {
-        /// Name of the keyspace.
-        name: String,
         /// The key.
         key: String,
         /// Maximum number of versions.
@@ -90,16 +67,9 @@ enum Verb {
         limit: Option<usize>,
     },
     /// Create a keyspace with options, or change the given options.
-    Configure {
-        /// Name of the keyspace.
-        name: String,
-        #[command(flatten)]
-        options: Configure<Settings>,
-    },
+    Configure(Configure<Settings>),
     /// Forget all revisions before the given one.
     Compact {
-        /// Name of the keyspace.
-        name: String,
         /// The oldest revision to keep.
         revision: i64,
     },
@@ -109,8 +79,6 @@ enum Verb {
     Export(Export),
     /// Print every change until Ctrl-C.
     Watch {
-        /// Name of the keyspace.
-        name: String,
         #[command(flatten)]
         keys: Selection,
         /// Start after this revision [default: only new changes].
@@ -122,7 +90,7 @@ enum Verb {
 /// The options of `configure`.
 #[derive(clap::Args)]
 #[group(skip)]
-struct Settings {
+pub(super) struct Settings {
     /// Number of versions of each key that remain after a compaction: 1 to 64. A write removes no versions: add --max-age
     /// to compact automatically [default: unchanged, initially 1].
     #[arg(long, value_name = "NUMBER")]
@@ -138,7 +106,7 @@ struct Settings {
 /// The option `--prefix`.
 #[derive(clap::Args)]
 #[group(skip)]
-struct Selection {
+pub(super) struct Selection {
     /// Only keys with this prefix [default: all].
     #[arg(long, default_value = "", hide_default_value = true)]
     prefix: String,
@@ -147,7 +115,7 @@ struct Selection {
 /// The option `--revision`.
 #[derive(clap::Args)]
 #[group(skip)]
-struct Revision {
+pub(super) struct Revision {
     /// Read the keyspace as of this revision [default: the current one].
     #[arg(long, value_name = "REVISION", default_value_t = 0, hide_default_value = true)]
     revision: i64,
@@ -240,82 +208,65 @@ struct Written {
     revision: i64,
 }
 
-impl Verb {
-    const fn name(&self) -> &String {
+impl Verbs for Verb {
+    const NOUN: &str = "keyspace";
+
+    async fn run(self, call: Call<'_>) -> Result<Exit, Failure> {
+        let (keyspace, printing) = (call.keyspace(), call.printing);
+        let mut printer = printing.printer();
         match self {
-            Self::Import(Import { name, .. }) | Self::Export(Export { name, .. }) => name,
-            Self::Put { name, .. }
-            | Self::Get { name, .. }
-            | Self::List { name, .. }
-            | Self::Delete { name, .. }
-            | Self::History { name, .. }
-            | Self::Configure { name, .. }
-            | Self::Compact { name, .. }
-            | Self::Watch { name, .. } => name,
-        }
-    }
-}
-
-impl Arguments {
-    pub(crate) async fn run(self) -> Result<Exit, Failure> {
-        let Self { target, access, printing, verb } = self;
-        let run = async |group| {
-            let keyspace = access.keyspace(&group, verb.name().clone());
-            run(keyspace, verb, printing).await
-        };
-        target.with_group(&access.owner, None, run).await
-    }
-}
-
-async fn run(keyspace: Keyspace, verb: Verb, printing: Printing) -> Result<Exit, Failure> {
-    let mut printer = printing.printer();
-    match verb {
-        Verb::Import(import) => import.run(Collection::Keyspace(keyspace), printing).await?,
-        Verb::Export(export) => export.run(Collection::Keyspace(keyspace)).await?,
-        Verb::Put { key, value, if_revision, .. } => {
-            let mut put = keyspace.put(key, value.read()?);
-            if let Some(revision) = if_revision {
-                put = put.if_revision(revision);
+            Self::Import(import) => import.run(Collection::Keyspace(keyspace), printing).await?,
+            Self::Export(export) => export.run(Collection::Keyspace(keyspace)).await?,
+            Self::Put { key, value, if_revision } => {
+                let mut put = keyspace.put(key, value.read()?);
+                if let Some(revision) = if_revision {
+                    put = put.if_revision(revision);
+                }
+                let revision = put.await?;
+                printer.result(&Written { revision }, &revision.to_string())?;
             }
-            let revision = put.await?;
-            printer.result(&Written { revision }, &revision.to_string())?;
-        }
-        Verb::Get { key, at, show, .. } => {
-            let mut found = keyspace.range_at(Keys::one(key.clone()), at.revision);
-            let missing = || Failure::not_found(format!("key {key:?} does not exist"));
-            let found = futures::TryStreamExt::try_next(&mut found).await?.ok_or_else(missing)?;
-            show.print_record(printing, &found.value.clone(), &Entry::new(found, show.encoding))?;
-        }
-        Verb::List { keys, at, limit, .. } => {
-            let found = keyspace.range_at(Keys::prefix(keys.prefix), at.revision);
-            records::list(printing, records::limited(found, limit), Entry::from).await?;
-        }
-        Verb::Delete { key, prefix, .. } => {
-            let keys = prefix.map_or_else(|| Keys::one(key.unwrap_or_default()), Keys::prefix);
-            printer.result(&Cleared { removed: keyspace.delete(keys).await? }, "")?;
-        }
-        Verb::History { key, limit, .. } => {
-            records::list(printing, records::limited(keyspace.history(key), limit), Version::from).await?;
-        }
-        Verb::Configure { options, .. } => {
-            let store = async |Settings { history, max_age, no_max_age }| {
-                let max_age = max_age.filter(|_| !no_max_age);
-                keyspace
-                    .configure(Options { history: history.unwrap_or(Options::default().history), max_age })
-                    .await
-            };
-            options.merging().apply(async || keyspace.stored_options().await, store, printing).await?;
-        }
-        Verb::Compact { revision, .. } => keyspace.compact(revision).await?,
-        Verb::Watch { keys, after, .. } => {
-            let (mut stop, mut changes) = (Stop::new()?, keyspace.watch(Keys::prefix(keys.prefix), after));
-            while let Some(change) = stop.or_next(&mut changes).await? {
-                let (record, text) = report(change?);
-                printer.event(&record, &text)?;
+            Self::Get { key, at, show } => {
+                let mut found = keyspace.range_at(Keys::one(key.clone()), at.revision);
+                let missing = || Failure::not_found(format!("key {key:?} does not exist"));
+                let found = futures::TryStreamExt::try_next(&mut found).await?.ok_or_else(missing)?;
+                show.print_record(printing, &found.value.clone(), &Entry::new(found, show.encoding))?;
+            }
+            Self::List { keys, at, limit } => {
+                let found = keyspace.range_at(Keys::prefix(keys.prefix), at.revision);
+                records::list(printing, records::limited(found, limit), Entry::from).await?;
+            }
+            Self::Delete { key, prefix } => {
+                let keys = prefix.map_or_else(|| Keys::one(key.unwrap_or_default()), Keys::prefix);
+                printer.result(&Cleared { removed: keyspace.delete(keys).await? }, "")?;
+            }
+            Self::History { key, limit } => {
+                records::list(printing, records::limited(keyspace.history(key), limit), Version::from)
+                    .await?;
+            }
+            Self::Configure(options) => {
+                let store = async |Settings { history, max_age, no_max_age }| {
+                    let max_age = max_age.filter(|_| !no_max_age);
+                    keyspace
+                        .configure(Options {
+                            history: history.unwrap_or(Options::default().history),
+                            max_age,
+                        })
+                        .await
+                };
+                options.merging().apply(call, store).await?;
+            }
+            Self::Compact { revision } => keyspace.compact(revision).await?,
+            Self::Watch { keys, after } => {
+                let (mut stop, mut changes) =
+                    (Stop::new()?, keyspace.watch(Keys::prefix(keys.prefix), after));
+                while let Some(change) = stop.or_next(&mut changes).await? {
+                    let (record, text) = report(change?);
+                    printer.event(&record, &text)?;
+                }
             }
         }
+        Ok(Exit::SUCCESS)
     }
-    Ok(Exit::SUCCESS)
 }
 
 #[derive(Serialize)]

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::Serialize;
 use synod_client::list::Change;
-use synod_client::{List, PrimitiveKind, Version};
+use synod_client::{List, Version};
 
 use super::bulk::{Collection, Export, Import};
 use super::collections::{self, Limits, Part, Route};
@@ -13,33 +13,19 @@ use super::configure::Configure;
 use super::records::{self, Cleared, Condition, Count, Value};
 use super::show::Show;
 use super::ttls::Ttls;
-use super::watching::{self, Report, Since};
+use super::verbs::{Call, Verbs};
+use super::watching::{Report, Since};
 use crate::exit::{Exit, Failure};
 use crate::input::{self, ValueArgument};
-use crate::output::{Encoding, Printing, RecordValue, Row};
-use crate::target::{Access, Target};
+use crate::output::{Encoding, RecordValue, Row};
 
 /// Read and change lists.
 ///
 /// A list is a sequence of values. Positions start at 0. All values share the version of the list.
-#[derive(clap::Args)]
-pub(crate) struct Arguments {
-    #[command(flatten)]
-    target: Target,
-    #[command(flatten)]
-    access: Access,
-    #[command(flatten)]
-    printing: Printing,
-    #[command(subcommand)]
-    verb: Verb,
-}
-
 #[derive(clap::Subcommand)]
-enum Verb {
+pub(super) enum Verb {
     /// Append values.
     Append {
-        /// Name of the list.
-        name: String,
         /// The values; - reads one from standard input.
         #[arg(required = true, value_parser = input::data())]
         values: Vec<Bytes>,
@@ -48,8 +34,6 @@ enum Verb {
     },
     /// Insert a value before a position.
     Insert {
-        /// Name of the list.
-        name: String,
         /// The position, at most the length of the list.
         position: u64,
         #[command(flatten)]
@@ -59,8 +43,6 @@ enum Verb {
     },
     /// Replace the value at a position.
     Set {
-        /// Name of the list.
-        name: String,
         /// The position.
         position: u64,
         #[command(flatten)]
@@ -70,24 +52,15 @@ enum Verb {
     },
     /// Print the value at a position; exit code 3 if there is none.
     Get {
-        /// Name of the list.
-        name: String,
         /// The position.
         position: u64,
         #[command(flatten)]
         show: Show,
     },
     /// List the values.
-    Values {
-        /// Name of the list.
-        name: String,
-        #[command(flatten)]
-        part: Part,
-    },
+    Values(Part),
     /// Remove the value at a position.
     Remove {
-        /// Name of the list.
-        name: String,
         /// The position.
         position: u64,
         #[command(flatten)]
@@ -95,8 +68,6 @@ enum Verb {
     },
     /// Remove all values outside of a range.
     Trim {
-        /// Name of the list.
-        name: String,
         /// First position to keep.
         start: u64,
         /// Position after the last one to keep.
@@ -105,17 +76,9 @@ enum Verb {
         condition: Condition,
     },
     /// Print the number of values.
-    Len {
-        /// Name of the list.
-        name: String,
-    },
+    Len,
     /// Remove all values.
-    Clear {
-        /// Name of the list.
-        name: String,
-        #[command(flatten)]
-        condition: Condition,
-    },
+    Clear(Condition),
     /// Move a value to another list atomically and print it; exit code 3 if there is none.
     Move {
         /// Name of the source.
@@ -128,16 +91,9 @@ enum Verb {
     /// Create the list with options, or replace its options.
     #[command(mut_arg("max_len", collections::max_len_help("values")))]
     #[command(mut_arg("default_ttl", collections::default_ttl_help("list")))]
-    Configure {
-        /// Name of the list.
-        name: String,
-        #[command(flatten)]
-        options: Configure<Limits>,
-    },
+    Configure(Configure<Limits>),
     /// Set the time after which all values are removed.
     Expire {
-        /// Name of the list.
-        name: String,
         /// Time to live [default: no expiry].
         #[arg(value_parser = input::duration)]
         ttl: Option<Duration>,
@@ -147,12 +103,7 @@ enum Verb {
     /// Write all values as JSON lines or CSV, for import.
     Export(Export),
     /// Print every change until Ctrl-C.
-    Watch {
-        /// Name of the list.
-        name: String,
-        #[command(flatten)]
-        from: Since,
-    },
+    Watch(Since),
 }
 
 impl Verb {
@@ -164,27 +115,8 @@ impl Verb {
             | Self::Remove { condition, .. }
             | Self::Trim { condition, .. }
             | Self::Move { condition, .. }
-            | Self::Clear { condition, .. } => condition.if_version,
+            | Self::Clear(condition) => condition.if_version,
             _ => None,
-        }
-    }
-
-    const fn name(&self) -> &String {
-        match self {
-            Self::Import(Import { name, .. }) | Self::Export(Export { name, .. }) => name,
-            Self::Append { name, .. }
-            | Self::Insert { name, .. }
-            | Self::Set { name, .. }
-            | Self::Get { name, .. }
-            | Self::Values { name, .. }
-            | Self::Remove { name, .. }
-            | Self::Trim { name, .. }
-            | Self::Len { name }
-            | Self::Clear { name, .. }
-            | Self::Move { name, .. }
-            | Self::Configure { name, .. }
-            | Self::Expire { name, .. }
-            | Self::Watch { name, .. } => name,
         }
     }
 }
@@ -210,66 +142,51 @@ struct Position {
     position: u64,
 }
 
-impl Arguments {
-    pub(crate) async fn run(self) -> Result<Exit, Failure> {
-        let Self { target, access, printing, verb } = self;
-        let run = async |group| {
-            let mut list = access.list(&group, verb.name().clone());
-            if let Some(version) = verb.if_version() {
-                list = list.if_version(version);
-            }
-            run(list, Ttls::new(&group, PrimitiveKind::List, verb.name(), printing), verb, printing).await
-        };
-        target.with_group(&access.owner, None, run).await
-    }
-}
+impl Verbs for Verb {
+    const NOUN: &str = "list";
 
-async fn run(list: List, ttls: Ttls, verb: Verb, printing: Printing) -> Result<Exit, Failure> {
-    let mut printer = printing.printer();
-    match verb {
-        Verb::Import(import) => import.run(Collection::List(list), printing).await?,
-        Verb::Export(export) => export.run(Collection::List(list)).await?,
-        Verb::Append { values, .. } => {
-            printer.result(&Position { position: list.append(values).await? }, "")?;
+    async fn run(self, call: Call<'_>) -> Result<Exit, Failure> {
+        let printing = call.printing;
+        let list = self.if_version().into_iter().fold(call.list(), List::if_version);
+        let mut printer = printing.printer();
+        match self {
+            Self::Import(import) => import.run(Collection::List(list), printing).await?,
+            Self::Export(export) => export.run(Collection::List(list)).await?,
+            Self::Append { values, .. } => {
+                printer.result(&Position { position: list.append(values).await? }, "")?;
+            }
+            Self::Insert { position, value, .. } => list.insert(position, [value.read()?]).await?,
+            Self::Set { position, value, .. } => drop(list.set(position, value.read()?).await?),
+            Self::Get { position, show } => {
+                // With a version newer than the value, --if-version would overwrite a change that the user has not seen.
+                let version = list.version().await?;
+                let found = list.get(position).await?;
+                let missing = || Failure::not_found(format!("there is no value at position {position}"));
+                let value = found.ok_or_else(missing)?;
+                Ttls::of(call).print(show, "", &synod_client::Versioned { value, version }).await?;
+            }
+            Self::Values(part) => {
+                let range = part.numbers()?;
+                let count = part.limit.map_or(u64::MAX, |limit| limit as u64);
+                let values = list.values_in(range.start..range.end.min(range.start.saturating_add(count)));
+                let version = list.version().await?.get();
+                records::list(printing, values, |value| Listed { value: Value::new(&value), version })
+                    .await?;
+            }
+            Self::Remove { position, .. } => drop(list.remove(position).await?),
+            Self::Trim { start, end, .. } => list.trim(start..end).await?,
+            Self::Len => Count::print(list.len().await?, printing)?,
+            Self::Clear(_) => printer.result(&Cleared { removed: list.clear().await? }, "")?,
+            Self::Move { name, route, .. } => {
+                let (from, to) = route.ends();
+                route.print(&name, list.move_to(&route.destination, from, to).await?, printing)?;
+            }
+            Self::Configure(options) => options.apply(call, |limits| list.configure(limits.into())).await?,
+            Self::Expire { ttl } => list.expire(ttl).await?,
+            Self::Watch(from) => from.watch(list.events(), printing, report).await?,
         }
-        Verb::Insert { position, value, .. } => list.insert(position, [value.read()?]).await?,
-        Verb::Set { position, value, .. } => drop(list.set(position, value.read()?).await?),
-        Verb::Get { position, show, .. } => {
-            // With a version newer than the value, --if-version would overwrite a change that the user has not seen.
-            let version = list.version().await?;
-            let found = list.get(position).await?;
-            let missing = || Failure::not_found(format!("there is no value at position {position}"));
-            let value = found.ok_or_else(missing)?;
-            ttls.print(show, "", &synod_client::Versioned { value, version }).await?;
-        }
-        Verb::Values { part, .. } => {
-            let range = part.numbers()?;
-            let count = part.limit.map_or(u64::MAX, |limit| limit as u64);
-            let values = list.values_in(range.start..range.end.min(range.start.saturating_add(count)));
-            let version = list.version().await?.get();
-            records::list(printing, values, |value| Listed { value: Value::new(&value), version }).await?;
-        }
-        Verb::Remove { position, .. } => drop(list.remove(position).await?),
-        Verb::Trim { start, end, .. } => list.trim(start..end).await?,
-        Verb::Len { .. } => Count::print(list.len().await?, printing)?,
-        Verb::Clear { .. } => printer.result(&Cleared { removed: list.clear().await? }, "")?,
-        Verb::Move { name, route, .. } => {
-            let (from, to) = route.ends();
-            route.print(&name, list.move_to(&route.destination, from, to).await?, printing)?;
-        }
-        Verb::Configure { options, .. } => {
-            options
-                .apply(
-                    async || list.stored_options().await,
-                    async |limits| list.configure(limits.into()).await,
-                    printing,
-                )
-                .await?;
-        }
-        Verb::Expire { ttl, .. } => list.expire(ttl).await?,
-        Verb::Watch { from, .. } => watching::changes(from.apply(list.events()), printing, report).await?,
+        Ok(Exit::SUCCESS)
     }
-    Ok(Exit::SUCCESS)
 }
 
 #[derive(Serialize)]

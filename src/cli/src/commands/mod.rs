@@ -44,6 +44,7 @@ mod top_k;
 mod ttls;
 mod validate;
 mod value;
+mod verbs;
 mod versions;
 mod watchdog;
 mod watching;
@@ -51,10 +52,11 @@ mod worker;
 
 use std::process::ExitCode;
 
-use synod_client::{Group, PrimitiveKind};
+use synod_client::PrimitiveKind;
+use synod_client::controller::Options;
 
 use crate::exit::{Exit, Failure};
-use crate::target::{Access, LockFence};
+use crate::target::LockFence;
 
 /// Runs a command and prints its error, if any.
 pub fn run(command: impl Future<Output = Result<Exit, Failure>>) -> ExitCode {
@@ -78,7 +80,7 @@ macro_rules! commands {
         enum Noun {
             $(
                 #[command(name = PrimitiveKind::$Kind.as_str())]
-                $Kind($module::Arguments),
+                $Kind(verbs::Arguments<$module::Verb>),
             )+
             Status(status::Arguments),
             Group(group::Arguments),
@@ -95,7 +97,7 @@ macro_rules! commands {
         impl Noun {
             async fn execute(self, program: fn() -> clap::Command) -> Result<Exit, Failure> {
                 match self {
-                    $(Self::$Kind(arguments) => arguments.run().await,)+
+                    $(Self::$Kind(arguments) => arguments.run(PrimitiveKind::$Kind).await,)+
                     Self::Status(arguments) => arguments.run().await,
                     Self::Group(arguments) => arguments.run().await,
                     Self::Primitive(arguments) => arguments.run().await,
@@ -109,16 +111,25 @@ macro_rules! commands {
             }
         }
 
-        impl Access {$(
-            /// Returns the primitive with this name.
-            fn $module(&self, group: &Group, name: String) -> synod_client::$Kind {
-                let mut handle = group.$module(name).consistency(self.consistency());
-                if let Some(LockFence { lock, fence }) = &self.if_fence {
-                    handle = handle.if_fence_of(&group.lock(lock), *fence);
+        impl verbs::Call<'_> {
+            $(
+                /// Returns the handle of the primitive.
+                fn $module(self) -> synod_client::$Kind {
+                    let Self { group, name, access, .. } = self;
+                    let mut handle = group.$module(name).consistency(access.consistency());
+                    if let Some(LockFence { lock, fence }) = &access.if_fence {
+                        handle = handle.if_fence_of(&group.lock(lock), *fence);
+                    }
+                    if access.existing { handle.existing() } else { handle }
                 }
-                if self.existing { handle.existing() } else { handle }
+            )+
+
+            async fn stored_options(self) -> synod_client::Result<Option<Options>> {
+                match self.kind {
+                    $(PrimitiveKind::$Kind => self.$module().stored_options().await,)+
+                }
             }
-        )+}
+        }
 
         // Every type has a command.
         const _: [PrimitiveKind; PrimitiveKind::ALL.len()] = [$(PrimitiveKind::$Kind),+];

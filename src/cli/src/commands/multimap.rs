@@ -12,32 +12,18 @@ use super::collections::{self, Limits, Part};
 use super::configure::Configure;
 use super::records::{self, Added, Cleared, Contained, Count, Text};
 use super::show::Show;
+use super::verbs::{Call, Verbs};
 use super::versions::{self, Expected};
-use super::watching::{self, Report, Since};
+use super::watching::{Report, Since};
 use crate::exit::{Exit, Failure};
 use crate::input;
 use crate::output::{Printing, quoted};
-use crate::target::{Access, Target};
 
 /// Read and change multimaps, which have a set of strings under each key.
 ///
 /// The keys are distributed over all partitions of the group. The values of a key are distinct and sorted.
-#[derive(clap::Args)]
-pub(crate) struct Arguments {
-    #[command(flatten)]
-    target: Target,
-    #[command(flatten)]
-    access: Access,
-    #[command(flatten)]
-    expected: Expected,
-    #[command(flatten)]
-    printing: Printing,
-    #[command(subcommand)]
-    verb: Verb,
-}
-
 #[derive(clap::Subcommand)]
-enum Verb {
+pub(super) enum Verb {
     /// Add values to a key.
     Add(Values),
     /// Remove values from a key.
@@ -46,8 +32,6 @@ enum Verb {
     Replace(Values),
     /// List the values of a key, sorted.
     Get {
-        /// Name of the multimap.
-        name: String,
         /// The key.
         key: String,
         #[command(flatten)]
@@ -55,8 +39,6 @@ enum Verb {
     },
     /// Print whether a key has a value: true, or false with exit code 4.
     Contains {
-        /// Name of the multimap.
-        name: String,
         /// The key.
         key: String,
         /// The value.
@@ -64,8 +46,6 @@ enum Verb {
     },
     /// Print a random value of a key; exit code 3 if the key does not exist.
     Sample {
-        /// Name of the multimap.
-        name: String,
         /// The key.
         key: String,
         #[command(flatten)]
@@ -78,22 +58,11 @@ enum Verb {
     /// List the values of the first key that none of the other keys has.
     Difference(Keys),
     /// List the keys.
-    Keys {
-        /// Name of the multimap.
-        name: String,
-        #[command(flatten)]
-        part: Part,
-    },
+    Keys(Part),
     /// Print the number of keys.
-    Len {
-        /// Name of the multimap.
-        name: String,
-    },
+    Len,
     /// Remove all keys.
-    Clear {
-        /// Name of the multimap.
-        name: String,
-    },
+    Clear,
     /// Print the version for --if-version: 0 if there is no data.
     Version {
         /// Name of the primitive.
@@ -104,16 +73,9 @@ enum Verb {
     /// Create the multimap with options, or replace its options.
     #[command(mut_arg("max_len", collections::max_len_help("values of each key")))]
     #[command(mut_arg("default_ttl", collections::default_ttl_help("key")))]
-    Configure {
-        /// Name of the multimap.
-        name: String,
-        #[command(flatten)]
-        options: Configure<Limits>,
-    },
+    Configure(Configure<Limits>),
     /// Set the time after which a key is removed; exit code 3 if it does not exist.
     Expire {
-        /// Name of the multimap.
-        name: String,
         /// The key.
         key: String,
         /// Time to live [default: no expiry].
@@ -126,8 +88,6 @@ enum Verb {
     Export(Export),
     /// Print every change until Ctrl-C.
     Watch {
-        /// Name of the multimap.
-        name: String,
         /// Print only changes of this key.
         #[arg(long, value_name = "KEY")]
         key: Option<String>,
@@ -138,9 +98,7 @@ enum Verb {
 
 /// The arguments that select values of a key.
 #[derive(clap::Args)]
-struct Values {
-    /// Name of the multimap.
-    name: String,
+pub(super) struct Values {
     /// The key.
     key: String,
     /// The values, strings; - reads one from standard input.
@@ -149,100 +107,69 @@ struct Values {
 
 /// The arguments that select several keys.
 #[derive(clap::Args)]
-struct Keys {
-    /// Name of the multimap.
-    name: String,
+pub(super) struct Keys {
     /// The keys. They are read one after another, not at a single point in time.
     #[arg(required = true)]
     keys: Vec<String>,
 }
 
-impl Verb {
-    const fn name(&self) -> &String {
+impl Verbs for Verb {
+    const NOUN: &str = "multimap";
+    const HAS_VERSION: bool = true;
+
+    fn check(&self, expected: Expected) -> Result<(), Failure> {
+        expected.reject_if(matches!(self, Self::Import(_)))
+    }
+
+    async fn run(self, call: Call<'_>) -> Result<Exit, Failure> {
+        let Call { name, expected, printing, .. } = call;
+        let map = expected.apply(call.multimap(), MultiMap::if_version);
+        let mut printer = printing.printer();
         match self {
-            Self::Import(Import { name, .. }) | Self::Export(Export { name, .. }) => name,
-            Self::Add(values) | Self::Remove(values) | Self::Replace(values) => &values.name,
-            Self::Union(keys) | Self::Intersection(keys) | Self::Difference(keys) => &keys.name,
-            Self::Get { name, .. }
-            | Self::Sample { name, .. }
-            | Self::Contains { name, .. }
-            | Self::Keys { name, .. }
-            | Self::Len { name }
-            | Self::Clear { name }
-            | Self::Version { name, .. }
-            | Self::Configure { name, .. }
-            | Self::Expire { name, .. }
-            | Self::Watch { name, .. } => name,
-        }
-    }
-}
-
-impl Arguments {
-    pub(crate) async fn run(self) -> Result<Exit, Failure> {
-        let Self { target, access, expected, printing, verb } = self;
-        expected.reject_if(matches!(verb, Verb::Import(_)))?;
-        let run = async |group| {
-            let map = expected.apply(access.multimap(&group, verb.name().clone()), MultiMap::if_version);
-            run(map, verb, printing).await
-        };
-        target.with_group(&access.owner, None, run).await
-    }
-}
-
-async fn run(map: MultiMap, verb: Verb, printing: Printing) -> Result<Exit, Failure> {
-    let mut printer = printing.printer();
-    match verb {
-        Verb::Import(import) => import.run(Collection::MultiMap(map), printing).await?,
-        Verb::Export(export) => export.run(Collection::MultiMap(map)).await?,
-        Verb::Add(Values { key, values, .. }) => {
-            printer.result(&Added { added: map.add(key, values).await? }, "")?;
-        }
-        Verb::Remove(Values { key, values, .. }) => {
-            printer.result(&Cleared { removed: map.remove(key, values).await? }, "")?;
-        }
-        Verb::Replace(Values { key, values, .. }) => {
-            printer.result(&Cleared { removed: map.replace(key, values).await? }, "")?;
-        }
-        Verb::Get { key, part, .. } => records::list(printing, map.get_in(key, part.span()), Text).await?,
-        Verb::Contains { key, value, .. } => {
-            return Contained::print(map.contains(key, value).await?, printing);
-        }
-        Verb::Sample { name, key, show } => {
-            let missing = Failure::not_found(format!("key {key:?} not found in multimap {name:?}"));
-            show.print_value(printing, map.sample(key).await?.ok_or(missing)?.as_bytes())?;
-        }
-        Verb::Union(Keys { keys, .. }) => print_values(map.union(keys).await?, printing).await?,
-        Verb::Intersection(Keys { keys, .. }) => {
-            print_values(map.intersection(keys).await?, printing).await?
-        }
-        Verb::Difference(Keys { keys, .. }) => print_values(map.difference(keys).await?, printing).await?,
-        Verb::Keys { part, .. } => records::list(printing, map.keys_in(part.span()), Text).await?,
-        Verb::Len { .. } => Count::print(map.len().await?, printing)?,
-        Verb::Clear { .. } => printer.result(&Cleared { removed: map.clear().await? }, "")?,
-        Verb::Version { key, .. } => versions::print(map.version(key).await?, printing)?,
-        Verb::Configure { options, .. } => {
-            options
-                .apply(
-                    async || map.stored_options().await,
-                    async |limits| map.configure(limits.into()).await,
-                    printing,
-                )
-                .await?;
-        }
-        Verb::Expire { name, key, ttl, .. } => {
-            if !map.expire(&key, ttl).await? {
-                return Err(Failure::not_found(format!("key {key:?} not found in multimap {name:?}")));
+            Self::Import(import) => import.run(Collection::MultiMap(map), printing).await?,
+            Self::Export(export) => export.run(Collection::MultiMap(map)).await?,
+            Self::Add(Values { key, values }) => {
+                printer.result(&Added { added: map.add(key, values).await? }, "")?;
+            }
+            Self::Remove(Values { key, values }) => {
+                printer.result(&Cleared { removed: map.remove(key, values).await? }, "")?;
+            }
+            Self::Replace(Values { key, values }) => {
+                printer.result(&Cleared { removed: map.replace(key, values).await? }, "")?;
+            }
+            Self::Get { key, part } => records::list(printing, map.get_in(key, part.span()), Text).await?,
+            Self::Contains { key, value } => {
+                return Contained::print(map.contains(key, value).await?, printing);
+            }
+            Self::Sample { key, show } => {
+                let missing = Failure::not_found(format!("key {key:?} not found in multimap {name:?}"));
+                show.print_value(printing, map.sample(key).await?.ok_or(missing)?.as_bytes())?;
+            }
+            Self::Union(Keys { keys }) => print_values(map.union(keys).await?, printing).await?,
+            Self::Intersection(Keys { keys }) => {
+                print_values(map.intersection(keys).await?, printing).await?
+            }
+            Self::Difference(Keys { keys }) => print_values(map.difference(keys).await?, printing).await?,
+            Self::Keys(part) => records::list(printing, map.keys_in(part.span()), Text).await?,
+            Self::Len => Count::print(map.len().await?, printing)?,
+            Self::Clear => printer.result(&Cleared { removed: map.clear().await? }, "")?,
+            Self::Version { key, .. } => versions::print(map.version(key).await?, printing)?,
+            Self::Configure(options) => options.apply(call, |limits| map.configure(limits.into())).await?,
+            Self::Expire { key, ttl } => {
+                if !map.expire(&key, ttl).await? {
+                    return Err(Failure::not_found(format!("key {key:?} not found in multimap {name:?}")));
+                }
+            }
+            Self::Watch { key, from } => {
+                let mut events = map.events();
+                if let Some(key) = key {
+                    events = events.key(key);
+                }
+                from.watch(events, printing, report).await?;
             }
         }
-        Verb::Watch { key, from, .. } => {
-            let mut events = from.apply(map.events());
-            if let Some(key) = key {
-                events = events.key(key);
-            }
-            watching::changes(events, printing, report).await?;
-        }
+        Ok(Exit::SUCCESS)
     }
-    Ok(Exit::SUCCESS)
 }
 
 async fn print_values(values: BTreeSet<String>, printing: Printing) -> Result<(), Failure> {

@@ -9,39 +9,27 @@ use futures::TryStreamExt as _;
 use indicatif::ProgressBar;
 use jiff::Timestamp;
 use serde::Serialize;
+use synod_client::Objects;
 use synod_client::objects::{Change, Info as ObjectInfo, Object as Download};
-use synod_client::{Objects, PrimitiveKind};
 use tokio::io::{AsyncRead, ReadBuf};
 
 use super::collections::{self, Limits, Part};
 use super::configure::Configure;
 use super::records;
 use super::ttls::Ttls;
-use super::watching::{self, Report, Since};
+use super::verbs::{Call, Verbs};
+use super::watching::{Report, Since};
 use crate::exit::{Exit, Failure};
 use crate::files::{self, Destination};
-use crate::output::{Encoding, Printing, Row, quoted};
+use crate::output::{Encoding, Row, quoted};
 use crate::stop::Stop;
-use crate::target::{Access, Target};
 use crate::{input, progress};
 
 /// Store and read files and other large data.
 ///
 /// An object becomes visible when its upload is complete. The client and the server check its SHA-256.
-#[derive(clap::Args)]
-pub(crate) struct Arguments {
-    #[command(flatten)]
-    target: Target,
-    #[command(flatten)]
-    access: Access,
-    #[command(flatten)]
-    printing: Printing,
-    #[command(subcommand)]
-    verb: Verb,
-}
-
 #[derive(clap::Subcommand)]
-enum Verb {
+pub(super) enum Verb {
     /// Store an object, and replace the previous one.
     Put {
         #[command(flatten)]
@@ -70,14 +58,9 @@ enum Verb {
         file: Option<PathBuf>,
     },
     /// Print the size, version and SHA-256 of an object; exit code 3 if it does not exist.
-    Info {
-        #[command(flatten)]
-        object: ObjectArguments,
-    },
+    Info(ObjectArguments),
     /// List the objects in the order of their names.
     List {
-        /// Name of the object store.
-        name: String,
         /// List only objects whose names have this prefix.
         #[arg(long, default_value = "", hide_default_value = true)]
         prefix: String,
@@ -94,16 +77,9 @@ enum Verb {
     /// Create the object store with options, or replace its options.
     #[command(mut_arg("max_len", collections::max_len_help("objects")))]
     #[command(mut_arg("default_ttl", collections::default_ttl_help("object")))]
-    Configure {
-        /// Name of the object store.
-        name: String,
-        #[command(flatten)]
-        options: Configure<Limits>,
-    },
+    Configure(Configure<Limits>),
     /// Print every change until Ctrl-C.
     Watch {
-        /// Name of the object store.
-        name: String,
         /// Print only changes of objects whose names have this prefix.
         #[arg(long)]
         prefix: Option<String>,
@@ -113,23 +89,9 @@ enum Verb {
 }
 
 #[derive(clap::Args)]
-struct ObjectArguments {
-    /// Name of the object store.
-    name: String,
+pub(super) struct ObjectArguments {
     /// Name of the object.
     object: String,
-}
-
-impl Verb {
-    const fn name(&self) -> &String {
-        match self {
-            Self::Put { object, .. }
-            | Self::Get { object, .. }
-            | Self::Info { object }
-            | Self::Delete { object, .. } => &object.name,
-            Self::List { name, .. } | Self::Configure { name, .. } | Self::Watch { name, .. } => name,
-        }
-    }
 }
 
 /// The description of an object, for output.
@@ -177,83 +139,71 @@ struct Deleted {
     deleted: bool,
 }
 
-impl Arguments {
-    pub(crate) async fn run(self) -> Result<Exit, Failure> {
-        let Self { target, access, printing, verb } = self;
-        let run = async |group| {
-            let objects = access.objects(&group, verb.name().clone());
-            let ttls = Ttls::new(&group, PrimitiveKind::Objects, verb.name(), printing);
-            run(objects, ttls, verb, printing).await
-        };
-        target.with_group(&access.owner, None, run).await
-    }
-}
+impl Verbs for Verb {
+    const NOUN: &str = "object store";
 
-async fn run(objects: Objects, ttls: Ttls, verb: Verb, printing: Printing) -> Result<Exit, Failure> {
-    let mut printer = printing.printer();
-    match verb {
-        Verb::Put { object, file, upload_id, metadata, ttl, condition } => {
-            let content = Upload::new(files::open(file.as_deref())?);
-            let hint = match upload_id {
-                Some(_) => "to resume, repeat the command within 1 hour",
-                None => "repeat the command; with --upload-id, an interrupted upload can be resumed",
-            };
-            let mut put = objects.put(object.object, content).metadata(metadata.unwrap_or_default());
-            if let Some(version) = condition.if_version {
-                put = put.if_version(version);
+    async fn run(self, call: Call<'_>) -> Result<Exit, Failure> {
+        let (objects, printing) = (call.objects(), call.printing);
+        let mut printer = printing.printer();
+        match self {
+            Self::Put { object, file, upload_id, metadata, ttl, condition } => {
+                let content = Upload::new(files::open(file.as_deref())?);
+                let hint = match upload_id {
+                    Some(_) => "to resume, repeat the command within 1 hour",
+                    None => "repeat the command; with --upload-id, an interrupted upload can be resumed",
+                };
+                let mut put = objects.put(object.object, content).metadata(metadata.unwrap_or_default());
+                if let Some(version) = condition.if_version {
+                    put = put.if_version(version);
+                }
+                if let Some(ttl) = ttl {
+                    put = put.ttl(ttl);
+                }
+                if let Some(id) = upload_id {
+                    put = put.upload_id(id);
+                }
+                let stored = Stop::new()?.or(put.into_future()).await;
+                let is_interrupted =
+                    |failure: &Failure| failure.message.is_empty() || failure.exit == Exit::UNAVAILABLE;
+                let stored = stored
+                    .map_err(|failure| if is_interrupted(&failure) { failure.hint(hint) } else { failure });
+                printer.result(&Info::from(stored?), "")?;
             }
-            if let Some(ttl) = ttl {
-                put = put.ttl(ttl);
+            Self::Get { object, file } => {
+                let found =
+                    objects.get(&object.object).await?.ok_or_else(|| missing(&objects, &object.object))?;
+                let destination = Destination::create(file.as_deref())?;
+                Stop::new()?.or(save(found, destination)).await?;
             }
-            if let Some(id) = upload_id {
-                put = put.upload_id(id);
+            Self::Info(object) => {
+                let found = objects.info(&object.object).await?;
+                let info = Info::from(found.ok_or_else(|| missing(&objects, &object.object))?);
+                let info = Ttls::of(call).add(&object.object, info).await?;
+                printer.table(&info, std::slice::from_ref(&info))?;
             }
-            let stored = Stop::new()?.or(put.into_future()).await;
-            let is_interrupted =
-                |failure: &Failure| failure.message.is_empty() || failure.exit == Exit::UNAVAILABLE;
-            let stored =
-                stored.map_err(|failure| if is_interrupted(&failure) { failure.hint(hint) } else { failure });
-            printer.result(&Info::from(stored?), "")?;
+            Self::List { prefix, part } => {
+                let rows =
+                    futures::TryStreamExt::map_ok(objects.list_in(part.span().prefix(prefix)), Info::from);
+                Ttls::of(call).list(rows, |row| &row.name).await?;
+            }
+            Self::Delete { object, condition } => {
+                let deleted = match condition.if_version {
+                    Some(version) => objects.delete_if_version(object.object, version).await?,
+                    None => objects.delete(object.object).await?,
+                };
+                printer.result(&Deleted { deleted }, "")?;
+            }
+            Self::Configure(options) => {
+                options.apply(call, |limits| objects.configure(limits.into())).await?
+            }
+            Self::Watch { prefix, from } => {
+                let events = objects.events();
+                let events = if let Some(prefix) = prefix { events.prefix(prefix) } else { events };
+                from.watch(events, printing, report).await?;
+            }
         }
-        Verb::Get { object, file } => {
-            let found =
-                objects.get(&object.object).await?.ok_or_else(|| missing(&objects, &object.object))?;
-            let destination = Destination::create(file.as_deref())?;
-            Stop::new()?.or(save(found, destination)).await?;
-        }
-        Verb::Info { object } => {
-            let found = objects.info(&object.object).await?;
-            let info = Info::from(found.ok_or_else(|| missing(&objects, &object.object))?);
-            let info = ttls.add(&object.object, info).await?;
-            printer.table(&info, std::slice::from_ref(&info))?;
-        }
-        Verb::List { prefix, part, .. } => {
-            let rows = futures::TryStreamExt::map_ok(objects.list_in(part.span().prefix(prefix)), Info::from);
-            ttls.list(rows, |row| &row.name).await?;
-        }
-        Verb::Delete { object, condition } => {
-            let deleted = match condition.if_version {
-                Some(version) => objects.delete_if_version(object.object, version).await?,
-                None => objects.delete(object.object).await?,
-            };
-            printer.result(&Deleted { deleted }, "")?;
-        }
-        Verb::Configure { options, .. } => {
-            options
-                .apply(
-                    async || objects.stored_options().await,
-                    async |limits| objects.configure(limits.into()).await,
-                    printing,
-                )
-                .await?;
-        }
-        Verb::Watch { prefix, from, .. } => {
-            let events = from.apply(objects.events());
-            let events = if let Some(prefix) = prefix { events.prefix(prefix) } else { events };
-            watching::changes(events, printing, report).await?;
-        }
+        Ok(Exit::SUCCESS)
     }
-    Ok(Exit::SUCCESS)
 }
 
 fn missing(objects: &Objects, name: &str) -> Failure {

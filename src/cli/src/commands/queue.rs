@@ -16,38 +16,22 @@ use super::messages::{self, Cause, Source, Take};
 use super::receipts;
 use super::records::{self, Cleared};
 use super::show::{Show, Shown};
+use super::verbs::{Call, Verbs};
 use super::versions::{self, Expected};
-use super::watching::{self, Report, Since};
+use super::watching::{Report, Since};
 use super::worker::Worker;
 use crate::exit::{Exit, Failure};
 use crate::output::{self, Encoding, Printing, RecordValue, Row};
 use crate::stop::Stop;
-use crate::target::{Access, Target};
 use crate::{input, progress};
 
 /// Add messages to queues, receive and inspect them.
 ///
 /// A received message is delivered again unless it is acknowledged in time. So each message is delivered at least once.
-#[derive(clap::Args)]
-pub(crate) struct Arguments {
-    #[command(flatten)]
-    target: Target,
-    #[command(flatten)]
-    access: Access,
-    #[command(flatten)]
-    expected: Expected,
-    #[command(flatten)]
-    printing: Printing,
-    #[command(subcommand)]
-    verb: Verb,
-}
-
 #[derive(clap::Subcommand)]
-enum Verb {
+pub(super) enum Verb {
     /// Add messages at the end.
     Push {
-        /// Name of the queue.
-        name: String,
         /// The messages; - reads one from standard input.
         #[arg(required = true, value_parser = input::data())]
         messages: Vec<Bytes>,
@@ -68,8 +52,6 @@ enum Verb {
     ///
     /// The message is acknowledged after it was printed. If that fails, it is delivered again.
     Receive {
-        /// Name of the queue.
-        name: String,
         /// Maximum number of messages, at least 1.
         #[arg(long, value_name = "NUMBER", default_value_t = 1, value_parser = messages::max)]
         max: u64,
@@ -90,8 +72,6 @@ enum Verb {
     /// The command reads the message from standard input, and gets SYNOD_QUEUE and SYNOD_DELIVERIES. The message is acknowledged
     /// if the command exits with 0. Otherwise it is delivered again after a delay, until it becomes a dead letter.
     Run {
-        /// Name of the queue.
-        name: String,
         /// Time until a message is delivered again after this process dies, 100ms to 24h. It does not limit the command.
         #[arg(long, value_name = "DURATION", value_parser = input::duration, default_value = "30s")]
         visibility: Duration,
@@ -103,15 +83,11 @@ enum Verb {
     },
     /// Remove a received message; exit code 4 if the receipt is no longer valid.
     Ack {
-        /// Name of the queue.
-        name: String,
         /// Receipt that `receive --no-ack` has printed.
         receipt: u64,
     },
     /// Return a received message to the queue; exit code 4 if the receipt is no longer valid.
     Nack {
-        /// Name of the queue.
-        name: String,
         /// Receipt that `receive --no-ack` has printed.
         receipt: u64,
         /// Time until the message can be delivered again [default: at once].
@@ -120,8 +96,6 @@ enum Verb {
     },
     /// Restart the visibility timeout of a message; exit code 4 if the receipt is no longer valid.
     Extend {
-        /// Name of the queue.
-        name: String,
         /// Receipt that `receive --no-ack` has printed.
         receipt: u64,
         /// Time until the message is delivered again unless it is acknowledged, 100ms to 24h.
@@ -132,8 +106,6 @@ enum Verb {
     ///
     /// If the output fails, the message returns to the queue. If the process is killed in between, it can be lost.
     Pop {
-        /// Name of the queue.
-        name: String,
         /// Take the message from the end instead of the front.
         #[arg(long)]
         back: bool,
@@ -145,8 +117,6 @@ enum Verb {
     },
     /// List the messages without removing them.
     List {
-        /// Name of the queue.
-        name: String,
         /// List the dead letters: messages that were delivered too often.
         #[arg(long)]
         dead: bool,
@@ -156,8 +126,6 @@ enum Verb {
     },
     /// List the dead letters, with their IDs for redrive.
     Failed {
-        /// Name of the queue.
-        name: String,
         /// Maximum number of messages.
         #[arg(long, value_name = "NUMBER")]
         limit: Option<usize>,
@@ -167,14 +135,9 @@ enum Verb {
     /// Write the messages that are ready as JSON lines or CSV, for import. They stay in the queue.
     Export(Export),
     /// Print the number of messages that are ready, delayed, received and dead.
-    Status {
-        /// Name of the queue.
-        name: String,
-    },
+    Status,
     /// Return dead letters to the queue; exit code 3 if an ID does not exist.
     Redrive {
-        /// Name of the queue.
-        name: String,
         /// IDs that `failed` has printed [default: all dead letters].
         ids: Vec<u64>,
         /// Remove the dead letters instead.
@@ -182,15 +145,8 @@ enum Verb {
         discard: bool,
     },
     /// Remove all messages.
-    Clear {
-        /// Name of the queue.
-        name: String,
-    },
-    /// Print the version for --if-version: 0 if there is no data.
-    Version {
-        /// Name of the primitive.
-        name: String,
-    },
+    Clear,
+    Version(versions::Arguments),
     /// Move a message to another queue atomically and print it; exit code 3 if there is none.
     Move {
         /// Name of the source.
@@ -201,55 +157,20 @@ enum Verb {
     /// Create the queue with options, or replace its options.
     #[command(mut_arg("max_len", collections::max_len_help("messages")))]
     #[command(mut_arg("default_ttl", collections::default_ttl_help("message")))]
-    Configure {
-        /// Name of the queue.
-        name: String,
-        #[command(flatten)]
-        options: Configure<Settings>,
-    },
+    Configure(Configure<Settings>),
     /// Print every change until Ctrl-C.
-    Watch {
-        /// Name of the queue.
-        name: String,
-        #[command(flatten)]
-        from: Since,
-    },
+    Watch(Since),
 }
 
 /// The options of `configure`.
 #[derive(clap::Args)]
 #[group(skip)]
-struct Settings {
+pub(super) struct Settings {
     #[command(flatten)]
     limits: Limits,
     /// Number of deliveries after which a message becomes a dead letter. 0: no limit.
     #[arg(long, value_name = "NUMBER", default_value_t = 0)]
     max_deliveries: u32,
-}
-
-impl Verb {
-    const fn name(&self) -> &String {
-        match self {
-            Self::Push { name, .. }
-            | Self::Receive { name, .. }
-            | Self::Run { name, .. }
-            | Self::Failed { name, .. }
-            | Self::Import(Import { name, .. })
-            | Self::Export(Export { name, .. })
-            | Self::Ack { name, .. }
-            | Self::Nack { name, .. }
-            | Self::Extend { name, .. }
-            | Self::Pop { name, .. }
-            | Self::List { name, .. }
-            | Self::Status { name }
-            | Self::Redrive { name, .. }
-            | Self::Clear { name }
-            | Self::Version { name, .. }
-            | Self::Move { name, .. }
-            | Self::Configure { name, .. }
-            | Self::Watch { name, .. } => name,
-        }
-    }
 }
 
 /// A message, for output.
@@ -333,91 +254,86 @@ impl Row for Dead {
     }
 }
 
-impl Arguments {
-    pub(crate) async fn run(self) -> Result<Exit, Failure> {
-        let Self { target, access, expected, printing, verb } = self;
+impl Verbs for Verb {
+    const NOUN: &str = "queue";
+    const HAS_VERSION: bool = true;
+
+    fn check(&self, expected: Expected) -> Result<(), Failure> {
         if expected.if_version.is_some()
-            && matches!(verb, Verb::Receive { .. } | Verb::Pop { wait: Some(_), .. })
+            && matches!(self, Self::Receive { .. } | Self::Pop { wait: Some(_), .. })
         {
             return Err(Failure::usage("this command does not support --if-version: use pop without --wait"));
         }
-        expected.reject_if(match &verb {
-            Verb::Ack { .. }
-            | Verb::Nack { .. }
-            | Verb::Extend { .. }
-            | Verb::Run { .. }
-            | Verb::Import(_) => true,
-            Verb::Redrive { ids, .. } => ids.len() > 1,
+        expected.reject_if(match self {
+            Self::Ack { .. }
+            | Self::Nack { .. }
+            | Self::Extend { .. }
+            | Self::Run { .. }
+            | Self::Import(_) => true,
+            Self::Redrive { ids, .. } => ids.len() > 1,
             _ => false,
-        })?;
-        let run = async |group| {
-            let queue = access.queue(&group, verb.name().clone());
-            run(queue, expected, verb, printing).await
-        };
-        target.with_group(&access.owner, None, run).await
+        })
     }
-}
 
-async fn run(
-    unconditional: Queue,
-    expected: Expected,
-    verb: Verb,
-    printing: Printing,
-) -> Result<Exit, Failure> {
-    let queue = expected.apply(unconditional.clone(), Queue::if_version);
-    let mut printer = printing.printer();
-    match verb {
-        Verb::Push { messages, front, priority, delay, ttl, .. } => {
-            let push = queue.push(messages).priority(priority);
-            let push = delay.into_iter().fold(if front { push.front() } else { push }, Push::delay);
-            ttl.into_iter().fold(push, Push::ttl).await?;
+    async fn run(self, call: Call<'_>) -> Result<Exit, Failure> {
+        let Call { expected, printing, .. } = call;
+        let unconditional = call.queue();
+        let queue = expected.apply(unconditional.clone(), Queue::if_version);
+        let mut printer = printing.printer();
+        match self {
+            Self::Push { messages, front, priority, delay, ttl } => {
+                let push = queue.push(messages).priority(priority);
+                let push = delay.into_iter().fold(if front { push.front() } else { push }, Push::delay);
+                ttl.into_iter().fold(push, Push::ttl).await?;
+            }
+            Self::Receive { max, wait, no_ack, visibility, show } => {
+                let request = visibility.into_iter().fold(queue.receive(), Receive::visibility);
+                Take { max, wait, no_ack, show }.run(&Source::Queue(queue, request.into()), printing).await?;
+            }
+            Self::Run { visibility, max_deliveries, worker } => {
+                let request =
+                    queue.receive().visibility(visibility).max_deliveries(max_deliveries.unwrap_or(0));
+                worker.run(request.worker(), &[("SYNOD_QUEUE", queue.name())]).await?;
+            }
+            Self::Ack { receipt } => receipts::check(queue.delivery(receipt).acknowledge().await?)?,
+            Self::Nack { receipt, delay } => receipts::check(queue.delivery(receipt).reject(delay).await?)?,
+            Self::Extend { receipt, visibility } => queue.delivery(receipt).extend(visibility).await?,
+            Self::Pop { back, wait: wait @ Some(_), show } => {
+                let request = if back { queue.receive().back() } else { queue.receive() };
+                Take { max: 1, wait, no_ack: false, show }
+                    .run(&Source::Queue(queue, request.into()), printing)
+                    .await?;
+            }
+            Self::Pop { back, show, .. } => pop(&queue, &unconditional, back, show, printing).await?,
+            Self::Failed { limit } => {
+                records::list(printing, records::limited(queue.dead_letters_with_ids(), limit), Dead::from)
+                    .await?;
+            }
+            Self::Import(import) => import.run(Collection::Queue(queue), printing).await?,
+            Self::Export(arguments) => export(queue, arguments).await?,
+            Self::List { dead, limit } => list(&queue, dead, limit, printing).await?,
+            Self::Status => {
+                let Counts { ready, delayed, received, dead, waiting } = queue.counts().await?;
+                let status = Status { ready, delayed, received, dead, waiting };
+                printer.table(&status, std::slice::from_ref(&status))?;
+            }
+            Self::Redrive { ids, discard } => redrive(&queue, &ids, discard, printing).await?,
+            Self::Clear => printer.result(&Cleared { removed: queue.clear().await? }, "")?,
+            Self::Version(_) => versions::print(queue.version().await?, printing)?,
+            Self::Move { name, route } => {
+                let (from, to) = route.ends();
+                route.print(&name, queue.move_to(&route.destination, from, to).await?, printing)?;
+            }
+            Self::Configure(options) => {
+                let store = async |Settings { limits: Limits { max_len, default_ttl }, max_deliveries }| {
+                    queue.configure(Options { max_len, default_ttl, max_deliveries }).await
+                };
+                options.apply(call, store).await?;
+            }
+            Self::Watch(from) => from.watch(queue.events(), printing, report).await?,
         }
-        Verb::Receive { max, wait, no_ack, visibility, show, .. } => {
-            let request = visibility.into_iter().fold(queue.receive(), Receive::visibility);
-            Take { max, wait, no_ack, show }.run(&Source::Queue(queue, request.into()), printing).await?;
-        }
-        Verb::Run { visibility, max_deliveries, worker, .. } => {
-            let request = queue.receive().visibility(visibility).max_deliveries(max_deliveries.unwrap_or(0));
-            worker.run(request.worker(), &[("SYNOD_QUEUE", queue.name())]).await?;
-        }
-        Verb::Ack { receipt, .. } => receipts::check(queue.delivery(receipt).acknowledge().await?)?,
-        Verb::Nack { receipt, delay, .. } => receipts::check(queue.delivery(receipt).reject(delay).await?)?,
-        Verb::Extend { receipt, visibility, .. } => queue.delivery(receipt).extend(visibility).await?,
-        Verb::Pop { back, wait: wait @ Some(_), show, .. } => {
-            let request = if back { queue.receive().back() } else { queue.receive() };
-            Take { max: 1, wait, no_ack: false, show }
-                .run(&Source::Queue(queue, request.into()), printing)
-                .await?;
-        }
-        Verb::Pop { back, show, .. } => pop(&queue, &unconditional, back, show, printing).await?,
-        Verb::Failed { limit, .. } => {
-            records::list(printing, records::limited(queue.dead_letters_with_ids(), limit), Dead::from)
-                .await?;
-        }
-        Verb::Import(import) => import.run(Collection::Queue(queue), printing).await?,
-        Verb::Export(arguments) => export(queue, arguments).await?,
-        Verb::List { dead, limit, .. } => list(&queue, dead, limit, printing).await?,
-        Verb::Status { .. } => {
-            let Counts { ready, delayed, received, dead, waiting } = queue.counts().await?;
-            let status = Status { ready, delayed, received, dead, waiting };
-            printer.table(&status, std::slice::from_ref(&status))?;
-        }
-        Verb::Redrive { ids, discard, .. } => redrive(&queue, &ids, discard, printing).await?,
-        Verb::Clear { .. } => printer.result(&Cleared { removed: queue.clear().await? }, "")?,
-        Verb::Version { .. } => versions::print(queue.version().await?, printing)?,
-        Verb::Move { name, route, .. } => {
-            let (from, to) = route.ends();
-            route.print(&name, queue.move_to(&route.destination, from, to).await?, printing)?;
-        }
-        Verb::Configure { options, .. } => {
-            let store = async |Settings { limits: Limits { max_len, default_ttl }, max_deliveries }| {
-                queue.configure(Options { max_len, default_ttl, max_deliveries }).await
-            };
-            options.apply(async || queue.stored_options().await, store, printing).await?;
-        }
-        Verb::Watch { from, .. } => watching::changes(from.apply(queue.events()), printing, report).await?,
+        Ok(Exit::SUCCESS)
     }
-    Ok(Exit::SUCCESS)
 }
 
 /// Removes a message and prints it. If that fails, adds it again with `unconditional`.

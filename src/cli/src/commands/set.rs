@@ -10,33 +10,19 @@ use super::bulk::{Collection, Export, Import};
 use super::collections::Part;
 use super::configure::Configure;
 use super::records::{self, Cleared, Contained, Count};
+use super::verbs::{Call, Verbs};
 use super::versions::{self, Expected};
 use super::watching::{self, Report, Since};
 use crate::exit::{Exit, Failure};
 use crate::input::{self, TimeToLive};
-use crate::output::{Encoding, Printing, Row, quoted};
-use crate::target::{Access, Target};
+use crate::output::{Encoding, Row, quoted};
 
 /// Read and change sets of strings.
 ///
 /// The elements are distributed over all partitions of the group. With the default limits, an element has 1 to 4096
 /// bytes.
-#[derive(clap::Args)]
-pub(crate) struct Arguments {
-    #[command(flatten)]
-    target: Target,
-    #[command(flatten)]
-    access: Access,
-    #[command(flatten)]
-    expected: Expected,
-    #[command(flatten)]
-    printing: Printing,
-    #[command(subcommand)]
-    verb: Verb,
-}
-
 #[derive(clap::Subcommand)]
-enum Verb {
+pub(super) enum Verb {
     /// Add an element, or replace the time to live of an existing one.
     Add {
         #[command(flatten)]
@@ -45,19 +31,11 @@ enum Verb {
         ttl: TimeToLive,
     },
     /// Remove an element, if it exists.
-    Remove {
-        #[command(flatten)]
-        item: ElementArguments,
-    },
+    Remove(ElementArguments),
     /// Print whether an element exists: true, or false with exit code 4.
-    Contains {
-        #[command(flatten)]
-        item: ElementArguments,
-    },
+    Contains(ElementArguments),
     /// List the elements, sorted.
     List {
-        /// Name of the set.
-        name: String,
         /// List only elements with this prefix.
         #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
         prefix: String,
@@ -65,35 +43,19 @@ enum Verb {
         part: Part,
     },
     /// Print the number of elements.
-    Len {
-        /// Name of the set.
-        name: String,
-    },
+    Len,
     /// Remove all elements.
-    Clear {
-        /// Name of the set.
-        name: String,
-    },
+    Clear,
     /// Print the version of an element for --if-version: 0 if it does not exist.
-    Version {
-        #[command(flatten)]
-        item: ElementArguments,
-    },
+    Version(ElementArguments),
     /// Create the set with options, or replace its options.
-    Configure {
-        /// Name of the set.
-        name: String,
-        #[command(flatten)]
-        options: Configure<Settings>,
-    },
+    Configure(Configure<Settings>),
     /// Add elements from JSON or CSV with the column element.
     Import(Import),
     /// Write all elements as JSON lines or CSV, for import.
     Export(Export),
     /// Print every change until Ctrl-C.
     Watch {
-        /// Name of the set.
-        name: String,
         /// Print only changes of this element.
         #[arg(long, value_name = "ELEMENT", conflicts_with = "prefix")]
         element: Option<String>,
@@ -111,7 +73,7 @@ enum Verb {
 /// The options of `configure`.
 #[derive(clap::Args)]
 #[group(skip)]
-struct Settings {
+pub(super) struct Settings {
     /// Time to live of elements that have none of their own [default: no expiry].
     #[arg(long, value_name = "DURATION", value_parser = input::duration)]
     default_ttl: Option<Duration>,
@@ -120,9 +82,7 @@ struct Settings {
 /// The arguments that select an element.
 #[derive(clap::Args)]
 #[group(skip)]
-struct ElementArguments {
-    /// Name of the set.
-    name: String,
+pub(super) struct ElementArguments {
     /// The element, a string.
     element: String,
 }
@@ -150,81 +110,62 @@ impl Row for Listed {
     }
 }
 
-impl Verb {
-    const fn name(&self) -> &String {
+impl Verbs for Verb {
+    const NOUN: &str = "set";
+    const HAS_VERSION: bool = true;
+
+    fn check(&self, expected: Expected) -> Result<(), Failure> {
+        expected.reject_if(matches!(self, Self::Import(_)))
+    }
+
+    async fn run(self, call: Call<'_>) -> Result<Exit, Failure> {
+        let Call { expected, printing, .. } = call;
+        let set = expected.apply(call.set(), Set::if_version);
+        let mut printer = printing.printer();
         match self {
-            Self::Import(Import { name, .. }) | Self::Export(Export { name, .. }) => name,
-            Self::Add { item, .. }
-            | Self::Remove { item }
-            | Self::Contains { item }
-            | Self::Version { item } => &item.name,
-            Self::List { name, .. } | Self::Len { name } | Self::Clear { name } => name,
-            Self::Configure { name, .. } | Self::Watch { name, .. } => name,
-        }
-    }
-}
-
-impl Arguments {
-    pub(crate) async fn run(self) -> Result<Exit, Failure> {
-        let Self { target, access, expected, printing, verb } = self;
-        expected.reject_if(matches!(verb, Verb::Import(_)))?;
-        let run = async |group| {
-            let set = expected.apply(access.set(&group, verb.name().clone()), Set::if_version);
-            run(set, verb, printing).await
-        };
-        target.with_group(&access.owner, None, run).await
-    }
-}
-
-async fn run(set: Set, verb: Verb, printing: Printing) -> Result<Exit, Failure> {
-    let mut printer = printing.printer();
-    match verb {
-        Verb::Import(import) => import.run(Collection::Set(set), printing).await?,
-        Verb::Export(export) => export.run(Collection::Set(set)).await?,
-        Verb::Add { item, ttl } => {
-            let mut add = set.add(item.element);
-            if let Some(ttl) = ttl.ttl {
-                add = add.ttl(ttl);
+            Self::Import(import) => import.run(Collection::Set(set), printing).await?,
+            Self::Export(export) => export.run(Collection::Set(set)).await?,
+            Self::Add { item, ttl } => {
+                let mut add = set.add(item.element);
+                if let Some(ttl) = ttl.ttl {
+                    add = add.ttl(ttl);
+                }
+                printer.result(&Added { added: add.await? }, "")?;
             }
-            printer.result(&Added { added: add.await? }, "")?;
-        }
-        Verb::Remove { item } => {
-            printer.result(&Removed { removed: set.remove(item.element).await? }, "")?;
-        }
-        Verb::Contains { item } => {
-            return Contained::print(set.contains(item.element).await?, printing);
-        }
-        Verb::List { prefix, part, .. } => {
-            records::list(printing, set.elements_in(part.span().prefix(prefix)), Listed).await?;
-        }
-        Verb::Version { item } => versions::print(set.version(item.element).await?, printing)?,
-        Verb::Configure { options, .. } => {
-            options
-                .apply(
-                    async || set.stored_options().await,
-                    async |Settings { default_ttl }| set.configure(Options { default_ttl }).await,
-                    printing,
-                )
-                .await?
-        }
-        Verb::Len { .. } => Count::print(set.len().await?, printing)?,
-        Verb::Clear { .. } => printer.result(&Cleared { removed: set.clear().await? }, "")?,
-        Verb::Watch { initial: true, .. } => {
-            let present = |element| reported("present", element);
-            watching::state(set.watch(), printing, present, report).await?;
-        }
-        Verb::Watch { element, prefix, from, .. } => {
-            let mut events = from.apply(set.events());
-            if let Some(element) = element {
-                events = events.element(element);
+            Self::Remove(item) => {
+                printer.result(&Removed { removed: set.remove(item.element).await? }, "")?;
             }
-            if let Some(prefix) = prefix {
-                events = events.prefix(prefix);
+            Self::Contains(item) => {
+                return Contained::print(set.contains(item.element).await?, printing);
             }
-            watching::changes(events, printing, report).await?;
+            Self::List { prefix, part } => {
+                records::list(printing, set.elements_in(part.span().prefix(prefix)), Listed).await?;
+            }
+            Self::Version(item) => versions::print(set.version(item.element).await?, printing)?,
+            Self::Configure(options) => {
+                options
+                    .apply(call, |Settings { default_ttl }| set.configure(Options { default_ttl }))
+                    .await?;
+            }
+            Self::Len => Count::print(set.len().await?, printing)?,
+            Self::Clear => printer.result(&Cleared { removed: set.clear().await? }, "")?,
+            Self::Watch { initial: true, .. } => {
+                let present = |element| reported("present", element);
+                watching::state(set.watch(), printing, present, report).await?;
+            }
+            Self::Watch { element, prefix, from, .. } => {
+                let mut events = set.events();
+                if let Some(element) = element {
+                    events = events.element(element);
+                }
+                if let Some(prefix) = prefix {
+                    events = events.prefix(prefix);
+                }
+                from.watch(events, printing, report).await?;
+            }
         }
+        Ok(Exit::SUCCESS)
     }
-    Ok(Exit::SUCCESS)
 }
 
 #[derive(Serialize)]

@@ -1,40 +1,24 @@
 //! `synod t-digest`.
 
 use serde::Serialize;
+use synod_client::TDigest;
 use synod_client::t_digest::{Info as DigestInfo, Options};
-use synod_client::{Group, TDigest};
 
 use super::configure::Configure;
 use super::sketches::{self, Removal};
-use super::versions::{self, Expected};
-use super::watching::{self, Since};
+use super::verbs::{Call, Verbs};
+use super::versions;
+use super::watching::Since;
 use crate::exit::{Exit, Failure};
-use crate::output::{Printing, Row};
-use crate::target::{Access, Target};
+use crate::output::Row;
 
 /// Estimate the distribution of numbers, for example latencies, with t-digests.
 ///
 /// The smallest and the largest number are exact, and quantiles close to them are the most precise ones.
-#[derive(clap::Args)]
-pub(crate) struct Arguments {
-    #[command(flatten)]
-    target: Target,
-    #[command(flatten)]
-    access: Access,
-    #[command(flatten)]
-    expected: Expected,
-    #[command(flatten)]
-    printing: Printing,
-    #[command(subcommand)]
-    verb: Verb,
-}
-
 #[derive(clap::Subcommand)]
-enum Verb {
+pub(super) enum Verb {
     /// Add numbers.
     Add {
-        /// Name of the digest.
-        name: String,
         /// The numbers, at most 1,000.
         #[arg(required = true, allow_negative_numbers = true)]
         values: Vec<f64>,
@@ -44,23 +28,17 @@ enum Verb {
     },
     /// Print the number at a quantile; exit code 3 if the digest is empty.
     Quantile {
-        /// Name of the digest.
-        name: String,
         /// 0 is the smallest number, 0.5 the median and 1 the largest number.
         quantile: f64,
     },
     /// Print how many numbers are at most as large as a given one.
     Rank {
-        /// Name of the digest.
-        name: String,
         /// The number.
         #[arg(allow_negative_numbers = true)]
         value: f64,
     },
     /// Print the mean of the numbers between two quantiles; exit code 3 if the digest is empty.
     Mean {
-        /// Name of the digest.
-        name: String,
         /// The lower quantile.
         #[arg(long, value_name = "QUANTILE", default_value_t = 0.0)]
         from: f64,
@@ -69,10 +47,7 @@ enum Verb {
         to: f64,
     },
     /// Print how many numbers there are, the smallest and the largest one.
-    Info {
-        /// Name of the digest.
-        name: String,
-    },
+    Info,
     /// Add all numbers of another digest, which does not change.
     Merge {
         /// Name of the digest that changes.
@@ -81,52 +56,21 @@ enum Verb {
         other: String,
     },
     /// Create a digest with options. They cannot change after the first number.
-    Configure {
-        /// Name of the digest.
-        name: String,
-        #[command(flatten)]
-        options: Configure<Settings>,
-    },
+    Configure(Configure<Settings>),
     #[command(flatten)]
     Removal(Removal),
-    /// Print the version for --if-version: 0 if there is no data.
-    Version {
-        /// Name of the primitive.
-        name: String,
-    },
+    Version(versions::Arguments),
     /// Print every change until Ctrl-C.
-    Watch {
-        /// Name of the digest.
-        name: String,
-        #[command(flatten)]
-        from: Since,
-    },
+    Watch(Since),
 }
 
 /// The options of `configure`.
 #[derive(clap::Args)]
 #[group(skip)]
-struct Settings {
+pub(super) struct Settings {
     /// Accuracy of the digest: 20 to 500. Twice the value halves the errors and doubles the size.
     #[arg(long, value_name = "NUMBER", default_value_t = Options::default().compression)]
     compression: u32,
-}
-
-impl Verb {
-    const fn name(&self) -> &String {
-        match self {
-            Self::Add { name, .. }
-            | Self::Quantile { name, .. }
-            | Self::Rank { name, .. }
-            | Self::Mean { name, .. }
-            | Self::Info { name }
-            | Self::Merge { name, .. }
-            | Self::Configure { name, .. }
-            | Self::Removal(Removal::Expire { name, .. } | Removal::Reset { name })
-            | Self::Version { name, .. }
-            | Self::Watch { name, .. } => name,
-        }
-    }
 }
 
 #[derive(Serialize)]
@@ -156,61 +100,47 @@ impl Row for Info {
     }
 }
 
-impl Arguments {
-    pub(crate) async fn run(self) -> Result<Exit, Failure> {
-        let Self { target, access, expected, printing, verb } = self;
-        let run = async |group| run(&access, &group, expected, verb, printing).await;
-        target.with_group(&access.owner, None, run).await
-    }
-}
+impl Verbs for Verb {
+    const NOUN: &str = "digest";
+    const HAS_VERSION: bool = true;
 
-async fn run(
-    access: &Access,
-    group: &Group,
-    expected: Expected,
-    verb: Verb,
-    printing: Printing,
-) -> Result<Exit, Failure> {
-    let digest = expected.apply(access.t_digest(group, verb.name().clone()), TDigest::if_version);
-    let mut printer = printing.printer();
-    let empty = || Failure::not_found(format!("t-digest {:?} has no numbers", digest.name()));
-    match verb {
-        Verb::Add { values, count, .. } => {
-            digest.add_repeated(values.into_iter().map(|value| (value, count))).await?
+    async fn run(self, call: Call<'_>) -> Result<Exit, Failure> {
+        let Call { expected, printing, .. } = call;
+        let digest = expected.apply(call.t_digest(), TDigest::if_version);
+        let mut printer = printing.printer();
+        let empty = || Failure::not_found(format!("t-digest {:?} has no numbers", digest.name()));
+        match self {
+            Self::Add { values, count } => {
+                digest.add_repeated(values.into_iter().map(|value| (value, count))).await?
+            }
+            Self::Quantile { quantile } => {
+                let value = digest.quantile(quantile).await?.ok_or_else(empty)?;
+                printer.result(&Value { value }, &value.to_string())?;
+            }
+            Self::Rank { value } => {
+                let rank = digest.rank(value).await?;
+                printer.result(&Rank { rank }, &rank.to_string())?;
+            }
+            Self::Mean { from, to } => {
+                let value = digest.trimmed_mean(from, to).await?.ok_or_else(empty)?;
+                printer.result(&Value { value }, &value.to_string())?;
+            }
+            Self::Info => {
+                let DigestInfo { count, min, max } = digest.info().await?;
+                let info = Info { count, min, max };
+                printer.table(&info, std::slice::from_ref(&info))?;
+            }
+            Self::Merge { other, .. } => digest.merge(&call.named(&other).t_digest()).await?,
+            Self::Configure(options) => {
+                options
+                    .apply(call, |Settings { compression }| digest.configure(Options { compression }))
+                    .await?;
+            }
+            Self::Removal(Removal::Expire { ttl, .. }) => digest.expire(ttl).await?,
+            Self::Removal(Removal::Reset { .. }) => digest.reset().await?,
+            Self::Version(_) => versions::print(digest.version().await?, printing)?,
+            Self::Watch(from) => from.watch(digest.events(), printing, sketches::report).await?,
         }
-        Verb::Quantile { quantile, .. } => {
-            let value = digest.quantile(quantile).await?.ok_or_else(empty)?;
-            printer.result(&Value { value }, &value.to_string())?;
-        }
-        Verb::Rank { value, .. } => {
-            let rank = digest.rank(value).await?;
-            printer.result(&Rank { rank }, &rank.to_string())?;
-        }
-        Verb::Mean { from, to, .. } => {
-            let value = digest.trimmed_mean(from, to).await?.ok_or_else(empty)?;
-            printer.result(&Value { value }, &value.to_string())?;
-        }
-        Verb::Info { .. } => {
-            let DigestInfo { count, min, max } = digest.info().await?;
-            let info = Info { count, min, max };
-            printer.table(&info, std::slice::from_ref(&info))?;
-        }
-        Verb::Merge { other, .. } => digest.merge(&access.t_digest(group, other)).await?,
-        Verb::Configure { options, .. } => {
-            options
-                .apply(
-                    async || digest.stored_options().await,
-                    async |Settings { compression }| digest.configure(Options { compression }).await,
-                    printing,
-                )
-                .await?
-        }
-        Verb::Removal(Removal::Expire { ttl, .. }) => digest.expire(ttl).await?,
-        Verb::Removal(Removal::Reset { .. }) => digest.reset().await?,
-        Verb::Version { .. } => versions::print(digest.version().await?, printing)?,
-        Verb::Watch { from, .. } => {
-            watching::changes(from.apply(digest.events()), printing, sketches::report).await?;
-        }
+        Ok(Exit::SUCCESS)
     }
-    Ok(Exit::SUCCESS)
 }

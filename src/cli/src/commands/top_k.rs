@@ -1,41 +1,25 @@
 //! `synod top-k`.
 
 use serde::Serialize;
+use synod_client::TopK;
 use synod_client::top_k::{Counted as CountedItem, Options};
-use synod_client::{Group, TopK};
 
 use super::configure::Configure;
 use super::records::Count;
 use super::sketches::{self, Removal};
-use super::versions::{self, Expected};
-use super::watching::{self, Since};
+use super::verbs::{Call, Verbs};
+use super::versions;
+use super::watching::Since;
 use crate::exit::{Exit, Failure};
-use crate::output::{Encoding, Printing, RecordValue, Row};
-use crate::target::{Access, Target};
+use crate::output::{Encoding, RecordValue, Row};
 
 /// List the most frequent items.
 ///
 /// The counts are estimates. The size does not depend on the number of items.
-#[derive(clap::Args)]
-pub(crate) struct Arguments {
-    #[command(flatten)]
-    target: Target,
-    #[command(flatten)]
-    access: Access,
-    #[command(flatten)]
-    expected: Expected,
-    #[command(flatten)]
-    printing: Printing,
-    #[command(subcommand)]
-    verb: Verb,
-}
-
 #[derive(clap::Subcommand)]
-enum Verb {
+pub(super) enum Verb {
     /// Count items.
     Add {
-        /// Name of the list.
-        name: String,
         /// The items, at most 1,000. An item can be repeated.
         #[arg(required = true)]
         items: Vec<String>,
@@ -45,23 +29,13 @@ enum Verb {
     },
     /// Print the estimated count of an item; exit code 3 if it is not in the list.
     Count {
-        /// Name of the list.
-        name: String,
         /// The item.
         item: String,
     },
     /// List the most frequent items, the highest count first.
-    List {
-        /// Name of the list.
-        name: String,
-    },
+    List,
     /// Create a list with options. They cannot change after the first item.
-    Configure {
-        /// Name of the list.
-        name: String,
-        #[command(flatten)]
-        options: Configure<Settings>,
-    },
+    Configure(Configure<Settings>),
     #[command(flatten)]
     Removal(Removal),
     /// Add the counts of another list, which does not change.
@@ -71,24 +45,15 @@ enum Verb {
         /// Name of the list to add.
         other: String,
     },
-    /// Print the version for --if-version: 0 if there is no data.
-    Version {
-        /// Name of the primitive.
-        name: String,
-    },
+    Version(versions::Arguments),
     /// Print every change until Ctrl-C.
-    Watch {
-        /// Name of the list.
-        name: String,
-        #[command(flatten)]
-        from: Since,
-    },
+    Watch(Since),
 }
 
 /// The options of `configure`.
 #[derive(clap::Args)]
 #[group(skip)]
-struct Settings {
+pub(super) struct Settings {
     /// Length of the list: 1 to 1,000.
     #[arg(long, value_name = "NUMBER", default_value_t = Options::default().k)]
     k: u32,
@@ -101,21 +66,6 @@ struct Settings {
     /// Decay of counts: 50 to 95. With a higher value, new items replace old ones sooner.
     #[arg(long, value_name = "NUMBER", default_value_t = Options::default().decay_percent)]
     decay_percent: u32,
-}
-
-impl Verb {
-    const fn name(&self) -> &String {
-        match self {
-            Self::Add { name, .. }
-            | Self::Count { name, .. }
-            | Self::List { name }
-            | Self::Configure { name, .. }
-            | Self::Removal(Removal::Expire { name, .. } | Removal::Reset { name })
-            | Self::Merge { name, .. }
-            | Self::Version { name, .. }
-            | Self::Watch { name, .. } => name,
-        }
-    }
 }
 
 /// An item in the list, for output.
@@ -142,52 +92,38 @@ impl Row for Counted {
     }
 }
 
-impl Arguments {
-    pub(crate) async fn run(self) -> Result<Exit, Failure> {
-        let Self { target, access, expected, printing, verb } = self;
-        let run = async |group| run(&access, &group, expected, verb, printing).await;
-        target.with_group(&access.owner, None, run).await
-    }
-}
+impl Verbs for Verb {
+    const NOUN: &str = "list";
+    const HAS_VERSION: bool = true;
 
-async fn run(
-    access: &Access,
-    group: &Group,
-    expected: Expected,
-    verb: Verb,
-    printing: Printing,
-) -> Result<Exit, Failure> {
-    let top = expected.apply(access.top_k(group, verb.name().clone()), TopK::if_version);
-    match verb {
-        Verb::Add { items, count, .. } => {
-            top.increment(items.into_iter().map(|item| (item, count))).await?;
+    async fn run(self, call: Call<'_>) -> Result<Exit, Failure> {
+        let Call { name, expected, printing, .. } = call;
+        let top = expected.apply(call.top_k(), TopK::if_version);
+        match self {
+            Self::Add { items, count } => {
+                top.increment(items.into_iter().map(|item| (item, count))).await?;
+            }
+            Self::Count { item } => {
+                let missing = Failure::not_found(format!("item {item:?} not found in top-k {name:?}"));
+                Count::print(top.count(item).await?.ok_or(missing)?.into(), printing)?;
+            }
+            Self::List => {
+                let items: Vec<_> = top.list().await?.into_iter().map(Counted::from).collect();
+                printing.printer().table(&items, &items)?;
+            }
+            Self::Configure(options) => {
+                options
+                    .apply(call, |Settings { k, width, depth, decay_percent }| {
+                        top.configure(Options { k, width, depth, decay_percent })
+                    })
+                    .await?;
+            }
+            Self::Removal(Removal::Expire { ttl, .. }) => top.expire(ttl).await?,
+            Self::Removal(Removal::Reset { .. }) => top.reset().await?,
+            Self::Merge { other, .. } => top.merge(&call.named(&other).top_k()).await?,
+            Self::Version(_) => versions::print(top.version().await?, printing)?,
+            Self::Watch(from) => from.watch(top.events(), printing, sketches::report).await?,
         }
-        Verb::Count { name, item } => {
-            let missing = Failure::not_found(format!("item {item:?} not found in top-k {name:?}"));
-            Count::print(top.count(item).await?.ok_or(missing)?.into(), printing)?;
-        }
-        Verb::List { .. } => {
-            let items: Vec<_> = top.list().await?.into_iter().map(Counted::from).collect();
-            printing.printer().table(&items, &items)?;
-        }
-        Verb::Configure { options, .. } => {
-            options
-                .apply(
-                    async || top.stored_options().await,
-                    async |Settings { k, width, depth, decay_percent }| {
-                        top.configure(Options { k, width, depth, decay_percent }).await
-                    },
-                    printing,
-                )
-                .await?;
-        }
-        Verb::Removal(Removal::Expire { ttl, .. }) => top.expire(ttl).await?,
-        Verb::Removal(Removal::Reset { .. }) => top.reset().await?,
-        Verb::Merge { other, .. } => top.merge(&access.top_k(group, other)).await?,
-        Verb::Version { .. } => versions::print(top.version().await?, printing)?,
-        Verb::Watch { from, .. } => {
-            watching::changes(from.apply(top.events()), printing, sketches::report).await?;
-        }
+        Ok(Exit::SUCCESS)
     }
-    Ok(Exit::SUCCESS)
 }

@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use futures::{Stream, StreamExt as _, TryStreamExt as _};
 use serde::Serialize;
-use synod_client::{ErrorCode, Group, PrimitiveKind, Result};
+use synod_client::{ErrorCode, Result};
 
 use super::records;
 use super::show::Show;
+use super::verbs::Call;
 use crate::exit::Failure;
-use crate::output::{self, Printing, Row};
+use crate::output::{self, Row};
 
 /// Number of keys in a request, and of requests in progress.
 const KEYS_AT_ONCE: usize = 128;
@@ -40,31 +41,29 @@ impl<R: Row> Row for Expiring<R> {
 }
 
 /// Reads the TTLs of one primitive.
-pub(super) struct Ttls {
-    group: Group,
-    kind: PrimitiveKind,
-    name: String,
-    of_key: Option<String>,
-    printing: Printing,
+pub(super) struct Ttls<'a> {
+    call: Call<'a>,
+    of_key: Option<&'a str>,
 }
 
-impl Ttls {
-    pub(super) fn new(group: &Group, kind: PrimitiveKind, name: &str, printing: Printing) -> Self {
-        Self { group: group.clone(), kind, name: name.to_owned(), of_key: None, printing }
+impl<'a> Ttls<'a> {
+    pub(super) const fn of(call: Call<'a>) -> Self {
+        Self { call, of_key: None }
     }
 
     /// The TTLs of the fields of a key of a hash.
-    pub(super) fn of_key(self, key: &str) -> Self {
-        Self { of_key: Some(key.to_owned()), ..self }
+    pub(super) const fn of_key(self, key: &'a str) -> Self {
+        Self { of_key: Some(key), ..self }
     }
 
     async fn read(&self, keys: Vec<String>) -> Result<BTreeMap<String, Duration>> {
-        if self.printing.is_text() {
+        let Call { group, kind, name, printing, .. } = self.call;
+        if printing.is_text() {
             return Ok(BTreeMap::new());
         }
-        let found = match &self.of_key {
-            Some(key) => self.group.hash(&self.name).ttls_left(key, keys).await,
-            None => self.group.ttls_left(self.kind, &self.name, keys).await,
+        let found = match self.of_key {
+            Some(key) => group.hash(name).ttls_left(key, keys).await,
+            None => group.ttls_left(kind, name, keys).await,
         };
         match found {
             Err(error) if error.code() == ErrorCode::NotSupported => Ok(BTreeMap::new()),
@@ -85,7 +84,7 @@ impl Ttls {
         found: &synod_client::Versioned,
     ) -> Result<(), Failure> {
         let record = self.add(key, show.encoding.versioned(found)).await?;
-        show.print_record(self.printing, &found.value, &record)
+        show.print_record(self.call.printing, &found.value, &record)
     }
 
     /// Prints rows, each of which has a key.
@@ -102,9 +101,11 @@ impl Ttls {
             };
             Ok::<_, synod_client::Error>(futures::stream::iter(rows).map_ok(add))
         });
-        records::list(self.printing, std::pin::pin!(pages.buffered(REQUESTS_AT_ONCE).try_flatten()), |row| {
-            row
-        })
+        records::list(
+            self.call.printing,
+            std::pin::pin!(pages.buffered(REQUESTS_AT_ONCE).try_flatten()),
+            |row| row,
+        )
         .await
     }
 }

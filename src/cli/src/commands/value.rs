@@ -1,46 +1,27 @@
 //! `synod value`.
 
 use serde::Serialize;
+use synod_client::Versioned;
 use synod_client::value::Change as ValueChange;
-use synod_client::{PrimitiveKind, Value, Versioned};
 
 use super::records::{Condition, Done, Gone};
 use super::show::Show;
 use super::ttls::Ttls;
-use super::watching::{self, Report, Since};
+use super::verbs::{Call, Verbs};
+use super::watching::{Report, Since};
 use crate::exit::{Exit, Failure};
 use crate::input::{TimeToLive, ValueArgument};
-use crate::output::{self, Encoding, Printing};
-use crate::target::{Access, Target};
+use crate::output::{self, Encoding};
 
 /// Read and change values.
 ///
 /// A value is one byte string with a version. It does not exist until it is set.
-#[derive(clap::Args)]
-pub(crate) struct Arguments {
-    #[command(flatten)]
-    target: Target,
-    #[command(flatten)]
-    access: Access,
-    #[command(flatten)]
-    printing: Printing,
-    #[command(subcommand)]
-    verb: Verb,
-}
-
 #[derive(clap::Subcommand)]
-enum Verb {
+pub(super) enum Verb {
     /// Print the value; exit code 3 if it does not exist.
-    Get {
-        /// Name of the value.
-        name: String,
-        #[command(flatten)]
-        show: Show,
-    },
+    Get(Show),
     /// Create or replace the value.
     Set {
-        /// Name of the value.
-        name: String,
         #[command(flatten)]
         value: ValueArgument,
         #[command(flatten)]
@@ -48,8 +29,6 @@ enum Verb {
     },
     /// Create the value; exit code 4 if it exists.
     Insert {
-        /// Name of the value.
-        name: String,
         #[command(flatten)]
         value: ValueArgument,
         #[command(flatten)]
@@ -57,8 +36,6 @@ enum Verb {
     },
     /// Replace the value; exit code 3 if it does not exist.
     Update {
-        /// Name of the value.
-        name: String,
         #[command(flatten)]
         value: ValueArgument,
         #[command(flatten)]
@@ -67,16 +44,9 @@ enum Verb {
         condition: Condition,
     },
     /// Delete the value, if it exists.
-    Delete {
-        /// Name of the value.
-        name: String,
-        #[command(flatten)]
-        condition: Condition,
-    },
+    Delete(Condition),
     /// Print every change until Ctrl-C.
     Watch {
-        /// Name of the value.
-        name: String,
         #[command(flatten)]
         from: Since,
         #[command(flatten)]
@@ -84,77 +54,58 @@ enum Verb {
     },
 }
 
-impl Verb {
-    const fn name(&self) -> &String {
-        match self {
-            Self::Get { name, .. }
-            | Self::Set { name, .. }
-            | Self::Insert { name, .. }
-            | Self::Update { name, .. }
-            | Self::Delete { name, .. }
-            | Self::Watch { name, .. } => name,
-        }
-    }
-}
+impl Verbs for Verb {
+    const NOUN: &str = "value";
 
-impl Arguments {
-    pub(crate) async fn run(self) -> Result<Exit, Failure> {
-        let Self { target, access, printing, verb } = self;
-        let run = async |group| {
-            let value = access.value(&group, verb.name().clone());
-            let ttls = Ttls::new(&group, PrimitiveKind::Value, verb.name(), printing);
-            run(value, ttls, verb, printing).await
-        };
-        target.with_group(&access.owner, None, run).await?;
+    async fn run(self, call: Call<'_>) -> Result<Exit, Failure> {
+        let Call { name, printing, .. } = call;
+        let handle = call.value();
+        let mut printer = printing.printer();
+        match self {
+            Self::Get(show) => {
+                let found = handle.get().await?;
+                let found =
+                    found.ok_or_else(|| Failure::not_found(format!("value {name:?} does not exist")))?;
+                Ttls::of(call).print(show, "", &found).await?;
+            }
+            Self::Set { value, ttl } => {
+                let mut set = handle.set(value.read()?);
+                if let Some(ttl) = ttl.ttl {
+                    set = set.ttl(ttl);
+                }
+                printer.result(&Done::new(&set.await?), "")?;
+            }
+            Self::Insert { value, ttl } => {
+                let mut insert = handle.insert(value.read()?);
+                if let Some(ttl) = ttl.ttl {
+                    insert = insert.ttl(ttl);
+                }
+                printer.result(&Done::created(insert.await?), "")?;
+            }
+            Self::Update { value, ttl, condition } => {
+                let mut update = handle.update(value.read()?);
+                if let Some(ttl) = ttl.ttl {
+                    update = update.ttl(ttl);
+                }
+                if let Some(version) = condition.if_version {
+                    update = update.if_version(version);
+                }
+                printer.result(&Done::new(&update.await?), "")?;
+            }
+            Self::Delete(condition) => {
+                let mut delete = handle.delete();
+                if let Some(version) = condition.if_version {
+                    delete = delete.if_version(version);
+                }
+                printer.result(&Gone::new(delete.await?.as_ref()), "")?;
+            }
+            Self::Watch { from, encoding } => {
+                let report = |change| report(change, encoding);
+                from.watch(handle.events(), printing, report).await?;
+            }
+        }
         Ok(Exit::SUCCESS)
     }
-}
-
-async fn run(handle: Value, ttls: Ttls, verb: Verb, printing: Printing) -> Result<(), Failure> {
-    let mut printer = printing.printer();
-    let done = match verb {
-        Verb::Get { name, show } => {
-            let found = handle.get().await?;
-            let found = found.ok_or_else(|| Failure::not_found(format!("value {name:?} does not exist")))?;
-            return ttls.print(show, "", &found).await;
-        }
-        Verb::Set { value, ttl, .. } => {
-            let mut set = handle.set(value.read()?);
-            if let Some(ttl) = ttl.ttl {
-                set = set.ttl(ttl);
-            }
-            Done::new(&set.await?)
-        }
-        Verb::Insert { value, ttl, .. } => {
-            let mut insert = handle.insert(value.read()?);
-            if let Some(ttl) = ttl.ttl {
-                insert = insert.ttl(ttl);
-            }
-            Done::created(insert.await?)
-        }
-        Verb::Update { value, ttl, condition, .. } => {
-            let mut update = handle.update(value.read()?);
-            if let Some(ttl) = ttl.ttl {
-                update = update.ttl(ttl);
-            }
-            if let Some(version) = condition.if_version {
-                update = update.if_version(version);
-            }
-            Done::new(&update.await?)
-        }
-        Verb::Delete { condition, .. } => {
-            let mut delete = handle.delete();
-            if let Some(version) = condition.if_version {
-                delete = delete.if_version(version);
-            }
-            return printer.result(&Gone::new(delete.await?.as_ref()), "");
-        }
-        Verb::Watch { from, encoding, .. } => {
-            let report = |change| report(change, encoding);
-            return watching::changes(from.apply(handle.events()), printing, report).await;
-        }
-    };
-    printer.result(&done, "")
 }
 
 #[derive(Serialize)]

@@ -7,7 +7,7 @@ use crate::exit::Failure;
 use crate::output::Printing;
 
 /// The condition of all writes.
-#[derive(Clone, Copy, clap::Args)]
+#[derive(Clone, Copy, Default, clap::Args)]
 #[group(skip)]
 pub(super) struct Expected {
     /// Write only if the command `version` would print this number; otherwise exit with code 4.
@@ -28,6 +28,13 @@ impl Expected {
     pub(super) fn apply<H>(self, handle: H, if_version: fn(H, Version) -> H) -> H {
         self.if_version.map(Version).into_iter().fold(handle, if_version)
     }
+}
+
+/// Print the version for --if-version: 0 if there is no data.
+#[derive(clap::Args)]
+pub(super) struct Arguments {
+    /// Name of the primitive.
+    name: String,
 }
 
 #[derive(Serialize)]

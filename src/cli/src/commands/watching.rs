@@ -18,15 +18,6 @@ pub(crate) struct Since {
     from: Option<Cursor>,
 }
 
-impl Since {
-    pub(crate) fn apply<C>(self, events: Events<C>) -> Events<C> {
-        match self.from {
-            Some(cursor) => events.after(cursor),
-            None => events,
-        }
-    }
-}
-
 /// A change as a line of text and as a record.
 pub(crate) struct Report<R> {
     pub(crate) text: String,
@@ -68,35 +59,38 @@ struct Stage {
     partition: u32,
 }
 
-/// Prints each change, until Ctrl-C or SIGTERM.
-pub(crate) async fn changes<C: Send + 'static, R: Serialize>(
-    events: Events<C>,
-    printing: Printing,
-    report: impl Fn(C) -> Report<R>,
-) -> Result<(), Failure> {
-    let mut stop = Stop::new()?;
-    let mut events = events.await?;
-    let mut printer = printing.printer();
-    while let Some(event) = stop.or_next(&mut events).await? {
-        match event {
-            Ok(event) => {
-                let cursor = events.cursor().to_string();
-                let Report { text, record } = Positioned::new(event, Some(cursor), &report);
-                printer.event(&record, &text)?;
+impl Since {
+    /// Prints each change, until Ctrl-C or SIGTERM.
+    pub(crate) async fn watch<C: Send + 'static, R: Serialize>(
+        self,
+        events: Events<C>,
+        printing: Printing,
+        report: impl Fn(C) -> Report<R>,
+    ) -> Result<(), Failure> {
+        let mut stop = Stop::new()?;
+        let mut events = self.from.into_iter().fold(events, Events::after).await?;
+        let mut printer = printing.printer();
+        while let Some(event) = stop.or_next(&mut events).await? {
+            match event {
+                Ok(event) => {
+                    let cursor = events.cursor().to_string();
+                    let Report { text, record } = Positioned::new(event, Some(cursor), &report);
+                    printer.event(&record, &text)?;
+                }
+                // The stream continues after the gap.
+                Err(error) if error.code() == ErrorCode::Compacted => {
+                    let message = error.message().to_owned();
+                    let text = format!("gap: missed changes: {message}");
+                    printer.event(&Gap { event: "gap", message }, &text)?;
+                }
+                Err(error) => return Err(error.into()),
             }
-            // The stream continues after the gap.
-            Err(error) if error.code() == ErrorCode::Compacted => {
-                let message = error.message().to_owned();
-                let text = format!("gap: missed changes: {message}");
-                printer.event(&Gap { event: "gap", message }, &text)?;
-            }
-            Err(error) => return Err(error.into()),
         }
+        if printing.is_text() {
+            progress::notice(&format!("resume with --from {}", events.cursor()));
+        }
+        Ok(())
     }
-    if printing.is_text() {
-        progress::notice(&format!("resume with --from {}", events.cursor()));
-    }
-    Ok(())
 }
 
 /// Prints the current state and then each change, until Ctrl-C or SIGTERM.

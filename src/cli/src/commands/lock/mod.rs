@@ -11,32 +11,16 @@ use serde::Serialize;
 use synod_client::lock::{
     Acquire, AcquireAll, Details, Guard, HolderDetails, Mode as LockMode, Status as LockStatus, WaiterDetails,
 };
-use synod_client::{ErrorCode, Fence, Group, Lock};
+use synod_client::{ErrorCode, Fence};
 
 use super::command_runner::{Ended, Held, Program, Signals};
-use super::watching::{self, Since};
+use super::verbs::{Call, Verbs};
+use super::watching::Since;
 use crate::exit::{Exit, Failure};
 use crate::input;
 use crate::output::{self, Encoding, Printing, Row};
 use crate::progress;
-use crate::target::{Access, Target, process_name};
-
-/// Hold, inspect and release read-write locks.
-///
-/// Locks are granted in the order of the requests. Each grant has a fencing token, a number greater than all earlier
-/// ones. Pass it to the protected resource, and let the resource reject tokens smaller than the largest that it has
-/// seen. This protects the resource even from a paused client that has lost the lock.
-#[derive(clap::Args)]
-pub(crate) struct Arguments {
-    #[command(flatten)]
-    target: Target,
-    #[command(flatten)]
-    access: Access,
-    #[command(flatten)]
-    printing: Printing,
-    #[command(subcommand)]
-    verb: Verb,
-}
+use crate::target::process_name;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -45,8 +29,13 @@ Examples:
   synod lock run deploy --no-wait --conflict-exit-code 75 -- echo deploying
   synod lock run rome --and oslo -- sh -c 'echo moving with fencing tokens $SYNOD_FENCES'";
 
+/// Hold, inspect and release read-write locks.
+///
+/// Locks are granted in the order of the requests. Each grant has a fencing token, a number greater than all earlier
+/// ones. Pass it to the protected resource, and let the resource reject tokens smaller than the largest that it has
+/// seen. This protects the resource even from a paused client that has lost the lock.
 #[derive(clap::Subcommand)]
-enum Verb {
+pub(super) enum Verb {
     /// Run a command while holding a lock.
     ///
     /// The command gets the fencing token in SYNOD_FENCE and the name of the lock in SYNOD_LOCK. Signals are forwarded
@@ -56,8 +45,6 @@ enum Verb {
     /// If the lock is lost, the command receives SIGTERM, and SIGKILL after the grace period. The exit code is then 8.
     #[command(after_long_help = EXAMPLES)]
     Run {
-        /// Name of the lock.
-        name: String,
         /// Another lock to hold at the same time. Can be repeated, up to 64 locks in total.
         ///
         /// The command runs only with all locks, and is stopped if one is lost. The order of the names cannot cause a
@@ -70,14 +57,9 @@ enum Verb {
         program: Program,
     },
     /// Print the holders of a lock and the waiting requests.
-    Status {
-        /// Name of the lock.
-        name: String,
-    },
+    Status,
     /// Print whether a fencing token is current: true, or false with exit code 4.
     Check {
-        /// Name of the lock.
-        name: String,
         /// Fencing token.
         fence: u64,
     },
@@ -85,24 +67,17 @@ enum Verb {
     ///
     /// Other clients can acquire the lock after the lock delay of its holder.
     Release {
-        /// Name of the lock.
-        name: String,
         /// Fencing token.
         fence: u64,
     },
     /// Print every event of a lock until Ctrl-C.
-    Watch {
-        /// Name of the lock.
-        name: String,
-        #[command(flatten)]
-        from: Since,
-    },
+    Watch(Since),
 }
 
 /// The options for acquiring a lock.
 #[derive(Clone, Debug, clap::Args)]
 #[group(skip)]
-struct AcquireOptions {
+pub(super) struct AcquireOptions {
     /// Maximum time to wait for the lock [default: no limit].
     #[arg(long, value_name = "DURATION", value_parser = input::duration)]
     wait: Option<Duration>,
@@ -167,25 +142,6 @@ impl AcquireOptions {
     }
 }
 
-impl Verb {
-    const fn name(&self) -> &String {
-        match self {
-            Self::Run { name, .. }
-            | Self::Status { name }
-            | Self::Check { name, .. }
-            | Self::Release { name, .. }
-            | Self::Watch { name, .. } => name,
-        }
-    }
-
-    fn session_timeout(&self) -> Option<Duration> {
-        match self {
-            Self::Run { program, .. } => Some(program.session_timeout),
-            _ => None,
-        }
-    }
-}
-
 #[derive(Serialize)]
 struct Current {
     current: bool,
@@ -197,59 +153,51 @@ pub(super) fn print_current(current: bool, printing: Printing) -> Result<Exit, F
     Ok(if current { Exit::SUCCESS } else { Exit::CONDITION })
 }
 
-impl Arguments {
-    pub(crate) async fn run(self) -> Result<Exit, Failure> {
-        let Self { target, access, printing, verb } = self;
-        let session_timeout = verb.session_timeout();
-        let run = async |group: Group| match verb {
-            Verb::Run { name, and, options, program } if !and.is_empty() => {
-                if access.existing || access.if_fence.is_some() {
+impl Verbs for Verb {
+    const NOUN: &str = "lock";
+
+    fn session_timeout(&self) -> Option<Duration> {
+        match self {
+            Self::Run { program, .. } => Some(program.session_timeout),
+            _ => None,
+        }
+    }
+
+    async fn run(self, call: Call<'_>) -> Result<Exit, Failure> {
+        let Call { name, printing, .. } = call;
+        let lock = call.lock();
+        let mut printer = printing.printer();
+        match self {
+            Self::Run { and, options, program } if !and.is_empty() => {
+                if call.access.existing || call.access.if_fence.is_some() {
                     return Err(Failure::usage("--and cannot be used with --existing or --if-fence"));
                 }
-                let acquire = options.apply_to_all(group.lock_all(std::iter::once(&name).chain(&and)));
-                all::run(
-                    acquire,
-                    &name,
-                    &and,
-                    Exit(options.conflict_exit_code),
-                    program.with_lease(options.lease),
-                )
-                .await
+                let names = std::iter::once(name).chain(and.iter().map(String::as_str));
+                let acquire = options.apply_to_all(call.group.lock_all(names));
+                let conflict = Exit(options.conflict_exit_code);
+                return all::run(acquire, name, &and, conflict, program.with_lease(options.lease)).await;
             }
-            verb => {
-                let lock = access.lock(&group, verb.name().clone());
-                run(lock, verb, printing).await
+            Self::Run { options, program, .. } => {
+                let acquisition = Acquisition {
+                    noun: "lock",
+                    name,
+                    variable: "SYNOD_LOCK",
+                    acquire: options.apply(lock.acquire()).into_future(),
+                    status: &|| lock.status().boxed(),
+                    conflict_exit_code: options.conflict_exit_code,
+                };
+                return acquisition.run(program.with_lease(options.lease)).await;
             }
-        };
-        target.with_group(&access.owner, session_timeout, run).await
+            Self::Status => {
+                let record = Status::from(lock.details().await?);
+                printer.table(&record, &record.rows())?;
+            }
+            Self::Check { fence } => return print_current(lock.is_current(Fence(fence)).await?, printing),
+            Self::Release { fence } => lock.force_release(Fence(fence)).await?,
+            Self::Watch(from) => from.watch(lock.events(), printing, events::report).await?,
+        }
+        Ok(Exit::SUCCESS)
     }
-}
-
-async fn run(lock: Lock, verb: Verb, printing: Printing) -> Result<Exit, Failure> {
-    let mut printer = printing.printer();
-    match verb {
-        Verb::Run { name, options, program, .. } => {
-            let acquisition = Acquisition {
-                noun: "lock",
-                name: &name,
-                variable: "SYNOD_LOCK",
-                acquire: options.apply(lock.acquire()).into_future(),
-                status: &|| lock.status().boxed(),
-                conflict_exit_code: options.conflict_exit_code,
-            };
-            return acquisition.run(program.with_lease(options.lease)).await;
-        }
-        Verb::Status { .. } => {
-            let record = Status::from(lock.details().await?);
-            printer.table(&record, &record.rows())?;
-        }
-        Verb::Check { fence, .. } => return print_current(lock.is_current(Fence(fence)).await?, printing),
-        Verb::Release { fence, .. } => lock.force_release(Fence(fence)).await?,
-        Verb::Watch { from, .. } => {
-            watching::changes(from.apply(lock.events()), printing, events::report).await?;
-        }
-    }
-    Ok(Exit::SUCCESS)
 }
 
 /// What `run` acquires before it starts the program: a lock, or permits of a semaphore.

@@ -27,9 +27,7 @@ Examples:
 
 #[derive(clap::Args)]
 #[command(after_help = SYNTAX)]
-pub(super) struct Arguments {
-    /// Name of the map.
-    pub(super) name: String,
+pub(in crate::commands) struct Arguments {
     /// The operations with their arguments.
     #[arg(required = true, allow_negative_numbers = true)]
     operations: Vec<String>,

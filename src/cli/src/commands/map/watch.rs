@@ -11,9 +11,7 @@ use crate::output::{self, Encoding, Printing, quoted};
 /// Print every change until Ctrl-C.
 #[derive(clap::Args)]
 #[group(skip)]
-pub(super) struct Arguments {
-    /// Name of the map.
-    name: String,
+pub(in crate::commands) struct Arguments {
     /// Print only changes of this key.
     #[arg(long, value_name = "KEY", conflicts_with = "prefix")]
     key: Option<String>,
@@ -40,25 +38,21 @@ struct Record {
 }
 
 impl Arguments {
-    pub(super) const fn name(&self) -> &String {
-        &self.name
-    }
-
     pub(super) async fn run(self, map: &Map, printing: Printing) -> Result<(), Failure> {
-        let Self { key, prefix, initial, from, encoding, .. } = self;
+        let Self { key, prefix, initial, from, encoding } = self;
         if initial {
             let watched = map.watch_prefix(prefix.as_deref().unwrap_or_default());
             let present = |entry| present(entry, encoding);
             return watching::state(watched, printing, present, |change| report(change, encoding)).await;
         }
-        let mut events = from.apply(map.events());
+        let mut events = map.events();
         if let Some(key) = key {
             events = events.key(key);
         }
         if let Some(prefix) = prefix {
             events = events.prefix(prefix);
         }
-        watching::changes(events, printing, |change| report(change, encoding)).await
+        from.watch(events, printing, |change| report(change, encoding)).await
     }
 }
 

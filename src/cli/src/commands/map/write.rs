@@ -9,7 +9,7 @@ use crate::input::{TimeToLive, ValueArgument};
 use crate::output::Printing;
 
 #[derive(clap::Subcommand)]
-pub(super) enum Verb {
+pub(in crate::commands) enum Verb {
     /// Create or replace an entry.
     Put {
         #[command(flatten)]
@@ -51,15 +51,6 @@ pub(super) enum Verb {
 }
 
 impl Verb {
-    pub(super) const fn name(&self) -> &String {
-        match self {
-            Self::Put { entry, .. }
-            | Self::Insert { entry, .. }
-            | Self::Update { entry, .. }
-            | Self::Remove { entry, .. } => &entry.name,
-        }
-    }
-
     pub(super) async fn run(self, map: Map, printing: Printing) -> Result<(), Failure> {
         let mut printer = printing.printer();
         let result = match self {

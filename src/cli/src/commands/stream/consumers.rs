@@ -22,7 +22,7 @@ use crate::output::{Printing, Row};
 const COUNTED_AT_ONCE: usize = 8;
 
 #[derive(clap::Subcommand)]
-pub(super) enum Verb {
+pub(in crate::commands) enum Verb {
     /// Create a consumer, a named position in the stream, or replace its options.
     ///
     /// Its filters and its start cannot change.
@@ -33,15 +33,9 @@ pub(super) enum Verb {
         options: Configure<ConsumerSettings>,
     },
     /// List consumers. The backlog is the number of messages that a consumer has not delivered yet.
-    Consumers {
-        /// Name of the stream.
-        name: String,
-    },
+    Consumers,
     /// Delete a consumer.
-    DeleteConsumer {
-        #[command(flatten)]
-        of: Names,
-    },
+    DeleteConsumer(Names),
     /// Print the next messages of a consumer; exit code 3 if there is none.
     ///
     /// A message is acknowledged after it was printed. If that fails, it is delivered again.
@@ -94,9 +88,7 @@ pub(super) enum Verb {
 /// The arguments that select a consumer.
 #[derive(clap::Args)]
 #[group(skip)]
-pub(super) struct Names {
-    /// Name of the stream.
-    name: String,
+pub(in crate::commands) struct Names {
     /// Name of the consumer.
     consumer: String,
 }
@@ -171,18 +163,6 @@ impl Row for Failed {
 }
 
 impl Verb {
-    pub(super) const fn name(&self) -> &String {
-        match self {
-            Self::Consumers { name } => name,
-            Self::CreateConsumer { of, .. }
-            | Self::DeleteConsumer { of }
-            | Self::Fetch { of, .. }
-            | Self::Run { of, .. }
-            | Self::Failed { of, .. }
-            | Self::Redrive { of, .. } => &of.name,
-        }
-    }
-
     pub(super) async fn run(self, stream: Stream, printing: Printing) -> Result<(), Failure> {
         match self {
             Self::CreateConsumer { of, options } => {
@@ -191,14 +171,14 @@ impl Verb {
                 stream.consumer(of.consumer).options(new.clone()).await?;
                 before.map_or(Ok(()), |before| options.report(&before, &flags_of(&new), printing))
             }
-            Self::Consumers { .. } => {
+            Self::Consumers => {
                 let rows = stream
                     .consumers()
                     .map_ok(|info| Listed::new(&stream, info))
                     .try_buffered(COUNTED_AT_ONCE);
                 records::list(printing, rows.boxed_local(), |row| row).await
             }
-            Self::DeleteConsumer { of } => {
+            Self::DeleteConsumer(of) => {
                 of.consumer(&stream).delete().await?.then_some(()).ok_or_else(|| of.missing())
             }
             Self::Fetch { of, max, wait, no_ack, show } => {

@@ -15,9 +15,7 @@ use crate::stop::Stop;
 /// No stored message is skipped or repeated, also when a node fails. This needs no consumer, and changes nothing.
 #[derive(clap::Args)]
 #[group(skip)]
-pub(super) struct Arguments {
-    /// Name of the stream.
-    pub(super) name: String,
+pub(in crate::commands) struct Arguments {
     #[command(flatten)]
     selection: Selection,
     /// Start with this sequence number [default: with the next message that is published].

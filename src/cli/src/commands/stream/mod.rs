@@ -15,33 +15,19 @@ use super::bulk::{Collection, Export, Import};
 use super::configure::Configure;
 use super::records::{self, Cleared};
 use super::show::Show;
-use super::watching::{self, Report, Since};
+use super::verbs::{Call, Verbs};
+use super::watching::{Report, Since};
 use crate::exit::{Exit, Failure};
 use crate::input::ValueArgument;
-use crate::output::{Encoding, Printing, RecordValue, Row};
-use crate::target::{Access, Target};
+use crate::output::{Encoding, RecordValue, Row};
 
 /// Publish messages to streams, read them, and manage consumers.
 ///
 /// A message has a subject such as orders.eu.17. In filters, * matches one part, and > at the end matches one or more.
-#[derive(clap::Args)]
-pub(crate) struct Arguments {
-    #[command(flatten)]
-    target: Target,
-    #[command(flatten)]
-    access: Access,
-    #[command(flatten)]
-    printing: Printing,
-    #[command(subcommand)]
-    verb: Verb,
-}
-
 #[derive(clap::Subcommand)]
-enum Verb {
+pub(super) enum Verb {
     /// Add a message at the end and print its sequence number.
     Publish {
-        /// Name of the stream.
-        name: String,
         /// The subject.
         subject: String,
         #[command(flatten)]
@@ -55,8 +41,6 @@ enum Verb {
     },
     /// Print a message; exit code 3 if it does not exist.
     Get {
-        /// Name of the stream.
-        name: String,
         /// Sequence number of the message.
         #[arg(required_unless_present = "last")]
         sequence: Option<u64>,
@@ -68,15 +52,11 @@ enum Verb {
     },
     /// Remove a message; exit code 3 if it does not exist.
     Remove {
-        /// Name of the stream.
-        name: String,
         /// Sequence number of the message.
         sequence: u64,
     },
     /// List messages.
     List {
-        /// Name of the stream.
-        name: String,
         #[command(flatten)]
         selection: Selection,
         /// Start with this sequence number.
@@ -87,21 +67,11 @@ enum Verb {
         limit: Option<usize>,
     },
     /// Print the size of the stream.
-    Status {
-        /// Name of the stream.
-        name: String,
-    },
+    Status,
     /// Create a stream with options, or replace them.
-    Configure {
-        /// Name of the stream.
-        name: String,
-        #[command(flatten)]
-        options: Configure<StreamOptions>,
-    },
+    Configure(Configure<StreamOptions>),
     /// Remove messages, and print their number.
     Purge {
-        /// Name of the stream.
-        name: String,
         /// Only messages whose subject matches [default: all].
         #[arg(long)]
         filter: Option<String>,
@@ -122,40 +92,16 @@ enum Verb {
     #[command(flatten)]
     Receipt(receipts::Verb),
     /// Print every change until Ctrl-C.
-    Watch {
-        /// Name of the stream.
-        name: String,
-        #[command(flatten)]
-        from: Since,
-    },
+    Watch(Since),
 }
 
 /// The option `--filter`.
 #[derive(clap::Args)]
 #[group(skip)]
-struct Selection {
+pub(super) struct Selection {
     /// Only messages whose subject matches [default: all].
     #[arg(long, default_value = "", hide_default_value = true)]
     filter: String,
-}
-
-impl Verb {
-    const fn name(&self) -> &String {
-        match self {
-            Self::Publish { name, .. }
-            | Self::Get { name, .. }
-            | Self::Remove { name, .. }
-            | Self::List { name, .. }
-            | Self::Status { name }
-            | Self::Configure { name, .. }
-            | Self::Purge { name, .. }
-            | Self::Watch { name, .. } => name,
-            Self::Import(Import { name, .. }) | Self::Export(Export { name, .. }) => name,
-            Self::Follow(follow) => &follow.name,
-            Self::Consumer(verb) => verb.name(),
-            Self::Receipt(verb) => &verb.fetched().name,
-        }
-    }
 }
 
 /// A message, for output.
@@ -227,74 +173,60 @@ struct Published {
     duplicate: bool,
 }
 
-impl Arguments {
-    pub(crate) async fn run(self) -> Result<Exit, Failure> {
-        let Self { target, access, printing, verb } = self;
-        let run = async |group| {
-            let stream = access.stream(&group, verb.name().clone());
-            run(stream, verb, printing).await
-        };
-        target.with_group(&access.owner, None, run).await
-    }
-}
+impl Verbs for Verb {
+    const NOUN: &str = "stream";
 
-async fn run(stream: Stream, verb: Verb, printing: Printing) -> Result<Exit, Failure> {
-    let mut printer = printing.printer();
-    match verb {
-        Verb::Publish { subject, value, message_id, if_last, .. } => {
-            let mut publish = stream.publish(subject, value.read()?);
-            if let Some(id) = message_id {
-                publish = publish.message_id(id);
+    async fn run(self, call: Call<'_>) -> Result<Exit, Failure> {
+        let (stream, printing) = (call.stream(), call.printing);
+        let mut printer = printing.printer();
+        match self {
+            Self::Publish { subject, value, message_id, if_last } => {
+                let mut publish = stream.publish(subject, value.read()?);
+                if let Some(id) = message_id {
+                    publish = publish.message_id(id);
+                }
+                if let Some(sequence) = if_last {
+                    publish = publish.if_last(sequence);
+                }
+                let published = publish.await?;
+                let (sequence, duplicate) = (published.sequence, published.is_duplicate);
+                printer.result(&Published { sequence, duplicate }, &sequence.to_string())?;
             }
-            if let Some(sequence) = if_last {
-                publish = publish.if_last(sequence);
+            Self::Get { sequence, last, show } => {
+                let message = get(&stream, sequence.unwrap_or(0), last).await?;
+                show.print_record(printing, &message.payload, &Message::new(&message, show.encoding))?;
             }
-            let published = publish.await?;
-            let (sequence, duplicate) = (published.sequence, published.is_duplicate);
-            printer.result(&Published { sequence, duplicate }, &sequence.to_string())?;
-        }
-        Verb::Get { sequence, last, show, .. } => {
-            let message = get(&stream, sequence.unwrap_or(0), last).await?;
-            show.print_record(printing, &message.payload, &Message::new(&message, show.encoding))?;
-        }
-        Verb::Remove { sequence, .. } => {
-            if !stream.remove(sequence).await? {
-                return Err(missing(&stream, &format!("message {sequence}")));
+            Self::Remove { sequence } => {
+                if !stream.remove(sequence).await? {
+                    return Err(missing(&stream, &format!("message {sequence}")));
+                }
             }
+            Self::List { selection, from, limit } => {
+                let messages = stream.messages_of(selection.filter, from);
+                records::list(printing, records::limited(messages, limit), Message::from).await?;
+            }
+            Self::Status => {
+                let Info { messages, bytes, first_sequence, last_sequence, subjects, consumers, .. } =
+                    stream.info().await?;
+                let status = Status { messages, bytes, first_sequence, last_sequence, subjects, consumers };
+                printer.table(&status, std::slice::from_ref(&status))?;
+            }
+            Self::Configure(options) => {
+                options.apply(call, |options| stream.configure(options.into())).await?;
+            }
+            Self::Purge { filter, before, keep } => {
+                let removed = purge(stream.purge().keep(keep), filter, before).await?;
+                printer.result(&Cleared { removed }, &removed.to_string())?;
+            }
+            Self::Import(import) => import.run(Collection::Stream(stream), printing).await?,
+            Self::Export(export) => export.run(Collection::Stream(stream)).await?,
+            Self::Follow(follow) => follow.run(&stream, printing).await?,
+            Self::Consumer(verb) => verb.run(stream, printing).await?,
+            Self::Receipt(verb) => verb.run(&stream, printing).await?,
+            Self::Watch(from) => from.watch(stream.events(), printing, report).await?,
         }
-        Verb::List { selection, from, limit, .. } => {
-            let messages = stream.messages_of(selection.filter, from);
-            records::list(printing, records::limited(messages, limit), Message::from).await?;
-        }
-        Verb::Status { .. } => {
-            let Info { messages, bytes, first_sequence, last_sequence, subjects, consumers, .. } =
-                stream.info().await?;
-            let status = Status { messages, bytes, first_sequence, last_sequence, subjects, consumers };
-            printer.table(&status, std::slice::from_ref(&status))?;
-        }
-        Verb::Configure { options, .. } => {
-            options
-                .apply(
-                    async || stream.stored_options().await,
-                    async |options| stream.configure(options.into()).await,
-                    printing,
-                )
-                .await?;
-        }
-        Verb::Purge { filter, before, keep, .. } => {
-            let removed = purge(stream.purge().keep(keep), filter, before).await?;
-            printer.result(&Cleared { removed }, &removed.to_string())?;
-        }
-        Verb::Import(import) => import.run(Collection::Stream(stream), printing).await?,
-        Verb::Export(export) => export.run(Collection::Stream(stream)).await?,
-        Verb::Follow(follow) => follow.run(&stream, printing).await?,
-        Verb::Consumer(verb) => verb.run(stream, printing).await?,
-        Verb::Receipt(verb) => verb.run(&stream, printing).await?,
-        Verb::Watch { from, .. } => {
-            watching::changes(from.apply(stream.events()), printing, report).await?;
-        }
+        Ok(Exit::SUCCESS)
     }
-    Ok(Exit::SUCCESS)
 }
 
 async fn get(stream: &Stream, sequence: u64, last: Option<String>) -> Result<StreamMessage, Failure> {

@@ -10,7 +10,7 @@ use crate::{input, output};
 /// The options of a stream.
 #[derive(clap::Args)]
 #[group(skip)]
-pub(super) struct StreamOptions {
+pub(in crate::commands) struct StreamOptions {
     /// Accept only messages that match this filter; can be repeated [default: all].
     #[arg(long, value_name = "FILTER")]
     subject: Vec<String>,
@@ -74,7 +74,7 @@ impl From<StreamOptions> for Options {
 /// The options of a consumer.
 #[derive(clap::Args)]
 #[group(skip)]
-pub(super) struct ConsumerSettings {
+pub(in crate::commands) struct ConsumerSettings {
     /// Only messages whose subject matches; can be repeated [default: all].
     #[arg(long)]
     filter: Vec<String>,

@@ -15,12 +15,9 @@ use crate::input;
 use crate::output::Printing;
 
 #[derive(clap::Subcommand)]
-pub(super) enum Verb {
+pub(in crate::commands) enum Verb {
     /// Acknowledge a fetched message; exit code 4 if the receipt is no longer valid.
-    Ack {
-        #[command(flatten)]
-        fetched: Fetched,
-    },
+    Ack(Fetched),
     /// Let a fetched message be delivered again; exit code 4 if the receipt is no longer valid.
     Nack {
         #[command(flatten)]
@@ -32,25 +29,17 @@ pub(super) enum Verb {
     /// Restart the acknowledgment wait of a message in progress, and print its new receipt.
     ///
     /// The new receipt replaces the old one. Exit code 4 if the receipt is no longer valid.
-    Extend {
-        #[command(flatten)]
-        fetched: Fetched,
-    },
+    Extend(Fetched),
     /// Report a fetched message as failed; exit code 4 if the receipt is no longer valid.
     ///
     /// The consumer does not deliver the message again.
-    Terminate {
-        #[command(flatten)]
-        fetched: Fetched,
-    },
+    Terminate(Fetched),
 }
 
 /// The arguments that identify a delivery.
 #[derive(clap::Args)]
 #[group(skip)]
-pub(super) struct Fetched {
-    /// Name of the stream.
-    pub(super) name: String,
+pub(in crate::commands) struct Fetched {
     /// Name of the consumer.
     consumer: String,
     /// Receipt that `fetch --no-ack` or `extend` has printed.
@@ -74,23 +63,23 @@ struct Extended<'a> {
 }
 
 impl Verb {
-    pub(super) const fn fetched(&self) -> &Fetched {
+    const fn fetched(&self) -> &Fetched {
         match self {
-            Self::Ack { fetched }
+            Self::Ack(fetched)
             | Self::Nack { fetched, .. }
-            | Self::Extend { fetched }
-            | Self::Terminate { fetched } => fetched,
+            | Self::Extend(fetched)
+            | Self::Terminate(fetched) => fetched,
         }
     }
 
     pub(super) async fn run(self, stream: &Stream, printing: Printing) -> Result<(), Failure> {
-        let Fetched { consumer, receipt, .. } = self.fetched();
+        let Fetched { consumer, receipt } = self.fetched();
         let mut delivery = stream.existing_consumer(consumer.as_str()).delivery(receipt.clone());
         match self {
-            Self::Ack { .. } => receipts::check(delivery.acknowledge().await?),
+            Self::Ack(_) => receipts::check(delivery.acknowledge().await?),
             Self::Nack { delay, .. } => receipts::check(delivery.reject(delay).await?),
-            Self::Terminate { .. } => receipts::check(delivery.terminate().await?),
-            Self::Extend { .. } => {
+            Self::Terminate(_) => receipts::check(delivery.terminate().await?),
+            Self::Extend(_) => {
                 delivery.extend().await?;
                 let receipt = receipt_of(&delivery);
                 printing.printer().result(&Extended { receipt: &receipt }, &receipt)
