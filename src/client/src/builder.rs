@@ -3,12 +3,11 @@
 use std::collections::HashMap;
 use std::env;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use jiff::SpanRelativeTo;
 use jiff::fmt::friendly::SpanParser;
-use parking_lot::Mutex;
 use synod_types::{Application, DEFAULT_NAMESPACE, ErrorCode, check_label};
 
 use crate::client::{Client, Shared};

@@ -1,9 +1,8 @@
 //! The client: finds groups and shares their connections.
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
-use parking_lot::Mutex;
 use synod_types::Application;
 
 use crate::builder::ClientBuilder;
@@ -74,7 +73,7 @@ impl Client {
     /// [`ErrorCode::NotFound`](synod_types::ErrorCode::NotFound) if the group does not exist. A retryable error if the
     /// controller cannot be reached within the request timeout.
     pub async fn group(&self, name: &str) -> Result<Group> {
-        let known = self.shared.groups.lock().get(name).cloned();
+        let known = self.groups().get(name).cloned();
         let shared = match known {
             Some(shared) => shared,
             None => self.resolve(Some(name)).await?,
@@ -90,7 +89,7 @@ impl Client {
         match &self.shared.group {
             Some(name) => self.group(name).await,
             None => {
-                let known = self.shared.groups.lock().get(DEFAULT_GROUP).cloned();
+                let known = self.groups().get(DEFAULT_GROUP).cloned();
                 let shared = match known {
                     Some(shared) => shared,
                     None => self.resolve(None).await?,
@@ -149,7 +148,7 @@ impl Client {
     /// Tasks that still wait for a lock, for leadership or for events get an error. Later operations fail with
     /// [`ErrorCode::Cancelled`](synod_types::ErrorCode::Cancelled).
     pub async fn close(&self) {
-        let groups: Vec<_> = self.shared.groups.lock().values().cloned().collect();
+        let groups: Vec<_> = self.groups().values().cloned().collect();
         // Locks protect writes, possibly in other groups.
         for lane in [Lane::Data, Lane::Ownership] {
             futures::future::join_all(groups.iter().map(|group| group.close(lane))).await;
@@ -170,12 +169,16 @@ impl Client {
     async fn resolve(&self, name: Option<&str>) -> Result<Arc<SharedGroup>> {
         let Shared { resolver, namespace, environment, .. } = &*self.shared;
         let found = SharedGroup::resolve(resolver.clone(), namespace, name, environment.clone()).await?;
-        let mut groups = self.shared.groups.lock();
+        let mut groups = self.groups();
         // If another task resolved the group first, use its result.
         let found = groups.entry(found.short_name()).or_insert(found).clone();
         if name.is_none() {
             groups.insert(DEFAULT_GROUP.to_owned(), found.clone());
         }
         Ok(found)
+    }
+
+    fn groups(&self) -> std::sync::MutexGuard<'_, HashMap<String, Arc<SharedGroup>>> {
+        self.shared.groups.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,13 +1,12 @@
 //! A single-node group inside the process of the caller, for tests.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, try_join_all};
-use parking_lot::Mutex;
 use synod_node::{Config, Node};
 use synod_types::{ErrorCode, FeatureLevel, PartitionId, slot_count};
 use tempfile::TempDir;
@@ -128,7 +127,7 @@ impl Embedded {
 
     /// Stops the node and removes its directory.
     pub(crate) fn stop(&self) {
-        let running = self.running.lock().take();
+        let running = self.running.lock().unwrap_or_else(PoisonError::into_inner).take();
         if let Some(Running { stop, thread, dir }) = running {
             drop(stop);
             // A panic of the thread is already logged.
@@ -141,7 +140,7 @@ impl Embedded {
     /// The data directory, while the node is running.
     #[cfg(test)]
     pub(crate) fn dir(&self) -> Option<std::path::PathBuf> {
-        let running = self.running.lock();
+        let running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
         running.as_ref().map(|running| running.dir.path().to_owned())
     }
 }

@@ -2,12 +2,11 @@
 
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
-use parking_lot::Mutex;
 use synod_types::{Application, ErrorCode, Monotonic, PartitionId, PrimitiveId};
 use tokio::sync::watch;
 
@@ -330,12 +329,12 @@ impl Group {
 
     /// Whether a primitive is known to exist on its name partition.
     pub(crate) fn is_known(&self, primitive: PrimitiveId) -> bool {
-        self.shared.known.lock().contains(&primitive)
+        self.shared.known.lock().unwrap_or_else(PoisonError::into_inner).contains(&primitive)
     }
 
     /// Records whether a primitive exists on its name partition.
     pub(crate) fn set_known(&self, primitive: PrimitiveId, exists: bool) {
-        let mut known = self.shared.known.lock();
+        let mut known = self.shared.known.lock().unwrap_or_else(PoisonError::into_inner);
         if exists {
             known.insert(primitive);
         } else {

@@ -1,11 +1,11 @@
 //! Connections to replicas and controllers, shared by all users of an address.
 
 use std::collections::HashMap;
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
-use parking_lot::Mutex;
 use synod_proto::internal::Corked;
 use synod_types::ErrorCode;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity, Uri};
@@ -142,7 +142,7 @@ impl Connections {
 
     /// The connection to an address. A change of `trust` creates a new connection.
     pub(crate) fn to(&self, address: &str, trust: &Trust) -> Result<Channel> {
-        let mut channels = self.channels.lock();
+        let mut channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((_, channel)) = channels.get(address).filter(|(known, _)| known == trust) {
             return Ok(channel.clone());
         }
@@ -157,7 +157,7 @@ impl Connections {
 
     /// Drops a failed connection, so that the next call creates a new one.
     pub(crate) fn forget(&self, address: &str) {
-        self.channels.lock().remove(address);
+        self.channels.lock().unwrap_or_else(PoisonError::into_inner).remove(address);
     }
 }
 

@@ -1,6 +1,7 @@
 //! The Tokio runtimes of a client.
 
-use parking_lot::Mutex;
+use std::sync::{Mutex, PoisonError};
+
 use synod_types::ErrorCode;
 use tokio::runtime::{Builder, EnterGuard, Handle};
 use tokio::sync::watch;
@@ -33,7 +34,7 @@ impl Runtime {
     /// [`ErrorCode::Unavailable`] if the runtime cannot be created.
     pub(crate) fn background() -> Result<Self> {
         static BACKGROUND: Mutex<Option<(Runtime, tokio::runtime::Runtime)>> = Mutex::new(None);
-        let mut background = BACKGROUND.lock();
+        let mut background = BACKGROUND.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((running, _)) = &*background {
             return Ok(running.clone());
         }

@@ -5,9 +5,8 @@
 //! before it sends the request. One request at a time does this: a second one waits for the result of the first.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 
-use parking_lot::Mutex;
 use synod_types::PrimitiveId;
 use tokio::sync::OwnedMutexGuard;
 
@@ -34,7 +33,7 @@ impl LatestOwners {
 
     /// Also forgets the slots that are no longer in use.
     fn slot(&self, primitive: PrimitiveId, name: &str) -> Slot {
-        let mut slots = self.0.lock();
+        let mut slots = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         slots.retain(|_, slot| {
             Arc::strong_count(slot) > 1 || slot.try_lock().is_ok_and(|latest| latest.strong_count() > 0)
         });

@@ -2,14 +2,13 @@
 //!
 //! It owns a [`Pipeline`] and performs its I/O. Callers only put commands into its queue.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use parking_lot::Mutex;
 use synod_proto::session::v1::{ClientFrame, ServerFrame};
 use synod_types::{ErrorCode, Monotonic};
 use tokio::sync::{mpsc, oneshot, watch};
@@ -69,11 +68,11 @@ pub(crate) struct LastLeader(Arc<Mutex<Option<String>>>);
 
 impl LastLeader {
     pub(crate) fn get(&self) -> Option<String> {
-        self.0.lock().clone()
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     fn set(&self, address: &str) {
-        let mut known = self.0.lock();
+        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if known.as_deref() != Some(address) {
             *known = Some(address.to_owned());
         }

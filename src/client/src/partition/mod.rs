@@ -16,12 +16,11 @@ pub(crate) use link::{LastLeader, LinkContext, WatchReceiver};
 pub(crate) use scan::Chunks;
 pub(crate) use stream::StreamIdentity;
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use parking_lot::Mutex;
 use synod_proto::session::v1 as wire;
 use synod_types::{Monotonic, PartitionId};
 
@@ -141,7 +140,7 @@ impl Partition {
     /// Completes pending requests, then closes the session.
     pub(crate) async fn close(&self) {
         self.leader.close().await;
-        let readers = std::mem::take(&mut *self.readers.lock());
+        let readers = std::mem::take(&mut *self.readers.lock().unwrap_or_else(PoisonError::into_inner));
         for reader in readers {
             reader.close().await;
         }
@@ -149,7 +148,7 @@ impl Partition {
 
     /// The next link for sequential reads, round robin.
     fn reader(&self) -> Arc<Link> {
-        let mut readers = self.readers.lock();
+        let mut readers = self.readers.lock().unwrap_or_else(PoisonError::into_inner);
         if readers.is_empty() {
             let topology = self.context.topology.borrow().partition(self.id);
             let followers = topology.endpoints.len().saturating_sub(1).max(1);

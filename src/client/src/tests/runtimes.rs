@@ -48,3 +48,13 @@ fn client_names_its_runtime_after_it_has_shut_down() {
         client.close().await;
     });
 }
+
+/// Released programs can use handles in `catch_unwind`. A mutex of `parking_lot` in a group would prevent that.
+#[tokio::test]
+async fn handles_are_unwind_safe() {
+    let client = crate::Client::embedded().partitions(1).await.unwrap();
+    let group = client.default_group().await.unwrap();
+    let guard = group.lock("deploy").acquire().await.unwrap();
+    let map = std::panic::catch_unwind(|| group.map("users").if_fence(&guard)).unwrap();
+    assert_eq!(map.name(), "users");
+}
