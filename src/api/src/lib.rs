@@ -17,13 +17,13 @@ mod crd;
 pub mod labels;
 pub mod latest;
 pub mod login;
-pub mod manifest;
 pub mod names;
 mod partition_group;
 mod primitive;
 mod problem;
 mod rule;
 mod size;
+pub mod v1alpha1;
 mod validation;
 
 pub use crd::crds;
@@ -41,6 +41,7 @@ pub use partition_group::{
 pub use partition_group::{CanaryStatus, LogLevel, PullPolicy, ServiceSpec, ServiceType};
 pub use primitive::*;
 pub use problem::{Location, Problem};
+pub use v1alpha1::manifest;
 
 /// The API group of all custom resources.
 pub const GROUP: &str = "synod.dev";

@@ -11,17 +11,13 @@
 //!
 //! Out of scope: how nodes are started.
 
-pub mod backup;
-#[doc(hidden)]
-pub mod certificates;
 pub mod channel;
 #[doc(hidden)]
-pub mod decide;
-pub mod membership;
+pub mod internal;
 pub mod message;
 pub mod service;
-#[doc(hidden)]
-pub mod sets;
+
+pub use internal::{backup, membership};
 
 #[cfg(test)]
 mod tests;

@@ -21,7 +21,7 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio_stream::wrappers::TcpListenerStream;
 
-use crate::membership::{
+use crate::internal::membership::{
     AdminChannel, BootstrapConfiguration, Node, Nodes, Observation, Replica, Step, can_decommission,
     carry_out, plan_up_to,
 };

@@ -5,8 +5,8 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
-use synod_controller::backup::variables::{self, BACKUP, Paths, RESTORE};
-use synod_controller::decide::verification::{can_start, is_due};
+use synod_controller::internal::backup::variables::{self, BACKUP, Paths, RESTORE};
+use synod_controller::internal::decide::verification::{can_start, is_due};
 use synod_node::SystemClock;
 use synod_proto::admin::v1::StatusResponse;
 use synod_types::{Clock as _, fnv1a32};

@@ -15,10 +15,10 @@ use anyhow::{Context as _, anyhow, bail};
 use serde::{Deserialize, Serialize};
 use synod_api::Configuration;
 use synod_api::latest::PartitionGroup;
-use synod_controller::backup::Restore;
-use synod_controller::membership::BootstrapConfiguration;
+use synod_controller::internal::backup::Restore;
+use synod_controller::internal::membership::BootstrapConfiguration;
+use synod_controller::internal::sets::Sets;
 use synod_controller::service::GroupKey;
-use synod_controller::sets::Sets;
 use synod_storage::disk::{RealDisk, replace_file};
 use synod_types::DEFAULT_NAMESPACE;
 
@@ -281,7 +281,7 @@ fn write(dir: &Path, state: &State) -> anyhow::Result<()> {
 mod tests {
     use std::net::Ipv4Addr;
 
-    use synod_controller::membership::NewMember;
+    use synod_controller::internal::membership::NewMember;
     use synod_types::{Limits, MemberId};
 
     use super::*;
@@ -290,7 +290,7 @@ mod tests {
 
     fn sample() -> GroupState {
         let text = super::super::manifests::SAMPLE;
-        let manifest = synod_api::manifest::read("sample", text.as_bytes()).unwrap().remove(0);
+        let manifest = synod_api::v1alpha1::manifest::read("sample", text.as_bytes()).unwrap().remove(0);
         let manifest = manifest.object.into_group().unwrap();
         GroupState {
             origin: Origin::File,

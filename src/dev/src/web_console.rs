@@ -12,10 +12,10 @@ use synod_api::{
     BackupStatus, PartitionGroup, PartitionGroupStatus, PartitionPhase, PartitionStatus, RestoredFrom,
 };
 use synod_console::{Console, Source};
-use synod_controller::decide::usage::Usage;
-use synod_controller::membership::{Observation, Replica, Step, has_quorum};
+use synod_controller::internal::decide::usage::Usage;
+use synod_controller::internal::membership::{Observation, Replica, Step, has_quorum};
+use synod_controller::internal::{backup, decide};
 use synod_controller::service::{Access, GroupKey, PartitionView};
-use synod_controller::{backup, decide};
 use synod_proto::admin::v1::StatusResponse;
 use synod_proto::controller::v1 as wire;
 use tokio::net::TcpListener;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use synod_controller::backup::variables::{self, Paths};
+use synod_controller::internal::backup::variables::{self, Paths};
 use synod_proto::admin::v1::{PlanRestoreRequest, RestorePlan};
 use synod_types::{Error, ErrorCode};
 

@@ -15,8 +15,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use rcgen::{CertificateParams, SanType};
-use synod_controller::certificates::{Issued, Signer, generate_ca, period};
-use synod_controller::decide::rotation::{self, Current, Step};
+use synod_controller::internal::certificates::{Issued, Signer, generate_ca, period};
+use synod_controller::internal::decide::rotation::{self, Current, Step};
 use synod_types::{Error, ErrorCode, check_label};
 use time::OffsetDateTime;
 

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use serde_yaml::{Mapping, Value};
 use synod_api::latest::SET_PARTITIONS_MAX;
-use synod_api::manifest::{self, Severity};
+use synod_api::v1alpha1::manifest::{self, Severity};
 use synod_api::{API_VERSION, PartitionGroupSpec, Problem, REPLICAS_MAX};
 use synod_types::{DEFAULT_NAMESPACE, Error, check_label, shortened};
 
@@ -327,7 +327,7 @@ fn spec(fields: &Mapping, name: &str, replicas: usize, sets: usize) -> Result<Pa
         error.problems().first().map_or_else(|| Problem::new("", error.to_string()), in_file)
     })?;
     match read.pop().map(|manifest| manifest.object.into_group()) {
-        Some(Ok(group)) => synod_controller::backup::check(&group.spec)
+        Some(Ok(group)) => synod_controller::internal::backup::check(&group.spec)
             .as_ref()
             .map(in_file)
             .map_or(Ok(group.spec.base), Err),

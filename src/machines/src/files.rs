@@ -5,7 +5,7 @@ use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 
-use synod_api::manifest::FILE_BYTES_MAX;
+use synod_api::v1alpha1::manifest::FILE_BYTES_MAX;
 use synod_types::{Error, ErrorCode};
 
 /// Reads a text file of at most the size of a manifest, without its byte order mark.

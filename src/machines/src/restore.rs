@@ -7,9 +7,11 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 use synod_api::FromBackupSpec;
-use synod_controller::backup::{Restore, Restores, is_failure};
-use synod_controller::decide::{bootstrap, limits};
-use synod_controller::membership::{BootstrapConfiguration, Node, Observation, Replica, Step, plan};
+use synod_controller::internal::backup::{Restore, Restores, is_failure};
+use synod_controller::internal::decide::{bootstrap, limits};
+use synod_controller::internal::membership::{
+    BootstrapConfiguration, Node, Observation, Replica, Step, plan,
+};
 use synod_types::{Error, ErrorCode, PartitionId};
 use tokio::time::{Instant, sleep};
 
@@ -87,7 +89,7 @@ impl Machines {
                 "partitions: the backup has {stored}: set this number or a multiple, and restart the nodes"
             )));
         }
-        synod_controller::backup::check_new_group(&planned, &self.group, spec.partitions)
+        synod_controller::internal::backup::check_new_group(&planned, &self.group, spec.partitions)
             .map_err(|it| it.context("group"))?;
         if file.backup_id.as_ref() == Some(&planned.backup_id) {
             return Err(invalid(

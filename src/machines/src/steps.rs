@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use synod_api::PartitionGroupSpec;
-use synod_controller::decide::limits;
-use synod_controller::decide::limits::volume::{self, Target};
-use synod_controller::membership::{
+use synod_controller::internal::decide::limits;
+use synod_controller::internal::decide::limits::volume::{self, Target};
+use synod_controller::internal::membership::{
     BootstrapConfiguration, Observation, Step, carry_out_with, is_rejection, plan_up_to,
 };
-use synod_controller::sets::Obstacle;
+use synod_controller::internal::sets::Obstacle;
 use synod_types::{Error, ErrorCode, FeatureLevel, Limits, PartitionId};
 use tokio::time::{Instant, sleep};
 

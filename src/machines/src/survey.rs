@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use synod_controller::channel::{ClientCertificate, NodeTls};
-use synod_controller::decide::usage::Usage;
-use synod_controller::membership::{AdminChannel, Member, Node, Nodes, Observation, Replica};
-use synod_controller::sets::{Layout, SetNode, Sets};
+use synod_controller::internal::decide::usage::Usage;
+use synod_controller::internal::membership::{AdminChannel, Member, Node, Nodes, Observation, Replica};
+use synod_controller::internal::sets::{Layout, SetNode, Sets};
 use synod_proto::admin::v1::StatusResponse;
 use synod_types::{Error, ErrorCode, MemberId, PartitionId};
 

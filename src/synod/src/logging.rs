@@ -119,6 +119,9 @@ mod tests {
         assert_eq!(enabled("synod_cli::dev::group"), [false, true, false]);
         assert_eq!(enabled("debug,synod_node::driver=warn"), [true, true, false]);
         assert_eq!(enabled("synod_cli::dev=debug,synod_cli=warn"), [false, true, false]);
-        assert_eq!(enabled("synod_operator=debug,synod_controller::membership=info"), [false, false, false]);
+        assert_eq!(
+            enabled("synod_operator=debug,synod_controller::internal::membership=info"),
+            [false, false, false]
+        );
     }
 }

@@ -13,7 +13,7 @@ fn check(block: &str) -> anyhow::Result<()> {
     for document in serde_yaml::Deserializer::from_str(&block) {
         let document = Value::deserialize(document)?;
         if document["apiVersion"].as_str().is_some_and(|version| version.starts_with("synod.dev/")) {
-            synod_api::manifest::read("block", serde_yaml::to_string(&document)?.as_bytes())?;
+            synod_api::v1alpha1::manifest::read("block", serde_yaml::to_string(&document)?.as_bytes())?;
         }
     }
     Ok(())

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use serde::Serialize;
-use synod_api::manifest::{self, Diagnostic, Manifest, Severity};
+use synod_api::v1alpha1::manifest::{self, Diagnostic, Manifest, Severity};
 
 use crate::exit::{Exit, Failure};
 use crate::output::Printing;

@@ -3,7 +3,7 @@
 use synod_proto::controller::v1 as wire;
 use synod_types::MemberId;
 
-use crate::membership::{
+use crate::internal::membership::{
     Action, CAUGHT_UP_ENTRIES, Member, Node, Observation, Replica, Role, Running, Step, state_difference,
 };
 use crate::message::{Problem, summarize};

@@ -174,7 +174,7 @@ fn describe(group: &PartitionGroup) -> Option<wire::Group> {
         message: ready.filter(|_| !is_ready).map(|ready| ready.message.clone()).unwrap_or_default(),
     };
     if let Some(sets) = &status.sets {
-        synod_controller::sets::add_to_wire(sets, &mut described);
+        synod_controller::internal::sets::add_to_wire(sets, &mut described);
     }
     Some(described)
 }

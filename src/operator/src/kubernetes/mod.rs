@@ -11,7 +11,7 @@
 //! - Only the operator that holds the lease reconciles. Every operator serves clients, and the failovers of protocol `Log`.
 //! - In a cluster without changes, the operator writes nothing except its lease.
 //!
-//! This module does not decide about partition members: [`synod_controller::membership`] does.
+//! This module does not decide about partition members: [`synod_controller::internal::membership`] does.
 
 mod apply;
 mod atomix_2019;
@@ -332,7 +332,7 @@ impl Reconcilers<'_> {
             stalls: group::GroupStalls::default(),
             events: group::EventCache::default(),
             verified: self.verified.clone(),
-            restores: synod_controller::backup::Restores::default(),
+            restores: synod_controller::internal::backup::Restores::default(),
             recorder: self.recorder(),
             image: self.settings.image.clone(),
             cluster: self.cluster.clone(),

@@ -48,7 +48,7 @@ where
         store.get(&object).map(|object| (*object).clone())
     };
     let decode = |object: &DynamicObject| -> serde_json::Result<K> {
-        synod_api::manifest::deserialize(serde_json::to_value(object)?)
+        synod_api::v1alpha1::manifest::deserialize(serde_json::to_value(object)?)
     };
     let readable = |object: DynamicObject| {
         decode(&object).map_or_else(

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use synod_controller::membership::{
+use synod_controller::internal::membership::{
     Action, Node as Observed, Observation, Replica, Step, plan_up_to, with_limits,
 };
 use synod_replica::Admin;

@@ -3,7 +3,7 @@
 //! Guarantee: an accepted object can be serialized and parsed again with the same result. Errors contain a position and
 //! a reason.
 
-use synod_api::manifest::{Object, read};
+use synod_api::v1alpha1::manifest::{Object, read};
 
 /// Whether the bytes contain only valid objects.
 pub fn run(bytes: &[u8]) -> bool {

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use serde::Serialize;
 use serde_json::{Value, json};
 use synod_api::conditions::restore::State;
-use synod_api::manifest::{self, Severity};
+use synod_api::v1alpha1::manifest::{self, Severity};
 use synod_api::{API_VERSION, LATEST, PARTITIONS_MAX};
 use synod_backup::{Credentials, Repository, format_time};
 use synod_client::controller::Group;

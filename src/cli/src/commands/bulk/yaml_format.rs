@@ -7,7 +7,7 @@ use serde::de::{
     self, Deserialize as _, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor,
 };
 use serde_json::Value;
-use synod_api::manifest::{self, DOCUMENT_BYTES_MAX};
+use synod_api::v1alpha1::manifest::{self, DOCUMENT_BYTES_MAX};
 
 use super::lines::Lines;
 use super::{BadLine, Column};

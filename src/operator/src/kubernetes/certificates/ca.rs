@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use rcgen::SanType;
-use synod_controller::certificates::{Signer, generate_ca, period};
+use synod_controller::internal::certificates::{Signer, generate_ca, period};
 
 use super::Subject;
 use super::credentials::{CA, TlsCredentials, Validity};

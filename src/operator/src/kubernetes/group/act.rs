@@ -9,7 +9,7 @@ use super::build::DesiredObjects;
 use super::destroy::Destroyer;
 use super::guard::Partition;
 use super::plan::{Plan, Rollout};
-use synod_controller::membership::{Action, Step, carry_out_with, is_rejection};
+use synod_controller::internal::membership::{Action, Step, carry_out_with, is_rejection};
 
 /// Applies all objects that differ from the desired state, dependencies first. Returns whether any differed.
 ///

@@ -2,8 +2,8 @@
 
 use synod_api::conditions::BACKED_UP;
 use synod_api::{PartitionGroupSpec, PartitionGroupStatus, RestoredFrom, StoreSpec, Verification};
-use synod_controller::backup::status;
-use synod_controller::decide::verification::can_start;
+use synod_controller::internal::backup::status;
+use synod_controller::internal::decide::verification::can_start;
 use synod_proto::admin::v1 as wire;
 
 use super::super::condition::{NewCondition, merge};

@@ -13,7 +13,7 @@ use kube::{Api, Client};
 use synod_api::{labels, names};
 use synod_types::PartitionId;
 
-use synod_controller::membership::BootstrapConfiguration;
+use synod_controller::internal::membership::BootstrapConfiguration;
 
 /// Entry of the ConfigMap with the configuration.
 const KEY: &str = "bootstrap.json";

@@ -11,7 +11,7 @@ use kube::{Api, Client, ResourceExt as _};
 use serde_json::Value;
 use synod_api::latest::PartitionGroup;
 use synod_api::{REPLICAS_MAX, labels, names};
-use synod_controller::membership::Action;
+use synod_controller::internal::membership::Action;
 use synod_types::PartitionId;
 
 use super::guard::{Destruction, Partition, permit};

@@ -6,7 +6,7 @@ use super::lookup::PartitionObjects;
 use super::observe::ObservedPartition;
 use super::placement::{Domain, Sharing};
 use super::sets;
-use synod_controller::membership::tolerated_failures;
+use synod_controller::internal::membership::tolerated_failures;
 
 /// Describes the partition that tolerates the fewest failures. `stored` is the register of a group with protocol `Log`.
 pub(super) fn describe(

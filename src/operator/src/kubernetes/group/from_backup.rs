@@ -4,10 +4,10 @@ use futures::future::join_all;
 use synod_api::PartitionGroupSpec;
 use synod_api::conditions::reasons;
 use synod_api::latest::PartitionGroup;
-use synod_controller::backup::variables::RESTORE;
-use synod_controller::backup::{Restore, Restoring, is_failure};
-use synod_controller::decide::bootstrap::needs_decision;
-use synod_controller::membership::Step;
+use synod_controller::internal::backup::variables::RESTORE;
+use synod_controller::internal::backup::{Restore, Restoring, is_failure};
+use synod_controller::internal::decide::bootstrap::needs_decision;
+use synod_controller::internal::membership::Step;
 use synod_types::PartitionId;
 
 use super::lookup::PartitionObjects;

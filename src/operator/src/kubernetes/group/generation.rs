@@ -10,7 +10,7 @@ use synod_api::{UpdateType, conditions};
 use super::Scope;
 use super::act::Task;
 use super::pod_state::pod_state;
-use synod_controller::membership::Step;
+use synod_controller::internal::membership::Step;
 
 /// Whether the status says that the current generation was applied. Earlier releases say so only with `Ready`.
 pub(super) fn was_applied(group: &PartitionGroup) -> bool {

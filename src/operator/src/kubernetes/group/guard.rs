@@ -8,8 +8,8 @@ use kube::ResourceExt as _;
 use synod_api::conditions::{self, reasons};
 use synod_api::latest::PartitionGroup;
 use synod_api::{DeletionPolicy, PartitionGroupSpec, PartitionPhase, Primitive, VolumePolicy, labels};
-use synod_controller::membership::{Action, Replica, Step, can_decommission, copies, has_quorum};
-use synod_controller::sets::Placement;
+use synod_controller::internal::membership::{Action, Replica, Step, can_decommission, copies, has_quorum};
+use synod_controller::internal::sets::Placement;
 use synod_types::PartitionId;
 
 use super::lookup::{PartitionObjects, ReplicaObjects, was_never_bound};

@@ -2,15 +2,15 @@
 
 use k8s_openapi::api::core::v1::ResourceRequirements;
 use synod_api::PartitionGroupSpec;
-use synod_controller::decide::limits::volume::{self, Target};
-use synod_controller::decide::limits::{self, Resources};
+use synod_controller::internal::decide::limits::volume::{self, Target};
+use synod_controller::internal::decide::limits::{self, Resources};
 use synod_types::Limits;
 
 use super::super::difference::thousandths;
 use super::lookup::{PartitionObjects, ReplicaObjects};
 use super::observe::ObservedPartition;
 use super::{CONTAINER, sets, volumes};
-use synod_controller::membership::Observation;
+use synod_controller::internal::membership::Observation;
 
 /// The replicas of the observed nodes, in their order.
 fn replicas<'a>(

@@ -13,7 +13,7 @@ use synod_types::PartitionId;
 use super::super::cache::Cache;
 use super::bootstrap::read_configuration;
 use super::sets;
-use synod_controller::membership::BootstrapConfiguration;
+use synod_controller::internal::membership::BootstrapConfiguration;
 
 /// The Kubernetes objects of one partition: its bootstrap configuration, and the StatefulSet with its number.
 #[derive(Clone, Debug)]

@@ -80,9 +80,9 @@ use super::ClusterSettings;
 use super::apply::ApplyError;
 use super::backoff::jittered;
 use super::cache::Cache;
-use synod_controller::backup::Restores;
-use synod_controller::decide;
-use synod_controller::membership::{Step, register};
+use synod_controller::internal::backup::Restores;
+use synod_controller::internal::decide;
+use synod_controller::internal::membership::{Step, register};
 
 /// Name of the container that runs Synod. Admission can add others.
 const CONTAINER: &str = "synod";
@@ -294,7 +294,7 @@ fn spec_problem(group: &PartitionGroup, objects: &[PartitionObjects]) -> Option<
     let (decided, was_requested) =
         (from_backup::decided(objects), from_backup::was_requested(group, objects));
     invalid
-        .or_else(|| synod_controller::backup::check(&group.spec).map(|problem| problem.to_string()))
+        .or_else(|| synod_controller::internal::backup::check(&group.spec).map(|problem| problem.to_string()))
         .or_else(|| backup::missing_claim(&group.spec))
         .or_else(|| sets::atomix_problem(group))
         .or_else(|| Some(decide::bootstrap::problem(&group.spec, decided, was_requested)?.to_string()))

@@ -8,7 +8,7 @@ use futures::StreamExt as _;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
 use synod_api::names;
-use synod_controller::sets::Placement;
+use synod_controller::internal::sets::Placement;
 use synod_proto::admin::v1::{BackupStatus, StatusResponse, StoredReplica};
 use synod_types::PartitionId;
 
@@ -16,9 +16,9 @@ use super::certificates::Certificates;
 use super::lookup::{PartitionObjects, ReplicaObjects};
 use super::{ADMIN_PORT, CLIENT_PORT, Context, PEER_PORT, Scope};
 use synod_controller::channel::NodeTls;
-use synod_controller::decide::stalls::Stalls;
-use synod_controller::decide::usage::Usage;
-use synod_controller::membership::{AdminChannel, Node, Nodes, Observation, Replica};
+use synod_controller::internal::decide::stalls::Stalls;
+use synod_controller::internal::decide::usage::Usage;
+use synod_controller::internal::membership::{AdminChannel, Node, Nodes, Observation, Replica};
 
 /// Timeout of a status request.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);

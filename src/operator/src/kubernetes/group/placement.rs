@@ -7,7 +7,7 @@ use synod_types::PartitionId;
 
 use super::observe::{Location, ObservedPartition};
 use super::{Scope, replacement};
-use synod_controller::membership::tolerated_failures;
+use synod_controller::internal::membership::tolerated_failures;
 
 /// Something that fails as a whole.
 #[derive(Clone, Copy)]

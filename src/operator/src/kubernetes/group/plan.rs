@@ -9,11 +9,11 @@ use super::lookup::{PartitionObjects, ReplicaObjects};
 use super::observe::ObservedPartition;
 use super::pod_state::{PodState, pod_state};
 use super::{Scope, sets};
-use synod_controller::membership::{
+use synod_controller::internal::membership::{
     Action, BootstrapConfiguration, Node, Observation, Replica, Restart, Step, can_decommission, has_quorum,
     most_up_to_date, plan_recovery, plan_restart, plan_up_to,
 };
-use synod_controller::sets::Placement;
+use synod_controller::internal::sets::Placement;
 
 /// The plan for a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]

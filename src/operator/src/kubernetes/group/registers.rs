@@ -1,4 +1,4 @@
-//! The [registers](synod_controller::membership::register) of groups with protocol `Log`, in `status.configurations`.
+//! The [registers](synod_controller::internal::membership::register) of groups with protocol `Log`, in `status.configurations`.
 //!
 //! - Only this module writes the field, on the condition that the group has the version that it has just read from the API
 //!   server. The reconciliation applies the rest of the status without the field, so it cannot overwrite it.
@@ -27,8 +27,8 @@ use super::super::cache::GroupQueue;
 use super::lookup::find_objects;
 use super::observe::{Connections, connect};
 use super::{Context, Scope, certificates, sets};
-use synod_controller::membership::Nodes;
-use synod_controller::membership::register::{self, Poller, Verified};
+use synod_controller::internal::membership::Nodes;
+use synod_controller::internal::membership::register::{self, Poller, Verified};
 
 /// Owner of the field. It must differ from that of the other fields.
 const FIELD_MANAGER: &str = "synod-configurations";

@@ -5,7 +5,7 @@ use synod_types::PartitionId;
 
 use super::observe::ObservedPartition;
 use super::{Scope, sets};
-use synod_controller::membership::{has_quorum, tolerated_failures};
+use synod_controller::internal::membership::{has_quorum, tolerated_failures};
 
 /// The command that replaces a replica by a new member on a new volume. `None` unless the other members of its partitions have all data and
 /// can continue without it.

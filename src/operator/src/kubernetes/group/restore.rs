@@ -16,7 +16,7 @@ use synod_types::PartitionId;
 use super::lookup::{PartitionObjects, was_never_bound};
 use super::observe::ObservedPartition;
 use super::{Scope, from_backup};
-use synod_controller::membership::{Node, Replica};
+use synod_controller::internal::membership::{Node, Replica};
 
 /// How to start empty without a loss of data.
 const START_EMPTY: &str = "to start empty, use another name for the group";

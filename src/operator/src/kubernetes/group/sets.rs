@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use synod_api::latest::{PartitionGroup, SetsStatus};
 use synod_api::{PartitionPhase, names};
-use synod_controller::membership::Replica;
-use synod_controller::sets::{Layout, SetNode, Sets};
+use synod_controller::internal::membership::Replica;
+use synod_controller::internal::sets::{Layout, SetNode, Sets};
 use synod_types::PartitionId;
 
 use super::Scope;

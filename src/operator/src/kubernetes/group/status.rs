@@ -16,13 +16,13 @@ use super::observe::ObservedPartition;
 use super::plan::Plan;
 use super::pod_problem::{deleted_claim, pod_problem};
 use super::{Scope, fault_tolerance, from_backup, generation, registers, replacement, sets};
-use synod_controller::decide;
-use synod_controller::membership::{
+use synod_controller::internal::decide;
+use synod_controller::internal::membership::{
     Action, CAUGHT_UP_ENTRIES, Observation, Replica, Step, has_quorum, snapshot_problems, state_difference,
 };
+use synod_controller::internal::sets::{Layout, Obstacle};
 use synod_controller::message::{self, Problem};
 use synod_controller::service::{GroupView, PartitionView};
-use synod_controller::sets::{Layout, Obstacle};
 
 /// The inputs for the status.
 pub(super) struct Report<'a> {

@@ -10,7 +10,7 @@ use kube::api::{DeleteParams, PostParams, Preconditions};
 use kube::{Api, ResourceExt as _};
 use synod_api::latest::PartitionGroup;
 use synod_api::names;
-use synod_controller::decide::verification;
+use synod_controller::internal::decide::verification;
 
 use super::super::apply::api_message;
 use super::lookup::belongs_to;

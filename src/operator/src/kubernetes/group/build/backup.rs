@@ -11,7 +11,7 @@ use k8s_openapi::api::core::v1::{
 };
 use kube::api::ObjectMeta;
 use synod_api::{BackupSpec, EncryptionSpec, PartitionGroupSpec, StoreSpec, labels, names};
-use synod_controller::backup::variables::{self, Paths};
+use synod_controller::internal::backup::variables::{self, Paths};
 use synod_types::PartitionId;
 
 use super::super::Scope;

@@ -11,7 +11,7 @@ use synod_types::{Limits, LogIndex, MemberId, PartitionId, Term};
 
 use super::super::pod_state::REVISION;
 use super::*;
-use synod_controller::membership::{Member, Node, Role, Running};
+use synod_controller::internal::membership::{Member, Node, Role, Running};
 
 fn scope() -> Scope {
     Scope { namespace: "default".into(), name: "sample".into(), uid: "uid".into(), data_of: "uid".into() }

@@ -7,7 +7,9 @@ use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
 use synod_api::latest::PartitionGroup;
 use synod_api::{VolumePolicy, labels, names};
-use synod_controller::membership::{Action, BootstrapConfiguration, Member, Node, Replica, Role, Running};
+use synod_controller::internal::membership::{
+    Action, BootstrapConfiguration, Member, Node, Replica, Role, Running,
+};
 use synod_proto::admin::v1 as admin;
 use synod_types::{Limits, LogIndex, MemberId, PartitionId, Term};
 

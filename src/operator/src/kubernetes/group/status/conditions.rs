@@ -10,10 +10,10 @@ use super::super::lookup::PartitionObjects;
 use super::super::plan::{Plan, Rollout};
 use super::super::{limits, placement, storage_class};
 use super::{Report, all_have_leaders, any_bootstrapping, truncated};
-use synod_controller::decide::status::{self, lost_data, state_pressure, storage_pressure};
-use synod_controller::membership::{Action, Step, snapshot_problems, state_difference};
+use synod_controller::internal::decide::status::{self, lost_data, state_pressure, storage_pressure};
+use synod_controller::internal::membership::{Action, Step, snapshot_problems, state_difference};
+use synod_controller::internal::sets::Resource;
 use synod_controller::message::{Problem, join_names, summarize};
-use synod_controller::sets::Resource;
 
 impl Report<'_> {
     pub(super) fn conditions(

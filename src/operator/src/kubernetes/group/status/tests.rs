@@ -2,12 +2,12 @@
 
 use k8s_openapi::api::core::v1::{ContainerState, ContainerStateWaiting, ContainerStatus, Pod, PodStatus};
 use kube::api::ObjectMeta;
-use synod_api::manifest::{self, Object};
+use synod_api::v1alpha1::manifest::{self, Object};
 use synod_types::{Limits, LogIndex, MemberId, PartitionId, StatePressure, Term};
 
 use super::super::plan::Rollout;
 use super::*;
-use synod_controller::membership::{
+use synod_controller::internal::membership::{
     BootstrapConfiguration, Member, Node, Observation, Replica, Role, Running,
 };
 
@@ -589,7 +589,7 @@ fn message_contains_the_fix_for_stopped_members_exactly_once() {
             let all: Vec<_> = ids().map(|_| one()).collect();
             let bootstrap_configuration = all_objects[0].bootstrap_configuration.as_ref().unwrap().as_ref();
             let step = |observed: &ObservedPartition| {
-                synod_controller::membership::plan(&observed.observation, bootstrap_configuration)
+                synod_controller::internal::membership::plan(&observed.observation, bootstrap_configuration)
             };
             let plans: Vec<_> = all.iter().map(|observed| plan(step(observed), Rollout::Nothing)).collect();
             status_of_all(group, &all_objects, &all, &plans)

@@ -1,12 +1,12 @@
 //! Tests of the placement. The simulation of the operator covers the steps of moves.
 
-use synod_api::manifest;
+use synod_api::v1alpha1::manifest;
 use synod_proto::admin::v1 as admin;
 use synod_proto::types::v1::Limits;
 use synod_types::{LogIndex, MemberId};
 
 use super::*;
-use crate::membership::{Member, Node, Role, Running, plan};
+use crate::internal::membership::{Member, Node, Role, Running, plan};
 
 const MIB: u64 = 1 << 20;
 

@@ -3,10 +3,10 @@
 use synod_types::{MemberId, Quorums};
 
 use super::{Action, Step, act, all_failed, all_stalled, names, wait, waiting};
-use crate::membership::bootstrap_configuration::BootstrapConfiguration;
-use crate::membership::observation::{Node, Observation, Replica};
-use crate::membership::quorum::{change_might_block, has_quorum};
-use crate::membership::register::{Awaited, awaited};
+use crate::internal::membership::bootstrap_configuration::BootstrapConfiguration;
+use crate::internal::membership::observation::{Node, Observation, Replica};
+use crate::internal::membership::quorum::{change_might_block, has_quorum};
+use crate::internal::membership::register::{Awaited, awaited};
 use crate::message::join_names;
 
 /// What to do when a majority has lost its data.

@@ -6,8 +6,8 @@
 use synod_api::{FromBackupSpec, PartitionGroupSpec, Problem};
 use synod_types::{Error, ErrorCode, Limits};
 
-use crate::backup::{ABANDONED, Restore};
-use crate::membership::{BootstrapConfiguration, NewMember};
+use crate::internal::backup::{ABANDONED, Restore};
+use crate::internal::membership::{BootstrapConfiguration, NewMember};
 
 /// The backup for which the host must get a decision before it bootstraps any partition.
 pub fn undecided<'a>(spec: &'a PartitionGroupSpec, decided: Option<&Restore>) -> Option<&'a FromBackupSpec> {

@@ -16,7 +16,7 @@ use synod_types::{Error, PartitionId};
 use tokio::time::Instant;
 
 use super::Restore;
-use crate::membership::{Action, NewMember, Nodes, Step};
+use crate::internal::membership::{Action, NewMember, Nodes, Step};
 
 /// Delay after the first failure. It doubles up to the maximum, because each attempt can download the whole backup.
 const RETRY_MIN: Duration = Duration::from_secs(2);
@@ -94,7 +94,7 @@ impl Restoring<'_> {
         self.record(node, Restore::plan(self.nodes, node, self.group, from, partitions).await)
     }
 
-    /// Internal: as [`Self::decide`], for a group that [needs a decision](crate::decide::bootstrap::needs_decision). The decision
+    /// Internal: as [`Self::decide`], for a group that [needs a decision](crate::internal::decide::bootstrap::needs_decision). The decision
     /// can be to start empty.
     #[doc(hidden)]
     pub async fn decide_start(&self, spec: &PartitionGroupSpec, members: &[NewMember]) -> Option<Start> {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use synod_api::PartitionGroupSpec;
 
-use crate::backup::status::{self, Leaders};
+use crate::internal::backup::status::{self, Leaders};
 
 /// Maximum time until a failed verification is repeated.
 const RETRY: Duration = Duration::from_secs(3_600);

@@ -7,7 +7,7 @@ use synod_proto::admin::v1::BootstrapRequest;
 use synod_proto::types::v1 as wire;
 use synod_types::{Error, Limits, MemberId, PartitionId, slot_count};
 
-use crate::backup::Restore;
+use crate::internal::backup::Restore;
 
 /// The configuration with which a partition is bootstrapped.
 ///

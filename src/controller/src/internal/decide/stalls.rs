@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use synod_types::MemberId;
 
 use super::usage::Usage;
-use crate::membership::{Node, Observation, Role};
+use crate::internal::membership::{Node, Observation, Role};
 
 /// How long a replica can be stalled before its first replacement.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -98,7 +98,7 @@ mod tests {
     use synod_proto::admin::v1 as admin;
 
     use super::*;
-    use crate::membership::{Action, Step, plan, scenario};
+    use crate::internal::membership::{Action, Step, plan, scenario};
 
     /// Whether the member on node c is removed after each observation, which is (minute, state of c).
     fn removals(usage: &Usage, observations: &[(u64, &str)]) -> Vec<u64> {

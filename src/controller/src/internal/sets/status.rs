@@ -7,7 +7,7 @@ use synod_api::latest::{self, SetsStatus};
 use synod_proto::controller::v1 as wire;
 
 use super::{Layout, Obstacle, Placement};
-use crate::membership::Step;
+use crate::internal::membership::Step;
 use crate::message::truncated;
 
 /// A move is stuck if no voter has arrived for this long.

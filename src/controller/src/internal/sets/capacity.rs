@@ -6,8 +6,8 @@ use synod_proto::admin::v1 as admin;
 use synod_types::{Limits, StatePressure};
 
 use super::{Placement, Sets};
-use crate::decide::limits::volume::{USABLE_PERCENT, space};
-use crate::decide::usage::Usage;
+use crate::internal::decide::limits::volume::{USABLE_PERCENT, space};
+use crate::internal::decide::usage::Usage;
 
 /// The space of the log of a replica in a set: its segments, and the reserve for the next ones.
 const LOG_BYTES: u64 = 48 << 20;

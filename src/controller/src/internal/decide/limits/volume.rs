@@ -7,8 +7,8 @@ use synod_types::Limits;
 use synod_types::internal::Feature;
 
 use super::{STATE_BYTES_MIN, is_state_limited};
-use crate::decide::usage::{Usage, message_limit, shared_message_limit};
-use crate::membership::{Action, Observation, Step, with_limits};
+use crate::internal::decide::usage::{Usage, message_limit, shared_message_limit};
+use crate::internal::membership::{Action, Observation, Step, with_limits};
 
 /// The percentage of a volume that its file system leaves for data.
 pub(crate) const USABLE_PERCENT: u64 = 95;
@@ -144,7 +144,7 @@ impl Target {
     }
 
     /// As [`with_limits`], also for the limit of the messages. Execute the step with
-    /// [`carry_out_with`](crate::membership::carry_out_with).
+    /// [`carry_out_with`](crate::internal::membership::carry_out_with).
     pub fn plan(&self, step: Step, observation: &Observation, usage: &Usage) -> Step {
         let leader = observation.leader().map(|(node, _)| &node.name);
         let current = leader.and_then(|node| Some(usage.of(node)?.limits?.message_bytes));
@@ -169,7 +169,7 @@ mod tests {
     use synod_proto::types::v1::Limits as WireLimits;
 
     use super::*;
-    use crate::membership::{Replica, scenario};
+    use crate::internal::membership::{Replica, scenario};
 
     /// The limits of the state, the objects and the messages in MiB, or their sizes.
     type Sizes = [u64; 3];

@@ -3,7 +3,7 @@
 use synod_types::Limits;
 
 use super::{Action, Step};
-use crate::membership::observation::Observation;
+use crate::internal::membership::observation::Observation;
 
 /// Plans to change the limits of a partition if they differ from the spec. Otherwise returns `step`, the next membership
 /// step. Changes of members come first. Limits do not wait for missing members, so a full partition can be enlarged at
@@ -23,7 +23,7 @@ pub fn with_limits(step: Step, observation: &Observation, limits: &Limits) -> St
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::membership::{Node, Replica, Role, Running};
+    use crate::internal::membership::{Node, Replica, Role, Running};
 
     #[test]
     fn limits_change_only_if_they_differ_and_after_members() {

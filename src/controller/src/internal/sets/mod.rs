@@ -1,6 +1,6 @@
 //! Internal: which partition lives on which set of nodes, and which one moves next. Pure, and the same on all hosts.
 //!
-//! A move is a change of members: this planner only selects the set whose nodes are desired, and [`crate::membership`] does the rest.
+//! A move is a change of members: this planner only selects the set whose nodes are desired, and [`crate::internal::membership`] does the rest.
 //!
 //! Invariants:
 //! - Where a partition lives is observed, never computed. Without a leader it stays where it is, and all nodes count as possible
@@ -21,8 +21,8 @@ use synod_types::PartitionId;
 
 pub use self::capacity::{Advice, Resource, Size};
 pub use self::status::add_to_wire;
-use crate::decide::usage::Usage;
-use crate::membership::{Observation, Replica, Step, during_move};
+use crate::internal::decide::usage::Usage;
+use crate::internal::membership::{Observation, Replica, Step, during_move};
 use crate::message::join_names;
 
 /// The desired sets of a group.
@@ -231,8 +231,9 @@ impl Placement {
             return Some("the partition has no leader".to_owned());
         }
         let known = observation.nodes.iter().filter_map(|node| Some((node, nodes.get(&node.name)?)));
-        let arrives =
-            |(node, facts): &(&crate::membership::Node, &SetNode)| node.desired && facts.set == self.target;
+        let arrives = |(node, facts): &(&crate::internal::membership::Node, &SetNode)| {
+            node.desired && facts.set == self.target
+        };
         let silent = known.clone().filter(|it| arrives(it) && it.1.is_in_set.is_none());
         let silent: Vec<_> = silent.map(|(node, _)| &node.name).collect();
         let alone = known
@@ -284,7 +285,7 @@ impl Placement {
         self.set == self.target && !self.is_moving()
     }
 
-    /// Adapts the step that [`crate::membership::plan`] has returned for the narrowed observation.
+    /// Adapts the step that [`crate::internal::membership::plan`] has returned for the narrowed observation.
     pub fn adapt(&self, step: Step, observation: &Observation) -> Step {
         if self.foreign.is_empty() {
             step

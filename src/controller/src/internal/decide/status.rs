@@ -6,7 +6,7 @@ use synod_proto::controller::v1 as wire;
 use synod_types::{REDUCE_STATE, StatePressure};
 
 use super::usage::Usage;
-use crate::membership::Observation;
+use crate::internal::membership::Observation;
 use crate::message::{Problem, summarize};
 
 /// The status of a member, without its version.

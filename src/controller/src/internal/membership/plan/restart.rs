@@ -1,8 +1,8 @@
 //! Checks whether a node can be restarted without interrupting a partition.
 
 use super::Action;
-use crate::membership::observation::{Member, Observation};
-use crate::membership::quorum::{has_caught_up, quorums};
+use crate::internal::membership::observation::{Member, Observation};
+use crate::internal::membership::quorum::{has_caught_up, quorums};
 
 /// What must happen before a node is restarted.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,8 +56,8 @@ mod tests {
     use synod_types::{LogIndex, MemberId, Term};
 
     use super::*;
-    use crate::membership::CAUGHT_UP_ENTRIES;
-    use crate::membership::observation::{Node, Replica, Role, Running};
+    use crate::internal::membership::CAUGHT_UP_ENTRIES;
+    use crate::internal::membership::observation::{Node, Replica, Role, Running};
 
     /// Voters with these lags. The first one is the leader. `None` means that the voter does not respond.
     fn observation(lags: &[Option<u64>]) -> Observation {

@@ -1,10 +1,10 @@
-//! Tests of the changes of the register, in the notation of [scenarios](crate::membership::scenario).
+//! Tests of the changes of the register, in the notation of [scenarios](crate::internal::membership::scenario).
 
 use synod_types::{FeatureLevel, LogIndex, MemberId, Term};
 
 use super::*;
-use crate::membership::scenario::{configuration, observation, summary};
-use crate::membership::{has_quorum, plan};
+use crate::internal::membership::scenario::{configuration, observation, summary};
+use crate::internal::membership::{has_quorum, plan};
 
 /// Two voters. `change` applies to the second node.
 fn pair(nodes: &str, change: impl FnOnce(&mut Running)) -> [Observation; 1] {

@@ -5,7 +5,7 @@ pub mod volume;
 use synod_api::PartitionGroupSpec;
 use synod_types::Limits;
 
-use crate::membership::Observation;
+use crate::internal::membership::Observation;
 
 /// Minimum limit that is derived from memory.
 const STATE_BYTES_MIN: u64 = 16 << 20;
@@ -62,7 +62,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::membership::{Replica, Running, scenario};
+    use crate::internal::membership::{Replica, Running, scenario};
 
     /// The state limit for nodes with this memory, all in MiB. `-`: no node. `!` at the end: the replica does not run.
     fn state_limit_of(memory: &str, current: u64, of_spec: Option<u64>) -> u64 {

@@ -10,7 +10,7 @@ use synod_proto::admin::v1::{
 };
 use synod_types::{Error, ErrorCode};
 
-use crate::membership::{Nodes, within};
+use crate::internal::membership::{Nodes, within};
 
 /// Timeout of a plan, for which a node lists the store and reads the headers of many objects. After it, the node continues,
 /// and a later attempt gets the result.

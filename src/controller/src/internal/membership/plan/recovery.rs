@@ -3,8 +3,8 @@
 use synod_types::MemberId;
 
 use super::{Action, Step};
-use crate::membership::observation::{Node, Observation, Replica, Running};
-use crate::membership::quorum::{can_elect, change_might_block, has_quorum};
+use crate::internal::membership::observation::{Node, Observation, Replica, Running};
+use crate::internal::membership::quorum::{can_elect, change_might_block, has_quorum};
 use crate::message::join_names;
 
 /// The running replica with the most up-to-date log: the latest last term decides, then the length of the log.
@@ -79,7 +79,7 @@ mod tests {
     use synod_types::{LogIndex, Term};
 
     use super::*;
-    use crate::membership::Member;
+    use crate::internal::membership::Member;
 
     /// Three voters, 1 to 3, on the nodes a to c. A replica is `-` (no response), `0` (uninitialized), or the last
     /// term and index of its log.

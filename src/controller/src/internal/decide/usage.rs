@@ -6,7 +6,7 @@ use synod_proto::admin::v1::{self as admin, StatusResponse};
 use synod_proto::controller::v1 as wire;
 use synod_types::{Limits, PartitionId, StatePressure};
 
-use crate::membership::Observation;
+use crate::internal::membership::Observation;
 use crate::message::{Problem, append, join_names, truncated};
 
 /// A volume gets no warning while more than 30 % of this is left. A large disk can be mostly full of other data.
@@ -189,7 +189,7 @@ mod tests {
     use synod_proto::types::v1::Limits as WireLimits;
 
     use super::*;
-    use crate::membership::{Step, scenario};
+    use crate::internal::membership::{Step, scenario};
     use crate::service::{GroupView, PartitionView};
 
     /// The messages of three ready members, if one of them has this report.

@@ -3,8 +3,8 @@
 use synod_types::{FeatureLevel, Term};
 
 use super::{Action, Step, act, all_failed, all_stalled, failed, names, stalled, wait, waiting};
-use crate::membership::observation::{Member, Node, Observation, REPLACE_FULL, Replica, Running};
-use crate::membership::quorum::{
+use crate::internal::membership::observation::{Member, Node, Observation, REPLACE_FULL, Replica, Running};
+use crate::internal::membership::quorum::{
     CAUGHT_UP_ENTRIES, can_have_healthy_majority, check_promotion, check_removal, has_caught_up,
     has_healthy_majority, is_known_to_be_removed, lag, was_removed,
 };

@@ -1,0 +1,3 @@
+//! The API version `v1alpha1`.
+
+pub mod manifest;

@@ -1,0 +1,7 @@
+//! The working types of the controller, for the other crates of Synod. They can change in any release.
+
+pub mod backup;
+pub mod certificates;
+pub mod decide;
+pub mod membership;
+pub mod sets;
