@@ -29,57 +29,16 @@ pub const PAUSED: &str = "Paused";
 /// Every partition uploads its backup, and the latest verification has not failed. Only groups with `spec.backup` have it.
 pub const BACKED_UP: &str = "BackedUp";
 
-/// The parts of the message of [`READY`] by which `synod backup restore` follows a restore.
+/// The parts of the message of [`READY`] by which earlier releases follow a restore. New programs read `status.restore`.
 pub mod restore {
     /// Is followed by the progress of a partition, as in `35%`.
     pub const PROGRESS: &str = "restoring the backup: ";
     /// Is followed by the cause.
     pub const FAILED: &str = "cannot restore the backup: ";
 
-    /// Internal: the state of a restore. The status of a group has it only in a message, whose format is fixed.
     #[doc(hidden)]
-    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-    #[non_exhaustive]
-    pub enum State<'a> {
-        /// The nodes have loaded this percentage of the backup.
-        Loading(u64),
-        /// The last attempt has failed, with this cause.
-        Failed(&'a str),
-    }
-
-    impl<'a> State<'a> {
-        /// The message for one partition.
-        pub fn encode(self) -> String {
-            match self {
-                Self::Loading(percent) => format!("{PROGRESS}{percent}%"),
-                Self::Failed(cause) => format!("{FAILED}{cause}"),
-            }
-        }
-
-        /// The worst state in a message about any number of partitions.
-        pub fn decode(message: &'a str) -> Option<Self> {
-            if let Some((_, cause)) = message.split_once(FAILED) {
-                return Some(Self::Failed(cause));
-            }
-            let partitions = message.split(PROGRESS).skip(1);
-            partitions.filter_map(|rest| rest.split_once('%')?.0.parse().ok()).min().map(Self::Loading)
-        }
-    }
-
-    #[cfg(test)]
-    mod tests {
-        use super::State;
-
-        #[test]
-        fn state_is_that_of_a_failed_partition_or_of_the_slowest() {
-            for worst in [State::Loading(8), State::Failed("no access")] {
-                let message =
-                    format!("partition 0: {}; partition 2: {}", State::Loading(70).encode(), worst.encode());
-                assert_eq!(State::decode(&message), Some(worst));
-            }
-            assert_eq!(State::decode("partition 0: electing a leader"), None);
-        }
-    }
+    #[expect(deprecated)]
+    pub use crate::released::restore::State;
 }
 
 /// Reasons of the conditions.

@@ -1,43 +1,21 @@
 //! The custom resource definitions.
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
-    CustomResourceDefinition, CustomResourceDefinitionVersion, JSON, JSONSchemaProps, JSONSchemaPropsOrArray,
-    JSONSchemaPropsOrBool,
+    CustomResourceDefinition, JSON, JSONSchemaProps, JSONSchemaPropsOrArray, JSONSchemaPropsOrBool,
 };
 use kube::CustomResourceExt;
 use serde_json::json;
 
-use crate::partition_group::sets::Sets;
-use crate::{PartitionGroup, Primitive};
+use crate::Primitive;
+use crate::v1alpha1::PartitionGroup;
 
 /// The definitions of all custom resources, in alphabetical order.
 pub fn crds() -> Vec<CustomResourceDefinition> {
-    let mut group = definition::<PartitionGroup>();
-    for (version, later) in group.spec.versions.iter_mut().zip(definition::<Sets>().spec.versions) {
-        extend(version, later);
-    }
-    vec![group, definition::<Primitive>()]
-}
-
-/// Adds the fields, rules and columns of another definition. The last column is a message, and stays last.
-fn extend(version: &mut CustomResourceDefinitionVersion, later: CustomResourceDefinitionVersion) {
-    let columns = version.additional_printer_columns.get_or_insert_default();
-    let message = columns.pop();
-    columns.extend(later.additional_printer_columns.into_iter().flatten().chain(message));
-    let parts = version.schema.as_mut().and_then(|it| it.open_api_v3_schema.as_mut()?.properties.as_mut());
-    let later = later.schema.and_then(|it| it.open_api_v3_schema?.properties);
-    let Some((parts, later)) = parts.zip(later) else { return };
-    for (name, later) in later {
-        let part = parts.entry(name).or_default();
-        part.properties.get_or_insert_default().extend(later.properties.into_iter().flatten());
-        if let Some(rules) = later.x_kubernetes_validations {
-            part.x_kubernetes_validations.get_or_insert_default().extend(rules);
-        }
-    }
+    vec![definition::<PartitionGroup>(), definition::<Primitive>()]
 }
 
 /// The definition of one custom resource, with a schema that Kubernetes accepts without warnings.
-pub(crate) fn definition<K: CustomResourceExt>() -> CustomResourceDefinition {
+fn definition<K: CustomResourceExt>() -> CustomResourceDefinition {
     let mut crd = K::crd();
     for version in &mut crd.spec.versions {
         if let Some(schema) = version.schema.as_mut().and_then(|schema| schema.open_api_v3_schema.as_mut()) {
@@ -58,7 +36,7 @@ pub(crate) fn definition<K: CustomResourceExt>() -> CustomResourceDefinition {
 /// - formats that Kubernetes does not know: it prints a warning for each;
 /// - `nullable` for optional fields: without it, Kubernetes treats `null` like a missing field;
 /// - line breaks in descriptions: `kubectl explain` wraps lines itself.
-pub(crate) fn conform(schema: &mut JSONSchemaProps) {
+fn conform(schema: &mut JSONSchemaProps) {
     schema.nullable = None;
     schema.description = schema.description.take().map(|text| unwrapped(&text));
     if schema.format.as_deref().is_some_and(|format| !KNOWN_FORMATS.contains(&format)) {

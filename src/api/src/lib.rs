@@ -1,26 +1,31 @@
 //! The custom resources of Synod in the API group `synod.dev`, their validation, and a parser for manifests.
 //!
-//! The custom resources are [`PartitionGroup`], with its [later fields](latest), and [`Primitive`].
+//! The custom resources are [`v1alpha1::PartitionGroup`] and [`Primitive`].
 //! Each field declares its description and constraints
 //! in one place. The derives generate the schema of the custom resource definition ([`crds`]) from them. The same
-//! schema, with its CEL rules, validates objects without an API server ([`manifest::read`],
-//! [`PartitionGroup::validate`]).
+//! schema, with its CEL rules, validates objects without an API server ([`v1alpha1::manifest::read`],
+//! [`v1alpha1::PartitionGroup::validate`]).
 //!
 //! Invariants:
-//! - [`manifest::check`] accepts the same files as `kubectl apply`. [`manifest`] lists the few exceptions.
+//! - [`v1alpha1::manifest::check`] accepts the same files as `kubectl apply`. Its module lists the few exceptions.
 //! - Every list, string and number of a spec is bounded, so that the API server can estimate the cost of the rules.
 //!
 //! What must not go here: a client of the API server, async code, the behavior of the operator.
 
 pub mod conditions;
 mod crd;
+#[doc(hidden)]
+pub mod internal;
 pub mod labels;
-pub mod latest;
 pub mod login;
 pub mod names;
 mod partition_group;
 mod primitive;
 mod problem;
+#[deprecated(
+    note = "lacks later fields of a PartitionGroup, so a replace removes them: use the item with this name in `synod_api::v1alpha1`"
+)]
+mod released;
 mod rule;
 mod size;
 pub mod v1alpha1;
@@ -28,11 +33,9 @@ mod validation;
 
 pub use crd::crds;
 pub use partition_group::{
-    AccessType, Atomix2019Spec, AuditLevel, Configuration, DataLoss, Durability, EtcdSpec, LimitsSpec,
-    MEMBERS_MAX, MemberRole, MemberStatus, NetworkPolicyMode, PARTITIONS_MAX, PartitionGroup,
-    PartitionGroupSpec, PartitionGroupStatus, PartitionPhase, PartitionStatus, PodSpec, ProtocolOptions,
-    ProtocolSpec, ProtocolType, REPLICAS_MAX, ReadConfirmation, RecoverySpec, SecuritySpec, StatusSummary,
-    StorageSpec, TlsSpec, TlsType, UpdatePolicy, UpdateType, VolumePolicy,
+    AccessType, AuditLevel, Configuration, DataLoss, Durability, MEMBERS_MAX, MemberRole, NetworkPolicyMode,
+    PARTITIONS_MAX, PartitionPhase, ProtocolType, REPLICAS_MAX, ReadConfirmation, TlsType, UpdateType,
+    VolumePolicy,
 };
 pub use partition_group::{
     BackupGap, BackupSpec, BackupStatus, BootstrapSpec, CredentialsSpec, CredentialsType, EncryptionSpec,
@@ -41,7 +44,12 @@ pub use partition_group::{
 pub use partition_group::{CanaryStatus, LogLevel, PullPolicy, ServiceSpec, ServiceType};
 pub use primitive::*;
 pub use problem::{Location, Problem};
-pub use v1alpha1::manifest;
+#[expect(deprecated)]
+pub use released::{
+    Atomix2019Spec, EtcdSpec, LimitsSpec, MemberStatus, PartitionGroup, PartitionGroupSpec,
+    PartitionGroupStatus, PartitionStatus, PodSpec, ProtocolOptions, ProtocolSpec, RecoverySpec,
+    SecuritySpec, StatusSummary, StorageSpec, TlsSpec, UpdatePolicy, latest, manifest,
+};
 
 /// The API group of all custom resources.
 pub const GROUP: &str = "synod.dev";

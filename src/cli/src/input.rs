@@ -85,7 +85,8 @@ pub(crate) fn kind(text: &str) -> Result<PrimitiveKind, synod_types::Error> {
 
 /// Reads a text file, without its byte order mark.
 pub(crate) fn text_of_file(path: &str) -> Result<String, String> {
-    synod_machines::read_text(path.as_ref()).map_err(|error| format!("cannot read the file: {error}"))
+    synod_machines::internal::read_text(path.as_ref())
+        .map_err(|error| format!("cannot read the file: {error}"))
 }
 
 /// Returns the parser of an argument with data: its bytes, or standard input for `-`.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use serde::Serialize;
 use serde_json::{Value, json};
 use synod_api::conditions::{self, reasons};
-use synod_api::{PartitionGroup, PartitionGroupStatus};
+use synod_api::v1alpha1::{PartitionGroup, PartitionGroupStatus};
 use synod_controller::service::{GroupKey, Permission, Resource, Verb};
 use synod_types::{DEFAULT_NAMESPACE, Error, ErrorCode};
 
@@ -130,7 +130,8 @@ pub(crate) async fn get(viewer: &Viewer<'_>, mut parameters: Parameters) -> Resu
     let key = parameters.group()?;
     parameters.finish()?;
     let group = find(viewer, &key).await?;
-    Ok(json!({"summary": summary(&group), "status": group.status, "sets": viewer.console.source.sets(&key)}))
+    let sets = group.status.as_ref().and_then(|status| status.sets.as_ref());
+    Ok(json!({"summary": summary(&group), "status": group.status, "sets": sets}))
 }
 
 /// A group that the viewer can see.

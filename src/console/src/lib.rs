@@ -19,10 +19,14 @@
 mod files;
 mod groups;
 mod host;
+#[doc(hidden)]
+pub mod internal;
 mod metrics;
 mod parameters;
 mod primitives;
 mod reads;
+#[deprecated(note = "kept for existing programs, and lacks the settings of later releases")]
+mod released;
 mod server;
 mod viewer;
 
@@ -34,39 +38,22 @@ use std::sync::Arc;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use synod_api::PartitionGroup;
-use synod_api::latest::SetsStatus;
-use synod_controller::service::{Access, ControllerService, Directory, GroupKey, first_parts};
+use synod_controller::service::Access;
 use synod_proto::controller::v1::controller_client::ControllerClient;
 use tokio::net::TcpListener;
 use tonic::service::Routes;
 
+#[expect(deprecated)]
+pub use released::Source;
+
 /// The standard port of the console.
 pub const PORT: u16 = 5_676;
-
-/// What the console needs to know in addition to a [`Directory`].
-pub trait Source: Send + Sync + 'static {
-    /// All groups with their status, in any order.
-    fn groups(&self) -> Vec<Arc<PartitionGroup>>;
-
-    /// One group with its status.
-    fn group(&self, key: &GroupKey) -> Option<Arc<PartitionGroup>>;
-
-    /// Where the partitions of a group live, if they share sets.
-    #[doc(hidden)]
-    fn sets(&self, _key: &GroupKey) -> Option<SetsStatus> {
-        None
-    }
-
-    /// The addresses (host:port) at which the nodes of a group serve `/metrics`, each once.
-    fn metrics_addresses(&self, key: &GroupKey) -> Vec<String>;
-}
 
 /// The console for the groups of a directory.
 #[non_exhaustive]
 pub struct Console {
     access: Access,
-    source: Arc<dyn Source>,
+    source: Arc<dyn internal::Source>,
     /// The controller service, in this process.
     controller: ControllerClient<Routes>,
     list_primitives: primitives::Lister,
@@ -75,22 +62,6 @@ pub struct Console {
 }
 
 impl Console {
-    /// Creates the console. `access` must be that of the controller service.
-    pub fn new<D: Directory>(directory: Arc<D>, access: Access, source: impl Source) -> Self {
-        let service = ControllerService::server(directory.clone(), access.clone());
-        Self {
-            access,
-            source: Arc::new(source),
-            controller: ControllerClient::new(Routes::new(service)),
-            list_primitives: Box::new(move |group, application, max| {
-                let directory = directory.clone();
-                async move { first_parts(&*directory, &group, &application, max).await }.boxed()
-            }),
-            nodes: reads::Nodes::new(),
-            histories: metrics::Histories::default(),
-        }
-    }
-
     /// Serves HTTP until the future is dropped.
     pub fn serve(self, listener: TcpListener) -> BoxFuture<'static, Infallible> {
         server::serve(Arc::new(self), listener).boxed()

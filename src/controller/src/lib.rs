@@ -5,6 +5,8 @@
 //! - [`backup`]: the settings of nodes for backups, and the restore of a backup into a new group.
 //! - [`service`]: the gRPC service with which clients discover groups.
 //!
+//! The working forms of the first two are in the module `internal`.
+//!
 //! Invariants:
 //! - Code that decides does no I/O, and code that does I/O makes no decisions.
 //! - At most one disruptive step per partition is in progress. Each step is checked to be safe before it starts.
@@ -15,9 +17,12 @@ pub mod channel;
 #[doc(hidden)]
 pub mod internal;
 pub mod message;
+#[deprecated(note = "kept for existing programs, and lacks the settings of later releases")]
+mod released;
 pub mod service;
 
-pub use internal::{backup, membership};
+#[expect(deprecated)]
+pub use released::{backup, membership};
 
 #[cfg(test)]
 mod tests;

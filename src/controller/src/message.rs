@@ -106,14 +106,6 @@ pub fn truncated(text: &str, bytes_max: usize) -> String {
     format!("{}{CUT}", text.get(..end).unwrap_or_default())
 }
 
-/// Internal: adds warnings to a message, so that none hides another.
-#[doc(hidden)]
-pub fn append(message: &mut String, warnings: impl IntoIterator<Item = String>) {
-    for warning in warnings {
-        message.extend([if message.is_empty() { "" } else { "; " }, &warning]);
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_api::PartitionGroup;
+use synod_api::v1alpha1::PartitionGroup;
 use synod_harness::{Addresses, GROUP, Group, check, eventually};
 use synod_node::Config;
 use synod_proto::controller::v1::controller_client::ControllerClient;
@@ -25,7 +25,8 @@ use crate::internal::membership::{
     AdminChannel, BootstrapConfiguration, Node, Nodes, Observation, Replica, Step, can_decommission,
     carry_out, plan_up_to,
 };
-use crate::service::{Access, Catalog, ControllerService, Directory, GroupView, Groups, PartitionView};
+use crate::internal::{Directory, GroupView, PartitionView};
+use crate::service::{Access, Catalog, ControllerService, Groups};
 
 const PARTITIONS: u32 = 2;
 

@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use anyhow::Context as _;
 use synod_api::VolumePolicy;
-use synod_api::latest::PartitionGroup;
-use synod_controller::service::{Directory, GroupKey, Groups};
+use synod_api::v1alpha1::PartitionGroup;
+use synod_controller::internal::Directory;
+use synod_controller::service::{GroupKey, Groups};
 use synod_types::{Error, ErrorCode};
 use tokio::sync::{Mutex, watch};
 use tokio::task::JoinHandle;
@@ -153,11 +154,7 @@ impl Directory for LocalDirectory {
         self.shared.catalog.subscribe()
     }
 
-    async fn create_group(&self, group: synod_api::PartitionGroup) -> Result<(), Error> {
-        self.create_latest_group(group.into()).await
-    }
-
-    async fn create_latest_group(&self, group: PartitionGroup) -> Result<(), Error> {
+    async fn create_group(&self, group: PartitionGroup) -> Result<(), Error> {
         self.create(&group).await.map_err(service_error)
     }
 

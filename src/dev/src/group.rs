@@ -5,19 +5,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use synod_api::latest::SetsStatus;
-use synod_api::{PartitionGroupSpec, ProtocolType, VolumePolicy};
+use synod_api::v1alpha1::{PartitionGroupSpec, SetsStatus};
+use synod_api::{ProtocolType, VolumePolicy};
 use synod_controller::internal::backup::Restores;
-use synod_controller::internal::decide::limits::volume::Target;
+use synod_controller::internal::decide::limits::volume;
 use synod_controller::internal::decide::stalls::Stalls;
 use synod_controller::internal::decide::usage::Usage;
 use synod_controller::internal::decide::{bootstrap, limits};
 use synod_controller::internal::membership::{
     Action, AdminChannel, BootstrapConfiguration, Node as SeenNode, Nodes, Observation, Replica, Step,
-    can_decommission, carry_out, is_rejection, plan_up_to, register,
+    can_decommission, carry_out, is_rejection, plan_up_to, register, with_limits,
 };
 use synod_controller::internal::sets::{self, Layout, Placement, SetNode};
-use synod_controller::service::{Catalog, GroupView, PartitionView};
+use synod_controller::internal::{GroupView, PartitionView};
+use synod_controller::service::Catalog;
 use synod_node::SystemClock;
 use synod_proto::controller::v1 as wire;
 use synod_types::{Clock as _, Error, PartitionId, slot_count};
@@ -114,8 +115,9 @@ impl Partition {
         }
         if is_fresh || matches!(step, Step::Act { action: Action::RaiseFeatureLevel { .. }, .. }) {
             // The disk is not for Synod alone, so the limits do not follow it.
-            let target = Target { limits: limits::of(spec, &self.observation, &[]), message_bytes: 0 };
-            self.step = target.plan(step, &self.observation, &self.usage);
+            let limits = limits::of(spec, &self.observation, &[]);
+            let target = volume::target(spec, limits, (&self.observation, &self.usage), &[]);
+            self.step = with_limits(step, &self.observation, &target);
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use synod_api::latest::PartitionGroup;
+use synod_api::v1alpha1::PartitionGroup;
 use synod_api::v1alpha1::manifest::{self, Manifest, Object, Severity};
 use synod_api::{Location, Primitive, Problem, TlsType};
 use synod_controller::service::GroupKey;
@@ -49,7 +49,7 @@ impl Manifests {
             return Err(StartError::Files(vec![format!("error: {problem}")]));
         }
         let mut result = Self::default();
-        for Manifest { location, object } in manifests {
+        for Manifest { location, object, .. } in manifests {
             match object.into_group() {
                 Ok(group) => {
                     if let Some(problem) = unsupported(&group) {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
-use synod_api::latest::PartitionGroup;
+use synod_api::v1alpha1::PartitionGroup;
 use synod_api::{Location, Problem};
 use synod_controller::internal::decide::bootstrap;
 use synod_controller::service::GroupKey;

@@ -104,7 +104,8 @@ impl Notices {
         let Some((_, leader)) = observation.leader() else { return };
         self.pressures.resize(self.pressures.len().max(partition + 1), StatePressure::Low);
         let Some(printed) = self.pressures.get_mut(partition) else { return };
-        let warning = leader.limits.as_ref().and_then(|limits| leader.state_pressure.warning(limits));
+        let warning =
+            leader.limits.as_deref().and_then(|limits| leader.state_pressure.warning(&limits.into()));
         if let Some(warning) = warning.filter(|_| leader.state_pressure > *printed) {
             console::warn(format_args!("partition {partition} of {label}: {warning}: {REDUCE_STATE}"));
         }
@@ -121,6 +122,9 @@ impl Notices {
         for (id, (observation, step)) in steps.enumerate() {
             self.state_pressure(label, id, observation);
             match step {
+                Step::Restore(progress) => stuck.extend(
+                    progress.advice().map(|next| format!("partition {id} of {label}: {progress}; {next}")),
+                ),
                 Step::Stuck { problem, next } => {
                     stuck.insert(format!("partition {id} of {label}: {problem}; {next}"));
                 }

@@ -14,7 +14,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use anyhow::{Context as _, anyhow, bail};
 use serde::{Deserialize, Serialize};
 use synod_api::Configuration;
-use synod_api::latest::PartitionGroup;
+use synod_api::v1alpha1::PartitionGroup;
 use synod_controller::internal::backup::Restore;
 use synod_controller::internal::membership::BootstrapConfiguration;
 use synod_controller::internal::sets::Sets;
@@ -56,6 +56,7 @@ pub(crate) struct GroupState {
     /// Time of creation, in milliseconds since 1970.
     pub(crate) created_ms: u64,
     /// The last accepted manifest.
+    #[serde(deserialize_with = "synod_api::v1alpha1::manifest::deserialize")]
     pub(crate) manifest: PartitionGroup,
     pub(crate) nodes: Vec<NodeState>,
     /// The port of each partition for Atomix clients of 2019. All nodes listen on it.
@@ -127,7 +128,7 @@ impl GroupState {
 
     /// Whether a node serves etcd clients: their keyspace is on the first set.
     pub(crate) const fn has_etcd(&self, node: &NodeState) -> bool {
-        self.manifest.spec.base.etcd.is_some() && node.set == 0
+        self.manifest.spec.etcd.is_some() && node.set == 0
     }
 
     /// Adapts the nodes to the numbers of sets and replicas: marks surplus nodes as leaving, and adds missing nodes with the

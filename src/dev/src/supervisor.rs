@@ -10,8 +10,9 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 use futures::future::join_all;
 use synod_api::Primitive;
+use synod_controller::internal::Directory as _;
 use synod_controller::service::{
-    Access, Atomix2019Controller, Catalog, ControllerService, Directory as _, GroupKey, Groups, PrimitiveKey,
+    Access, Atomix2019Controller, Catalog, ControllerService, GroupKey, Groups, PrimitiveKey,
     create_primitive, options_of,
 };
 use synod_node::SystemClock;

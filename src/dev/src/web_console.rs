@@ -7,15 +7,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
 use synod_api::conditions::{self, reasons};
-use synod_api::latest::SetsStatus;
-use synod_api::{
-    BackupStatus, PartitionGroup, PartitionGroupStatus, PartitionPhase, PartitionStatus, RestoredFrom,
-};
-use synod_console::{Console, Source};
+use synod_api::v1alpha1::{PartitionGroup, PartitionGroupStatus, PartitionStatus, RestoreStatus, SetsStatus};
+use synod_api::{BackupStatus, PartitionPhase, RestoredFrom};
+use synod_console::internal::{Source, new_console};
 use synod_controller::internal::decide::usage::Usage;
 use synod_controller::internal::membership::{Observation, Replica, Step, has_quorum};
-use synod_controller::internal::{backup, decide};
-use synod_controller::service::{Access, GroupKey, PartitionView};
+use synod_controller::internal::{PartitionView, backup, decide};
+use synod_controller::service::{Access, GroupKey};
 use synod_proto::admin::v1::StatusResponse;
 use synod_proto::controller::v1 as wire;
 use tokio::net::TcpListener;
@@ -45,7 +43,7 @@ pub(crate) async fn start(directory: &Arc<LocalDirectory>) -> Option<String> {
         ));
     }
     let source = LocalGroups(directory.clone());
-    tokio::spawn(Console::new(directory.clone(), Access::open(), source).serve(listener));
+    tokio::spawn(new_console(directory.clone(), Access::open(), source).serve(listener));
     Some(settings.address(port))
 }
 
@@ -106,7 +104,11 @@ impl LocalGroups {
         let partitions = group.partitions.iter().zip(observed.iter()).map(|(partition, (observation, _))| {
             partition_status(partition, observation, state.bootstrapped.contains_key(&partition.id))
         });
-        let mut status = PartitionGroupStatus { partitions: partitions.collect(), ..Default::default() };
+        let mut manifest = state.manifest.clone();
+        let status = manifest.status.insert(PartitionGroupStatus::default());
+        status.partitions = partitions.collect();
+        status.sets.clone_from(&details.sets);
+        status.restore = group.restore.clone().map(|it| RestoreStatus::new(it.percent, it.failure));
         status.count(state.manifest.spec.partitions);
         status.conditions = group_conditions(state, &group, &status.partitions, &details);
         status.conditions.extend(storage_conditions(&details));
@@ -115,7 +117,7 @@ impl LocalGroups {
         status.conditions.extend(backed_up);
         status.restored_from =
             state.restore().map(|restore| RestoredFrom::new(restore.id.clone(), restore.time()));
-        Some(Arc::new(PartitionGroup { status: Some(status), ..state.manifest.clone().into_base() }))
+        Some(Arc::new(manifest))
     }
 }
 
@@ -126,10 +128,6 @@ impl Source for LocalGroups {
 
     fn group(&self, key: &GroupKey) -> Option<Arc<PartitionGroup>> {
         self.with_status(self.0.shared().state.get().group(key)?)
-    }
-
-    fn sets(&self, key: &GroupKey) -> Option<SetsStatus> {
-        self.0.shared().observed.all().get(key)?.sets.clone()
     }
 
     fn metrics_addresses(&self, key: &GroupKey) -> Vec<String> {
@@ -151,15 +149,13 @@ fn partition_status(
         0 if has_quorum(observation) => PartitionPhase::Electing,
         0 => PartitionPhase::QuorumLost,
     };
-    PartitionStatus {
-        id: partition.id,
-        phase,
-        leader: (partition.leader != 0).then(|| partition.leader.to_string()),
-        term: partition.term,
-        members: partition.members.iter().map(decide::status::member).collect(),
-        bootstrapped_at: None,
-        recovered_from: None,
-    }
+    let mut status = PartitionStatus::default();
+    status.id = partition.id;
+    status.phase = phase;
+    status.leader = (partition.leader != 0).then(|| partition.leader.to_string());
+    status.term = partition.term;
+    status.members = partition.members.iter().map(decide::status::member).collect();
+    status
 }
 
 fn backup_status(
@@ -194,13 +190,13 @@ fn group_conditions(
     let has_no_quorum = is_any(PartitionPhase::QuorumLost);
     let reason = if group.ready {
         reasons::RECONCILED
-    } else if has_no_quorum && is_any_step(|step| matches!(step, Step::Stuck { .. })) {
+    } else if has_no_quorum && is_any_step(Step::is_stuck) {
         reasons::MAJORITY_LOST
     } else if has_no_quorum {
         reasons::NO_QUORUM
     } else if replicas.any(|replica| matches!(replica, Replica::Failed { .. } | Replica::Stalled { .. })) {
         reasons::MEMBERS_FAILED
-    } else if is_any_step(backup::is_failure) {
+    } else if is_any_step(Step::is_failed_restore) {
         reasons::RESTORE_FAILED
     } else if is_any(PartitionPhase::Bootstrapping) {
         if state.manifest.spec.bootstrap.is_some() || state.restore().is_some() {

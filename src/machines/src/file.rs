@@ -5,9 +5,10 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use serde_yaml::{Mapping, Value};
-use synod_api::latest::SET_PARTITIONS_MAX;
-use synod_api::v1alpha1::manifest::{self, Severity};
-use synod_api::{API_VERSION, PartitionGroupSpec, Problem, REPLICAS_MAX};
+use synod_api::internal::syntax_problem;
+use synod_api::v1alpha1::manifest;
+use synod_api::v1alpha1::{PartitionGroupSpec, SET_PARTITIONS_MAX};
+use synod_api::{API_VERSION, Problem, REPLICAS_MAX};
 use synod_types::{DEFAULT_NAMESPACE, Error, check_label, shortened};
 
 use crate::address::Address;
@@ -80,10 +81,8 @@ pub struct GroupFile {
     /// The nodes by their names. Without sets, each has a replica of every partition.
     pub nodes: BTreeMap<String, Address>,
     /// The names of the nodes of each set. Partitions leave the nodes that are in none of them. Empty if the file has no sets.
-    #[doc(hidden)]
     pub sets: Vec<Vec<String>>,
     /// Whether the nodes spread leadership evenly.
-    #[doc(hidden)]
     pub balances_leaders: bool,
     /// Whether connections use TLS.
     pub has_tls: bool,
@@ -161,12 +160,9 @@ impl GroupFile {
     }
 }
 
-/// Applies the limits and the messages of manifests to the YAML. The file is no object, so errors about that do not count.
+/// Applies the limits and the messages of manifests to the YAML.
 fn check_syntax(text: &str) -> Result<(), Problem> {
-    let diagnostics = manifest::check("", text.as_bytes()).diagnostics.into_iter();
-    let mut errors = diagnostics.filter(|it| it.severity == Severity::Error).map(|it| it.problem);
-    let found = errors.find(|it| it.path.is_empty() && !it.message.starts_with("expected an object"));
-    let Some(Problem { location, message, .. }) = found else { return Ok(()) };
+    let Some(Problem { location, message, .. }) = syntax_problem(text) else { return Ok(()) };
     let line = location.and_then(|location| location.line).map(|line| format!("line {line}"));
     Err(Problem::new(line.unwrap_or_default(), message))
 }
@@ -330,7 +326,7 @@ fn spec(fields: &Mapping, name: &str, replicas: usize, sets: usize) -> Result<Pa
         Some(Ok(group)) => synod_controller::internal::backup::check(&group.spec)
             .as_ref()
             .map(in_file)
-            .map_or(Ok(group.spec.base), Err),
+            .map_or(Ok(group.spec), Err),
         _ => Err(Problem::new("", "the file describes no group")),
     }
 }

@@ -12,7 +12,6 @@ use synod_types::{Error, ErrorCode};
 ///
 /// # Errors
 /// If the file cannot be read, is too large, or is not UTF-8.
-#[doc(hidden)]
 pub fn read_text(path: &Path) -> io::Result<String> {
     let mut bytes = Vec::new();
     fs::File::open(path)?.take(FILE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;

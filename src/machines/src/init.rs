@@ -103,7 +103,7 @@ fn begun<'a>(survey: &Survey, observation: &'a Observation) -> Option<(&'a Runni
 fn step(survey: &Survey, observation: &Observation, file: &GroupFile) -> Result<Step, Error> {
     if let Some((first, members)) = begun(survey, observation) {
         let index = survey.indexes.get(&first.member).copied().unwrap_or_default();
-        let limits = first.limits.clone().unwrap_or_default();
+        let limits = first.limits.as_deref().map(Into::into).unwrap_or_default();
         let mut stored =
             bootstrap::configuration(&file.spec, &members, &limits, None, index / INDEXES_PER_MS)?;
         stored.accept_quorum = Some(first.accept_quorum).filter(|quorum| *quorum != 0);

@@ -23,18 +23,21 @@ mod describe;
 mod file;
 mod files;
 mod init;
+#[doc(hidden)]
+pub mod internal;
 mod recover;
+#[deprecated(note = "kept for existing programs, and lacks the settings of later releases")]
+mod released;
 mod restore;
 mod steps;
 mod survey;
 
 pub use address::Address;
 pub use certificates::Issuing;
-pub use file::GroupFile;
-#[doc(hidden)]
-pub use files::read_text;
+#[expect(deprecated)]
+pub use released::{GroupFile, Machines};
 pub use steps::Pace;
-pub use survey::{Machines, read_tls_dir};
+pub use survey::read_tls_dir;
 pub use synod_controller::channel::NodeTls;
 
 fn invalid(message: impl Into<String>) -> synod_types::Error {

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 use synod_api::FromBackupSpec;
-use synod_controller::internal::backup::{Restore, Restores, is_failure};
+use synod_controller::internal::backup::{Progress, Restore, Restores};
 use synod_controller::internal::decide::{bootstrap, limits};
 use synod_controller::internal::membership::{
     BootstrapConfiguration, Node, Observation, Replica, Step, plan,
@@ -176,10 +176,10 @@ impl Machines {
             {
                 let restoring = restores.of(&self.group, "", PartitionId(id), &self.nodes);
                 let Some(step) = restoring.advance(&plan(observation, Some(stored))).await else { continue };
-                if let (Step::Stuck { problem, .. }, true) = (&step, is_failure(&step)) {
+                if let Step::Restore(problem @ Progress::Failed(_)) = &step {
                     // The first response can be the failure of an earlier command.
                     if is_first {
-                        pending = Some(problem.clone());
+                        pending = Some(problem.to_string());
                         continue;
                     }
                     return Err(Error::new(ErrorCode::Unavailable, format!("partition {id}: {problem}")));

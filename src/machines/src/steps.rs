@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use synod_api::PartitionGroupSpec;
+use synod_api::v1alpha1::PartitionGroupSpec;
 use synod_controller::internal::decide::limits;
-use synod_controller::internal::decide::limits::volume::{self, Target};
+use synod_controller::internal::decide::limits::volume;
 use synod_controller::internal::membership::{
-    BootstrapConfiguration, Observation, Step, carry_out_with, is_rejection, plan_up_to,
+    BootstrapConfiguration, Observation, Step, carry_out, is_rejection, plan_up_to, with_limits,
 };
 use synod_controller::internal::sets::Obstacle;
 use synod_types::{Error, ErrorCode, FeatureLevel, Limits, PartitionId};
@@ -112,7 +112,7 @@ impl Machines {
         let (mut last_progress, mut reported) = (begin, vec![String::new(); self.partitions as usize]);
         loop {
             let survey = self.checked_survey().await?;
-            let (mut steps, mut message_limits) = (Vec::new(), Vec::new());
+            let mut steps = Vec::new();
             let mut is_blocked = false;
             for (id, (observation, usage)) in survey.partitions.iter().zip(&survey.usages).enumerate() {
                 let mut step = plan(&survey, observation)?;
@@ -127,20 +127,22 @@ impl Machines {
                         step = activity.map_or(step, Step::Wait);
                     }
                 }
-                let target = limits_of.map(|spec| {
+                if let Some(spec) = limits_of {
                     // The partitions of a set share its disk, whatever their limits are.
                     let volumes = if placement.is_some() {
                         Vec::new()
                     } else {
                         volume::shared(spec, observation, usage)
                     };
-                    Target::new(spec, limits::of(spec, observation, &[]), (observation, usage), &volumes)
-                });
-                message_limits.push(target.as_ref().map_or(0, |target| target.message_bytes));
-                steps.push(match target {
-                    Some(target) => target.plan(step, observation, usage),
-                    None => step,
-                });
+                    let target = volume::target(
+                        spec,
+                        limits::of(spec, observation, &[]),
+                        (observation, usage),
+                        &volumes,
+                    );
+                    step = with_limits(step, observation, &target);
+                }
+                steps.push(step);
             }
             let Some(pending) = (0..).zip(&steps).find_map(|(id, step)| message(id, step)) else {
                 return Ok((has_acted, survey));
@@ -152,7 +154,7 @@ impl Machines {
                 }
             }
             has_acted |= steps.iter().any(|step| matches!(step, Step::Act { .. }));
-            let (has_succeeded, error) = self.execute(&steps, &message_limits).await?;
+            let (has_succeeded, error) = self.execute(&steps).await?;
             let is_catching_up = survey.partitions.iter().zip(&steps).all(|(observation, step)| {
                 observation.leader().is_some() && !matches!(step, Step::Stuck { .. })
             });
@@ -177,10 +179,10 @@ impl Machines {
     }
 
     /// Returns whether an action has succeeded, and the error of one that can be tried again.
-    async fn execute(&self, steps: &[Step], message_limits: &[u64]) -> Result<(bool, Option<String>), Error> {
-        let actions = (0..).zip(steps).zip(message_limits).filter_map(|((id, step), limit)| match step {
+    async fn execute(&self, steps: &[Step]) -> Result<(bool, Option<String>), Error> {
+        let actions = (0..).zip(steps).filter_map(|(id, step)| match step {
             Step::Act { action, .. } => Some(async move {
-                let done = carry_out_with(action, *limit, &self.group, PartitionId(id), &self.nodes).await;
+                let done = carry_out(action, &self.group, PartitionId(id), &self.nodes).await;
                 done.map_err(|error| error.context(format!("partition {id}")))
             }),
             _ => None,
@@ -203,6 +205,7 @@ pub(crate) fn message(partition: u32, step: &Step) -> Option<String> {
         Step::Nothing => return None,
         Step::Wait(reason) | Step::Act { reason, .. } => reason.clone(),
         Step::Stuck { problem, next } => format!("{problem}: {next}"),
+        Step::Restore(progress) => progress.to_string(),
         Step::Bootstrap { .. } => "not bootstrapped".to_owned(),
     };
     Some(format!("partition {partition}: {text}"))

@@ -5,4 +5,5 @@
 pub mod kubernetes;
 
 /// The earlier names of two modules of `synod-controller`.
+#[expect(deprecated)]
 pub use synod_controller::{membership, service as controller};

@@ -3,3 +3,4 @@
 pub use synod_service_macro::service;
 
 pub use crate::corked::Corked;
+pub use crate::older_errors::{is_blocked, restore_progress};

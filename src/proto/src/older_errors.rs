@@ -1,9 +1,36 @@
-//! Derives the reason and the fields of an error from its message. Nodes up to release `feb2c603` send only the message.
+//! Derives facts from the messages of older releases, which have no fields for them. Nodes up to release `feb2c603` send only
+//! the message of an error.
 //!
-//! No other code reads the message of an error. New errors get their reason and fields where they are created.
+//! No other code reads a message. New errors get their reason and fields where they are created.
 
 use synod_types::internal::{OutOfRange, Reason};
 use synod_types::{Error, ErrorCode};
+
+#[cfg(feature = "grpc")]
+use crate::{
+    admin::v1::Replica,
+    controller::v1::{Group, RestoreProgress},
+};
+
+/// Whether a replica cannot apply its next log entry. Nodes up to release `6506583c` report this only in `problem`.
+#[cfg(feature = "grpc")]
+pub fn is_blocked(replica: &Replica) -> bool {
+    replica.is_blocked.unwrap_or_else(|| replica.problem.starts_with("cannot apply the next log entry"))
+}
+
+/// The progress of the restore of a group. It is only in the message if the controller, the stored status or the custom
+/// resource definition is of a release up to `6506583c`.
+#[cfg(feature = "grpc")]
+pub fn restore_progress(group: &Group) -> Option<RestoreProgress> {
+    group.restore.clone().or_else(|| {
+        if group.message.contains("cannot restore the backup: ") {
+            return Some(RestoreProgress { percent: 0, failure: group.message.clone() });
+        }
+        let partitions = group.message.split("restoring the backup: ").skip(1);
+        let percent = partitions.filter_map(|rest| rest.split_once('%')?.0.parse().ok()).min()?;
+        Some(RestoreProgress { percent, failure: String::new() })
+    })
+}
 
 /// Completes an error that has arrived without a reason and without fields.
 pub(crate) fn complete(error: Error) -> Error {

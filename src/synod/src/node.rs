@@ -454,7 +454,8 @@ async fn until_signal(
 #[cfg(test)]
 mod tests {
     use clap::{Args as _, FromArgMatches as _};
-    use synod_api::{ProtocolOptions, ReadConfirmation};
+    use synod_api::ReadConfirmation;
+    use synod_api::v1alpha1::ProtocolOptions;
 
     use super::*;
 
@@ -479,17 +480,16 @@ mod tests {
         let raft = raft::Options::default();
         let replica = replica::Options::default();
         let election_timeout = raft.tick * u32::try_from(raft.election_ticks).unwrap();
-        let expected = ProtocolOptions {
-            heartbeat_ms: u32::try_from(raft.tick.as_millis()).unwrap(),
-            election_timeout_ms: u32::try_from(election_timeout.as_millis()).unwrap(),
-            snapshot_log_bytes: replica.snapshot_log_bytes,
-            log_tail_bytes: replica.log_tail_bytes,
-        };
+        let mut expected = ProtocolOptions::default();
+        expected.heartbeat_ms = u32::try_from(raft.tick.as_millis()).unwrap();
+        expected.election_timeout_ms = u32::try_from(election_timeout.as_millis()).unwrap();
+        expected.snapshot_log_bytes = replica.snapshot_log_bytes;
+        expected.log_tail_bytes = replica.log_tail_bytes;
         assert_eq!(ProtocolOptions::default(), expected);
         assert_eq!(raft.lease, raft.tick * LEASE_HEARTBEATS);
         let help =
             Arguments::augment_args(clap::Command::new("node").term_width(0)).render_long_help().to_string();
-        let ProtocolOptions { heartbeat_ms, election_timeout_ms, snapshot_log_bytes, log_tail_bytes } =
+        let ProtocolOptions { heartbeat_ms, election_timeout_ms, snapshot_log_bytes, log_tail_bytes, .. } =
             expected;
         for default in [heartbeat_ms.into(), election_timeout_ms.into(), snapshot_log_bytes, log_tail_bytes] {
             assert!(help.contains(&format!("[default: {default}]")), "{default}: {help}");

@@ -27,6 +27,10 @@ fn restore_reports_its_failures_and_no_partition_starts_before_it_is_whole() {
     members.with_store(|store| (store.partitions, store.damage) = (2, Some("wrong key")));
     cluster.patch_group(from(json!({"source": bucket("right")})));
     cluster.wait_for("Ready", "RestoreFailed", "wrong key");
+    let restore = || cluster.group().status.unwrap().restore;
+    eventually_blocking("the status has the failure", || {
+        restore().is_some_and(|it| it.failure.contains("wrong key"))
+    });
     eventually_blocking("all pods have the corrected spec", || {
         let revisions = cluster.each("statefulsets", "/status/updateRevision");
         let expected: Vec<_> = revisions.into_iter().flat_map(|revision| vec![revision; 3]).collect();
@@ -41,10 +45,14 @@ fn restore_reports_its_failures_and_no_partition_starts_before_it_is_whole() {
     // The stored decision applies even without the field.
     cluster.patch_group(json!({"spec": {"bootstrap": null}}));
     cluster.wait_for("Ready", "Restoring", "partition 1: restoring the backup: 40%");
+    eventually_blocking("the status has the progress", || {
+        restore().is_some_and(|it| it.percent == 40 && it.failure.is_empty())
+    });
     assert_eq!([0, 1].map(|partition| members.bootstrap_variants("default/sample", partition)), [0, 0]);
 
     members.with_store(|store| store.percent = 100);
     eventually_blocking("the group is ready", || cluster.is_group_ready_with(6));
+    assert_eq!(restore(), None);
     let times = members.with_store(|store| Vec::from_iter(store.restored.clone()));
     let [time_ms] = times[..] else { panic!("the partitions got several plans: {times:?}") };
     let restored = cluster.group().status.unwrap().restored_from.unwrap();
@@ -85,6 +93,19 @@ fn bug_same_manifest_starts_empty_or_from_kept_volumes_or_from_the_backup() {
     cluster.create_group_with(spec);
     assert_eq!(origin(), (first, Some("old".to_owned())));
     assert_eq!(members.with_store(|store| store.restored.len()), 1, "all partitions get the same plan");
+}
+
+#[test]
+fn restore_is_reported_and_finished_with_a_definition_that_lacks_its_status() {
+    let cluster = TestCluster::start();
+    let path = "/spec/versions/0/schema/openAPIV3Schema/properties/status/properties/restore";
+    let patch = json!([{"op": "remove", "path": path}]).to_string();
+    cluster.plane.kubectl(&["patch", "crd/partitiongroups.synod.dev", "--type=json", "--patch", &patch]);
+    cluster.create_group_with(json!({"bootstrap": {"fromBackup": {"source": bucket("s3")}}}));
+    cluster.wait_for("Ready", "RestoreFailed", "cannot restore the backup: ");
+    assert_eq!(cluster.group().status.unwrap().restore, None);
+    cluster.simulation.members.with_store(|store| (store.partitions, store.percent) = (1, 100));
+    eventually_blocking("the group is ready", || cluster.is_group_ready_with(3));
 }
 
 #[test]

@@ -39,7 +39,7 @@ impl<'a> TestNamespace<'a> {
         let object = Namespace { metadata, ..Namespace::default() };
         Api::all(client.clone()).create(&PostParams::default(), &object).await.unwrap();
         let scope = Self { plane, client, namespace: namespace.to_owned() };
-        let kind = ApiResource::erase::<synod_api::PartitionGroup>(&());
+        let kind = ApiResource::erase::<synod_api::v1alpha1::PartitionGroup>(&());
         let group = DynamicObject::new("sample", &kind).data(json!({"spec": {"partitions": 1}}));
         let groups: Api<DynamicObject> = Api::namespaced_with(scope.client.clone(), namespace, &kind);
         groups.create(&PostParams::default(), &group).await.unwrap();

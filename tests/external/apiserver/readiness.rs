@@ -5,7 +5,7 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use kube::ResourceExt as _;
 use kube::api::{WatchEvent, WatchParams};
 use serde_json::{Value, json};
-use synod_api::PartitionGroup;
+use synod_api::v1alpha1::PartitionGroup;
 use synod_harness::eventually_blocking;
 
 use crate::proxy::Decision;

@@ -52,6 +52,14 @@ fn page_lists_every_limit_of_the_spec_with_default_and_range() {
             continue;
         }
         let row = rows.get(name.as_str()).unwrap_or_else(|| panic!("{name} is missing in limits.md"));
+        if name == "messageBytes" {
+            // Its default follows the volume and the other limits.
+            assert_eq!(
+                [row[1], row[2]].map(amount),
+                ["minimum", "maximum"].map(|it| field[it].as_u64().unwrap())
+            );
+            continue;
+        }
         let expected = [&defaults[name], &field["minimum"], &field["maximum"]].map(|it| it.as_u64().unwrap());
         assert_eq!([row[0], row[1], row[2]].map(amount), expected, "{name}");
         assert!(description.contains(&format!(" {}", defaults[name])), "{name}: {description}");

@@ -196,6 +196,30 @@ async fn group_keeps_its_data_and_clients_while_nodes_are_replaced() {
     assert!(replicas.any(|it| it.limits.as_ref().unwrap().waiters == 7 && it.feature_level > 1));
 }
 
+#[tokio::test]
+#[expect(deprecated)]
+async fn limit_of_messages_follows_the_file_also_through_the_earlier_library() {
+    let mut machines = Machines::new(1).await;
+    machines.write("group.yaml", "a", "limits: {messageBytes: 2Mi}");
+    machines.start("a").await;
+    let limits = async || machines.admin("a").status().await.unwrap().replicas[0].limits.unwrap();
+    let mut file = synod_machines::GroupFile::read(&machines.dir.path().join("group.yaml")).unwrap();
+    let tls = synod_machines::read_tls_dir(&file.tls_dir().unwrap()).unwrap();
+    let mut library = synod_machines::Machines::of_file(&file, Some(tls));
+    let pace = synod_machines::Pace::new(DEADLINE, DEADLINE, |_| {});
+    library.init(&file, pace).await.unwrap();
+    assert!(library.describe().await.unwrap().ready);
+    assert_eq!(limits().await.message_bytes, 2 << 20);
+
+    file.spec.limits.get_or_insert_default().waiters = Some(7);
+    assert!(library.apply(&file, &[], pace).await.unwrap());
+    assert_eq!(limits().await.waiters, 7);
+
+    machines.write("group.yaml", "a", "limits: {messageBytes: 3Mi}");
+    machines.ok("group apply").await;
+    assert_eq!(limits().await.message_bytes, 3 << 20);
+}
+
 /// The client knows only the nodes of the first set.
 #[tokio::test]
 async fn partitions_move_between_sets_under_load() {

@@ -37,6 +37,28 @@ async fn changed_limits_apply_to_existing_group() {
     dev.wait_for_stderr("the state uses more than 70 % of the limit of 16777216 bytes: delete data").await;
 }
 
+#[tokio::test]
+async fn limit_of_messages_applies_until_it_is_removed() {
+    let dir = tempfile::tempdir().unwrap();
+    for (limits, own_limit, expected) in
+        [("{messageBytes: 1Mi}", 1 << 20, Some(ErrorCode::ResourceExhausted)), ("{}", 0, None)]
+    {
+        let file = write(dir.path(), "group.yaml", &format!("{}  limits: {limits}\n", group("sample", 1, 1)));
+        let dev = Dev::ready(&dir.path().join("data"), &[&file]).await;
+        let admin = Admin::new(&format!("127.0.0.1:{}", dev.state().groups[0].nodes[0].ports.admin)).unwrap();
+        eventually("the replica has the limit", async || {
+            check(admin.status().await.unwrap().replicas[0].limits.unwrap(), |it| {
+                it.message_bytes == own_limit
+            })
+        })
+        .await;
+        let queue = dev.client().await.default_group().await.unwrap().queue("q");
+        queue.push(vec![1; 600_000]).await.unwrap();
+        assert_eq!(queue.push(vec![2; 600_000]).await.err().map(|error| error.code()), expected);
+        dev.stop().await;
+    }
+}
+
 /// With the defaults, these writes cause no snapshot, and all their entries stay in memory.
 #[tokio::test]
 async fn sizes_of_the_log_apply_to_a_running_group() {

@@ -9,7 +9,7 @@ use futures::future::try_join_all;
 use futures::stream::FuturesUnordered;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use synod_api::LimitsSpec;
+use synod_api::v1alpha1::LimitsSpec;
 use synod_client::admin::{Admin, ReplicaName};
 use synod_client::resolver::FixedResolver;
 use synod_client::{Client, ErrorCode, PartitionId, Result};

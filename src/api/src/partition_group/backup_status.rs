@@ -1,4 +1,4 @@
-//! `status.backup` and `status.restoredFrom`.
+//! `status.backup`, `status.restore` and `status.restoredFrom`.
 
 use kube::KubeSchema;
 use serde::{Deserialize, Serialize};
@@ -75,6 +75,26 @@ pub struct RestoredFrom {
 
     /// Time to which the group is restored, in the format of RFC 3339.
     pub time: String,
+}
+
+/// Progress of the restore from a backup.
+#[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct RestoreStatus {
+    /// Percentage of its backup that the slowest partition has loaded. 0 while a partition has a failure.
+    #[serde(default)]
+    pub percent: u32,
+
+    /// Why the last attempt has failed, and what to do. The operator retries. Missing if no attempt has failed.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub failure: String,
+}
+
+impl RestoreStatus {
+    /// A restore that has not failed if `failure` is empty.
+    pub const fn new(percent: u32, failure: String) -> Self {
+        Self { percent, failure }
+    }
 }
 
 impl BackupGap {

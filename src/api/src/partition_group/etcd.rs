@@ -10,6 +10,7 @@ use super::rules::origins_have_no_path;
 /// The API of etcd v3, on port 2379 of the replicas.
 #[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[non_exhaustive]
 pub struct EtcdSpec {
     /// Name of the keyspace that etcd clients use. 1 to 255 bytes. The replicas of its partition serve it. Replicas restart
     /// when this changes. Defaults to `etcd`.
@@ -35,6 +36,17 @@ pub struct EtcdSpec {
     #[schemars(length(max = 32), inner(length(max = 300)))]
     #[x_kube(validation = origins_have_no_path())]
     pub allowed_origins: Option<Vec<String>>,
+}
+
+impl Default for EtcdSpec {
+    fn default() -> Self {
+        Self {
+            keyspace: default_keyspace(),
+            history_hours: default_history_hours(),
+            progress_interval_ms: None,
+            allowed_origins: None,
+        }
+    }
 }
 
 fn default_keyspace() -> String {

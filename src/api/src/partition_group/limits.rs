@@ -10,6 +10,7 @@ use super::rules::request_fits_key_and_value;
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[x_kube(validation = request_fits_key_and_value())]
 #[serde(rename_all = "camelCase")]
+#[non_exhaustive]
 pub struct LimitsSpec {
     /// Maximum size of an encoded request, in bytes. 65536 to 6291456 (6 MiB). Defaults to 1572864 (1.5 MiB).
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "crate::size::optional")]
@@ -81,10 +82,17 @@ pub struct LimitsSpec {
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "crate::size::optional")]
     #[schemars(range(min = 1_048_576, max = 1_099_511_627_776_u64))]
     pub object_bytes: Option<u64>,
+
+    /// Maximum size of the messages of all streams and queues of each partition, in bytes. They are on disk, not in memory.
+    /// 1048576 (1 MiB) to 1099511627776 (1 TiB). Requires feature level 3. Takes precedence over `objectBytes` and
+    /// `storage.size`, which the limit follows by default.
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "crate::size::optional")]
+    #[schemars(range(min = 1_048_576, max = 1_099_511_627_776_u64))]
+    pub message_bytes: Option<u64>,
 }
 
 impl LimitsSpec {
-    /// All limits: the values that are set, and the defaults for the others.
+    /// The limits that have a fixed default: the values that are set, and the defaults for the others.
     pub fn resolve(self) -> Limits {
         let default = Limits::default();
         Limits {
@@ -99,6 +107,39 @@ impl LimitsSpec {
             history_bytes: self.history_bytes.unwrap_or(default.history_bytes),
             state_bytes: self.state_bytes.unwrap_or(default.state_bytes),
             object_bytes: self.object_bytes.unwrap_or(default.object_bytes),
+        }
+    }
+}
+
+impl From<&Limits> for LimitsSpec {
+    fn from(limits: &Limits) -> Self {
+        let Limits {
+            request_bytes,
+            key_bytes,
+            value_bytes,
+            transaction_operations,
+            sessions,
+            session_result_bytes,
+            waiters,
+            history_changes,
+            history_bytes,
+            state_bytes,
+            object_bytes,
+        } = *limits;
+        Self {
+            request_bytes: Some(request_bytes),
+            key_bytes: Some(key_bytes),
+            value_bytes: Some(value_bytes),
+            transaction_operations: Some(transaction_operations),
+            sessions: Some(sessions),
+            session_result_bytes: Some(session_result_bytes),
+            session_results: None,
+            waiters: Some(waiters),
+            history_changes: Some(history_changes),
+            history_bytes: Some(history_bytes),
+            state_bytes: Some(state_bytes),
+            object_bytes: Some(object_bytes),
+            message_bytes: None,
         }
     }
 }

@@ -18,7 +18,7 @@ mod recovery;
 mod rules;
 mod security;
 mod service;
-pub(crate) mod sets;
+mod sets;
 mod spec;
 mod status;
 mod storage;
@@ -28,7 +28,7 @@ pub use backup::{
     BackupSpec, BootstrapSpec, CredentialsSpec, CredentialsType, EncryptionSpec, FromBackupSpec, LATEST,
     StoreSpec,
 };
-pub use backup_status::{BackupGap, BackupStatus, RestoredFrom, Verification};
+pub use backup_status::{BackupGap, BackupStatus, RestoreStatus, RestoredFrom, Verification};
 pub use canary::CanaryStatus;
 pub use configuration::Configuration;
 pub use etcd::EtcdSpec;
@@ -38,6 +38,7 @@ pub use protocol::{ProtocolOptions, ProtocolSpec, ProtocolType, ReadConfirmation
 pub use recovery::{DataLoss, RecoverySpec};
 pub use security::{AccessType, AuditLevel, NetworkPolicyMode, SecuritySpec, TlsSpec, TlsType};
 pub use service::{ServiceSpec, ServiceType};
+pub use sets::{Placement, SET_PARTITIONS_MAX, SetsStatus};
 pub use spec::PartitionGroup;
 pub use spec::{
     Durability, MEMBERS_MAX, PARTITIONS_MAX, PartitionGroupSpec, REPLICAS_MAX, UpdatePolicy, UpdateType,

@@ -18,6 +18,7 @@ use super::rules::{
 /// Settings of the replicas' pods.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[non_exhaustive]
 pub struct PodSpec {
     /// Synod image of the replicas. Defaults to the image of the operator.
     #[serde(default, skip_serializing_if = "Option::is_none")]

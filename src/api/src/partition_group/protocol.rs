@@ -19,6 +19,7 @@ use super::rules::{
     validation = accept_quorum_is_immutable()
 )]
 #[serde(rename_all = "camelCase")]
+#[non_exhaustive]
 pub struct ProtocolSpec {
     /// Replication protocol. `Raft`: a write needs a majority of the replicas. `Log`: a primary with backups, so two
     /// replicas tolerate the loss of one; a failover needs the operator and the API server. `Paxos`: a write needs
@@ -112,6 +113,7 @@ impl ReadConfirmation {
 #[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[x_kube(validation = election_timeout_fits_heartbeats())]
 #[serde(rename_all = "camelCase")]
+#[non_exhaustive]
 pub struct ProtocolOptions {
     /// Interval between heartbeats of the leader, in milliseconds. 10 to 5000. Defaults to 50. Can change on a running
     /// group.

@@ -10,6 +10,7 @@ use super::rules::survivor_is_member_id;
 /// and loses the writes that this member does not have.
 #[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[non_exhaustive]
 pub struct RecoverySpec {
     /// Number of the partition. The first partition is 0.
     #[schemars(range(max = crate::PARTITIONS_MAX - 1))]
@@ -25,6 +26,13 @@ pub struct RecoverySpec {
     /// write granted a lock or a leadership, another client can get it, with a larger fencing token. Before you set
     /// this, make sure that the hosts of the other members are permanently off or have lost their volumes.
     pub accept_data_loss: DataLoss,
+}
+
+impl RecoverySpec {
+    /// The recovery of a partition from the member with the ID `survivor`.
+    pub const fn new(partition: u32, survivor: String, accept_data_loss: DataLoss) -> Self {
+        Self { partition, survivor, accept_data_loss }
+    }
 }
 
 /// Confirmation of the data loss that a recovery can cause.

@@ -11,6 +11,7 @@ use super::rules::{plain_text_requires_network_policy, secret_name_matches_type,
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[x_kube(validation = plain_text_requires_network_policy())]
 #[serde(rename_all = "camelCase")]
+#[non_exhaustive]
 pub struct SecuritySpec {
     /// TLS for connections to and between replicas. Immutable. `synod dev` does not use TLS.
     #[serde(default)]
@@ -92,6 +93,7 @@ pub enum NetworkPolicyMode {
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[x_kube(validation = secret_name_matches_type())]
 #[serde(rename_all = "camelCase")]
+#[non_exhaustive]
 pub struct TlsSpec {
     /// Source of the certificates. `Operator`: the operator issues and renews them, with a CA for this group only.
     /// `Secret`: you or cert-manager provide them in the Secret `secretName`. `PlainText`: connections are not

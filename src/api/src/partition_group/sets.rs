@@ -1,50 +1,11 @@
-//! The fields about sets: nodes that several partitions share.
+//! `status.sets`: the nodes that several partitions share.
 
-use kube::{CustomResource, KubeSchema};
+use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::rules::{sets_exclude_atomix_2019, sets_fit_partitions, sets_limit_partitions};
-
 /// Maximum number of partitions in a group with `spec.sets`. One node can host all of them.
 pub const SET_PARTITIONS_MAX: u32 = 128;
-
-/// The fields, rules and columns that [`crate::crds`] adds to those of the group.
-#[derive(CustomResource, KubeSchema, Clone, Debug, Serialize, Deserialize)]
-#[kube(
-    group = "synod.dev",
-    version = "v1alpha1",
-    kind = "Sets",
-    status = "SetsStatusField",
-    printcolumn(
-        name = "Sets",
-        type_ = "string",
-        json_path = ".status.sets.summary",
-        description = "Sets that host partitions, and partitions that must still move",
-        priority = 1
-    )
-)]
-#[x_kube(validation = sets_fit_partitions(), validation = sets_limit_partitions(), validation = sets_exclude_atomix_2019())]
-#[serde(rename_all = "camelCase")]
-pub struct SetsSpec {
-    /// Number of sets that the partitions share. A set is one StatefulSet with `replicas` pods. 1 to `partitions`, which must then
-    /// be at most 128. Can be changed at any time: whole partitions move while the group serves. The partitions of a set share
-    /// `limits.stateBytes`. Replicas restart when the field is added or removed. By default, each partition has its own pods.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(range(min = 1, max = SET_PARTITIONS_MAX))]
-    pub sets: Option<u32>,
-    /// Whether the nodes of a set hand over leadership until each leads as many partitions as the others. Replicas of sets
-    /// restart when this changes. Defaults to true.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub balance_leaders: Option<bool>,
-}
-
-#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
-pub struct SetsStatusField {
-    /// Where the partitions live. Missing if each has its own pods.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub sets: Option<SetsStatus>,
-}
 
 /// The sets of a group.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

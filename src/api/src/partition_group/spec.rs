@@ -8,10 +8,11 @@ use synod_types::FeatureLevel;
 use super::backup_rules::{identity_is_named, restore_needs_new_group};
 use super::rules::{
     log_partitions_are_limited, member_count_is_limited, name_is_not_reserved, name_is_valid_service_name,
-    name_length_is_valid, partitions_are_immutable, replicas_fit_accept_quorum, voting_replicas_are_odd,
+    name_length_is_valid, partitions_are_immutable, replicas_fit_accept_quorum, sets_exclude_atomix_2019,
+    sets_fit_partitions, sets_limit_partitions, voting_replicas_are_odd,
 };
 use super::{Atomix2019Spec, EtcdSpec, LimitsSpec, ProtocolSpec, RecoverySpec, SecuritySpec, StorageSpec};
-use super::{BackupSpec, BootstrapSpec, PartitionGroupStatus, PodSpec};
+use super::{BackupSpec, BootstrapSpec, PartitionGroupStatus, PodSpec, SET_PARTITIONS_MAX};
 
 /// Maximum number of partitions in a group. Each partition has a StatefulSet, a PodDisruptionBudget, a ConfigMap and
 /// two Services, so one namespace should not have many more than a thousand. The data format would allow 32768.
@@ -39,6 +40,7 @@ const FEATURE_LEVEL_MAX: u32 = 1_000;
     namespaced,
     status = "PartitionGroupStatus",
     derive = "PartialEq",
+    attr = "non_exhaustive",
     doc = "A PartitionGroup is a replicated store for coordination primitives, such as maps, queues, locks and leader elections, and optionally for etcd clients. It distributes keys over partitions. Each partition has several replicas and acknowledges a write after a quorum of them has stored it.",
     scale(
         spec_replicas_path = ".spec.replicas",
@@ -97,6 +99,13 @@ const FEATURE_LEVEL_MAX: u32 = 1_000;
         priority = 1
     ),
     printcolumn(
+        name = "Sets",
+        type_ = "string",
+        json_path = ".status.sets.summary",
+        description = "Sets that host partitions, and partitions that must still move",
+        priority = 1
+    ),
+    printcolumn(
         name = "Message",
         type_ = "string",
         json_path = r#".status.conditions[?(@.type=="Ready")].message"#,
@@ -115,9 +124,13 @@ const FEATURE_LEVEL_MAX: u32 = 1_000;
     validation = identity_is_named("has(self.backup)", "backup.destination"),
     validation = identity_is_named("has(self.bootstrap)", "bootstrap.fromBackup.source"),
     validation = restore_needs_new_group(),
-    validation = super::backup_rules::restore_has_one_source()
+    validation = super::backup_rules::restore_has_one_source(),
+    validation = sets_fit_partitions(),
+    validation = sets_limit_partitions(),
+    validation = sets_exclude_atomix_2019()
 )]
 #[serde(rename_all = "camelCase")]
+#[non_exhaustive]
 pub struct PartitionGroupSpec {
     /// Number of partitions. 1 to 1024, with protocol `Log` to 128; `partitions` times `replicas` must not exceed 4096. Immutable, because it
     /// determines the partition of each key. Each partition has its own leader, so more partitions allow more writes
@@ -205,10 +218,46 @@ pub struct PartitionGroupSpec {
     /// serves the failovers of protocol `Log`. Defaults to false.
     #[serde(default)]
     pub paused: bool,
+
+    /// Number of sets that the partitions share. A set is one StatefulSet with `replicas` pods. 1 to `partitions`, which must then
+    /// be at most 128. Can be changed at any time: whole partitions move while the group serves. The partitions of a set share
+    /// `limits.stateBytes`. Replicas restart when the field is added or removed. By default, each partition has its own pods.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = SET_PARTITIONS_MAX))]
+    pub sets: Option<u32>,
+    /// Whether the nodes of a set hand over leadership until each leads as many partitions as the others. Replicas of sets
+    /// restart when this changes. Defaults to true.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub balance_leaders: Option<bool>,
 }
 
 impl PartitionGroupSpec {
-    /// All limits of each partition: the values that the spec sets, and the defaults for the others.
+    /// A group with this number of partitions, and the defaults of all other fields.
+    pub fn new(partitions: u32) -> Self {
+        Self {
+            partitions,
+            replicas: default_replicas(),
+            protocol: ProtocolSpec::default(),
+            durability: None,
+            storage: StorageSpec::default(),
+            backup: None,
+            bootstrap: None,
+            limits: None,
+            security: SecuritySpec::default(),
+            etcd: None,
+            atomix_2019: None,
+            pod: None,
+            service: None,
+            update_policy: UpdatePolicy::default(),
+            feature_level: None,
+            recovery: Vec::new(),
+            paused: false,
+            sets: None,
+            balance_leaders: None,
+        }
+    }
+
+    /// The limits of each partition that have a fixed default: the values that the spec sets, and the defaults for the others.
     pub fn limits(&self) -> synod_types::Limits {
         self.limits.clone().unwrap_or_default().resolve()
     }
@@ -231,6 +280,7 @@ pub enum Durability {
 /// How the operator applies changes to running pods.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[non_exhaustive]
 pub struct UpdatePolicy {
     /// How pods are replaced after a change. `Rolling`: the operator updates partition 0 first, and replaces the pods of a
     /// partition one at a time. The leader is last and transfers its leadership first. `OnDelete`: a pod is replaced only when you delete it. Defaults

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::rules::LOG_PARTITIONS_MAX;
 use super::spec::{PARTITIONS_MAX, REPLICAS_MAX};
-use super::{BackupStatus, Configuration, RestoredFrom};
+use super::{BackupStatus, Configuration, RestoreStatus, RestoredFrom, SetsStatus};
 
 /// Maximum number of members that one partition reports. During a replacement, the old and the new member both count.
 pub(super) const MEMBERS_PER_PARTITION_MAX: u32 = 2 * REPLICAS_MAX;
@@ -15,6 +15,7 @@ pub(super) const MEMBERS_PER_PARTITION_MAX: u32 = 2 * REPLICAS_MAX;
 /// Observed state of the group, written by the operator.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[non_exhaustive]
 pub struct PartitionGroupStatus {
     /// Generation of the spec that the operator last processed. -1 until an operator has seen the group.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -90,6 +91,10 @@ pub struct PartitionGroupStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restored_from: Option<RestoredFrom>,
 
+    /// Progress of the restore from a backup. Set only while partitions load the backup, or cannot load it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore: Option<RestoreStatus>,
+
     /// State of each partition, ordered by ID.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = PARTITIONS_MAX))]
@@ -102,11 +107,16 @@ pub struct PartitionGroupStatus {
     #[schemars(length(max = LOG_PARTITIONS_MAX))]
     #[x_kube(merge_strategy = ListMerge::Atomic)]
     pub configurations: Vec<Configuration>,
+
+    /// Where the partitions live. Missing if each has its own pods.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sets: Option<SetsStatus>,
 }
 
 /// Totals for display.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
+#[non_exhaustive]
 pub struct StatusSummary {
     /// Partitions that serve requests, and total, for example `3/3`.
     #[serde(default)]
@@ -118,8 +128,9 @@ pub struct StatusSummary {
 }
 
 /// State of a partition.
-#[derive(KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[non_exhaustive]
 pub struct PartitionStatus {
     /// Number of the partition: 0 to `partitions` - 1.
     pub id: u32,
@@ -169,8 +180,9 @@ pub enum PartitionPhase {
 }
 
 /// State of a member. A replica that has lost its data becomes a new member.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
+#[non_exhaustive]
 pub struct MemberStatus {
     /// ID of the member, in decimal digits. A string, because many JSON parsers round numbers of this size.
     pub id: String,

@@ -15,6 +15,7 @@ use super::rules::{
 #[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[x_kube( validation = restored_group_is_immutable())]
 #[serde(rename_all = "camelCase")]
+#[non_exhaustive]
 pub struct StorageSpec {
     /// Size of each replica's volume, for example `10Gi` or `20GB`. At least 1Gi. Defaults to 10Gi. Volumes grow if the storage
     /// class allows it. They cannot shrink. New volumes have this size. The default limits follow the smallest volume.

@@ -36,7 +36,8 @@ use structure::Walk;
 pub(crate) use structure::described;
 pub(crate) use suggest::{nearest, one_of, quoted};
 
-use crate::{PartitionGroup, Primitive, Problem};
+use crate::v1alpha1::PartitionGroup;
+use crate::{Primitive, Problem};
 
 /// Maximum number of problems reported for one object.
 pub(crate) const PROBLEMS_MAX: usize = 50;
@@ -92,7 +93,6 @@ macro_rules! kinds {
 }
 kinds!(
     PartitionGroup: "../../../../crds/partitiongroups.yaml",
-    crate::latest::PartitionGroup: "../../../../crds/partitiongroups.yaml",
     Primitive: "../../../../crds/primitives.yaml"
 );
 

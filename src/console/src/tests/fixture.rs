@@ -7,10 +7,10 @@ use axum::body::{Body, BodyDataStream, to_bytes};
 use futures::StreamExt as _;
 use hyper::{Response, StatusCode};
 use serde_json::Value;
-use synod_api::PartitionGroup;
+use synod_api::v1alpha1::PartitionGroup;
+use synod_controller::internal::Directory;
 use synod_controller::service::{
-    Access, Catalog, ClientCertificate, Directory, GroupKey, Groups, Permission, Resource, Reviews, User,
-    Verb,
+    Access, Catalog, ClientCertificate, GroupKey, Groups, Permission, Resource, Reviews, User, Verb,
 };
 use synod_harness::http::Request;
 use synod_harness::{Group, Pair, soon};
@@ -23,7 +23,8 @@ use synod_types::{Error, slot_count};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
-use crate::{Console, Source};
+use crate::Console;
+use crate::internal::{Source, new_console};
 
 const GROUP: &str = "shop/orders";
 
@@ -135,9 +136,13 @@ impl Served {
     }
 
     async fn start(cluster: Cluster, resources: Resources) -> Self {
+        Self::console(new_console(Arc::new(cluster), Access::reviewed(Users), resources)).await
+    }
+
+    pub(super) async fn console(console: Console) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        tokio::spawn(Console::new(Arc::new(cluster), Access::reviewed(Users), resources).serve(listener));
+        tokio::spawn(console.serve(listener));
         Self { address, group: None }
     }
 

@@ -1,6 +1,7 @@
 //! Tests of the HTTP side, with real sockets, and a real node that requires grants.
 
 mod access;
+mod earlier_source;
 mod fixture;
 mod groups;
 mod pages;

@@ -1,4 +1,4 @@
-//! Internal: issuing of certificates. Hosts select their names and lifetimes, and store them.
+//! Issuing of certificates. Hosts select their names and lifetimes, and store them.
 
 use std::ops::Range;
 

@@ -5,3 +5,7 @@ pub mod certificates;
 pub mod decide;
 pub mod membership;
 pub mod sets;
+
+pub use crate::service::describe::{GroupView, PartitionView};
+pub use crate::service::directory::Directory;
+pub use crate::service::primitives::first_parts;

@@ -127,7 +127,7 @@ impl Size {
 }
 
 /// The manifest of a new group.
-fn new_group(namespace: &str, name: &str, size: Size) -> Result<synod_api::PartitionGroup, Error> {
+fn new_group(namespace: &str, name: &str, size: Size) -> Result<synod_api::v1alpha1::PartitionGroup, Error> {
     // So the manifest below needs no quotation marks.
     check_label("namespace", namespace)?;
     check_label("group", name)?;

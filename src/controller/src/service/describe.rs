@@ -3,6 +3,7 @@
 use synod_proto::controller::v1 as wire;
 use synod_types::MemberId;
 
+use crate::internal::backup::Progress;
 use crate::internal::membership::{
     Action, CAUGHT_UP_ENTRIES, Member, Node, Observation, Replica, Role, Running, Step, state_difference,
 };
@@ -53,7 +54,23 @@ impl GroupView<'_> {
             // Known only to the program that manages the nodes.
             atomix_2019_endpoints: Vec::new(),
             sets: None,
+            restore: self.restore(&problems),
         }
+    }
+
+    /// The failures of the restore, or else the progress of its slowest partition.
+    fn restore(&self, problems: &[Problem]) -> Option<wire::RestoreProgress> {
+        let percents = self.partitions.iter().filter_map(|view| match view.step {
+            Step::Restore(Progress::Loading(percent)) => Some(*percent),
+            Step::Restore(Progress::Failed(_)) => Some(0),
+            _ => None,
+        });
+        let percent = percents.min()?;
+        let has_failed = |it: &&Problem| {
+            self.partitions.get(it.partition as usize).is_some_and(|view| view.step.is_failed_restore())
+        };
+        let failed: Vec<_> = problems.iter().filter(has_failed).cloned().collect();
+        Some(wire::RestoreProgress { percent, failure: summarize("", &failed) })
     }
 
     /// The problems of partitions that are not ready. `partitions` is the result of the conversion.
@@ -131,6 +148,9 @@ impl PartitionView<'_> {
             Step::Nothing => None,
             Step::Wait(why) => Some(report(why.clone(), None)),
             Step::Stuck { problem, next } => Some(report(problem.clone(), Some(next.clone()))),
+            Step::Restore(progress) => {
+                Some(report(progress.to_string(), progress.advice().map(str::to_owned)))
+            }
             Step::Bootstrap { .. } => Some(report("bootstrapping the partition".to_owned(), None)),
             Step::Act { reason, .. } => Some(report(reason.clone(), None)),
         };
@@ -197,9 +217,44 @@ fn role(running: &Running, leader: Option<&Running>) -> wire::Role {
 
 #[cfg(test)]
 mod tests {
+    use synod_proto::internal::restore_progress;
     use synod_types::Term;
 
     use super::*;
+
+    #[test]
+    fn restore_is_that_of_a_failed_partition_or_of_the_slowest_also_for_older_releases() {
+        let (observation, loading) =
+            (&Observation::default(), |percent| Step::Restore(Progress::Loading(percent)));
+        for (steps, expected) in [
+            ([loading(70), loading(8)], Some((8, false))),
+            ([loading(70), Step::Restore(Progress::Failed("no access".to_owned()))], Some((0, true))),
+            ([Step::Nothing, Step::Wait("electing a leader".to_owned())], None),
+        ] {
+            let partitions = steps.iter().map(|step| PartitionView { observation, step }).collect();
+            let view = GroupView {
+                namespace: "",
+                name: "",
+                protocol: String::new(),
+                replicas: 1,
+                slots: 2,
+                partitions,
+            };
+            let group = view.describe();
+            for group in [
+                wire::Group { message: String::new(), ..group.clone() },
+                wire::Group { restore: None, ..group },
+            ] {
+                let found = restore_progress(&group);
+                assert_eq!(
+                    found.as_ref().map(|it| (it.percent, !it.failure.is_empty())),
+                    expected,
+                    "{group:?}"
+                );
+                assert!(found.is_none_or(|it| it.failure.is_empty() || it.failure.contains("no access")));
+            }
+        }
+    }
 
     #[test]
     fn leader_of_an_earlier_term_is_a_follower() {

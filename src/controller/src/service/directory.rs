@@ -1,6 +1,6 @@
 //! The interface between the controller service and the program that manages the groups.
 
-use synod_api::{PartitionGroup, latest};
+use synod_api::v1alpha1::PartitionGroup;
 use synod_proto::controller::v1::GetAdminCertificateResponse;
 use synod_types::{Error, ErrorCode};
 use tokio::sync::watch;
@@ -19,24 +19,6 @@ pub trait Directory: Send + Sync + 'static {
     /// # Errors
     /// [`AlreadyExists`](synod_types::ErrorCode::AlreadyExists), or the reason why the group cannot be created.
     fn create_group(&self, group: PartitionGroup) -> impl Future<Output = Result<(), Error>> + Send;
-
-    /// As [`Directory::create_group`], for a group with all fields of this version.
-    ///
-    /// # Errors
-    /// By default, also [`NotSupported`](synod_types::ErrorCode::NotSupported) if the group sets one of the later fields.
-    #[doc(hidden)]
-    fn create_latest_group(
-        &self,
-        group: latest::PartitionGroup,
-    ) -> impl Future<Output = Result<(), Error>> + Send {
-        async move {
-            if group.has_later_fields() {
-                let message = "this controller cannot create a group with spec.sets or spec.balanceLeaders";
-                return Err(Error::new(ErrorCode::NotSupported, message));
-            }
-            self.create_group(group.into_base()).await
-        }
-    }
 
     /// Deletes a group. Returns when the group is no longer in [`Directory::groups`]. The group's specification
     /// decides whether its data is deleted.
@@ -72,6 +54,6 @@ pub trait Directory: Send + Sync + 'static {
     }
 }
 
-fn without_tls() -> Error {
+pub(crate) fn without_tls() -> Error {
     Error::new(ErrorCode::NotSupported, "the groups of this controller do not use TLS")
 }

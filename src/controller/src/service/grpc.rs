@@ -200,7 +200,7 @@ impl<D: Directory> Controller for ControllerService<D> {
         let (namespace, name) = (object.namespace().to_owned(), object.name().to_owned());
         caller.check(&with_group(Verb::Create, &namespace, "")).await.map_err(status)?;
         let group = object.into_group().map_err(|object| status(wrong_kind(&object, "PartitionGroup")))?;
-        self.directory.create_latest_group(group).await.map_err(status)?;
+        self.directory.create_group(group).await.map_err(status)?;
         let (_, group) = self.resolve(&namespace, &name).map_err(status)?;
         Ok(Response::new((*group).clone()))
     }

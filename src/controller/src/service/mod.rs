@@ -24,12 +24,12 @@
 mod access;
 mod atomix_2019;
 mod catalog;
-mod describe;
-mod directory;
+pub(crate) mod describe;
+pub(crate) mod directory;
 mod grants;
 mod grpc;
 mod options;
-mod primitives;
+pub(crate) mod primitives;
 mod server;
 
 #[cfg(test)]
@@ -39,13 +39,11 @@ pub use access::TtlCache;
 pub use access::{Access, Permission, Resource, Reviews, User, Verb};
 pub use atomix_2019::Atomix2019Controller;
 pub use catalog::{Catalog, GroupKey, Groups};
-pub use describe::{GroupView, PartitionView};
-pub use directory::Directory;
 pub use grpc::ControllerService;
 pub use options::options_of;
-#[doc(hidden)]
-pub use primitives::first_parts;
 pub use primitives::{PrimitiveKey, create_primitive, delete_primitive, first_primitives};
 pub use server::{grpc_server, serve};
 
 pub use crate::channel::ClientCertificate;
+#[expect(deprecated)]
+pub use crate::released::service::{Directory, GroupView, PartitionView};

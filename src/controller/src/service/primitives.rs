@@ -175,11 +175,10 @@ pub async fn first_primitives<D: Directory>(
     Ok((keys.collect(), is_complete))
 }
 
-/// Internal: as [`first_primitives`], with the usage of each part.
+/// As [`first_primitives`], with the usage of each part.
 ///
 /// # Errors
 /// As [`first_primitives`].
-#[doc(hidden)]
 pub async fn first_parts<D: Directory>(
     directory: &D,
     group: &GroupKey,

@@ -6,7 +6,7 @@ mod permissions;
 use std::sync::Arc;
 
 use futures::StreamExt as _;
-use synod_api::PartitionGroup;
+use synod_api::v1alpha1::PartitionGroup;
 use synod_proto::controller::v1::controller_client::ControllerClient;
 use synod_proto::controller::v1::{
     CreateGroupRequest, CreatePrimitiveRequest, DeleteGroupRequest, GetGroupRequest, GetPrimitiveRequest,

@@ -382,6 +382,7 @@ fn inspect(core: &synod_replica::internal::Replica, base: Replica) -> Replica {
     let message_bytes =
         synod_primitives::internal::message_limit(core.machine().store()).ok().flatten().unwrap_or_default();
     Replica {
+        is_blocked: Some(core.blocked().is_some()),
         problem: problem_text(core.blocked().as_ref().or(status.snapshot_problem.as_ref())),
         limits: Some(WireLimits { message_bytes, ..(&status.limits).into() }),
         damaged_pieces: core.damaged_pieces() as u64,

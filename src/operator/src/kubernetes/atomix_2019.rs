@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use kube::api::{DeleteParams, PostParams};
 use kube::{Api, Client};
-use synod_api::latest::PartitionGroup;
+use synod_api::v1alpha1::PartitionGroup;
 use synod_types::{Error, ErrorCode};
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -16,7 +16,8 @@ use tonic::transport::server::TcpIncoming;
 
 use super::directory::{ClusterDirectory, namespace_of};
 use super::{OperatorError, listen};
-use synod_controller::service::{Atomix2019Controller, Directory, GroupKey, Groups};
+use synod_controller::internal::Directory;
+use synod_controller::service::{Atomix2019Controller, GroupKey, Groups};
 
 /// Maximum time until the cache contains a change.
 const CACHE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -65,11 +66,7 @@ impl Directory for WritableDirectory {
         self.directory.groups()
     }
 
-    async fn create_group(&self, group: synod_api::PartitionGroup) -> Result<(), Error> {
-        self.create_latest_group(group.into()).await
-    }
-
-    async fn create_latest_group(&self, group: PartitionGroup) -> Result<(), Error> {
+    async fn create_group(&self, group: PartitionGroup) -> Result<(), Error> {
         let (namespace, name) = (namespace_of(&group), group.metadata.name.clone().unwrap_or_default());
         let created = self.api(&namespace).create(&PostParams::default(), &group).await;
         created.map_err(|error| error_of(&name, &error))?;

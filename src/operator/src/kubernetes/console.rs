@@ -7,8 +7,8 @@ use std::sync::Arc;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use kube::runtime::reflector::{ObjectRef, Store};
-use synod_api::latest::{PartitionGroup, SetsStatus};
-use synod_console::{Console, Source};
+use synod_api::v1alpha1::PartitionGroup;
+use synod_console::internal::{Source, new_console};
 use synod_controller::service::{Access, GroupKey};
 
 use super::directory::ClusterDirectory;
@@ -24,37 +24,23 @@ pub(super) async fn server(
     groups: &Store<PartitionGroup>,
 ) -> Result<BoxFuture<'static, ()>, OperatorError> {
     let Some(address) = address else { return Ok(Box::pin(async {})) };
-    let console = Console::new(directory.clone(), access.clone(), ClusterGroups(groups.clone()));
+    let console = new_console(directory.clone(), access.clone(), ClusterGroups(groups.clone()));
     Ok(console.serve(listen(address).await?).map(|never| match never {}).boxed())
 }
 
 struct ClusterGroups(Store<PartitionGroup>);
 
-impl ClusterGroups {
-    fn get(&self, (namespace, name): &GroupKey) -> Option<Arc<PartitionGroup>> {
-        self.0.get(&ObjectRef::new(name).within(namespace))
-    }
-}
-
-fn without_sets(group: Arc<PartitionGroup>) -> Arc<synod_api::PartitionGroup> {
-    Arc::new(Arc::unwrap_or_clone(group).into_base())
-}
-
 impl Source for ClusterGroups {
-    fn groups(&self) -> Vec<Arc<synod_api::PartitionGroup>> {
-        self.0.state().into_iter().map(without_sets).collect()
+    fn groups(&self) -> Vec<Arc<PartitionGroup>> {
+        self.0.state()
     }
 
-    fn group(&self, key: &GroupKey) -> Option<Arc<synod_api::PartitionGroup>> {
-        self.get(key).map(without_sets)
-    }
-
-    fn sets(&self, key: &GroupKey) -> Option<SetsStatus> {
-        self.get(key)?.status.as_ref()?.sets.clone()
+    fn group(&self, (namespace, name): &GroupKey) -> Option<Arc<PartitionGroup>> {
+        self.0.get(&ObjectRef::new(name).within(namespace))
     }
 
     fn metrics_addresses(&self, key: &GroupKey) -> Vec<String> {
-        let group = self.get(key);
+        let group = self.group(key);
         let partitions = group.iter().flat_map(|group| &group.status).flat_map(|status| &status.partitions);
         let endpoints =
             partitions.flat_map(|partition| &partition.members).flat_map(|member| &member.endpoint);

@@ -10,15 +10,16 @@ use kube::runtime::reflector::Store;
 use kube::runtime::watcher::Event;
 use kube::{Api, Client, ResourceExt as _};
 use synod_api::conditions::reasons;
-use synod_api::latest::PartitionGroup;
-use synod_api::{AccessType, MemberRole, MemberStatus, PartitionStatus, TlsType, conditions, names};
+use synod_api::v1alpha1::{MemberStatus, PartitionGroup, PartitionStatus};
+use synod_api::{AccessType, MemberRole, TlsType, conditions, names};
 use synod_proto::controller::v1 as wire;
 use synod_types::{DEFAULT_NAMESPACE, Error, ErrorCode, PartitionId, slot_count};
 use tokio::sync::watch;
 
 use super::certificates::{CaBundle, CertificateAuthority, TlsCredentials};
 use super::group::{ADMIN_PORT, ATOMIX_2019_PORT};
-use synod_controller::service::{Catalog, ClientCertificate, Directory, GroupKey, Groups, TtlCache};
+use synod_controller::internal::Directory;
+use synod_controller::service::{Catalog, ClientCertificate, GroupKey, Groups, TtlCache};
 
 /// How long the certificates of the operator are cached, and how many.
 const CERTIFICATE_TTL: Duration = Duration::from_secs(60);
@@ -76,11 +77,7 @@ impl Directory for ClusterDirectory {
         self.catalog.subscribe()
     }
 
-    async fn create_group(&self, group: synod_api::PartitionGroup) -> Result<(), Error> {
-        self.create_latest_group(group.into()).await
-    }
-
-    async fn create_latest_group(&self, _: PartitionGroup) -> Result<(), Error> {
+    async fn create_group(&self, _: PartitionGroup) -> Result<(), Error> {
         let message = "groups cannot be created through the controller on Kubernetes: use kubectl apply";
         Err(Error::new(ErrorCode::Forbidden, message))
     }
@@ -158,6 +155,10 @@ fn describe(group: &PartitionGroup) -> Option<wire::Group> {
     });
     let mut described = wire::Group {
         sets: None,
+        restore: status
+            .restore
+            .clone()
+            .map(|it| wire::RestoreProgress { percent: it.percent, failure: it.failure }),
         namespace: namespace_of(group),
         name: group.name_any(),
         revision: 0,

@@ -9,7 +9,7 @@ use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
 use axum::routing::get;
 use kube::runtime::reflector::Store;
-use synod_api::latest::PartitionGroup;
+use synod_api::v1alpha1::PartitionGroup;
 use tokio::net::TcpListener;
 
 use super::metrics::{CONTENT_TYPE, Metrics};

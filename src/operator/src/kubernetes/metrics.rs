@@ -15,7 +15,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Registry, Unit};
 use synod_api::conditions;
-use synod_api::latest::PartitionGroup;
+use synod_api::v1alpha1::PartitionGroup;
 use tokio::time::Instant;
 
 use super::group_metrics::GroupMetrics;

@@ -313,7 +313,7 @@ impl Reconcilers<'_> {
 
     async fn groups(
         &self,
-        queue: impl futures::Stream<Item = ObjectRef<synod_api::latest::PartitionGroup>> + Send,
+        queue: impl futures::Stream<Item = ObjectRef<synod_api::v1alpha1::PartitionGroup>> + Send,
     ) {
         self.run(self.cache.groups.clone(), queue, Arc::new(self.group_context()), group::reconcile).await;
     }

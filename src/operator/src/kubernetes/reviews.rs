@@ -8,8 +8,8 @@ use k8s_openapi::api::certificates::v1::CertificateSigningRequest;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{ListParams, PostParams};
 use kube::{Api, Client, Resource as _};
-use synod_api::latest::PartitionGroup;
 use synod_api::login;
+use synod_api::v1alpha1::PartitionGroup;
 use synod_types::{CONTROLLER_TOKEN_AUDIENCE, Error, ErrorCode};
 
 use synod_controller::service::{Permission, Reviews, User};

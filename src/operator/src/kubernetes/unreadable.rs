@@ -15,8 +15,8 @@ use kube::{Api, Client, Resource, ResourceExt as _};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use synod_api::conditions::{self, reasons};
-use synod_api::latest::PartitionGroup;
 use synod_api::names;
+use synod_api::v1alpha1::PartitionGroup;
 
 use super::condition::{NewCondition, merge};
 use synod_controller::message;

@@ -8,7 +8,8 @@ use std::time::Duration;
 use anyhow::{Context as _, anyhow, bail};
 use clap::{Args as _, FromArgMatches as _, ValueEnum};
 use futures::future::select_all;
-use synod_machines::{GroupFile, read_tls_dir};
+use synod_machines::internal::GroupFile;
+use synod_machines::read_tls_dir;
 use synod_node::Node;
 use synod_signals::SignalReceiver;
 use synod_types::{PartitionId, shortened};
@@ -137,7 +138,13 @@ impl Arguments {
         }
         // Without `..`, so that a new field cannot be forgotten here.
         if let Some(etcd) = spec.etcd.clone() {
-            let synod_api::EtcdSpec { keyspace, history_hours, progress_interval_ms, allowed_origins } = etcd;
+            let synod_api::v1alpha1::EtcdSpec {
+                keyspace,
+                history_hours,
+                progress_interval_ms,
+                allowed_origins,
+                ..
+            } = etcd;
             if let Some(interval) = progress_interval_ms {
                 self.etcd_progress_interval_ms = interval.into();
             }

@@ -83,7 +83,7 @@ impl World {
     fn next_step(&self, observation: &Observation) -> Step {
         let state_bytes = self.operator.state_bytes.unwrap_or(self.plan.limits.state_bytes);
         let limits = Limits { state_bytes, ..self.plan.limits.clone() };
-        with_limits(plan_up_to(observation, None, self.plan.level), observation, &limits)
+        with_limits(plan_up_to(observation, None, self.plan.level), observation, &(&limits).into())
     }
 
     /// Plans with the earlier status of some nodes, and does not wait for the other operator.
@@ -134,7 +134,7 @@ impl World {
             Action::Remove { leader, member } => (leader, Admin::Remove(member)),
             Action::TransferLeadership { leader, to } => (leader, Admin::Transfer(Some(to))),
             Action::RaiseFeatureLevel { leader, level } => (leader, Admin::RaiseFeatureLevel(level)),
-            Action::SetLimits { leader, limits } => (leader, Admin::SetLimits(*limits)),
+            Action::SetLimits { leader, limits } => (leader, Admin::SetLimits((&*limits).into())),
             Action::Bootstrap { .. } | Action::Recover { .. } => return None,
         };
         let leader = node_at(&leader).filter(|_| !self.depends_on_damaged_disk(&request))?;

@@ -11,7 +11,8 @@ use kube::api::{
 };
 use kube::{Api, Client, Resource, ResourceExt as _};
 use serde_json::{Value, json};
-use synod_api::{PartitionGroup, Primitive};
+use synod_api::Primitive;
+use synod_api::v1alpha1::PartitionGroup;
 use tokio::time::sleep;
 
 use super::snapshot::{self, Snapshot, TRIGGER};

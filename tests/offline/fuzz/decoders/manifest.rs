@@ -18,7 +18,6 @@ pub fn run(bytes: &[u8]) -> bool {
     for manifest in &found {
         let written = match &manifest.object {
             Object::PartitionGroup(group) => serde_json::to_vec(group),
-            Object::LatestPartitionGroup(group) => serde_json::to_vec(group),
             Object::Primitive(primitive) => serde_json::to_vec(primitive),
             other => unreachable!("{other:?}"),
         };

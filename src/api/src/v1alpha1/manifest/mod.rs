@@ -27,6 +27,7 @@ mod parse;
 mod reading;
 mod report;
 mod sources;
+pub(crate) mod syntax;
 
 #[cfg(test)]
 mod tests;
@@ -48,16 +49,6 @@ pub const FILE_BYTES_MAX: usize = 4 * 1_048_576;
 /// Maximum size of a document, in bytes. `kubectl apply` has the same limit, because it stores a copy in an annotation.
 pub const DOCUMENT_BYTES_MAX: usize = 262_144;
 
-/// Internal: parses one document of any content, with the limits of a manifest.
-///
-/// # Errors
-/// Why it is not valid YAML or JSON, or exceeds a limit.
-#[doc(hidden)]
-pub fn parse_value(text: &str) -> Result<serde_json::Value, String> {
-    let document = document::Document { number: 1, start: locate::Position::START, text };
-    parse::parse(&document).map(|(value, _)| value).map_err(|malformed| malformed.message)
-}
-
 /// Deserializes an object without validation. It takes the same way as a manifest, through a JSON value, so the binary does not
 /// contain the code for all fields once more for each format.
 ///
@@ -69,6 +60,7 @@ pub fn deserialize<'de, D: Deserializer<'de>, K: Deserialize<'de>>(from: D) -> R
 
 /// An object and its location.
 #[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
 pub struct Manifest {
     /// The start of the document.
     pub location: Location,

@@ -4,19 +4,18 @@ use std::fmt;
 
 use serde_json::Value;
 
+use crate::v1alpha1::PartitionGroup;
 use crate::validation::{Finding, Kind, Path, Step, described, nearest, one_of, quoted};
-use crate::{API_VERSION, GROUP, PartitionGroup, Primitive, PrimitiveKind, latest};
+use crate::{API_VERSION, GROUP, Primitive, PrimitiveKind};
 
 /// A custom resource.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub enum Object {
-    /// A `PartitionGroup` without [later fields](latest).
+    /// A `PartitionGroup`.
     PartitionGroup(Box<PartitionGroup>),
     /// A `Primitive`.
     Primitive(Box<Primitive>),
-    /// A `PartitionGroup` with such fields. [`Object::into_group`] takes both.
-    LatestPartitionGroup(Box<latest::PartitionGroup>),
 }
 
 /// Converts a value to an object of one kind, and adds warnings.
@@ -24,14 +23,7 @@ type Reader = fn(Value, &mut Vec<Finding>) -> Result<Object, Vec<Finding>>;
 
 /// The kinds, with the spelling of manifests.
 const KINDS: [(&str, Reader); 2] = [
-    ("PartitionGroup", |value, warnings| {
-        let checked = check::<latest::PartitionGroup>(value, warnings)?;
-        let group = latest::PartitionGroup::decode(&checked).map_err(|finding| vec![finding])?;
-        Ok(match group.has_later_fields() {
-            true => Object::LatestPartitionGroup(Box::new(group)),
-            false => Object::PartitionGroup(Box::new(group.into_base())),
-        })
-    }),
+    ("PartitionGroup", |value, warnings| convert(value, warnings).map(Box::new).map(Object::PartitionGroup)),
     ("Primitive", |mut value, warnings| {
         respell_type(&mut value, warnings);
         convert(value, warnings).map(Box::new).map(Object::Primitive)
@@ -39,14 +31,13 @@ const KINDS: [(&str, Reader); 2] = [
 ];
 
 impl Object {
-    /// The group with all of its fields.
+    /// The group.
     ///
     /// # Errors
     /// The object, if it is of another kind.
-    pub fn into_group(self) -> Result<latest::PartitionGroup, Self> {
+    pub fn into_group(self) -> Result<PartitionGroup, Self> {
         match self {
-            Self::PartitionGroup(group) => Ok((*group).into()),
-            Self::LatestPartitionGroup(group) => Ok(*group),
+            Self::PartitionGroup(group) => Ok(*group),
             other => Err(other),
         }
     }
@@ -54,7 +45,7 @@ impl Object {
     /// The kind, with the spelling of manifests.
     pub fn kind(&self) -> &'static str {
         match self {
-            Self::PartitionGroup(_) | Self::LatestPartitionGroup(_) => "PartitionGroup",
+            Self::PartitionGroup(_) => "PartitionGroup",
             Self::Primitive(_) => "Primitive",
         }
     }
@@ -63,7 +54,6 @@ impl Object {
     pub fn namespace(&self) -> &str {
         let namespace = match self {
             Self::PartitionGroup(group) => &group.metadata.namespace,
-            Self::LatestPartitionGroup(group) => &group.metadata.namespace,
             Self::Primitive(primitive) => &primitive.metadata.namespace,
         };
         namespace.as_deref().unwrap_or(synod_types::DEFAULT_NAMESPACE)
@@ -73,7 +63,6 @@ impl Object {
     pub fn name(&self) -> &str {
         let name = match self {
             Self::PartitionGroup(group) => &group.metadata.name,
-            Self::LatestPartitionGroup(group) => &group.metadata.name,
             Self::Primitive(primitive) => &primitive.metadata.name,
         };
         name.as_deref().unwrap_or_default()

@@ -30,6 +30,8 @@ pub(super) struct Reading {
     report: Report,
     /// Whether the user gets warnings and notes. Otherwise no object can be skipped.
     has_notes: bool,
+    /// Whether documents can have any content. Each suspect character in their syntax is then an error.
+    is_syntax_only: bool,
     /// The location of each object, by kind, namespace and name.
     seen: BTreeMap<(&'static str, String, String), Location>,
     file: File,
@@ -55,6 +57,10 @@ struct Parsed<'a> {
 impl Reading {
     pub(super) fn with_notes() -> Self {
         Self { has_notes: true, ..Self::default() }
+    }
+
+    pub(super) fn of_syntax() -> Self {
+        Self { is_syntax_only: true, ..Self::default() }
     }
 
     pub(super) fn without_notes() -> Self {
@@ -123,7 +129,8 @@ impl Reading {
         let (first, errors, manifests) =
             (self.report.diagnostics.len(), self.file.errors, self.report.manifests.len());
         match parse::parse(document) {
-            Ok((Value::Null, _)) => {}
+            Ok((Value::Null, _)) => return,
+            Ok(_) if self.is_syntax_only => {}
             Ok((value, syntax)) => {
                 let parsed = Parsed { document, syntax, value };
                 self.value(&parsed, &[], &parsed.value);
@@ -133,17 +140,17 @@ impl Reading {
                 self.in_document(Severity::Error, document, position, Problem::new("", message));
             }
         }
-        let has_failed = self.file.errors > errors;
-        if has_failed || self.report.manifests.len() > manifests {
+        let is_strict = self.file.errors > errors || self.is_syntax_only;
+        if is_strict || self.report.manifests.len() > manifests {
             let suspects: Vec<_> = characters::suspects(document.text).take(PROBLEMS_MAX).collect();
-            if has_failed && suspects.iter().any(|suspect| suspect.is_in_syntax) {
+            if is_strict && suspects.iter().any(|suspect| suspect.is_in_syntax) {
                 // The other errors are only consequences.
                 self.report.diagnostics.truncate(first);
                 self.file.errors = errors;
             }
             for suspect in suspects {
                 let severity =
-                    if has_failed && suspect.is_in_syntax { Severity::Error } else { Severity::Warning };
+                    if is_strict && suspect.is_in_syntax { Severity::Error } else { Severity::Warning };
                 self.in_document(severity, document, suspect.position, Problem::new("", suspect.message));
             }
         }

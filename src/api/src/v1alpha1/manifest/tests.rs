@@ -6,8 +6,9 @@ use proptest::prelude::*;
 use rustix::time::{ClockId, clock_gettime};
 
 use super::*;
+use crate::v1alpha1::StorageSpec;
 use crate::validation::PROBLEMS_MAX;
-use crate::{DeletionPolicy, PrimitiveKind, ProtocolType, StorageSpec, UpdateType};
+use crate::{DeletionPolicy, PrimitiveKind, ProtocolType, UpdateType};
 
 fn problems(text: &str) -> Vec<String> {
     match read("f.yaml", text.as_bytes()) {
@@ -82,7 +83,10 @@ fn missing_and_null_fields_have_defaults() {
         let spec = &group.spec;
         assert_eq!(spec.replicas, 3);
         assert_eq!(spec.storage, StorageSpec::default());
-        assert_eq!(spec.protocol.options().cloned().unwrap_or_default(), crate::ProtocolOptions::default());
+        assert_eq!(
+            spec.protocol.options().cloned().unwrap_or_default(),
+            crate::v1alpha1::ProtocolOptions::default()
+        );
         assert_eq!(spec.limits(), synod_types::Limits::default());
         assert_eq!(spec.update_policy.update_type, UpdateType::Rolling);
         assert!(!spec.paused);

@@ -6,11 +6,11 @@ use std::time::Duration;
 use jiff::Timestamp;
 use serde::Serialize;
 use serde_json::{Value, json};
-use synod_api::conditions::restore::State;
 use synod_api::v1alpha1::manifest::{self, Severity};
 use synod_api::{API_VERSION, LATEST, PARTITIONS_MAX};
 use synod_backup::{Credentials, Repository, format_time};
 use synod_client::controller::Group;
+use synod_proto::internal::restore_progress;
 use tokio::time::{Instant, sleep};
 
 use super::blocking;
@@ -218,24 +218,23 @@ async fn wait_until_ready(target: &Target) -> Result<Group, Failure> {
     let (bar, started) = (progress::parts(100), Instant::now());
     let mut noticed = started;
     loop {
-        let message = match target.describe().await {
+        let (restore, message) = match target.describe().await {
             Ok(group) if group.ready => return Ok(group),
-            Ok(group) => group.message,
+            Ok(group) => (restore_progress(&group), group.message),
             Err(failure) if failure.exit == Exit::NOT_FOUND && started.elapsed() < UNKNOWN_MAX => {
-                failure.message
+                (None, failure.message)
             }
             Err(failure) => {
                 let hint = "the group was created, and the restore continues: see `synod group status`";
                 return Err(Failure { exit: Exit::AMBIGUOUS, ..failure }.hint(hint));
             }
         };
-        match State::decode(&message) {
-            Some(State::Failed(_)) => {
-                return Err(
-                    Failure::new(Exit::FAULT, message).hint("the group exists: to give up, delete it")
-                );
+        match restore {
+            Some(restore) if !restore.failure.is_empty() => {
+                return Err(Failure::new(Exit::FAULT, restore.failure)
+                    .hint("the group exists: to give up, delete it"));
             }
-            Some(State::Loading(percent)) => bar.set_position(percent),
+            Some(restore) => bar.set_position(restore.percent.into()),
             _ if noticed.elapsed() >= NOTICE_INTERVAL => {
                 bar.suspend(|| progress::notice(&message));
                 noticed = Instant::now();

@@ -7,7 +7,7 @@ use serde::de::{
     self, Deserialize as _, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor,
 };
 use serde_json::Value;
-use synod_api::v1alpha1::manifest::{self, DOCUMENT_BYTES_MAX};
+use synod_api::v1alpha1::manifest::DOCUMENT_BYTES_MAX;
 
 use super::lines::Lines;
 use super::{BadLine, Column};
@@ -80,7 +80,7 @@ pub(super) fn to_json(entry: &[u8]) -> Result<String, String> {
         );
     }
     let invalid = |error: &dyn fmt::Display| format!("invalid YAML in the entry that starts here: {error}");
-    let parsed = manifest::parse_value(text).map_err(|error| invalid(&error))?;
+    let parsed = synod_api::internal::parse_value(text).map_err(|error| invalid(&error))?;
     let json = AsWritten(&parsed)
         .deserialize(serde_yaml::Deserializer::from_str(text))
         .map_err(|error| invalid(&error))?;

@@ -1,6 +1,7 @@
 //! Finds the settings of backups with which a node would not start.
 
-use synod_api::{PartitionGroupSpec, Problem, StoreSpec};
+use synod_api::v1alpha1::PartitionGroupSpec;
+use synod_api::{Problem, StoreSpec};
 use synod_backup::{Credentials, Location, Settings};
 
 /// The first problem of `spec.backup` and `spec.bootstrap` that the rules of the custom resource do not find. Accesses no

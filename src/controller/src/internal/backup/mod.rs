@@ -6,13 +6,8 @@ mod restores;
 pub mod status;
 pub mod variables;
 
-#[doc(hidden)]
-pub use synod_backup::check_new_group;
+pub use synod_backup::{check_new_group, format_time};
 
 pub use check::check;
 pub use restore::{ABANDONED, Restore};
-#[doc(hidden)]
-pub use restores::Start;
-pub use restores::{Restores, Restoring, is_failure};
-#[doc(hidden)]
-pub use synod_backup::format_time;
+pub use restores::{Progress, Restores, Restoring, Start};

@@ -5,12 +5,14 @@
 //! - A failure is reported until the partition runs, also while the next attempt is in progress.
 
 use std::collections::HashMap;
+use std::fmt;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures::future::join_all;
-use synod_api::conditions::restore::State;
-use synod_api::{FromBackupSpec, PartitionGroupSpec};
+use synod_api::FromBackupSpec;
+use synod_api::conditions::restore::{FAILED, PROGRESS};
+use synod_api::v1alpha1::PartitionGroupSpec;
 use synod_proto::admin::v1::RestoreResponse;
 use synod_types::{Error, PartitionId};
 use tokio::time::Instant;
@@ -40,8 +42,33 @@ struct Failure {
     delay: Duration,
 }
 
-/// Internal: how a group starts.
-#[doc(hidden)]
+/// How far the restore of a partition is.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Progress {
+    /// The nodes have loaded this percentage of the backup.
+    Loading(u32),
+    /// The last attempt has failed, with this cause.
+    Failed(String),
+}
+
+impl Progress {
+    /// What the user must do, if anything.
+    pub fn advice(&self) -> Option<&'static str> {
+        matches!(self, Self::Failed(_)).then_some(NEXT)
+    }
+}
+
+/// The commands of releases up to `6506583c` read these messages.
+impl fmt::Display for Progress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Loading(percent) => write!(f, "{PROGRESS}{percent}%"),
+            Self::Failed(cause) => write!(f, "{FAILED}{cause}"),
+        }
+    }
+}
+
+/// How a group starts.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Start {
@@ -76,11 +103,6 @@ impl Restores {
     }
 }
 
-/// Whether a step reports a failed restore.
-pub fn is_failure(step: &Step) -> bool {
-    matches!(step, Step::Stuck { problem, .. } if matches!(State::decode(problem), Some(State::Failed(_))))
-}
-
 impl Restoring<'_> {
     /// Decides what a group with this number of partitions restores. Without a decision, the partition must not be
     /// bootstrapped, and [`Self::undecided`] has the reason.
@@ -94,9 +116,8 @@ impl Restoring<'_> {
         self.record(node, Restore::plan(self.nodes, node, self.group, from, partitions).await)
     }
 
-    /// Internal: as [`Self::decide`], for a group that [needs a decision](crate::internal::decide::bootstrap::needs_decision). The decision
+    /// As [`Self::decide`], for a group that [needs a decision](crate::internal::decide::bootstrap::needs_decision). The decision
     /// can be to start empty.
-    #[doc(hidden)]
     pub async fn decide_start(&self, spec: &PartitionGroupSpec, members: &[NewMember]) -> Option<Start> {
         if let Some(from) = spec.backup_to_restore() {
             return self.decide(from, spec.partitions, members).await.map(|it| Start { restore: Some(it) });
@@ -139,7 +160,7 @@ impl Restoring<'_> {
             self.fail(node, error);
         }
         let percent = responses.iter().flatten().map(percent).min().unwrap_or(0);
-        Some(self.stuck().unwrap_or_else(|| Step::Wait(State::Loading(percent).encode())))
+        Some(self.stuck().unwrap_or(Step::Restore(Progress::Loading(percent))))
     }
 
     fn is_due(&self) -> bool {
@@ -150,17 +171,17 @@ impl Restoring<'_> {
         let mut failures = self.restores.failures();
         failures.retain(|_, failure| failure.at.elapsed() < FAILURE_LIFETIME);
         let delay = failures.get(&self.key).map_or(RETRY_MIN, |earlier| RETRY_MAX.min(earlier.delay * 2));
-        let problem = State::Failed(&format!("{node}: {}", error.message())).encode();
+        let problem = format!("{node}: {}", error.message());
         failures.insert(self.key.clone(), Failure { problem, at: Instant::now(), delay });
     }
 
     fn stuck(&self) -> Option<Step> {
         let problem = self.restores.failures().get(&self.key)?.problem.clone();
-        Some(Step::Stuck { problem, next: NEXT.to_owned() })
+        Some(Step::Restore(Progress::Failed(problem)))
     }
 }
 
-fn percent(response: &RestoreResponse) -> u64 {
+fn percent(response: &RestoreResponse) -> u32 {
     let read = response.read_bytes.saturating_mul(100).checked_div(response.total_bytes);
-    if response.is_done { 100 } else { read.unwrap_or(0).min(99) }
+    if response.is_done { 100 } else { read.unwrap_or(0).min(99) as u32 }
 }

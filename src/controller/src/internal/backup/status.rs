@@ -90,8 +90,7 @@ pub fn reason(
     }
 }
 
-/// Internal: as [`reason`], and whether the condition is true. `restored` is the ID of the backup from which the group has started.
-#[doc(hidden)]
+/// As [`reason`], and whether the condition is true. `restored` is the ID of the backup from which the group has started.
 pub fn condition(
     leaders: &Leaders<'_>,
     status: &BackupStatus,

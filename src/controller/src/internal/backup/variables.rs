@@ -1,7 +1,8 @@
 //! The environment variables that pass `spec.backup` and `spec.bootstrap` to `synod node` and `synod backup verify`.
 //! They name the directories of Secrets, and never have their content.
 
-use synod_api::{BackupSpec, EncryptionSpec, PartitionGroupSpec, StoreSpec};
+use synod_api::v1alpha1::PartitionGroupSpec;
+use synod_api::{BackupSpec, EncryptionSpec, StoreSpec};
 
 /// The start of the names of the variables for `spec.backup`.
 pub const BACKUP: &str = "SYNOD_BACKUP_";

@@ -3,7 +3,8 @@
 //! The decision what to restore is part of each bootstrap configuration. Once it is stored, the restore continues whatever
 //! the spec says. Before that, a spec without the field is invalid. So no partition starts empty.
 
-use synod_api::{FromBackupSpec, PartitionGroupSpec, Problem};
+use synod_api::v1alpha1::PartitionGroupSpec;
+use synod_api::{FromBackupSpec, Problem};
 use synod_types::{Error, ErrorCode, Limits};
 
 use crate::internal::backup::{ABANDONED, Restore};
@@ -14,9 +15,8 @@ pub fn undecided<'a>(spec: &'a PartitionGroupSpec, decided: Option<&Restore>) ->
     spec.backup_to_restore().filter(|_| decided.is_none())
 }
 
-/// Internal: whether the host must get a decision before it bootstraps any partition. `has_begun`: it has stored the configuration of
+/// Whether the host must get a decision before it bootstraps any partition. `has_begun`: it has stored the configuration of
 /// a partition, and with it the decision of `spec.backup.restoreIfExists`.
-#[doc(hidden)]
 pub fn needs_decision(spec: &PartitionGroupSpec, decided: Option<&Restore>, has_begun: bool) -> bool {
     undecided(spec, decided).is_some()
         || !has_begun && spec.backup.as_ref().is_some_and(|it| it.restore_if_exists)

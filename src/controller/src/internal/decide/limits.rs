@@ -2,7 +2,7 @@
 
 pub mod volume;
 
-use synod_api::PartitionGroupSpec;
+use synod_api::v1alpha1::PartitionGroupSpec;
 use synod_types::Limits;
 
 use crate::internal::membership::Observation;
@@ -66,7 +66,8 @@ mod tests {
 
     /// The state limit for nodes with this memory, all in MiB. `-`: no node. `!` at the end: the replica does not run.
     fn state_limit_of(memory: &str, current: u64, of_spec: Option<u64>) -> u64 {
-        let limits = Some(Box::new(Limits { state_bytes: current << 20, ..Limits::default() }));
+        let limits: Option<Box<_>> =
+            Some(Box::new((&Limits { state_bytes: current << 20, ..Limits::default() }).into()));
         let (mut observation, mut nodes) = (scenario::observation("a=down b=down", ""), Vec::new());
         for (memory, node) in memory.split_whitespace().zip(&mut observation.nodes) {
             let mebibytes = memory.trim_end_matches('!').parse::<u64>().ok();

@@ -1,4 +1,4 @@
-//! Internal: the decisions that the operator, `synod dev` and the commands for plain machines share, as pure functions.
+//! The decisions that the operator, `synod dev` and the commands for plain machines share, as pure functions.
 //! These hosts observe, store and execute.
 
 pub mod bootstrap;

@@ -1,7 +1,8 @@
 //! The parts of the status of a group that are the same on all hosts.
 
+use synod_api::MemberRole;
 use synod_api::conditions::reasons;
-use synod_api::{MemberRole, MemberStatus};
+use synod_api::v1alpha1::MemberStatus;
 use synod_proto::controller::v1 as wire;
 use synod_types::{REDUCE_STATE, StatePressure};
 
@@ -11,22 +12,21 @@ use crate::message::{Problem, summarize};
 
 /// The status of a member, without its version.
 pub fn member(member: &wire::Member) -> MemberStatus {
-    MemberStatus {
-        id: member.id.to_string(),
-        node: member.node.clone(),
-        role: match member.role() {
-            wire::Role::Unspecified => MemberRole::Unknown,
-            wire::Role::Leader => MemberRole::Leader,
-            wire::Role::Follower => MemberRole::Follower,
-            wire::Role::Candidate => MemberRole::Candidate,
-            wire::Role::Learner => MemberRole::Learner,
-        },
-        ready: member.ready,
-        lag: member.lag,
-        version: None,
-        endpoint: Some(member.endpoint.clone()).filter(|endpoint| !endpoint.is_empty()),
-        message: Some(member.message.clone()).filter(|message| !message.is_empty()),
-    }
+    let mut status = MemberStatus::default();
+    status.id = member.id.to_string();
+    status.node = member.node.clone();
+    status.role = match member.role() {
+        wire::Role::Unspecified => MemberRole::Unknown,
+        wire::Role::Leader => MemberRole::Leader,
+        wire::Role::Follower => MemberRole::Follower,
+        wire::Role::Candidate => MemberRole::Candidate,
+        wire::Role::Learner => MemberRole::Learner,
+    };
+    status.ready = member.ready;
+    status.lag = member.lag;
+    status.endpoint = Some(member.endpoint.clone()).filter(|endpoint| !endpoint.is_empty());
+    status.message = Some(member.message.clone()).filter(|message| !message.is_empty());
+    status
 }
 
 /// The reason and the message of the condition `StatePressure`. The reason is that of the fullest partition. Each partition
@@ -37,7 +37,8 @@ pub fn state_pressure<'a>(
     let (mut highest, mut problems) = (StatePressure::Low, Vec::new());
     for (partition, (observation, advice)) in (0..).zip(partitions) {
         let Some((_, leader)) = observation.leader() else { continue };
-        let warning = leader.limits.as_ref().and_then(|limits| leader.state_pressure.warning(limits));
+        let warning =
+            leader.limits.as_deref().and_then(|limits| leader.state_pressure.warning(&limits.into()));
         highest = highest.max(leader.state_pressure);
         let next = advice.or_else(|| Some(REDUCE_STATE.to_owned()));
         problems.extend(warning.map(|problem| Problem { partition, problem, next }));
@@ -71,5 +72,12 @@ pub const fn reason(pressure: StatePressure) -> &'static str {
         StatePressure::Above70Percent => reasons::ABOVE_70_PERCENT,
         StatePressure::Above85Percent => reasons::ABOVE_85_PERCENT,
         StatePressure::Full => reasons::FULL,
+    }
+}
+
+/// Adds warnings to a message, so that none hides another.
+pub fn append(message: &mut String, warnings: impl IntoIterator<Item = String>) {
+    for warning in warnings {
+        message.extend([if message.is_empty() { "" } else { "; " }, &warning]);
     }
 }

@@ -6,8 +6,9 @@ use synod_proto::admin::v1::{self as admin, StatusResponse};
 use synod_proto::controller::v1 as wire;
 use synod_types::{Limits, PartitionId, StatePressure};
 
+use super::status::append;
 use crate::internal::membership::Observation;
-use crate::message::{Problem, append, join_names, truncated};
+use crate::message::{Problem, join_names, truncated};
 
 /// A volume gets no warning while more than 30 % of this is left. A large disk can be mostly full of other data.
 const WARNED_BYTES_MAX: u64 = 10 << 30;
@@ -18,7 +19,8 @@ const LOST_BYTES_MAX: usize = 400;
 const FREE_VOLUME: &str = "delete data, or raise spec.storage.size";
 const REDUCE_OBJECTS: &str = "delete objects, or raise spec.limits.objectBytes";
 const REDUCE_MESSAGES: &str = "consume or purge messages, or raise spec.limits.objectBytes";
-const REDUCE_MESSAGES_OF_VOLUME: &str = "consume or purge messages, or raise spec.storage.size";
+const REDUCE_LIMITED_MESSAGES: &str =
+    "consume or purge messages, or raise spec.storage.size, or spec.limits.messageBytes if it is set";
 
 /// The reports of the running replicas of one partition, by node.
 #[derive(Clone, Debug, Default)]
@@ -151,7 +153,7 @@ fn pressure(bytes: u64, limit: u64) -> StatePressure {
 
 fn limit_warnings(node: &str, replica: &admin::Replica) -> impl Iterator<Item = Warning> {
     let limits = replica.limits.unwrap_or_default();
-    let reduce_messages = if limits.message_bytes > 0 { REDUCE_MESSAGES_OF_VOLUME } else { REDUCE_MESSAGES };
+    let reduce_messages = if limits.message_bytes > 0 { REDUCE_LIMITED_MESSAGES } else { REDUCE_MESSAGES };
     let all = [
         ("objects", replica.object_bytes, Limits::from(&limits).object_bytes, REDUCE_OBJECTS),
         ("messages", replica.message_bytes, message_limit(replica), reduce_messages),
@@ -190,7 +192,7 @@ mod tests {
 
     use super::*;
     use crate::internal::membership::{Step, scenario};
-    use crate::service::{GroupView, PartitionView};
+    use crate::internal::{GroupView, PartitionView};
 
     /// The messages of three ready members, if one of them has this report.
     fn messages(node: &str, report: admin::Replica) -> Vec<String> {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use synod_api::PartitionGroupSpec;
+use synod_api::v1alpha1::PartitionGroupSpec;
 
 use crate::internal::backup::status::{self, Leaders};
 

@@ -2,7 +2,7 @@
 //! member.
 
 use serde::{Deserialize, Serialize};
-use synod_api::LimitsSpec;
+use synod_api::v1alpha1::LimitsSpec;
 use synod_proto::admin::v1::BootstrapRequest;
 use synod_proto::types::v1 as wire;
 use synod_types::{Error, Limits, MemberId, PartitionId, slot_count};
@@ -24,7 +24,7 @@ pub struct BootstrapConfiguration {
     pub partitions: u32,
     /// The number of hash slots.
     pub slots: u32,
-    /// The limits of the partition. All fields are set, because the defaults can change in a later version.
+    /// The limits of the partition. All that have a fixed default are set, because the defaults can change in a later version.
     pub limits: LimitsSpec,
     /// The time of the decision, in milliseconds since 1970. It is the first value of the partition's clock.
     #[serde(alias = "bornMs")]
@@ -67,7 +67,7 @@ impl BootstrapConfiguration {
             initial_members,
             partitions,
             slots: slot_count(partitions)?,
-            limits: in_full(limits),
+            limits: limits.into(),
             bootstrapped_ms,
             accept_quorum: None,
             restore: None,
@@ -103,36 +103,6 @@ impl NewMember {
             client_address: self.client_address.clone(),
             role: wire::MemberRole::Unspecified as i32,
         }
-    }
-}
-
-fn in_full(limits: &Limits) -> LimitsSpec {
-    let Limits {
-        request_bytes,
-        key_bytes,
-        value_bytes,
-        transaction_operations,
-        sessions,
-        session_result_bytes,
-        waiters,
-        history_changes,
-        history_bytes,
-        state_bytes,
-        object_bytes,
-    } = *limits;
-    LimitsSpec {
-        request_bytes: Some(request_bytes),
-        key_bytes: Some(key_bytes),
-        value_bytes: Some(value_bytes),
-        transaction_operations: Some(transaction_operations),
-        sessions: Some(sessions),
-        session_result_bytes: Some(session_result_bytes),
-        session_results: None,
-        waiters: Some(waiters),
-        history_changes: Some(history_changes),
-        history_bytes: Some(history_bytes),
-        state_bytes: Some(state_bytes),
-        object_bytes: Some(object_bytes),
     }
 }
 

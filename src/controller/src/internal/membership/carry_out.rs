@@ -38,21 +38,6 @@ pub async fn carry_out(
     partition: PartitionId,
     nodes: &Nodes,
 ) -> Result<(), Error> {
-    carry_out_with(action, 0, group, partition, nodes).await
-}
-
-/// Internal: as [`carry_out`], but a change of the limits also sets that of the messages.
-///
-/// # Errors
-/// As [`carry_out`].
-#[doc(hidden)]
-pub async fn carry_out_with(
-    action: &Action,
-    message_bytes: u64,
-    group: &str,
-    partition: PartitionId,
-    nodes: &Nodes,
-) -> Result<(), Error> {
     let target = Target { group: group.to_owned(), partition, nodes };
     match action {
         Action::Prepare { nodes } => all(nodes, |node| target.prepare(node)).await,
@@ -65,9 +50,7 @@ pub async fn carry_out_with(
         Action::Discard { leader, node, member, term } => target.discard(leader, node, *member, *term).await,
         Action::Recover { node, member } => target.recover(node, *member).await,
         Action::RaiseFeatureLevel { leader, level } => target.raise_feature_level(leader, *level).await,
-        Action::SetLimits { leader, limits } => {
-            target.set_limits(leader, WireLimits { message_bytes, ..(&**limits).into() }).await
-        }
+        Action::SetLimits { leader, limits } => target.set_limits(leader, **limits).await,
         Action::TransferLeadership { leader, to } => target.transfer(leader, *to).await,
     }
 }

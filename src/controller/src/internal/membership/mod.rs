@@ -39,17 +39,13 @@ pub(crate) mod scenario;
 mod tests;
 
 pub use bootstrap_configuration::{BootstrapConfiguration, NewMember};
-#[doc(hidden)]
-pub use carry_out::carry_out_with;
 pub use carry_out::{carry_out, is_rejection};
 pub(crate) use nodes::within;
-pub use nodes::{AdminChannel, Nodes};
-pub use observation::{Member, Node, Observation, Replica, Role, Running};
+pub use nodes::{AdminChannel, Nodes, Unanswered, probe};
+pub use observation::{Member, Node, Observation, Replica, Role, Running, Stall};
 pub(crate) use plan::during_move;
 pub use plan::{
     Action, Restart, Step, can_decommission, most_up_to_date, plan, plan_recovery, plan_restart, plan_up_to,
     snapshot_problems, state_difference, with_limits,
 };
-#[doc(hidden)]
-pub use quorum::copies;
-pub use quorum::{CAUGHT_UP_ENTRIES, has_quorum, tolerated_failures};
+pub use quorum::{CAUGHT_UP_ENTRIES, copies, has_quorum, tolerated_failures};

@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use proptest::prelude::*;
 use synod_types::{Limits, LogIndex, MemberId, Term};
 
-use super::observation::{Member, Node, Observation, REPLACE_FULL, Replica, Role, Running};
+use super::observation::{Member, Node, Observation, Replica, Role, Running, Stall};
 use super::plan::{Action, Step, can_decommission, plan};
 use super::scenario::majority_of;
 use super::{BootstrapConfiguration, CAUGHT_UP_ENTRIES};
@@ -276,7 +276,7 @@ impl Model {
                 Disk::Uninitialized => Replica::Uninitialized,
                 Disk::Waiting(id) => Replica::Waiting { member: id, problem: String::new() },
                 Disk::Data { id, .. } if host.is_full() => {
-                    Replica::Stalled { member: Some(id), problem: String::new(), next: REPLACE_FULL }
+                    Replica::Stalled { member: Some(id), problem: String::new(), cause: Stall::DiskStaysFull }
                 }
                 Disk::Data { id, applied } => Replica::Running(self.running(id, applied, leader)),
             },
@@ -309,7 +309,7 @@ impl Model {
     fn carry_out(&mut self, step: Step, interrupted: bool) {
         let node_limit = if interrupted { 1 } else { usize::MAX };
         match step {
-            Step::Nothing | Step::Wait(_) | Step::Stuck { .. } => {}
+            Step::Nothing | Step::Wait(_) | Step::Stuck { .. } | Step::Restore(_) => {}
             Step::Bootstrap { initial_members } => {
                 // The API server accepts the configuration only once.
                 self.bootstrap_configuration.get_or_insert_with(|| {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::time::Duration;
+use std::{io, iter};
 
 use synod_proto::admin::v1::admin_client::AdminClient;
 use synod_proto::admin::v1::{PlanRestoreRequest, RestorePlan, StatusRequest, StatusResponse};
@@ -69,6 +70,37 @@ impl AdminChannel {
     }
 }
 
+/// Why a node has not returned its status.
+#[derive(Debug)]
+pub enum Unanswered {
+    /// TLS has failed, for example because one side does not trust the certificate of the other.
+    Tls(Error),
+    /// The node is unreachable, or has returned an error.
+    Other(Error),
+}
+
+/// As [`AdminChannel::status`], and tells the failures of TLS from others.
+pub async fn probe(channel: &AdminChannel, time_limit: Duration) -> Result<StatusResponse, Unanswered> {
+    let mut has_tls_failed = false;
+    let call = async {
+        channel
+            .client()
+            .status(StatusRequest {})
+            .await
+            .inspect_err(|status| has_tls_failed = is_of_tls(status))
+    };
+    within(time_limit, call).await.map_err(if has_tls_failed { Unanswered::Tls } else { Unanswered::Other })
+}
+
+/// `tokio-rustls` gives all errors of TLS the kind `InvalidData`, which no socket returns. After the handshake, HTTP/2 keeps
+/// only the kind of an error, and not its type.
+fn is_of_tls(status: &Status) -> bool {
+    let causes = iter::successors(std::error::Error::source(status), |cause| cause.source());
+    causes
+        .filter_map(|cause| cause.downcast_ref::<io::Error>())
+        .any(|error| error.kind() == io::ErrorKind::InvalidData)
+}
+
 /// Waits for the response to a call, with a timeout.
 pub(crate) async fn within<T>(
     time_limit: Duration,
@@ -111,5 +143,37 @@ impl Nodes {
         channel
             .map(AdminChannel::client)
             .ok_or_else(|| Error::new(ErrorCode::NotFound, format!("unknown node \"{name}\"")))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use synod_harness::{Certificates, Group, Pair, eventually};
+
+    use super::*;
+    use crate::channel::ClientCertificate;
+
+    #[tokio::test]
+    async fn probe_tells_an_untrusted_certificate_of_either_side_from_a_stopped_node() {
+        let mut group: Group = Group::default().with_tls("synod://default/sample").started(1).await;
+        let channel = |trusted: &Certificates, issuer: &Certificates| {
+            let Pair { certificate, key } = issuer.issue(&["synod://default/sample/admin"]);
+            let tls = NodeTls {
+                ca_pem: trusted.pem(),
+                server_name: None,
+                client: Some(ClientCertificate { certificate, key }),
+            };
+            AdminChannel::with_tls(&group.ports[&0].admin.to_string(), Some(&tls)).unwrap()
+        };
+        let (other, limit) = (Certificates::for_host("localhost"), Duration::from_secs(10));
+        for channel in [channel(&other, group.ca()), channel(group.ca(), &other)] {
+            // A reset of the connection can arrive instead of the alert of the node.
+            eventually("TLS fails", async || matches!(probe(&channel, limit).await, Err(Unanswered::Tls(_))))
+                .await;
+        }
+        let trusted = channel(group.ca(), group.ca());
+        eventually("the node responds", async || probe(&trusted, limit).await.is_ok()).await;
+        group.stop(0).await;
+        assert!(matches!(probe(&trusted, limit).await, Err(Unanswered::Other(_))));
     }
 }

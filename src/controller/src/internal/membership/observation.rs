@@ -2,25 +2,11 @@
 
 use synod_api::Configuration;
 use synod_proto::admin::v1 as wire;
-use synod_types::internal::CANNOT_APPLY;
+use synod_proto::internal::is_blocked;
+use synod_proto::types::v1::Limits as WireLimits;
 use synod_types::{FeatureLevel, Limits, LogIndex, MemberId, PartitionId, StatePressure, Term};
 
 use super::bootstrap_configuration::NewMember;
-
-/// What to do about a replica whose disk is full.
-pub(super) const FREE_DISK_SPACE: &str = "it restarts automatically when there is disk space: raise spec.storage.size if \
-                                          the storage class supports volume expansion, or free disk space on the volume";
-
-/// What to do about a replica whose disk has been full for too long. The planner replaces a replica with this advice.
-pub(super) const REPLACE_FULL: &str = "a new member replaces it when the other replicas are healthy, or it restarts when there \
-                                       is disk space: raise spec.storage.size, or free disk space on the volume";
-
-/// What to do about a replica that rebuilds a damaged file.
-const AWAIT_REBUILD: &str = "it rebuilds the file from its log and restarts automatically";
-
-/// What to do about a replica whose version of Synod is too old.
-const UPDATE: &str = "run the same or a newer version of Synod there as on the other nodes: the replica then continues with \
-                      its data";
 
 /// The state of one partition at one moment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -76,9 +62,46 @@ pub enum Replica {
         member: Option<MemberId>,
         /// What it could not write or read.
         problem: String,
-        /// What the user must do.
-        next: &'static str,
+        /// Why it has stopped.
+        cause: Stall,
     },
+}
+
+/// Why a replica has stopped that has all its data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stall {
+    /// Its disk is full.
+    DiskFull,
+    /// Its disk has been full for too long, so the planner can replace it.
+    DiskStaysFull,
+    /// It rebuilds a damaged file.
+    Rebuilding,
+    /// Its version of Synod is too old.
+    Outdated,
+    /// A cause that only the host knows, with its advice.
+    Other(&'static str),
+}
+
+impl Stall {
+    /// What the user must do.
+    pub const fn advice(self) -> &'static str {
+        match self {
+            Self::DiskFull => {
+                "it restarts automatically when there is disk space: raise spec.storage.size if the storage class \
+                 supports volume expansion, or free disk space on the volume"
+            }
+            Self::DiskStaysFull => {
+                "a new member replaces it when the other replicas are healthy, or it restarts when there is disk \
+                 space: raise spec.storage.size, or free disk space on the volume"
+            }
+            Self::Rebuilding => "it rebuilds the file from its log and restarts automatically",
+            Self::Outdated => {
+                "run the same or a newer version of Synod there as on the other nodes: the replica then continues \
+                 with its data"
+            }
+            Self::Other(advice) => advice,
+        }
+    }
 }
 
 /// The state of a running replica.
@@ -116,11 +139,13 @@ pub struct Running {
     pub supported_feature_level: FeatureLevel,
     /// Why the replica cannot apply an entry, or save or receive a snapshot. Empty if there is no error.
     pub problem: String,
+    /// Whether the replica cannot apply its next entry.
+    pub is_blocked: bool,
     /// Two members with different states, if this replica is the leader and no majority has the same state. Empty if there
     /// are none.
     pub state_difference: String,
     /// The limits of the partition, as of `applied`.
-    pub limits: Option<Box<Limits>>,
+    pub limits: Option<Box<WireLimits>>,
     /// How close the state is to its limit.
     pub state_pressure: StatePressure,
 }
@@ -197,8 +222,7 @@ impl Observation {
         self.running().map(|(_, running)| running).max_by_key(|running| (running.applied, running.term))
     }
 
-    /// Internal: the leader, or else the replica that has applied most.
-    #[doc(hidden)]
+    /// The leader, or else the replica that has applied most.
     pub fn leader_or_newest(&self) -> Option<&Running> {
         let newest = || self.running().max_by_key(|(_, running)| running.applied);
         Some(self.leader().or_else(newest)?.1)
@@ -226,33 +250,29 @@ impl Replica {
         status.replicas.iter().find(fits).map_or(Self::Uninitialized, Self::from)
     }
 
-    /// Internal: the member ID, if the replica has stopped because its disk is full.
-    #[doc(hidden)]
+    /// The member ID, if the replica has stopped because its disk is full.
     pub fn with_full_disk(&self) -> Option<MemberId> {
         match self {
-            Self::Stalled { member, next: FREE_DISK_SPACE | REPLACE_FULL, .. } => *member,
+            Self::Stalled { member, cause: Stall::DiskFull | Stall, .. } => *member,
             _ => None,
         }
     }
 
-    /// Internal: lets the planner replace the replica, if it has stopped because its disk is full.
-    #[doc(hidden)]
+    /// Lets the planner replace the replica, if it has stopped because its disk is full.
     pub fn allow_replacement(&mut self) {
-        if let Self::Stalled { next, .. } = self
-            && *next == FREE_DISK_SPACE
-        {
-            *next = REPLACE_FULL;
+        if let Self::Stalled { cause: cause @ Stall::DiskFull, .. } = self {
+            *cause = Stall;
         }
     }
 
     /// Why the replica cannot save or receive a snapshot, if it is running or waiting.
     pub fn snapshot_problem(&self) -> Option<&str> {
-        self.problem().filter(|problem| !problem.starts_with(CANNOT_APPLY))
+        self.problem().filter(|_| self.blocked().is_none())
     }
 
     /// Why the replica runs, but applies no entries.
     pub(crate) fn blocked(&self) -> Option<&str> {
-        self.problem().filter(|problem| problem.starts_with(CANNOT_APPLY))
+        self.problem().filter(|_| matches!(self, Self::Running(Running { is_blocked: true, .. })))
     }
 
     fn problem(&self) -> Option<&str> {
@@ -278,13 +298,13 @@ impl From<&wire::Replica> for Replica {
                 Self::Failed { member, problem: replica.problem.clone(), is_damaged: replica.is_damaged }
             }
             (wire::Phase::Stalled, member) if replica.is_damaged => {
-                Self::Stalled { member, problem: replica.problem.clone(), next: AWAIT_REBUILD }
+                Self::Stalled { member, problem: replica.problem.clone(), cause: Stall::Rebuilding }
             }
             (wire::Phase::Stalled, member) => {
-                Self::Stalled { member, problem: replica.problem.clone(), next: FREE_DISK_SPACE }
+                Self::Stalled { member, problem: replica.problem.clone(), cause: Stall::DiskFull }
             }
             (wire::Phase::Outdated, member) => {
-                Self::Stalled { member, problem: replica.problem.clone(), next: UPDATE }
+                Self::Stalled { member, problem: replica.problem.clone(), cause: Stall::Outdated }
             }
             // Unknown phases of newer versions are treated as unreachable.
             _ => Self::Unreachable,
@@ -325,11 +345,15 @@ impl Running {
             feature_level: FeatureLevel(replica.feature_level),
             supported_feature_level: FeatureLevel(replica.supported_feature_level),
             problem: replica.problem.clone(),
+            is_blocked: is_blocked(replica),
             state_difference: replica.state_difference.clone(),
             state_pressure: limits
                 .as_ref()
                 .map_or_else(StatePressure::default, |limits| StatePressure::of(replica.state_bytes, limits)),
-            limits: limits.map(Box::new),
+            // Older nodes lack some limits, which then have their defaults.
+            limits: replica.limits.zip(limits).map(|(reported, known)| {
+                Box::new(WireLimits { message_bytes: reported.message_bytes, ..(&known).into() })
+            }),
         }
     }
 }
@@ -372,6 +396,30 @@ mod tests {
         );
         assert_eq!(found("default/sample", 2), Replica::Uninitialized);
         assert_eq!(found("other/sample", 1), Replica::Uninitialized);
+    }
+
+    #[test]
+    fn only_the_message_of_an_older_node_shows_that_it_is_blocked() {
+        let older = "cannot apply the next log entry: the object is lost";
+        for (is_blocked, problem, expected) in [
+            (Some(true), "lost", true),
+            (Some(false), older, false),
+            (None, older, true),
+            (None, "full", false),
+        ] {
+            let (phase, problem) = (wire::Phase::Running as i32, problem.to_owned());
+            let replica = Replica::from(&wire::Replica {
+                phase,
+                member_id: 7,
+                is_blocked,
+                problem,
+                ..Default::default()
+            });
+            assert_eq!(
+                (replica.blocked().is_some(), replica.snapshot_problem().is_some()),
+                (expected, !expected)
+            );
+        }
     }
 
     #[test]

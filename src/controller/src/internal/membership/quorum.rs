@@ -77,9 +77,8 @@ pub fn tolerated_failures(observation: &Observation) -> Option<usize> {
     Some(ready.saturating_sub(quorums(leader, voters.count()).election))
 }
 
-/// Internal: how many voters on the nodes that `counts` selects have caught up, and how many the partition needs to continue
+/// How many voters on the nodes that `counts` selects have caught up, and how many the partition needs to continue
 /// without the others. `None` without a leader.
-#[doc(hidden)]
 pub fn copies(observation: &Observation, counts: impl Fn(&str) -> bool) -> Option<(usize, usize)> {
     let (_, leader) = observation.leader()?;
     let voters = leader.members.iter().filter(|member| member.votes);

@@ -14,7 +14,7 @@
 use synod_api::Configuration;
 use synod_types::{Limits, LogIndex, MemberId, Term};
 
-use super::observation::{FREE_DISK_SPACE, Member, Node, Observation, REPLACE_FULL, Replica, Role, Running};
+use super::observation::{Member, Node, Observation, Replica, Role, Running, Stall};
 use super::plan::{Action, Step};
 use super::{BootstrapConfiguration, NewMember};
 
@@ -70,8 +70,8 @@ fn replica(text: &str, members: &[Member]) -> Replica {
             return Replica::Failed { member, problem: "broken".into(), is_damaged: state == "damaged" };
         }
         "stalled" | "overdue" => {
-            let next = if state == "stalled" { FREE_DISK_SPACE } else { REPLACE_FULL };
-            return Replica::Stalled { member: Some(id), problem: "full".into(), next };
+            let cause = if state == "stalled" { Stall::DiskFull } else { Stall::DiskStaysFull };
+            return Replica::Stalled { member: Some(id), problem: "full".into(), cause };
         }
         "leader" => Running { role: Role::Leader, ..running },
         "primary" => Running { role: Role::Leader, configuration: configuration(&[id.get()]), ..running },
@@ -123,6 +123,7 @@ pub(super) fn summary(step: Step) -> String {
     };
     match step {
         Step::Nothing => "nothing".to_owned(),
+        Step::Restore(progress) => format!("restore: {progress}"),
         Step::Wait(why) => format!("wait: {why}"),
         Step::Stuck { problem, next } => format!("stuck: {problem}; {next}"),
         Step::Bootstrap { initial_members: first } => format!("initial members {}", initial_members(first)),

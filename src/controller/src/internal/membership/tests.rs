@@ -500,9 +500,9 @@ fn follower_that_needs_a_snapshot_is_not_ready_however_few_entries_it_lacks() {
             });
         }
         let step = plan(&observation, None);
-        let partitions = vec![crate::service::PartitionView { observation: &observation, step: &step }];
+        let partitions = vec![crate::internal::PartitionView { observation: &observation, step: &step }];
         let protocol = String::new();
-        let view = crate::service::GroupView {
+        let view = crate::internal::GroupView {
             namespace: "",
             name: "",
             protocol,
@@ -638,8 +638,8 @@ fn group_is_not_ready_until_its_feature_level_is_raised() {
     let observation = new_partition();
     for (level_max, is_ready) in [(None, false), (Some(FeatureLevel(1)), true)] {
         let step = plan_up_to(&observation, None, level_max);
-        let partitions = vec![crate::service::PartitionView { observation: &observation, step: &step }];
-        let view = crate::service::GroupView {
+        let partitions = vec![crate::internal::PartitionView { observation: &observation, step: &step }];
+        let view = crate::internal::GroupView {
             namespace: "default",
             name: "sample",
             protocol: String::new(),

@@ -1,4 +1,4 @@
-//! Internal: which partition lives on which set of nodes, and which one moves next. Pure, and the same on all hosts.
+//! Which partition lives on which set of nodes, and which one moves next. Pure, and the same on all hosts.
 //!
 //! A move is a change of members: this planner only selects the set whose nodes are desired, and [`crate::internal::membership`] does the rest.
 //!
@@ -16,7 +16,7 @@ mod tests;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use synod_api::PartitionGroupSpec;
+use synod_api::v1alpha1::PartitionGroupSpec;
 use synod_types::PartitionId;
 
 pub use self::capacity::{Advice, Resource, Size};

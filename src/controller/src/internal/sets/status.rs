@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use jiff::{SignedDuration, Timestamp};
-use synod_api::latest::{self, SetsStatus};
+use synod_api::v1alpha1::{self, SetsStatus};
 use synod_proto::controller::v1 as wire;
 
 use super::{Layout, Obstacle, Placement};
@@ -62,6 +62,7 @@ impl Placement {
                 reason.clone()
             }
             (None, Step::Stuck { problem, next }) => format!("{problem}: {next}"),
+            (None, Step::Restore(progress)) => progress.to_string(),
             (None, Step::Nothing | Step::Bootstrap { .. }) => "starting".to_owned(),
         };
         Some(truncated(&text, MESSAGE_BYTES_MAX))
@@ -71,10 +72,10 @@ impl Placement {
         &self,
         id: u32,
         step: &Step,
-        before: Option<&latest::Placement>,
+        before: Option<&v1alpha1::Placement>,
         now: Timestamp,
-    ) -> latest::Placement {
-        let mut status = latest::Placement::default();
+    ) -> v1alpha1::Placement {
+        let mut status = v1alpha1::Placement::default();
         (status.id, status.set) = (id, self.set);
         (status.state_bytes, status.disk_bytes) =
             (rounded(self.size.state_bytes, 2), rounded(self.size.disk_bytes, 2));
@@ -87,7 +88,7 @@ impl Placement {
                 .filter(|it| (it.moving_to, it.moved_members) == (status.moving_to, status.moved_members));
             let since = same.and_then(|it| it.progressed_at.as_ref()?.parse().ok()).unwrap_or(now);
             status.progressed_at = Some(Timestamp::to_string(&since));
-            status.stuck = matches!(step, Step::Stuck { .. }) || now.duration_since(since) >= PATIENCE;
+            status.stuck = step.is_stuck() || now.duration_since(since) >= PATIENCE;
         }
         status
     }

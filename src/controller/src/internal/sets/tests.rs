@@ -14,7 +14,7 @@ fn spec(fields: &str) -> PartitionGroupSpec {
     let text = format!(
         "{{apiVersion: synod.dev/v1alpha1, kind: PartitionGroup, metadata: {{name: g}}, spec: {{{fields}}}}}"
     );
-    manifest::read("", text.as_bytes()).unwrap().remove(0).object.into_group().unwrap().spec.base
+    manifest::read("", text.as_bytes()).unwrap().remove(0).object.into_group().unwrap().spec
 }
 
 /// A group whose set N is the node `N`. Each partition is on one of them, with a state of some MiB of 100.

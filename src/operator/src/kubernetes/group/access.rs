@@ -1,7 +1,8 @@
 //! The condition that tells who can access the data of a group and administer it. Pure.
 
 use synod_api::conditions::{self, reasons};
-use synod_api::{AccessType, NetworkPolicyMode, SecuritySpec, TlsType};
+use synod_api::v1alpha1::SecuritySpec;
+use synod_api::{AccessType, NetworkPolicyMode, TlsType};
 
 use super::super::condition::NewCondition;
 
@@ -40,7 +41,6 @@ pub(super) fn access_controlled(security: &SecuritySpec, serves_atomix: bool) ->
 #[cfg(test)]
 mod tests {
     use k8s_openapi::jiff::Timestamp;
-    use synod_api::TlsSpec;
 
     use super::super::super::condition::merge;
     use super::*;
@@ -54,9 +54,9 @@ mod tests {
             (TlsType::PlainText, AccessType::Rbac, reasons::PLAIN_TEXT),
             (TlsType::PlainText, AccessType::Open, reasons::PLAIN_TEXT),
         ] {
-            let tls = TlsSpec { tls_type, ..TlsSpec::default() };
-            let condition =
-                access_controlled(&SecuritySpec { tls, access, ..SecuritySpec::default() }, false);
+            let mut security = SecuritySpec::default();
+            (security.tls.tls_type, security.access) = (tls_type, access);
+            let condition = access_controlled(&security, false);
             let condition = merge(&[], vec![condition], None, Timestamp::UNIX_EPOCH).remove(0);
             assert_eq!(condition.reason, expected);
             assert_eq!(condition.status == "True", expected == reasons::RECONCILED);
@@ -69,9 +69,9 @@ mod tests {
             (NetworkPolicyMode::Enabled, "check that the network plugin enforces the NetworkPolicy"),
             (NetworkPolicyMode::Disabled, "set spec.security.networkPolicy to Enabled"),
         ] {
-            let tls = TlsSpec { tls_type: TlsType::PlainText, ..TlsSpec::default() };
-            let condition =
-                access_controlled(&SecuritySpec { tls, network_policy, ..SecuritySpec::default() }, false);
+            let mut security = SecuritySpec::default();
+            (security.tls.tls_type, security.network_policy) = (TlsType::PlainText, network_policy);
+            let condition = access_controlled(&security, false);
             let message = merge(&[], vec![condition], None, Timestamp::UNIX_EPOCH).remove(0).message;
             assert!(message.contains("port for administrators") && message.contains(fix), "{message}");
         }

@@ -9,7 +9,7 @@ use super::build::DesiredObjects;
 use super::destroy::Destroyer;
 use super::guard::Partition;
 use super::plan::{Plan, Rollout};
-use synod_controller::internal::membership::{Action, Step, carry_out_with, is_rejection};
+use synod_controller::internal::membership::{Action, Step, carry_out, is_rejection};
 
 /// Applies all objects that differ from the desired state, dependencies first. Returns whether any differed.
 ///
@@ -70,8 +70,7 @@ impl Task<'_> {
         {
             acted = true;
             tracing::info!(group, %partition, reason, ?action, "executing membership action");
-            let done = carry_out_with(action, self.plan.message_bytes, &group, partition, &observed.nodes);
-            if let Err(error) = done.await {
+            if let Err(error) = carry_out(action, &group, partition, &observed.nodes).await {
                 // The next reconciliation observes the result.
                 tracing::info!(group, %partition, %error, "membership action failed, will retry");
                 rejected = is_rejection(&error).then(|| (reason.to_owned(), error.to_string()));

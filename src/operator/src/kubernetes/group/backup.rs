@@ -1,7 +1,8 @@
 //! `spec.backup`: the state of the backup in the status.
 
 use synod_api::conditions::BACKED_UP;
-use synod_api::{PartitionGroupSpec, PartitionGroupStatus, RestoredFrom, StoreSpec, Verification};
+use synod_api::v1alpha1::{PartitionGroupSpec, PartitionGroupStatus};
+use synod_api::{RestoredFrom, StoreSpec, Verification};
 use synod_controller::internal::backup::status;
 use synod_controller::internal::decide::verification::can_start;
 use synod_proto::admin::v1 as wire;

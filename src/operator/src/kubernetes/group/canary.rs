@@ -14,7 +14,7 @@ use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use kube::runtime::reflector::ObjectRef;
-use synod_api::latest::PartitionGroup;
+use synod_api::v1alpha1::PartitionGroup;
 use synod_api::{CanaryStatus, UpdateType, conditions, labels, names};
 use synod_types::PartitionId;
 

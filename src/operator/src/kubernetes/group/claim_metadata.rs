@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::api::{Patch, PatchParams};
 use kube::{Api, Client, ResourceExt as _};
 use serde_json::{Value, json};
-use synod_api::StorageSpec;
+use synod_api::v1alpha1::StorageSpec;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::super::apply::{APPLIED, ApplyError};

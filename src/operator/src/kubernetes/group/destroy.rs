@@ -9,7 +9,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{self as meta, DeleteOptions
 use kube::api::{DeleteParams, ListParams, PostParams, Preconditions};
 use kube::{Api, Client, ResourceExt as _};
 use serde_json::Value;
-use synod_api::latest::PartitionGroup;
+use synod_api::v1alpha1::PartitionGroup;
 use synod_api::{REPLICAS_MAX, labels, names};
 use synod_controller::internal::membership::Action;
 use synod_types::PartitionId;

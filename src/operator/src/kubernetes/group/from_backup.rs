@@ -1,11 +1,10 @@
 //! `spec.bootstrap.fromBackup` and `spec.backup.restoreIfExists`: a new group that starts with the data of a backup.
 
 use futures::future::join_all;
-use synod_api::PartitionGroupSpec;
 use synod_api::conditions::reasons;
-use synod_api::latest::PartitionGroup;
+use synod_api::v1alpha1::{PartitionGroup, PartitionGroupSpec};
 use synod_controller::internal::backup::variables::RESTORE;
-use synod_controller::internal::backup::{Restore, Restoring, is_failure};
+use synod_controller::internal::backup::{Restore, Restoring};
 use synod_controller::internal::decide::bootstrap::needs_decision;
 use synod_controller::internal::membership::Step;
 use synod_types::PartitionId;
@@ -43,7 +42,7 @@ pub(super) fn reason(
     objects: &[PartitionObjects],
     plans: &[Plan],
 ) -> Option<&'static str> {
-    let has_failed = plans.iter().any(|plan| is_failure(&plan.step));
+    let has_failed = plans.iter().any(|plan| plan.step.is_failed_restore());
     let reason = if has_failed { reasons::RESTORE_FAILED } else { reasons::RESTORING };
     (has_failed || spec.bootstrap.is_some() || decided(objects).is_some()).then_some(reason)
 }
@@ -96,7 +95,7 @@ impl<'a> FromBackup<'a> {
             step => restoring.advance(step).await,
         };
         let Some(step) = step else { return };
-        if is_failure(&step) && matches!(plan.rollout, Rollout::Wait(_)) {
+        if step.is_failed_restore() && matches!(plan.rollout, Rollout::Wait(_)) {
             // The new spec might have the right store or Secret. A pod without data serves nothing.
             let has_data =
                 |node| observed.observation.node(node).is_some_and(|node| node.running().is_some());

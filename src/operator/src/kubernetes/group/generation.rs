@@ -4,7 +4,7 @@
 //! updates the pods to its own version.
 
 use kube::ResourceExt as _;
-use synod_api::latest::PartitionGroup;
+use synod_api::v1alpha1::PartitionGroup;
 use synod_api::{UpdateType, conditions};
 
 use super::Scope;

@@ -6,8 +6,8 @@
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::ResourceExt as _;
 use synod_api::conditions::{self, reasons};
-use synod_api::latest::PartitionGroup;
-use synod_api::{DeletionPolicy, PartitionGroupSpec, PartitionPhase, Primitive, VolumePolicy, labels};
+use synod_api::v1alpha1::{PartitionGroup, PartitionGroupSpec};
+use synod_api::{DeletionPolicy, PartitionPhase, Primitive, VolumePolicy, labels};
 use synod_controller::internal::membership::{Action, Replica, Step, can_decommission, copies, has_quorum};
 use synod_controller::internal::sets::Placement;
 use synod_types::PartitionId;
@@ -82,7 +82,7 @@ fn require(condition: bool, otherwise: impl Into<String>) -> Result<(), String> 
 
 /// Only a leader shows that a claim which the group has not created was in its use.
 fn is_claim_of(group: &PartitionGroup, partition: PartitionId, claim: &PersistentVolumeClaim) -> bool {
-    let (scope, status) = (Scope::of(group), group.status.clone().unwrap_or_default().base);
+    let (scope, status) = (Scope::of(group), group.status.clone().unwrap_or_default());
     let scope = Scope { data_of: status.adopted_from.unwrap_or(scope.data_of), ..scope };
     let has_other_data = status
         .conditions

@@ -1,9 +1,10 @@
 //! The limits for the memory and the volumes that the pods have. These can differ from the spec, for example during an update. Pure.
 
 use k8s_openapi::api::core::v1::ResourceRequirements;
-use synod_api::PartitionGroupSpec;
-use synod_controller::internal::decide::limits::volume::{self, Target};
+use synod_api::v1alpha1::PartitionGroupSpec;
+use synod_controller::internal::decide::limits::volume;
 use synod_controller::internal::decide::limits::{self, Resources};
+use synod_proto::types::v1::Limits as WireLimits;
 use synod_types::Limits;
 
 use super::super::difference::thousandths;
@@ -35,10 +36,10 @@ pub(super) fn target(
     spec: &PartitionGroupSpec,
     objects: &[PartitionObjects],
     observed: &ObservedPartition,
-) -> Target {
+) -> WireLimits {
     let ObservedPartition { observation, usage, .. } = observed;
     let volumes: Vec<_> = replicas(objects, observation).map(|replica| volume_of(replica?)).collect();
-    Target::new(spec, limits(spec, objects, observation), (observation, usage), &volumes)
+    volume::target(spec, limits(spec, objects, observation), (observation, usage), &volumes)
 }
 
 fn volume_of(replica: &ReplicaObjects) -> Option<u64> {

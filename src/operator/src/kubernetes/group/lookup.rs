@@ -6,7 +6,7 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::runtime::reflector::ObjectRef;
 use kube::{Resource, ResourceExt as _};
-use synod_api::latest::PartitionGroup;
+use synod_api::v1alpha1::PartitionGroup;
 use synod_api::{REPLICAS_MAX, VolumePolicy, names};
 use synod_types::PartitionId;
 

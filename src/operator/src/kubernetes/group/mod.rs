@@ -58,10 +58,10 @@ use kube::api::{Patch, PatchParams};
 use kube::runtime::controller::Action as Next;
 use kube::runtime::events::{Event, EventType, Recorder};
 use kube::{Api, Client, Resource as _, ResourceExt as _};
-use serde_json::json;
+use serde_json::{Value, json};
 use synod_api::conditions::{self, reasons};
-use synod_api::latest::PartitionGroup;
-use synod_api::{PartitionGroupSpec, PartitionGroupStatus, latest, names};
+use synod_api::names;
+use synod_api::v1alpha1::{PartitionGroup, PartitionGroupSpec, PartitionGroupStatus};
 use synod_types::{FeatureLevel, MemberId, PartitionId};
 
 use self::act::{Rejected, Task};
@@ -82,7 +82,7 @@ use super::backoff::jittered;
 use super::cache::Cache;
 use synod_controller::internal::backup::Restores;
 use synod_controller::internal::decide;
-use synod_controller::internal::membership::{Step, register};
+use synod_controller::internal::membership::{Step, register, with_limits};
 
 /// Name of the container that runs Synod. Admission can add others.
 const CONTAINER: &str = "synod";
@@ -275,11 +275,8 @@ async fn reconcile_objects(
         pending: changes.pending,
         now: Timestamp::now(),
     };
-    let mut status = latest::PartitionGroupStatus::from(PartitionGroupStatus {
-        canary,
-        ..backup::status(context, &report).await
-    });
-    status.sets = sets::status(&report);
+    let mut status = backup::status(context, &report).await;
+    status.canary = canary;
     let is_moving = status.sets.as_ref().is_some_and(|sets| sets.moving > 0);
     let is_written = write_status(context, group, status).await?;
     // After a conflict, retry soon: a change that does not affect the spec triggers no reconciliation.
@@ -435,8 +432,7 @@ fn plan_all(
             None => plan.step,
         };
         let target = limits::target(&group.spec, all, observed);
-        let step = target.plan(step, &observed.observation, &observed.usage);
-        Plan { step, message_bytes: target.message_bytes, ..plan }
+        Plan { step: with_limits(step, &observed.observation, &target), ..plan }
     };
     let mut plans: Vec<_> = objects.iter().zip(observed).map(plan_one).collect();
     if is_shared {
@@ -500,30 +496,40 @@ fn owner(group: &PartitionGroup) -> OwnerReference {
 async fn write_status(
     context: &Context,
     group: &PartitionGroup,
-    mut status: latest::PartitionGroupStatus,
+    mut status: PartitionGroupStatus,
 ) -> Result<bool, GroupError> {
     if group.status.as_ref() == Some(&status) {
         return Ok(true);
     }
     // Only `registers` writes this field.
     status.configurations.clear();
-    let changed = status::changed_conditions(group.status.as_deref(), &status);
+    let changed = status::changed_conditions(group.status.as_ref(), &status);
     let api: Api<PartitionGroup> =
         Api::namespaced(context.client.clone(), &group.namespace().unwrap_or_default());
     // With the version that was read, so that a status from old data does not replace a newer one.
-    let patch = json!({
-        "apiVersion": synod_api::API_VERSION,
-        "kind": PartitionGroup::kind(&()),
-        "metadata": {"resourceVersion": group.resource_version()},
-        "status": status,
-    });
-    let parameters = PatchParams::apply(names::PARTITION_GROUP_FIELD_MANAGER).force();
-    match api.patch_status(&group.name_any(), &parameters, &Patch::Apply(&patch)).await {
+    let apply = async |status: Value| {
+        let patch = json!({
+            "apiVersion": synod_api::API_VERSION,
+            "kind": PartitionGroup::kind(&()),
+            "metadata": {"resourceVersion": group.resource_version()},
+            "status": status,
+        });
+        let parameters = PatchParams::apply(names::PARTITION_GROUP_FIELD_MANAGER).force();
+        api.patch_status(&group.name_any(), &parameters, &Patch::Apply(&patch)).await
+    };
+    let mut written = apply(json!(status)).await;
+    // With an older definition, the API server rejects the whole status because of this field. `Ready` has the same facts.
+    if matches!(&written, Err(kube::Error::Api(response)) if matches!(response.code, 400 | 422 | 500))
+        && status.restore.take().is_some()
+    {
+        written = apply(json!(status)).await;
+    }
+    match written {
         Ok(_) => {}
         Err(kube::Error::Api(response)) if matches!(response.code, 404 | 409) => return Ok(false),
         Err(error) => return Err(GroupError::Status(error)),
     }
-    let recovered = status::recoveries(group.status.as_deref(), &status);
+    let recovered = status::recoveries(group.status.as_ref(), &status);
     let recovered = recovered.into_iter().map(|(partition, survivor)| Event {
         type_: EventType::Warning,
         reason: "Recovered".to_owned(),

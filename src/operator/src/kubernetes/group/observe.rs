@@ -18,7 +18,9 @@ use super::{ADMIN_PORT, CLIENT_PORT, Context, PEER_PORT, Scope};
 use synod_controller::channel::NodeTls;
 use synod_controller::internal::decide::stalls::Stalls;
 use synod_controller::internal::decide::usage::Usage;
-use synod_controller::internal::membership::{AdminChannel, Node, Nodes, Observation, Replica};
+use synod_controller::internal::membership::{
+    AdminChannel, Node, Nodes, Observation, Replica, Unanswered, probe,
+};
 
 /// Timeout of a status request.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
@@ -166,13 +168,11 @@ async fn request_status(
     name: String,
 ) -> (Option<AdminChannel>, Option<StatusResponse>, Option<String>) {
     let Some(admin) = &channel else { return (None, None, None) };
-    match admin.status(STATUS_TIMEOUT).await {
+    match probe(admin, STATUS_TIMEOUT).await {
         // Another pod might have this IP address by now.
         Ok(status) => (channel, Some(status).filter(|status| status.node == name), None),
-        Err(error) => {
-            let is_of_tls = ["certificate", "fatal alert"].iter().any(|text| error.message().contains(text));
-            (channel, None, is_of_tls.then(|| format!("{name}: {}", error.message())))
-        }
+        Err(Unanswered::Tls(error)) => (channel, None, Some(format!("{name}: {}", error.message()))),
+        Err(Unanswered::Other(_)) => (channel, None, None),
     }
 }
 

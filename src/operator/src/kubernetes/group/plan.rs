@@ -18,8 +18,6 @@ use synod_controller::internal::sets::Placement;
 /// The plan for a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Plan {
-    /// The limit of the messages, for a step that changes the limits.
-    pub(super) message_bytes: u64,
     /// The next step for its members.
     pub(super) step: Step,
     /// The next step of a rolling update.
@@ -112,12 +110,7 @@ pub(super) fn plan(
         UpdateType::Rolling => plan_rollout(observation, &step, &pods),
         UpdateType::OnDelete => Rollout::Nothing,
     };
-    Plan {
-        rollout,
-        pods: pods_needed(scope, objects, observation, bootstrap_configuration),
-        step,
-        message_bytes: 0,
-    }
+    Plan { rollout, pods: pods_needed(scope, objects, observation, bootstrap_configuration), step }
 }
 
 /// Handles a partition without a leader. If the spec names a survivor, this plans a recovery. Otherwise it adds the
@@ -164,7 +157,7 @@ fn unreadable(objects: &PartitionObjects, problem: &str) -> Plan {
                the operator does not change the members"
             .to_owned(),
     };
-    Plan { step, rollout: Rollout::Nothing, pods: count(&objects.replicas), message_bytes: 0 }
+    Plan { step, rollout: Rollout::Nothing, pods: count(&objects.replicas) }
 }
 
 fn count(replicas: &[ReplicaObjects]) -> u32 {

@@ -8,8 +8,8 @@
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::ResourceExt as _;
-use synod_api::latest::PartitionGroup;
-use synod_api::{PartitionGroupSpec, ProtocolSpec, labels, names};
+use synod_api::v1alpha1::{PartitionGroup, PartitionGroupSpec, ProtocolSpec};
+use synod_api::{labels, names};
 use synod_proto::admin::v1::StoredReplica;
 use synod_types::PartitionId;
 
@@ -278,8 +278,8 @@ mod tests {
                 claim["metadata"]["annotations"][labels::ACCEPT_QUORUM] = json!(written);
             }
             let claim: PersistentVolumeClaim = serde_json::from_value(claim).unwrap();
-            let spec =
-                ProtocolSpec { protocol: ProtocolType::Paxos, accept_quorum, ..ProtocolSpec::default() };
+            let mut spec = ProtocolSpec::default();
+            (spec.protocol, spec.accept_quorum) = (ProtocolType::Paxos, accept_quorum);
             let message = protocol_problem(&claim, &spec);
             assert_eq!(message.as_deref().and_then(|text| text.rsplit(" and ").next()), expected);
         }

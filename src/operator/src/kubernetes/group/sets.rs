@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use synod_api::latest::{PartitionGroup, SetsStatus};
+use synod_api::v1alpha1::{PartitionGroup, SetsStatus};
 use synod_api::{PartitionPhase, names};
 use synod_controller::internal::membership::Replica;
 use synod_controller::internal::sets::{Layout, SetNode, Sets};

@@ -5,8 +5,10 @@ mod conditions;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
 use synod_api::conditions::reasons;
-use synod_api::latest::PartitionGroup;
-use synod_api::{MemberStatus, PartitionGroupStatus, PartitionPhase, PartitionStatus, RecoverySpec, labels};
+use synod_api::v1alpha1::{
+    MemberStatus, PartitionGroup, PartitionGroupStatus, PartitionStatus, RecoverySpec, RestoreStatus,
+};
+use synod_api::{PartitionPhase, labels};
 use synod_proto::controller::v1 as wire;
 
 use super::super::condition::merge;
@@ -16,13 +18,12 @@ use super::observe::ObservedPartition;
 use super::plan::Plan;
 use super::pod_problem::{deleted_claim, pod_problem};
 use super::{Scope, fault_tolerance, from_backup, generation, registers, replacement, sets};
-use synod_controller::internal::decide;
 use synod_controller::internal::membership::{
     Action, CAUGHT_UP_ENTRIES, Observation, Replica, Step, has_quorum, snapshot_problems, state_difference,
 };
 use synod_controller::internal::sets::{Layout, Obstacle};
+use synod_controller::internal::{GroupView, PartitionView, decide};
 use synod_controller::message::{self, Problem};
-use synod_controller::service::{GroupView, PartitionView};
 
 /// The inputs for the status.
 pub(super) struct Report<'a> {
@@ -51,7 +52,7 @@ impl Report<'_> {
     /// Builds the current status.
     pub(super) fn status(&self) -> PartitionGroupStatus {
         let spec = &self.group.spec;
-        let before = self.group.status.clone().unwrap_or_default().base;
+        let before = self.group.status.clone().unwrap_or_default();
         let (view, problems) = self.view();
         let partitions: Vec<_> = view
             .partitions
@@ -62,28 +63,25 @@ impl Report<'_> {
         let versions = self.observed.iter().flat_map(|observed| observed.versions.values());
         let is_applied = generation::was_applied(self.group) || (view.ready && self.unapplied().is_none());
         let is_adopted = spec.storage.restore_from.is_none() && self.scope.data_of != self.scope.uid;
-        let mut status = PartitionGroupStatus {
-            observed_generation: self.group.metadata.generation,
-            applied_generation: if is_applied {
-                self.group.metadata.generation
-            } else {
-                before.applied_generation
-            },
-            adopted_from: is_adopted.then(|| self.scope.data_of.clone()),
-            selector: labels::pod_selector(&self.scope.name),
-            version: oldest(versions).cloned(),
-            feature_level: self.feature_level().or(before.feature_level),
-            ca_pem: self.certificates.ca_pem.clone(),
-            fault_tolerance: fault_tolerance::describe(
-                spec.protocol.protocol,
-                registers::configurations(self.group),
-                self.objects,
-                self.observed,
-            ),
-            configurations: before.configurations,
-            partitions,
-            ..PartitionGroupStatus::default()
-        };
+        let mut status = PartitionGroupStatus::default();
+        status.observed_generation = self.group.metadata.generation;
+        status.applied_generation =
+            if is_applied { self.group.metadata.generation } else { before.applied_generation };
+        status.adopted_from = is_adopted.then(|| self.scope.data_of.clone());
+        status.selector = labels::pod_selector(&self.scope.name);
+        status.version = oldest(versions).cloned();
+        status.feature_level = self.feature_level().or(before.feature_level);
+        status.ca_pem = self.certificates.ca_pem.clone();
+        status.fault_tolerance = fault_tolerance::describe(
+            spec.protocol.protocol,
+            registers::configurations(self.group),
+            self.objects,
+            self.observed,
+        );
+        status.configurations = before.configurations;
+        status.partitions = partitions;
+        status.sets = sets::status(self);
+        status.restore = view.restore.map(|it| RestoreStatus::new(it.percent, it.failure));
         status.count(spec.partitions);
         let conditions = self.conditions(view.ready, &problems, &status.partitions);
         status.conditions = merge(&before.conditions, conditions, self.group.metadata.generation, self.now);
@@ -168,7 +166,7 @@ impl Report<'_> {
         for (partition, observed) in group.partitions.iter_mut().zip(self.observed) {
             observed.usage.annotate(partition, &observed.observation);
             for member in partition.members.iter_mut().filter(|it| it.role() == wire::Role::Leader) {
-                message::append(&mut member.message, self.certificates.expiry.clone());
+                decide::status::append(&mut member.message, self.certificates.expiry.clone());
             }
         }
         (group, problems)
@@ -188,15 +186,15 @@ impl Report<'_> {
         });
         let bootstrapped_at =
             before.and_then(|before| before.bootstrapped_at.clone()).or(bootstrapped.map(whole_seconds));
-        PartitionStatus {
-            id: view.id,
-            phase: self.phase(position, view, before, bootstrapped_at.is_some()),
-            leader: (view.leader != 0).then(|| view.leader.to_string()),
-            term: view.term,
-            members: view.members.iter().map(|member| self.member(position, member)).collect(),
-            bootstrapped_at,
-            recovered_from: self.recovered_from(view, before),
-        }
+        let mut status = PartitionStatus::default();
+        status.id = view.id;
+        status.phase = self.phase(position, view, before, bootstrapped_at.is_some());
+        status.leader = (view.leader != 0).then(|| view.leader.to_string());
+        status.term = view.term;
+        status.members = view.members.iter().map(|member| self.member(position, member)).collect();
+        status.bootstrapped_at = bootstrapped_at;
+        status.recovered_from = self.recovered_from(view, before);
+        status
     }
 
     /// The survivor from which the partition was recovered. A recovery gives the survivor a new member ID. So the
@@ -240,16 +238,14 @@ impl Report<'_> {
         let name = member.node.strip_prefix(&prefix).unwrap_or(&member.node);
         let pod = sets::replica_of(self.objects, &member.node).filter(|_| !member.message.is_empty());
         let pod_problem = pod.and_then(|(set, replica)| self.problem_of_pod(set, replica));
-        let status = decide::status::member(member);
+        let mut status = decide::status::member(member);
         let versions = self.observed.get(position).map(|observed| &observed.versions);
-        MemberStatus {
-            node: name.to_owned(),
-            // A small lag changes constantly under load. Reporting it would cause a write each time.
-            lag: if member.lag > CAUGHT_UP_ENTRIES { member.lag } else { 0 },
-            version: versions.and_then(|versions| versions.get(&member.node)).cloned(),
-            message: status.message.map(|message| pod_problem.unwrap_or(message)),
-            ..status
-        }
+        status.node = name.to_owned();
+        // A small lag changes constantly under load. Reporting it would cause a write each time.
+        status.lag = if member.lag > CAUGHT_UP_ENTRIES { member.lag } else { 0 };
+        status.version = versions.and_then(|versions| versions.get(&member.node)).cloned();
+        status.message = status.message.map(|message| pod_problem.unwrap_or(message));
+        status
     }
 
     /// The problems that `find` returns for each partition.
@@ -268,7 +264,7 @@ impl Report<'_> {
         let is_rolling = self.plans.iter().any(|plan| !plan.rollout.is_idle());
         let is_scaling = self.plans.iter().any(|plan| matches!(plan.step, Step::Act { .. }));
         let is_lost = |(partition, plan): (&PartitionStatus, &Plan)| {
-            partition.phase == PartitionPhase::QuorumLost && matches!(plan.step, Step::Stuck { .. })
+            partition.phase == PartitionPhase::QuorumLost && plan.step.is_stuck()
         };
         let mut nodes = self.observed.iter().flat_map(|observed| &observed.observation.nodes);
         if partitions.iter().zip(self.plans).any(is_lost) {

@@ -6,7 +6,8 @@
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::ResourceExt as _;
-use synod_api::{PartitionGroupSpec, UpdateType, labels};
+use synod_api::v1alpha1::PartitionGroupSpec;
+use synod_api::{UpdateType, labels};
 
 use super::lookup::{PartitionObjects, ReplicaObjects};
 use super::observe::ObservedPartition;

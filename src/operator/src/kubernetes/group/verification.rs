@@ -8,8 +8,8 @@ use k8s_openapi::api::batch::v1::{Job, JobCondition};
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{DeleteParams, PostParams, Preconditions};
 use kube::{Api, ResourceExt as _};
-use synod_api::latest::PartitionGroup;
 use synod_api::names;
+use synod_api::v1alpha1::PartitionGroup;
 use synod_controller::internal::decide::verification;
 
 use super::super::apply::api_message;

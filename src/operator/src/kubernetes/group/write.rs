@@ -2,8 +2,8 @@
 
 use kube::ResourceExt as _;
 use kube::runtime::reflector::ObjectRef;
-use synod_api::latest::PartitionGroup;
 use synod_api::names;
+use synod_api::v1alpha1::PartitionGroup;
 use synod_controller::internal::membership::{Observation, copies, tolerated_failures};
 use synod_controller::internal::sets::Placement;
 use synod_types::PartitionId;

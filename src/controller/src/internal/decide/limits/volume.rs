@@ -2,13 +2,14 @@
 //!
 //! A partition starts without them, so a backup of any size can be restored. They then fall only as far as its data allows.
 
-use synod_api::PartitionGroupSpec;
+use synod_api::v1alpha1::PartitionGroupSpec;
+use synod_proto::types::v1::Limits as WireLimits;
 use synod_types::Limits;
 use synod_types::internal::Feature;
 
 use super::{STATE_BYTES_MIN, is_state_limited};
 use crate::internal::decide::usage::{Usage, message_limit, shared_message_limit};
-use crate::internal::membership::{Action, Observation, Step, with_limits};
+use crate::internal::membership::Observation;
 
 /// The percentage of a volume that its file system leaves for data.
 pub(crate) const USABLE_PERCENT: u64 = 95;
@@ -25,17 +26,8 @@ const STATE_PERCENT: u64 = 250;
 /// The space of objects and messages as a percentage of their size.
 const FILES_PERCENT: u64 = 125;
 
-/// The maximum of `objectBytes`.
+/// The maximum of `messageBytes`.
 const MESSAGE_BYTES_MAX: u64 = 1 << 40;
-
-/// The limits that a running partition should have.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Target {
-    /// All limits except for that of the messages.
-    pub limits: Limits,
-    /// 0 if the messages need no limit of their own.
-    pub message_bytes: u64,
-}
 
 /// The limits that fit into a volume together.
 #[derive(Clone, Copy, Debug)]
@@ -91,7 +83,7 @@ pub fn limits_state(spec: &PartitionGroupSpec, volume: u64, limit: u64) -> bool 
     !is_state_limited(spec) && Shares::of(spec, volume).state < limit
 }
 
-/// The `volumes` of [`Target::new`] for nodes on which all partitions share a disk. Empty if the defaults fit, because the rest of
+/// The `volumes` of [`target`] for nodes on which all partitions share a disk. Empty if the defaults fit, because the rest of
 /// such a disk is not for messages.
 pub fn shared(spec: &PartitionGroupSpec, observation: &Observation, usage: &Usage) -> Vec<Option<u64>> {
     let share = |name| usage.volume_bytes(name)?.checked_div(spec.partitions.into());
@@ -100,65 +92,47 @@ pub fn shared(spec: &PartitionGroupSpec, observation: &Observation, usage: &Usag
     if is_small { volumes } else { Vec::new() }
 }
 
-impl Target {
-    /// Adapts the result of [`super::of`] to the smallest volume. A limit rises only when all volumes are known.
-    ///
-    /// `volumes` has the size for each node, or `None` if it is unknown. It is empty if the limits do not follow the volumes.
-    pub fn new(
-        spec: &PartitionGroupSpec,
-        limits: Limits,
-        (observation, usage): (&Observation, &Usage),
-        volumes: &[Option<u64>],
-    ) -> Self {
-        let leader =
-            observation.leader().filter(|(_, leader)| leader.feature_level.has(Feature::MessageLimit));
-        let Some(stored) = leader.and_then(|(node, _)| usage.of(&node.name)).filter(|_| !volumes.is_empty())
-        else {
-            return Self { limits, message_bytes: 0 };
+/// The limits that a running partition should have: the result of [`super::of`], adapted to the smallest volume, and the limit of
+/// the messages, which is 0 if they need none of their own. A limit rises only when all volumes are known.
+///
+/// `volumes` has the size for each node, or `None` if it is unknown. It is empty if the limits do not follow the volumes.
+pub fn target(
+    spec: &PartitionGroupSpec,
+    limits: Limits,
+    (observation, usage): (&Observation, &Usage),
+    volumes: &[Option<u64>],
+) -> WireLimits {
+    let (given, mut limits) = (spec.limits.clone().unwrap_or_default(), limits);
+    let leader = observation.leader().filter(|(_, leader)| leader.feature_level.has(Feature::MessageLimit));
+    let Some(stored) = leader.and_then(|(node, _)| usage.of(&node.name)).filter(|_| !volumes.is_empty())
+    else {
+        return WireLimits {
+            message_bytes: leader.and(given.message_bytes).unwrap_or(0),
+            ..(&limits).into()
         };
-        let current = Limits::from(&stored.limits.unwrap_or_default());
-        let shares = volumes.iter().flatten().min().map(|volume| Shares::of(spec, *volume));
-        let follow = |share: Option<u64>, current: u64, stored| {
-            let highest = if volumes.contains(&None) { current } else { u64::MAX };
-            share.unwrap_or(current).min(highest).max(with_headroom(stored).min(current))
-        };
-        let (given, mut limits) = (spec.limits.clone().unwrap_or_default(), limits);
-        let state = follow(shares.map(|it| it.state), current.state_bytes, stored.state_bytes);
-        let objects = follow(shares.map(|it| it.objects), current.object_bytes, stored.object_bytes);
-        limits.state_bytes = given.state_bytes.unwrap_or(state.min(limits.state_bytes));
-        limits.object_bytes = given.object_bytes.unwrap_or(objects.min(limits.object_bytes));
-        let shared = shared_message_limit(&limits);
-        let messages = if given.object_bytes.is_some() {
-            // The lower limit of the state must not lower that of stored messages.
-            let kept = with_headroom(stored.message_bytes).min(message_limit(stored));
-            kept.min(shared_message_limit(&spec.limits())).max(shared)
-        } else {
-            let messages = follow(shares.map(|it| it.messages), message_limit(stored), stored.message_bytes);
-            messages.max(given.state_bytes.unwrap_or(0))
-        };
-        // Without `objectBytes`, the limit is always set: errors and warnings then name the volume as its cause.
-        Self {
-            limits,
-            message_bytes: if given.object_bytes.is_some() && messages == shared { 0 } else { messages },
-        }
-    }
-
-    /// As [`with_limits`], also for the limit of the messages. Execute the step with
-    /// [`carry_out_with`](crate::internal::membership::carry_out_with).
-    pub fn plan(&self, step: Step, observation: &Observation, usage: &Usage) -> Step {
-        let leader = observation.leader().map(|(node, _)| &node.name);
-        let current = leader.and_then(|node| Some(usage.of(node)?.limits?.message_bytes));
-        match (with_limits(step, observation, &self.limits), leader) {
-            (Step::Nothing | Step::Wait(_) | Step::Stuck { .. }, Some(leader))
-                if current.is_some_and(|current| current != self.message_bytes) =>
-            {
-                let action =
-                    Action::SetLimits { leader: leader.clone(), limits: Box::new(self.limits.clone()) };
-                Step::Act { action, reason: "changing the limit of the messages".to_owned() }
-            }
-            (step, _) => step,
-        }
-    }
+    };
+    let current = Limits::from(&stored.limits.unwrap_or_default());
+    let shares = volumes.iter().flatten().min().map(|volume| Shares::of(spec, *volume));
+    let follow = |share: Option<u64>, current: u64, stored| {
+        let highest = if volumes.contains(&None) { current } else { u64::MAX };
+        share.unwrap_or(current).min(highest).max(with_headroom(stored).min(current))
+    };
+    let state = follow(shares.map(|it| it.state), current.state_bytes, stored.state_bytes);
+    let objects = follow(shares.map(|it| it.objects), current.object_bytes, stored.object_bytes);
+    limits.state_bytes = given.state_bytes.unwrap_or(state.min(limits.state_bytes));
+    limits.object_bytes = given.object_bytes.unwrap_or(objects.min(limits.object_bytes));
+    let shared = shared_message_limit(&limits);
+    let messages = if given.object_bytes.is_some() {
+        // The lower limit of the state must not lower that of stored messages.
+        let kept = with_headroom(stored.message_bytes).min(message_limit(stored));
+        kept.min(shared_message_limit(&spec.limits())).max(shared)
+    } else {
+        let messages = follow(shares.map(|it| it.messages), message_limit(stored), stored.message_bytes);
+        messages.max(given.state_bytes.unwrap_or(0))
+    };
+    // Without `objectBytes`, the limit is always set: errors and warnings then name the volume as its cause.
+    let default = if given.object_bytes.is_some() && messages == shared { 0 } else { messages };
+    WireLimits { message_bytes: given.message_bytes.unwrap_or(default), ..(&limits).into() }
 }
 
 #[cfg(test)]
@@ -166,10 +140,9 @@ mod tests {
     use proptest::prelude::*;
     use serde_json::{Value, json};
     use synod_proto::admin::v1 as admin;
-    use synod_proto::types::v1::Limits as WireLimits;
 
     use super::*;
-    use crate::internal::membership::{Replica, scenario};
+    use crate::internal::membership::{Replica, Step, scenario, with_limits};
 
     /// The limits of the state, the objects and the messages in MiB, or their sizes.
     type Sizes = [u64; 3];
@@ -205,9 +178,9 @@ mod tests {
         let spec: PartitionGroupSpec =
             serde_json::from_value(json!({"partitions": 1, "limits": given})).unwrap();
         let volumes: Vec<_> = volumes.iter().map(|it| Some(it << 20).filter(|it| *it > 0)).collect();
-        let target = Target::new(&spec, spec.limits(), (observation, usage), &volumes);
-        let sizes = [target.limits.state_bytes, target.limits.object_bytes, target.message_bytes];
-        (sizes.map(|it| it >> 20), target.plan(Step::Nothing, observation, usage) != Step::Nothing)
+        let target = target(&spec, spec.limits(), (observation, usage), &volumes);
+        let sizes = [target.state_bytes, target.object_bytes, target.message_bytes];
+        (sizes.map(|it| it >> 20), with_limits(Step::Nothing, observation, &target) != Step::Nothing)
     }
 
     #[test]
@@ -242,6 +215,19 @@ mod tests {
                 expected,
                 "{given}"
             );
+        }
+    }
+
+    #[test]
+    fn message_limit_of_the_spec_applies_on_any_volume_when_the_feature_level_has_it() {
+        for given in [json!({"messageBytes": "5Mi"}), json!({"messageBytes": "5Mi", "objectBytes": "1280Mi"})]
+        {
+            for volumes in [&[][..], &[0], &[102_400]] {
+                let expected = [2_048, 1_280, 5];
+                assert_eq!(next(&given, &partition(3, DEFAULTS, [0, 0, 500]), volumes), (expected, true));
+                assert_eq!(next(&given, &partition(3, expected, [0; 3]), volumes), (expected, false));
+                assert_eq!(next(&given, &partition(2, DEFAULTS, [0; 3]), volumes), (DEFAULTS, false));
+            }
         }
     }
 

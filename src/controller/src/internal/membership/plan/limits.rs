@@ -1,6 +1,6 @@
 //! Changes of the limits of a running partition.
 
-use synod_types::Limits;
+use synod_proto::types::v1::Limits;
 
 use super::{Action, Step};
 use crate::internal::membership::observation::Observation;
@@ -13,7 +13,7 @@ pub fn with_limits(step: Step, observation: &Observation, limits: &Limits) -> St
         (Step::Nothing | Step::Wait(_) | Step::Stuck { .. }, Some((node, leader)))
             if leader.limits.as_deref().is_some_and(|current| current != limits) =>
         {
-            let action = Action::SetLimits { leader: node.name.clone(), limits: Box::new(limits.clone()) };
+            let action = Action::SetLimits { leader: node.name.clone(), limits: Box::new(*limits) };
             Step::Act { action, reason: "changing the limits".to_owned() }
         }
         _ => step,
@@ -37,7 +37,7 @@ mod tests {
             replica: Replica::Running(running),
         };
         let observation = Observation { nodes: vec![node] };
-        let action = Action::SetLimits { leader: "a".to_owned(), limits: Box::new(limits.clone()) };
+        let action = Action::SetLimits { leader: "a".to_owned(), limits: Box::new(limits) };
         let missing = Step::Wait("b does not respond".to_owned());
         assert!(
             matches!(with_limits(missing, &observation, &limits), Step::Act { action: planned, .. } if planned == action)

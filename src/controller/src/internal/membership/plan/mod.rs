@@ -6,11 +6,13 @@ mod restart;
 mod with_leader;
 mod without_leader;
 
-use synod_types::{FeatureLevel, Limits, MemberId, Term};
+use synod_proto::types::v1::Limits;
+use synod_types::{FeatureLevel, MemberId, Term};
 
 use super::bootstrap_configuration::{BootstrapConfiguration, NewMember};
 use super::observation::{Node, Observation, Replica};
 use super::quorum::is_known_to_be_removed;
+use crate::internal::backup::Progress;
 use crate::message::{join_names, truncated};
 pub use limits::with_limits;
 pub use recovery::{most_up_to_date, plan_recovery};
@@ -44,6 +46,20 @@ pub enum Step {
         /// The reason, as a message for users.
         reason: String,
     },
+    /// Wait for the restore of the partition. This step replaces that of the planner while the group starts from a backup.
+    Restore(Progress),
+}
+
+impl Step {
+    /// Whether manual intervention is required.
+    pub const fn is_stuck(&self) -> bool {
+        matches!(self, Self::Stuck { .. }) || self.is_failed_restore()
+    }
+
+    /// Whether the last attempt to restore the partition has failed.
+    pub const fn is_failed_restore(&self) -> bool {
+        matches!(self, Self::Restore(Progress::Failed(_)))
+    }
 }
 
 /// An action that nodes can execute.
@@ -230,8 +246,8 @@ fn failed(node: &str, problem: &str) -> String {
 fn all_stalled<'a>(nodes: impl Iterator<Item = &'a Node>) -> Option<(String, &'static str)> {
     let mut first = None;
     let message = and_others(nodes.filter_map(|node| match &node.replica {
-        Replica::Stalled { problem, next, .. } => {
-            first.get_or_insert(*next);
+        Replica::Stalled { problem, cause, .. } => {
+            first.get_or_insert(cause.advice());
             Some((node, stalled(&node.name, problem)))
         }
         _ => None,

@@ -3,7 +3,7 @@
 use synod_types::{FeatureLevel, Term};
 
 use super::{Action, Step, act, all_failed, all_stalled, failed, names, stalled, wait, waiting};
-use crate::internal::membership::observation::{Member, Node, Observation, REPLACE_FULL, Replica, Running};
+use crate::internal::membership::observation::{Member, Node, Observation, Replica, Running, Stall};
 use crate::internal::membership::quorum::{
     CAUGHT_UP_ENTRIES, can_have_healthy_majority, check_promotion, check_removal, has_caught_up,
     has_healthy_majority, is_known_to_be_removed, lag, was_removed,
@@ -82,7 +82,9 @@ impl WithLeader<'_> {
                 Replica::Failed { member, problem, is_damaged: true } => {
                     (member, failed(&node.name, problem), "setting damaged data aside")
                 }
-                Replica::Stalled { member, problem, next: REPLACE_FULL } if self.can_do_without(node) => {
+                Replica::Stalled { member, problem, cause: Stall::DiskStaysFull }
+                    if self.can_do_without(node) =>
+                {
                     (member, stalled(&node.name, problem), "freeing the disk for a new member")
                 }
                 _ => return None,

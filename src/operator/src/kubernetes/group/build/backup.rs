@@ -10,7 +10,8 @@ use k8s_openapi::api::core::v1::{
     PodTemplateSpec, SecretVolumeSource, Volume, VolumeMount,
 };
 use kube::api::ObjectMeta;
-use synod_api::{BackupSpec, EncryptionSpec, PartitionGroupSpec, StoreSpec, labels, names};
+use synod_api::v1alpha1::PartitionGroupSpec;
+use synod_api::{BackupSpec, EncryptionSpec, StoreSpec, labels, names};
 use synod_controller::internal::backup::variables::{self, Paths};
 use synod_types::PartitionId;
 

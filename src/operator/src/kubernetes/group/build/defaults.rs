@@ -1,7 +1,8 @@
 //! The settings of pods that a group inherits from the operator.
 
 use k8s_openapi::api::core::v1::{LocalObjectReference, PodSecurityContext};
-use synod_api::{PartitionGroupSpec, labels};
+use synod_api::labels;
+use synod_api::v1alpha1::PartitionGroupSpec;
 
 use super::super::super::ClusterSettings;
 use super::pods::security;

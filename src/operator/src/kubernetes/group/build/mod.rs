@@ -22,7 +22,8 @@ use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec}
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::api::ObjectMeta;
-use synod_api::{PartitionGroupSpec, labels, names};
+use synod_api::v1alpha1::PartitionGroupSpec;
+use synod_api::{labels, names};
 use synod_types::PartitionId;
 
 pub(super) use self::backup::verification_job;

@@ -7,10 +7,8 @@ use k8s_openapi::api::core::v1::{
 };
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::api::ObjectMeta;
-use synod_api::{
-    AccessType, AuditLevel, PartitionGroupSpec, PodSpec, ProtocolOptions, ProtocolType, TlsType, labels,
-    names,
-};
+use synod_api::v1alpha1::{PartitionGroupSpec, PodSpec, ProtocolOptions};
+use synod_api::{AccessType, AuditLevel, ProtocolType, TlsType, labels, names};
 use synod_types::PartitionId;
 
 use super::super::{
@@ -181,7 +179,7 @@ fn variables(scope: &Scope, spec: &PartitionGroupSpec, partition: PartitionId) -
     };
     let host =
         format!("$(SYNOD_POD).{}.{}.svc", names::headless_service(&scope.name, partition), scope.namespace);
-    let ProtocolOptions { heartbeat_ms, election_timeout_ms, snapshot_log_bytes, log_tail_bytes } =
+    let ProtocolOptions { heartbeat_ms, election_timeout_ms, snapshot_log_bytes, log_tail_bytes, .. } =
         spec.protocol.options().cloned().unwrap_or_default();
     let mut variables = vec![
         EnvVar { name: "SYNOD_POD".to_owned(), value_from: Some(own_name), ..EnvVar::default() },

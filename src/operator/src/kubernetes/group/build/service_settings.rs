@@ -2,7 +2,8 @@
 
 use k8s_openapi::api::core::v1::Service;
 use kube::ResourceExt as _;
-use synod_api::{PartitionGroupSpec, ServiceType};
+use synod_api::ServiceType;
+use synod_api::v1alpha1::PartitionGroupSpec;
 
 pub(super) fn apply(services: &mut [Service], group: &str, spec: &PartitionGroupSpec) {
     let Some(settings) = &spec.service else { return };

@@ -11,7 +11,8 @@ use k8s_openapi::api::core::v1::{
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::api::ObjectMeta;
-use synod_api::{PartitionGroupSpec, ProtocolType, labels, names};
+use synod_api::v1alpha1::PartitionGroupSpec;
+use synod_api::{ProtocolType, labels, names};
 
 use super::super::Scope;
 use super::{PartitionSize, metadata, pod_labels, pods};

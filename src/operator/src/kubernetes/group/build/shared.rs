@@ -3,7 +3,7 @@
 use k8s_openapi::api::core::v1::EnvVar;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::ResourceExt as _;
-use synod_api::latest::PartitionGroupSpec;
+use synod_api::v1alpha1::PartitionGroupSpec;
 use synod_api::{labels, names};
 use synod_types::PartitionId;
 

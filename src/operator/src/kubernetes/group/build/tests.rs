@@ -342,7 +342,9 @@ fn restored_group_uses_the_data_of_the_deleted_one() {
     let spec = spec(&format!("{{partitions: 2, storage: {{restoreFrom: {uid}}}}}"));
     let metadata =
         ObjectMeta { name: Some("sample".into()), uid: Some("new".into()), ..ObjectMeta::default() };
-    let scope = Scope::of(&synod_api::PartitionGroup { metadata, spec: spec.clone(), status: None }.into());
+    let mut group = synod_api::v1alpha1::PartitionGroup::new("", spec.clone());
+    group.metadata = metadata;
+    let scope = Scope::of(&group);
     let partitions =
         [PartitionSize { id: PartitionId(0), pods: 3, claimed: None, class: None, is_unannotated: false }];
     let set = json_of(&build(&scope, &spec, "image", "synod-system", &partitions).sets[0]);
@@ -494,8 +496,7 @@ fn partitions_of_a_set_keep_their_services_and_share_its_other_objects() {
     let scope =
         Scope { namespace: "shop".into(), name: "sample".into(), uid: "1234".into(), data_of: "1234".into() };
     let with_sets = |sets, allows_evictions| {
-        let (mut desired, mut spec) =
-            (built("{partitions: 2}"), synod_api::latest::PartitionGroupSpec::from(spec("{partitions: 2}")));
+        let (mut desired, mut spec) = (built("{partitions: 2}"), spec("{partitions: 2}"));
         spec.sets = Some(sets);
         let shared = [true, false].map(|exists| Shared { serving: PartitionId(0), exists, allows_evictions });
         share(&mut desired, &scope, &spec, &shared);

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use synod_api::{PartitionGroupSpec, names};
+use synod_api::names;
+use synod_api::v1alpha1::PartitionGroupSpec;
 use synod_grants::signer_uri;
 use synod_types::PartitionId;
 

@@ -11,7 +11,7 @@ use synod_types::{Limits, LogIndex, MemberId, PartitionId, Term};
 
 use super::super::pod_state::REVISION;
 use super::*;
-use synod_controller::internal::membership::{Member, Node, Role, Running};
+use synod_controller::internal::membership::{Member, Node, Role, Running, Stall};
 
 fn scope() -> Scope {
     Scope { namespace: "default".into(), name: "sample".into(), uid: "uid".into(), data_of: "uid".into() }
@@ -121,7 +121,7 @@ fn plan_rollout_replaces_a_pod_at_once_if_it_is_not_running() {
     // A newer version can be what a stopped replica needs.
     let mut stopped = observation(&CAUGHT_UP, 0);
     let (member, problem) = (Some(MemberId(3)), "the version is too old".to_owned());
-    stopped.nodes[2].replica = Replica::Stalled { member, problem, next: "update it" };
+    stopped.nodes[2].replica = Replica::Stalled { member, problem, cause: Stall::Outdated };
     assert_eq!(replaced(&plan_rollout(&stopped, &broken, &pods("ooO"))), Some(2));
 }
 

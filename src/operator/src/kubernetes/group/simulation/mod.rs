@@ -8,8 +8,9 @@ mod set_faults;
 mod world;
 
 use k8s_openapi::jiff::Timestamp;
+use synod_api::VolumePolicy;
 use synod_api::conditions::{self, reasons};
-use synod_api::{PartitionGroupStatus, VolumePolicy, latest};
+use synod_api::v1alpha1::PartitionGroupStatus;
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -190,9 +191,7 @@ impl Run {
             now,
         };
         let status = report.status();
-        let mut stored = latest::PartitionGroupStatus::from(status.clone());
-        stored.sets = sets::status(&report);
-        self.world.group.status = Some(stored);
+        self.world.group.status = Some(status.clone());
         check_status(&before, &self.cached, &status).map(|()| status)
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
-use synod_api::latest::PartitionGroup;
+use synod_api::v1alpha1::PartitionGroup;
 use synod_api::{VolumePolicy, labels, names};
 use synod_controller::internal::membership::{
     Action, BootstrapConfiguration, Member, Node, Replica, Role, Running,
@@ -140,8 +140,10 @@ impl World {
     pub(super) fn new(partitions: u32, replicas: usize, moves_volumes: bool) -> Self {
         let policy = if moves_volumes { VolumePolicy::Delete } else { VolumePolicy::Retain };
         let spec = json!({"partitions": partitions, "replicas": replicas, "storage": {"whenScaled": policy}});
-        let mut group =
-            PartitionGroup::new("g", serde_json::from_value::<synod_api::PartitionGroupSpec>(spec).unwrap());
+        let mut group = PartitionGroup::new(
+            "g",
+            serde_json::from_value::<synod_api::v1alpha1::PartitionGroupSpec>(spec).unwrap(),
+        );
         group.metadata.generation = Some(1);
         let set = |id: usize| {
             let claim = |member| Claim {

@@ -1,7 +1,8 @@
 //! Conditions of a group. Pure.
 
 use synod_api::conditions::{self, reasons};
-use synod_api::{PartitionPhase, PartitionStatus, TlsType};
+use synod_api::v1alpha1::PartitionStatus;
+use synod_api::{PartitionPhase, TlsType};
 
 use super::super::super::condition::NewCondition;
 use super::super::access::access_controlled;

@@ -8,7 +8,7 @@ use synod_types::{Limits, LogIndex, MemberId, PartitionId, StatePressure, Term};
 use super::super::plan::Rollout;
 use super::*;
 use synod_controller::internal::membership::{
-    BootstrapConfiguration, Member, Node, Observation, Replica, Role, Running,
+    BootstrapConfiguration, Member, Node, Observation, Replica, Role, Running, Stall,
 };
 
 fn scope() -> Scope {
@@ -80,7 +80,7 @@ fn objects(is_bootstrapped: bool) -> PartitionObjects {
 }
 
 fn plan(step: Step, rollout: Rollout) -> Plan {
-    Plan { step, rollout, pods: 3, message_bytes: 0 }
+    Plan { step, rollout, pods: 3 }
 }
 
 fn status_of(
@@ -251,7 +251,7 @@ fn ready_group_reports_a_filling_volume_and_lost_data() {
 
     for node in &mut observed.observation.nodes {
         let Replica::Running(running) = &mut node.replica else { panic!("{node:?}") };
-        running.problem = format!("{}: the object is lost", synod_types::internal::CANNOT_APPLY);
+        (running.is_blocked, running.problem) = (true, "the object is lost".to_owned());
     }
     let status = status_of(&group("{partitions: 1}"), &objects(true), &observed, &settled);
     assert_eq!((status_and_reason(&status, "Ready").as_str(), status.ready_members), ("False DataLost", 0));
@@ -424,7 +424,7 @@ fn conditions_report_rejected_specs_write_errors_and_pauses_of_a_ready_group() {
     assert_eq!(changed, ["Degraded", "CertificatesReady", "AccessControlled", "SpecRejected", "Paused"]);
 
     let mut applied = group.clone();
-    applied.status = Some(PartitionGroupStatus { applied_generation: Some(4), ..status }.into());
+    applied.status.insert(status).applied_generation = Some(4);
     let status = Report { group: &applied, ..report }.status();
     assert_eq!(status_and_reason(&status, "Ready"), "True Reconciled", "this generation was applied before");
 }
@@ -534,7 +534,7 @@ fn recovered_from_is_reported_once_and_kept() {
     group.status = Some(lost.into());
     let done = status_of(&group, &objects, &alone, &settled);
     assert_eq!(done.partitions[0].recovered_from.as_deref(), Some("3"));
-    assert_eq!(recoveries(group.status.as_deref(), &done), [(0, "3".to_owned())]);
+    assert_eq!(recoveries(group.status.as_ref(), &done), [(0, "3".to_owned())]);
 
     group.spec.recovery.clear();
     group.status = Some(done.clone().into());
@@ -562,11 +562,8 @@ fn recovered_from_stays_empty_if_the_survivor_was_only_replaced() {
 fn message_contains_the_fix_for_stopped_members_exactly_once() {
     let problem = format!("the disk failed: sync of \"{}\": Input/output error", "deep/".repeat(60));
     let failed = &Replica::Failed { member: Some(MemberId(1)), problem: problem.clone(), is_damaged: false };
-    let stalled = &Replica::Stalled {
-        member: Some(MemberId(1)),
-        problem: problem.clone(),
-        next: "raise spec.storage.size",
-    };
+    let stalled =
+        &Replica::Stalled { member: Some(MemberId(1)), problem: problem.clone(), cause: Stall::DiskFull };
     let stopped = |replica: &Replica, stopped: &[usize], observed: ObservedPartition| {
         let mut observed = observed;
         stopped.iter().for_each(|ordinal| observed.observation.nodes[*ordinal].replica = replica.clone());

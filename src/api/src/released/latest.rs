@@ -1,22 +1,15 @@
-//! A `PartitionGroup` with all fields of this version.
+//! A `PartitionGroup` with the fields about sets, but no later ones. [`v1alpha1::PartitionGroup`] has all fields.
 //!
-//! Programs build [`crate::PartitionGroupSpec`] and [`crate::PartitionGroupStatus`] field by field, so these cannot get more
-//! fields. The types here add the later ones, and dereference to them.
+//! The types here add these fields to [`crate::PartitionGroupSpec`] and [`crate::PartitionGroupStatus`], and
+//! dereference to them.
 
-use std::borrow::Cow;
 use std::ops::{Deref, DerefMut};
 
-use k8s_openapi::NamespaceResourceScope;
-use kube::Resource;
 use kube::core::ObjectMeta;
-use serde::de::Error as _;
-use serde::ser::SerializeStruct as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use serde_json::Value;
 
-pub use crate::partition_group::sets::{Placement, SET_PARTITIONS_MAX, SetsStatus};
-use crate::partition_group::sets::{SetsSpec, SetsStatusField};
-use crate::validation::{Finding, Path};
+use crate::v1alpha1;
+pub use crate::v1alpha1::{Placement, SET_PARTITIONS_MAX, SetsStatus};
 
 /// The custom resource.
 #[derive(Clone, Debug, PartialEq)]
@@ -78,77 +71,42 @@ impl PartitionGroup {
     pub const fn has_later_fields(&self) -> bool {
         self.spec.sets.is_some() || self.spec.balance_leaders.is_some()
     }
-
-    /// Decodes the later fields and the others separately: `flatten` would lose the path of an error.
-    pub(crate) fn decode(value: &Value) -> Result<Self, Finding> {
-        #[derive(Deserialize)]
-        struct Later {
-            spec: SetsSpec,
-            status: Option<SetsStatusField>,
-        }
-
-        let failed = |error: serde_path_to_error::Error<serde_json::Error>| Finding {
-            path: Path::parse(&error.path().to_string()),
-            message: error.inner().to_string(),
-        };
-        let base: crate::PartitionGroup = serde_path_to_error::deserialize(value.clone()).map_err(failed)?;
-        let Later { spec, status } = serde_path_to_error::deserialize(value).map_err(failed)?;
-        let mut group = Self::from(base);
-        (group.spec.sets, group.spec.balance_leaders) = (spec.sets, spec.balance_leaders);
-        if let Some((status, later)) = group.status.as_mut().zip(status) {
-            status.sets = later.sets;
-        }
-        Ok(group)
-    }
 }
 
 impl<'de> Deserialize<'de> for PartitionGroup {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        let failed = |Finding { path, message }| D::Error::custom(format!("{path}: {message}"));
-        Self::decode(&Value::deserialize(from)?).map_err(failed)
+        v1alpha1::manifest::deserialize::<D, v1alpha1::PartitionGroup>(from).map(Self::from)
     }
 }
 
 impl Serialize for PartitionGroup {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        let mut fields = to.serialize_struct("PartitionGroup", 4 + usize::from(self.status.is_some()))?;
-        fields.serialize_field("apiVersion", crate::API_VERSION)?;
-        fields.serialize_field("kind", &Self::kind(&()))?;
-        fields.serialize_field("metadata", &self.metadata)?;
-        fields.serialize_field("spec", &self.spec)?;
-        if let Some(status) = &self.status {
-            fields.serialize_field("status", status)?;
-        }
-        fields.end()
+        v1alpha1::PartitionGroup::from(self.clone()).serialize(to)
     }
 }
 
-impl Resource for PartitionGroup {
-    type DynamicType = ();
-    type Scope = NamespaceResourceScope;
-
-    fn kind(of: &()) -> Cow<'_, str> {
-        crate::PartitionGroup::kind(of)
+impl From<v1alpha1::PartitionGroup> for PartitionGroup {
+    fn from(v1alpha1::PartitionGroup { metadata, spec, status }: v1alpha1::PartitionGroup) -> Self {
+        Self {
+            metadata,
+            spec: PartitionGroupSpec {
+                sets: spec.sets,
+                balance_leaders: spec.balance_leaders,
+                base: spec.into(),
+            },
+            status: status.map(|mut it| PartitionGroupStatus { sets: it.sets.take(), base: it.into() }),
+        }
     }
+}
 
-    fn group(of: &()) -> Cow<'_, str> {
-        crate::PartitionGroup::group(of)
-    }
-
-    fn version(of: &()) -> Cow<'_, str> {
-        crate::PartitionGroup::version(of)
-    }
-
-    fn plural(of: &()) -> Cow<'_, str> {
-        crate::PartitionGroup::plural(of)
-    }
-
-    fn meta(&self) -> &ObjectMeta {
-        &self.metadata
-    }
-
-    fn meta_mut(&mut self) -> &mut ObjectMeta {
-        &mut self.metadata
+impl From<PartitionGroup> for v1alpha1::PartitionGroup {
+    fn from(PartitionGroup { metadata, spec, status }: PartitionGroup) -> Self {
+        let PartitionGroupSpec { base, sets, balance_leaders } = spec;
+        Self {
+            metadata,
+            spec: v1alpha1::PartitionGroupSpec { sets, balance_leaders, ..base.into() },
+            status: status.map(|it| v1alpha1::PartitionGroupStatus { sets: it.sets, ..it.base.into() }),
+        }
     }
 }
 

@@ -1,0 +1,5 @@
+//! Items for the other crates of Synod. They can change in any release.
+
+pub use crate::file::GroupFile;
+pub use crate::files::read_text;
+pub use crate::survey::Machines;
