@@ -22,6 +22,7 @@ pub mod names;
 mod partition_group;
 mod primitive;
 mod problem;
+mod quantity;
 #[deprecated(
     note = "lacks later fields of a PartitionGroup, so a replace removes them: use the item with this name in `synod_api::v1alpha1`"
 )]

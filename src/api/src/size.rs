@@ -8,6 +8,7 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
+use crate::quantity::{Quantity, shown};
 use crate::validation::{described, quoted};
 
 /// The sizes that [`parse`] accepts. It has no `m`, which means a thousandth in Kubernetes.
@@ -17,34 +18,9 @@ pub(crate) const PATTERN: &str = "^[0-9]{1,13}([.][0-9]{1,3})?( ?([KMGT]iB?|[kMG
 pub(crate) const ADVICE: &str =
     "use a number of bytes, or a number with a unit, for example 64Ki, 100MB or 1.5GiB";
 
-/// The units without their optional `B`, and their bytes.
-const UNITS: [(&str, u64); 9] = [
-    ("", 1),
-    ("k", 1_000),
-    ("M", 1_000_000),
-    ("G", 1_000_000_000),
-    ("T", 1_000_000_000_000),
-    ("Ki", 1 << 10),
-    ("Mi", 1 << 20),
-    ("Gi", 1 << 30),
-    ("Ti", 1 << 40),
-];
-
 /// The bytes of a size, rounded down.
 pub(crate) fn parse(text: &str) -> Option<u64> {
-    let end = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
-    let (number, unit) = text.split_at_checked(end)?;
-    let unit = match unit.strip_prefix(' ').filter(|unit| !unit.is_empty()).unwrap_or(unit) {
-        "KB" => "k",
-        unit => unit.strip_suffix('B').unwrap_or(unit),
-    };
-    let (_, factor) = UNITS.into_iter().find(|(name, _)| *name == unit)?;
-    let (whole, fraction) = number.split_once('.').unwrap_or((number, "0"));
-    if !(1..=13).contains(&whole.len()) || !(1..=3).contains(&fraction.len()) {
-        return None;
-    }
-    let thousandths: u128 = format!("{whole}{fraction:0<3}").parse().ok()?;
-    Some(u64::try_from(thousandths * u128::from(factor) / 1_000).unwrap_or(u64::MAX))
+    Quantity::of(text).manifest_bytes()
 }
 
 /// The CEL expression that converts a size with a unit to a quantity of Kubernetes.
@@ -76,18 +52,14 @@ pub(crate) fn allow_units(schema: &mut JSONSchemaProps) {
         let bytes = format!("{}.asApproximateFloat()", cel_quantity("self"));
         field.x_kubernetes_validations.get_or_insert_default().push(ValidationRule {
             rule: format!("self != string(self) || [{bytes}].all(n, n >= {min:.1} && n <= {max:.1})"),
-            message: Some(format!("the size is out of range: use {} to {}", shown(min), shown(max))),
+            message: Some(format!(
+                "the size is out of range: use {} to {}",
+                shown(min as u128),
+                shown(max as u128)
+            )),
             ..ValidationRule::default()
         });
     }
-}
-
-/// A number of bytes with the largest unit that gives an integer.
-fn shown(bytes: f64) -> String {
-    let text = format!("{bytes:.0}");
-    let bytes: u64 = text.parse().unwrap_or_default();
-    let units = UNITS.into_iter().filter(|(_, factor)| bytes > 0 && bytes.is_multiple_of(*factor));
-    units.max_by_key(|(_, factor)| *factor).map_or(text, |(unit, factor)| format!("{}{unit}", bytes / factor))
 }
 
 fn of_value(value: &Value) -> Result<u64, String> {

@@ -48,30 +48,11 @@ pub fn size<T: TryFrom<u64>>(range: RangeInclusive<u64>) -> impl Fn(&str) -> Res
 }
 
 fn bytes_of(text: &str) -> Result<u64, String> {
-    let text = text.trim().trim_start_matches('+');
-    let (number, unit) =
-        text.split_at(text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len()));
-    if unit == "m" {
+    let quantity = synod_api::internal::Quantity::of(text.trim().trim_start_matches('+'));
+    if quantity.unit == "m" {
         return Err("in Kubernetes, \"m\" means a thousandth: use \"M\" or \"Mi\"".to_owned());
     }
-    let unit = unit.trim_start().to_ascii_lowercase();
-    let exponent = unit.strip_prefix('e').and_then(|exponent| exponent.parse().ok());
-    let power = |prefix: &str| ["k", "m", "g", "t", "p", "e"].into_iter().zip(1..).find(|it| it.0 == prefix);
-    let prefix = unit.strip_suffix('b').unwrap_or(&unit);
-    let factor = match (exponent, prefix.strip_suffix('i')) {
-        (Some(exponent), _) => 10_u128.checked_pow(exponent),
-        (None, Some(prefix)) => power(prefix).map(|(_, power)| 1_024_u128.pow(power)),
-        (None, None) if prefix.is_empty() => Some(1),
-        (None, None) => power(prefix).map(|(_, power)| 1_000_u128.pow(power)),
-    };
-    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-    let bytes = || {
-        let (factor, divisor) = (factor?, 10_u128.checked_pow(fraction.len().try_into().ok()?)?);
-        let scaled = format!("{whole}{fraction}").parse::<u128>().ok()?.checked_mul(factor)?;
-        // Without a unit, "1.000" might mean a thousand.
-        u64::try_from(scaled.div_ceil(divisor)).ok().filter(|_| factor > 1 || fraction.is_empty())
-    };
-    bytes().ok_or_else(|| {
+    quantity.option_bytes().ok_or_else(|| {
         "use a whole number of bytes, or a number with a unit, for example \"512Ki\", \"100MB\" or \"1.5GiB\"".to_owned()
     })
 }

@@ -5,6 +5,7 @@
 //! compares the hash of the last applied object for that.
 
 use serde_json::Value;
+use synod_api::internal::Quantity;
 
 /// Whether `live` has every field of `desired`. A desired `null`, empty object or empty list matches a missing field.
 pub(super) fn contains(live: &Value, desired: &Value) -> bool {
@@ -41,33 +42,7 @@ fn same_quantity(a: &str, b: &str) -> bool {
 
 /// Parses a Kubernetes quantity into thousandths. Returns `None` for other text, exponents and finer quantities.
 pub(super) fn thousandths(text: &str) -> Option<u128> {
-    const UNITS: [(&str, u128); 13] = [
-        ("Ki", 1_000 << 10),
-        ("Mi", 1_000 << 20),
-        ("Gi", 1_000 << 30),
-        ("Ti", 1_000 << 40),
-        ("Pi", 1_000 << 50),
-        ("Ei", 1_000 << 60),
-        ("m", 1),
-        ("k", 1_000_000),
-        ("M", 1_000_000_000),
-        ("G", 1_000_000_000_000),
-        ("T", 1_000_000_000_000_000),
-        ("P", 1_000_000_000_000_000_000),
-        ("E", 1_000_000_000_000_000_000_000),
-    ];
-    let unit = UNITS.into_iter().find_map(|(unit, factor)| Some((text.strip_suffix(unit)?, factor)));
-    let (number, factor) = unit.unwrap_or((text, 1_000));
-    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-    let is_digits = |digits: &str| digits.bytes().all(|digit| digit.is_ascii_digit());
-    if whole.is_empty() || whole.len() > 15 || fraction.len() > 3 || !is_digits(whole) || !is_digits(fraction)
-    {
-        return None;
-    }
-    let scale = 10_u128.pow(u32::try_from(fraction.len()).ok()?);
-    let digits: u128 = format!("{whole}{fraction}").parse().ok()?;
-    let scaled = digits.checked_mul(factor)?;
-    (scaled % scale == 0).then_some(scaled / scale)
+    Quantity::of(text).thousandths()
 }
 
 #[cfg(test)]

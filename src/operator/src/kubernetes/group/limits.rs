@@ -1,13 +1,13 @@
 //! The limits for the memory and the volumes that the pods have. These can differ from the spec, for example during an update. Pure.
 
 use k8s_openapi::api::core::v1::ResourceRequirements;
+use synod_api::internal::Quantity;
 use synod_api::v1alpha1::PartitionGroupSpec;
 use synod_controller::internal::decide::limits::volume;
 use synod_controller::internal::decide::limits::{self, Resources};
 use synod_proto::types::v1::Limits as WireLimits;
 use synod_types::Limits;
 
-use super::super::difference::thousandths;
 use super::lookup::{PartitionObjects, ReplicaObjects};
 use super::observe::ObservedPartition;
 use super::{CONTAINER, sets, volumes};
@@ -107,12 +107,7 @@ fn resources_of(replica: &ReplicaObjects) -> Option<Resources> {
 }
 
 fn memory_limit(resources: &ResourceRequirements) -> Option<u64> {
-    let text = resources.limits.as_ref()?.get("memory")?.0.as_str();
-    let with_exponent = || {
-        let (number, exponent) = text.split_once(['e', 'E'])?;
-        thousandths(number)?.checked_mul(10_u128.checked_pow(exponent.parse().ok()?)?)
-    };
-    u64::try_from(thousandths(text).or_else(with_exponent)? / 1_000).ok()
+    Quantity::of(&resources.limits.as_ref()?.get("memory")?.0).kubernetes_bytes()
 }
 
 fn mebibytes(bytes: u64) -> String {
