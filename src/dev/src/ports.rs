@@ -4,10 +4,10 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::bail;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
@@ -188,7 +188,7 @@ fn free_port(listen: IpAddr, taken: &BTreeSet<u16>) -> anyhow::Result<u16> {
 /// another `synod dev` that they are not.
 fn reserve(port: u16) -> bool {
     static RESERVED: Mutex<BTreeMap<u16, UdpSocket>> = Mutex::new(BTreeMap::new());
-    let mut reserved = RESERVED.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut reserved = RESERVED.lock();
     let Entry::Vacant(block) = reserved.entry(port - port % BLOCK) else { return true };
     let bound = UdpSocket::bind((Ipv4Addr::LOCALHOST, *block.key())).map(|socket| block.insert(socket));
     // A sandbox can forbid UDP.

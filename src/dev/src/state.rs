@@ -9,9 +9,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use anyhow::{Context as _, anyhow, bail};
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use synod_api::Configuration;
 use synod_api::v1alpha1::PartitionGroup;
@@ -268,7 +268,7 @@ impl StateFile {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
+use parking_lot::{Mutex, MutexGuard};
 use synod_api::conditions::{self, reasons};
 use synod_api::v1alpha1::{PartitionGroup, PartitionGroupStatus, PartitionStatus, RestoreStatus, SetsStatus};
 use synod_api::{BackupStatus, PartitionPhase, RestoredFrom};
@@ -88,7 +89,7 @@ impl Observed {
     }
 
     fn all(&self) -> MutexGuard<'_, BTreeMap<GroupKey, Arc<Details>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -5,9 +5,10 @@ mod sample;
 mod scrape;
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use synod_controller::service::GroupKey;
 use synod_types::Error;
@@ -48,17 +49,13 @@ struct History {
     responding: usize,
 }
 
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 pub(crate) async fn get(viewer: &Viewer<'_>, mut parameters: Parameters) -> Result<Value, Error> {
     let key = parameters.group()?;
     parameters.finish()?;
     let spec = &groups::find(viewer, &key).await?.spec;
     let interval = INTERVAL.max(INTERVAL_PER_REPLICA * spec.partitions.saturating_mul(spec.replicas));
     let history = viewer.console.histories.of(key, &viewer.console.source, interval);
-    let mut history = locked(&history);
+    let mut history = history.lock();
     history.asked = Instant::now();
     let History { points, sizes, nodes, responding, .. } = &*history;
     Ok(json!({"points": points, "sizes": sizes, "nodes": nodes, "responding": responding}))
@@ -67,7 +64,7 @@ pub(crate) async fn get(viewer: &Viewer<'_>, mut parameters: Parameters) -> Resu
 impl Histories {
     /// The history of a group. Starts to sample it, if necessary instead of the group that was asked for longest ago.
     fn of(&self, key: GroupKey, source: &Arc<dyn Source>, interval: Duration) -> Arc<Mutex<History>> {
-        let mut all = locked(&self.0);
+        let mut all = self.0.lock();
         all.retain(|_, history| locked(history).asked.elapsed() < IDLE_MAX);
         if let Some(history) = all.get(&key) {
             return history.clone();
@@ -104,7 +101,7 @@ async fn keep_sampling(
         let nodes = addresses.len();
         let sample = Sample::new(scrape::all(addresses, &group).await);
         {
-            let mut history = locked(&history);
+            let mut history = history.lock();
             if history.points.len() >= POINTS_MAX {
                 history.points.pop_front();
             }

@@ -2,10 +2,10 @@
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, Hash, RandomState};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use backon::{BackoffBuilder as _, ExponentialBackoff, ExponentialBuilder};
+use parking_lot::Mutex;
 
 /// Maximum delay after the first failure.
 const PAUSE_MIN: Duration = Duration::from_millis(500);
@@ -26,7 +26,7 @@ impl<K: Eq + Hash> Backoff<K> {
 
     /// Records a failure and returns the delay before the next attempt. It doubles with each failure, up to 1 minute.
     pub(super) fn failed(&self, key: K) -> Duration {
-        let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut failures = self.failures.lock();
         // The jitter adds up to the same again.
         let delays = ExponentialBuilder::new().with_min_delay(PAUSE_MIN / 2).with_max_delay(PAUSE_MAX / 2);
         let delays = failures.entry(key).or_insert_with(|| delays.with_jitter().without_max_times().build());
@@ -35,7 +35,7 @@ impl<K: Eq + Hash> Backoff<K> {
 
     /// Resets the backoff of an object, after a success or because the object was deleted.
     pub(super) fn forget(&self, key: &K) {
-        self.failures.lock().unwrap_or_else(PoisonError::into_inner).remove(key);
+        self.failures.lock().remove(key);
     }
 }
 

@@ -3,11 +3,11 @@
 //! Every operator serves them. A standby operator does not reconcile, and writes nothing except the lease.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use axum::http::Method;
 use kube::runtime::reflector::Store;
+use parking_lot::Mutex;
 use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -80,7 +80,7 @@ impl Metrics {
     }
 
     fn register(&self) {
-        let mut registry = self.registry.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut registry = self.registry.lock();
         let build: Family<Label, Gauge> = Family::default();
         build.get_or_create(&[("version", env!("CARGO_PKG_VERSION"))]).set(1);
         registry.register("build", "Version of this operator", build);
@@ -139,7 +139,7 @@ impl Metrics {
     }
 
     fn encode(&self) -> String {
-        let registry = self.registry.lock().unwrap_or_else(PoisonError::into_inner);
+        let registry = self.registry.lock();
         let mut page = String::new();
         match encode(&mut page, &registry) {
             Ok(()) => page,
@@ -212,14 +212,14 @@ pub(super) struct ControllerMetrics {
 impl ControllerMetrics {
     /// Records that an object was added to the queue.
     pub(super) fn queued(&self, object: ObjectKey) {
-        let mut changed = self.changed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut changed = self.changed.lock();
         changed.entry(object).or_insert_with(Instant::now);
         self.waiting.set(i64::try_from(changed.len()).unwrap_or(i64::MAX));
     }
 
     /// Removes an object from the queue. Returns how long it has waited, if it was there.
     fn remove(&self, object: &ObjectKey) -> Option<Duration> {
-        let mut changed = self.changed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut changed = self.changed.lock();
         let since = changed.remove(object)?;
         self.waiting.set(i64::try_from(changed.len()).unwrap_or(i64::MAX));
         Some(since.elapsed())

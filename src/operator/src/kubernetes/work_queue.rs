@@ -2,9 +2,10 @@
 
 use std::collections::HashSet;
 use std::hash::Hash;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use futures::Stream;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 /// A queue without duplicates: its length is at most the number of distinct items, however often each is pushed.
@@ -20,12 +21,12 @@ impl<T: Eq + Hash> WorkQueue<T> {
     }
 
     pub(super) fn push(&self, item: T) {
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner).insert(item);
+        self.pending.lock().insert(item);
         self.filled.notify_one();
     }
 
     fn take_all(&self) -> HashSet<T> {
-        std::mem::take(&mut *self.pending.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut *self.pending.lock())
     }
 
     /// The items of the queue, for a single consumer. The stream never ends.

@@ -24,9 +24,10 @@ mod ttl_cache;
 mod tests;
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use synod_types::{Error, ErrorCode};
 use tokio::sync::Semaphore;
 use tonic::metadata::MetadataMap;
@@ -210,7 +211,7 @@ impl Reviewed {
     }
 
     fn slots_of(&self, hash: TokenHash) -> Arc<Semaphore> {
-        let mut known = self.token_slots.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.token_slots.lock();
         if let Some(slots) = known.get(&hash).and_then(Weak::upgrade) {
             return slots;
         }

@@ -4,11 +4,12 @@
 //! does not delay other clients.
 
 use std::io;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::stream::FuturesUnordered;
 use futures::{Stream, StreamExt as _};
+use parking_lot::RwLock;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
@@ -31,7 +32,7 @@ pub(in super::super) struct ServerCertificate(RwLock<Option<Arc<CertifiedKey>>>)
 impl ServerCertificate {
     /// Sets the certificate for new connections. Returns whether it has changed.
     pub(super) fn set(&self, key: CertifiedKey) -> bool {
-        let mut current = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.0.write();
         if current.as_ref().is_some_and(|current| current.cert == key.cert) {
             return false;
         }
@@ -42,7 +43,7 @@ impl ServerCertificate {
 
 impl ResolvesServerCert for ServerCertificate {
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.read().clone()
     }
 }
 

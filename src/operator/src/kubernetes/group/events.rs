@@ -3,13 +3,14 @@
 //! Kubernetes reports these causes only in events.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use k8s_openapi::api::core::v1::Event;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt as _};
+use parking_lot::Mutex;
 use synod_api::names;
 
 use super::Scope;
@@ -43,7 +44,7 @@ struct ObjectEvent {
 
 impl EventCache {
     fn entry(&self, namespace: &str, kind: &'static str) -> Arc<CachedEvents> {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         let is_fresh = |events: &Arc<CachedEvents>| {
             events
                 .try_lock()

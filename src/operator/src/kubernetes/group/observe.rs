@@ -1,12 +1,12 @@
 //! Stage 3: reads the status of all replicas from their pods.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use futures::StreamExt as _;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
+use parking_lot::Mutex;
 use synod_api::names;
 use synod_controller::internal::sets::Placement;
 use synod_proto::admin::v1::{BackupStatus, StatusResponse, StoredReplica};
@@ -79,7 +79,7 @@ impl Connections {
     fn to(&self, pod: &Pod, ip: &str, tls: Option<NodeTls>) -> Option<AdminChannel> {
         let key = format!("{}/{}", pod.namespace().unwrap_or_default(), pod.name_any());
         let identity = (format!("{} {ip}", pod.uid().unwrap_or_default()), tls);
-        let mut connections = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut connections = self.0.lock();
         if let Some((_, channel)) = connections.get(&key).filter(|(known, _)| *known == identity) {
             return Some(channel.clone());
         }
@@ -94,7 +94,7 @@ impl Connections {
     /// Closes the connections to the pods of a group.
     pub(in super::super) fn forget(&self, namespace: &str, group: &str) {
         let prefix = format!("{namespace}/{group}-p");
-        let mut connections = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut connections = self.0.lock();
         connections.retain(|key, _| !key.starts_with(&prefix));
     }
 }
@@ -105,7 +105,7 @@ pub(in super::super) struct GroupStalls(Mutex<HashMap<String, Vec<Stalls>>>);
 
 impl GroupStalls {
     fn update(&self, scope: &Scope, observed: &mut [ObservedPartition]) {
-        let mut groups = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut groups = self.0.lock();
         let partitions = groups.entry(scope.label()).or_default();
         partitions.resize_with(observed.len(), Stalls::default);
         for (stalls, observed) in partitions.iter_mut().zip(observed) {
@@ -117,7 +117,7 @@ impl GroupStalls {
     }
 
     pub(super) fn forget(&self, scope: &Scope) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&scope.label());
+        self.0.lock().remove(&scope.label());
     }
 }
 

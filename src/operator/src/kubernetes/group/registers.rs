@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt as _;
@@ -17,6 +17,7 @@ use kube::api::{ApiResource, DynamicObject, ObjectMeta, Patch, PatchParams};
 use kube::runtime::events::{Event, EventType};
 use kube::runtime::reflector::ObjectRef;
 use kube::{Api, Resource as _, ResourceExt as _};
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::json;
 use synod_api::conditions::reasons;
 use synod_api::v1alpha1::PartitionGroup;
@@ -56,7 +57,7 @@ impl VerifiedGroups {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Verified>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 
