@@ -1,4 +1,4 @@
-//! Stage 6: writes the Kubernetes objects and executes the planned steps.
+//! Writes the Kubernetes objects and executes the planned steps.
 
 use futures::future::join_all;
 use synod_types::PartitionId;

@@ -1,4 +1,4 @@
-//! Stage 1: finds the Kubernetes objects of a group in the cache.
+//! Finds the Kubernetes objects of a group in the cache.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Stage 3: reads the status of all replicas from their pods.
+//! Reads the status of all replicas from their pods.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};

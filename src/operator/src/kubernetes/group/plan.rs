@@ -1,4 +1,4 @@
-//! Stage 4: plans the next step of a partition. Pure.
+//! Plans the next step of a partition. Pure.
 //!
 //! Membership changes take precedence: until they are complete, only pods that are not running are replaced.
 

@@ -1,4 +1,4 @@
-//! Stage 7: builds the status of a group. Pure.
+//! Builds the status of a group. Pure.
 
 mod conditions;
 

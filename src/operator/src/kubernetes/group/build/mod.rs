@@ -1,4 +1,4 @@
-//! Stage 5: builds the desired Kubernetes objects of a group. Pure.
+//! Builds the desired Kubernetes objects of a group. Pure.
 
 mod backup;
 mod defaults;

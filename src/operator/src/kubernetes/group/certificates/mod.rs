@@ -1,4 +1,4 @@
-//! Stage 2: certificates of the replicas, issued by the operator or provided by the user.
+//! Certificates of the replicas, issued by the operator or provided by the user.
 //!
 //! ```text
 //!   CA of the group ─────┐

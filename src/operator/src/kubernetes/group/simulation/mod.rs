@@ -21,8 +21,9 @@ use super::certificates::Certificates;
 use super::guard::{self, Destruction, Partition, permit};
 use super::plan::Rollout;
 use super::pod_state::pod_state;
+use super::stages::{Found, plan_all};
 use super::status::Report;
-use super::{canary, generation, guarded_tasks, plan_all, sets};
+use super::{canary, generation};
 
 const FAULTY_TURNS: usize = 40;
 const QUIET_TURNS: usize = 150;
@@ -150,20 +151,21 @@ impl Run {
         self.trace.push("the faults end".to_owned());
     }
 
-    /// One reconciliation, which follows `reconcile_objects`.
+    /// One reconciliation, with the pure parts of its stages.
     fn reconcile(&mut self) -> Result<PartitionGroupStatus, String> {
         let (scope, group, now) =
             (scope(), self.cached.group.clone(), Timestamp::from_second(self.world.now).unwrap());
         let ids = 0..self.world.partitions.len();
-        let mut objects: Vec<_> = ids.clone().map(|id| self.cached.objects(id)).collect();
+        let objects: Vec<_> = ids.clone().map(|id| self.cached.objects(id)).collect();
         let is_trusted = self.secrets.as_mut().is_none_or(|secrets| secrets.reconcile(self.world.now));
-        let mut observed: Vec<_> = ids.map(|id| self.world.observe(id, &self.cached, is_trusted)).collect();
-        let layout = sets::place(&scope, &group, &mut objects, &mut observed);
-        let mut plans = plan_all(&scope, &group, &objects, &observed);
-        canary::hold_for_first(&scope, canary::first_set(&objects, &observed).unwrap(), &mut plans, now);
-        let (failing, proposed) = (guard::failing_node(&scope, &objects, &observed), plans.clone());
-        let mut tasks =
-            guarded_tasks((&scope, &group.spec, failing.as_deref()), &objects, &observed, &mut plans);
+        let partitions = ids.map(|id| self.world.observe(id, &self.cached, is_trusted)).collect();
+        let found = Found { scope: scope.clone(), group: &group, objects, invalid: None, kept_volumes: None };
+        let observed = found.with_reports(partitions, Certificates::default());
+        let (objects, partitions) = (&observed.objects, &observed.partitions);
+        let mut proposed = plan_all(&scope, &group, objects, partitions);
+        canary::hold_for_first(&scope, canary::first_set(objects, partitions).unwrap(), &mut proposed, now);
+        let planned = observed.guard(proposed.clone(), None);
+        let mut tasks = observed.tasks(&planned);
         if !self.has_guard {
             tasks.iter_mut().zip(&proposed).for_each(|(task, plan)| task.plan = plan);
         }
@@ -171,26 +173,7 @@ impl Run {
         for (id, task) in tasks.iter().enumerate() {
             self.execute(id, task)?;
         }
-        let (objects, observed, plans, certificates) =
-            (&objects, &observed, &plans, &Certificates::default());
-        let (rejected, kept_volumes, volume_problem, write_error) = Default::default();
-        let (scope, group) = (&scope, &group);
-        let report = Report {
-            scope,
-            group,
-            objects,
-            observed,
-            plans,
-            certificates,
-            layout: layout.as_ref(),
-            rejected,
-            kept_volumes,
-            volume_problem,
-            write_error,
-            pending,
-            now,
-        };
-        let status = report.status();
+        let status = Report { pending, ..observed.report(&planned, now) }.status();
         self.world.group.status = Some(status.clone());
         check_status(&before, &self.cached, &status).map(|()| status)
     }

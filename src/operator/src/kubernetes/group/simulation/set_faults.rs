@@ -3,7 +3,8 @@
 use synod_controller::internal::membership::{Replica, Step};
 use synod_types::MemberId;
 
-use super::super::{plan_all, sets, write};
+use super::super::stages::plan_all;
+use super::super::{sets, write};
 use super::world::{Image, World, scope};
 use super::{Partition, QUIET_TURNS, Run, has_converged, is_ready};
 

@@ -1,0 +1,136 @@
+//! Finds the objects of a group, and observes its pods. It writes only what that requires: owners and certificates.
+
+use k8s_openapi::jiff::Timestamp;
+use synod_api::v1alpha1::PartitionGroup;
+use synod_controller::internal::decide;
+use synod_controller::internal::membership::register;
+
+use super::Observed;
+use crate::kubernetes::cache::Cache;
+use crate::kubernetes::group::certificates::{self, Certificates};
+use crate::kubernetes::group::lookup::{PartitionObjects, find_objects};
+use crate::kubernetes::group::observe::{ObservedPartition, observe};
+use crate::kubernetes::group::{
+    Context, GroupError, Scope, adoption, backup, events, from_backup, limits, registers, restore, sets,
+};
+
+/// A group with its objects in the cache.
+pub(in super::super) struct Found<'a> {
+    pub(in super::super) scope: Scope,
+    pub(in super::super) group: &'a PartitionGroup,
+    pub(in super::super) objects: Vec<PartitionObjects>,
+    /// Why the spec is invalid.
+    pub(in super::super) invalid: Option<String>,
+    /// Why the group must not start with the existing claims.
+    pub(in super::super) kept_volumes: Option<String>,
+}
+
+impl<'a> Found<'a> {
+    pub(in super::super) fn new(cache: &Cache, scope: Scope, group: &'a PartitionGroup) -> Self {
+        let objects = find_objects(cache, group);
+        let adopted_from =
+            adoption::adopted_from(cache, &scope, group).or_else(|| restore::returning_data(group, &objects));
+        let scope = Scope { data_of: adopted_from.unwrap_or(scope.data_of), ..scope };
+        let invalid = spec_problem(group, &objects);
+        let kept_volumes = restore::kept_volumes(&scope, &objects, group.spec.partitions)
+            .or_else(|| restore::other_protocol(&objects, &group.spec.protocol));
+        Self { scope, group, objects, invalid, kept_volumes }
+    }
+
+    /// Takes over the objects of an earlier group. Returns whether there were any: the cache is then outdated.
+    pub(in super::super) async fn adopt(&self, context: &Context) -> Result<bool, GroupError> {
+        Ok(self.kept_volumes.is_none()
+            && self.invalid.is_none()
+            && adoption::adopt(context, &self.scope, self.group).await?)
+    }
+
+    /// Requests the status of the pods. Also returns whether their certificates could be renewed.
+    pub(in super::super) async fn observe(
+        mut self,
+        context: &Context,
+    ) -> (Observed<'a>, Result<(), GroupError>) {
+        let (scope, group) = (&self.scope, self.group);
+        events::add_warnings(&context.client, &context.events, scope, &mut self.objects).await;
+        let mut certificates = renew_certificates(context, scope, group, self.invalid.is_some()).await;
+        let renewed = certificates.error.take().map_or(Ok(()), |error| Err(error.into()));
+        let mut partitions =
+            observe(scope, context, &self.objects, &certificates, sets::of(group).is_some()).await;
+        forget_lost_configurations(context, group, &mut partitions);
+        (self.with_reports(partitions, certificates), renewed)
+    }
+
+    /// Adds the reports of the pods, and what follows from them. Pure.
+    pub(in super::super) fn with_reports(
+        self,
+        mut partitions: Vec<ObservedPartition>,
+        certificates: Certificates,
+    ) -> Observed<'a> {
+        let Self { scope, group, mut objects, invalid, kept_volumes } = self;
+        let layout = sets::place(&scope, group, &mut objects, &mut partitions);
+        let rejected = invalid.or_else(|| limits::memory_problem(&group.spec, &objects, &partitions));
+        let can_create_sets = kept_volumes.is_none();
+        let kept_volumes = kept_volumes.or_else(|| unused_data(&scope, &objects, &partitions));
+        Observed {
+            scope,
+            group,
+            objects,
+            partitions,
+            certificates,
+            layout,
+            rejected,
+            kept_volumes,
+            can_create_sets,
+        }
+    }
+}
+
+/// Why the spec cannot be applied.
+fn spec_problem(group: &PartitionGroup, objects: &[PartitionObjects]) -> Option<String> {
+    let problems: Vec<_> = group.validate().iter().map(ToString::to_string).collect();
+    let invalid = Some(problems.join("; ")).filter(|problems| !problems.is_empty());
+    let (decided, was_requested) =
+        (from_backup::decided(objects), from_backup::was_requested(group, objects));
+    invalid
+        .or_else(|| synod_controller::internal::backup::check(&group.spec).map(|problem| problem.to_string()))
+        .or_else(|| backup::missing_claim(&group.spec))
+        .or_else(|| sets::atomix_problem(group))
+        .or_else(|| Some(decide::bootstrap::problem(&group.spec, decided, was_requested)?.to_string()))
+}
+
+/// Certificates also expire while a group is paused or invalid. Such a group only gets no first ones.
+async fn renew_certificates(
+    context: &Context,
+    scope: &Scope,
+    group: &PartitionGroup,
+    is_invalid: bool,
+) -> Certificates {
+    let has_certificates = group.status.as_ref().is_some_and(|status| status.ca_pem.is_some());
+    let is_read_only = (group.spec.paused || is_invalid) && !has_certificates;
+    certificates::reconcile(context, scope, group, is_read_only, Timestamp::now().as_second()).await
+}
+
+/// Why the first partition whose volumes have other data must not start.
+pub(super) fn unused_data(
+    scope: &Scope,
+    objects: &[PartitionObjects],
+    observed: &[ObservedPartition],
+) -> Option<String> {
+    objects
+        .iter()
+        .zip(observed)
+        .find_map(|(objects, observed)| restore::unused_data(scope, objects, observed))
+        .or_else(|| restore::shared_data(scope, observed))
+}
+
+/// A partition without a primary cannot rely on a configuration that the status has lost, or that is not verified.
+fn forget_lost_configurations(context: &Context, group: &PartitionGroup, observed: &mut [ObservedPartition]) {
+    let verified = context.verified.of(group);
+    for (partition, ObservedPartition { observation, .. }) in (0..).zip(observed) {
+        let is_stored = registers::configurations(group)
+            .iter()
+            .any(|stored| stored.partition == partition && !stored.members.is_empty());
+        if !(is_stored && verified.contains(partition)) && observation.leader().is_none() {
+            register::forget(observation);
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! Plans the next step of each partition.
+
+use synod_api::v1alpha1::{CanaryStatus, PartitionGroup};
+use synod_controller::internal::membership::{Step, with_limits};
+use synod_types::{FeatureLevel, MemberId};
+
+use super::observe::unused_data;
+use super::{Observed, Planned};
+use crate::kubernetes::group::act::Task;
+use crate::kubernetes::group::from_backup::FromBackup;
+use crate::kubernetes::group::guard::{self, Partition};
+use crate::kubernetes::group::lookup::PartitionObjects;
+use crate::kubernetes::group::observe::ObservedPartition;
+use crate::kubernetes::group::plan::{Plan, PlanInputs, plan, plan_sets};
+use crate::kubernetes::group::{Context, Scope, canary, limits, pod_state, restore};
+
+impl Observed<'_> {
+    /// Plans the next steps. Only a restore calls the pods here: the same request starts it and returns its progress.
+    pub(in super::super) async fn plan(&self, context: &Context) -> Planned {
+        let Self { scope, group, objects, partitions, .. } = self;
+        let mut plans = plan_all(scope, group, objects, partitions);
+        FromBackup::new(context, scope, group)
+            .advance(objects, partitions, &mut plans, self.is_read_only())
+            .await;
+        let canary = canary::order_updates(context, scope, group, (objects, partitions), &mut plans);
+        self.guard(plans, canary)
+    }
+
+    /// Removes the steps that the guard refuses. Pure.
+    pub(in super::super) fn guard(&self, mut plans: Vec<Plan>, canary: Option<CanaryStatus>) -> Planned {
+        let failing = guard::failing_node(&self.scope, &self.objects, &self.partitions);
+        for (partition, plan) in self.each_partition(failing.as_deref()).zip(&mut plans) {
+            guard::restrict(partition, plan);
+        }
+        Planned { plans, canary, failing }
+    }
+
+    /// Each partition with its plan.
+    pub(in super::super) fn tasks<'a>(&'a self, planned: &'a Planned) -> Vec<Task<'a>> {
+        let all = self.each_partition(planned.failing.as_deref()).zip(&planned.plans);
+        all.map(|(partition, plan)| Task { partition, plan }).collect()
+    }
+
+    fn each_partition<'a>(&'a self, failing: Option<&'a str>) -> impl Iterator<Item = Partition<'a>> {
+        let (Self { scope, objects: sets, partitions, .. }, spec) = (self, &self.group.spec);
+        sets.iter().zip(partitions).map(move |(objects, observed)| Partition {
+            scope,
+            spec,
+            objects,
+            observed,
+            sets,
+            partitions,
+            failing,
+        })
+    }
+}
+
+/// The plans before the order of updates and the guard restrict them. Pure.
+pub(in super::super) fn plan_all(
+    scope: &Scope,
+    group: &PartitionGroup,
+    objects: &[PartitionObjects],
+    observed: &[ObservedPartition],
+) -> Vec<Plan> {
+    let update = group.spec.update_policy.update_type;
+    let has_unused_data = unused_data(scope, objects, observed).is_some();
+    let unknown_volume = restore::unknown_volume(scope, objects, observed);
+    let known = group.status.as_ref().map_or(&[][..], |status| &status.partitions);
+    // A rollback stays possible until all partitions have the new pods.
+    let is_updating = objects.iter().any(|objects| {
+        objects.replicas.iter().any(|replica| pod_state::pod_state(scope, objects, replica).is_outdated)
+    });
+    let level_max = if is_updating { Some(FeatureLevel::FIRST) } else { group.spec.feature_level_max() };
+    let expects_data =
+        scope.data_of != scope.uid && !restore::backup_stands_in(&group.spec, objects, observed);
+    let (all, is_shared) = (objects, observed.iter().any(|it| it.placement.is_some()));
+    let plan_one = |(objects, observed): (&PartitionObjects, &ObservedPartition)| {
+        let is_this = |id: u32| id == objects.id.get();
+        let bootstrapped = expects_data
+            || known.iter().any(|partition| is_this(partition.id) && partition.bootstrapped_at.is_some());
+        let recovery = group.spec.recovery.iter().find(|recovery| is_this(recovery.partition));
+        let survivor = recovery.and_then(|recovery| recovery.survivor.parse().ok()).map(MemberId);
+        let inputs =
+            PlanInputs { sets: if is_shared { all } else { &[] }, update, bootstrapped, survivor, level_max };
+        let plan = plan(scope, objects, &observed.observation, inputs);
+        if has_unused_data && observed.observation.running().next().is_none() {
+            return Plan { step: Step::Wait("the volumes have other data".to_owned()), ..plan };
+        }
+        if let Some(node) = unknown_volume.as_ref().filter(|_| matches!(plan.step, Step::Bootstrap { .. })) {
+            return Plan {
+                step: Step::Wait(format!("waiting for {node} to report what its volume has")),
+                ..plan
+            };
+        }
+        let step = match &observed.placement {
+            Some(placement) => placement.adapt(plan.step, &observed.observation),
+            None => plan.step,
+        };
+        let target = limits::target(&group.spec, all, observed);
+        Plan { step: with_limits(step, &observed.observation, &target), ..plan }
+    };
+    let mut plans: Vec<_> = objects.iter().zip(observed).map(plan_one).collect();
+    if is_shared {
+        plan_sets(scope, (objects, observed), update, &mut plans);
+    }
+    plans
+}

@@ -1,0 +1,101 @@
+//! Stores the bootstrap configurations, writes the objects and the claims, and executes the planned steps.
+
+use k8s_openapi::jiff::Timestamp;
+use synod_controller::internal::decide;
+use synod_controller::internal::membership::Step;
+
+use super::plan::plan_all;
+use super::{Observed, Planned, Written, WrittenVolumes};
+use crate::kubernetes::group::bootstrap::BootstrapStore;
+use crate::kubernetes::group::destroy::Destroyer;
+use crate::kubernetes::group::from_backup::{self, FromBackup};
+use crate::kubernetes::group::write::Writes;
+use crate::kubernetes::group::{Context, GroupError, act, generation, limits, owner, retention, volumes};
+
+impl Observed<'_> {
+    /// Decides on the bootstrap configuration of new partitions and stores it. If the configuration of a running partition
+    /// was deleted, this stores one without initial members, so that the partition is never bootstrapped again.
+    pub(in super::super) async fn bootstrap(&mut self, context: &Context) -> Result<(), GroupError> {
+        if self.is_read_only() {
+            return Ok(());
+        }
+        let (scope, group, objects, observed) =
+            (&self.scope, self.group, &mut self.objects, &self.partitions);
+        let plans = plan_all(scope, group, objects, observed);
+        let owner = owner(group);
+        let store = BootstrapStore {
+            client: &context.client,
+            namespace: &scope.namespace,
+            group: &scope.name,
+            owner: &owner,
+        };
+        let (spec, restores) = (&group.spec, FromBackup::new(context, scope, group));
+        let (mut restore, mut has_begun) =
+            (from_backup::decided(objects).cloned(), from_backup::has_begun(objects));
+        let limits: Vec<_> =
+            observed.iter().map(|it| limits::limits(spec, objects, &it.observation)).collect();
+        for (((partition, plan), observed), limits) in objects.iter_mut().zip(plans).zip(observed).zip(limits)
+        {
+            let has_leader = observed.observation.leader().is_some();
+            let members = match plan.step {
+                Step::Bootstrap { initial_members } => initial_members,
+                _ if partition.bootstrap_configuration == Ok(None) && has_leader => Vec::new(),
+                _ => continue,
+            };
+            let decides = !has_leader && decide::bootstrap::needs_decision(spec, restore.as_ref(), has_begun);
+            if decides {
+                let Some(start) = restores.of(partition.id, observed).decide_start(spec, &members).await
+                else {
+                    continue;
+                };
+                restore = start.restore;
+            }
+            let now_ms = u64::try_from(Timestamp::now().as_millisecond()).unwrap_or(0);
+
+            let new = decide::bootstrap::configuration(spec, &members, &limits, restore.as_ref(), now_ms)?;
+            let stored = store.create_or_read(partition.id, &new).await?;
+            // Another operator might have decided first.
+            (restore, has_begun) = (stored.restore.clone().or(restore.filter(|_| !decides)), true);
+            partition.bootstrap_configuration = Ok(Some(stored));
+        }
+        Ok(())
+    }
+
+    /// Writes the objects that differ, then executes the steps. For a paused or rejected spec, it only finds out what is pending.
+    pub(in super::super) async fn write(&self, context: &Context, planned: &Planned) -> Written {
+        let Self { ref scope, group, ref certificates, can_create_sets, .. } = *self;
+        let tasks = &self.tasks(planned);
+        let writes = Writes { context, scope, group, tasks, certificates, can_create_sets };
+        let (differed, acted) = if self.is_read_only() {
+            // An object that cannot be compared does not match.
+            (Ok(!generation::was_applied(group) && writes.compare().await.unwrap_or(true)), Ok(false))
+        } else {
+            // Execute the plans even if an object could not be written.
+            (writes.write().await, act::act(writes.destroyer(), tasks).await)
+        };
+        let pending = match differed {
+            Ok(false) => generation::pending(scope, group, tasks),
+            _ => Some("the objects of the group do not match the spec yet".to_owned()),
+        };
+        Written {
+            has_acted: matches!(acted, Ok(true)),
+            pending,
+            outcome: differed.and(acted.map(drop).map_err(GroupError::from)),
+        }
+    }
+
+    /// Deletes, releases and expands claims, as `spec.storage` requires.
+    pub(in super::super) async fn write_volumes(&self, context: &Context) -> WrittenVolumes {
+        let (Self { scope, group, objects, partitions, .. }, is_read_only) = (self, self.is_read_only());
+        let released = async {
+            if !is_read_only {
+                retention::delete_leftovers(Destroyer::new(context, group), scope, objects).await?;
+            }
+            retention::release_claims(context, scope, objects, is_read_only, self.kept_volumes.is_some())
+                .await
+        };
+        let outcome = released.await.map_err(GroupError::Claim);
+        let resize = volumes::resize(&context.client, scope, objects, partitions, &group.spec.storage.size);
+        WrittenVolumes { problem: if is_read_only { None } else { resize.await }, outcome }
+    }
+}
