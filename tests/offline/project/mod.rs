@@ -1,5 +1,6 @@
 //! Checks of the project structure: dependencies between crates, code layout, the page about limits, and mutants.
 
+mod adapters;
 mod dependencies;
 mod limits;
 mod mutants;

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::{files_below, root};
 
-fn rust_files() -> Vec<(String, String)> {
+pub(super) fn rust_files() -> Vec<(String, String)> {
     let below = |dir: &str| files_below(&root().join(dir));
     let files = below("src").into_iter().chain(below("tests"));
     files
@@ -17,7 +17,7 @@ fn relative(path: &Path) -> String {
     path.strip_prefix(root()).unwrap().to_string_lossy().into_owned()
 }
 
-fn assert_none(what: &str, problems: &[String]) {
+pub(super) fn assert_none(what: &str, problems: &[String]) {
     assert!(problems.is_empty(), "{what}:\n{}", problems.join("\n"));
 }
 
