@@ -483,6 +483,15 @@ spec:
                     x-kubernetes-validations:
                     - message: 'the size is out of range: use 64 to 64Ki'
                       rule: self != string(self) || [quantity(self.replace(' ', '').replace('KB', 'k').replace('B', '')).asApproximateFloat()].all(n, n >= 64.0 && n <= 65536.0)
+                  messageBytes:
+                    description: Maximum size of the messages of all streams and queues of each partition, in bytes. They are on disk, not in memory. 1048576 (1 MiB) to 1099511627776 (1 TiB). Requires feature level 3. Takes precedence over `objectBytes` and `storage.size`, which the limit follows by default. Can have a unit, for example `64Ki` or `100MB`.
+                    maximum: 1099511627776
+                    minimum: 1048576
+                    pattern: ^[0-9]{1,13}([.][0-9]{1,3})?( ?([KMGT]iB?|[kMGT]B?|KB|B))?$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'the size is out of range: use 1Mi to 1Ti'
+                      rule: self != string(self) || [quantity(self.replace(' ', '').replace('KB', 'k').replace('B', '')).asApproximateFloat()].all(n, n >= 1048576.0 && n <= 1099511627776.0)
                   objectBytes:
                     description: Maximum size of the objects of each partition, in bytes. If it is set, the messages of its streams and queues can have the same size, or `stateBytes` if that is greater; otherwise, their limit follows `storage.size`. Both are on disk, not in memory. 1048576 (1 MiB) to 1099511627776 (1 TiB). Defaults to 1342177280 (1.25 GiB). A `storage.size` below 10Gi lowers the default. Can have a unit, for example `64Ki` or `100MB`.
                     maximum: 1099511627776
@@ -2311,6 +2320,18 @@ spec:
                 description: Number of members per partition. If partitions differ, the smallest number.
                 minimum: 0
                 type: integer
+              restore:
+                description: Progress of the restore from a backup. Set only while partitions load the backup, or cannot load it.
+                properties:
+                  failure:
+                    description: Why the last attempt has failed, and what to do. The operator retries. Missing if no attempt has failed.
+                    type: string
+                  percent:
+                    default: 0
+                    description: Percentage of its backup that the slowest partition has loaded. 0 while a partition has a failure.
+                    minimum: 0
+                    type: integer
+                type: object
               restoredFrom:
                 description: The backup from which the group has started, or is being restored.
                 properties:

@@ -29,6 +29,10 @@ mod quantity;
 mod released;
 mod rule;
 mod size;
+#[cfg(test)]
+mod tests {
+    mod released;
+}
 pub mod v1alpha1;
 mod validation;
 

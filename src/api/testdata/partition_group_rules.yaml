@@ -392,6 +392,9 @@
     - spec: {partitions: 1, limits: {objectBytes: 9999999999999Ti}}
       path: spec.limits.objectBytes
       message: "the size is out of range: use 1Mi to 1Ti"
+    - spec: {partitions: 1, limits: {messageBytes: 1MB}}
+      path: spec.limits.messageBytes
+      message: "the size is out of range: use 1Mi to 1Ti"
     - spec: {partitions: 1, protocol: {type: Raft, raft: {snapshotLogBytes: 1MB}}}
       path: spec.protocol.raft.snapshotLogBytes
       message: "the size is out of range: use 1Mi to 16Gi"

@@ -1,6 +1,7 @@
 //! Tests of membership planning and the controller service with real nodes, sockets and disks.
 
 mod damage;
+mod released;
 mod repair;
 
 use std::collections::BTreeMap;

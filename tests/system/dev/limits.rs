@@ -53,8 +53,8 @@ async fn limit_of_messages_applies_until_it_is_removed() {
         })
         .await;
         let queue = dev.client().await.default_group().await.unwrap().queue("q");
-        queue.push(vec![1; 600_000]).await.unwrap();
-        assert_eq!(queue.push(vec![2; 600_000]).await.err().map(|error| error.code()), expected);
+        queue.push([vec![1; 600_000]]).await.unwrap();
+        assert_eq!(queue.push([vec![2; 600_000]]).await.err().map(|error| error.code()), expected);
         dev.stop().await;
     }
 }

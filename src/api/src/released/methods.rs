@@ -34,19 +34,19 @@ macro_rules! resources {
             type Scope = NamespaceResourceScope;
 
             fn kind(of: &()) -> Cow<'_, str> {
-                v1alpha1::v1alpha1::PartitionGroup::kind(of)
+                v1alpha1::PartitionGroup::kind(of)
             }
 
             fn group(of: &()) -> Cow<'_, str> {
-                v1alpha1::v1alpha1::PartitionGroup::group(of)
+                v1alpha1::PartitionGroup::group(of)
             }
 
             fn version(of: &()) -> Cow<'_, str> {
-                v1alpha1::v1alpha1::PartitionGroup::version(of)
+                v1alpha1::PartitionGroup::version(of)
             }
 
             fn plural(of: &()) -> Cow<'_, str> {
-                v1alpha1::v1alpha1::PartitionGroup::plural(of)
+                v1alpha1::PartitionGroup::plural(of)
             }
 
             fn meta(&self) -> &ObjectMeta {

@@ -5,7 +5,5 @@ pub mod manifest;
 mod methods;
 pub(crate) mod restore;
 mod structs;
-#[cfg(test)]
-mod tests;
 
 pub use structs::*;

@@ -53,7 +53,7 @@ struct Object<'a> {
 }
 
 impl<'a> From<&'a Manifest> for Object<'a> {
-    fn from(Manifest { location, object }: &'a Manifest) -> Self {
+    fn from(Manifest { location, object, .. }: &'a Manifest) -> Self {
         let (kind, namespace, name) = (object.kind(), object.namespace(), object.name());
         Self { kind, namespace, name, file: &location.source, line: location.line }
     }

@@ -65,11 +65,11 @@ impl Histories {
     /// The history of a group. Starts to sample it, if necessary instead of the group that was asked for longest ago.
     fn of(&self, key: GroupKey, source: &Arc<dyn Source>, interval: Duration) -> Arc<Mutex<History>> {
         let mut all = self.0.lock();
-        all.retain(|_, history| locked(history).asked.elapsed() < IDLE_MAX);
+        all.retain(|_, history| history.lock().asked.elapsed() < IDLE_MAX);
         if let Some(history) = all.get(&key) {
             return history.clone();
         }
-        let oldest = all.iter().min_by_key(|(_, history)| locked(history).asked).map(|(key, _)| key.clone());
+        let oldest = all.iter().min_by_key(|(_, history)| history.lock().asked).map(|(key, _)| key.clone());
         if let Some(oldest) = oldest.filter(|_| all.len() >= GROUPS_MAX) {
             all.remove(&oldest);
         }
@@ -96,7 +96,7 @@ async fn keep_sampling(
 ) {
     let group = format!("{}/{}", key.0, key.1);
     let mut before: Option<Sample> = None;
-    while let Some(history) = history.upgrade().filter(|history| locked(history).asked.elapsed() < IDLE_MAX) {
+    while let Some(history) = history.upgrade().filter(|history| history.lock().asked.elapsed() < IDLE_MAX) {
         let addresses = source.metrics_addresses(&key);
         let nodes = addresses.len();
         let sample = Sample::new(scrape::all(addresses, &group).await);

@@ -1,8 +1,8 @@
 //! Tests of the HTTP side, with real sockets, and a real node that requires grants.
 
 mod access;
-mod earlier_source;
 mod fixture;
 mod groups;
 mod pages;
 mod reads;
+mod released;

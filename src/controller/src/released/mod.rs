@@ -6,5 +6,3 @@ pub mod membership;
 mod observation;
 pub(crate) mod service;
 mod step;
-#[cfg(test)]
-mod tests;

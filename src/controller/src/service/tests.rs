@@ -21,7 +21,8 @@ use tokio_stream::wrappers::TcpListenerStream;
 use tonic::transport::{Channel, Server};
 use tonic::{Status, Streaming};
 
-use super::{Access, Catalog, ControllerService, Directory, Groups};
+use super::{Access, Catalog, ControllerService, Groups};
+use crate::internal::Directory;
 
 struct List(Catalog);
 

@@ -67,6 +67,8 @@ struct State {
     other_data: HashMap<String, StoredReplica>,
     /// The size of the state of every replica.
     state_bytes: u64,
+    /// The feature level that all replicas have and support.
+    feature_level: u32,
     partitions: HashMap<Partition, Membership>,
     last_id: u64,
     /// Number of status requests for each node.
@@ -184,6 +186,15 @@ impl Members {
         Some(self.state().partitions.get(&(group.to_owned(), 0))?.limits?.state_bytes)
     }
 
+    pub(crate) fn set_feature_level(&self, level: u32) {
+        self.state().feature_level = level;
+    }
+
+    /// The limit of the messages of partition 0.
+    pub(crate) fn message_limit(&self, group: &str) -> Option<u64> {
+        Some(self.state().partitions.get(&(group.to_owned(), 0))?.limits?.message_bytes)
+    }
+
     /// Powers off the Kubernetes node of a replica. The pod object stays until it is deleted by force, and is then
     /// created again.
     pub(crate) fn power_off(&self, node: &str) {
@@ -290,6 +301,8 @@ impl State {
             members: members.collect(),
             limits: membership.limits,
             state_bytes: self.state_bytes,
+            feature_level: self.feature_level,
+            supported_feature_level: self.feature_level,
             backup: self.store.status.clone().filter(|_| leads),
             ..uninitialized
         }

@@ -253,7 +253,7 @@ impl Replica {
     /// The member ID, if the replica has stopped because its disk is full.
     pub fn with_full_disk(&self) -> Option<MemberId> {
         match self {
-            Self::Stalled { member, cause: Stall::DiskFull | Stall, .. } => *member,
+            Self::Stalled { member, cause: Stall::DiskFull | Stall::DiskStaysFull, .. } => *member,
             _ => None,
         }
     }
@@ -261,7 +261,7 @@ impl Replica {
     /// Lets the planner replace the replica, if it has stopped because its disk is full.
     pub fn allow_replacement(&mut self) {
         if let Self::Stalled { cause: cause @ Stall::DiskFull, .. } = self {
-            *cause = Stall;
+            *cause = Stall::DiskStaysFull;
         }
     }
 

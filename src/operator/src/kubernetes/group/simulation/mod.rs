@@ -18,7 +18,7 @@ use self::secrets::Secrets;
 use self::world::{Image, MISTYPED, SLOTS, World, scope};
 use super::act::Task;
 use super::certificates::Certificates;
-use super::guard::{self, Destruction, Partition, permit};
+use super::guard::{Destruction, Partition, permit};
 use super::plan::Rollout;
 use super::pod_state::pod_state;
 use super::stages::{Found, plan_all};

@@ -7,7 +7,7 @@ use k8s_openapi::jiff::Timestamp;
 use kube::api::{Patch, PatchParams};
 use kube::runtime::events::{Event, EventType};
 use kube::{Api, Resource as _, ResourceExt as _};
-use serde_json::{Value, json};
+use serde_json::json;
 use synod_api::conditions::{self, reasons};
 use synod_api::names;
 use synod_api::v1alpha1::{PartitionGroup, PartitionGroupStatus};
@@ -77,25 +77,13 @@ async fn write_status(
     // Only `registers` writes this field.
     status.configurations.clear();
     let changed = status::changed_conditions(group.status.as_ref(), &status);
-    let api: Api<PartitionGroup> =
-        Api::namespaced(context.client.clone(), &group.namespace().unwrap_or_default());
-    // With the version that was read, so that a status from old data does not replace a newer one.
-    let apply = async |status: Value| {
-        let patch = json!({
-            "apiVersion": synod_api::API_VERSION,
-            "kind": PartitionGroup::kind(&()),
-            "metadata": {"resourceVersion": group.resource_version()},
-            "status": status,
-        });
-        let parameters = PatchParams::apply(names::PARTITION_GROUP_FIELD_MANAGER).force();
-        api.patch_status(&group.name_any(), &parameters, &Patch::Apply(&patch)).await
-    };
-    let mut written = apply(json!(status)).await;
+
+    let mut written = apply(context, group, &status).await;
     // With an older definition, the API server rejects the whole status because of this field. `Ready` has the same facts.
     if matches!(&written, Err(kube::Error::Api(response)) if matches!(response.code, 400 | 422 | 500))
         && status.restore.take().is_some()
     {
-        written = apply(json!(status)).await;
+        written = apply(context, group, &status).await;
     }
     match written {
         Ok(_) => {}
@@ -120,6 +108,24 @@ async fn write_status(
         }
     }
     Ok(true)
+}
+
+async fn apply(
+    context: &Context,
+    group: &PartitionGroup,
+    status: &PartitionGroupStatus,
+) -> Result<PartitionGroup, kube::Error> {
+    let api: Api<PartitionGroup> =
+        Api::namespaced(context.client.clone(), &group.namespace().unwrap_or_default());
+    // With the version that was read, so that a status from old data does not replace a newer one.
+    let patch = json!({
+        "apiVersion": synod_api::API_VERSION,
+        "kind": PartitionGroup::kind(&()),
+        "metadata": {"resourceVersion": group.resource_version()},
+        "status": status,
+    });
+    let parameters = PatchParams::apply(names::PARTITION_GROUP_FIELD_MANAGER).force();
+    api.patch_status(&group.name_any(), &parameters, &Patch::Apply(&patch)).await
 }
 
 /// The event for a changed condition.

@@ -22,7 +22,7 @@ fn group(spec: &str) -> PartitionGroup {
     let manifest = manifest::read("test", text.as_bytes()).unwrap().pop().unwrap();
     let Object::PartitionGroup(mut group) = manifest.object else { panic!("not a group") };
     group.metadata.generation = Some(4);
-    (*group).into()
+    *group
 }
 
 /// A partition with three voters, of which only `available` respond. With `has_leader`, the first of them is the
@@ -184,7 +184,7 @@ fn status_of_a_settled_group_is_ready_and_stable() {
     assert_eq!(partition.members[1].endpoint.as_deref(), Some("host-1:5678"));
     assert_eq!(partition.bootstrapped_at.as_ref().unwrap().0.as_second(), 1_700_000_000);
     let mut later = group.clone();
-    later.status = Some(status.clone().into());
+    later.status = Some(status.clone());
     let same_lag = status_of(&later, &objects, &super::tests::observed(&[0, 1, 2], true, 900), &settled);
     assert_eq!(same_lag, status, "a small lag changes nothing");
     assert!(changed_conditions(Some(&status), &same_lag).is_empty());
@@ -323,7 +323,7 @@ fn reason_names_the_most_severe_problem() {
         if is_bootstrapped {
             let serving = super::tests::observed(&[0, 1, 2], true, 0);
             let settled = super::tests::plan(Step::Nothing, Rollout::Nothing);
-            group.status = Some(status_of(&group, &objects(true), &serving, &settled).into());
+            group.status = Some(status_of(&group, &objects(true), &serving, &settled));
         }
         let status = status_of(&group, &objects(is_bootstrapped), &observed, &plan);
         assert_eq!(status.partitions[0].phase, phase);
@@ -515,7 +515,7 @@ fn recovered_from_is_reported_once_and_kept() {
     let (objects, settled) = (objects(true), plan(Step::Nothing, Rollout::Nothing));
     let recovery = "{partition: 0, survivor: \"3\", acceptDataLoss: AcknowledgedWritesMayBeLost}";
     let mut group = group(&format!("{{partitions: 1, recovery: [{recovery}]}}"));
-    group.status = Some(status_of(&group, &objects, &observed(&[0, 1, 2], true, 0), &settled).into());
+    group.status = Some(status_of(&group, &objects, &observed(&[0, 1, 2], true, 0), &settled));
     let lost = status_of(
         &group,
         &objects,
@@ -531,13 +531,13 @@ fn recovered_from_is_reported_once_and_kept() {
     running.member = MemberId(77);
     running.members.retain(|member| member.id == MemberId(3));
     running.members[0].id = MemberId(77);
-    group.status = Some(lost.into());
+    group.status = Some(lost);
     let done = status_of(&group, &objects, &alone, &settled);
     assert_eq!(done.partitions[0].recovered_from.as_deref(), Some("3"));
     assert_eq!(recoveries(group.status.as_ref(), &done), [(0, "3".to_owned())]);
 
     group.spec.recovery.clear();
-    group.status = Some(done.clone().into());
+    group.status = Some(done.clone());
     let later = status_of(&group, &objects, &alone, &settled);
     assert_eq!(later.partitions[0].recovered_from.as_deref(), Some("3"));
     assert_eq!(recoveries(Some(&done), &later), []);
@@ -548,7 +548,7 @@ fn recovered_from_stays_empty_if_the_survivor_was_only_replaced() {
     let (objects, settled) = (objects(true), plan(Step::Nothing, Rollout::Nothing));
     let recovery = "{partition: 0, survivor: \"3\", acceptDataLoss: AcknowledgedWritesMayBeLost}";
     let mut group = group(&format!("{{partitions: 1, recovery: [{recovery}]}}"));
-    group.status = Some(status_of(&group, &objects, &observed(&[0, 1, 2], true, 0), &settled).into());
+    group.status = Some(status_of(&group, &objects, &observed(&[0, 1, 2], true, 0), &settled));
     let mut replaced = observed(&[0, 1, 2], true, 0);
     for node in &mut replaced.observation.nodes {
         let Replica::Running(running) = &mut node.replica else { panic!("it runs") };
@@ -592,7 +592,7 @@ fn message_contains_the_fix_for_stopped_members_exactly_once() {
             status_of_all(group, &all_objects, &all, &plans)
         };
         let mut group = group(&format!("{{partitions: {partitions}}}"));
-        group.status = Some(statuses(&group, &|| observed(&[0, 1, 2], true, 0)).into());
+        group.status = Some(statuses(&group, &|| observed(&[0, 1, 2], true, 0)));
         let status = statuses(&group, &|| {
             stopped(replica, stopped_ordinals, observed(&available, available.len() > 1, 0))
         });

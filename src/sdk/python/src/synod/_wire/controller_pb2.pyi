@@ -111,7 +111,7 @@ class GetGrantResponse(_message.Message):
     def __init__(self, grant: _Optional[bytes] = ..., lifetime_ms: _Optional[int] = ...) -> None: ...
 
 class Group(_message.Message):
-    __slots__ = ("namespace", "name", "revision", "protocol", "replicas", "slots", "moved_slots", "partitions", "ready", "message", "ca_pem", "requires_grant", "atomix_2019_endpoints", "sets")
+    __slots__ = ("namespace", "name", "revision", "protocol", "replicas", "slots", "moved_slots", "partitions", "ready", "message", "ca_pem", "requires_grant", "atomix_2019_endpoints", "sets", "restore")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
@@ -126,6 +126,7 @@ class Group(_message.Message):
     REQUIRES_GRANT_FIELD_NUMBER: _ClassVar[int]
     ATOMIX_2019_ENDPOINTS_FIELD_NUMBER: _ClassVar[int]
     SETS_FIELD_NUMBER: _ClassVar[int]
+    RESTORE_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     name: str
     revision: int
@@ -140,7 +141,16 @@ class Group(_message.Message):
     requires_grant: bool
     atomix_2019_endpoints: _containers.RepeatedScalarFieldContainer[str]
     sets: Sets
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., revision: _Optional[int] = ..., protocol: _Optional[str] = ..., replicas: _Optional[int] = ..., slots: _Optional[int] = ..., moved_slots: _Optional[_Iterable[_Union[MovedSlot, _Mapping]]] = ..., partitions: _Optional[_Iterable[_Union[Partition, _Mapping]]] = ..., ready: _Optional[bool] = ..., message: _Optional[str] = ..., ca_pem: _Optional[str] = ..., requires_grant: _Optional[bool] = ..., atomix_2019_endpoints: _Optional[_Iterable[str]] = ..., sets: _Optional[_Union[Sets, _Mapping]] = ...) -> None: ...
+    restore: RestoreProgress
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., revision: _Optional[int] = ..., protocol: _Optional[str] = ..., replicas: _Optional[int] = ..., slots: _Optional[int] = ..., moved_slots: _Optional[_Iterable[_Union[MovedSlot, _Mapping]]] = ..., partitions: _Optional[_Iterable[_Union[Partition, _Mapping]]] = ..., ready: _Optional[bool] = ..., message: _Optional[str] = ..., ca_pem: _Optional[str] = ..., requires_grant: _Optional[bool] = ..., atomix_2019_endpoints: _Optional[_Iterable[str]] = ..., sets: _Optional[_Union[Sets, _Mapping]] = ..., restore: _Optional[_Union[RestoreProgress, _Mapping]] = ...) -> None: ...
+
+class RestoreProgress(_message.Message):
+    __slots__ = ("percent", "failure")
+    PERCENT_FIELD_NUMBER: _ClassVar[int]
+    FAILURE_FIELD_NUMBER: _ClassVar[int]
+    percent: int
+    failure: str
+    def __init__(self, percent: _Optional[int] = ..., failure: _Optional[str] = ...) -> None: ...
 
 class MovedSlot(_message.Message):
     __slots__ = ("slot", "partition")

@@ -1,13 +1,14 @@
 //! The earlier forms have the values and the results of the complete ones.
+#![expect(deprecated)]
 
 use kube::CustomResourceExt as _;
 use serde_json::{Value, from_value, json};
 use synod_types::{FeatureLevel, PartitionId};
 
-use super::manifest::{self, Object};
-use super::restore::State;
-use super::{PartitionGroup, ProtocolOptions, StorageSpec, latest};
+use crate::conditions::restore::State;
+use crate::manifest::{self, Object};
 use crate::v1alpha1;
+use crate::{PartitionGroup, ProtocolOptions, StorageSpec, latest};
 
 fn group(spec: Value) -> Value {
     json!({"apiVersion": crate::API_VERSION, "kind": "PartitionGroup", "metadata": {"name": "a"}, "spec": spec})
@@ -84,7 +85,7 @@ fn manifest_has_the_earliest_form_that_loses_no_field() {
         assert_eq!(all[0].object.to_string(), "PartitionGroup default/a");
         all.remove(0).object
     };
-    let plain: super::PartitionGroupSpec = v1alpha1::PartitionGroupSpec::new(1).into();
+    let plain: crate::PartitionGroupSpec = v1alpha1::PartitionGroupSpec::new(1).into();
     assert!(matches!(read(json!({"partitions": 1})), Object::PartitionGroup(group) if group.spec == plain));
     assert_eq!(read(json!({"partitions": 1, "sets": 1})).into_group().unwrap().spec.sets, Some(1));
     let limited = read(json!({"partitions": 1, "limits": {"messageBytes": "1Gi"}}));

@@ -1,4 +1,5 @@
 //! The earlier types and functions have the results of the working ones.
+#![expect(deprecated)]
 
 use serde_json::{from_value, json};
 use synod_api::{PartitionGroup, v1alpha1};
@@ -6,11 +7,11 @@ use synod_harness::{GROUP, Group, eventually};
 use synod_types::{Error, ErrorCode, Limits, MemberId, PartitionId};
 use tokio::sync::watch;
 
-use super::backup::{Restores, check, is_failure};
-use super::membership::*;
-use super::service::{Directory, GroupView, PartitionView};
+use crate::backup::{Restores, check, is_failure};
 use crate::internal::{self, membership as working, membership::scenario};
+use crate::membership::*;
 use crate::service::{Catalog, Groups};
+use crate::service::{Directory, GroupView, PartitionView};
 
 #[test]
 fn planner_has_the_results_of_the_working_one() {
@@ -40,7 +41,7 @@ fn planner_has_the_results_of_the_working_one() {
             );
             register::forget(&mut earlier);
             working::register::forget(&mut now);
-            assert_eq!(earlier.working(), now);
+            assert_eq!(working::Observation::from(earlier), now);
         }
     }
 }
