@@ -1,6 +1,6 @@
 # Shortcuts for common commands. `make help` lists them.
 
-.PHONY: help build check test lint doc generate dev image release e2e scale nemesis protocols upgrade failover backlog large sim soak fuzz mutants bench etcdclients ci
+.PHONY: help build check test lint doc generate dev image release e2e scale nemesis protocols upgrade failover backlog large sim soak fuzz mutants bench cost etcdclients ci
 
 help: ## List the targets.
 	@grep -hE '^[a-z0-9]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z0-9]+):.*## /\1\t/' | expand -t 13
@@ -77,6 +77,9 @@ mutants: ## Insert known bugs into a copy and check that the tests find them.
 bench: ## Compare the performance with etcd and NATS (needs Go): make bench ARGUMENTS="--rounds 1 --keys 10000"
 	cargo build --profile dist --package synod
 	cargo bench --profile dev --package synod-tests --bench etcd -- $(ARGUMENTS)
+
+cost: ## Check the cost of a request against its budget (needs micromamba), or record it: make cost ARGUMENTS=record
+	tests/bench/cost/run $(ARGUMENTS)
 
 etcdclients: ## Test with etcdctl and with etcd clients for Go, Python and Rust (needs Go and Python).
 	.ci/run etcd_clients

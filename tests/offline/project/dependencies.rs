@@ -12,7 +12,7 @@ use super::root;
 
 /// The allowed dependencies of each crate. `client` can use `node` only through an optional feature, to run a group
 /// inside the caller's process.
-const ALLOWED: [(&str, &[&str]); 31] = [
+const ALLOWED: [(&str, &[&str]); 32] = [
     ("types", &[]),
     ("signals", &[]),
     ("effort", &[]),
@@ -76,6 +76,7 @@ const ALLOWED: [(&str, &[&str]); 31] = [
         ],
     ),
     ("harness", &["types", "proto", "node"]),
+    ("cost", &["types", "proto", "node", "gateways", "harness"]),
     ("cli", &[]),
     ("xtask", &["types", "api", "proto", "node", "gateways", "operator"]),
     (
