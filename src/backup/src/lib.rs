@@ -25,15 +25,16 @@
 //! - Every format that was ever written stays readable.
 //! - Keys and credentials appear in no message.
 //!
+//! The modules are layers, and each uses only earlier ones: `time`, `location`, `format`, `store`, `read`, `write`, `portable`.
+//!
 //! All functions block.
 
-mod bucket;
 mod format;
 mod location;
-mod owner;
 mod portable;
 mod read;
 mod store;
+mod time;
 mod write;
 
 #[cfg(test)]
@@ -44,20 +45,10 @@ pub use portable::Export;
 pub use read::catalog::common_windows;
 #[doc(hidden)]
 pub use read::check_new_group;
-pub use read::{OnProgress, Progress, Repository, Summary, Verified, VerifiedPartition};
+pub use read::progress::{OnProgress, Progress};
+pub use read::{Repository, Summary, Verified, VerifiedPartition};
 pub use synod_proto::admin::v1::{BackupWindow, RestoreCut, RestorePlan};
-pub use write::{Checkpoint, Status, Uploader};
-
-/// A time in milliseconds since 1970, in the format of RFC 3339.
-pub fn format_time(time_ms: u64) -> String {
-    let time = i64::try_from(time_ms).ok().and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
-    time.map_or_else(|| format!("{time_ms} ms after 1970"), |time| time.to_string())
-}
-
-fn now_ms() -> u64 {
-    u64::try_from(jiff::Timestamp::now().as_millisecond()).unwrap_or_default()
-}
-
-fn millis(duration: std::time::Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
-}
+pub use time::format_time;
+pub use write::Uploader;
+pub use write::checkpoint::Checkpoint;
+pub use write::shared::Status;

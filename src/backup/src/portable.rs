@@ -10,15 +10,17 @@ use synod_proto::admin::v1::{ExportBackupResponse, RestorePlan};
 use synod_replica::machine::Machine;
 use synod_types::{Error, ErrorCode, Result};
 
-use crate::Location;
 use crate::format::frames::{Version, seal};
 use crate::format::keys::Keys;
 use crate::format::names::Folder;
+use crate::location::Location;
+use crate::read::progress::OnProgress;
 use crate::read::replay::each_partition;
-use crate::read::{OnProgress, Repository, Scratch};
+use crate::read::{Repository, Scratch};
 use crate::store::file::FileWriter;
 use crate::store::{Object, local_error, parent};
-use crate::write::{Checkpoint, EXPORT_ID};
+use crate::write::EXPORT_ID;
+use crate::write::checkpoint::Checkpoint;
 
 /// The only timeline of each partition.
 const TIMELINE: u64 = 1;

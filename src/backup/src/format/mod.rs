@@ -4,4 +4,5 @@ pub(crate) mod frames;
 pub(crate) mod keys;
 pub(crate) mod messages;
 pub(crate) mod names;
+pub(crate) mod owner;
 pub(crate) mod state;

@@ -1,7 +1,13 @@
 //! The names of objects. Numbers have a fixed width, so that listings are in their order.
 
 use super::messages::{Hash, Pack};
-use crate::store::Object;
+
+/// The name and size of an object in a store.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Object {
+    pub(crate) name: String,
+    pub(crate) bytes: u64,
+}
 
 /// The objects of one partition.
 #[derive(Clone, Debug)]

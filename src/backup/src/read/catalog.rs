@@ -6,12 +6,12 @@ use std::sync::Arc;
 use synod_proto::admin::v1::BackupWindow;
 use synod_types::{Error, ErrorCode, Result};
 
-use crate::bucket::Bucket;
 use crate::format::keys::{KeyId, PUBLIC};
 use crate::format::messages::{Header, Hole, Pack};
 use crate::format::names::{Folder, Kind, Piece};
-use crate::format_time;
+use crate::store::bucket::Bucket;
 use crate::store::{Object, in_parallel};
+use crate::time::format_time;
 
 /// How many bases can stand in for a head.
 const HEADERS_MAX: usize = 2;

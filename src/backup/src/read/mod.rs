@@ -3,6 +3,7 @@
 pub(crate) mod catalog;
 mod cut;
 mod plan;
+pub(crate) mod progress;
 pub(crate) mod replay;
 mod scrub;
 pub(crate) mod search;
@@ -21,29 +22,17 @@ use synod_types::{Error, ErrorCode, Limits, Result};
 use tempfile::TempDir;
 
 use self::catalog::{Catalog, common_windows, list_packs};
+use self::progress::{OnProgress, Progress};
 use self::replay::{each_partition, replay};
-use crate::bucket::Bucket;
 use crate::format::keys::Keys;
 use crate::format::messages::Verification;
 use crate::format::names::{self, Folder};
 use crate::location::Location;
-use crate::store::{in_parallel, local_error};
-use crate::{format_time, now_ms, store};
+use crate::store::bucket::Bucket;
+use crate::store::{self, in_parallel, local_error};
+use crate::time::{format_time, now_ms};
 
 const WARNINGS_MAX: usize = 20;
-
-/// How much of a backup was read.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Progress {
-    /// The bytes that were read.
-    pub done_bytes: u64,
-    /// All bytes to read.
-    pub total_bytes: u64,
-}
-
-/// Is called after each frame of a base, and after each segment.
-pub type OnProgress<'a> = &'a mut dyn FnMut(Progress);
 
 /// The backup of one group. Times are in milliseconds since 1970, and 0 means never.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -126,7 +115,7 @@ impl Repository {
     /// [`ErrorCode::Corrupt`] if the backup is incomplete. Otherwise as [`Repository::open`] and [`Repository::plan`].
     #[doc(hidden)]
     pub fn plan_if_exists(
-        settings: &crate::Settings,
+        settings: &crate::location::Settings,
         group: &str,
         id: Option<&str>,
     ) -> Result<Option<RestorePlan>> {

@@ -7,11 +7,11 @@ use synod_types::{Error, ErrorCode, Result};
 
 use super::catalog::{Catalog, Timeline, advice};
 use super::cut::{SKEW_MS, Track, behind_a_base, settle};
-use crate::bucket::{Bucket, is_damage};
 use crate::format::messages::{Entries, Header, Step};
 use crate::format::names::{Folder, Piece};
-use crate::format_time;
+use crate::store::bucket::{Bucket, is_damage};
 use crate::store::{ended, in_parallel};
+use crate::time::format_time;
 
 /// A plan avoids at most this many rounds of damaged objects.
 const ATTEMPTS_MAX: usize = 16;

@@ -8,15 +8,15 @@ use synod_storage::state::{KeyRange, MemoryStore, StateRead as _, StateStore as 
 use synod_types::{Error, ErrorCode, LogIndex, Result, Term};
 
 use super::catalog::{Catalog, Timeline, list_after};
-use super::{OnProgress, Progress};
-use crate::bucket::{BLOCK_BYTES, Bucket, is_damage, read_ahead};
+use super::progress::{OnProgress, Progress};
 use crate::format::frames::{Frames, damaged};
 use crate::format::messages::{Entries, Entry, Header};
 use crate::format::names::{Folder, Piece};
 use crate::format::state;
-use crate::format_time;
 use crate::location::check_id;
+use crate::store::bucket::{BLOCK_BYTES, Bucket, is_damage, read_ahead};
 use crate::store::{Object, REQUESTS_AT_ONCE, in_parallel};
+use crate::time::format_time;
 
 /// Gets the progress, and the current size of the state. An error ends the replay.
 type Report<'a> = &'a mut dyn FnMut(Progress, u64) -> Result<()>;

@@ -7,8 +7,8 @@ use synod_types::Result;
 
 use super::catalog::{Catalog, header, list_packs};
 use super::plan::catalogs;
-use crate::bucket::{Bucket, is_damage};
 use crate::format::messages::{Pack, Verification};
+use crate::store::bucket::{Bucket, is_damage};
 use crate::store::{Object, in_parallel};
 
 /// This many verifications read all objects.
@@ -39,7 +39,7 @@ pub(super) fn scrub(bucket: &Bucket, id: &str, earlier: &Verification) -> Result
         check(bucket, object)?;
     }
     let (large, small): (Vec<&Object>, _) =
-        share.iter().partition(|it| it.bytes > crate::bucket::BLOCK_BYTES / 8);
+        share.iter().partition(|it| it.bytes > crate::store::bucket::BLOCK_BYTES / 8);
     in_parallel(&small, |object| check(bucket, object))?;
     large.iter().try_for_each(|object| check(bucket, object))?;
 

@@ -5,10 +5,10 @@ use synod_types::{LogTime, Result};
 
 use super::catalog::{Catalog, common_windows};
 use super::plan::catalogs;
-use crate::bucket::Bucket;
 use crate::format::names::Folder;
+use crate::format::owner::{self, Owner};
 use crate::location::check_id;
-use crate::owner::{self, Owner};
+use crate::store::bucket::Bucket;
 use crate::store::in_parallel;
 
 /// A group that is lost within this time, and before all its partitions had a base, has left no backup.
@@ -31,7 +31,7 @@ pub(crate) fn newest_of(bucket: &Bucket, group: &str, own: &str) -> Result<Optio
 
 /// `None` only if the backup is known to be of another group, or to have never been complete.
 fn end_of(bucket: &Bucket, id: &str, group: &str) -> Result<Option<u64>> {
-    let owners = owner::list(bucket, id)?;
+    let owners = bucket.owners(id)?;
     let own = owners.iter().find(|it| it.group == owner::digest(group));
     if own.is_none() && !owners.is_empty() {
         return Ok(None);
@@ -66,6 +66,6 @@ pub(super) fn highest_number(bucket: &Bucket, except: &str) -> Result<u64> {
     };
     let catalogs = in_parallel(&ids, read)?;
     let headers = catalogs.iter().flatten().flat_map(|it| &it.timelines).filter_map(|it| it.header().ok());
-    let ahead = number_by_clock(LogTime(crate::now_ms()))..NUMBER_MAX;
+    let ahead = number_by_clock(LogTime(crate::time::now_ms()))..NUMBER_MAX;
     Ok(headers.map(|header| header.number).filter(|number| ahead.contains(number)).max().unwrap_or_default())
 }

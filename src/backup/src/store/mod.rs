@@ -1,5 +1,6 @@
 //! The places that keep objects: a directory, a cloud, or one portable file.
 
+pub(crate) mod bucket;
 #[cfg(feature = "cloud")]
 mod cloud;
 mod directory;
@@ -7,6 +8,7 @@ pub(crate) mod file;
 #[cfg(feature = "cloud")]
 mod http;
 pub(crate) mod objects;
+mod open;
 
 use std::ops::Range;
 use std::path::Path;
@@ -16,21 +18,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use synod_types::{Error, ErrorCode, Result};
 
-use self::file::FileReader;
-use self::objects::Objects;
-use crate::location::{Address, FILE_SUFFIX, Location};
+pub(crate) use self::open::open;
+pub(crate) use crate::format::names::Object;
 
 /// Number of requests that one task sends at once.
 pub(crate) const REQUESTS_AT_ONCE: usize = 16;
 
 /// The same for requests with much data, which is in memory meanwhile.
 pub(crate) const TRANSFERS_AT_ONCE: usize = 4;
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Object {
-    pub(crate) name: String,
-    pub(crate) bytes: u64,
-}
 
 /// Whether a listing can end with an object.
 pub(crate) type IsLast = Arc<dyn Fn(&Object) -> bool + Send + Sync>;
@@ -81,37 +76,6 @@ pub(crate) fn local_error(action: &str, path: &Path, error: &std::io::Error) -> 
 /// The directory of a file.
 pub(crate) fn parent(file: &Path) -> &Path {
     file.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."))
-}
-
-/// Opens a location. For a writer, a missing directory is created. A reader waits for an outage to end once the store has responded.
-pub(crate) fn open(location: &Location, is_writer: bool) -> Result<Arc<dyn Store>> {
-    match location.address()? {
-        Address::Local(path) => match path.file_name().and_then(|name| name.to_str()) {
-            Some(name) if name.ends_with(FILE_SUFFIX) || path.is_file() => {
-                Ok(Arc::new(FileReader::open(Objects::in_directory(parent(&path))?, name)?))
-            }
-            _ => {
-                if is_writer {
-                    std::fs::create_dir_all(&path).map_err(|error| local_error("create", &path, &error))?;
-                }
-                Ok(Arc::new(Objects::in_directory(&path)?))
-            }
-        },
-        #[cfg(feature = "cloud")]
-        Address::Cloud(address) if address.prefix.ends_with(FILE_SUFFIX) => {
-            let (dir, name) = address.prefix.rsplit_once('/').unwrap_or(("", &address.prefix));
-            Ok(Arc::new(FileReader::open(
-                cloud::open(&address, dir, &location.credentials, is_writer)?,
-                name,
-            )?))
-        }
-        #[cfg(feature = "cloud")]
-        Address::Cloud(address) => {
-            Ok(Arc::new(cloud::open(&address, &address.prefix, &location.credentials, is_writer)?))
-        }
-        #[cfg(not(feature = "cloud"))]
-        Address::Cloud(_) => Err(crate::location::without_cloud()),
-    }
 }
 
 /// Runs requests for all items, several at once. Returns their results in order, or the first error.

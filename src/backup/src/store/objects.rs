@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, mpsc};
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -12,6 +12,7 @@ use futures::future::try_join_all;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{Error as StoreError, MultipartUpload, ObjectStore, ObjectStoreExt as _};
+use parking_lot::Mutex;
 use synod_types::{Error, ErrorCode, Result};
 use tokio::runtime::{Builder, Handle};
 
@@ -54,7 +55,7 @@ pub(crate) struct Objects {
 
 fn runtime() -> Result<Handle> {
     static RUNTIME: Mutex<Option<Handle>> = Mutex::new(None);
-    let mut started = RUNTIME.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut started = RUNTIME.lock();
     if let Some(handle) = &*started {
         return Ok(handle.clone());
     }
@@ -238,7 +239,7 @@ impl Store for Objects {
         blocks: &mut dyn Iterator<Item = Result<Bytes>>,
     ) -> Result<()> {
         if let (Some(root), Some((id, rest))) = (&self.directory, name.split_once('/')) {
-            directory::make_private(&root.join(id), rest.starts_with(crate::owner::DIR))?;
+            directory::make_private(&root.join(id), rest.starts_with(crate::format::owner::DIR))?;
         }
         let client = if expected_bytes > 0 { &self.patient } else { &self.hasty };
         // Some stores require that all parts except the last have the same size.

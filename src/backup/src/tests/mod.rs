@@ -7,6 +7,7 @@ mod cuts;
 mod damage;
 mod faults;
 mod holes;
+mod layers;
 mod more_partitions;
 mod new_group;
 mod owners;
@@ -42,8 +43,8 @@ use tempfile::TempDir;
 use crate::store::objects::Objects;
 use crate::store::{IsLast, Object, Store};
 use crate::write::queue::Queue;
+use crate::write::shared::{Shared, lock};
 use crate::write::writer::Writer;
-use crate::write::{Shared, lock};
 use crate::{BackupWindow, Checkpoint, Location, Repository, RestorePlan, Settings};
 
 const START_MS: u64 = 1_800_000_000_000;

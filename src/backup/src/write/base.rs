@@ -6,13 +6,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use synod_storage::state::{KeyRange, Table};
 use synod_types::{Result, fnv1a32};
 
-use super::Checkpoint;
-use crate::bucket::Bucket;
+use super::checkpoint::Checkpoint;
 use crate::format::frames::{FRAME_BYTES, Version};
 use crate::format::messages::{Hash, LastBase, Pack};
 use crate::format::names::{Folder, Piece};
 use crate::format::state;
 use crate::read::catalog::{header, list_packs};
+use crate::store::bucket::Bucket;
 use crate::store::{TRANSFERS_AT_ONCE, ended, in_parallel};
 
 /// Between these sizes, a pack ends after 4 MiB on average.

@@ -5,7 +5,7 @@ use std::sync::{Arc, mpsc};
 
 use synod_types::Result;
 
-use super::Shared;
+use super::shared::Shared;
 use crate::store::{ended, spawn};
 
 /// Work on another thread. If this is dropped, the work is asked to end.

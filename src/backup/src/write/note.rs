@@ -5,8 +5,8 @@ use std::path::PathBuf;
 
 use synod_types::{Error, ErrorCode};
 
-use crate::Settings;
 use crate::location::Address;
+use crate::location::Settings;
 
 pub(super) struct Note {
     path: PathBuf,

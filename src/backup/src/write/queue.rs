@@ -7,34 +7,12 @@ use synod_protocol::SnapshotMetadata;
 use synod_replica::machine::{Applied, AppliedEntry, Machine};
 use synod_replica::wire;
 
+use super::entry::{Point, Queued};
 use super::spill::Block;
 use crate::format::messages::{Entry, Hash, Step};
 
-/// Memory of an entry or a step, in addition to its data.
-const OVERHEAD_BYTES: usize = 160;
-
 /// The wall time in a state differs from the clocks by at most this.
 const WALL_TOLERANCE_MS: u64 = 1_000;
-
-/// A log index, and the hash of the state after it.
-pub(crate) type Point = (u64, Hash);
-
-#[derive(Clone, prost::Message)]
-pub(crate) struct Queued {
-    #[prost(message, required, tag = "1")]
-    pub(crate) entry: Entry,
-    #[prost(message, repeated, tag = "2")]
-    pub(crate) steps: Vec<Step>,
-    /// The higher of index and position after the entry.
-    #[prost(uint64, tag = "3")]
-    pub(crate) number: u64,
-}
-
-impl Queued {
-    fn bytes(&self) -> usize {
-        self.entry.data.len() + (1 + self.steps.len()) * OVERHEAD_BYTES
-    }
-}
 
 #[derive(Debug)]
 pub(crate) struct Queue {

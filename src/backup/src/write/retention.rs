@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use synod_types::Result;
 
-use crate::bucket::Bucket;
 use crate::format::messages::Hole;
 use crate::format::names::{Folder, Kind, Piece};
 use crate::read::catalog::{self, Catalog};
+use crate::store::bucket::Bucket;
 use crate::store::in_parallel;
 
 /// One pass over the objects of a partition.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use prost::Message as _;
 use synod_types::Result;
 
-use super::queue::{Point, Queued};
+use super::entry::{Point, Queued};
 use crate::format::frames::{Frames, Version, seal};
 use crate::format::keys::Keys;
 use crate::store::local_error;

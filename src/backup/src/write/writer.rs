@@ -9,23 +9,22 @@ use synod_proto::admin::v1::{BackupStatus, CreateBackupResponse};
 use synod_types::{Error, ErrorCode, Result};
 
 use super::base::Upload;
+use super::checkpoint::{Checkpoint, Source};
+use super::entry::Queued;
 use super::job::Job;
 use super::note::Note;
-use super::queue::Queued;
 use super::retention::Retention;
-use super::{Checkpoint, Reply, Shared, Source, lock};
-use crate::bucket::Bucket;
+use super::shared::{Reply, Shared, lock};
 use crate::format::frames::{FRAME_BYTES, Version};
 use crate::format::keys::Keys;
 use crate::format::messages::{Entries, Header, Hole, LastBase, Step, Verification};
 use crate::format::names::{Folder, Piece};
+use crate::location::Settings;
 use crate::read::catalog::Catalog;
 use crate::read::search;
+use crate::store::bucket::Bucket;
 use crate::store::{Object, Store};
-use crate::{Settings, millis, owner};
-
-/// The size of a segment at which the next one begins, and that of the queue at which a round begins early.
-pub(super) const SEGMENT_BYTES: usize = 4 << 20;
+use crate::time::millis;
 
 /// A follower asks the store what it can drop from this size of its queue on.
 const FOLLOWER_BYTES: usize = 1 << 20;
@@ -203,7 +202,7 @@ impl Writer {
 
     fn note_beginning(&mut self) -> Result<()> {
         if self.note.as_ref().is_some_and(|note| !note.exists())
-            && !owner::list(&self.bucket()?, &self.folder.id)?.is_empty()
+            && !self.bucket()?.owners(&self.folder.id)?.is_empty()
         {
             self.note.iter().for_each(Note::write);
         }
@@ -324,7 +323,7 @@ impl Writer {
         let (catalog, verification) =
             (self.leading.catalog.take(), std::mem::take(&mut self.leading.verification));
         if let Some(catalog) = catalog.as_ref().filter(|_| !self.is_export) {
-            let owners = owner::list(bucket, &self.folder.id)?;
+            let owners = bucket.owners(&self.folder.id)?;
             let is_empty = owners.is_empty() && catalog.bases().next().is_none();
             let may_begin = !self.leading.next_requests.is_empty();
             if let Some(note) = self.note.as_ref().filter(|note| is_empty && !may_begin && note.exists()) {

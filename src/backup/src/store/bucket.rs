@@ -2,18 +2,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use std::sync::{Arc, Mutex, mpsc};
+use std::sync::{Arc, mpsc};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use prost::Message;
 use synod_types::{Error, ErrorCode, Result};
 
+use super::{Object, Store, TRANSFERS_AT_ONCE, in_parallel, spawn};
 use crate::format::frames::{Blocks, Frames, Version, damaged, seal};
 use crate::format::keys::{KeyId, Keys};
 use crate::format::messages::Verification;
 use crate::format::names;
-use crate::store::{Object, Store, TRANSFERS_AT_ONCE, in_parallel, spawn};
-use crate::write::lock;
+use crate::format::owner::{self, Owner};
 
 /// How much of a large object is read at once, and with one request.
 pub(crate) const BLOCK_BYTES: u64 = 8 << 20;
@@ -49,18 +50,18 @@ impl Bucket {
     /// Passes on the result of reading an object, and notes if that is unusable.
     pub(crate) fn noting<T>(&self, object: &Object, result: Result<T>) -> Result<T> {
         if let Some(error) = result.as_ref().err().filter(|error| is_damage(error)) {
-            lock(&self.unusable).insert(object.name.clone(), error.code());
+            self.unusable.lock().insert(object.name.clone(), error.code());
         }
         result
     }
 
     pub(crate) fn unusable(&self) -> BTreeSet<String> {
-        lock(&self.unusable).keys().cloned().collect()
+        self.unusable.lock().keys().cloned().collect()
     }
 
     /// The unusable objects that no other key, permission or version would read either.
     pub(crate) fn damaged(&self) -> BTreeSet<String> {
-        let unusable = lock(&self.unusable);
+        let unusable = self.unusable.lock();
         let damaged =
             unusable.iter().filter(|(_, code)| matches!(code, ErrorCode::Corrupt | ErrorCode::NotFound));
         damaged.map(|(name, _)| name.clone()).collect()
@@ -116,6 +117,12 @@ impl Bucket {
             let parts = in_parallel(&parts, |range| store.read(&name, range.clone()))?;
             Ok(if let [only] = &parts[..] { only.clone() } else { parts.concat().into() })
         }))
+    }
+
+    /// The partitions that have claimed a backup.
+    pub(crate) fn owners(&self, id: &str) -> Result<Vec<Owner>> {
+        let objects = self.store.list(&format!("{id}/{}", owner::DIR))?;
+        Ok(objects.iter().filter_map(|object| Owner::parse(&object.name)).collect())
     }
 
     /// The last verification of a backup. If its record is unreadable, that is its problem.
