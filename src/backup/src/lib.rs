@@ -43,8 +43,6 @@ mod tests;
 pub use location::{Credentials, Location, Settings};
 pub use portable::Export;
 pub use read::catalog::common_windows;
-#[doc(hidden)]
-pub use read::check_new_group;
 pub use read::progress::{OnProgress, Progress};
 pub use read::{Repository, Summary, Verified, VerifiedPartition};
 pub use synod_proto::admin::v1::{BackupWindow, RestoreCut, RestorePlan};
@@ -52,3 +50,10 @@ pub use time::format_time;
 pub use write::Uploader;
 pub use write::checkpoint::Checkpoint;
 pub use write::shared::Status;
+
+/// For the other crates of Synod. These items can change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::read::{check_new_group, plan_if_exists, verify};
+    pub use crate::write::follow_volume;
+}

@@ -27,7 +27,7 @@ use self::replay::{each_partition, replay};
 use crate::format::keys::Keys;
 use crate::format::messages::Verification;
 use crate::format::names::{self, Folder};
-use crate::location::Location;
+use crate::location::{Location, Settings, check_id};
 use crate::store::bucket::Bucket;
 use crate::store::{self, in_parallel, local_error};
 use crate::time::{format_time, now_ms};
@@ -73,9 +73,6 @@ pub struct Verified {
     /// Whether the result was stored in the backup, where the group finds it. That needs the permission to write, and happens only
     /// for the end of the backup.
     pub is_recorded: bool,
-    /// Internal: the damage that has not prevented the restore.
-    #[doc(hidden)]
-    pub warnings: Vec<String>,
 }
 
 /// A restored state that equals the one which the group had after the same entry.
@@ -106,36 +103,6 @@ impl Repository {
             keys.require_encryption()?;
         }
         Ok(Self { bucket: Bucket::new(store::open(location, false)?, keys) })
-    }
-
-    /// Internal: as [`Repository::plan`], but without a plan if the destination is known to have no such backup. Without an ID,
-    /// selects the newest backup of a group, other than the one in the settings.
-    ///
-    /// # Errors
-    /// [`ErrorCode::Corrupt`] if the backup is incomplete. Otherwise as [`Repository::open`] and [`Repository::plan`].
-    #[doc(hidden)]
-    pub fn plan_if_exists(
-        settings: &crate::location::Settings,
-        group: &str,
-        id: Option<&str>,
-    ) -> Result<Option<RestorePlan>> {
-        if settings.location.is_missing_directory()? {
-            return Ok(None);
-        }
-        let repository = Self::open(&settings.location)?;
-        let (bucket, store) = (&repository.bucket, &repository.bucket.store);
-        let id = match id {
-            Some(id) => {
-                crate::location::check_id(id)?;
-                (!store.children(id)?.is_empty()).then(|| id.to_owned())
-            }
-            None => search::newest_of(bucket, group, &settings.id)?.map(|(_, id)| id),
-        };
-        let Some(id) = id else { return Ok(None) };
-        repository.plan(Some(&id), None).map(Some).map_err(|error| {
-            let code = if error.code() == ErrorCode::NotFound { ErrorCode::Corrupt } else { error.code() };
-            Error::new(code, format!("the backup \"{id}\" exists, but: {}", error.message()))
-        })
     }
 
     /// All backups, in the order of their IDs. Reads no data.
@@ -300,31 +267,7 @@ impl Repository {
         scratch: &Path,
         progress: OnProgress<'_>,
     ) -> Result<Verified> {
-        let (id, scratch) = (self.choose(id)?, Scratch::new(scratch)?);
-        let own = Self { bucket: self.bucket.afresh() };
-        // A wrong key of the caller, an outage or an earlier time says nothing about the end of the backup.
-        let says_nothing = |error: &Error| error.is_retryable() || error.code() == ErrorCode::Forbidden;
-        let plan = plan::plan(&own.bucket, &id, time_ms);
-        let restored = plan.and_then(|plan| Ok((own.restore_all(&plan, &scratch, progress)?, plan)));
-        let (mut is_recorded, mut record) = (false, Verification::default());
-        if time_ms.is_none() && !restored.as_ref().is_err_and(says_nothing) {
-            let problem = restored.as_ref().err().map(ToString::to_string);
-            let findings = scrub::scrub(&own.bucket, &id, &own.bucket.verification(&id)?)?;
-            record = Verification { time_ms: now_ms(), problem, ..findings };
-            is_recorded = own.bucket.write_message(&names::verification(&id), &record).is_ok();
-        }
-        let mut unusable = own.bucket.unusable();
-        unusable.extend(record.unusable);
-        let unusable = unusable.iter().map(|name| unusable_object(name));
-        let holes = record.holes.iter().map(|hole| {
-            format!(
-                "partition {} has a gap from {} until its next base",
-                hole.partition,
-                format_time(hole.time_ms)
-            )
-        });
-        let warnings = holes.chain(unusable).take(WARNINGS_MAX).collect();
-        restored.map(|(partitions, plan)| Verified { plan, partitions, is_recorded, warnings })
+        verify(self, id, time_ms, scratch, progress).map(|(verified, _)| verified)
     }
 
     fn restore_all(
@@ -351,11 +294,73 @@ impl Repository {
     }
 }
 
-/// Internal: rejects a group, given as `namespace/name`, that cannot start from a plan.
+/// As [`Repository::verify`]. Also returns warnings about the damage that has not prevented the restore.
+///
+/// # Errors
+/// As [`Repository::verify`].
+pub fn verify(
+    repository: &Repository,
+    id: Option<&str>,
+    time_ms: Option<u64>,
+    scratch: &Path,
+    progress: OnProgress<'_>,
+) -> Result<(Verified, Vec<String>)> {
+    let (id, scratch) = (repository.choose(id)?, Scratch::new(scratch)?);
+    let own = Repository { bucket: repository.bucket.afresh() };
+    // A wrong key of the caller, an outage or an earlier time says nothing about the end of the backup.
+    let says_nothing = |error: &Error| error.is_retryable() || error.code() == ErrorCode::Forbidden;
+    let plan = plan::plan(&own.bucket, &id, time_ms);
+    let restored = plan.and_then(|plan| Ok((own.restore_all(&plan, &scratch, progress)?, plan)));
+    let (mut is_recorded, mut record) = (false, Verification::default());
+    if time_ms.is_none() && !restored.as_ref().is_err_and(says_nothing) {
+        let problem = restored.as_ref().err().map(ToString::to_string);
+        let findings = scrub::scrub(&own.bucket, &id, &own.bucket.verification(&id)?)?;
+        record = Verification { time_ms: now_ms(), problem, ..findings };
+        is_recorded = own.bucket.write_message(&names::verification(&id), &record).is_ok();
+    }
+    let mut unusable = own.bucket.unusable();
+    unusable.extend(record.unusable);
+    let unusable = unusable.iter().map(|name| unusable_object(name));
+    let holes = record.holes.iter().map(|hole| {
+        format!(
+            "partition {} has a gap from {} until its next base",
+            hole.partition,
+            format_time(hole.time_ms)
+        )
+    });
+    let warnings = holes.chain(unusable).take(WARNINGS_MAX).collect();
+    restored.map(|(partitions, plan)| (Verified { plan, partitions, is_recorded }, warnings))
+}
+
+/// As [`Repository::plan`], but without a plan if the destination is known to have no such backup. Without an ID,
+/// selects the newest backup of a group, other than the one in the settings.
+///
+/// # Errors
+/// [`ErrorCode::Corrupt`] if the backup is incomplete. Otherwise as [`Repository::open`] and [`Repository::plan`].
+pub fn plan_if_exists(settings: &Settings, group: &str, id: Option<&str>) -> Result<Option<RestorePlan>> {
+    if settings.location.is_missing_directory()? {
+        return Ok(None);
+    }
+    let repository = Repository::open(&settings.location)?;
+    let (bucket, store) = (&repository.bucket, &repository.bucket.store);
+    let id = match id {
+        Some(id) => {
+            check_id(id)?;
+            (!store.children(id)?.is_empty()).then(|| id.to_owned())
+        }
+        None => search::newest_of(bucket, group, &settings.id)?.map(|(_, id)| id),
+    };
+    let Some(id) = id else { return Ok(None) };
+    repository.plan(Some(&id), None).map(Some).map_err(|error| {
+        let code = if error.code() == ErrorCode::NotFound { ErrorCode::Corrupt } else { error.code() };
+        Error::new(code, format!("the backup \"{id}\" exists, but: {}", error.message()))
+    })
+}
+
+/// Rejects a group, given as `namespace/name`, that cannot start from a plan.
 ///
 /// # Errors
 /// [`ErrorCode::Invalid`], with the remedy.
-#[doc(hidden)]
 pub fn check_new_group(plan: &RestorePlan, group: &str, partitions: u32) -> Result<()> {
     let (old, new) = (plan.cuts.len(), partitions as usize);
     let message = if new == 0 || !new.is_multiple_of(old) {

@@ -402,6 +402,6 @@ fn new_key_starts_a_base_and_old_objects_need_the_old_key() {
     std::fs::remove_file(world.path("keys/old")).unwrap();
     assert_eq!(world.hits_at(None), Ok(4));
     assert_fails(world.hits_at(Some(before_ms)), "wrong key");
-    assert!(!world.verify(None).unwrap().warnings.is_empty());
+    assert!(!world.warnings().is_empty());
     assert_eq!(world.windows()[0].0, 0, "a verification without a key does not shorten the window");
 }

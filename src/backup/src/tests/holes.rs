@@ -117,8 +117,8 @@ fn verifications_cover_the_whole_window_and_notice_a_repair() {
     let file = &world.files("log")[55];
     let intact = fs::read(file).unwrap();
     fs::write(file, &intact[1..]).unwrap();
-    let warnings: Vec<_> = (0..5).map(|_| world.verify(None).unwrap().warnings.len()).collect();
+    let warnings: Vec<_> = (0..5).map(|_| world.warnings().len()).collect();
     assert_eq!((warnings, world.windows()), (vec![0, 0, 0, 2, 2], vec![(0, 55_000), (60_000, 60_000)]));
     fs::write(file, intact).unwrap();
-    assert_eq!((world.verify(None).unwrap().warnings.len(), world.windows().len()), (0, 1));
+    assert_eq!((world.warnings().len(), world.windows().len()), (0, 1));
 }

@@ -289,6 +289,10 @@ impl World {
         repository
     }
 
+    fn warnings(&self) -> Vec<String> {
+        crate::internal::verify(&self.repository(), None, None, &self.path("scratch"), &mut |_| {}).unwrap().1
+    }
+
     fn verify(&self, time_ms: Option<u64>) -> Result<crate::Verified> {
         self.repository().verify(None, time_ms, &self.path("scratch"), &mut |_| {})
     }

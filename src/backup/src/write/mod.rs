@@ -115,15 +115,6 @@ impl Uploader {
         }
     }
 
-    /// Internal: adapts the files of the queue to the space that the volume has beyond its reserve.
-    #[doc(hidden)]
-    pub fn follow_volume(&self, spare_bytes: u64) {
-        self.0.change_queue(|queue| {
-            let share = spare_bytes.saturating_add(queue.block_bytes()) / VOLUME_SHARE;
-            queue.limit_blocks(share.min(QUEUE_FILE_BYTES_MAX));
-        });
-    }
-
     /// Adapts the size of the queue to the current limits of the partition.
     pub fn follow_limits(&self, machine: &Machine) {
         lock(&self.0.queue).bytes_max = queue_bytes(machine);
@@ -168,4 +159,12 @@ impl Drop for Uploader {
     fn drop(&mut self) {
         self.0.order(|orders| orders.is_stopped = true);
     }
+}
+
+/// Adapts the files of the queue to the space that the volume has beyond its reserve.
+pub fn follow_volume(uploader: &Uploader, spare_bytes: u64) {
+    uploader.0.change_queue(|queue| {
+        let share = spare_bytes.saturating_add(queue.block_bytes()) / VOLUME_SHARE;
+        queue.limit_blocks(share.min(QUEUE_FILE_BYTES_MAX));
+    });
 }

@@ -203,7 +203,7 @@ impl Backups {
         let status = self.status(replica);
         if let Some((uploader, metrics)) = &mut self.continuous {
             uploader.follow_limits(replica.machine());
-            uploader.follow_volume(spare_bytes);
+            synod_backup::internal::follow_volume(uploader, spare_bytes);
             metrics.observe(status);
         }
         self.exports.retain(|export| !export.has_ended());

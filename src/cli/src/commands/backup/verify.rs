@@ -50,9 +50,10 @@ impl Arguments {
         let path = scratch.path().to_owned();
         let verify = blocking(move || {
             let repository = Repository::open(&source.location())?;
-            repository.verify(source.id.as_deref(), source.time.0, &path, &mut progress_display())
+            let (id, time_ms) = (source.id.as_deref(), source.time.0);
+            synod_backup::internal::verify(&repository, id, time_ms, &path, &mut progress_display())
         });
-        let synod_backup::Verified { plan, partitions, is_recorded, warnings, .. } =
+        let (synod_backup::Verified { plan, partitions, is_recorded, .. }, warnings) =
             Stop::new()?.or(verify).await?;
         warnings.iter().for_each(|warning| progress::notice(&format!("warning: {warning}")));
         let partitions = partitions.into_iter();

@@ -6,7 +6,8 @@ mod restores;
 pub mod status;
 pub mod variables;
 
-pub use synod_backup::{check_new_group, format_time};
+pub use synod_backup::format_time;
+pub use synod_backup::internal::check_new_group;
 
 pub use check::check;
 pub use restore::{ABANDONED, Restore};

@@ -138,7 +138,7 @@ impl Restore {
 fn check_partitions(plan: &RestorePlan, group: &str, partitions: u32) -> Result<(), Error> {
     let stored = plan.cuts.len();
     if (partitions as usize).is_multiple_of(stored) {
-        return synod_backup::check_new_group(plan, group, partitions);
+        return synod_backup::internal::check_new_group(plan, group, partitions);
     }
     let message = format!(
         "spec.partitions is {partitions}, but the backup has {stored}: delete this group, and create it with \
