@@ -60,7 +60,7 @@ pub(crate) enum Address {
     Cloud(CloudAddress),
 }
 
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct CloudAddress {
     pub(crate) provider: Provider,
     pub(crate) bucket: String,
@@ -68,7 +68,7 @@ pub(crate) struct CloudAddress {
     pub(crate) parameters: BTreeMap<String, String>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Provider {
     S3,
     Google,

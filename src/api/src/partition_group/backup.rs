@@ -122,8 +122,8 @@ pub struct StoreSpec {
     #[x_kube(validation = is_one_of(&["Path", "VirtualHost"]))]
     pub addressing: Option<String>,
 
-    /// Checksum of uploads to S3, which Object Lock requires: `SHA256`, or `None` for a server that rejects it. Defaults to
-    /// SHA256.
+    /// Checksum of uploads to S3, which Object Lock requires: `SHA256` or `None`. By default, uploads have SHA256 unless
+    /// the server rejects it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 16))]
     #[x_kube(validation = is_one_of(&["SHA256", "None"]))]

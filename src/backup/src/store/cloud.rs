@@ -8,12 +8,14 @@ use std::time::Duration;
 
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, Checksum};
 use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
+use object_store::client::HttpClient;
 use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::prefix::PrefixStore;
 use object_store::{BackoffConfig, ObjectStore, RetryConfig};
 use synod_types::{Error, ErrorCode, Result};
 
-use super::http::{Http, Proxy};
+use super::checksum::{Observer, omission};
+use super::http::{Connector, Http, Proxy};
 use super::local_error;
 use super::objects::{Objects, PATIENCE};
 use crate::location::{CloudAddress, Credentials, Provider};
@@ -63,7 +65,7 @@ impl Values<'_> {
 }
 
 /// The HTTP client, and how it repeats requests.
-type Transport = (Http, RetryConfig);
+type Transport = (Connector, RetryConfig);
 
 fn retries(max_retries: usize, retry_timeout: Duration) -> RetryConfig {
     let backoff = BackoffConfig { max_backoff: Duration::from_secs(10), ..BackoffConfig::default() };
@@ -94,17 +96,29 @@ pub(super) fn open(
     let http = Http::new(ca.as_deref(), proxy.as_ref())?;
     let prefix = object_store::path::Path::parse(prefix);
     let prefix = prefix.map_err(|error| Error::new(ErrorCode::Invalid, error.to_string()))?;
-    let mut client = |retries| {
-        let build = match address.provider {
-            Provider::S3 => s3,
-            Provider::Google => google,
-            Provider::Azure => azure,
-        };
-        build(address, &mut values, (http.clone(), retries))
-            .map(|store| PrefixStore::new(store, prefix.clone()))
+    let build = match address.provider {
+        Provider::S3 => s3,
+        Provider::Google => google,
+        Provider::Azure => azure,
     };
-    let (hasty, patient) = (client(retries(3, Duration::from_secs(10)))?, client(retries(1_000, PATIENCE))?);
-    Ok(Objects::new(hasty, values.secrets).with_patient(patient, !is_writer))
+    let mut objects = |address: &CloudAddress, http: HttpClient| -> Result<Objects> {
+        let mut client = |retries| {
+            build(address, &mut values, (Connector(http.clone()), retries))
+                .map(|store| PrefixStore::new(store, prefix.clone()))
+        };
+        let (hasty, patient) =
+            (client(retries(3, Duration::from_secs(10)))?, client(retries(1_000, PATIENCE))?);
+        Ok(Objects::new(hasty, values.secrets.clone()).with_patient(patient, !is_writer))
+    };
+    if address.provider != Provider::S3 || address.parameters.contains_key("checksum") {
+        return objects(address, HttpClient::new(http));
+    }
+    let (omission, mut plain) = (omission(address), address.clone());
+    plain.parameters.insert("checksum".to_owned(), "None".to_owned());
+    let observed = |has_checksum| {
+        HttpClient::new(Observer { http: http.clone(), has_checksum, omission: omission.clone() })
+    };
+    Ok(objects(address, observed(true))?.or_without_checksums(objects(&plain, observed(false))?, omission))
 }
 
 /// The client for S3 with the parameters of an address.

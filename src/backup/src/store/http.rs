@@ -90,9 +90,13 @@ impl Http {
     }
 }
 
-impl HttpConnector for Http {
+/// Gives the library an existing client.
+#[derive(Debug)]
+pub(super) struct Connector(pub(super) HttpClient);
+
+impl HttpConnector for Connector {
     fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
-        Ok(HttpClient::new(self.clone()))
+        Ok(self.0.clone())
     }
 }
 

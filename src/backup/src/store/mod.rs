@@ -2,6 +2,8 @@
 
 pub(crate) mod bucket;
 #[cfg(feature = "cloud")]
+mod checksum;
+#[cfg(feature = "cloud")]
 mod cloud;
 mod directory;
 pub(crate) mod file;

@@ -51,6 +51,8 @@ pub(crate) struct Objects {
     directory: Option<PathBuf>,
     /// What no message can contain.
     secrets: Vec<String>,
+    /// If the checksum of uploads is optional: the same objects without it, and whether uploads use those.
+    without_checksums: Option<(Box<Self>, Arc<AtomicBool>)>,
 }
 
 fn runtime() -> Result<Handle> {
@@ -90,13 +92,51 @@ impl Objects {
     pub(crate) fn new(store: impl ObjectStore, secrets: Vec<String>) -> Self {
         let hasty = Client { store: Arc::new(store), patience: Duration::ZERO };
         let (patient, has_responded) = (hasty.clone(), AtomicBool::new(false));
-        Self { hasty, patient, is_reader: false, has_responded, directory: None, secrets }
+        Self {
+            hasty,
+            patient,
+            is_reader: false,
+            has_responded,
+            directory: None,
+            secrets,
+            without_checksums: None,
+        }
     }
 
     /// Adds a client for the same objects that repeats requests for [`PATIENCE`].
     #[cfg(feature = "cloud")]
     pub(super) fn with_patient(self, store: impl ObjectStore, is_reader: bool) -> Self {
         Self { patient: Client { store: Arc::new(store), patience: PATIENCE }, is_reader, ..self }
+    }
+
+    /// Uploads through `other` while `omission` is set.
+    #[cfg(feature = "cloud")]
+    pub(super) fn or_without_checksums(self, other: Self, omission: Arc<AtomicBool>) -> Self {
+        Self { without_checksums: Some((Box::new(other), omission)), ..self }
+    }
+
+    /// Sends the first request of an upload, and repeats it if its rejection has changed the use of checksums. Also returns the
+    /// client for the other requests.
+    fn begin_upload<T>(
+        &self,
+        is_patient: bool,
+        request: impl Fn(&Client) -> Result<T>,
+    ) -> Result<(T, Client)> {
+        let attempt = |objects: &Self| {
+            let client = if is_patient { &objects.patient } else { &objects.hasty };
+            request(client).map(|response| (response, client.clone()))
+        };
+        let Some((plain, omission)) = &self.without_checksums else { return attempt(self) };
+        let omits = omission.load(Ordering::Relaxed);
+        let (first, second, form) =
+            if omits { (&**plain, self, "with") } else { (self, &**plain, "without") };
+        match attempt(first) {
+            Err(rejection) if omission.load(Ordering::Relaxed) != omits => attempt(second).map_err(|error| {
+                let message = format!("{}; {form} a checksum: {}", rejection.message(), error.message());
+                Error::new(error.code(), message)
+            }),
+            result => result,
+        }
     }
 
     fn for_reads(&self) -> &Client {
@@ -241,7 +281,7 @@ impl Store for Objects {
         if let (Some(root), Some((id, rest))) = (&self.directory, name.split_once('/')) {
             directory::make_private(&root.join(id), rest.starts_with(crate::format::owner::DIR))?;
         }
-        let client = if expected_bytes > 0 { &self.patient } else { &self.hasty };
+        let is_patient = expected_bytes > 0;
         // Some stores require that all parts except the last have the same size.
         let part_bytes = PART_BYTES_MIN.max(expected_bytes / PARTS) as usize;
         let (mut blocks, mut buffer) = (blocks.fuse(), BytesMut::new());
@@ -255,16 +295,20 @@ impl Store for Objects {
         };
         let first = next_part()?;
         if first.len() < part_bytes {
-            return self.call(client, "write", name, |it, path| async move {
-                it.limited(first.len() as u64, it.store.put(&path, first.into())).await.map(drop)
-            });
+            let put = |it: Client, path: Path| {
+                let whole = first.clone();
+                async move { it.limited(whole.len() as u64, it.store.put(&path, whole.into())).await }
+            };
+            return self.begin_upload(is_patient, |client| self.call(client, "write", name, put)).map(drop);
         }
         let begin =
             |it: Client, path: Path| async move { it.limited(0, it.store.put_multipart(&path)).await };
-        let mut upload = Some(self.call(client, "write", name, begin)?);
+        let (upload, client) =
+            self.begin_upload(is_patient, |client| self.call(client, "write", name, begin))?;
+        let mut upload = Some(upload);
         let rest =
             std::iter::repeat_with(next_part).take_while(|part| !part.as_ref().is_ok_and(Bytes::is_empty));
-        let written = self.write_parts(client, name, &mut upload, std::iter::once(Ok(first)).chain(rest));
+        let written = self.write_parts(&client, name, &mut upload, std::iter::once(Ok(first)).chain(rest));
         if let Some(mut upload) = upload {
             // The first error is the cause.
             let _ = self

@@ -8,6 +8,8 @@ use super::*;
 use crate::Credentials;
 
 const OK: &str = "200 OK";
+const REJECTED: &str = "400 Bad Request";
+const UNKNOWN: &str = "501 Not Implemented";
 const BUSY: &str = "503 Service Unavailable";
 
 /// The next request in lower case, without its body.
@@ -28,6 +30,12 @@ fn open(
     is_writer: bool,
     statuses: Vec<&'static str>,
 ) -> (Arc<dyn Store>, mpsc::Receiver<String>) {
+    let (url, requests) = serve(query, statuses);
+    (connect(&url, is_writer), requests)
+}
+
+/// The URL of such a store, and its requests.
+fn serve(query: &str, statuses: Vec<&'static str>) -> (String, mpsc::Receiver<String>) {
     let (listener, (sender, requests)) = (TcpListener::bind("127.0.0.1:0").unwrap(), mpsc::channel());
     let url = format!(
         "s3://bucket/p?endpoint=http://127.0.0.1:1&proxy=http://{}&{query}",
@@ -38,12 +46,24 @@ fn open(
             let mut stream = BufReader::new(listener.accept().unwrap().0);
             let tunnel = request(&mut stream);
             stream.get_mut().write_all(b"HTTP/1.1 200 OK\r\n\r\n").unwrap();
-            sender.send(tunnel + &request(&mut stream)).unwrap();
-            let response =
-                format!("HTTP/1.1 {status}\r\nETag: 1\r\nContent-Length: 0\r\nConnection: close\r\n\r\n");
+            let request = request(&mut stream);
+            let body = if request.starts_with("post") {
+                "<Result><UploadId>1</UploadId><ETag>1</ETag></Result>"
+            } else {
+                ""
+            };
+            sender.send(tunnel + &request).unwrap();
+            let response = format!(
+                "HTTP/1.1 {status}\r\nETag: 1\r\nContent-Length: {}\r\nConnection: close\r\n\r\n{body}",
+                body.len()
+            );
             stream.get_mut().write_all(response.as_bytes()).unwrap();
         }
     });
+    (url, requests)
+}
+
+fn connect(url: &str, is_writer: bool) -> Arc<dyn Store> {
     let dir = tempfile::tempdir().unwrap();
     for (name, value) in
         [("AWS_ACCESS_KEY_ID", "id"), ("AWS_SECRET_ACCESS_KEY", "secret"), ("PROXY_AUTHORIZATION", "Basic x")]
@@ -51,7 +71,7 @@ fn open(
         std::fs::write(dir.path().join(name), value).unwrap();
     }
     let location = Location { credentials: Credentials::Directory(dir.path().into()), ..Location::new(url) };
-    (crate::store::open(&location, is_writer).unwrap(), requests)
+    crate::store::open(&location, is_writer).unwrap()
 }
 
 fn put(store: &dyn Store, expected_bytes: u64) -> Result<()> {
@@ -97,4 +117,49 @@ fn bug_restore_outlasts_an_outage_after_the_first_response() {
     let (store, _requests) = open("", false, [vec![OK], vec![BUSY; 6], vec!["404 Not Found"]].concat());
     put(&*store, 0).unwrap();
     assert_fails(store.read("a", 0..4), "is missing");
+}
+
+/// Whether each request so far had a checksum.
+fn checksums(requests: &mpsc::Receiver<String>) -> Vec<bool> {
+    requests.try_iter().map(|request| request.contains("x-amz-checksum")).collect()
+}
+
+#[test]
+fn uploads_continue_without_a_checksum_that_the_server_rejects() {
+    for (query, status, expected_bytes) in [("region=segment", REJECTED, 0), ("region=base", UNKNOWN, 4)] {
+        let (url, requests) = serve(query, vec![status, OK, OK]);
+        put(&*connect(&url, true), expected_bytes).unwrap();
+        put(&*connect(&url, true), expected_bytes).unwrap();
+        assert_eq!(checksums(&requests), [true, false, false]);
+    }
+}
+
+#[test]
+fn next_large_upload_omits_the_checksum_if_only_a_part_was_rejected() {
+    // Each upload has a start, one part, and an abort or a completion.
+    let (url, requests) = serve("region=parts", vec![OK, UNKNOWN, OK, OK, OK, OK]);
+    let write = || connect(&url, true).write("a", 1, &mut std::iter::once(Ok(vec![0; 8 << 20].into())));
+    assert_fails(write(), "cannot write");
+    assert_eq!(checksums(&requests), [true, true, false]);
+    write().unwrap();
+    assert_eq!(checksums(&requests), [false; 3]);
+}
+
+#[test]
+fn checksum_returns_if_the_server_rejects_uploads_without_it() {
+    let (store, requests) = open("region=locked", true, vec![REJECTED, REJECTED, REJECTED, OK, REJECTED, OK]);
+    assert_fails(put(&*store, 0), "without a checksum");
+    put(&*store, 0).unwrap();
+    put(&*store, 0).unwrap();
+    assert_eq!(checksums(&requests), [true, false, true, false, false, true]);
+}
+
+#[test]
+fn checksum_stays_if_it_is_demanded_or_not_the_cause() {
+    for (query, status) in [("checksum=SHA256", REJECTED), ("region=denied", "403 Forbidden")] {
+        let (store, requests) = open(query, true, vec![status, OK]);
+        assert_fails(put(&*store, 0), &format!("status code: {}", &status[..3]));
+        put(&*store, 0).unwrap();
+        assert_eq!(checksums(&requests), [true, true]);
+    }
 }

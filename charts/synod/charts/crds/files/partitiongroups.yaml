@@ -101,7 +101,7 @@ spec:
                         - message: 'invalid value: use Path or VirtualHost'
                           rule: self in ['Path', 'VirtualHost']
                       checksum:
-                        description: 'Checksum of uploads to S3, which Object Lock requires: `SHA256`, or `None` for a server that rejects it. Defaults to SHA256.'
+                        description: 'Checksum of uploads to S3, which Object Lock requires: `SHA256` or `None`. By default, uploads have SHA256 unless the server rejects it.'
                         maxLength: 16
                         type: string
                         x-kubernetes-validations:
@@ -300,7 +300,7 @@ spec:
                             - message: 'invalid value: use Path or VirtualHost'
                               rule: self in ['Path', 'VirtualHost']
                           checksum:
-                            description: 'Checksum of uploads to S3, which Object Lock requires: `SHA256`, or `None` for a server that rejects it. Defaults to SHA256.'
+                            description: 'Checksum of uploads to S3, which Object Lock requires: `SHA256` or `None`. By default, uploads have SHA256 unless the server rejects it.'
                             maxLength: 16
                             type: string
                             x-kubernetes-validations:

@@ -1,0 +1,52 @@
+//! Learns whether an S3 server accepts uploads with a checksum.
+//!
+//! Some servers reject the checksum, and a bucket with Object Lock rejects uploads without it. Their error codes differ, so each
+//! rejected upload selects the other form for the next one. The signature covers the content in both forms.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use object_store::client::{HttpError, HttpRequest, HttpResponse, HttpService};
+use parking_lot::Mutex;
+
+use super::http::Http;
+use crate::location::CloudAddress;
+
+const BAD_REQUEST: u16 = 400;
+const NOT_IMPLEMENTED: u16 = 501;
+
+/// Whether uploads to an address omit the checksum. The process keeps this flag, because a writer opens its store again after an
+/// error.
+pub(super) fn omission(address: &CloudAddress) -> Arc<AtomicBool> {
+    static ALL: Mutex<BTreeMap<CloudAddress, Arc<AtomicBool>>> = Mutex::new(BTreeMap::new());
+    ALL.lock().entry(address.clone()).or_default().clone()
+}
+
+/// An HTTP client for one form of uploads, which notes their rejection.
+#[derive(Debug)]
+pub(super) struct Observer {
+    pub(super) http: Http,
+    pub(super) has_checksum: bool,
+    pub(super) omission: Arc<AtomicBool>,
+}
+
+#[async_trait::async_trait]
+impl HttpService for Observer {
+    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        // A request for credentials has no such header.
+        let is_upload = matches!(request.method().as_str(), "PUT" | "POST")
+            && request.headers().contains_key("x-amz-content-sha256");
+        let mut response = self.http.call(request).await?;
+        let status = response.status();
+        if is_upload && matches!(status.as_u16(), BAD_REQUEST | NOT_IMPLEMENTED) {
+            if self.omission.swap(self.has_checksum, Ordering::Relaxed) != self.has_checksum {
+                let checksum = !self.has_checksum;
+                tracing::warn!(%status, checksum, "the backup store rejected an upload, changing the use of checksums");
+            }
+            // After a server error, the library would repeat the same request for minutes.
+            *response.status_mut() = BAD_REQUEST.try_into().unwrap_or(status);
+        }
+        Ok(response)
+    }
+}
