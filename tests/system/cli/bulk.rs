@@ -79,3 +79,27 @@ async fn import_names_the_bad_line_and_resumes_there() {
         assert_eq!(synod.line(&format!("{kind} get {kind} k199")).await, "999\n");
     }
 }
+
+#[tokio::test]
+async fn export_of_every_emptied_collection_replaces_the_file() {
+    let synod = Synod::start(1, 1).await;
+    let file = synod.dir.path().join("old.jsonl");
+    for (kind, add, remove) in [
+        ("map", "put NAME k v", "remove NAME k"),
+        ("set", "add NAME v", "remove NAME v"),
+        ("hash", "set NAME k f=v", "delete NAME k"),
+        ("multimap", "add NAME k v", "remove NAME k v"),
+        ("list", "append NAME v", "remove NAME 0"),
+        ("indexed-map", "append NAME k v", "clear NAME"),
+        ("keyspace", "put NAME k v", "delete NAME k"),
+        ("queue", "push NAME v", "receive NAME"),
+        ("stream", "publish NAME s v", "purge NAME"),
+    ] {
+        for verb in [add, remove] {
+            synod.line(&format!("{kind} {}", verb.replace("NAME", kind))).await;
+        }
+        std::fs::write(&file, "old").unwrap();
+        let output = synod.run(&[kind, "export", kind, file.to_str().unwrap()]).await;
+        assert_eq!((output.code, std::fs::read(&file).unwrap()), (0, vec![]), "{kind}: {output:?}");
+    }
+}

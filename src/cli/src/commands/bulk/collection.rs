@@ -145,6 +145,11 @@ impl Collection {
         }
     }
 
+    /// Whether the primitive disappears with its last entry, unless it was created explicitly.
+    pub(super) const fn vanishes_when_empty(&self) -> bool {
+        matches!(self, Self::List(_) | Self::Queue(_))
+    }
+
     /// Fails if the primitive does not exist. Its entries would look like those of an empty one.
     pub(super) async fn check_exists(&self) -> Result<()> {
         match self {

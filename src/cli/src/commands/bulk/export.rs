@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use futures::TryStreamExt as _;
 use indicatif::ProgressBar;
+use synod_client::ErrorCode;
 
 use super::lines::BYTE_ORDER_MARK;
 use super::{Cells, Collection, Column, Format, csv_format, delimiter, json_format};
@@ -46,7 +47,12 @@ impl Export {
         }
         let delimiter = self.delimiter.unwrap_or(if has_extension("tsv") { b'\t' } else { b',' });
         let mut encoder = Encoder::new(collection.columns(), format, delimiter, !self.verbatim);
-        collection.check_exists().await?;
+        match collection.check_exists().await {
+            Err(error) if error.code() == ErrorCode::NotFound && collection.vanishes_when_empty() => {
+                progress::notice(&format!("warning: {:?} is empty or does not exist", self.name));
+            }
+            checked => checked?,
+        }
         let mut destination = Destination::create(self.file.as_deref())?;
         let mut stop = Stop::new()?;
         // Without the mark, spreadsheets do not read the file as UTF-8.
