@@ -74,12 +74,13 @@ scenario("the test helper reports why a group does not start", async () => {
   await fails("INVALID", startGroup({ partitions: 0 }), /partitions/);
 });
 
-scenario("an unknown option is rejected with the allowed ones, before any effect", async (client) => {
+scenario("a misspelled option is rejected with the allowed ones, before any effect", async (client) => {
   const [map, queue, stream, space] = [client.map("m"), client.queue("q"), client.stream("s"), client.keyspace("k")];
   const [lock, election, consumer, work] = [client.lock("l"), client.election("e"), stream.consumer("c"), () => 0];
-  const typo = { ttl: 100 } as never;
-  await fails("INVALID", map.put("a", "", typo), /unknown option "ttl": use ifVersion, ttlMs, skipIfEqual, .*ifFence/);
-  await fails("INVALID", client.counter("c").increment(1, { ifVersion: 1 } as never), /unknown option "ifVersion"/);
+  const [typo, ttl] = [{ timeout: 100 } as never, { ttl: 100 } as never];
+  await fails("INVALID", map.put("a", "", ttl), /unknown option "ttl": use ifVersion, ttlMs, skipIfEqual, .*ifFence/);
+  for (const name of ["TTL", "ttl_ms", "ttlSeconds", "tllMs", "if_version", "ifVerison", "ifFense", "singal"])
+    await fails("INVALID", map.put("a", "", { [name]: 1 }), new RegExp(`unknown option "${name}"`));
   const calls = [
     () => map.get("a", typo),
     () => map.watch(typo),
@@ -101,20 +102,36 @@ scenario("an unknown option is rejected with the allowed ones, before any effect
     () => queue.work(work, typo),
     () => take(queue.peek(typo)),
     () => stream.publish("s", "", typo),
-    () => stream.publishMany([{ subject: "s", value: "", ttl: 100 } as never]),
+    () => stream.publishMany([{ subject: "s", value: "", header: [] } as never]),
     () => stream.follow(typo),
     () => consumer.fetch(1, typo),
     () => consumer.work(work, typo),
     () => space.lease(1000, typo),
     () => space.watch("a", typo),
-    () => space.transact(typo),
-    () => space.transact({ success: [{ op: "put", key: "a", value: "", ttl: 100 } as never] }),
+    () => space.transact({ sucess: [] } as never),
+    () => space.transact({ success: [{ op: "put", key: "a", value: "", leas: 100 } as never] }),
     () => client.objects("o").put("a", "data", typo),
     () => client.bloom("b").merge(client.bloom("c"), typo),
     () => startGroup(typo),
   ];
-  for (const call of calls) await fails("INVALID", call(), /unknown option "ttl": use \w/);
+  for (const call of calls) await fails("INVALID", call(), /unknown option "(timeout|ttl|header|sucess|leas)": use \w/);
   assert.deepEqual(await client.primitives(), []);
+});
+
+scenario("another unknown option is ignored with one warning", async (client, _, context) => {
+  const warnings: string[] = [];
+  const listener = (warning: Error): void => void warnings.push(warning.message);
+  process.on("warning", listener);
+  context.after(() => process.off("warning", listener));
+  const [map, shared] = [client.map("m"), { timeoutMs: PATIENCE_MS, ttlMs: 600_000, ttl: "10m", traceId: "t" }];
+  await map.put("a", "1", shared);
+  await map.put("a", "2", shared);
+  assert.equal((await map.get("a", shared))?.value, "2");
+  assert.equal(await client.counter("c").increment(1, { ifVersion: 1 } as never), 1n);
+  assert.deepEqual(
+    warnings.map((text) => /ignored the unknown option "(\w+)": use \w/.exec(text)?.[1]),
+    ["ttl", "traceId", "ttlMs", "ttl", "traceId", "ifVersion"],
+  );
 });
 
 /** The compiler rejects a method that does not name its options. */
