@@ -7,10 +7,14 @@
 //! existing archive.
 
 use std::path::Path;
+use std::process::Command;
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::Value;
 use synod_harness::eventually;
+use synod_storage::disk::RealDisk;
+use synod_storage::internal::{Journal, JournalSizes};
 use synod_types::FeatureLevel;
 use tokio::time::Instant;
 
@@ -44,6 +48,10 @@ archives! {
     opens_feb2c603_paxos_killed: "feb2c603-paxos-killed",
     opens_feb2c603_log_killed: "feb2c603-log-killed",
     restores_feb2c603_backup: "feb2c603-backup",
+    opens_6506583c_raft_killed: "6506583c-raft-killed",
+    opens_6506583c_paxos_killed: "6506583c-paxos-killed",
+    opens_6506583c_log_killed: "6506583c-log-killed",
+    restores_6506583c_backup: "6506583c-backup",
 }
 
 /// The feature level of the data in an archive.
@@ -51,6 +59,7 @@ fn level_of(name: &str) -> FeatureLevel {
     match name.split_once('-').unwrap().0 {
         "cd5f0c6" | "2179b389" => FeatureLevel::FIRST,
         "feb2c603" => FeatureLevel(2),
+        "6506583c" => FeatureLevel(3),
         other => panic!("add the feature level of release {other}"),
     }
 }
@@ -63,7 +72,7 @@ fn check(name: &str) {
     if name.starts_with("feb2c603") {
         omit_expired(unpacked.path());
     }
-    if name.ends_with("-backup") { restores(unpacked.path()) } else { opens(name, unpacked.path()) }
+    if name.ends_with("-backup") { restores(name, unpacked.path()) } else { opens(name, unpacked.path()) }
 }
 
 /// The entries `carol1` and `carol2` had a TTL of one day, and from level 2 on, the time since the recording counts.
@@ -74,7 +83,7 @@ fn omit_expired(dir: &Path) {
     std::fs::write(dir.join("expected.txt"), format!("{before}\n]{after}")).unwrap();
 }
 
-fn restores(dir: &Path) {
+fn restores(name: &str, dir: &Path) {
     let head = "apiVersion: synod.dev/v1alpha1\nkind: PartitionGroup\nmetadata: {name: empty}";
     std::fs::write(dir.join("group.yaml"), format!("{head}\nspec: {{partitions: 1, replicas: 1}}\n"))
         .unwrap();
@@ -82,18 +91,37 @@ fn restores(dir: &Path) {
         let dev = start(dir);
         dev.wait_for_stdout("Press Ctrl-C to stop").await;
         stdout(dir, "synod backup restore copy --from sample.synod --replicas 1").await;
-        tokio::join!(
-            expires(dir, "map get users carol1 --group copy"),
-            expires(dir, "map get users carol2 --group copy")
-        );
+        if name.starts_with("feb2c603") {
+            tokio::join!(
+                expires(dir, "map get users carol1 --group copy"),
+                expires(dir, "map get users carol2 --group copy")
+            );
+        }
         repeats_reads(dir).await;
         assert_eq!(stdout(dir, "synod counter increment hits --group copy").await, "43\n");
         dev.stop().await;
     });
 }
 
+/// The logs of one node lack a committed write until its journal is replayed. In a running group, another node would hide its loss.
+fn journal_completes_the_logs(dir: &Path) {
+    let note = std::fs::read_to_string(dir.join("journaled.txt")).unwrap();
+    let (node, element) = note.trim().split_once(' ').unwrap();
+    let logs =
+        [0, 1].map(|partition| dir.join(node).join(format!("replicas/default/sample/{partition}/log")));
+    let is_in_logs = || Command::new("grep").args(["-rqF", element]).args(&logs).status().unwrap().success();
+    assert!(!is_in_logs(), "the archive needs no replay");
+    Journal::new(Arc::new(RealDisk), dir.join(node).join("journal"), JournalSizes::default())
+        .recover(&logs)
+        .unwrap();
+    assert!(is_in_logs(), "the replay has lost {element}");
+}
+
 fn opens(name: &str, dir: &Path) {
     let level = level_of(name);
+    if level >= FeatureLevel(3) {
+        journal_completes_the_logs(unpack(name).path());
+    }
     let (file, held) = (dir.join("group.yaml"), format!("spec: {{featureLevel: {}, ", level.get()));
     let manifest = std::fs::read_to_string(&file).unwrap();
     with_standard_ports(async || {
@@ -149,12 +177,18 @@ pub(crate) async fn repeats_reads(dir: &Path) {
     }
 }
 
-/// Whether `new` equals `old`, except for additional fields.
+/// Whether `new` equals `old`, except for additional fields and the time that has passed.
 fn contains(new: &Value, old: &Value) -> bool {
     match (new, old) {
-        (Value::Object(new), Value::Object(old)) => {
-            old.iter().all(|(key, old)| new.get(key).is_some_and(|new| contains(new, old)))
-        }
+        (Value::Object(new), Value::Object(old)) => old.iter().all(|(key, old)| {
+            new.get(key).is_some_and(|new| {
+                if key == "ttl_left_ms" && old.is_u64() {
+                    (Some(1)..=old.as_u64()).contains(&new.as_u64())
+                } else {
+                    contains(new, old)
+                }
+            })
+        }),
         (Value::Array(new), Value::Array(old)) => {
             new.len() == old.len() && new.iter().zip(old).all(|(new, old)| contains(new, old))
         }

@@ -21,7 +21,7 @@ spec:
 
 const OBJECT: &str = "partitiongroup/shared";
 
-/// Starts the driver of the Go SDK of release `feb2c603` in a pod.
+/// Starts the driver of the Go SDK of the last release in a pod.
 async fn released_client(namespace: &Namespace, pod: &str) -> Driver {
     namespace.start_pod(pod, "localhost/released:e2e", &[]);
     namespace.wait(&format!("pod/{pod}"), |pod| pod["status"]["phase"] == "Running");

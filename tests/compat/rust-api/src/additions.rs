@@ -20,7 +20,9 @@ pub(crate) fn forbidden(releases: &str, now: &Api) -> Vec<String> {
         if !offered.contains(item) {
             internal.insert(path.as_str());
             if !path.rsplit_once("::").is_some_and(|(parent, _)| internal.contains(parent)) {
-                problems.push(format!("`{path}` is new: make it private or `#[doc(hidden)]`"));
+                problems.push(format!(
+                    "`{path}` is new: make it private, or move it to the hidden module `internal`"
+                ));
             }
         } else if !released.contains(item) && now.items[path].contains("exhaustive") {
             problems.push(format!("`{path}` is new: make it `#[non_exhaustive]`"));

@@ -66,10 +66,17 @@ fn new_item_of_internal_crate_must_be_hidden() {
             ("synod_x", "pub struct A;"),
         ],
         &[
-            "`synod_node::S::f` is new: make it private or `#[doc(hidden)]`",
-            "`synod_x` is new: make it private or `#[doc(hidden)]`",
+            "`synod_node::S::f` is new: make it private, or move it to the hidden module `internal`",
+            "`synod_x` is new: make it private, or move it to the hidden module `internal`",
         ],
     );
+}
+
+#[test]
+fn members_of_hidden_impl_block_are_hidden() {
+    let release = "pub struct S; impl S { pub fn a() {} } #[doc(hidden)] impl S { pub fn b() {} }";
+    let now = "pub struct S; #[doc(hidden)] impl S { pub fn a() {} pub fn c() {} pub const D: u8 = 0; }";
+    assert_problems(&[("synod_node", release)], &[("synod_node", now)], &["`synod_node::S::a` is gone"]);
 }
 
 #[test]
