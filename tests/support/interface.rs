@@ -38,14 +38,32 @@ fn variable(name: &str) -> PathBuf {
     std::env::var_os(name).unwrap_or_else(|| panic!("{name} is not set: use `.ci/compat record`")).into()
 }
 
-/// The directory of each release.
+/// The directory of each release, oldest first.
 pub fn releases() -> Vec<PathBuf> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("compat/interfaces");
-    let entries = root.read_dir().unwrap().map(|entry| entry.unwrap().path());
-    let mut releases: Vec<_> = entries.filter(|path| path.is_dir()).collect();
-    assert!(!releases.is_empty(), "no release in {}", root.display());
-    releases.sort();
-    releases
+    lines(include_str!("../compat/releases.txt")).map(|name| root.join(name)).collect()
+}
+
+/// The lines of a list, without empty ones and comments.
+pub fn lines(text: &str) -> impl Iterator<Item = &str> {
+    text.lines().filter(|line| !line.is_empty() && !line.starts_with('#'))
+}
+
+/// The facts about a table. Each has the position of a column, so columns can only be appended.
+pub fn columns<'a>(names: impl Iterator<Item = &'a str>) -> impl Iterator<Item = String> {
+    names.zip(1..).map(|(name, position)| format!("{position:02}={}", name.replace(' ', "_")))
+}
+
+/// One line for each difference that `exceptions.txt` of a release does not accept, and for each unused exception.
+pub fn unexpected(directory: &Path, name: &str, differences: &BTreeSet<String>) -> Vec<String> {
+    let (release, prefix) = (directory.file_name().unwrap().display(), format!("{name}: "));
+    let exceptions = std::fs::read_to_string(directory.join("exceptions.txt")).unwrap();
+    let exceptions = exceptions.lines().filter_map(|line| line.strip_prefix(&prefix));
+    let exceptions: BTreeSet<_> = exceptions.map(str::to_owned).collect();
+    let new = differences.difference(&exceptions).map(|line| format!("since {release}: {prefix}{line}"));
+    let unused = exceptions.difference(differences);
+    new.chain(unused.map(|line| format!("delete this line of {release}/exceptions.txt: {prefix}{line}")))
+        .collect()
 }
 
 impl Interface {
@@ -97,28 +115,18 @@ impl Interface {
     /// # Errors
     /// One line for each problem.
     pub fn compare(&self, name: &str) -> Result<(), String> {
-        let (file, mut problems) = (format!("{name}.txt"), String::new());
+        let mut problems = Vec::new();
         for directory in releases() {
-            let read = |file: &str| {
-                let path = directory.join(file);
-                std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
+            let differences = match std::fs::read_to_string(directory.join(format!("{name}.txt"))) {
+                Ok(text) => self.differences(&Self::parse(&text)),
+                Err(_) => ["not recorded".to_owned()].into(),
             };
-            let (release, prefix) = (directory.file_name().unwrap().display(), format!("{name}: "));
-            let differences = self.differences(&Self::parse(&read(&file)));
-            let exceptions = read("exceptions.txt");
-            let exceptions = exceptions.lines().filter_map(|line| line.strip_prefix(&prefix));
-            let exceptions: BTreeSet<_> = exceptions.map(str::to_owned).collect();
-            for difference in differences.difference(&exceptions) {
-                problems += &format!("since {release}: {prefix}{difference}\n");
-            }
-            for unused in exceptions.difference(&differences) {
-                problems += &format!("delete this line of {release}/exceptions.txt: {prefix}{unused}\n");
-            }
+            problems.extend(unexpected(&directory, name, &differences));
         }
         if problems.is_empty() {
             Ok(())
         } else {
-            Err(problems + "Keep what a release had, and mark it as deprecated.")
+            Err(problems.join("\n") + "\nKeep what a release had, and mark it as deprecated.")
         }
     }
 

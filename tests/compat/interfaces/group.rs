@@ -40,6 +40,17 @@ impl Group {
     pub(super) fn command(&self, arguments: &str) -> Command {
         let mut command = Command::new(program());
         command.args(arguments.split(' ').map(|word| if word == "synod" { program() } else { word.into() }));
+        self.prepare(command)
+    }
+
+    /// A shell in which `synod` is such a command.
+    pub(super) fn shell(&self, script: &str) -> Command {
+        let mut command = Command::new("sh");
+        command.args(["-c", &format!("synod() {{ \"$0\" \"$@\"; }}; {script}")]).arg(program());
+        self.prepare(command)
+    }
+
+    fn prepare(&self, mut command: Command) -> Command {
         command.env_clear().envs(std::env::vars_os().filter(|(name, _)| name == "PATH"));
         command.env("SYNOD_CONTROLLER", format!("http://127.0.0.1:{}", self.state["controllerPort"]));
         command.env("SYNOD_OUTPUT", "json").env("SYNOD_TIMEOUT", "90s");

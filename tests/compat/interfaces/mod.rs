@@ -1,9 +1,11 @@
-//! Compares commands, output fields, resources, chart values and metrics with those of the releases.
+//! Compares commands, output, exit codes, capacities, resources, chart values and metrics with those of the releases.
 //! Each directory here describes one release.
 //!
 //! `.ci/compat` compares the wire formats and the Rust API, and records a release. The suite `apiserver` compares the
-//! metrics of the operator, because only an active operator has all of them.
+//! metrics of the operator, because only an active operator has all of them. The suite `docs` runs the commands in
+//! `manual/` of each release.
 
+mod capacities;
 mod commands;
 mod examples;
 mod group;

@@ -1,15 +1,16 @@
-//! The fields that the client commands print as JSON, for the commands in `script.txt`.
+//! The JSON fields, table columns and exit codes of the client commands in `script.txt`.
 
 use std::process::Stdio;
 use std::time::Duration;
 
 use serde_json::{Deserializer, Value};
-use synod_tests::interface::Interface;
+use synod_tests::interface::{Interface, columns, lines};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::time::timeout;
 
 use super::group::Group;
 
+const SCRIPT: &str = include_str!("script.txt");
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 #[tokio::test]
@@ -17,7 +18,7 @@ async fn output_fields_of_the_releases_exist() {
     let group = Group::start().await;
     let start = timeout(TIMEOUT, cursor(&group)).await.expect("a watch prints an event");
     let mut interface = Interface::default();
-    for line in include_str!("script.txt").lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
+    for line in lines(SCRIPT) {
         let line = &line.replace("START", &start);
         // A command that a release does not have prints nothing.
         let text = timeout(TIMEOUT, run(&group, line)).await.unwrap_or_else(|_| panic!("timeout: {line}"));
@@ -27,6 +28,24 @@ async fn output_fields_of_the_releases_exist() {
         }
     }
     interface.check("output");
+}
+
+#[tokio::test]
+async fn columns_and_exit_codes_of_the_releases_exist() {
+    let group = Group::start().await;
+    let (mut tables, mut codes) = (Interface::default(), Interface::default());
+    for line in lines(SCRIPT).filter(|line| !line.contains(" | head -") && !line.starts_with("bench ")) {
+        let output = timeout(TIMEOUT, group.command(line).env_remove("SYNOD_OUTPUT").output()).await;
+        let output = output.expect(line).unwrap();
+        codes.add(line, output.status.code().map(|code| format!("code={code}")));
+        let text = String::from_utf8(output.stdout).unwrap();
+        let is_header = |row: &&str| row.starts_with(char::is_uppercase) && !row.contains(char::is_lowercase);
+        if let Some(header) = text.lines().find(is_header) {
+            tables.add(line, columns(header.split_whitespace()));
+        }
+    }
+    tables.check("columns");
+    codes.check("exit-codes");
 }
 
 /// The cursor of a new event.

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use serde_json::Value;
-use synod_tests::interface::{BOUNDS, Interface, sources};
+use synod_tests::interface::{BOUNDS, Interface, columns, sources};
 
 #[test]
 fn resource_fields_of_the_releases_exist() {
@@ -29,6 +29,24 @@ fn resource_fields_of_the_releases_exist() {
         }
     }
     interface.check("resources");
+}
+
+#[test]
+fn printer_columns_of_the_releases_exist() {
+    let mut interface = Interface::default();
+    for file in sources().join("crds").read_dir().unwrap() {
+        let crd = read(&file.unwrap().path());
+        for version in items(&crd["spec"]["versions"]) {
+            let name = format!("{}/{}", text(&crd["spec"]["names"]["plural"]), text(&version["name"]));
+            for (option, priority) in [("", 0), (" -o wide", u64::MAX)] {
+                let shown = items(&version["additionalPrinterColumns"])
+                    .filter(|column| column["priority"].as_u64() <= Some(priority));
+                let names = shown.map(|column| column["name"].as_str().unwrap());
+                interface.add(format!("{name}{option}"), columns(["Name"].into_iter().chain(names)));
+            }
+        }
+    }
+    interface.check("printer-columns");
 }
 
 #[test]

@@ -29,7 +29,7 @@ const ON_API_SERVER: [&str; 3] = ["docs/monitoring.md", "docs/security.md", "doc
 const ON_CLUSTER: &str = "docs/tutorial.md";
 
 /// The commands of a page, each with the output that it shows.
-fn commands(page: &Page) -> Vec<(&str, String)> {
+pub(super) fn commands(page: &Page) -> Vec<(&str, String)> {
     let mut commands: Vec<(&str, String)> = Vec::new();
     for block in page.blocks("console") {
         assert!(block.starts_with("$ "), "{}: a console block must start with a command", page.name);
@@ -47,7 +47,7 @@ fn commands(page: &Page) -> Vec<(&str, String)> {
 }
 
 /// The terminal of a reader who has started the group of the README.
-struct Terminal {
+pub(super) struct Terminal {
     group: Dev,
     /// Stands for the checkout: it has `config` and `.synod`.
     dir: TempDir,
@@ -63,13 +63,20 @@ impl Terminal {
         Self { group: Dev::ready(&dir.path().join(".synod"), &[file.to_str().unwrap()]).await, dir }
     }
 
+    /// The terminal of a reader who has the samples of a release.
+    pub(super) async fn of_release(release: &Path) -> Self {
+        let (dir, file) = (tempfile::tempdir().unwrap(), release.join("samples/partitiongroup.yaml"));
+        std::os::unix::fs::symlink(release, dir.path().join("config")).unwrap();
+        Self { group: Dev::ready(&dir.path().join(".synod"), &[file.to_str().unwrap()]).await, dir }
+    }
+
     fn shell(&self, command: &str) -> Command {
         let mut shell = shell(self.dir.path(), command);
         shell.env("SYNOD_CONTROLLER", format!("http://{}", self.group.controller_address()));
         shell
     }
 
-    async fn run(&self, command: &str, shown: &str) -> Result<(), String> {
+    pub(super) async fn run(&self, command: &str, shown: &str) -> Result<(), String> {
         if let Some(shown) = shown.strip_suffix("^C\n") {
             return self.run_until(command, shown).await;
         }

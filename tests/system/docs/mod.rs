@@ -13,3 +13,4 @@ mod links;
 mod manifests;
 mod output;
 mod pages;
+mod releases;
