@@ -127,9 +127,10 @@ scenario("another unknown option is ignored with one warning", async (client, _,
   await map.put("a", "1", shared);
   await map.put("a", "2", shared);
   assert.equal((await map.get("a", shared))?.value, "2");
-  assert.equal(await client.counter("c").increment(1, { ifVersion: 1 } as never), 1n);
+  // The condition reaches the node, so the write does not happen without it.
+  await fails("INVALID", client.counter("c").increment(1, { ifVersion: 1 } as never), /does not support if_version/);
   assert.deepEqual(
-    warnings.map((text) => /ignored the unknown option "(\w+)": use \w/.exec(text)?.[1]),
+    warnings.map((text) => /unknown option "(\w+)": use \w/.exec(text)?.[1]),
     ["ttl", "traceId", "ttlMs", "ttl", "traceId", "ifVersion"],
   );
 });

@@ -65,7 +65,7 @@ function reportUnknown(given: unknown, own: object, base: object): void {
       throw new SynodError("INVALID", problem);
     if (reported.has(problem) || reported.size >= WARNINGS_MAX) continue;
     reported.add(problem);
-    process.emitWarning(`synod: ignored the ${problem}`, { code: "SYNOD_UNKNOWN_OPTION" });
+    process.emitWarning(`synod: ${problem}`, { code: "SYNOD_UNKNOWN_OPTION" });
   }
 }
 
