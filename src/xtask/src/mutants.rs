@@ -161,24 +161,28 @@ impl Scratch {
         outcome
     }
 
+    /// Runs the tests of the suite at full effort, until one fails.
     fn run_tests(&self, mutant: &Mutant, seeds: u64) -> anyhow::Result<Outcome> {
-        let cargo = |last: &[&str]| {
-            let mut command = Command::new("cargo");
-            command.arg("test").args(mutant.suite.1).args(last).current_dir(&self.tree);
-            command.env("CARGO_TARGET_DIR", &self.target).env("SYNOD_SIM_SEEDS", seeds.to_string());
-            command.env("SYNOD_SIM_FAILURES", "1");
-            command
-        };
-        checked(&mut cargo(&["--no-run"])).context("does not compile")?;
-        let tested = cargo(&["--", "--test-threads=1"]).stdin(Stdio::null()).output()?;
-        if tested.status.success() {
-            return Ok(Outcome::Survived);
+        let mut build = Command::new("cargo");
+        build.args(["test", "--profile=full", "--no-run", "--color=never"]).args(mutant.suite.1);
+        build.current_dir(&self.tree).env("CARGO_TARGET_DIR", &self.target).env("CARGO_INCREMENTAL", "1");
+        let built = String::from_utf8(checked(&mut build).context("does not compile")?.stderr)?;
+        let program = built.lines().find_map(executable).context("Cargo names no test program")?;
+        let listed = String::from_utf8(checked(Command::new(program).arg("--list"))?.stdout)?;
+        let mut tests: Vec<_> = listed.lines().filter_map(|line| line.strip_suffix(": test")).collect();
+        // The random searches find most bugs. The models take long, and share little code with the product.
+        tests.sort_by_key(|test| (!test.contains("random_faults"), test.contains("_model::")));
+        for test in tests {
+            let mut run = Command::new(program);
+            run.args(["--exact", test]).current_dir(&self.tree).stdin(Stdio::null());
+            run.env("SYNOD_TEST_EFFORT", "full").env("SYNOD_SIM_SEEDS", seeds.to_string());
+            let tested = run.env("SYNOD_SIM_FAILURES", "1").output()?;
+            if !tested.status.success() {
+                let seed = String::from_utf8_lossy(&tested.stdout).lines().filter_map(failed_seed).min();
+                return Ok(seed.map_or_else(|| Outcome::CaughtBy(test.to_owned()), Outcome::CaughtAtSeed));
+            }
         }
-        let text =
-            String::from_utf8_lossy(&tested.stdout).into_owned() + &String::from_utf8_lossy(&tested.stderr);
-        let seed = text.lines().filter_map(failed_seed).min();
-        let test = || text.lines().find_map(failed_test).unwrap_or("the test process").to_owned();
-        Ok(seed.map_or_else(|| Outcome::CaughtBy(test()), Outcome::CaughtAtSeed))
+        Ok(Outcome::Survived)
     }
 }
 
@@ -189,9 +193,9 @@ fn failed_seed(line: &str) -> Option<u64> {
     seed.parse().ok()
 }
 
-/// Parses the test runner's output: "test name ... FAILED".
-fn failed_test(line: &str) -> Option<&str> {
-    line.strip_prefix("test ")?.strip_suffix(" ... FAILED")
+/// Parses Cargo's output: "  Executable SOURCE (PROGRAM)".
+fn executable(line: &str) -> Option<&str> {
+    line.trim().strip_prefix("Executable ")?.split_once(" (")?.1.strip_suffix(')')
 }
 
 fn checked(command: &mut Command) -> anyhow::Result<Output> {
@@ -213,10 +217,10 @@ mod tests {
     }
 
     #[test]
-    fn parses_failures_of_simulator_and_test_runner() {
+    fn parses_output_of_simulator_and_cargo() {
         assert_eq!(failed_seed("seed 17 (replay it with `make sim SEED=17`): election safety"), Some(17));
         assert_eq!(failed_seed("seed 17 is fine"), None);
-        assert_eq!(failed_test("test lock::it_is_fair ... FAILED"), Some("lock::it_is_fair"));
-        assert_eq!(failed_test("test lock::it_is_fair ... ok"), None);
+        assert_eq!(executable("  Executable unittests src/lib.rs (/a (b)/sim-1f)"), Some("/a (b)/sim-1f"));
+        assert_eq!(executable("   Compiling synod-types v0.1.2 (/a/src/types)"), None);
     }
 }
