@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use prost::Message as _;
+use synod_effort::by_effort;
 use synod_node::{LogWriter, Opened, ReplicaDir, ReplicaDirError, Write};
 use synod_proto::log::v1::{Batch, CloseSession, Proposal, proposal::Body};
 use synod_protocol::{Entry, EntryKind, SnapshotMetadata};
@@ -218,7 +219,9 @@ fn migration_survives_a_power_loss_after_every_disk_operation() {
     let expected = migrate(&undisturbed).unwrap();
     let steps = undisturbed.changes() - before;
     assert!(steps > 20, "{steps}");
-    for (step, seed) in (0..=steps).flat_map(|step| (0..4).map(move |seed| (step, seed))) {
+    for (step, seed) in
+        (0..=steps).flat_map(|step| (0..4).map(move |seed| (step, seed))).step_by(by_effort(13, 1))
+    {
         let disk = disk_with_snapshot(replica, 981, seed);
         disk.power_off_after(step);
         let interrupted = migrate(&disk);

@@ -1,5 +1,6 @@
 //! Guarantees to clients: exactly-once execution, ordered watches, and exclusive locks.
 
+use synod_effort::by_effort;
 use synod_testkit::sim::Scenario;
 
 use super::{PROGRESS, ms, run_script, with_snapshots};
@@ -8,7 +9,7 @@ use super::{PROGRESS, ms, run_script, with_snapshots};
 /// requests were already executed.
 #[test]
 fn f09_repeated_requests_are_executed_once() {
-    for seed in 1..8 {
+    for seed in 1..by_effort(2, 8) {
         run_script(with_snapshots(seed), |run| {
             let leader = run.leader()?;
             let before = run.committed();
@@ -27,7 +28,7 @@ fn f09_repeated_requests_are_executed_once() {
 /// partition: every change once, in order, and no progress ahead of them.
 #[test]
 fn f10_watches_miss_no_events_across_leader_changes() {
-    for seed in 1..6 {
+    for seed in 1..by_effort(2, 6) {
         run_script(with_snapshots(seed), |run| {
             for round in 0..6 {
                 let leader = run.leader()?;
@@ -48,7 +49,7 @@ fn f10_watches_miss_no_events_across_leader_changes() {
 /// their places in the queues are gone.
 #[test]
 fn f12_paused_client_never_shares_a_lock() {
-    for seed in 1..8 {
+    for seed in 1..by_effort(2, 8) {
         run_script(Scenario { seed, ..Scenario::default() }, |run| {
             for client in 0..4 {
                 run.pause_client(client, ms(6_000));

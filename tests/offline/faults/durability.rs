@@ -1,5 +1,6 @@
 //! Durability when a process is killed, the power fails, or the disk returns damaged data.
 
+use synod_effort::by_effort;
 use synod_testkit::sim::Scenario;
 
 use super::{PROGRESS, ms, run_script, with_snapshots};
@@ -7,7 +8,7 @@ use super::{PROGRESS, ms, run_script, with_snapshots};
 /// One, two or all nodes lose power after an increasing number of disk changes. Data that was not synced is lost.
 #[test]
 fn f01_power_failure_loses_no_acknowledged_write() {
-    for changes in 0..36 {
+    for changes in (0..36).step_by(by_effort(11, 1)) {
         let affected = 1 + changes as usize % 3;
         run_script(Scenario { seed: 1 + changes, ..Scenario::default() }, |run| {
             (0..affected).for_each(|node| run.cut_power_after(node, changes));
@@ -45,7 +46,7 @@ fn f03_damaged_replica_does_not_participate() {
 /// earlier replies must be consistent. The invariant checker compares the state hash at every index.
 #[test]
 fn f04_state_and_log_match_after_any_crash() {
-    for effects in 1..30 {
+    for effects in (1..30).step_by(by_effort(11, 1)) {
         run_script(with_snapshots(effects), |run| {
             let leader = run.leader()?;
             run.kill_after(leader, effects);
@@ -58,7 +59,7 @@ fn f04_state_and_log_match_after_any_crash() {
 /// A node loses power after an increasing number of disk changes, while snapshots are written and the log is truncated.
 #[test]
 fn f05_snapshots_can_be_interrupted_anywhere() {
-    for changes in 1..40 {
+    for changes in (1..40).step_by(by_effort(11, 1)) {
         run_script(with_snapshots(changes), |run| {
             run.wait("all nodes have snapshots", |run| {
                 (0..3).all(|node| run.status(node).is_some_and(|status| status.snapshot > 0))

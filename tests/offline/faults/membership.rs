@@ -1,5 +1,6 @@
 //! Membership changes during other faults.
 
+use synod_effort::by_effort;
 use synod_testkit::sim::Scenario;
 
 use super::{PROGRESS, ms, run_script, with_snapshots};
@@ -8,7 +9,7 @@ use super::{PROGRESS, ms, run_script, with_snapshots};
 /// of this. The simulator checks that any two quorums intersect.
 #[test]
 fn f07_membership_changes_survive_an_isolated_leader() {
-    for moment in 0..12 {
+    for moment in (0..12).step_by(by_effort(5, 1)) {
         run_script(Scenario { spares: 1, ..with_snapshots(1 + moment) }, |run| {
             let leader = run.leader()?;
             let leaves = if moment % 2 == 0 { leader } else { (leader + 1) % 3 };

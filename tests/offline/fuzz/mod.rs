@@ -12,11 +12,10 @@ use std::fs;
 use std::path::PathBuf;
 
 use decoders::{ALL, Decoder, batch, frame};
+use synod_effort::by_effort;
 use synod_proto::samples::SeededRandom;
 use synod_types::PrimitiveKind;
 
-/// Number of damaged inputs for each decoder.
-const DAMAGED: usize = 3_000;
 /// Number of random inputs for each decoder.
 const RANDOM: usize = 1_000;
 
@@ -106,10 +105,11 @@ fn corpus_inputs_violate_no_guarantee() {
 
 #[test]
 fn damaged_inputs_violate_no_guarantee() {
+    let count = by_effort(100, 3_000);
     for (number, decoder) in ALL.iter().enumerate() {
         let (inputs, mut random) = (inputs(decoder), SeededRandom::new(number as u64));
-        let accepted = (0..DAMAGED).filter(|_| (decoder.run)(&damage(&mut random, &inputs))).count();
-        assert!(accepted < DAMAGED, "{} accepts everything", decoder.name);
+        let accepted = (0..count).filter(|_| (decoder.run)(&damage(&mut random, &inputs))).count();
+        assert!(accepted < count, "{} accepts everything", decoder.name);
     }
 }
 

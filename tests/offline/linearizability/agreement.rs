@@ -1,6 +1,7 @@
 //! Compares the checker with two references, on thousands of tiny histories, about half of them invalid. One reference
 //! tries every order with the model, the other every order with the product's own state machines.
 
+use synod_effort::by_effort;
 use synod_proto::primitive::v1::query::Operation as QueryOperation;
 use synod_proto::samples::SeededRandom;
 use synod_testkit::linearizability::models::primitives::{Input, Output, PrimitivesModel};
@@ -63,12 +64,12 @@ fn compare(kind: PrimitiveKind, mix: Mix, seeds: u64) -> Tally {
 #[test]
 fn checker_agrees_with_brute_force_search() {
     for kind in modeled() {
-        let tally = compare(kind, Mix { ends: false, joins: false, keys: 2 }, 250);
+        let tally = compare(kind, Mix { ends: false, joins: false, keys: 2 }, by_effort(50, 250));
         println!("{kind}: {tally:?}");
         // Estimates hide many faults.
         let is_estimate =
             matches!(kind, PrimitiveKind::Bloom | PrimitiveKind::CountMin | PrimitiveKind::TDigest);
-        tally.assert_both_occur(if is_estimate { 20 } else { 90 });
+        tally.assert_both_occur(if is_estimate { by_effort(2, 20) } else { by_effort(9, 90) });
     }
 }
 

@@ -1,5 +1,6 @@
 //! Injects faults into the product's state machines and verifies that the checker detects them.
 
+use synod_effort::by_effort;
 use synod_testkit::linearizability::models::ClockBound;
 use synod_testkit::linearizability::models::primitives::PrimitivesModel;
 use synod_testkit::linearizability::{Budget, check};
@@ -11,14 +12,14 @@ use crate::requests::Mix;
 
 const SEEDS: u64 = 60;
 
-/// Number of runs with a detected fault. In some runs no operation is_read_only it.
-fn detected(kind: PrimitiveKind, fault: Fault) -> u64 {
+/// Number of runs with a detected fault, up to `enough`. In some runs no operation observes it.
+fn detected(kind: PrimitiveKind, fault: Fault, enough: u64) -> u64 {
     let model = PrimitivesModel::new(ClockBound::default());
     let mix = Mix { ends: false, joins: false, keys: 2 };
     let plan = Plan { kind, clients: 4, operations: 60, mix, unanswered_one_in: 0, fault: Some(fault) };
     let runs = (0..SEEDS).map(|seed| check(&model, &record(plan, seed), Budget::default()).unwrap());
-    runs.inspect(|report| assert_eq!(report.unknown, [])).filter(|report| !report.is_linearizable()).count()
-        as u64
+    let runs = runs.inspect(|report| assert_eq!(report.unknown, []));
+    runs.filter(|report| !report.is_linearizable()).take(enough as usize).count() as u64
 }
 
 #[test]
@@ -26,8 +27,6 @@ fn every_injected_fault_is_detected_for_every_primitive_type() {
     for fault in Fault::ALL {
         let mut line = format!("{fault:?}:");
         for kind in modeled() {
-            let detected = detected(kind, fault);
-            line += &format!(" {kind} {detected}");
             let least = match (fault, kind) {
                 // Adding an item again changes nothing.
                 (Fault::DoubleEffect, PrimitiveKind::Bloom) => 0,
@@ -36,6 +35,8 @@ fn every_injected_fault_is_detected_for_every_primitive_type() {
                 | (_, PrimitiveKind::Bloom | PrimitiveKind::CountMin | PrimitiveKind::TDigest) => SEEDS / 30,
                 _ => SEEDS / 10,
             };
+            let detected = detected(kind, fault, by_effort(least, SEEDS));
+            line += &format!(" {kind} {detected}");
             assert!(detected >= least, "{fault:?} in {kind}: {detected} of {SEEDS} runs detected");
         }
         println!("{line} (of {SEEDS})");

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use synod_effort::by_effort;
 use synod_testkit::sim::{Focus, run_focused};
 use synod_types::FeatureLevel;
 
@@ -25,31 +26,35 @@ fn violations(summary: &Summary, invariant: &str) -> usize {
 
 #[test]
 fn work_of_an_entry_is_bounded_only_at_the_latest_level() {
-    assert_eq!(violations(&run(Focus::ExpensiveCommand, FeatureLevel::FIRST, 0..2), "bounded work"), 2);
-    run(Focus::ExpensiveCommand, FeatureLevel::LATEST, 0..2).assert_no_violation();
+    let seeds = by_effort(1, 2);
+    let first = run(Focus::ExpensiveCommand, FeatureLevel::FIRST, 0..seeds);
+    assert_eq!(violations(&first, "bounded work") as u64, seeds);
+    run(Focus::ExpensiveCommand, FeatureLevel::LATEST, 0..seeds).assert_no_violation();
 }
 
 #[test]
 fn state_limit_counts_the_effect_only_at_the_latest_level() {
-    assert!(violations(&run(Focus::FullPartition, FeatureLevel::FIRST, 0..10), "state limit") > 0);
-    run(Focus::FullPartition, FeatureLevel::LATEST, 0..10).assert_no_violation();
+    assert!(
+        violations(&run(Focus::FullPartition, FeatureLevel::FIRST, 0..by_effort(2, 10)), "state limit") > 0
+    );
+    run(Focus::FullPartition, FeatureLevel::LATEST, 0..by_effort(2, 10)).assert_no_violation();
 }
 
 #[test]
 fn values_that_are_intact_on_any_replica_are_repaired_on_all() {
-    const SEEDS: u64 = 30;
+    let seeds = by_effort(1, 30);
     // At level 2, log entries read payloads.
     for level in [FeatureLevel(2), FeatureLevel::LATEST] {
-        let summary = run(Focus::DamagedValues, level, 0..SEEDS);
+        let summary = run(Focus::DamagedValues, level, 0..seeds);
         summary.assert_no_violation();
-        assert!(summary.answers > 5 * SEEDS, "only {} values were repaired", summary.answers);
+        assert!(summary.answers > 5 * seeds, "only {} values were repaired", summary.answers);
     }
 }
 
 #[test]
 fn transactions_over_partitions_are_atomic() {
-    const SEEDS: u64 = 40;
-    let summary = run(Focus::Transactions, FeatureLevel::LATEST, 0..SEEDS);
+    let seeds = by_effort(3, 40);
+    let summary = run(Focus::Transactions, FeatureLevel::LATEST, 0..seeds);
     summary.assert_no_violation();
-    assert!(summary.answers > 3 * SEEDS, "only {} transactions have committed", summary.answers);
+    assert!(summary.answers > 3 * seeds, "only {} transactions have committed", summary.answers);
 }

@@ -15,8 +15,10 @@ mod focused;
 mod runner;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use runner::{Summary, replay, run_all};
+use synod_effort::by_effort;
 use synod_protocol::ProtocolKind;
 use synod_testkit::sim::{Fault, run_with};
 
@@ -24,13 +26,16 @@ use synod_testkit::sim::{Fault, run_with};
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-/// Number of seeds in a normal test run with Raft.
+/// Number of seeds for each protocol at short effort.
+const FEW_SEEDS: u64 = 5;
+
+/// Number of seeds at full effort with Raft.
 const SEEDS: u64 = 500;
 
-/// Number of seeds in a normal test run with a primary and backups.
+/// Number of seeds at full effort with a primary and backups.
 const LOG_SEEDS: u64 = 420;
 
-/// Number of seeds in a normal test run with Paxos.
+/// Number of seeds at full effort with Paxos.
 const PAXOS_SEEDS: u64 = 300;
 
 fn number(name: &str) -> Option<u64> {
@@ -53,29 +58,28 @@ fn invariants_hold_during_random_faults() {
         return replay(requested_protocol(), seed);
     }
     let first = number("SYNOD_SIM_FIRST").unwrap_or(0);
-    let seeds = number("SYNOD_SIM_SEEDS").unwrap_or(SEEDS);
-    let summary = run_all(requested_protocol(), first..first + seeds);
-    println!("{summary}");
-    summary.assert_no_violation();
-    if seeds >= SEEDS {
-        assert_all_faults_injected(&summary);
-    }
+    let seeds = number("SYNOD_SIM_SEEDS").unwrap_or(by_effort(FEW_SEEDS, SEEDS));
+    search(requested_protocol(), first..first + seeds, SEEDS);
 }
 
 #[test]
 fn invariants_hold_with_a_primary_and_backups() {
-    let summary = run_all(ProtocolKind::Log, 0..LOG_SEEDS);
-    println!("{summary}");
-    summary.assert_no_violation();
-    assert_all_faults_injected(&summary);
+    search(ProtocolKind::Log, by_effort(FEW_SEEDS..2 * FEW_SEEDS, 0..LOG_SEEDS), LOG_SEEDS);
 }
 
 #[test]
 fn invariants_hold_with_flexible_quorums() {
-    let summary = run_all(ProtocolKind::Paxos, 0..PAXOS_SEEDS);
+    search(ProtocolKind::Paxos, by_effort(2 * FEW_SEEDS..3 * FEW_SEEDS, 0..PAXOS_SEEDS), PAXOS_SEEDS);
+}
+
+/// Runs the seeds. If they are at least `enough`, every fault must occur.
+fn search(protocol: ProtocolKind, seeds: Range<u64>, enough: u64) {
+    let summary = run_all(protocol, seeds.clone());
     println!("{summary}");
     summary.assert_no_violation();
-    assert_all_faults_injected(&summary);
+    if seeds.end - seeds.start >= enough {
+        assert_all_faults_injected(&summary);
+    }
 }
 
 fn assert_all_faults_injected(summary: &Summary) {
@@ -88,7 +92,7 @@ fn assert_all_faults_injected(summary: &Summary) {
 fn same_seed_gives_same_run() {
     let protocols = [ProtocolKind::Raft, ProtocolKind::Log, ProtocolKind::Paxos];
     let runs = [1, 2, 3, 1_000_003, u64::MAX].map(|seed| protocols.map(|protocol| (protocol, seed)));
-    for (protocol, seed) in runs.into_iter().flatten() {
+    for (protocol, seed) in runs.into_iter().flatten().take(by_effort(protocols.len(), usize::MAX)) {
         let (once, again) = (run_with(protocol, seed, true), run_with(protocol, seed, true));
         let (once_text, again_text) = (once.trace.unwrap(), again.trace.unwrap());
         assert!(once_text.lines().count() > 100, "seed {seed} does nothing:\n{once_text}");

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use synod_client::{Client, Group};
+use synod_effort::by_effort;
 use synod_testkit::sim::SeededRandom;
 use synod_types::{PrimitiveId, PrimitiveKind};
 use tokio::task::JoinHandle;
@@ -60,7 +61,7 @@ impl Load {
     pub async fn start(view: &View, value_bytes: usize) -> Self {
         let clients = join_all((0..CLIENTS).map(|_| view.client())).await;
         let (record, stop) = (Arc::new(Record::new()), Arc::new(AtomicBool::new(false)));
-        let writers = (0..WRITERS).map(|number| {
+        let writers = (0..by_effort(CLIENTS, WRITERS)).map(|number| {
             let (_, group) = &clients[usize::try_from(number % CLIENTS).unwrap()];
             let writer = Writer {
                 number,

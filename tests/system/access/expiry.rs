@@ -246,6 +246,7 @@ async fn upload_ends_and_leaves_no_chunks_when_its_grant_expires() {
 
 /// No other node checks the grant for the reads of a leader.
 #[tokio::test]
+#[cfg_attr(short_effort, ignore = "needs the full effort")]
 async fn download_from_a_leader_ends_within_30_seconds_of_the_expiry_of_its_grant() {
     let (group, ca) = start().await;
     let client = GroupClient::new(ca.connect(group.ports[&0].client, None).await.unwrap());

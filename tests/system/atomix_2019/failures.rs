@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::future::{join, try_join_all};
+use synod_effort::by_effort;
 use synod_harness::{DEADLINE, eventually};
 use synod_proto::atomix_2019::counter::counter_service_client::CounterServiceClient;
 use synod_proto::atomix_2019::counter::{CreateRequest, GetRequest, IncrementRequest};
@@ -142,7 +143,7 @@ async fn lock_passes_to_the_next_client_after_the_node_of_a_waiting_one_was_kill
 async fn lock_is_released_only_if_its_client_has_not_received_the_grant() {
     let synod = Synod::start(1, 3).await;
     let channel = synod.partitions().await.remove(0);
-    for (is_received, max_wait_s) in [(true, 10), (false, 60)] {
+    for (is_received, max_wait_s) in [(true, by_effort(3, 10)), (false, 60)] {
         let mut one = open_lock(&channel).await;
         let header = one.session.next_header();
         let granted = one.client.lock(LockRequest { header, timeout: None }).await.unwrap().into_inner();

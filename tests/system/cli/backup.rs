@@ -6,6 +6,7 @@ use std::path::Path;
 
 use jiff::Timestamp;
 use serde_json::{Value, json};
+use synod_effort::by_effort;
 use synod_harness::{DEADLINE, eventually};
 use synod_tests::running::protocol;
 use tokio::time::timeout;
@@ -194,7 +195,8 @@ async fn bug_same_manifest_brings_a_group_back_after_each_loss() {
 #[tokio::test]
 async fn bug_restore_says_its_time_and_can_keep_what_has_expired_since() {
     let setup = Setup::start().await;
-    setup.ok("synod map put users alice 1 --ttl 60s && synod backup create --file sample.synod").await;
+    let put = format!("synod map put users alice 1 --ttl {}s", by_effort(25, 60));
+    setup.ok(&format!("{put} && synod backup create --file sample.synod")).await;
     eventually("the entry has expired", async || setup.run("synod map get users alice").await.code == 3)
         .await;
     let restored = setup.run("synod backup restore kept --from sample.synod --replicas 1 --keep-time").await;

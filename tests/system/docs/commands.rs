@@ -17,7 +17,7 @@ use super::output::matches;
 use super::pages::{self, Page, assert_none, root};
 
 /// The README's first command, without its files.
-const START: &str = "cargo run --profile quick --no-default-features -- dev ";
+const START: &str = "cargo run -- dev ";
 
 /// Runs an example of the client. The test uses the one that was built for it.
 const EXAMPLE: &str = "cargo run --profile quick --package synod-client --example ";

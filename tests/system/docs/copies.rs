@@ -5,7 +5,7 @@ use super::pages::{self, Page, root};
 #[test]
 fn readme_has_the_command_for_the_tests() {
     let readme = Page::read("README.md");
-    assert!(readme.blocks("sh").flat_map(str::lines).any(|line| line == "cargo test --workspace"));
+    assert!(readme.blocks("sh").flat_map(str::lines).any(|line| line == "cargo test"));
 }
 
 #[test]

@@ -2,6 +2,8 @@
 
 use std::fmt::Write as _;
 
+use synod_effort::by_effort;
+
 use super::requests::{Random, Request, shown};
 use super::server::{Clients, Etcd, Synod};
 
@@ -24,7 +26,8 @@ async fn random_requests_have_the_responses_of_etcd() {
     let recorded: Vec<_> = RECORDED.lines().collect();
     let (mut random, mut current, mut record) = (Random(1), 1, String::new());
     let mut differences = Vec::new();
-    for number in 0..REQUESTS {
+    let is_recording = etcd.is_some() && std::env::var_os("SYNOD_RECORD").is_some();
+    for number in 0..if is_recording { REQUESTS } else { by_effort(REQUESTS / 4, REQUESTS) } {
         let request = Request::random(&mut random, current);
         let (revision, response) = request.clone().send(&mut synod.0).await;
         let checksum = |response: &[u8]| format!("{:08x}", crc32c::crc32c(response));
@@ -47,7 +50,7 @@ async fn random_requests_have_the_responses_of_etcd() {
         }
         continue_from(revision, &mut current);
     }
-    if etcd.is_some() && std::env::var_os("SYNOD_RECORD").is_some() {
+    if is_recording {
         std::fs::write(concat!(env!("CARGO_MANIFEST_DIR"), "/system/etcd/recorded.txt"), record).unwrap();
     }
     let count = differences.len();

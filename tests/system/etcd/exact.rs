@@ -1,6 +1,7 @@
 //! Responses that clients of etcd depend on, as measured on etcd.
 
 use futures::StreamExt as _;
+use synod_effort::variable_or;
 use synod_harness::{DEADLINE, eventually};
 use synod_proto::etcd::etcdserverpb::watch_request::RequestUnion;
 use synod_proto::etcd::etcdserverpb::*;
@@ -314,7 +315,7 @@ async fn longest_key_can_be_read_and_a_longer_one_is_rejected() {
 /// `SYNOD_ETCD_WATCHES=100000` reaches the limit.
 #[tokio::test]
 async fn stream_accepts_a_burst_of_small_frames_up_to_its_limit_of_watches() {
-    let count = std::env::var("SYNOD_ETCD_WATCHES").map_or(10_000, |count| count.parse().unwrap());
+    let count = variable_or("SYNOD_ETCD_WATCHES", 1_000, 10_000);
     let synod = Synod::start(1).await;
     let mut clients = synod.clients().await;
     let requests = futures::stream::iter(0..=count).then(|number: i64| async move {

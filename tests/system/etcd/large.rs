@@ -1,6 +1,7 @@
 //! Requests with many keys or large values have the same results as in etcd. `SYNOD_ETCD_KEYS` sets the number of keys.
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use synod_effort::variable_or;
 use synod_proto::etcd::etcdserverpb::watch_request::RequestUnion;
 use synod_proto::etcd::etcdserverpb::*;
 use synod_proto::etcd::mvccpb::event::EventType;
@@ -11,7 +12,7 @@ use super::server::{Clients, with_both_within};
 const LEASE: i64 = 7;
 
 fn keys() -> i64 {
-    std::env::var("SYNOD_ETCD_KEYS").map_or(21_000, |keys| keys.parse().unwrap())
+    variable_or("SYNOD_ETCD_KEYS", 1_000, 21_000)
 }
 
 async fn with_both(check: impl AsyncFn(Clients)) {

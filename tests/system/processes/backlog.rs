@@ -172,6 +172,7 @@ async fn consume(orders: &Stream, messages: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(short_effort, ignore = "needs the full effort")]
 async fn backlog_on_disk_survives_a_killed_leader_and_a_replaced_member() {
     let mib: u64 = std::env::var("SYNOD_BACKLOG_MIB").map_or(120, |text| text.parse().unwrap());
     assert!((120..=100 << 10).contains(&mib), "SYNOD_BACKLOG_MIB must be 120 to 102400");

@@ -35,6 +35,7 @@ async fn upload(objects: &Objects, chunks: u64) -> Info {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(short_effort, ignore = "needs the full effort")]
 async fn large_object_is_not_kept_in_the_memory_of_replicas() {
     let mib: u64 = std::env::var("SYNOD_OBJECT_MIB").map_or(128, |text| text.parse().unwrap());
     assert!((128..=1_024).contains(&mib), "SYNOD_OBJECT_MIB must be 128 to 1024");

@@ -94,6 +94,7 @@ async fn grow(client: &mut Stream, kind: PrimitiveKind) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(short_effort, ignore = "needs the full effort")]
 async fn node_with_a_small_state_needs_little_memory_for_every_type() {
     let dir = tempfile::tempdir().unwrap();
     let dev = Dev::with_group(dir.path(), "sample", SPEC, &[]).await;

@@ -25,7 +25,7 @@ use tonic::{Request, Response, Status, Streaming};
 /// The only valid token.
 pub(crate) const TOKEN: &str = "permitted";
 
-const LIFETIME: Duration = Duration::from_secs(6);
+pub(crate) const LIFETIME: Duration = Duration::from_secs(6);
 
 /// Shorter than an attempt that waits for a leader.
 const BRIEF_LIFETIME: Duration = Duration::from_secs(1);

@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use rustix::process::Signal;
 use serde_json::{Value, json};
+use synod_effort::by_effort;
 use synod_harness::{check, eventually};
 use synod_types::PrimitiveKind::{Election, Lock, Queue};
 use tokio::time::sleep;
@@ -243,8 +244,8 @@ async fn first_write_after_an_idle_time_succeeds_despite_a_fault() {
     let mut cluster = Cluster::start().await;
     let (before_stop, before_pause) = (drivers::connect(&cluster).await, drivers::connect(&cluster).await);
     join_all(before_stop.iter().chain(&before_pause).map(count)).await;
-    // The length of the idle time.
-    sleep(SESSION_TIMEOUT + Duration::from_secs(3)).await;
+    // The length of the idle time. At short effort, only the grants end.
+    sleep(by_effort(super::controller::LIFETIME, SESSION_TIMEOUT) + Duration::from_secs(3)).await;
     for node in NODES {
         cluster.terminate(node).await;
         cluster.rejoin(node).await;

@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use synod_effort::by_effort;
 use synod_proto::samples::SeededRandom;
 
 use super::*;
@@ -54,8 +55,9 @@ fn bug_one_bad_object_costs_only_the_times_that_need_it_and_is_healed() {
     let mut random = SeededRandom::new(1);
     let objects = [("heads", 1), ("bases", BASES.len() as u64), ("log", SECONDS)];
     let objects = objects.into_iter().flat_map(|(kind, count)| (0..count).map(move |number| (kind, number)));
-    for (kind, number) in objects {
-        for (partitions, is_removed) in [(1, false), (1, true), (2, false), (2, true)] {
+    let mut variants = [(1, false), (1, true), (2, false), (2, true)].into_iter().cycle();
+    for (kind, number) in objects.step_by(by_effort(3, 1)) {
+        for (partitions, is_removed) in variants.by_ref().take(by_effort(1, 4)) {
             let (world, mut nodes) = backup(partitions);
             let dir = world.path(&format!("store/{ID}/{}/{kind}", first_counter(partitions)));
             let (file, case) =

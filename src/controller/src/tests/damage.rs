@@ -5,6 +5,7 @@ use std::sync::Mutex;
 
 use futures::{StreamExt as _, stream};
 use prost::Message;
+use synod_effort::by_effort;
 use synod_harness::endpoint;
 use synod_node::FileThresholds;
 use synod_proto::admin::v1::admin_client::AdminClient;
@@ -348,7 +349,8 @@ async fn run(case: Case) {
 
 #[test]
 fn every_damaged_or_missing_file_heals() {
-    let cases = Mutex::new(Case::all());
+    // Each seventh case still has every file, every use and both kinds of damage.
+    let cases = Mutex::new(Case::all().step_by(by_effort(7, 1)));
     let next = || cases.lock().unwrap().next();
     let work = || {
         let fails = |case: &Case| {

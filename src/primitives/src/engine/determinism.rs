@@ -3,6 +3,7 @@
 
 use bytes::Bytes;
 use proptest::prelude::*;
+use synod_effort::by_effort;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::evict::Victim;
 use synod_proto::primitive::v1::query::Operation as Query;
@@ -114,6 +115,8 @@ fn machine() -> Machine {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(by_effort(16, 256)))]
+
     #[test]
     fn replicas_agree_even_after_a_snapshot_restore(
         steps in prop::collection::vec(steps(), 1..120), restored_at: prop::sample::Index,

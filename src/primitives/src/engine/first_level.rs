@@ -1,6 +1,7 @@
 //! What the first feature level serves, the latest one serves, too. The first has no budget, and level 2 rejects large commands.
 
 use bytes::Bytes;
+use synod_effort::by_effort;
 use synod_proto::etcd::etcdserverpb as etcd;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::options::OfType;
@@ -41,7 +42,7 @@ fn no_large_command_of_any_type_that_the_first_level_accepts_is_too_much_work() 
             let _ = machine
                 .apply::<()>(primitive, Operation::Create(Create { options, ..described(kind, "p").1 }));
         }
-        for _ in 0..40 {
+        for _ in 0..by_effort(4, 40) {
             let (seed, start) = (random.below(u64::MAX), machine.meter.total());
             // Each accepted command is repeated with other keys, so that the state grows.
             for command in (0..200).map(|round| Large::new(kind, seed, round).command().unwrap()) {

@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use prost::Message as _;
+use synod_effort::by_effort;
 use synod_proto::etcd::etcdserverpb as etcd;
 use synod_proto::map::v1::transact_request::operation::Operation as Part;
 use synod_proto::primitive::v1::command::Operation;
@@ -105,7 +106,7 @@ impl Search {
             let options = Some(Options { of_type: Some(options) });
             self.command(Operation::Create(Create { options, ..described(kind, "p").1 }));
         }
-        for _ in 0..60 {
+        for _ in 0..by_effort(4, 60) {
             let (seed, start) = (random.below(u64::MAX), self.machine.meter.total());
             for round in 0..200 {
                 let command = Large::new(kind, seed, round).command().unwrap();

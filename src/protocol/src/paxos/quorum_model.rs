@@ -13,6 +13,7 @@
 //! simulation in the `tests` module covers these.
 
 use stateright::{Checker as _, HasDiscoveries, Model, Property};
+use synod_effort::by_effort;
 use synod_types::Quorums;
 
 const SAFE: &str = "each term has one leader, with all earlier commits";
@@ -213,8 +214,8 @@ fn later_leader_has_all_committed_entries() {
     for (accept_quorum, old, new) in
         [(2, 0b01111, 0b11111), (2, 0b11111, 0b01111), (1, 0b01111, 0b11111), (3, 0b11111, 0b01111)]
     {
-        let checker =
-            Group { design: Design::Implemented, accept_quorum, old, new }.checker().spawn_bfs().join();
+        let group = Group { design: Design::Implemented, accept_quorum, old, new };
+        let checker = group.checker().target_state_count(by_effort(30_000, usize::MAX)).spawn_bfs().join();
         eprintln!("{accept_quorum} of {old:05b}, then of {new:05b}: {} states", checker.unique_state_count());
         checker.assert_properties();
     }

@@ -8,20 +8,17 @@ mod history;
 mod member;
 mod quorum_reads;
 
+use synod_effort::variable_or;
+
 pub(crate) use self::group::{Group, MS};
 use crate::ProtocolKind;
 
-/// Number of seeds per protocol in a normal test run.
+/// Number of seeds per protocol at full effort.
 const SEEDS: u64 = 1_000;
 
-#[expect(clippy::disallowed_methods, reason = "selects the runs, and does not affect them")]
-fn number(name: &str) -> Option<u64> {
-    std::env::var(name).ok().map(|value| value.parse().unwrap())
-}
-
 fn run_seeds(kind: ProtocolKind) {
-    let first = number("SYNOD_PROTOCOL_FIRST").unwrap_or(0);
-    let seeds = number("SYNOD_PROTOCOL_SEEDS").unwrap_or(SEEDS);
+    let first = variable_or("SYNOD_PROTOCOL_FIRST", 0, 0);
+    let seeds = variable_or("SYNOD_PROTOCOL_SEEDS", 50, SEEDS);
     let mut totals = [0; 5];
     for seed in first..first + seeds {
         let Ok(counts) = std::panic::catch_unwind(|| faults::run(kind, seed).history.counts()) else {

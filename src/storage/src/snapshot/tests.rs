@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use proptest::prelude::*;
+use synod_effort::by_effort;
 
 use super::*;
 use crate::disk::{Disk, DiskErrorKind, Operation, RealDisk, SimDisk};
@@ -346,6 +347,8 @@ fn blob() -> impl Strategy<Value = Vec<u8>> {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(by_effort(16, 256)))]
+
     #[test]
     fn load_restores_the_written_state_and_sections(
         writes in prop::collection::vec((0..Table::ALL.len(), prop::collection::vec(0u8..5, 0..4), blob()), 0..80),

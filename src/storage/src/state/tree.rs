@@ -201,6 +201,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     use proptest::prelude::*;
+    use synod_effort::by_effort;
 
     use super::*;
 
@@ -241,7 +242,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig::with_cases(64))]
+        #![proptest_config(ProptestConfig::with_cases(by_effort(4, 64)))]
 
         /// Each write sets or removes consecutive keys, so that leaves and branches are split and merged.
         #[test]

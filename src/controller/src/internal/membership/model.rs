@@ -13,6 +13,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
+use synod_effort::by_effort;
 use synod_types::{Limits, LogIndex, MemberId, Term};
 
 use super::observation::{Member, Node, Observation, Replica, Role, Running, Stall};
@@ -466,7 +467,7 @@ impl Model {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 1_000, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: by_effort(50, 1_000), ..ProptestConfig::default() })]
     #[test]
     fn planner_restores_the_partition_after_any_events(
         size in prop_oneof![Just(1_usize), Just(3), Just(5)],

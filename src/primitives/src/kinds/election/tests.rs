@@ -1,6 +1,7 @@
 //! Property test that compares the election with a list, and the test client that the tests of its commands share.
 
 use proptest::prelude::*;
+use synod_effort::by_effort;
 use synod_proto::election::v1 as wire;
 use synod_proto::election::v1::Term;
 use synod_proto::primitive::v1::command::Operation;
@@ -269,6 +270,8 @@ fn perform(election: &mut Election, step: &Step) -> Result<Term, ErrorCode> {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(by_effort(16, 256)))]
+
     #[test]
     fn election_matches_list_model(steps in prop::collection::vec(steps(), 1..80)) {
         let mut election = Election::new();

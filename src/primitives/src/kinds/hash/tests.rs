@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use proptest::prelude::*;
+use synod_effort::by_effort;
 use synod_proto::hash::v1::*;
 use synod_proto::primitive::v1::Delete;
 use synod_proto::primitive::v1::command::Operation;
@@ -59,6 +60,8 @@ impl Hash {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(by_effort(16, 256)))]
+
     #[test]
     fn fields_expire_on_their_own(
         steps in prop::collection::vec((0u8..4, 0u8..30, prop::option::of(1u64..50)), 1..150),

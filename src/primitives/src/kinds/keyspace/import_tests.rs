@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use proptest::prelude::*;
+use synod_effort::by_effort;
 use synod_proto::etcd::authpb::{Role, User, UserAddOptions};
 use synod_proto::etcd::etcdserverpb::RangeRequest;
 use synod_proto::etcd::mvccpb::KeyValue;
@@ -68,6 +69,8 @@ impl Keyspace {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(by_effort(16, 256)))]
+
     #[test]
     fn imported_history_equals_its_source_and_can_be_compacted(
         writes in prop::collection::vec((0..4_u8, 0..3_u8), 1..80), compacted in 0..40_i64, step in 1..30_usize,

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use proptest::prelude::*;
+use synod_effort::by_effort;
 use synod_proto::etcd::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use synod_proto::etcd::etcdserverpb::range_request::{SortOrder, SortTarget};
 use synod_proto::etcd::etcdserverpb::request_op::Request;
@@ -375,6 +376,8 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(by_effort(16, 256)))]
+
     #[test]
     fn every_revision_since_the_compacted_one_can_be_read_and_watched(steps in prop::collection::vec(step(), 1..60)) {
         let (mut keyspace, mut model) = (Keyspace::new(), Model(vec![BTreeMap::new(); 2]));

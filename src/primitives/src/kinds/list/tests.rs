@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use proptest::prelude::*;
+use synod_effort::by_effort;
 use synod_proto::list::v1::*;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::query::Operation as Query;
@@ -44,6 +45,8 @@ impl List {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(by_effort(16, 256)))]
+
     #[test]
     fn list_matches_a_vector(
         steps in prop::collection::vec((0u8..6, any::<prop::sample::Index>(), 0usize..6), 1..120),

@@ -1,6 +1,7 @@
 //! Property test: compares the lock with its model and checks its invariants.
 
 use proptest::prelude::*;
+use synod_effort::by_effort;
 use synod_proto::lock::v1::acquire_response::Outcome as AcquireOutcome;
 use synod_proto::lock::v1::event::Event as EventKind;
 use synod_proto::lock::v1::{Mode, ReleaseRequest};
@@ -252,6 +253,8 @@ impl Pair {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(by_effort(16, 256)))]
+
     #[test]
     fn lock_matches_list_model_and_serves_the_whole_queue(steps in prop::collection::vec(steps(), 1..80)) {
         let mut pair = Pair::new();

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use proptest::prelude::*;
+use synod_effort::by_effort;
 use synod_proto::map::v1 as wire;
 use synod_proto::map::v1::event::{Event as EventKind, Inserted, Removed, Updated};
 use synod_proto::map::v1::transact_request::operation::Operation as Part;
@@ -221,6 +222,8 @@ fn compare(map: &mut Map, model: &Model, watcher: &mut Watcher) {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(by_effort(16, 256)))]
+
     #[test]
     fn map_matches_sorted_map_model(steps in prop::collection::vec(steps(), 1..60)) {
         let mut map = Map::new();

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
+use synod_effort::by_effort;
 use synod_proto::multimap::v1::*;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::query::Operation as Query;
@@ -59,6 +60,8 @@ impl MultiMap {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(by_effort(16, 256)))]
+
     #[test]
     fn multimap_matches_a_map_of_sets(
         steps in prop::collection::vec((0u8..5, 0u8..3, prop::collection::vec(0u8..40, 0..4)), 1..120),

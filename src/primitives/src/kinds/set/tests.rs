@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
+use synod_effort::by_effort;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::query::Operation as QueryOperation;
 use synod_proto::primitive::v1::{Delete, DeleteResponse, Scan, event, scan};
@@ -161,6 +162,8 @@ fn steps() -> impl Strategy<Value = Step> {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(by_effort(16, 256)))]
+
     #[test]
     fn set_matches_sorted_set_model(steps in prop::collection::vec(steps(), 1..60)) {
         let mut set = Set::new();

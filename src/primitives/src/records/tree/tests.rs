@@ -1,6 +1,7 @@
 //! Tests of the tree.
 
 use proptest::prelude::*;
+use synod_effort::{by_effort, variable_or};
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::{hash, list, multimap};
 use synod_storage::state::StateRead as _;
@@ -36,6 +37,8 @@ fn all(tree: &Tree, view: &View<'_>) -> Vec<Element> {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(by_effort(16, 256)))]
+
     #[test]
     fn tree_ordered_by_position_is_a_sequence(
         edits in prop::collection::vec((0u8..8, any::<prop::sample::Index>(), 1usize..900), 1..250),
@@ -164,7 +167,7 @@ fn check_memory_of_collections(elements: u64) {
 #[expect(clippy::disallowed_methods, reason = "it only sets the size of the test")]
 #[test]
 fn collections_need_at_most_twice_the_size_of_their_elements() {
-    let elements = std::env::var("SYNOD_ELEMENTS").map_or(20_000, |text| text.parse().unwrap());
+    let elements = variable_or("SYNOD_ELEMENTS", 2_000, 20_000);
     check_memory_of_collections(elements);
 }
 

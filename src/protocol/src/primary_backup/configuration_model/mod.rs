@@ -1,7 +1,7 @@
 //! A model of configuration changes. It checks whether every member that the register names has all committed entries, so
 //! that each of them can become the primary.
 //!
-//! `stateright` explores a group exhaustively: all events in every order.
+//! `stateright` tries all events in every order, the shortest runs first. The check of three epochs stops at 100,000 states.
 //!
 //! | in the model | in the code |
 //! |---|---|

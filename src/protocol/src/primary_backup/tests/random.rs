@@ -1,17 +1,16 @@
 //! Random crashes, partitions and outages of the register, with messages lost, doubled and reordered.
 
-use super::*;
+use synod_effort::by_effort;
 
-/// Number of runs with different seeds.
-const RUNS: u64 = 150;
+use super::*;
 
 #[test]
 fn acknowledged_writes_survive_random_faults() {
-    let mut committed = 0;
-    for seed in 1..=RUNS {
+    let (runs, mut committed) = (by_effort(15, 150), 0);
+    for seed in 1..=runs {
         committed += run(seed);
     }
-    assert!(committed > RUNS * 10, "only {committed} writes were committed");
+    assert!(committed > runs * 10, "only {committed} writes were committed");
 }
 
 /// Runs one group. Returns the number of committed writes.

@@ -1,12 +1,17 @@
 //! Checks of the implemented design and of incorrect variants.
 
 use stateright::{Checker, HasDiscoveries, Model as _};
+use synod_effort::by_effort;
 
 use super::*;
 
 #[test]
 fn valid_lease_excludes_a_later_leader() {
-    let checker = Group::new(Design::Implemented).checker().spawn_bfs().join();
+    let checker = Group::new(Design::Implemented)
+        .checker()
+        .target_state_count(by_effort(100_000, usize::MAX))
+        .spawn_bfs()
+        .join();
     eprintln!("{} states, {} steps deep", checker.unique_state_count(), checker.max_depth());
     checker.assert_properties();
     let first = INITIAL_TERM + 1;
@@ -49,7 +54,7 @@ fn every_incorrect_variant_returns_stale_reads() {
         Design::LeaseInTicks,
         Design::SuspicionEndsPromise,
     ];
-    for design in designs {
+    for design in designs.into_iter().take(by_effort(1, designs.len())) {
         let found = HasDiscoveries::AllOf([NO_STALE_READ].into());
         let checker = Group::new(design).checker().finish_when(found).spawn_bfs().join();
         let path =

@@ -1,6 +1,7 @@
 //! Tests with random invalid messages and messages from non-members.
 
 use raft::eraftpb::MessageType;
+use synod_effort::by_effort;
 
 use super::*;
 
@@ -148,7 +149,7 @@ fn random_messages_never_cause_a_panic() {
     for role in [Role::Follower, Role::Candidate, Role::Leader] {
         let mut now = Monotonic::default() + ms(1_000);
         let mut raft = member(role, now);
-        for _ in 0..60_000 {
+        for _ in 0..by_effort(3_000, 60_000) {
             now = now + Duration::from_micros(random.next() % 20_000);
             let status = raft.status();
             let commit = status.commit;

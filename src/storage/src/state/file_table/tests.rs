@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use proptest::prelude::*;
+use synod_effort::by_effort;
 
 use super::segments::UNWRITTEN_BYTES_MAX;
 use super::*;
@@ -83,7 +84,7 @@ fn write(model: &mut Model, key: &[u8], value: &Option<Vec<u8>>) -> Option<Vec<u
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(64))]
+    #![proptest_config(ProptestConfig::with_cases(by_effort(4, 64)))]
 
     #[test]
     fn table_and_its_copy_match_their_models(writes in writes(), start in key(), end in key()) {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use proptest::prelude::*;
+use synod_effort::by_effort;
 
 use super::*;
 use crate::disk::{Disk as _, RealDisk};
@@ -92,6 +93,8 @@ fn writes() -> impl Strategy<Value = Vec<Write>> {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(by_effort(16, 256)))]
+
     #[test]
     fn store_matches_sorted_map_model(writes in writes()) {
         check(MemoryStore::default(), &writes);

@@ -1,6 +1,7 @@
 //! Tests with crashes and disk errors at every point of random workloads.
 
 use proptest::prelude::*;
+use synod_effort::by_effort;
 
 use super::*;
 use crate::disk::{DiskErrorKind, FaultRule, Operation, Trigger};
@@ -149,7 +150,7 @@ pub(super) fn end() -> impl Strategy<Value = End> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(300))]
+    #![proptest_config(ProptestConfig::with_cases(by_effort(18, 300)))]
 
     /// All rounds use the same disk, so leftover bytes of one round exist in the next one.
     #[test]

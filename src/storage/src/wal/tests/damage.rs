@@ -2,6 +2,7 @@
 //! return wrong records.
 
 use proptest::prelude::*;
+use synod_effort::by_effort;
 
 use super::*;
 
@@ -218,6 +219,8 @@ fn copy(disk: &SimDisk) -> SimDisk {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(by_effort(16, 256)))]
+
     #[test]
     fn open_rejects_random_bytes(bytes in prop::collection::vec(any::<u8>(), 0..5000), fill: u8) {
         let disk = SimDisk::new(1);

@@ -1,6 +1,7 @@
 //! Tests of logs that share a journal.
 
 use proptest::prelude::*;
+use synod_effort::by_effort;
 
 use super::crash::{End, Run, Step, end, make_flaky, step};
 use super::*;
@@ -156,7 +157,7 @@ fn segments(disk: &SimDisk) -> Vec<PathBuf> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(300))]
+    #![proptest_config(ProptestConfig::with_cases(by_effort(18, 300)))]
 
     /// The second fault hits the replay.
     #[test]

@@ -1,6 +1,7 @@
 //! Tests of starting, preparing, reusing and removing segments, and of their I/O cost.
 
 use proptest::prelude::*;
+use synod_effort::by_effort;
 
 use super::*;
 use crate::disk::{DiskErrorKind, Operation, RealDisk};
@@ -192,7 +193,7 @@ fn repeated_opening_changes_no_content() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(24))]
+    #![proptest_config(ProptestConfig::with_cases(by_effort(3, 24)))]
 
     #[test]
     fn real_disk_matches_model(groups in prop::collection::vec(prop::collection::vec(0usize..3000, 1..6), 1..20)) {

@@ -11,6 +11,7 @@ use k8s_openapi::jiff::Timestamp;
 use synod_api::VolumePolicy;
 use synod_api::conditions::{self, reasons};
 use synod_api::v1alpha1::PartitionGroupStatus;
+use synod_effort::{by_effort, variable_or};
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -348,12 +349,12 @@ fn check_cause(world: &World, status: &PartitionGroupStatus) -> Result<(), Strin
 }
 
 fn seeds() -> u64 {
-    std::env::var("SYNOD_OPERATOR_SEEDS").map_or(300, |seeds| seeds.parse().unwrap())
+    variable_or("SYNOD_OPERATOR_SEEDS", 18, 300)
 }
 
 /// The seeds that violate an invariant, with the violation and the trace.
-fn violations(has_guard: bool) -> impl Iterator<Item = (String, String)> {
-    (0..seeds()).filter_map(move |seed| {
+fn violations(seeds: u64, has_guard: bool) -> impl Iterator<Item = (String, String)> {
+    (0..seeds).filter_map(move |seed| {
         let mut run = Run::new(seed, has_guard);
         let violation = run.run().err()?;
         Some((
@@ -366,7 +367,7 @@ fn violations(has_guard: bool) -> impl Iterator<Item = (String, String)> {
 #[test]
 fn operator_never_makes_things_worse() {
     let found: Vec<_> =
-        violations(true).take(3).map(|(violation, trace)| format!("{violation}\n{trace}")).collect();
+        violations(seeds(), true).take(3).map(|(violation, trace)| format!("{violation}\n{trace}")).collect();
     assert!(found.is_empty(), "{}", found.join("\n\n"));
 }
 
@@ -382,12 +383,12 @@ fn moves_end_on_the_sets_of_the_spec_also_if_they_are_reversed_midway() {
         }
         reversals += run.reversals.unwrap();
     }
-    assert!(reversals >= 10, "only {reversals} moves were reversed");
+    assert!(reversals >= by_effort(1, 10), "only {reversals} moves were reversed");
 }
 
 #[test]
 fn bug_operator_without_the_guard_removes_the_last_copy_and_a_quorum() {
     for invariant in ["last copy", "quorum"] {
-        assert!(violations(false).any(|(violation, _)| violation.starts_with(invariant)), "{invariant}");
+        assert!(violations(300, false).any(|(violation, _)| violation.starts_with(invariant)), "{invariant}");
     }
 }

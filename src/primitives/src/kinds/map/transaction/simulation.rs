@@ -10,6 +10,7 @@ use std::sync::{Mutex, MutexGuard};
 use std::task::{Context, Poll, Waker};
 
 use prost::Message;
+use synod_effort::by_effort;
 use synod_proto::map::v1 as wire;
 use synod_proto::map::v1::event::Event as EventKind;
 use synod_proto::map::v1::transact_request::Operation;
@@ -384,7 +385,7 @@ fn simulate(seed: u64) {
 
 #[test]
 fn sum_of_all_accounts_never_changes_while_clients_crash() {
-    for seed in 0..150 {
+    for seed in 0..by_effort(15, 150) {
         simulate(seed);
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use proptest::prelude::*;
+use synod_effort::by_effort;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::event::Event as AnyEvent;
 use synod_proto::primitive::v1::query::Operation as Query;
@@ -516,6 +517,8 @@ fn deletion_ends_waiting_requests_and_leaves_no_state() {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(by_effort(16, 256)))]
+
     /// Also on a replica that was restored from a snapshot.
     #[test]
     fn every_message_is_delivered_until_it_is_acknowledged_and_never_afterward(

@@ -6,6 +6,7 @@ mod payloads;
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;
+use synod_effort::by_effort;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::options::OfType;
 use synod_proto::primitive::v1::query::Operation as Query;
@@ -344,6 +345,8 @@ fn unused_stream_leaves_no_state_and_a_deleted_one_neither() {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(by_effort(16, 256)))]
+
     #[test]
     fn numbers_match_the_stored_messages(steps in prop::collection::vec((0u8..8, 0u64..40), 1..120)) {
         let subjects = ["a", "a.b", "b"];

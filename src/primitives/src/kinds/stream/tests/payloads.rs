@@ -1,5 +1,6 @@
 //! Tests of the table `Payloads`, which has the messages from feature level 2 on.
 
+use synod_effort::by_effort;
 use synod_types::FeatureLevel;
 
 use super::*;
@@ -14,6 +15,8 @@ fn seen(stream: &mut Stream) -> impl PartialEq + std::fmt::Debug + use<> {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(by_effort(16, 256)))]
+
     #[test]
     fn stream_with_messages_in_both_tables_equals_one_with_all_in_one(
         steps in prop::collection::vec((0..8_u8, 0..3_usize, 1..16_u64), 1..40),
