@@ -83,8 +83,7 @@ impl Identity {
             Err(error) if error.kind == DiskErrorKind::NotFound => return Ok(None),
             file => file?,
         };
-        let mut bytes = Vec::new();
-        read_all(&*file, &mut bytes)?;
+        let bytes = read_all(&*file)?;
         let identity = Self::decode(&bytes, &path)?;
         // A process that died while writing might have left a file name that is not durable, and callers act on the
         // identity.

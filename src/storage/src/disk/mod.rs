@@ -139,12 +139,11 @@ pub(crate) fn remove_if_exists(disk: &dyn Disk, path: &Path) -> Result<()> {
     }
 }
 
-/// Reads a whole file into `into`.
-pub(crate) fn read_all(file: &dyn DiskFile, into: &mut Vec<u8>) -> Result<()> {
+/// Reads a whole file.
+pub(crate) fn read_all(file: &dyn DiskFile) -> Result<Vec<u8>> {
     let size = usize::try_from(file.size()?).unwrap_or(usize::MAX);
-    into.clear();
-    into.resize(size, 0);
-    let read = file.read_at(0, into)?;
-    into.truncate(read);
-    Ok(())
+    let mut bytes = vec![0; size];
+    let read = file.read_at(0, &mut bytes)?;
+    bytes.truncate(read);
+    Ok(bytes)
 }

@@ -101,8 +101,7 @@ pub(super) fn read(disk: &dyn Disk, dir: &Path, options: &WalOptions) -> Result<
     let mut files = names.iter().filter_map(|name| segment::sequence_of(name));
     let first = files.next().ok_or_else(|| WalError::NoLog { dir: dir.to_owned() })?;
     let path = segment::path(dir, first);
-    let mut bytes = Vec::new();
-    read_all(&*disk.open(&path)?, &mut bytes)?;
+    let bytes = read_all(&*disk.open(&path)?)?;
     let Start::Segment(header) = segment::read_start(&bytes, &path, first, member)? else {
         return Err(WalError::Corrupt {
             segment: path,
@@ -117,8 +116,7 @@ pub(super) fn read(disk: &dyn Disk, dir: &Path, options: &WalOptions) -> Result<
     let mut spares = Vec::new();
     for sequence in files {
         let path = segment::path(dir, sequence);
-        let mut bytes = Vec::new();
-        read_all(&*disk.open(&path)?, &mut bytes)?;
+        let bytes = read_all(&*disk.open(&path)?)?;
         match segment::read_start(&bytes, &path, sequence, member)? {
             Start::Segment(header) => {
                 let follows = header.first_lsn == reading.next_lsn
@@ -135,9 +133,8 @@ pub(super) fn read(disk: &dyn Disk, dir: &Path, options: &WalOptions) -> Result<
         }
     }
     let discarded_bytes = reading.search(&live, &live.path, &live.bytes, live.end)?;
-    let mut bytes = Vec::new();
     for (_, path) in &spares {
-        read_all(&*disk.open(path)?, &mut bytes)?;
+        let bytes = read_all(&*disk.open(path)?)?;
         reading.search(&live, path, &bytes, segment::HEADER_BYTES)?;
     }
     reading.finish(live, segments, spares, discarded_bytes as u64)

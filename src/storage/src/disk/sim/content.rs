@@ -85,7 +85,7 @@ impl Content {
             }
         }
         if self.bytes.len() < end {
-            self.bytes.resize(end, 0);
+            self.bytes.extend_from_slice(&vec![0; end - self.bytes.len()]);
         }
         if let Some(to) = self.bytes.get_mut(offset..end) {
             to.copy_from_slice(new);

@@ -267,8 +267,7 @@ impl ChunkDir {
 
     /// The content of a file, unless it differs from its name.
     fn read(&self, id: ChunkId) -> disk::Result<Option<Vec<u8>>> {
-        let mut content = Vec::new();
-        disk::read_all(&*self.disk.open(&self.path_of(id))?, &mut content)?;
+        let content = disk::read_all(&*self.disk.open(&self.path_of(id))?)?;
         Ok(id.matches(&content).then_some(content))
     }
 
