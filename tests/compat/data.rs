@@ -21,37 +21,43 @@ use tokio::time::Instant;
 use super::archive::{data_dir, shell, start, stdout, unpack, with_standard_ports};
 
 macro_rules! archives {
-    ($($test:ident: $name:literal,)*) => {
-        $(#[test] fn $test() { check($name); })*
+    (short { $($short_test:ident: $short_name:literal,)* } full { $($test:ident: $name:literal,)* }) => {
+        $(#[test] fn $short_test() { check($short_name); })*
+        $(#[test] #[cfg_attr(short_effort, ignore = "needs the full effort")] fn $test() { check($name); })*
 
         #[test]
         fn every_archive_has_a_test() {
             for file in std::fs::read_dir(data_dir()).unwrap() {
                 let file = file.unwrap().file_name().into_string().unwrap();
-                let tested = [$($name,)* super::migration::RANDOM];
+                let tested = [$($short_name,)* $($name,)* super::migration::RANDOM];
                 assert!(file.strip_suffix(".tar.xz").is_none_or(|name| tested.contains(&name)), "{file}");
             }
         }
     };
 }
 
+// These tests take turns on the standard ports. So the short effort has only the first and the last release.
 archives! {
-    opens_cd5f0c6_raft: "cd5f0c6-raft",
-    opens_cd5f0c6_raft_killed: "cd5f0c6-raft-killed",
-    opens_2179b389_raft: "2179b389-raft",
-    opens_2179b389_raft_killed: "2179b389-raft-killed",
-    opens_2179b389_paxos: "2179b389-paxos",
-    opens_2179b389_paxos_killed: "2179b389-paxos-killed",
-    opens_2179b389_log: "2179b389-log",
-    opens_2179b389_log_killed: "2179b389-log-killed",
-    opens_feb2c603_raft_killed: "feb2c603-raft-killed",
-    opens_feb2c603_paxos_killed: "feb2c603-paxos-killed",
-    opens_feb2c603_log_killed: "feb2c603-log-killed",
-    restores_feb2c603_backup: "feb2c603-backup",
-    opens_6506583c_raft_killed: "6506583c-raft-killed",
-    opens_6506583c_paxos_killed: "6506583c-paxos-killed",
-    opens_6506583c_log_killed: "6506583c-log-killed",
-    restores_6506583c_backup: "6506583c-backup",
+    short {
+        opens_cd5f0c6_raft: "cd5f0c6-raft",
+        opens_6506583c_paxos_killed: "6506583c-paxos-killed",
+        restores_6506583c_backup: "6506583c-backup",
+    }
+    full {
+        opens_cd5f0c6_raft_killed: "cd5f0c6-raft-killed",
+        opens_2179b389_raft: "2179b389-raft",
+        opens_2179b389_raft_killed: "2179b389-raft-killed",
+        opens_2179b389_paxos: "2179b389-paxos",
+        opens_2179b389_paxos_killed: "2179b389-paxos-killed",
+        opens_2179b389_log: "2179b389-log",
+        opens_2179b389_log_killed: "2179b389-log-killed",
+        opens_feb2c603_raft_killed: "feb2c603-raft-killed",
+        opens_feb2c603_paxos_killed: "feb2c603-paxos-killed",
+        opens_feb2c603_log_killed: "feb2c603-log-killed",
+        restores_feb2c603_backup: "feb2c603-backup",
+        opens_6506583c_raft_killed: "6506583c-raft-killed",
+        opens_6506583c_log_killed: "6506583c-log-killed",
+    }
 }
 
 /// The feature level of the data in an archive.
