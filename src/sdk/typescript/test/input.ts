@@ -114,6 +114,9 @@ scenario("a misspelled option is rejected with the allowed ones, before any effe
     () => client.bloom("b").merge(client.bloom("c"), typo),
     () => startGroup(typo),
   ];
+  await fails("INVALID", map.put("a", "", { fence: 1 } as never), /unknown option "fence"/);
+  await fails("INVALID", space.remove({ start: "a", stop: "b" } as never), /unknown option "stop"/);
+  await fails("INVALID", space.transact({ compare: [], success: [] } as never), /unknown option "compare"/);
   for (const call of calls) await fails("INVALID", call(), /unknown option "(timeout|ttl|header|sucess|leas)": use \w/);
   assert.deepEqual(await client.primitives(), []);
 });

@@ -152,7 +152,7 @@ function toRange(keys: Keys): { key: Bytes; rangeEnd?: Bytes } {
   if (!isText(first) && !((first as unknown) instanceof Uint8Array))
     throw invalid("keys", keys, "a key, { prefix } or { start, end }");
   if ("prefix" in keys) checkNames(keys, { prefix: true });
-  else checkNames(keys, { start: true, end: true });
+  else checkNames(keys, { start: true, end: true }, "end");
   const key = first.length > 0 ? first : ZERO;
   if (!("prefix" in keys)) {
     // No key is before these ends, but on the wire they mean "one key" and "no end".
@@ -242,7 +242,7 @@ export class Keyspace<T> extends Configurable<KeyspaceOptions> {
 
   /** Compares keys, then reads and writes atomically and in one revision. */
   async transact(steps: Transaction<T>, options: WriteOptions = {}): Promise<TransactionResult<T>> {
-    checkNames(steps, { if: true, success: true, failure: true });
+    checkNames(steps, { if: true, success: true, failure: true }, "if");
     const { if: comparisons, success, failure } = steps;
     const transaction = {
       compare: comparisons?.map(this.#compare),

@@ -1,8 +1,9 @@
 // Recognizes misspelled names of options.
 
-/** A name without case, separators, and a unit of time or a plural at its end. */
+/** A name without case, separators, a leading `if`, and a unit of time, `Id` or a plural at its end. */
 function stem(name: string): string {
   return name
+    .replace(/^if(?=[A-Z_])|Id$/g, "")
     .replace(/(?:_|(?=[A-Z]))(?:[mM]s|MS|[mM]illis(?:econds)?|[sS]ec(?:ond)?s?)$|s$/, "")
     .replace(/[-_]/g, "")
     .toLowerCase();
