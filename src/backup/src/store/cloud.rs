@@ -14,7 +14,7 @@ use object_store::prefix::PrefixStore;
 use object_store::{BackoffConfig, ObjectStore, RetryConfig};
 use synod_types::{Error, ErrorCode, Result};
 
-use super::checksum::{Observer, omission};
+use super::checksum::{Observer, support};
 use super::http::{Connector, Http, Proxy};
 use super::local_error;
 use super::objects::{Objects, PATIENCE};
@@ -113,12 +113,13 @@ pub(super) fn open(
     if address.provider != Provider::S3 || address.parameters.contains_key("checksum") {
         return objects(address, HttpClient::new(http));
     }
-    let (omission, mut plain) = (omission(address), address.clone());
+    let (support, mut plain) = (support(address), address.clone());
     plain.parameters.insert("checksum".to_owned(), "None".to_owned());
     let observed = |has_checksum| {
-        HttpClient::new(Observer { http: http.clone(), has_checksum, omission: omission.clone() })
+        HttpClient::new(Observer { http: http.clone(), has_checksum, support: support.clone() })
     };
-    Ok(objects(address, observed(true))?.or_without_checksums(objects(&plain, observed(false))?, omission))
+    Ok(objects(address, observed(true))?
+        .or_without_checksums(objects(&plain, observed(false))?, support.omission.clone()))
 }
 
 /// The client for S3 with the parameters of an address.

@@ -163,3 +163,12 @@ fn checksum_stays_if_it_is_demanded_or_not_the_cause() {
         assert_eq!(checksums(&requests), [true, true]);
     }
 }
+
+#[test]
+fn checksum_stays_after_a_rejection_if_the_server_has_accepted_one() {
+    let (store, requests) = open("region=damaged", true, vec![OK, REJECTED, OK]);
+    put(&*store, 0).unwrap();
+    assert_fails(put(&*store, 0), "status code: 400");
+    put(&*store, 0).unwrap();
+    assert_eq!(checksums(&requests), [true; 3]);
+}
