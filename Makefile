@@ -1,6 +1,6 @@
 # Shortcuts for common commands. `make help` lists them.
 
-.PHONY: help build check test lint doc generate dev image release e2e scale nemesis protocols upgrade failover backlog large sim soak fuzz mutants bench cost etcdclients ci
+.PHONY: help build check test full lint doc generate dev image release e2e scale nemesis protocols upgrade failover backlog large sim soak fuzz mutants bench cost etcdclients ci
 
 help: ## List the targets.
 	@grep -hE '^[a-z0-9]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z0-9]+):.*## /\1\t/' | expand -t 13
@@ -12,7 +12,10 @@ check: ## Check formatting and lints, and run the unit tests: the quick check af
 	.ci/run format clippy unit
 
 test: ## Run the tests that need neither root nor a cluster.
-	cargo test --workspace
+	cargo test
+
+full: ## Run the same tests with all seeds, the real sizes and the real waits.
+	SYNOD_TEST_EFFORT=full cargo test --profile full
 
 lint: ## Check formatting, scripts, dependencies and lints (needs micromamba).
 	.ci/run format scripts dependencies clippy minimal
@@ -26,7 +29,7 @@ generate: ## Generate the custom resource definitions, the reference of the prim
 	for language in go python typescript; do src/sdk/$$language/generate || exit; done
 
 dev: ## Run the sample group on this host.
-	cargo run --profile quick --no-default-features -- dev config/samples/partitiongroup.yaml
+	cargo run -- dev config/samples/partitiongroup.yaml
 
 image: ## Build the container image. Needs no container engine.
 	.ci/image
@@ -43,7 +46,7 @@ scale: ## Measure the operator with many groups (needs micromamba): make scale C
 		cargo test --profile dist --package synod-tests --features cluster --test apiserver many_groups -- --nocapture
 
 nemesis: ## Test real processes under pauses and network partitions (needs root): make nemesis SECONDS=600
-	SYNOD_PROCESSES_SECONDS=$(or $(SECONDS),600) cargo test --workspace --features synod-tests/cluster \
+	SYNOD_TEST_EFFORT=full SYNOD_PROCESSES_SECONDS=$(or $(SECONDS),600) cargo test --profile full --features synod-tests/cluster \
 		--test system --test hosts -- --nocapture processes:: network::
 
 protocols: ## Run the tests of processes and faults, and those on Kubernetes, with Log and with Paxos.
@@ -65,7 +68,7 @@ sim: ## Replay one simulation with its event log: make sim SEED=42
 	SYNOD_SIM_SEED=$(SEED) cargo test --profile dist --package synod-testkit --test sim -- --nocapture
 
 soak: ## Run many simulations: make soak SEEDS=100000
-	SYNOD_SIM_SEEDS=$(or $(SEEDS),100000) cargo test --profile dist --package synod-testkit --test sim -- --nocapture
+	SYNOD_TEST_EFFORT=full SYNOD_SIM_SEEDS=$(or $(SEEDS),100000) cargo test --profile dist --package synod-testkit --test sim -- --nocapture
 
 fuzz: ## Fuzz a decoder (needs a nightly toolchain): make fuzz DECODER=manifest ARGUMENTS=-max_total_time=60
 	SYNOD_FUZZ_CORPUS=write cargo test --workspace --test offline samples_of_every_type

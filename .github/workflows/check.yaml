@@ -23,7 +23,7 @@ jobs:
         - apiserver crashes e2e
         root: [true]
         include:
-        - {stages: tests threads sdk, root: false} # the README's test command must work without root
+        - {stages: tests long threads sdk, root: false} # the README's test command must work without root
     steps:
     - uses: actions/checkout@v4
       with:
@@ -41,8 +41,8 @@ jobs:
     - uses: Swatinem/rust-cache@v2
     - name: Run the quick start
       run: |
-        cargo build --locked --profile quick --no-default-features
-        PATH=$PWD/target/quick:$PATH
+        cargo build --locked --bin synod
+        PATH=$PWD/target/debug:$PATH
         synod dev config/samples/partitiongroup.yaml &
         trap 'kill $!' EXIT
         until synod map put users alice 1; do kill -0 $!; sleep 1; done

@@ -18,9 +18,7 @@ pub fn binary() -> &'static Path {
         if let Some(path) = std::env::var_os("SYNOD_BINARY") {
             return path.into();
         }
-        // The test `usage` needs the binary. This command selects the same features of all dependencies as
-        // `cargo test --workspace`, so nothing is compiled twice.
-        built("synod", "synod", "synod/src/main.rs", &["test", "--workspace", "--test", "usage", "--no-run"])
+        built("synod", "synod", "synod/src/main.rs", &["build", "--workspace", "--bin", "synod"])
     })
 }
 
