@@ -1,6 +1,6 @@
 //! Internal: the effort of the tests, from the variable `SYNOD_TEST_EFFORT`.
 //!
-//! Both efforts run the same tests. `short`, the default, uses few seeds, small data and short timers. `full` uses the numbers that
+//! `short`, the default, uses few seeds, small data and short timers. `full` uses the numbers that
 //! find rare bugs, and the real limits and waits.
 #![doc(hidden)]
 #![allow(clippy::panic)]
