@@ -13,6 +13,7 @@ const EXCESSIVE: u64 = 8 << 20;
 const ENTRIES: u64 = 100;
 
 #[tokio::test]
+#[cfg_attr(short_effort, ignore = "needs the full effort")]
 async fn capacities_of_the_releases_exist() {
     let (group, mut interface) = (Group::start().await, Interface::default());
     add_default_limits(&group, &mut interface).await;

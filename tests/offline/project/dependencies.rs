@@ -94,6 +94,7 @@ const ALLOWED: [(&str, &[&str]); 32] = [
             "node",
             "client",
             "controller",
+            "machines",
             "testkit",
             "harness",
             "effort",

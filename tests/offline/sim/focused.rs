@@ -42,12 +42,12 @@ fn state_limit_counts_the_effect_only_at_the_latest_level() {
 
 #[test]
 fn values_that_are_intact_on_any_replica_are_repaired_on_all() {
-    let seeds = by_effort(1, 30);
+    let seeds = by_effort(3, 30);
     // At level 2, log entries read payloads.
     for level in [FeatureLevel(2), FeatureLevel::LATEST] {
         let summary = run(Focus::DamagedValues, level, 0..seeds);
         summary.assert_no_violation();
-        assert!(summary.answers > 5 * seeds, "only {} values were repaired", summary.answers);
+        assert!(summary.answers > by_effort(0, 5 * seeds), "only {} values were repaired", summary.answers);
     }
 }
 

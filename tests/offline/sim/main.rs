@@ -27,7 +27,7 @@ use synod_testkit::sim::{Fault, run_with};
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// Number of seeds for each protocol at short effort.
-const FEW_SEEDS: u64 = 5;
+const FEW_SEEDS: u64 = 4;
 
 /// Number of seeds at full effort with Raft.
 const SEEDS: u64 = 500;

@@ -1,6 +1,7 @@
 //! Cuts at every entry of concurrent transactions and transfers: with skewed clocks, and with partitions whose uploads lag.
 
 use object_store::memory::InMemory;
+use synod_effort::by_effort;
 use synod_primitives::{Stage, open_transactions};
 use synod_proto::list::v1 as list;
 use synod_proto::map::v1::transact_request::{Operation, operation};
@@ -256,9 +257,12 @@ fn transactions_are_whole_with_skewed_clocks() {
         (5, 2_000, [9_000, 19_000, 0]),
         (6, 9_000, [19_000, 0, 0]),
     ];
-    let moved: usize =
-        cases.into_iter().map(|(seed, tick_ms, skews_ms)| run(seed, tick_ms, skews_ms, 0)).sum();
-    assert!(moved > 10, "only {moved} cuts had to move");
+    let moved: usize = cases
+        .into_iter()
+        .take(by_effort(2, 4))
+        .map(|(seed, tick_ms, skews_ms)| run(seed, tick_ms, skews_ms, 0))
+        .sum();
+    assert!(moved > by_effort(0, 10), "only {moved} cuts had to move");
 }
 
 #[test]

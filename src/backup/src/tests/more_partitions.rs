@@ -1,5 +1,6 @@
 //! A restore of one partition into twelve, compared with a restore into one.
 
+use synod_effort::by_effort;
 use synod_primitives::{Environment, descriptions};
 use synod_proto::primitive::v1::options::OfType;
 use synod_proto::primitive::v1::{Eviction, LenResponse, Options, StatsResponse};
@@ -110,7 +111,7 @@ fn twelve_partitions_equal_their_source_for_all_types() {
     let (source, group) = both(&world, &mut leader);
 
     for (kind, name) in others.iter().flat_map(|kind| names(*kind).map(move |name| (*kind, name))) {
-        for number in 0..KEYS {
+        for number in (0..KEYS).step_by(by_effort(15, 1)) {
             let [expected, found] = [&source, &group[owner(&name)]]
                 .map(|machine| answer(machine, kind, &name, typical::read(kind, number)).unwrap());
             assert_eq!(found, expected, "{name}");

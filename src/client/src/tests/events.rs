@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::StreamExt as _;
+use synod_effort::by_effort;
 use synod_harness::{eventually, soon};
 use synod_types::ErrorCode;
 
@@ -63,14 +64,14 @@ async fn stream_survives_leader_crashes_and_a_full_restart() {
         let goal = *watched.borrow() + more;
         soon("more events", watched.wait_for(|seen| *seen >= goal)).await.unwrap();
     };
-    after(100).await;
+    after(by_effort(20, 100)).await;
     for _ in 0..2 {
         let leader = cluster.nodes.leader_of(0).await;
         cluster.kill(leader).await;
-        after(100).await;
+        after(by_effort(20, 100)).await;
         cluster.nodes.start(leader).await;
         cluster.proxies().for_each(super::proxy::Proxy::cut);
-        after(100).await;
+        after(by_effort(20, 100)).await;
     }
     for number in 0..3 {
         cluster.kill(number).await;
@@ -78,7 +79,7 @@ async fn stream_survives_leader_crashes_and_a_full_restart() {
     for number in 0..3 {
         cluster.nodes.start(number).await;
     }
-    after(100).await;
+    after(by_effort(20, 100)).await;
     stop.store(true, std::sync::atomic::Ordering::Relaxed);
     let written = soon("the writer ends", writer).await.unwrap();
     soon("the last event", watched.wait_for(|seen| *seen == written)).await.unwrap();

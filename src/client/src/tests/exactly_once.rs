@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::StreamExt as _;
+use synod_effort::by_effort;
 use synod_harness::{eventually, soon};
 use synod_types::ErrorCode;
 use tokio::task::JoinSet;
@@ -47,9 +48,9 @@ impl Incrementing {
         started
     }
 
-    /// Waits until `increments` more were acknowledged.
+    /// Waits until `increments` more were acknowledged, or a fifth of them at short effort.
     async fn more(&self, increments: u64) {
-        let goal = self.acknowledged.load(Ordering::Relaxed) + increments;
+        let goal = self.acknowledged.load(Ordering::Relaxed) + by_effort(increments.div_ceil(5), increments);
         eventually("more increments", async || self.acknowledged.load(Ordering::Relaxed) >= goal).await;
     }
 

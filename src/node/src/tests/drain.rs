@@ -1,5 +1,6 @@
 //! Graceful shutdown of nodes, one after the other, while a client writes.
 
+use synod_effort::by_effort;
 use synod_proto::session::v1::OpenRequest;
 use synod_proto::session::v1::session_client::SessionClient;
 use synod_types::MemberId;
@@ -70,18 +71,19 @@ async fn rolling_restart_hands_over_leadership_and_loses_no_write() {
     let cluster = Cluster::default().with_config(|config| config.raft.election_ticks *= 3);
     let mut cluster = cluster.started(3).await.bootstrapped(1).await;
     let mut writer = RetryingWriter::new(&cluster).await;
+    let restarts = by_effort(2, 6);
     let (round, rounds) = watch::channel(0);
     let writing = tokio::spawn(async move {
         let mut sequence = 0;
-        while *rounds.borrow() < 6 {
+        while *rounds.borrow() < restarts {
             sequence += 1;
             let count = soon("the write is acknowledged", writer.write(sequence)).await;
             assert_eq!(count, sequence as i64, "each write is executed once and in order");
         }
         sequence
     });
-    // Two rounds over all nodes. Each stops the current leader.
-    for number in 0..6 {
+    // Each round stops the current leader.
+    for number in 0..restarts {
         let led = cluster.leader().await;
         let summary = cluster.nodes[&led].host.running(GROUP, 0).unwrap().summary();
         let term = summary.borrow().leadership.term;

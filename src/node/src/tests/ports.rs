@@ -6,6 +6,7 @@ use std::time::Duration;
 use axum::body::Body;
 use prost::Message as _;
 use prost_types::FileDescriptorSet;
+use synod_effort::by_effort;
 use synod_proto::DESCRIPTORS;
 use synod_proto::map::v1::PutRequest;
 use synod_proto::map::v1::map_client::MapClient;
@@ -226,7 +227,7 @@ async fn invalid_calls_are_rejected_and_do_not_disturb_clients() {
             raw(&channel, "/synod.map.v1.Map/Nothing", framed(0, b"")).await,
             Some(Code::Unimplemented)
         );
-        for (seed, path) in (1..).zip(&methods) {
+        for (seed, path) in (1..).zip(&methods).step_by(by_effort(7, 1)) {
             let noise = noise(seed, 200);
             for body in [
                 framed(200, &noise),

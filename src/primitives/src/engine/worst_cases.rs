@@ -151,7 +151,7 @@ fn full_partition_accepts_every_command_that_adds_nothing() {
         let (mut machine, mut random, samples) = (Machine::new(), SeededRandom::new(1), Samples::default());
         machine.session = SessionId(1);
         let (primitive, mut accepted) = (machine.create(kind, "p"), 0);
-        for number in 0..400 {
+        for number in 0..by_effort(150, 400) {
             let sample = samples.command(kind, machine.index.get(), &mut |bound| random.below(bound));
             let sample = sample
                 .filter(|_| number % 4 > 0)

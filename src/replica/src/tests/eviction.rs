@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use synod_effort::by_effort;
 use synod_proto::primitive::v1::eviction::Policy;
 use synod_proto::primitive::v1::options::OfType;
 use synod_proto::primitive::v1::{Eviction, Options as PrimitiveOptions, StatsRequest, StatsResponse};
@@ -136,17 +137,19 @@ fn frequently_read_entries_survive() {
 /// The keys are in the order of their writes, so every page has either old or new entries.
 #[test]
 fn large_cache_evicts_old_entries_wherever_they_are() {
+    let size: usize = by_effort(1_000, 5_000);
     for policy in [Policy::Oldest, Policy::LeastRecentlyUsed] {
-        let mut cache = Cache::new(policy, 5_000);
-        for number in 0..20_000 {
+        let mut cache = Cache::new(policy, size.try_into().unwrap());
+        for number in 0..4 * size {
             cache.put(&format!("{number:06}"));
         }
         cache.partition.run(ms(100));
         let keys = cache.keys();
-        let of_newest = |count: usize| keys.range(format!("{:06}", 20_000 - count)..).count();
-        assert_eq!(keys.len(), 5_000);
-        assert!(of_newest(2_500) > 2_400, "{} of the newest 2,500", of_newest(2_500));
-        assert!(of_newest(10_000) > 4_500, "{} of the newest 10,000", of_newest(10_000));
+        assert_eq!(keys.len(), size);
+        for (newest, least) in [(size / 2, size * 48 / 100), (2 * size, size * 9 / 10)] {
+            let kept = keys.range(format!("{:06}", 4 * size - newest)..).count();
+            assert!(kept > least, "{kept} of the newest {newest}");
+        }
     }
 }
 

@@ -1,6 +1,7 @@
 //! Tests of writes that take several steps.
 
 use prost::Message as _;
+use synod_effort::{by_effort, variable_or};
 use synod_proto::etcd::etcdserverpb::request_op::Request;
 use synod_proto::etcd::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest};
 use synod_proto::keyspace::v1::{
@@ -86,7 +87,9 @@ fn bug_deletion_of_many_keys_has_one_revision_and_its_steps_are_invisible() {
     let mut full = large(KEYS);
     let (revision, _) = full.count();
     let revoke = Operation::KeyspaceRevokeLease(RevokeLeaseRequest { id: LEASE, ..Default::default() });
-    for operation in [Some(transact(vec![delete_all()])), Some(revoke), None] {
+    for operation in
+        [Some(revoke), Some(transact(vec![delete_all()])), None].into_iter().take(by_effort(1, 3))
+    {
         let (mut keyspace, is_command) = (full.copy(FeatureLevel::LATEST), operation.is_some());
         match operation {
             Some(operation) => keyspace.begin_command(operation),
@@ -118,7 +121,7 @@ fn bug_deletion_of_many_keys_has_one_revision_and_its_steps_are_invisible() {
 #[test]
 #[expect(clippy::disallowed_types, clippy::disallowed_methods, clippy::print_stdout, reason = "the report")]
 fn work_of_a_deletion_is_linear_in_its_keys() {
-    let keys = std::env::var("SYNOD_DELETED_KEYS").map_or(100_000, |keys| keys.parse().unwrap());
+    let keys = variable_or("SYNOD_DELETED_KEYS", 10_000, 100_000);
     let [tenth, whole] = [keys / 10, keys].map(|keys| {
         let mut keyspace = large(keys);
         let (work, begin) = (keyspace.machine.meter.total(), std::time::Instant::now());

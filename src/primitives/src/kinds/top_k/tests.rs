@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use synod_effort::by_effort;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::options::OfType;
 use synod_proto::primitive::v1::query::Operation as Query;
@@ -64,9 +65,9 @@ fn zipf(count: usize) -> impl Iterator<Item = u64> {
 
 #[test]
 fn list_has_the_most_frequent_items_of_a_skewed_stream() {
-    for k in [10, 100] {
+    for k in [10, 100].into_iter().take(by_effort(1, 2)) {
         let (mut top, mut left) = (TopK::new(k), BTreeSet::new());
-        let stream: Vec<_> = zipf(150_000).collect();
+        let stream: Vec<_> = zipf(by_effort(50_000, 150_000)).collect();
         for some in stream.chunks(1_000) {
             let listed: BTreeSet<_> = top.list().into_iter().map(|(item, _)| item).collect();
             left.extend(top.add(items(some.iter().copied())).unwrap());

@@ -7,11 +7,7 @@ use super::*;
 
 #[test]
 fn valid_lease_excludes_a_later_leader() {
-    let checker = Group::new(Design::Implemented)
-        .checker()
-        .target_state_count(by_effort(100_000, usize::MAX))
-        .spawn_bfs()
-        .join();
+    let checker = Group::new(Design::Implemented).checker().spawn_bfs().join();
     eprintln!("{} states, {} steps deep", checker.unique_state_count(), checker.max_depth());
     checker.assert_properties();
     let first = INITIAL_TERM + 1;

@@ -1,5 +1,6 @@
 //! Runs each model with longer sequences than one simulation has, and shows that it can fail.
 
+use synod_effort::by_effort;
 use synod_primitives::{Placement, apply, fire_timer};
 use synod_proto::samples::{Samples, follow_up, make_plausible};
 use synod_storage::state::MemoryStore;
@@ -47,7 +48,7 @@ fn run_on(target: (PrimitiveKind, PrimitiveId, String), has_options: bool, hides
     let (mut store, mut contents) = (MemoryStore::default(), Contents::default());
     let mut next =
         Some(command(if has_options { create(kind, name) } else { Write::Create(creation(kind, name)) }));
-    for index in 1..5_000 {
+    for index in 1..by_effort(1_500, 5_000) {
         let (now, mut changes) = (at(index).now, Vec::new());
         if !fire_timer(&mut store, at(index), now, &mut changes, &mut Vec::new()).unwrap() {
             let sample = if retains {
