@@ -260,8 +260,11 @@ impl<'a> Walk<'a> {
 /// Whether programs can rely on this implementation of a trait.
 fn is_promise(block: &Impl) -> bool {
     let name = block.trait_.as_ref().and_then(|path| path.path.rsplit("::").next()).unwrap_or_default();
-    let is_relevant =
-        if block.is_synthetic { matches!(name, "Send" | "Sync") } else { name != "StructuralPartialEq" };
+    let is_relevant = if block.is_synthetic {
+        matches!(name, "Send" | "Sync" | "Unpin" | "UnwindSafe" | "RefUnwindSafe")
+    } else {
+        name != "StructuralPartialEq"
+    };
     is_relevant && !block.is_negative && block.blanket_impl.is_none()
 }
 
