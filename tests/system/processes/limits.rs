@@ -13,6 +13,7 @@ use synod_api::v1alpha1::LimitsSpec;
 use synod_client::admin::{Admin, ReplicaName};
 use synod_client::resolver::FixedResolver;
 use synod_client::{Client, ErrorCode, PartitionId, Result};
+use synod_effort::by_effort;
 use synod_harness::{DEADLINE, Group, eventually};
 use synod_proto::primitive::v1::PrimitiveReference;
 use synod_proto::value::v1::value_client::ValueClient;
@@ -101,7 +102,8 @@ fn limits(name: &str, value: u64) -> Limits {
 async fn use_client(client: &Client, limits: &Limits) -> Result<()> {
     let group = client.default_group().await?;
     let map = group.map("m");
-    try_join_all((0..2_000).map(|number| map.put(number.to_string(), "v").into_future())).await?;
+    try_join_all((0..by_effort(200, 2_000)).map(|number| map.put(number.to_string(), "v").into_future()))
+        .await?;
 
     let largest = vec![7; usize::try_from(limits.value_bytes).unwrap()];
     let keys: Vec<_> = (0..8)

@@ -7,6 +7,7 @@ use std::future::pending;
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use synod_effort::by_effort;
 use synod_harness::soon;
 use synod_types::PrimitiveKind::{self, Election, Lock, Queue, Semaphore, Stream};
 use tokio::time::{sleep, timeout};
@@ -183,7 +184,7 @@ async fn canceled_operations_leave_nothing_held() {
     let drivers = drivers::connect(&cluster).await;
     for driver in &drivers {
         for (op, kind, waits) in CASES {
-            for steps in 0.. {
+            for steps in (0..).step_by(by_effort(3, 1)) {
                 let name = format!("{}-{op}-waits-{waits}-after-{steps}", driver.name);
                 assert!(steps < 300, "{name} does not complete");
                 let partition = choices.below(2) as u32;
