@@ -12,7 +12,7 @@ pub struct FileUsage {
     pub stored_bytes: u64,
     /// The part of it that can be in memory. Snapshots copy it.
     pub recent_bytes: u64,
-    /// The part of [`StateRead::bytes`] that is in these segments.
+    /// The part of [`StateRead::bytes`](crate::state::StateRead::bytes) that is in these segments.
     pub archived_bytes: u64,
 }
 
