@@ -119,7 +119,7 @@ fn bug_deletion_of_many_keys_has_one_revision_and_its_steps_are_invisible() {
 
 /// `SYNOD_DELETED_KEYS` sets the larger number of keys. The test prints the figures of `docs/performance.md`.
 #[test]
-#[expect(clippy::disallowed_types, clippy::disallowed_methods, clippy::print_stdout, reason = "the report")]
+#[expect(clippy::disallowed_types, clippy::print_stdout, reason = "the report")]
 fn work_of_a_deletion_is_linear_in_its_keys() {
     let keys = variable_or("SYNOD_DELETED_KEYS", 10_000, 100_000);
     let [tenth, whole] = [keys / 10, keys].map(|keys| {

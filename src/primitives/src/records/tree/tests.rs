@@ -164,7 +164,6 @@ fn check_memory_of_collections(elements: u64) {
 }
 
 /// `SYNOD_ELEMENTS` sets the number of elements, a multiple of 100.
-#[expect(clippy::disallowed_methods, reason = "it only sets the size of the test")]
 #[test]
 fn collections_need_at_most_twice_the_size_of_their_elements() {
     let elements = variable_or("SYNOD_ELEMENTS", 2_000, 20_000);
