@@ -5,7 +5,7 @@ use std::io::IsTerminal as _;
 use tracing_subscriber::EnvFilter;
 
 /// The modules that log and had another path in a release: the earlier path, and the current one.
-const MOVED: [(&str, &str); 20] = [
+const MOVED: [(&str, &str); 22] = [
     ("synod_cli::atomix", "synod::atomix"),
     ("synod_cli::bench", "synod_commands::bench"),
     ("synod_cli::dev", "synod_dev"),
@@ -13,6 +13,7 @@ const MOVED: [(&str, &str); 20] = [
     ("synod_cli::node", "synod::node"),
     ("synod_cli::operator", "synod::operator"),
     ("synod_client::grants", "synod_client::connection::grants"),
+    ("synod_controller::membership", "synod_controller::internal::membership"),
     ("synod_node::accept", "synod_node::net::accept"),
     ("synod_node::driver", "synod_node::host::driver"),
     ("synod_node::host::load", "synod_node::host::start"),
@@ -21,11 +22,12 @@ const MOVED: [(&str, &str); 20] = [
     ("synod_node::log", "synod_node::disk::log"),
     ("synod_node::peers", "synod_node::net::peers"),
     ("synod_node::service::finish", "synod_node::service::abandoned_transactions"),
+    ("synod_node::service::unary", "synod_node::service::calls"),
     ("synod_node::snapshot_receiver", "synod_node::disk::snapshot_receiver"),
     ("synod_node::snapshots", "synod_node::disk::snapshots"),
     ("synod_node::tls", "synod_node::net::tls"),
     ("synod_node::writer", "synod_node::disk::writer"),
-    ("synod_operator::membership", "synod_controller::membership"),
+    ("synod_operator::membership", "synod_controller::internal::membership"),
 ];
 
 /// The logging options.
@@ -105,7 +107,7 @@ mod tests {
         let subscriber = tracing_subscriber::fmt().with_env_filter(with_moved_modules(filter)).finish();
         tracing::subscriber::with_default(subscriber, || {
             [
-                tracing::enabled!(target: "synod_controller::membership::register", Level::DEBUG),
+                tracing::enabled!(target: "synod_controller::internal::membership::register", Level::DEBUG),
                 tracing::enabled!(target: "synod_dev::group", Level::DEBUG),
                 tracing::enabled!(target: "synod_node::host::driver", Level::DEBUG),
             ]
@@ -119,9 +121,6 @@ mod tests {
         assert_eq!(enabled("synod_cli::dev::group"), [false, true, false]);
         assert_eq!(enabled("debug,synod_node::driver=warn"), [true, true, false]);
         assert_eq!(enabled("synod_cli::dev=debug,synod_cli=warn"), [false, true, false]);
-        assert_eq!(
-            enabled("synod_operator=debug,synod_controller::internal::membership=info"),
-            [false, false, false]
-        );
+        assert_eq!(enabled("synod_operator=debug,synod_controller::membership=info"), [false, false, false]);
     }
 }
