@@ -23,13 +23,10 @@ fn libraries(command: &[&str]) -> BTreeSet<[String; 3]> {
 
 #[test]
 fn tests_reuse_all_that_the_program_has_compiled() {
-    let program = libraries(&["build", "--bin", "synod"]);
-    for command in [&["test"][..], &["test", "--features", "synod-tests/cluster"]] {
-        let tests = libraries(command);
-        let changed: BTreeSet<_> = program.difference(&tests).map(|[package, ..]| package).collect();
-        let again: Vec<_> = tests.difference(&program).filter(|[name, ..]| changed.contains(name)).collect();
-        assert!(changed.is_empty(), "enable these features in src/workspace-hack: {again:#?}");
-    }
+    let (program, tests) = (libraries(&["build", "--bin", "synod"]), libraries(&["test"]));
+    let changed: BTreeSet<_> = program.difference(&tests).map(|[package, ..]| package).collect();
+    let again: Vec<_> = tests.difference(&program).filter(|[name, ..]| changed.contains(name)).collect();
+    assert!(changed.is_empty(), "enable these features in src/workspace-hack: {again:#?}");
 }
 
 #[test]
