@@ -33,9 +33,6 @@ use super::nodes::{Nodes, within};
 use super::observation::{Node, Observation, Replica, Role, Running};
 use super::quorum::{CAUGHT_UP_ENTRIES, all_voters, lag};
 
-/// The name of this module in the filters of `--log`.
-const LOG_TARGET: &str = "synod_controller::membership::register";
-
 /// Interval of status requests. A failover waits for up to two of them.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -304,7 +301,7 @@ pub async fn report(group: &str, stored: &[Configuration], observations: &[Obser
         }
     }
     for error in join_all(calls).await.into_iter().filter_map(Result::err) {
-        tracing::debug!(target: LOG_TARGET, group, %error, "cannot report a configuration, will retry");
+        tracing::debug!(group, %error, "cannot report a configuration, will retry");
     }
 }
 
