@@ -136,24 +136,16 @@ impl Arguments {
             self.snapshot_log_bytes = Some(options.snapshot_log_bytes);
             self.log_tail_bytes = Some(options.log_tail_bytes);
         }
-        // Without `..`, so that a new field cannot be forgotten here.
         if let Some(etcd) = spec.etcd.clone() {
-            let synod_api::v1alpha1::EtcdSpec {
-                keyspace,
-                history_hours,
-                progress_interval_ms,
-                allowed_origins,
-                ..
-            } = etcd;
-            if let Some(interval) = progress_interval_ms {
+            if let Some(interval) = etcd.progress_interval_ms {
                 self.etcd_progress_interval_ms = interval.into();
             }
-            if let Some(origins) = allowed_origins {
+            if let Some(origins) = etcd.allowed_origins {
                 self.etcd_allowed_origins = origins;
             }
             self.etcd_listen = Some(listen(address.etcd_port()));
-            self.etcd_keyspace = keyspace;
-            self.etcd_history_hours = history_hours;
+            self.etcd_keyspace = etcd.keyspace;
+            self.etcd_history_hours = etcd.history_hours;
         }
         let command = backup::Arguments::augment_args(clap::Command::new("node").no_binary_name(true));
         self.backup =
@@ -243,5 +235,19 @@ mod tests {
             "simulated_version",
         ];
         assert_eq!(ids.filter(|id| !REPLACED.contains(id)).collect::<Vec<_>>(), of_one_node);
+    }
+
+    #[test]
+    fn each_field_of_spec_etcd_reaches_the_node() {
+        let version = synod_api::crds().remove(0).spec.versions.remove(0);
+        let mut schema = version.schema.unwrap().open_api_v3_schema.unwrap();
+        for name in ["spec", "etcd"] {
+            schema = schema.properties.unwrap().remove(name).unwrap();
+        }
+        assert_eq!(
+            Vec::from_iter(schema.properties.unwrap().into_keys()),
+            ["allowedOrigins", "historyHours", "keyspace", "progressIntervalMs"],
+            "copy the new field from the file to the options of the node, then add it here"
+        );
     }
 }
