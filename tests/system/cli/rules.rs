@@ -70,6 +70,10 @@ async fn no_verb_loses_data_or_keeps_running_when_its_output_fails() {
     let old = synod.dir.path().join("old.jsonl");
     for example in examples().filter(|words| words[1] == "export") {
         std::fs::write(&old, "old").unwrap();
+        let output =
+            synod.run(&[example[0], "export", "mistyped", old.to_str().unwrap(), "--existing"]).await;
+        assert!(output.code == 3 && !output.err.contains("warning"), "{example:?}: {output:?}");
+        assert_eq!(std::fs::read_to_string(&old).unwrap(), "old");
         // These two cannot be told from one that was emptied.
         let (code, content) = if ["list", "queue"].contains(&example[0]) { (0, "") } else { (3, "old") };
         let output = synod.run(&[example[0], "export", "mistyped", old.to_str().unwrap()]).await;

@@ -47,12 +47,11 @@ impl Export {
         }
         let delimiter = self.delimiter.unwrap_or(if has_extension("tsv") { b'\t' } else { b',' });
         let mut encoder = Encoder::new(collection.columns(), format, delimiter, !self.verbatim);
-        match collection.check_exists().await {
-            Err(error) if error.code() == ErrorCode::NotFound && collection.vanishes_when_empty() => {
-                progress::notice(&format!("warning: {:?} is empty or does not exist", self.name));
-            }
-            checked => checked?,
-        }
+        // With `--existing`, reading the entries fails instead.
+        let is_absent = match collection.check_exists().await {
+            Err(error) if error.code() == ErrorCode::NotFound && collection.vanishes_when_empty() => true,
+            checked => checked.map(|()| false)?,
+        };
         let mut destination = Destination::create(self.file.as_deref())?;
         let mut stop = Stop::new()?;
         // Without the mark, spreadsheets do not read the file as UTF-8.
@@ -72,7 +71,11 @@ impl Export {
             destination.write(&encoder.take()?).await?;
             destination.finish().await
         };
-        stop.or(export).await
+        stop.or(export).await?;
+        if is_absent {
+            progress::notice(&format!("warning: {:?} is empty or does not exist", self.name));
+        }
+        Ok(())
     }
 }
 
