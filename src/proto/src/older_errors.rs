@@ -1,7 +1,7 @@
 //! Derives facts from the messages of older releases, which have no fields for them. Nodes up to release `feb2c603` send only
 //! the message of an error.
 //!
-//! No other code reads a message. New errors get their reason and fields where they are created.
+//! No other code reads the message of an [`Error`]. New errors get their reason and fields where they are created.
 
 use synod_types::internal::{OutOfRange, Reason};
 use synod_types::{Error, ErrorCode};
