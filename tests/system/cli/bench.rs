@@ -11,7 +11,7 @@ async fn every_operation_succeeds() {
     let report = synod
         .json(&["bench", "-q", "--mix", &names, "--clients=128", "--warmup-s=0", "--duration-s=3"])
         .await;
-    assert_eq!(report["optimized"], !cfg!(debug_assertions));
+    assert_eq!(report["optimized"], !synod.run(&["--version"]).await.out.contains("unoptimized"));
     let operations = report["operations"].as_array().unwrap();
     assert_eq!(operations.len(), names.split(',').count());
     for operation in operations {
