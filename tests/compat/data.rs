@@ -36,14 +36,13 @@ macro_rules! archives {
     };
 }
 
-// These tests take turns on the standard ports. So the short effort has only the first and the last release.
+// These tests take turns on the standard ports. So the short effort has only the last release.
 archives! {
     short {
-        opens_cd5f0c6_raft: "cd5f0c6-raft",
         opens_6506583c_paxos_killed: "6506583c-paxos-killed",
-        restores_6506583c_backup: "6506583c-backup",
     }
     full {
+        opens_cd5f0c6_raft: "cd5f0c6-raft",
         opens_cd5f0c6_raft_killed: "cd5f0c6-raft-killed",
         opens_2179b389_raft: "2179b389-raft",
         opens_2179b389_raft_killed: "2179b389-raft-killed",
@@ -57,6 +56,7 @@ archives! {
         restores_feb2c603_backup: "feb2c603-backup",
         opens_6506583c_raft_killed: "6506583c-raft-killed",
         opens_6506583c_log_killed: "6506583c-log-killed",
+        restores_6506583c_backup: "6506583c-backup",
     }
 }
 

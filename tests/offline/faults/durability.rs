@@ -22,7 +22,7 @@ fn f01_power_failure_loses_no_acknowledged_write() {
 /// it.
 #[test]
 fn f03_damaged_replica_does_not_participate() {
-    for (seed, part) in [(1, "/log/"), (2, "/log/"), (3, "identity")] {
+    for (seed, part) in [(1, "/log/"), (2, "/log/"), (3, "identity")].into_iter().skip(by_effort(1, 0)) {
         run_script(Scenario { seed, ..Scenario::default() }, |run| {
             let node = run.leader()?;
             let before = run.status(node).unwrap().member;

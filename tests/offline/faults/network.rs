@@ -1,5 +1,6 @@
 //! Networks with one-way links and partial partitions.
 
+use synod_effort::by_effort;
 use synod_testkit::sim::{Scenario, ScriptedRun};
 use synod_tests::running::protocol;
 
@@ -18,7 +19,7 @@ fn f16_flapping_link_does_not_depose_the_leader() {
         let follower = (leader + 1) % 3;
         // With `Log`, either side can continue alone after the election timeout.
         let unit_ms = if protocol() == "Log" { 200 } else { 400 };
-        for flap in 0..12 {
+        for flap in 0..by_effort(4, 12) {
             run.isolate(follower);
             run.run(ms(unit_ms * (1 + flap % 4)))?;
             assert_eq!(highest_term(run), term, "an isolated follower must not increase its term");

@@ -56,7 +56,7 @@ async fn new_leaders_lose_no_event_and_repeat_no_increment() {
     call!(counter, same create CreateRequest {});
     let writing = tokio::spawn(async move {
         let mut versions = Vec::new();
-        for number in 1..=600 {
+        for number in 1..=by_effort(200, 600) {
             // The clients never repeat a call, so none can fail.
             assert_eq!(call!(counter, next increment IncrementRequest { delta: 1 }).next_value, number);
             let value = number.to_string().into();
@@ -65,7 +65,8 @@ async fn new_leaders_lose_no_event_and_repeat_no_increment() {
         }
         versions
     });
-    for node in ["node-0", "node-1", "node-2", "node-0", "node-1", "node-2"] {
+    for node in ["node-0", "node-1", "node-2", "node-0", "node-1", "node-2"].into_iter().take(by_effort(3, 6))
+    {
         synod.dev.make_leader(node).await;
     }
     let versions = timeout(DEADLINE, writing).await.unwrap().unwrap();

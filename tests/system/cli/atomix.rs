@@ -1,5 +1,6 @@
 //! `synod atomix` and `synod import atomix`, with clients of Atomix.
 
+use synod_effort::by_effort;
 use synod_harness::DEADLINE;
 use synod_proto::atomix_v4::counter::v1::IncrementRequest;
 use synod_proto::atomix_v4::counter::v1::counter_client::CounterClient;
@@ -50,7 +51,7 @@ pub fn id(name: &str) -> Option<PrimitiveId> {
 
 #[tokio::test]
 async fn clients_of_atomix_miss_and_repeat_nothing_when_leaders_change() {
-    const WRITES: i64 = 300;
+    let writes: i64 = by_effort(100, 300);
     let synod = Synod::start(3, 3).await;
     let gateway = Gateway::start(&synod, &[]).await;
     let (mut counter, mut map) = (CounterClient::new(gateway.connect()), MapClient::new(gateway.connect()));
@@ -58,7 +59,7 @@ async fn clients_of_atomix_miss_and_repeat_nothing_when_leaders_change() {
     let mut events = map.events(request).await.unwrap().into_inner();
     assert_eq!(events.message().await.unwrap().unwrap().event.unwrap().event, None);
     let writing = async {
-        for number in 1..=WRITES {
+        for number in 1..=writes {
             let increment = IncrementRequest { id: id("hits"), delta: 1 };
             assert_eq!(counter.increment(increment).await.unwrap().into_inner().value, number);
             let (key, value) = (format!("user-{}", number % 10), number.to_string().into());
@@ -66,13 +67,13 @@ async fn clients_of_atomix_miss_and_repeat_nothing_when_leaders_change() {
         }
     };
     let killing = async {
-        for node in ["node-0", "node-1", "node-2"] {
+        for node in ["node-0", "node-1", "node-2"].into_iter().take(by_effort(2, 3)) {
             synod.kill_node(node).await;
         }
     };
     let reading = async {
         let mut last = [0; 10];
-        for _ in 0..WRITES {
+        for _ in 0..writes {
             let event =
                 timeout(DEADLINE, events.message()).await.expect("an event is missing").unwrap().unwrap();
             let value = match event.event.unwrap().event.unwrap() {

@@ -111,9 +111,22 @@ fn shell(dir: &Path, command: &str) -> Command {
 }
 
 #[tokio::test]
+async fn commands_print_what_the_readme_shows() {
+    let ran = run_commands([Page::read("README.md")]).await;
+    assert!(ran > 5, "only {ran} commands were found");
+}
+
+#[tokio::test]
+#[cfg_attr(short_effort, ignore = "needs the full effort")]
 async fn commands_print_what_the_pages_show() {
+    let ran = run_commands(pages::all()).await;
+    assert!(ran > 80, "only {ran} commands were found");
+}
+
+/// Runs the commands of each page with a new group, and returns their number.
+async fn run_commands(pages: impl IntoIterator<Item = Page>) -> usize {
     let (mut problems, mut ran) = (Vec::new(), 0);
-    for page in pages::all() {
+    for page in pages {
         let commands = commands(&page);
         if commands.is_empty() || page.name == ON_CLUSTER {
             continue;
@@ -129,7 +142,7 @@ async fn commands_print_what_the_pages_show() {
         assert!(output.status.success(), "{}: {output:?}", page.name);
     }
     assert_none(&problems);
-    assert!(ran > 80, "only {ran} commands were found");
+    ran
 }
 
 /// With `--help` at its end, a command only checks the arguments before.

@@ -18,6 +18,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures::future::join_all;
 use rustix::process::{Signal, kill_process};
+use synod_effort::by_effort;
 use synod_harness::eventually;
 use synod_proto::etcd::etcdserverpb::compare::{CompareTarget, TargetUnion};
 use synod_proto::etcd::etcdserverpb::kv_client::KvClient;
@@ -141,14 +142,14 @@ impl Recording {
     async fn inject_faults(&self, synod: &Synod) {
         let names = ["node-0", "node-1", "node-2"];
         self.progress(None).await;
-        for (node, name) in names.iter().enumerate() {
+        for (node, name) in names.iter().enumerate().take(by_effort(2, 3)) {
             let pid = synod.dev.node_pid("store", name).unwrap();
             kill_process(pid, Signal::STOP).unwrap();
             self.progress(Some(node)).await;
             kill_process(pid, Signal::CONT).unwrap();
             self.progress(None).await;
         }
-        for killed in names.chunks(1).chain([&names[..]]) {
+        for killed in names.chunks(1).take(by_effort(1, 3)).chain([&names[..]]) {
             join_all(killed.iter().map(|name| synod.dev.kill_node("store", name))).await;
             self.progress(None).await;
         }

@@ -1,5 +1,6 @@
 //! Kills processes with SIGKILL: each leader in turn, a majority, and all of them.
 
+use synod_effort::by_effort;
 use synod_harness::eventually;
 use synod_storage::disk::RealDisk;
 use synod_storage::internal::needs_replay;
@@ -24,7 +25,7 @@ async fn no_acknowledged_write_is_lost_when_processes_are_killed() {
     let agreement = Agreement::start(&cluster.view);
     load.record.progress(PROGRESS).await;
 
-    for partition in 0..PARTITIONS as u32 {
+    for partition in 0..by_effort(1, PARTITIONS as u32) {
         let leader = cluster.view.leader(partition).await;
         cluster.kill(&[leader]).await;
         load.record.progress(PROGRESS).await;

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Signal, kill_process};
+use synod_effort::by_effort;
 use synod_proto::counter::v1::GetRequest;
 use synod_proto::counter::v1::counter_client::CounterClient;
 use synod_proto::primitive::v1::PrimitiveReference;
@@ -33,7 +34,7 @@ async fn f06_resumed_leader_serves_no_stale_reads() {
     load.record.progress(PROGRESS).await;
 
     let mut pauses = 0;
-    while pauses < PARTITIONS || started.elapsed() < duration() {
+    while pauses < by_effort(1, PARTITIONS) || started.elapsed() < duration() {
         let leader = cluster.view.leader((pauses % PARTITIONS) as u32).await;
         let pid = cluster.pid(&leader).unwrap();
         kill_process(pid, Signal::STOP).unwrap();

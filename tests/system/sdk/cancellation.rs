@@ -184,7 +184,7 @@ async fn canceled_operations_leave_nothing_held() {
     let drivers = drivers::connect(&cluster).await;
     for driver in &drivers {
         for (op, kind, waits) in CASES {
-            for steps in (0..).step_by(by_effort(3, 1)) {
+            for steps in (0..).step_by(by_effort(5, 1)) {
                 let name = format!("{}-{op}-waits-{waits}-after-{steps}", driver.name);
                 assert!(steps < 300, "{name} does not complete");
                 let partition = choices.below(2) as u32;

@@ -244,7 +244,7 @@ fn run(seed: u64, tick_ms: u64, skews_ms: [u64; 3], unseen: usize) -> usize {
 
 #[test]
 fn with_equal_clocks_a_time_has_exactly_the_transactions_that_committed_before_it() {
-    for (seed, tick_ms) in [(1, 10), (2, 25_000)] {
+    for (seed, tick_ms) in [(1, 10), (2, 25_000)].into_iter().take(by_effort(1, 2)) {
         assert_eq!(run(seed, tick_ms, [0; 3], 0), 0);
     }
 }
@@ -267,7 +267,7 @@ fn transactions_are_whole_with_skewed_clocks() {
 
 #[test]
 fn transactions_are_whole_if_the_backup_begins_during_them() {
-    for (seed, unseen) in [(7, 4), (8, 10), (9, 16)] {
+    for (seed, unseen) in [(7, 4), (8, 10), (9, 16)].into_iter().take(by_effort(1, 3)) {
         assert_eq!(run(seed, 10, [0; 3], unseen), 0);
     }
 }
@@ -275,8 +275,8 @@ fn transactions_are_whole_if_the_backup_begins_during_them() {
 #[test]
 fn transactions_are_whole_at_the_start_of_a_window_with_skewed_clocks() {
     let cases = [(10, [90, 0, 0]), (11, [0, 90, 0]), (12, [90, 40, 0]), (13, [120, 0, 0])];
-    let moved: usize = cases.into_iter().map(|(seed, skews_ms)| run(seed, 10, skews_ms, 14)).sum();
-    assert!(moved > 0, "no cut had to move");
+    let moved = cases.into_iter().filter(|(seed, skews_ms)| run(*seed, 10, *skews_ms, 14) > 0);
+    assert!(moved.take(by_effort(1, cases.len())).count() > 0, "no cut had to move");
 }
 
 /// `SYNOD_CUT_SEEDS` sets the number of runs.

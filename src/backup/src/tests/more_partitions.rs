@@ -18,7 +18,7 @@ const PARTITIONS: u32 = 12;
 const KEYS: u64 = 150;
 
 fn names(kind: PrimitiveKind) -> impl Iterator<Item = String> {
-    (0..3).map(move |number| format!("{kind}-{number}"))
+    (0..by_effort(1, 3)).map(move |number| format!("{kind}-{number}"))
 }
 
 fn owner(key: &str) -> usize {

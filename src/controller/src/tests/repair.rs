@@ -3,6 +3,7 @@
 use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;
 
+use synod_effort::by_effort;
 use synod_proto::admin::v1::{DiscardLostRequest, DiscardLostResponse};
 use synod_proto::stream::v1::stream_client::StreamClient;
 use synod_proto::stream::v1::{CreateConsumerRequest, FetchRequest, GetRequest, NewMessage, PublishRequest};
@@ -127,7 +128,7 @@ impl Cluster {
 
 #[tokio::test]
 async fn bug_messages_that_are_damaged_on_all_replicas_but_one_are_repaired() {
-    for level in [Some(2), None] {
+    for level in [Some(2), None].into_iter().skip(by_effort(1, 0)) {
         let mut cluster = Cluster::with_backlog(level).await;
         let members = cluster.members().await;
         for (sequence, keeper) in (1..).zip(NODES) {
@@ -153,7 +154,7 @@ async fn bug_messages_that_are_damaged_on_all_replicas_but_one_are_repaired() {
 
 #[tokio::test]
 async fn lost_message_fails_with_its_name_until_it_is_discarded() {
-    for level in [Some(2), None] {
+    for level in [Some(2), None].into_iter().skip(by_effort(1, 0)) {
         let mut cluster = Cluster::with_backlog(level).await;
         NODES.iter().for_each(|node| cluster.damage(node, 2));
         let lost = eventually("the loss is known", async || {

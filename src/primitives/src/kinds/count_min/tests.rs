@@ -1,5 +1,6 @@
 //! Tests of the count-min sketch.
 
+use synod_effort::by_effort;
 use synod_proto::count_min::v1 as wire;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::query::Operation as Query;
@@ -50,8 +51,9 @@ impl CountMin {
 fn estimates_are_never_too_low_and_rarely_too_high() {
     let mut sketch = CountMin::new();
     // Item n is added 20,000 / n times.
-    let counts: Vec<_> =
-        (1..=10_000_u64).map(|number| (number, u32::try_from(20_000 / number).unwrap())).collect();
+    let counts: Vec<_> = (1..=by_effort(2_000, 10_000_u64))
+        .map(|number| (number, u32::try_from(20_000 / number).unwrap()))
+        .collect();
     for (number, count) in &counts {
         sketch.increment(&[*number], *count);
     }
