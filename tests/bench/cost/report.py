@@ -40,7 +40,8 @@ def table(counts: Counts, before: Counts) -> str:
 def read_budget() -> tuple[str, Counts]:
     recorded_with, header, *rows = BUDGET.read_text().splitlines()
     names = header.split()[1:]
-    return recorded_with, {load: dict(zip(names, map(float, cells))) for load, *cells in map(str.split, rows)}
+    budget = {load: dict(zip(names, map(float, cells), strict=True)) for load, *cells in map(str.split, rows)}
+    return recorded_with, budget
 
 
 def record(counts: Counts) -> None:
@@ -67,7 +68,7 @@ def check(counts: Counts) -> None:
     if recorded_with != toolchain():
         print(f"warning: the budget is for {recorded_with}, but this is {toolchain()}", file=sys.stderr)
     if problems:
-        advice = "docs/performance.md describes how to find the cause. `make cost ARGUMENTS=record` accepts these counts."
+        advice = "docs/performance.md shows how to find the cause. `make cost ARGUMENTS=record` accepts these counts."
         sys.exit("\n".join([*problems, advice]))
 
 
