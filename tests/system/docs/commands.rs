@@ -19,8 +19,9 @@ use super::pages::{self, Page, assert_none, root};
 /// The README's first command, without its files.
 const START: &str = "cargo run -- dev ";
 
-/// Runs an example of the client. The test uses the one that was built for it.
-const EXAMPLE: &str = "cargo run --profile quick --package synod-client --example ";
+/// These run an example of the client, in this manual and in those of the releases. The test uses the one that was built for it.
+const EXAMPLE: [&str; 2] =
+    ["cargo run --example ", "cargo run --profile quick --package synod-client --example "];
 
 /// The pages whose `kubectl` commands run in `tests/external/apiserver`.
 const ON_API_SERVER: [&str; 3] = ["docs/monitoring.md", "docs/security.md", "docs/troubleshooting.md"];
@@ -80,7 +81,8 @@ impl Terminal {
         if let Some(shown) = shown.strip_suffix("^C\n") {
             return self.run_until(command, shown).await;
         }
-        let built = command.strip_prefix(EXAMPLE).map(|name| example(name).display().to_string());
+        let name = EXAMPLE.iter().find_map(|start| command.strip_prefix(start));
+        let built = name.map(|name| example(name).display().to_string());
         let output = timeout(DEADLINE, self.shell(built.as_deref().unwrap_or(command)).output()).await;
         let output = output.map_err(|_| "does not end")?.unwrap();
         let (out, err) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
