@@ -176,7 +176,11 @@ impl Scratch {
             let mut run = Command::new(program);
             run.args(["--exact", test]).current_dir(&self.tree).stdin(Stdio::null());
             run.env("SYNOD_TEST_EFFORT", "full").env("SYNOD_SIM_SEEDS", seeds.to_string());
-            let tested = run.env("SYNOD_SIM_FAILURES", "1").output()?;
+            // Other tests expect a number of failed seeds. With this limit, they would fail without a mutant.
+            if test.contains("random_faults") {
+                run.env("SYNOD_SIM_FAILURES", "1");
+            }
+            let tested = run.output()?;
             if !tested.status.success() {
                 let seed = String::from_utf8_lossy(&tested.stdout).lines().filter_map(failed_seed).min();
                 return Ok(seed.map_or_else(|| Outcome::CaughtBy(test.to_owned()), Outcome::CaughtAtSeed));
