@@ -11,7 +11,7 @@ fn synod(arguments: &[&str]) -> io::Result<Output> {
 #[test]
 fn version_and_help_print_version_and_commands() {
     let version = synod(&["--version"]).unwrap();
-    // Of the profiles that tests run with, only `dev` has debug assertions, and only it is unoptimized.
+    // Of the profiles that tests run with, those that leave this crate unoptimized give it debug assertions.
     let note = if cfg!(debug_assertions) { " (unoptimized build)" } else { "" };
     let expected = format!("synod {}{note}{}\n", env!("CARGO_PKG_VERSION"), env!("COMMIT_NOTE"));
     assert_eq!(String::from_utf8(version.stdout).unwrap(), expected);

@@ -2,5 +2,5 @@
 
 pub use crate::feature::Feature;
 pub use crate::invalid_field::{InvalidField, OutOfRange};
-pub use crate::reason::{CANNOT_APPLY, Reason};
+pub use crate::reason::Reason;
 pub use crate::time::next_multiple;

@@ -2,9 +2,6 @@
 
 use crate::{Error, ErrorCode};
 
-/// The start of the problem of a running replica that waits for a value. Its status has only the text.
-pub const CANNOT_APPLY: &str = "cannot apply the next log entry";
-
 macro_rules! reasons {
     ($($name:ident = $number:literal, $code:ident, $title:expr;)*) => {
         /// The cause of an error. The numbers are on the wire: they never change.

@@ -10,7 +10,7 @@ use synod_proto::log::v1::proposal::Body;
 use synod_protocol::{EntryKind, Message, MessageKind, Role};
 use synod_storage::internal::{Piece, PieceId};
 use synod_storage::state::{Fault, FileTables};
-use synod_types::internal::{CANNOT_APPLY, Reason};
+use synod_types::internal::Reason;
 use synod_types::{Error, ErrorCode, LogIndex, MemberId, Monotonic};
 
 use crate::admin::CAUGHT_UP_ENTRIES;
@@ -159,7 +159,8 @@ impl Replica {
     pub fn blocked(&self) -> Option<Error> {
         let (fault, _) = self.repairs.blocked.as_ref()?;
         let cause = self.repairs.loss(fault).unwrap_or_else(|| fault.clone().into());
-        Some(cause.context(CANNOT_APPLY))
+        // The controller of release `6506583c` reads these words.
+        Some(cause.context("cannot apply the next log entry"))
     }
 
     /// Discards the next lost pieces. The answer is an [`Effect::AdminReply`].
