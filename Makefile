@@ -39,7 +39,7 @@ release: ## Build the archives, images, chart and checksums, and verify the crat
 	.ci/package
 
 e2e: ## Test on Kubernetes: on the cluster of KUBECONFIG, or on a new local one (needs root and micromamba).
-	tests/e2e/run
+	SYNOD_TEST_EFFORT=full tests/e2e/run
 
 scale: ## Measure the operator with many groups (needs micromamba): make scale COUNT=1000
 	tools=$$(.ci/tools kubernetes etcd) && CLUSTER_BIN=$$tools SYNOD_SCALE_GROUPS=$(or $(COUNT),1000) \
