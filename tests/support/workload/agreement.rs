@@ -30,7 +30,7 @@ impl Agreement {
             let mut states = States::new();
             while !stopped.load(Ordering::SeqCst) {
                 note(&mut states, &replica_statuses(&admins).await);
-                tokio::time::sleep(POLL_INTERVAL).await;
+                super::pace(POLL_INTERVAL).await;
             }
             states
         });

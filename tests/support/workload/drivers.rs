@@ -13,7 +13,6 @@ use synod_testkit::linearizability::{Budget, Model, Operation, check};
 use synod_testkit::oracle::lock::{Holding, violations};
 use synod_types::{Monotonic, PrimitiveId};
 use tokio::sync::watch;
-use tokio::time::sleep;
 
 use super::driver::{Driver, Lines, Outcome};
 
@@ -84,7 +83,7 @@ impl Run {
             if round(self, driver).await {
                 self.rounds.send_modify(|rounds| *rounds.get_mut(&name).unwrap() += 1);
             }
-            sleep(PACE).await;
+            super::pace(PACE).await;
         }
     }
 

@@ -9,7 +9,6 @@ use synod_client::{Client, Group, Ownership};
 use synod_testkit::oracle::fenced_register::{self, Access, FencedRegister};
 use synod_testkit::oracle::lock::{self, Holding};
 use tokio::task::JoinHandle;
-use tokio::time::sleep;
 
 use super::record::Record;
 use super::view::View;
@@ -107,7 +106,7 @@ impl Holder {
                 }
                 until = now;
                 self.use_resource(fence);
-                sleep(PAUSE).await;
+                super::pace(PAUSE).await;
             }
             let holding = Holding { holder: self.number, fence, reading: false, requested_at, from, until };
             self.history.holdings.lock().unwrap().push(holding);

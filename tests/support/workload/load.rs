@@ -126,7 +126,7 @@ impl Writer {
                 6 => drop(self.record.get(self.number, &map, key).await),
                 _ => drop(self.record.count(self.number, &counters[pick(counters.len())]).await),
             }
-            tokio::time::sleep(PACE).await;
+            super::pace(PACE).await;
         }
     }
 }

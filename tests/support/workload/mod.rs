@@ -12,3 +12,9 @@ pub mod load;
 pub mod record;
 pub mod view;
 pub mod watchers;
+
+/// The pause of a client that runs beside the faults. It is longer at short effort, where that load would overwhelm the
+/// unoptimized nodes.
+pub async fn pace(at_full_effort: std::time::Duration) {
+    tokio::time::sleep(at_full_effort * synod_effort::by_effort(5, 1)).await;
+}

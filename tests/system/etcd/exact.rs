@@ -1,7 +1,7 @@
 //! Responses that clients of etcd depend on, as measured on etcd.
 
 use futures::StreamExt as _;
-use synod_effort::variable_or;
+use synod_effort::{by_effort, variable_or};
 use synod_harness::{DEADLINE, eventually};
 use synod_proto::etcd::etcdserverpb::watch_request::RequestUnion;
 use synod_proto::etcd::etcdserverpb::*;
@@ -109,7 +109,7 @@ async fn progress_notification_follows_all_events_up_to_its_revision() {
     watching.create(1);
     assert!(watching.next().await.created);
     let mut seen = 1;
-    for number in 0..50 {
+    for number in 0..by_effort(10, 50) {
         let written = put(&mut clients, &format!("w{number}")).await;
         // As the API server of Kubernetes does: ask until the notification covers the write.
         loop {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use futures::StreamExt as _;
+use synod_effort::by_effort;
 use synod_harness::DEADLINE;
 use synod_proto::etcd::etcdserverpb::watch_request::RequestUnion;
 use synod_proto::etcd::etcdserverpb::*;
@@ -65,9 +66,10 @@ async fn acknowledged_writes_and_all_events_survive_killed_nodes() {
     }
     let watching = tokio::spawn(watch_all(clients.clone()));
     let mut acknowledged = BTreeMap::new();
-    for number in 0..300 {
-        if number % 100 == 50 {
-            synod.dev.kill_node("store", &format!("node-{}", number / 100)).await;
+    let writes_per_kill = by_effort(20, 100);
+    for number in 0..3 * writes_per_kill {
+        if number % writes_per_kill == writes_per_kill / 2 {
+            synod.dev.kill_node("store", &format!("node-{}", number / writes_per_kill)).await;
         }
         let key = format!("k{number}");
         acknowledged.insert(put(&mut clients, &key).await, key);

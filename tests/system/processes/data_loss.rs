@@ -1,6 +1,7 @@
 //! A member loses its data: a new member replaces it and receives the state from a snapshot.
 
 use synod_client::admin::Role;
+use synod_effort::by_effort;
 use synod_tests::workload::agreement::Agreement;
 use synod_tests::workload::history_checker::check_history;
 use synod_tests::workload::load::Load;
@@ -17,7 +18,7 @@ const VALUE_BYTES: usize = 8 << 10;
 async fn f08_member_that_lost_its_data_is_replaced_from_a_snapshot() {
     let cluster = Cluster::start(OPTIONS).await;
     let watchers = Watchers::start(&cluster.view).await;
-    let load = Load::start(&cluster.view, VALUE_BYTES).await;
+    let load = Load::start(&cluster.view, by_effort(4 * VALUE_BYTES, VALUE_BYTES)).await;
     let agreement = Agreement::start(&cluster.view);
     cluster
         .view

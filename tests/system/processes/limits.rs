@@ -106,7 +106,7 @@ async fn use_client(client: &Client, limits: &Limits) -> Result<()> {
         .await?;
 
     let largest = vec![7; usize::try_from(limits.value_bytes).unwrap()];
-    let keys: Vec<_> = (0..8)
+    let keys: Vec<_> = (0..by_effort(3, 8))
         .map(|number| format!("{number}{}", "k".repeat(usize::try_from(limits.key_bytes).unwrap() - 1)))
         .collect();
     let mut events = map.events().key(keys[0].clone()).await?;
@@ -116,7 +116,7 @@ async fn use_client(client: &Client, limits: &Limits) -> Result<()> {
     event?;
     try_join_all(keys.iter().map(|key| map.put(key, largest.clone()).into_future())).await?;
     let removed = try_join_all(keys.iter().map(|key| map.remove(key).into_future())).await?;
-    assert!(removed.iter().flatten().all(|removed| removed.value == largest) && removed.len() == 8);
+    assert!(removed.iter().flatten().all(|removed| removed.value == largest) && removed.len() == keys.len());
 
     group.lock("l").acquire().await?.release().await?;
     map.clear().await?;

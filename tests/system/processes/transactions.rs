@@ -4,6 +4,7 @@ use std::cell::Cell;
 
 use futures::future::join_all;
 use synod_client::{Error, ErrorCode, Map, Result};
+use synod_effort::by_effort;
 use synod_harness::eventually;
 use synod_tests::workload::view::PARTITIONS;
 
@@ -127,7 +128,7 @@ async fn transfers_between_partitions_stay_atomic_when_leaders_are_killed() {
     let transfers = join_all(maps.iter().enumerate().map(|(client, map)| bank.run_client(client, map)));
     let kills = async {
         bank.progress().await;
-        for partition in 0..PARTITIONS as u32 {
+        for partition in 0..by_effort(1, PARTITIONS as u32) {
             cluster.kill(&[cluster.view.leader(partition).await]).await;
             bank.progress().await;
             cluster.view.wait_until_healthy().await;

@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use rustix::process::Signal;
+use synod_effort::by_effort;
 use synod_tests::workload::drivers::{NAMES, QUEUES, Run, keys_of, run};
 use tokio::time::sleep;
 
@@ -12,7 +13,7 @@ use super::drivers;
 use super::proxy::Mode;
 
 async fn inject_faults(run: &Run, cluster: &mut Cluster, clients: u64) {
-    for partition in 0..PARTITIONS {
+    for partition in 0..by_effort(1, PARTITIONS) {
         let leader = cluster.group.leader_of(partition).await;
         cluster.group.stop(leader).await;
         run.progress("a killed leader").await;
@@ -31,7 +32,7 @@ async fn inject_faults(run: &Run, cluster: &mut Cluster, clients: u64) {
         sleep(Duration::from_millis(50)).await;
         cluster.proxies.send_replace(Mode::Pass);
         run.progress("lost replies").await;
-        if round >= 4 && cluster.grants.issued.load(Ordering::SeqCst) >= issued + 2 * clients {
+        if round >= by_effort(1, 4) && cluster.grants.issued.load(Ordering::SeqCst) >= issued + 2 * clients {
             break;
         }
     }

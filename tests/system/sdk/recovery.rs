@@ -202,8 +202,7 @@ async fn roll(cluster: &mut Cluster, drivers: &[Driver], choices: &mut Choices) 
         while !is_over.get() {
             expected += 1;
             assert_eq!(count(driver).await, expected, "{}", driver.name);
-            // It limits the load.
-            sleep(Duration::from_millis(30)).await;
+            synod_tests::workload::pace(Duration::from_millis(30)).await;
         }
     }));
     let update = async {

@@ -56,7 +56,7 @@ impl Bloom {
 fn added_items_are_present_and_errors_stay_below_the_option() {
     let mut bloom = Bloom::new(0, 0);
     let (mut added, mut next) = (0, 0);
-    for (items, probes) in [(10_000, by_effort(100_000, 1_000_000)), (100_000, 200_000)] {
+    for (items, probes) in [(10_000, by_effort(20_000, 1_000_000)), (100_000, by_effort(40_000, 200_000))] {
         while added < items {
             added += bloom.add(next..next + 100).unwrap().into_iter().filter(|added| *added).count();
             next += 100;

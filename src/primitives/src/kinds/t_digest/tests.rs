@@ -1,6 +1,7 @@
 //! Tests of the t-digest.
 
 use prost::Message as _;
+use synod_effort::by_effort;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::query::Operation as Query;
 use synod_proto::t_digest::v1 as wire;
@@ -109,12 +110,13 @@ fn assert_accurate(name: &str, digest: &mut TDigest, mut values: Vec<f64>) {
 
 #[test]
 fn estimates_are_accurate_for_all_distributions_and_orders() {
-    let normal = normal(100_000);
+    let count = by_effort(20_000, 100_000);
+    let normal = normal(count);
     let mut sorted = normal.clone();
     sorted.sort_by(f64::total_cmp);
     let reversed = sorted.iter().rev().copied().collect();
     for (name, values) in [
-        ("uniform", uniform(100_000)),
+        ("uniform", uniform(count)),
         ("lognormal", normal.iter().map(|value| (3.0 * value).exp()).collect()),
         ("normal", normal),
         ("sorted", sorted),

@@ -37,10 +37,10 @@ fn flipped_bit_before_valid_records_is_corruption() {
     };
     let (last_segment, last_group) = ends[ends.len() - 2];
     assert_eq!(last_segment, 2);
-    let (mut rejected, mut harmless) = (0, 0);
+    let (step, mut rejected, mut harmless) = (by_effort(23, 3), 0, 0);
     for sequence in 1..=2 {
         let end = if sequence == 1 { 16_384 } else { last_group };
-        for offset in (0..end).step_by(3) {
+        for offset in (0..end).step_by(step) {
             match open_flipped(&copy(&disk), sequence, offset) {
                 Err(WalError::Corrupt { segment, .. }) => {
                     // Without its header, segment 2 looks unused, so the log ends in segment 1.
@@ -57,7 +57,7 @@ fn flipped_bit_before_valid_records_is_corruption() {
             }
         }
     }
-    assert!(rejected > 6_000 && harmless < 800, "{rejected} {harmless}");
+    assert!(rejected * step > 18_000 && harmless * step < 2_400, "{rejected} {harmless}");
 }
 
 #[test]
