@@ -186,6 +186,7 @@ async fn saved_snapshot_has_keys_leases_and_users_and_requires_root() {
 }
 
 #[tokio::test]
+#[cfg_attr(short_effort, ignore = "needs the full effort")]
 async fn snapshot_during_writes_is_of_one_revision_and_is_imported_whole_or_not_at_all() {
     let (source, small, roomy) = tokio::join!(
         Synod::start(1),

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use synod_effort::by_effort;
 use synod_types::ErrorCode;
 use tokio::task::JoinSet;
 
@@ -22,9 +23,9 @@ async fn f17_group_recovers_from_overload() {
     let cluster = Cluster::start("").await;
     let clients = futures::future::join_all((0..CLIENTS).map(|_| cluster.view.client())).await;
     let acknowledged = Arc::new(AtomicU64::new(0));
-    let end = Instant::now() + SURGE;
+    let end = Instant::now() + by_effort(SURGE / 4, SURGE);
     let mut writers = JoinSet::new();
-    for number in 0..WRITERS {
+    for number in 0..by_effort(WRITERS / 4, WRITERS) {
         let counter = clients[number % CLIENTS].1.counter("surge");
         let map = clients[number % CLIENTS].1.map("surge");
         let acknowledged = acknowledged.clone();

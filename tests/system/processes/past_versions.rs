@@ -57,6 +57,7 @@ async fn past_versions_in_files_survive_a_restart_and_are_removed_by_a_compactio
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(short_effort, ignore = "needs the full effort")]
 async fn deleting_a_keyspace_removes_its_files_in_several_steps() {
     let cluster = Cluster::start("").await;
     let (client, group) = cluster.view.client().await;

@@ -222,6 +222,7 @@ async fn roll(cluster: &mut Cluster, drivers: &[Driver], choices: &mut Choices) 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[cfg_attr(short_effort, ignore = "needs the full effort")]
 async fn clients_recover_from_one_fault_after_another() {
     let (mut cluster, mut choices) = (Cluster::start().await, Choices::new());
     let drivers = drivers::connect(&cluster).await;
