@@ -20,6 +20,7 @@ mod readme;
 mod tour;
 
 #[tokio::test]
+#[cfg_attr(short_effort, ignore = "needs the full effort")]
 async fn tour_of_cd5f0c6_runs_with_this_client() {
     let dir = tempfile::tempdir().unwrap();
     let dev = Dev::ready(dir.path(), &[]).await;

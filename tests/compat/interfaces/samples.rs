@@ -4,6 +4,7 @@ use synod_tests::interface::releases;
 use synod_tests::running::Dev;
 
 #[tokio::test]
+#[cfg_attr(short_effort, ignore = "needs the full effort")]
 async fn dev_runs_the_sample_manifests_of_the_releases() {
     for release in releases() {
         let dir = tempfile::tempdir().unwrap();

@@ -131,7 +131,7 @@ async fn replicas_on_several_threads_count_each_write_once_and_stop_gracefully()
     }
     let group = dev.client().await.default_group().await.unwrap();
     let writers = join_all((0..12).map(|name| group.counter(format!("c{name}"))).map(async |counter| {
-        for expected in 1..=50 {
+        for expected in 1..=synod_effort::by_effort(15, 50) {
             assert_eq!(counter.increment(1).await.unwrap(), expected);
         }
     }));

@@ -27,7 +27,7 @@ async fn random_requests_have_the_responses_of_etcd() {
     let (mut random, mut current, mut record) = (Random(1), 1, String::new());
     let mut differences = Vec::new();
     let is_recording = etcd.is_some() && std::env::var_os("SYNOD_RECORD").is_some();
-    for number in 0..if is_recording { REQUESTS } else { by_effort(REQUESTS / 4, REQUESTS) } {
+    for number in 0..if is_recording { REQUESTS } else { by_effort(REQUESTS / 8, REQUESTS) } {
         let request = Request::random(&mut random, current);
         let (revision, response) = request.clone().send(&mut synod.0).await;
         let checksum = |response: &[u8]| format!("{:08x}", crc32c::crc32c(response));

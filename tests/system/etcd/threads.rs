@@ -17,9 +17,12 @@ const MANIFEST: &str = "apiVersion: synod.dev/v1alpha1\nkind: PartitionGroup\nme
 
 const NODES: [&str; 3] = ["node-0", "node-1", "node-2"];
 
-/// Number of clients of each kind, and of the writes of each client.
+/// Number of clients of each kind.
 const WRITERS: usize = 6;
-const WRITES: usize = 40;
+
+fn writes_each() -> usize {
+    synod_effort::by_effort(10, 40)
+}
 
 /// How often each thread for connections of a node has waited, and was woken again.
 fn wake_ups(dev: &Dev, node: &str) -> Vec<usize> {
@@ -36,7 +39,7 @@ fn wake_ups(dev: &Dev, node: &str) -> Vec<usize> {
 
 /// Writes a key repeatedly. After each write, reads it from the replica of the same node, and linearizably on another node.
 async fn write_and_read(key: String, mut own: Clients, mut other: Clients) {
-    for number in 0..WRITES {
+    for number in 0..writes_each() {
         let value = number.to_string();
         let put = PutRequest { key: key.clone().into(), value: value.clone().into(), ..Default::default() };
         own.kv.put(put).await.unwrap();
@@ -68,7 +71,7 @@ async fn connection_threads_serve_all_clients_and_stop_gracefully() {
     let client = dev.client().await;
     let counter = client.default_group().await.unwrap().counter("writes");
     let native = join_all((0..WRITERS).map(|_| async {
-        for _ in 0..WRITES {
+        for _ in 0..writes_each() {
             let written = counter.increment(1).await.unwrap();
             assert!(counter.get().await.unwrap() >= written);
         }
@@ -78,7 +81,7 @@ async fn connection_threads_serve_all_clients_and_stop_gracefully() {
     }));
     let watched = async {
         let mut revisions = Vec::new();
-        while revisions.len() < WRITERS * WRITES {
+        while revisions.len() < WRITERS * writes_each() {
             let response = events.message().await.unwrap().unwrap();
             revisions.extend(response.events.into_iter().map(|event| event.kv.unwrap().mod_revision));
         }
@@ -86,10 +89,10 @@ async fn connection_threads_serve_all_clients_and_stop_gracefully() {
     };
     let (_, _, revisions) = timeout(DEADLINE, async { tokio::join!(native, etcd, watched) }).await.unwrap();
     assert!(revisions.windows(2).all(|pair| pair[1] == pair[0] + 1), "{revisions:?}");
-    assert_eq!(usize::try_from(counter.get().await.unwrap()).unwrap(), WRITERS * WRITES);
+    assert_eq!(usize::try_from(counter.get().await.unwrap()).unwrap(), WRITERS * writes_each());
     for node in NODES {
         let counts = wake_ups(&dev, node);
-        assert!(counts.len() == 2 && counts.iter().sum::<usize>() >= WRITES, "{node}: {counts:?}");
+        assert!(counts.len() == 2 && counts.iter().sum::<usize>() >= writes_each(), "{node}: {counts:?}");
     }
 
     // The watch and the session are still open.

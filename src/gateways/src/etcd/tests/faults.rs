@@ -180,8 +180,11 @@ async fn watches_of_all_streams_share_a_limit_in_bytes() {
     let mut first = Watching::open(&mut clients, "").await;
     let mut second = Watching::open(&mut clients, "").await;
     let key = "k".repeat(9_000);
-    for _ in 0..(128 << 20) / (key.len() + 256) {
-        assert_eq!(first.create(&key, "").await.cancel_reason, "");
+    let fitting = (128 << 20) / (key.len() + 256);
+    let create = WatchCreateRequest { key: key.clone().into(), ..Default::default() };
+    (0..fitting).for_each(|_| first.send(RequestUnion::CreateRequest(create.clone())));
+    for _ in 0..fitting {
+        assert_eq!(first.next().await.unwrap().cancel_reason, "");
     }
     assert!(second.create(&key, "").await.cancel_reason.contains("no memory"));
     first.send(RequestUnion::CancelRequest(WatchCancelRequest { watch_id: 0 }));
