@@ -1,5 +1,5 @@
-# Allows the operator to detect other installations that manage the same groups, by their Leases, and to read the zones
-# of Kubernetes nodes.
+# Allows the operator to detect other installations that manage the same groups, by their Leases, and to read Kubernetes
+# nodes and volumes: for zones, drains, and local volumes whose node was deleted.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -12,6 +12,9 @@ rules:
 - apiGroups: [""]
   resources: [nodes]
   verbs: [list, watch]
+- apiGroups: [""]
+  resources: [persistentvolumes]
+  verbs: [get]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

@@ -4,10 +4,16 @@
 //! to it describes the problem and what to do. [`READY`], [`CERTIFICATES_READY`], [`ACCESS_CONTROLLED`] and [`BACKED_UP`] should be
 //! `True`. [`DEGRADED`], [`QUORUM_LOST`], [`STATE_PRESSURE`], [`STORAGE_PRESSURE`] and [`SPEC_REJECTED`] should be `False`.
 //! The others are informational.
+//!
+//! Exactly one of [`READY`], [`RECONCILING`] and [`STALLED`] is `True`. That is the verdict for tools, by the conventions of kstatus.
 
 /// Of a group: its current spec is applied, every partition has a leader, and all members are ready. Of a primitive: it
 /// exists as declared.
 pub const READY: &str = "Ready";
+/// The object is not ready, and is expected to become ready without help.
+pub const RECONCILING: &str = "Reconciling";
+/// The object is not ready, and needs help or makes no progress. The operator keeps trying.
+pub const STALLED: &str = "Stalled";
 /// The operator is changing the group: bootstrap, scaling or a rolling update.
 pub const PROGRESSING: &str = "Progressing";
 /// Every partition serves requests, but some tolerate fewer failures than they should.
@@ -51,6 +57,12 @@ pub mod reasons {
     pub const NOT_APPLIED: &str = "NotApplied";
     /// The loss of one Kubernetes node can stop a partition, because its replicas share the node.
     pub const SHARED_NODE: &str = "SharedNode";
+    /// The loss of one zone can stop a partition, although the cluster has enough zones.
+    pub const SHARED_ZONE: &str = "SharedZone";
+    /// The Service of the group has a port of another application.
+    pub const SHARED_SERVICE: &str = "SharedService";
+    /// The cluster has no room for the pods with which a change keeps the fault tolerance.
+    pub const NO_ROOM: &str = "NoRoom";
     /// Partitions are being bootstrapped.
     pub const BOOTSTRAPPING: &str = "Bootstrapping";
     /// Members are being added or removed.

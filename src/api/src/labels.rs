@@ -23,6 +23,8 @@ pub const PARTITIONS: &str = "synod.dev/partitions";
 pub const PROTOCOL: &str = "synod.dev/protocol";
 /// Annotation of a volume claim: `protocol.acceptQuorum` of that group, if it is set.
 pub const ACCEPT_QUORUM: &str = "synod.dev/accept-quorum";
+/// Annotation of a volume claim: the number of sets and pods of that group, and the size of the state, in JSON.
+pub const LAYOUT: &str = "synod.dev/layout";
 
 /// Annotation of a pod whose group sets no image: the image of the operator that created its template.
 pub const OPERATOR_IMAGE: &str = "synod.dev/operator-image";

@@ -2,7 +2,7 @@
 //!
 //! | object | name | example |
 //! |---|---|---|
-//! | Service of the group, ServiceAccount | `<group>` | `sample` |
+//! | Service of the group, ServiceAccount | `<group>`, or `<group>-synod` if that is taken | `sample` |
 //! | StatefulSet, client Service, PodDisruptionBudget, ConfigMap of a partition | `<group>-p<partition>` | `sample-p0` |
 //! | headless Service of a partition | `<group>-p<partition>-peers` | `sample-p0-peers` |
 //! | Secret with the CA certificate and key of the group | `<group>-ca` | `sample-ca` |
@@ -38,6 +38,11 @@ pub const PARTITION_GROUP_FIELD_MANAGER: &str = "synod-partition-group";
 
 /// The field manager of objects that the operator writes for a `Primitive`.
 pub const PRIMITIVE_FIELD_MANAGER: &str = "synod-primitive";
+
+/// Name of the Service or the ServiceAccount of a group, if an object of another owner has the name of the group.
+pub fn alternative(group: &str) -> String {
+    format!("{group}-synod")
+}
 
 /// Name of the StatefulSet, client Service, PodDisruptionBudget and ConfigMap of a partition.
 pub fn partition(group: &str, partition: PartitionId) -> String {

@@ -242,10 +242,10 @@
   rejects:
     - spec: {partitions: 1, pod: {labels: {synod.dev/group: other}}}
       path: spec.pod.labels
-      message: "the label prefixes app.kubernetes.io/ and synod.dev/ are reserved for the operator: use another prefix"
+      message: "the operator reserves the prefix synod.dev/, and of app.kubernetes.io/ the labels name, instance, managed-by and component=operator: use another label"
     - spec: {partitions: 1, pod: {labels: {team: a, app.kubernetes.io/name: other}}}
       path: spec.pod.labels
-      message: "the label prefixes app.kubernetes.io/ and synod.dev/ are reserved for the operator: use another prefix"
+      message: "the operator reserves the prefix synod.dev/, and of app.kubernetes.io/ the labels name, instance, managed-by and component=operator: use another label"
 
 - rule: pod annotations do not use reserved prefixes
   accepts:
@@ -262,7 +262,7 @@
   rejects:
     - spec: {partitions: 1, service: {labels: {synod.dev/group: a}}}
       path: spec.service.labels
-      message: "the label prefixes app.kubernetes.io/ and synod.dev/ are reserved for the operator: use another prefix"
+      message: "the operator reserves the prefix synod.dev/, and of app.kubernetes.io/ the labels name, instance, managed-by and component=operator: use another label"
     - spec: {partitions: 1, service: {annotations: {synod.dev/group: a}}}
       path: spec.service.annotations
       message: "the annotation prefix synod.dev/ is reserved for the operator: use another prefix"
@@ -271,7 +271,7 @@
       message: "the annotation prefix synod.dev/ is reserved for the operator: use another prefix"
     - spec: {partitions: 1, storage: {labels: {synod.dev/group: a}}}
       path: spec.storage.labels
-      message: "the label prefixes app.kubernetes.io/ and synod.dev/ are reserved for the operator: use another prefix"
+      message: "the operator reserves the prefix synod.dev/, and of app.kubernetes.io/ the labels name, instance, managed-by and component=operator: use another label"
     - spec: {partitions: 1, storage: {annotations: {synod.dev/group: a}}}
       path: spec.storage.annotations
       message: "the annotation prefix synod.dev/ is reserved for the operator: use another prefix"
@@ -682,3 +682,40 @@
     - spec: {partitions: 3, sets: 1, atomix2019: {}}
       path: spec.sets
       message: "Atomix clients of 2019 need pods for each partition: remove sets or atomix2019"
+
+- rule: common metadata leaves out only what the operator uses
+  accepts:
+    - {spec: {partitions: 1, commonMetadata: {labels: {app.kubernetes.io/part-of: shop, app.kubernetes.io/component: store}}}}
+  rejects:
+    - spec: {partitions: 1, commonMetadata: {labels: {app.kubernetes.io/component: operator}}}
+      path: spec.commonMetadata.labels
+      message: "the operator reserves the prefix synod.dev/, and of app.kubernetes.io/ the labels name, instance, managed-by and component=operator: use another label"
+    - spec: {partitions: 1, commonMetadata: {annotations: {synod.dev/data-of: a}}}
+      path: spec.commonMetadata.annotations
+      message: "the annotation prefix synod.dev/ is reserved for the operator: use another prefix"
+
+- rule: the maximum of sets is between sets and partitions
+  accepts:
+    - {spec: {partitions: 4, sets: 1, maxSets: 4}}
+    - {spec: {partitions: 4, sets: 2, maxSets: 2}}
+  rejects:
+    - spec: {partitions: 4, maxSets: 2}
+      path: spec.maxSets
+      message: "maxSets requires sets: use a number from sets to the 4 partitions"
+    - spec: {partitions: 4, sets: 3, maxSets: 2}
+      path: spec.maxSets
+      message: "maxSets requires sets: use a number from sets to the 4 partitions"
+    - spec: {partitions: 4, sets: 1, maxSets: 5}
+      path: spec.maxSets
+      message: "maxSets requires sets: use a number from sets to the 4 partitions"
+
+- rule: the name of the Service is valid, and not that of a partition
+  accepts:
+    - {spec: {partitions: 1, service: {name: shop-store}}}
+  rejects:
+    - spec: {partitions: 1, service: {name: Shop}}
+      path: spec.service.name
+      message: '"Shop" is not valid for the Service: use lowercase letters, digits and dashes, start with a letter, and do not end in -p<number> or -p<number>-peers'
+    - spec: {partitions: 1, service: {name: shop-p0}}
+      path: spec.service.name
+      message: '"shop-p0" is not valid for the Service: use lowercase letters, digits and dashes, start with a letter, and do not end in -p<number> or -p<number>-peers'

@@ -46,8 +46,8 @@ pub struct PodSpec {
     #[x_kube(validation = resources_are_quantities("limits"), validation = resources_are_quantities("requests"))]
     pub resources: Option<ResourceRequirements>,
 
-    /// Additional labels of the pods. At most 32. The prefixes `app.kubernetes.io/` and `synod.dev/` are reserved for
-    /// the operator.
+    /// Additional labels of the pods. At most 32. The same labels are
+    /// reserved as in `commonMetadata`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 32))]
     #[x_kube(validation = labels_are_not_reserved())]
@@ -102,7 +102,8 @@ pub struct PodSpec {
     pub service_account_name: Option<String>,
 
     /// Security context of the pods. Defaults to one that complies with the Pod Security Standard `restricted`. With the
-    /// chart value `openshift`, it has no user and group IDs.
+    /// chart value `openshift`, it has no user and group IDs. Your fields are merged with the default, except for its IDs: set
+    /// `runAsUser` and `fsGroup`, unless the cluster assigns them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub security_context: Option<PodSecurityContext>,
 }

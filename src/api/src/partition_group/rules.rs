@@ -79,6 +79,24 @@ pub(super) fn sets_fit_partitions() -> Rule {
     .field_path(".sets")
 }
 
+pub(super) fn max_sets_is_in_range() -> Rule {
+    rule_with(
+        "!has(self.maxSets) || (has(self.sets) && self.sets <= self.maxSets && self.maxSets <= self.partitions)",
+        "maxSets requires sets: use a number from sets to the %d partitions",
+        &["self.partitions"],
+    )
+    .field_path(".maxSets")
+}
+
+pub(super) fn service_name_is_valid() -> Rule {
+    rule_with(
+        format!("self.matches('{GROUP_NAME_PATTERN}') && !self.matches('{PARTITION_NAME_PATTERN}')"),
+        "\"%s\" is not valid for the Service: use lowercase letters, digits and dashes, start with a letter, and do not end \
+         in -p<number> or -p<number>-peers",
+        &["self"],
+    )
+}
+
 pub(super) fn sets_limit_partitions() -> Rule {
     rule_with(
         format!("!has(self.sets) || self.partitions <= {SET_PARTITIONS_MAX}"),
@@ -274,8 +292,11 @@ pub(super) fn tls_is_immutable() -> Rule {
 
 pub(super) fn labels_are_not_reserved() -> Rule {
     rule(
-        "self.all(key, !key.startsWith('app.kubernetes.io/') && !key.startsWith('synod.dev/'))",
-        "the label prefixes app.kubernetes.io/ and synod.dev/ are reserved for the operator: use another prefix",
+        "self.all(key, !key.startsWith('synod.dev/') && key != 'app.kubernetes.io/name' && key != \
+         'app.kubernetes.io/instance' && key != 'app.kubernetes.io/managed-by' && (key != 'app.kubernetes.io/component' || \
+         self[key] != 'operator'))",
+        "the operator reserves the prefix synod.dev/, and of app.kubernetes.io/ the labels name, instance, managed-by and \
+         component=operator: use another label",
     )
 }
 

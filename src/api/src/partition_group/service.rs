@@ -13,7 +13,7 @@ use super::rules::{annotations_are_not_reserved, labels_are_not_reserved, names_
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct ServiceSpec {
-    /// Type of the Service that has the name of the group. `ClusterIP`: only for pods. `NodePort` and `LoadBalancer`: also for
+    /// Type of the Service of the whole group. `ClusterIP`: only for pods. `NodePort` and `LoadBalancer`: also for
     /// the clients outside the cluster that `security.clients` allows. Defaults to ClusterIP.
     #[serde(rename = "type", default)]
     pub service_type: ServiceType,
@@ -24,14 +24,14 @@ pub struct ServiceSpec {
     #[x_kube(validation = names_are_dns_names())]
     pub dns_names: Vec<String>,
 
-    /// Additional labels of all Services of the group. At most 32. The prefixes `app.kubernetes.io/` and `synod.dev/` are
-    /// reserved for the operator.
+    /// Additional labels of all Services of the group. At most 32. The same labels are
+    /// reserved as in `commonMetadata`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 32))]
     #[x_kube(validation = labels_are_not_reserved())]
     pub labels: BTreeMap<String, String>,
 
-    /// Additional annotations of the Service that has the name of the group. At most 32. The prefix `synod.dev/` is reserved for
+    /// Additional annotations of the Service of the whole group. At most 32. The prefix `synod.dev/` is reserved for
     /// the operator.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 32))]
@@ -43,6 +43,13 @@ pub struct ServiceSpec {
     #[schemars(extend("maxProperties" = 32))]
     #[x_kube(validation = annotations_are_not_reserved())]
     pub partition_annotations: BTreeMap<String, String>,
+
+    /// Name of the Service of the whole group. After a change, the earlier Service stays until you delete it. Defaults to the name of
+    /// the group, or to `<group>-synod` if another Service has that name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 63))]
+    #[x_kube(validation = super::rules::service_name_is_valid())]
+    pub name: Option<String>,
 }
 
 /// Who can reach the Service of a group.

@@ -12,7 +12,7 @@ pub const SET_PARTITIONS_MAX: u32 = 128;
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct SetsStatus {
-    /// Number of sets in the spec.
+    /// Number of sets in the spec, or `grownTo` if that is higher.
     pub desired: u32,
     /// Number of sets that host a partition.
     pub current: u32,
@@ -31,6 +31,12 @@ pub struct SetsStatus {
     #[schemars(length(max = SET_PARTITIONS_MAX))]
     #[x_kube(merge_strategy = ListMerge::Atomic)]
     pub partitions: Vec<Placement>,
+    /// With `spec.maxSets`: since when `recommended` has been higher than `desired`, in RFC 3339.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recommended_since: Option<String>,
+    /// With `spec.maxSets`: the number of sets to which the group has grown by itself.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub grown_to: Option<u32>,
 }
 
 /// Where a partition lives.

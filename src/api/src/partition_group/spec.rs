@@ -36,6 +36,7 @@ const FEATURE_LEVEL_MAX: u32 = 1_000;
     kind = "PartitionGroup",
     plural = "partitiongroups",
     shortname = "pg",
+    shortname = "pgroup",
     category = "synod",
     namespaced,
     status = "PartitionGroupStatus",
@@ -127,7 +128,8 @@ const FEATURE_LEVEL_MAX: u32 = 1_000;
     validation = super::backup_rules::restore_has_one_source(),
     validation = sets_fit_partitions(),
     validation = sets_limit_partitions(),
-    validation = sets_exclude_atomix_2019()
+    validation = sets_exclude_atomix_2019(),
+    validation = super::rules::max_sets_is_in_range()
 )]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
@@ -229,6 +231,18 @@ pub struct PartitionGroupSpec {
     /// restart when this changes. Defaults to true.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub balance_leaders: Option<bool>,
+
+    /// Number of sets to which the group grows by itself, when `status.sets.recommended` stays higher for 5 minutes. From `sets` to
+    /// `partitions`. To remove the added sets, lower or remove this field. Only the operator uses it. By default, the group does
+    /// not grow.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = SET_PARTITIONS_MAX))]
+    pub max_sets: Option<u32>,
+
+    /// Labels and annotations of every object of the group, including its pods, volume claims, Secrets and Jobs. Those in `pod`,
+    /// `service` and `storage` take precedence. Replicas restart when this changes. `synod dev` ignores it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub common_metadata: Option<super::CommonMetadata>,
 }
 
 impl PartitionGroupSpec {
@@ -254,6 +268,8 @@ impl PartitionGroupSpec {
             paused: false,
             sets: None,
             balance_leaders: None,
+            max_sets: None,
+            common_metadata: None,
         }
     }
 

@@ -30,7 +30,8 @@ pub struct PartitionGroupStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub adopted_from: Option<String>,
 
-    /// Conditions of the group: `Ready`, `Progressing`, `Degraded`, `QuorumLost`, `StatePressure`, `StoragePressure`,
+    /// Conditions of the group. Exactly one of `Ready`, `Reconciling` and `Stalled` is true. The others are
+    /// `Progressing`, `Degraded`, `QuorumLost`, `StatePressure`, `StoragePressure`,
     /// `CertificatesReady`, `AccessControlled`, `SpecRejected` and `Paused`, and with `spec.backup` also `BackedUp`. The message of a condition
     /// describes the problem and what to do.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -111,6 +112,14 @@ pub struct PartitionGroupStatus {
     /// Where the partitions live. Missing if each has its own pods.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sets: Option<SetsStatus>,
+
+    /// The progress of the group. Missing while it is ready.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub progress: Option<super::ProgressStatus>,
+
+    /// Name of the Service of the whole group, if it is not that of the group.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub service: Option<String>,
 }
 
 /// Totals for display.

@@ -25,13 +25,13 @@ pub struct StorageSpec {
     pub size: String,
 
     /// StorageClass of the volumes. Defaults to the cluster's default StorageClass. A change applies to new volumes. With
-    /// `whenScaled: Delete`, the operator also moves the existing members to new volumes, one at a time.
+    /// `whenScaled: Delete`, the operator also moves the existing members to new volumes, through spare pods.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub storage_class_name: Option<String>,
 
-    /// Additional labels of the volume claims. At most 32. The operator adds them after a claim is created. The prefixes
-    /// `app.kubernetes.io/` and `synod.dev/` are reserved for the operator.
+    /// Additional labels of the volume claims. At most 32. The operator adds them after a claim is created. The same labels are
+    /// reserved as in `commonMetadata`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 32))]
     #[x_kube(validation = labels_are_not_reserved())]
@@ -61,6 +61,11 @@ pub struct StorageSpec {
     #[schemars(length(max = 36))]
     #[x_kube(validation = restored_group_is_uid())]
     pub restore_from: Option<String>,
+
+    /// Whether to keep the claim of a local volume whose Kubernetes node was deleted. `Retain`: keep it, so its pod cannot start.
+    /// `Delete`: replace the member, if the other members have the data. Defaults to Retain.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub when_node_lost: Option<VolumePolicy>,
 }
 
 impl Default for StorageSpec {
@@ -73,6 +78,7 @@ impl Default for StorageSpec {
             when_deleted: VolumePolicy::default(),
             when_scaled: VolumePolicy::default(),
             restore_from: None,
+            when_node_lost: None,
         }
     }
 }

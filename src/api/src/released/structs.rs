@@ -108,7 +108,7 @@ adapters! {
         feature_level: Option<u32>,
         recovery: Vec<RecoverySpec> => each,
         paused: bool,
-    } lacks(sets, balance_leaders);
+    } lacks(sets, balance_leaders, max_sets, common_metadata);
 
     #[derive(Default, Eq)]
     UpdatePolicy {
@@ -158,7 +158,7 @@ adapters! {
         when_deleted: VolumePolicy,
         when_scaled: VolumePolicy,
         restore_from: Option<String>,
-    };
+    } lacks(when_node_lost);
 
     #[derive(Default)]
     SecuritySpec {
@@ -233,7 +233,7 @@ adapters! {
         restored_from: Option<RestoredFrom>,
         partitions: Vec<PartitionStatus> => each,
         configurations: Vec<Configuration>,
-    } lacks(sets, restore);
+    } lacks(sets, restore, progress, service);
 
     #[derive(Default, Eq)]
     StatusSummary {

@@ -1,7 +1,8 @@
 //! Server-side apply of objects that differ from the desired state.
 //!
 //! Invariants:
-//! - An object that matches the desired state is not written, so a settled cluster sees no writes.
+//! - An object that matches the desired state, or the [answer](super::answers) to its last write, is not written. So a settled
+//!   cluster sees no writes.
 //! - An object that belongs to another owner is never modified.
 
 use std::fmt::Debug;
@@ -14,8 +15,11 @@ use kube::runtime::reflector::{ObjectRef, Store};
 use kube::{Api, Client, Resource, ResourceExt as _};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use synod_api::v1alpha1::CommonMetadata;
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::answers::Answers;
+use super::common_metadata;
 use super::difference::contains;
 
 /// Annotation with the hash of the last applied object.
@@ -104,28 +108,37 @@ impl<K> ManagedObject for K where
 }
 
 /// Writes the objects of one owner in its namespace.
-pub(super) struct Writer {
+pub(super) struct Writer<'a> {
     pub(super) client: Client,
     pub(super) field_manager: &'static str,
     pub(super) namespace: String,
     pub(super) owner: OwnerReference,
     /// Whether [`Self::apply`] only compares.
     pub(super) is_dry_run: bool,
+    pub(super) common: &'a CommonMetadata,
+    pub(super) answers: &'a Answers,
+    /// The kind and the name of the first object that has differed.
+    pub(super) differed: Option<String>,
 }
 
-impl Writer {
+impl Writer<'_> {
     /// Applies `desired`, which must have a name, unless the live object matches it. `cache` holds the objects with the
-    /// labels of the operator. Returns whether the object differed.
+    /// labels of the operator.
     pub(super) async fn apply<K: ManagedObject + 'static>(
-        &self,
+        &mut self,
         cache: &Store<K>,
         mut desired: K,
-    ) -> Result<bool, ApplyError> {
+    ) -> Result<(), ApplyError> {
         let name = desired.name_any();
         desired.meta_mut().namespace = Some(self.namespace.clone());
         desired.meta_mut().owner_references = Some(vec![self.owner.clone()]);
+        common_metadata::add(desired.meta_mut(), self.common);
         let hash = format!("{:016x}", xxh3_64(serde_json::to_string(&desired)?.as_bytes()));
         desired.annotations_mut().insert(APPLIED.to_owned(), hash.clone());
+        let request = serde_json::to_value(&desired)?;
+        let matches = |stored: &K| {
+            stored.annotations().get(APPLIED) == Some(&hash) && contains(&serde_json::json!(stored), &request)
+        };
         let live = cache.get(&ObjectRef::new(&name).within(&self.namespace));
         let api: Api<K> = Api::namespaced(self.client.clone(), &self.namespace);
         let failed =
@@ -139,19 +152,25 @@ impl Writer {
             if !self.is_owned(&*live) {
                 return Err(ApplyError::NotOwned { kind: K::kind(&()).into_owned(), name });
             }
-            if live.annotations().get(APPLIED) == Some(&hash)
-                && contains(&serde_json::to_value(&*live)?, &serde_json::to_value(&desired)?)
-            {
-                return Ok(false);
+            if matches(&live) || self.answers.is_answer_to(&hash, &*live) {
+                return Ok(());
             }
         }
+        self.note_difference(&desired);
         if self.is_dry_run {
-            return Ok(true);
+            return Ok(());
         }
         let parameters = PatchParams::apply(self.field_manager).force();
-        api.patch(&name, &parameters, &Patch::Apply(&desired)).await.map_err(failed)?;
+        let answer = api.patch(&name, &parameters, &Patch::Apply(&desired)).await.map_err(failed)?;
         tracing::debug!(kind = %K::kind(&()), namespace = self.namespace, name, "applied");
-        Ok(true)
+        if !matches(&answer) {
+            self.answers.record(&hash, &answer);
+        }
+        Ok(())
+    }
+
+    pub(super) fn note_difference<K: ManagedObject>(&mut self, object: &K) {
+        self.differed.get_or_insert_with(|| format!("{} {}", K::kind(&()), object.name_any()));
     }
 
     pub(super) fn is_owned<K: Resource>(&self, object: &K) -> bool {

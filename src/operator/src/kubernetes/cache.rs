@@ -4,18 +4,20 @@
 //! relies on the API server instead: a create, or an update with a precondition.
 
 use std::any::Any;
+use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::{Stream, StreamExt as _};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{
-    ConfigMap, Container, LimitRange, Node, PersistentVolumeClaim, Pod, PodSpec, Secret, Service,
+    ConfigMap, Container, LimitRange, Node, NodeSpec, PersistentVolumeClaim, Pod, PodSpec, Secret, Service,
     ServiceAccount,
 };
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
-use kube::api::{ApiResource, DynamicObject, ObjectMeta, PartialObjectMeta};
+use kube::api::{ApiResource, DynamicObject, ObjectMeta};
 use kube::runtime::reflector::store::Writer;
 use kube::runtime::reflector::{self, ObjectRef, Store};
 use kube::runtime::watcher::{self, Event};
@@ -29,11 +31,15 @@ use tokio::task::JoinSet;
 use super::directory::ClusterDirectory;
 use super::group_changes::GroupChanges;
 use super::namespaces::watch_each;
+use super::primitive::standing::declares_too;
 use super::unreadable::{Unreadable, without_unreadable};
 use super::work_queue::WorkQueue;
 
 /// Label of a Kubernetes node with its zone.
 pub(super) const ZONE: &str = "topology.kubernetes.io/zone";
+
+/// How long the start waits for the zones, which moves need. The operator also works without access to nodes.
+const NODES_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Groups to reconcile.
 pub(super) type GroupQueue = Arc<WorkQueue<ObjectRef<PartitionGroup>>>;
@@ -55,8 +61,8 @@ pub(super) struct Cache {
     pub(super) pods: Store<Pod>,
     pub(super) claims: Store<PersistentVolumeClaim>,
     pub(super) limit_ranges: Store<LimitRange>,
-    /// Only their names and zones.
-    nodes: Store<PartialObjectMeta<Node>>,
+    /// Only their names, their zones, and whether they are cordoned.
+    nodes: Store<Node>,
 }
 
 /// Receivers of watch events.
@@ -81,6 +87,13 @@ impl Cache {
         let queue = primitives.clone();
         let primitive_store = watches.custom_resources(&unreadable, move |event, store| {
             for_each_changed(event, store, |primitive| queue.push(ObjectRef::from_obj(primitive)));
+            // An edit can overrule an object that was equal.
+            if let Event::Apply(edited) = event
+                && edited.metadata.generation > edited.observed_generation().max(Some(1))
+            {
+                let twins = store.state_filter(|other| declares_too(other, edited));
+                twins.iter().for_each(|twin| queue.push(ObjectRef::from_obj(&**twin)));
+            }
         });
         let (queue, declared, mut changes) =
             (groups.clone(), primitive_store.clone(), GroupChanges::default());
@@ -108,9 +121,14 @@ impl Cache {
         })
     }
 
-    /// The zone of a Kubernetes node, if it is known.
-    pub(super) fn zone_of(&self, node: &str) -> Option<String> {
-        self.nodes.get(&ObjectRef::new(node))?.labels().get(ZONE).cloned()
+    /// A Kubernetes node, if it is known.
+    pub(super) fn node(&self, name: &str) -> Option<Arc<Node>> {
+        self.nodes.get(&ObjectRef::new(name))
+    }
+
+    /// The number of zones that have a node.
+    pub(super) fn zones(&self) -> usize {
+        self.nodes.state().iter().filter_map(|node| node.labels().get(ZONE)).collect::<BTreeSet<_>>().len()
     }
 
     /// Waits until every kind has been listed. If a kind cannot be listed, this waits forever and the log has the
@@ -129,8 +147,7 @@ impl Cache {
             pods,
             claims,
             limit_ranges,
-            // Zones are only reported, so the operator also works without access to nodes.
-            nodes: _,
+            nodes,
         } = self;
         // This cannot fail: the tasks that own the writers never end.
         let _ = tokio::join!(
@@ -146,6 +163,7 @@ impl Cache {
             pods.wait_until_ready(),
             claims.wait_until_ready(),
             limit_ranges.wait_until_ready(),
+            tokio::time::timeout(NODES_TIMEOUT, nodes.wait_until_ready()),
         );
     }
 }
@@ -200,10 +218,12 @@ fn drop_unused_fields<K: Resource + 'static>(object: &mut K) {
         });
         *spec =
             PodSpec { node_name, readiness_gates, containers: containers.collect(), ..PodSpec::default() };
-    } else if let Some(node) = object.downcast_mut::<PartialObjectMeta<Node>>() {
+    } else if let Some(node) = object.downcast_mut::<Node>() {
         node.labels_mut().retain(|label, _| label == ZONE);
         let ObjectMeta { name, labels, .. } = std::mem::take(&mut node.metadata);
-        node.metadata = ObjectMeta { name, labels, ..ObjectMeta::default() };
+        let spec =
+            node.spec.take().map(|it| NodeSpec { unschedulable: it.unschedulable, ..NodeSpec::default() });
+        *node = Node { metadata: ObjectMeta { name, labels, ..ObjectMeta::default() }, spec, status: None };
     }
 }
 

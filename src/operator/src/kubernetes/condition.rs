@@ -1,24 +1,51 @@
 //! Conditions of a status.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
-use k8s_openapi::jiff::Timestamp;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use synod_api::conditions::{RECONCILING, STALLED, reasons};
+
+/// An object that makes no progress for this time is stalled. A Deployment has the same default.
+pub(super) const PROGRESS_DEADLINE: SignedDuration = SignedDuration::from_mins(10);
+
+/// The state of an object for Helm, Flux, Argo CD and alerts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    Ready,
+    Reconciling,
+    Stalled,
+}
+
+impl Verdict {
+    /// The conditions `Reconciling` and `Stalled`. The one that is true gets the reason and the message.
+    pub(super) fn conditions(self, reason: &str, message: &str) -> Vec<NewCondition> {
+        let condition = |(type_, verdict)| match self == verdict {
+            true => NewCondition::new(type_, true, reason, message),
+            false => NewCondition::new(type_, false, reasons::RECONCILED, ""),
+        };
+        [(RECONCILING, Self::Reconciling), (STALLED, Self::Stalled)].map(condition).into()
+    }
+}
+
+pub(super) fn find<'a>(conditions: &'a [Condition], type_: &str) -> Option<&'a Condition> {
+    conditions.iter().find(|condition| condition.type_ == type_)
+}
+
+/// Rounds down to whole seconds, as the API server stores them. Otherwise a status would always differ from the stored one.
+pub(super) fn whole_seconds(time: Timestamp) -> Time {
+    Time(Timestamp::from_second(time.as_second()).unwrap_or(time))
+}
 
 /// A condition without its timestamp and generation.
 pub(super) struct NewCondition {
     type_: &'static str,
     is_true: bool,
-    reason: &'static str,
+    reason: String,
     message: String,
 }
 
 impl NewCondition {
-    pub(super) fn new(
-        type_: &'static str,
-        is_true: bool,
-        reason: &'static str,
-        message: impl Into<String>,
-    ) -> Self {
-        Self { type_, is_true, reason, message: message.into() }
+    pub(super) fn new(type_: &'static str, is_true: bool, reason: &str, message: impl Into<String>) -> Self {
+        Self { type_, is_true, reason: reason.to_owned(), message: message.into() }
     }
 }
 
@@ -29,15 +56,14 @@ pub(super) fn merge(
     generation: Option<i64>,
     now: Timestamp,
 ) -> Vec<Condition> {
-    // The API server stores whole seconds.
-    let now = Time(Timestamp::from_second(now.as_second()).unwrap_or(now));
+    let now = whole_seconds(now);
     let complete = |NewCondition { type_, is_true, reason, message }| {
         let status = if is_true { "True" } else { "False" };
         let last = before.iter().find(|last| last.type_ == type_ && last.status == status);
         Condition {
             type_: type_.to_owned(),
             status: status.to_owned(),
-            reason: reason.to_owned(),
+            reason,
             message,
             observed_generation: generation,
             last_transition_time: last.map_or_else(|| now.clone(), |last| last.last_transition_time.clone()),

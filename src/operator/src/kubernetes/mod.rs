@@ -13,11 +13,13 @@
 //!
 //! This module does not decide about partition members: [`synod_controller::internal::membership`] does.
 
+mod answers;
 mod apply;
 mod atomix_2019;
 mod backoff;
 mod cache;
 mod certificates;
+mod common_metadata;
 mod condition;
 mod console;
 mod controller_tls;
@@ -328,6 +330,7 @@ impl Reconcilers<'_> {
             client: self.client.clone(),
             client_without_retries: self.client_without_retries.clone(),
             cache: self.cache.clone(),
+            answers: answers::Answers::default(),
             connections: group::Connections::default(),
             stalls: group::GroupStalls::default(),
             events: group::EventCache::default(),

@@ -18,7 +18,7 @@ use synod_api::conditions::{self, reasons};
 use synod_api::names;
 use synod_api::v1alpha1::PartitionGroup;
 
-use super::condition::{NewCondition, merge};
+use super::condition::{NewCondition, Verdict, merge};
 use synod_controller::message;
 
 /// An object that cannot be decoded.
@@ -99,7 +99,7 @@ impl Unreadable {
         }
     }
 
-    /// Sets the condition for an invalid spec, and leaves the rest of the status as it is. Returns whether it has changed.
+    /// Sets the conditions for an invalid spec, and leaves the rest of the status as it is. Returns whether it has changed.
     async fn write_status(&self, client: &Client) -> Result<bool, kube::Error> {
         let kind = ApiResource {
             group: PartitionGroup::group(&()).into_owned(),
@@ -120,7 +120,8 @@ impl Unreadable {
             return Ok(false);
         }
         let metadata = json!({"resourceVersion": object.resource_version()});
-        let patch = Patch::Merge(json!({"metadata": metadata, "status": {"conditions": after}}));
+        let status = json!({"conditions": after, "observedGeneration": object.metadata.generation});
+        let patch = Patch::Merge(json!({"metadata": metadata, "status": status}));
         let parameters = PatchParams::apply(names::PARTITION_GROUP_FIELD_MANAGER);
         api.patch_status(&self.name, &parameters, &patch).await.map(|_| true)
     }
@@ -131,17 +132,18 @@ impl Unreadable {
             "PartitionGroup" => (conditions::SPEC_REJECTED, true),
             _ => (conditions::READY, false),
         };
-        let (mine, mut others): (Vec<_>, Vec<_>) =
-            before.iter().cloned().partition(|condition| condition["type"] == type_);
         let last: Vec<Condition> =
-            mine.into_iter().filter_map(|it| serde_json::from_value(it).ok()).collect();
-        let new = NewCondition::new(type_, is_true, reasons::INVALID_SPEC, self.message());
-        let position = before.iter().position(|condition| condition["type"] == type_).unwrap_or(others.len());
-        let merged = merge(&last, vec![new], generation, now);
-        for condition in merged.iter().filter_map(|condition| serde_json::to_value(condition).ok()) {
-            others.insert(position, condition);
+            before.iter().filter_map(|it| serde_json::from_value(it.clone()).ok()).collect();
+        let mut new = vec![NewCondition::new(type_, is_true, reasons::INVALID_SPEC, self.message())];
+        new.extend(Verdict::Stalled.conditions(reasons::INVALID_SPEC, &self.message()));
+        let mut after = before.to_vec();
+        for condition in merge(&last, new, generation, now) {
+            match after.iter_mut().find(|it| it.get("type").is_some_and(|type_| *type_ == condition.type_)) {
+                Some(known) => *known = json!(condition),
+                None => after.push(json!(condition)),
+            }
         }
-        others
+        after
     }
 
     fn message(&self) -> String {
@@ -194,7 +196,8 @@ mod tests {
             "lastTransitionTime": "2026-01-01T00:00:00Z"});
         let before = [rejected, ready.clone()];
         let after = unreadable("PartitionGroup").conditions(&before, Some(3), at(10));
-        assert_eq!((after.len(), &after[1]), (2, &ready));
+        assert_eq!((after.len(), &after[1]), (4, &ready));
+        assert_eq!((&after[3]["type"], &after[3]["status"]), (&json!("Stalled"), &json!("True")));
         assert_eq!((&after[0]["status"], &after[0]["reason"]), (&json!("True"), &json!("InvalidSpec")));
         let message = after[0]["message"].as_str().unwrap();
         assert!(message.contains("unknown variant `Paxos2`: correct the object, or update"), "{message}");

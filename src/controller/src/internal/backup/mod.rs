@@ -11,4 +11,4 @@ pub use synod_backup::internal::check_new_group;
 
 pub use check::check;
 pub use restore::{ABANDONED, Restore};
-pub use restores::{Progress, Restores, Restoring, Start};
+pub use restores::{Progress, Refusal, Restores, Restoring, Start};

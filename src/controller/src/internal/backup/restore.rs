@@ -102,6 +102,14 @@ impl Restore {
         format!("the backup {} as of {}, which is {age:#} ago", self.id, self.time())
     }
 
+    /// Internal: the estimated size of the state of each partition, in a group with this number of them.
+    #[doc(hidden)]
+    pub fn state_sizes(&self, partitions: u32) -> Vec<u64> {
+        let cuts = self.decoded().unwrap_or_default().cuts;
+        let parts = (partitions as usize).checked_div(cuts.len()).unwrap_or(1).max(1);
+        cuts.iter().flat_map(|cut| std::iter::repeat_n(cut.state_bytes / parts as u64, parts)).collect()
+    }
+
     /// Why a spec is invalid after this decision: it requests something else.
     pub fn conflict(&self, from: &FromBackupSpec) -> Option<String> {
         let is_same = from.time == self.requested && from.id.as_ref().is_none_or(|id| *id == self.id);

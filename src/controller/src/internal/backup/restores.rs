@@ -40,6 +40,16 @@ struct Failure {
     problem: String,
     at: Instant,
     delay: Duration,
+    refusal: Option<Refusal>,
+}
+
+/// Why the host does not restore a backup.
+#[derive(Clone, Debug)]
+pub struct Refusal {
+    /// The figures and the fix, for users.
+    pub message: String,
+    /// The smallest number of sets into which the backup fits, if more sets would help.
+    pub sets: Option<u32>,
 }
 
 /// How far the restore of a partition is.
@@ -119,12 +129,31 @@ impl Restoring<'_> {
     /// As [`Self::decide`], for a group that [needs a decision](crate::internal::decide::bootstrap::needs_decision). The decision
     /// can be to start empty.
     pub async fn decide_start(&self, spec: &PartitionGroupSpec, members: &[NewMember]) -> Option<Start> {
-        if let Some(from) = spec.backup_to_restore() {
-            return self.decide(from, spec.partitions, members).await.map(|it| Start { restore: Some(it) });
-        }
+        self.decide_checked(spec, members, |_| None).await
+    }
+
+    /// As [`Self::decide_start`]. A backup that `check` refuses counts as a failure.
+    pub async fn decide_checked(
+        &self,
+        spec: &PartitionGroupSpec,
+        members: &[NewMember],
+        check: impl FnOnce(&Restore) -> Option<Refusal>,
+    ) -> Option<Start> {
         let node = self.decider(members)?;
-        let planned = Restore::plan_if_exists(self.nodes, node, self.group, spec.partitions).await;
+        let planned = match spec.backup_to_restore() {
+            Some(from) => Restore::plan(self.nodes, node, self.group, from, spec.partitions).await.map(Some),
+            None => Restore::plan_if_exists(self.nodes, node, self.group, spec.partitions).await,
+        };
+        if let Some(refusal) = planned.as_ref().ok().and_then(Option::as_ref).and_then(check) {
+            self.delay(refusal.message.clone(), Some(refusal));
+            return None;
+        }
         self.record(node, planned).map(|restore| Start { restore })
+    }
+
+    /// Why the last decision was refused.
+    pub fn refusal(&self) -> Option<Refusal> {
+        self.restores.failures().get(&self.key)?.refusal.clone()
     }
 
     fn decider<'m>(&self, members: &'m [NewMember]) -> Option<&'m str> {
@@ -168,11 +197,14 @@ impl Restoring<'_> {
     }
 
     fn fail(&self, node: &str, error: &Error) {
+        self.delay(format!("{node}: {}", error.message()), None);
+    }
+
+    fn delay(&self, problem: String, refusal: Option<Refusal>) {
         let mut failures = self.restores.failures();
         failures.retain(|_, failure| failure.at.elapsed() < FAILURE_LIFETIME);
         let delay = failures.get(&self.key).map_or(RETRY_MIN, |earlier| RETRY_MAX.min(earlier.delay * 2));
-        let problem = format!("{node}: {}", error.message());
-        failures.insert(self.key.clone(), Failure { problem, at: Instant::now(), delay });
+        failures.insert(self.key.clone(), Failure { problem, at: Instant::now(), delay, refusal });
     }
 
     fn stuck(&self) -> Option<Step> {

@@ -48,6 +48,13 @@ pub fn needed_memory(spec: &PartitionGroupSpec, state_bytes: u64) -> u64 {
     needed.next_multiple_of(STATE_BYTES_MIN)
 }
 
+/// Whether a node with this memory would be killed while it loads a state. One that is only above its limit still serves reads and
+/// deletions. A limit in the spec overrides this estimate.
+pub fn cannot_load(spec: &PartitionGroupSpec, memory: u64, state_bytes: u64) -> bool {
+    let limit = for_memory(spec, memory).unwrap_or_else(|| spec.limits().state_bytes);
+    state_bytes > limit.saturating_add(limit / 2).max(memory / 10 * 6)
+}
+
 /// The limit of the state that a partition has now.
 pub fn current(observation: &Observation) -> Option<u64> {
     Some(observation.leader_or_newest()?.limits.as_ref()?.state_bytes)

@@ -46,7 +46,7 @@ pub(super) fn ca_secret(metadata: ObjectMeta, ca: &CertificateAuthority) -> Secr
 
 /// Builds the Secret with a certificate. `now` is recorded as the time of its last change.
 pub(super) fn certificate_secret(mut metadata: ObjectMeta, credentials: &TlsCredentials, now: i64) -> Secret {
-    metadata.annotations = Some([(CHANGED_AT.to_owned(), now.to_string())].into());
+    metadata.annotations.get_or_insert_default().insert(CHANGED_AT.to_owned(), now.to_string());
     Secret {
         metadata,
         data: Some(credentials.data()),

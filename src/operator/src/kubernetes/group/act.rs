@@ -11,33 +11,32 @@ use super::guard::Partition;
 use super::plan::{Plan, Rollout};
 use synod_controller::internal::membership::{Action, Step, carry_out, is_rejection};
 
-/// Applies all objects that differ from the desired state, dependencies first. Returns whether any differed.
+/// Applies all objects that differ from the desired state, dependencies first.
 ///
 /// # Errors
 /// The first failure. The remaining objects are not written.
 pub(super) async fn apply(
-    writer: &Writer,
+    writer: &mut Writer<'_>,
     cache: &Cache,
     desired: DesiredObjects,
-) -> Result<bool, ApplyError> {
+) -> Result<(), ApplyError> {
     let DesiredObjects { account, services, budgets, policies, sets } = desired;
-    let mut differed = false;
     if let Some(account) = account {
-        differed |= writer.apply(&cache.accounts, account).await?;
+        writer.apply(&cache.accounts, account).await?;
     }
     for service in services {
-        differed |= writer.apply(&cache.services, service).await?;
+        writer.apply(&cache.services, service).await?;
     }
     for budget in budgets {
-        differed |= writer.apply(&cache.budgets, budget).await?;
+        writer.apply(&cache.budgets, budget).await?;
     }
     for policy in policies {
-        differed |= writer.apply(&cache.policies, policy).await?;
+        writer.apply(&cache.policies, policy).await?;
     }
     for set in sets {
-        differed |= writer.apply(&cache.sets, set).await?;
+        writer.apply(&cache.sets, set).await?;
     }
-    Ok(differed)
+    Ok(())
 }
 
 /// A partition with its observed state and its plan.

@@ -56,8 +56,8 @@ pub(super) async fn adopt(
     let Context { client, cache, .. } = context;
     let adopter = Adopter { client, scope, owner: super::owner(group) };
     let name = &scope.name;
-    let mut found = adopter.adopt(&cache.accounts, name).await?;
-    found |= adopter.adopt(&cache.services, name).await?;
+    let mut found = adopter.adopt(&cache.accounts, scope.account()).await?;
+    found |= adopter.adopt(&cache.services, scope.service()).await?;
     found |= adopter.adopt(&cache.secrets, &names::ca_secret(name)).await?;
     found |= adopter.adopt(&cache.secrets, &names::admin_secret(name)).await?;
     found |= adopter.adopt(&cache.secrets, &names::etcd_client_secret(name)).await?;

@@ -10,9 +10,11 @@ use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::api::{ObjectMeta, PostParams};
 use kube::{Api, Client};
+use synod_api::v1alpha1::CommonMetadata;
 use synod_api::{labels, names};
 use synod_types::PartitionId;
 
+use super::super::common_metadata;
 use synod_controller::internal::membership::BootstrapConfiguration;
 
 /// Entry of the ConfigMap with the configuration.
@@ -27,6 +29,7 @@ pub(super) struct BootstrapStore<'a> {
     pub(super) namespace: &'a str,
     pub(super) group: &'a str,
     pub(super) owner: &'a OwnerReference,
+    pub(super) common: &'a CommonMetadata,
 }
 
 /// A bootstrap configuration could not be saved or read.
@@ -59,7 +62,7 @@ impl BootstrapStore<'_> {
         let name = names::partition(self.group, partition);
         let text = serde_json::to_string_pretty(configuration)
             .map_err(|source| BootstrapError::Json { partition, source })?;
-        let config_map = ConfigMap {
+        let mut config_map = ConfigMap {
             metadata: ObjectMeta {
                 name: Some(name.clone()),
                 labels: Some(labels::of_partition(self.group, partition)),
@@ -70,6 +73,7 @@ impl BootstrapStore<'_> {
             immutable: Some(true),
             ..ConfigMap::default()
         };
+        common_metadata::add_recorded(&mut config_map.metadata, self.common);
         let api: Api<ConfigMap> = Api::namespaced(self.client.clone(), self.namespace);
         let parameters = PostParams {
             field_manager: Some(names::PARTITION_GROUP_FIELD_MANAGER.to_owned()),

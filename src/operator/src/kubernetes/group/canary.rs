@@ -235,8 +235,13 @@ mod tests {
 
     #[test]
     fn first_partition_must_be_observed_updated_and_ready_for_a_while() {
-        let scope =
-            Scope { namespace: "default".into(), name: "a".into(), uid: "1".into(), data_of: "1".into() };
+        let scope = Scope {
+            namespace: "default".into(),
+            name: "a".into(),
+            uid: "1".into(),
+            data_of: "1".into(),
+            ..Scope::default()
+        };
         let start: Timestamp = "2026-01-01T00:00:00Z".parse().unwrap();
         let obstacle = |observed: i64, revision: &str, ready: &str, seconds: i64| {
             let set = json!({
@@ -251,9 +256,16 @@ mod tests {
             let objects = PartitionObjects {
                 id: PartitionId(0),
                 set: Some(Arc::new(serde_json::from_value(set).unwrap())),
-                replicas: vec![ReplicaObjects { ordinal: 0, pod, claim: None, desired: true, warning: None }],
+                replicas: vec![ReplicaObjects {
+                    ordinal: 0,
+                    pod,
+                    claim: None,
+                    desired: true,
+                    ..Default::default()
+                }],
                 bootstrap_configuration: Ok(None),
-                moves_volumes: false,
+                replaces_in_place: false,
+                spares: None,
             };
             obstacle(&scope, &objects, Timestamp::from_second(start.as_second() + seconds).unwrap())
         };

@@ -10,7 +10,7 @@ use kube::api::{DeleteParams, ListParams, PostParams, Preconditions};
 use kube::{Api, Client, ResourceExt as _};
 use serde_json::Value;
 use synod_api::v1alpha1::PartitionGroup;
-use synod_api::{REPLICAS_MAX, labels, names};
+use synod_api::{labels, names};
 use synod_controller::internal::membership::Action;
 use synod_types::PartitionId;
 
@@ -18,7 +18,7 @@ use super::guard::{Destruction, Partition, permit};
 use super::lookup::{PartitionObjects, ReplicaObjects, belongs_to, has_same_spec};
 use super::pod_state::pod_state;
 use super::retention::unless_changed;
-use super::{Context, sets};
+use super::{Context, PODS_MAX, sets};
 
 /// Executes the destructive steps of a group.
 #[derive(Clone, Copy)]
@@ -59,11 +59,13 @@ impl<'a> Destroyer<'a> {
         let pods = self.api::<Pod>().list(&of_partition).await?.items;
         let claims = self.api::<PersistentVolumeClaim>().list(&of_partition).await?.items;
         let mut objects = objects.clone();
-        for ReplicaObjects { ordinal, pod, claim, .. } in &mut objects.replicas {
+        for ReplicaObjects { ordinal, pod, claim, gives_up_volume, .. } in &mut objects.replicas {
             let (pod_name, claim_name) =
                 (names::pod(&name, objects.id, *ordinal), names::volume_claim(&name, objects.id, *ordinal));
             *pod = pods.iter().find(|it| it.name_any() == pod_name).cloned().map(Arc::new);
-            *claim = claims.iter().find(|it| it.name_any() == claim_name).cloned().map(Arc::new);
+            let current = claims.iter().find(|it| it.name_any() == claim_name);
+            *gives_up_volume &= current.and_then(|it| it.uid()) == claim.as_ref().and_then(|it| it.uid());
+            *claim = current.cloned().map(Arc::new);
         }
         Ok(Some(objects))
     }
@@ -173,7 +175,7 @@ impl<'a> Destroyer<'a> {
             let is_orphaned = super::super::finalizer::has(group, "orphan")
                 || set.is_some_and(|set| !belongs_to(&set, &uid));
             let is_own = |claim: &PersistentVolumeClaim| {
-                (0..REPLICAS_MAX)
+                (0..PODS_MAX)
                     .any(|ordinal| claim.name_any() == names::volume_claim(&name, partition, ordinal))
             };
             for claim in &self.api().list(&self.of_partition(partition)).await?.items {

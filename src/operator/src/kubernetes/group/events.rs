@@ -54,6 +54,16 @@ impl EventCache {
         all.entry((namespace.to_owned(), kind)).or_default().clone()
     }
 
+    /// The message of the latest event of a Job, if it is a warning.
+    pub(super) async fn warning_of_job(
+        &self,
+        client: &Client,
+        namespace: &str,
+        name: &str,
+    ) -> Option<String> {
+        newest(&self.of_object(client, namespace, "Job", name).await, None).map(str::to_owned)
+    }
+
     /// Returns the events of an object.
     async fn of_object(
         &self,
@@ -127,7 +137,7 @@ pub(super) async fn add_warnings(
 
 fn subject(scope: &Scope, partition: &PartitionObjects) -> Option<(usize, Subject)> {
     let set = partition.set.as_ref()?;
-    let mut replicas = partition.replicas.iter().enumerate().filter(|(_, replica)| replica.desired);
+    let mut replicas = partition.replicas.iter().enumerate();
     replicas.find_map(|(position, replica)| {
         let subject = match &replica.pod {
             None => Subject::Pod {

@@ -16,11 +16,10 @@ pub(super) fn describe(
     observed: &[ObservedPartition],
 ) -> String {
     // A replica whose claim was deleted does not survive a restart.
-    let tolerated = objects.iter().zip(observed).map(|(partition, observed)| {
-        let deleted = sets::hosts(objects, partition.id, observed)
-            .flat_map(|set| &set.replicas)
-            .filter(|it| it.is_claim_deleted())
-            .count();
+    let tolerated = observed.iter().map(|observed| {
+        let voters = observed.observation.leader()?.1.members.iter().filter(|it| it.votes);
+        let replicas = voters.filter_map(|voter| sets::replica_of(objects, &voter.node));
+        let deleted = replicas.filter(|(_, replica)| replica.is_claim_deleted()).count();
         Some(tolerated_failures(&observed.observation)?.saturating_sub(deleted))
     });
     let replicas = describe_minimum(protocol, stored, tolerated);

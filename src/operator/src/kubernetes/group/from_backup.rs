@@ -4,10 +4,11 @@ use futures::future::join_all;
 use synod_api::conditions::reasons;
 use synod_api::v1alpha1::{PartitionGroup, PartitionGroupSpec};
 use synod_controller::internal::backup::variables::RESTORE;
-use synod_controller::internal::backup::{Restore, Restoring};
+use synod_controller::internal::backup::{Refusal, Restore, Restoring};
 use synod_controller::internal::decide::bootstrap::needs_decision;
 use synod_controller::internal::membership::Step;
-use synod_types::PartitionId;
+use synod_controller::internal::sets::{Advice, Layout, Resource};
+use synod_types::{PartitionId, StatePressure};
 
 use super::lookup::PartitionObjects;
 use super::observe::ObservedPartition;
@@ -77,10 +78,15 @@ impl<'a> FromBackup<'a> {
         if is_read_only || decided.is_none() && !needs_decision(spec, decided, has_begun(objects)) {
             return;
         }
-        let partitions = objects.iter().zip(observed).zip(plans);
+        let partitions = objects.iter().zip(observed).zip(plans.iter_mut());
         let steps =
             partitions.map(|((objects, observed), plan)| self.advance_partition(objects, observed, plan));
         join_all(steps.collect::<Vec<_>>()).await;
+        if plans.iter().any(|plan| plan.step.is_failed_restore()) {
+            let waiting =
+                objects.iter().zip(plans).filter(|(_, plan)| matches!(plan.rollout, Rollout::Wait(_)));
+            waiting.for_each(|(set, plan)| self.update_empty_pod(set, observed, plan));
+        }
     }
 
     async fn advance_partition(
@@ -94,17 +100,33 @@ impl<'a> FromBackup<'a> {
             Step::Bootstrap { .. } => Some(restoring.undecided()),
             step => restoring.advance(step).await,
         };
-        let Some(step) = step else { return };
-        if step.is_failed_restore() && matches!(plan.rollout, Rollout::Wait(_)) {
-            // The new spec might have the right store or Secret. A pod without data serves nothing.
-            let has_data =
-                |node| observed.observation.node(node).is_some_and(|node| node.running().is_some());
-            let pods: Vec<_> = objects.replicas.iter().map(|it| pod_state(self.scope, objects, it)).collect();
-            if let Some(pod) = pods.iter().find(|pod| pod.is_outdated && !has_data(&pod.node)) {
-                let reason = format!("{} cannot restore and differs from the spec", pod.node);
-                plan.rollout = Rollout::Replace { ordinal: pod.ordinal, is_running: false, reason };
-            }
+        if let Some(step) = step {
+            plan.step = step;
         }
-        plan.step = step;
+    }
+
+    /// The new spec might have the right store, Secret or memory. A pod without data serves nothing.
+    fn update_empty_pod(&self, set: &PartitionObjects, observed: &[ObservedPartition], plan: &mut Plan) {
+        let has_data = |node: &str| {
+            observed.iter().any(|it| it.observation.node(node).is_some_and(|node| node.running().is_some()))
+        };
+        let mut pods = set.replicas.iter().map(|it| pod_state(self.scope, set, it));
+        if let Some(pod) = pods.find(|pod| pod.is_outdated && !has_data(&pod.node)) {
+            let reason = format!("{} cannot restore and differs from the spec", pod.node);
+            plan.rollout = Rollout::Replace { ordinal: pod.ordinal, is_running: false, reason };
+        }
+    }
+}
+
+/// Reports that the backup needs more sets. It is no error if the group can add them.
+pub(super) fn ask_for_sets(
+    layout: &mut Layout,
+    spec: &PartitionGroupSpec,
+    Refusal { message, sets }: Refusal,
+) {
+    if sets > Some(layout.desired) {
+        layout.refusal = (sets > spec.max_sets).then(|| message.clone());
+        layout.advice =
+            Some(Advice { resource: Resource::Memory, pressure: StatePressure::Full, sets, message });
     }
 }

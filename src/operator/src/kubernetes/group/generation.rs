@@ -1,15 +1,16 @@
 //! Whether the current spec of a group is applied. Pure.
 //!
 //! A generation that was applied once stays applied. So `Ready` does not change while the operator repairs an object, or
-//! updates the pods to its own version.
+//! updates the pods to its own version. Only a move ends that.
 
 use kube::ResourceExt as _;
 use synod_api::v1alpha1::PartitionGroup;
 use synod_api::{UpdateType, conditions};
 
-use super::Scope;
 use super::act::Task;
+use super::lookup::replica_count;
 use super::pod_state::pod_state;
+use super::{Scope, sets, storage_class};
 use synod_controller::internal::membership::Step;
 
 /// Whether the status says that the current generation was applied. Earlier releases say so only with `Ready`.
@@ -19,14 +20,16 @@ pub(super) fn was_applied(group: &PartitionGroup) -> bool {
     };
     let mut ready =
         status.conditions.iter().filter(|it| it.type_ == conditions::READY && it.status == "True");
-    status.applied_generation == Some(generation)
-        || ready.any(|it| it.observed_generation == Some(generation))
+    let is_moving = status.sets.as_ref().is_some_and(|it| it.moving > 0 || it.grown_to > Some(it.desired));
+    let is_applied = status.applied_generation == Some(generation)
+        || ready.any(|it| it.observed_generation == Some(generation));
+    is_applied && !is_moving
 }
 
 /// The next thing that must happen until the members and pods match the objects of the group.
 pub(super) fn pending(scope: &Scope, group: &PartitionGroup, tasks: &[Task<'_>]) -> Option<String> {
     let is_rolling = group.spec.update_policy.update_type == UpdateType::Rolling;
-    tasks.iter().find_map(|Task { partition, plan }| {
+    let of_sets = tasks.iter().find_map(|Task { partition, plan }| {
         let objects = partition.objects;
         if let Step::Act { reason, .. } = &plan.step {
             return Some(format!("partition {}: {reason}", objects.id));
@@ -47,8 +50,22 @@ pub(super) fn pending(scope: &Scope, group: &PartitionGroup, tasks: &[Task<'_>])
             ));
         }
         let desired = objects.replicas.iter().filter(|replica| replica.desired);
+        if let Some(replica) = desired
+            .clone()
+            .find(|it| storage_class::is_automatic(&group.spec) && storage_class::differs(objects, it))
+        {
+            return Some(format!(
+                "{} does not have a volume of the new storage class yet",
+                scope.node(objects.id, replica.ordinal)
+            ));
+        }
+        if objects.spares.is_some() || replica_count(set) as usize > desired.clone().count() {
+            return Some(format!("StatefulSet {} has more pods than the spec needs", set.name_any()));
+        }
         let mut pods = desired.map(|replica| pod_state(scope, objects, replica));
         let pod = pods.find(|pod| !pod.exists || (is_rolling && pod.is_outdated))?;
         Some(format!("{} does not run with the current spec yet", pod.node))
-    })
+    });
+    let leaves_sets = group.spec.sets.is_none() && sets::of(group).is_some();
+    of_sets.or_else(|| leaves_sets.then(|| "the pods still run as those of sets".to_owned()))
 }

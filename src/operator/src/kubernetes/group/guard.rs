@@ -9,9 +9,10 @@ use synod_api::conditions::{self, reasons};
 use synod_api::v1alpha1::{PartitionGroup, PartitionGroupSpec};
 use synod_api::{DeletionPolicy, PartitionPhase, Primitive, VolumePolicy, labels};
 use synod_controller::internal::membership::{Action, Replica, Step, can_decommission, copies, has_quorum};
-use synod_controller::internal::sets::Placement;
 use synod_types::PartitionId;
 
+use super::super::finalizer;
+use super::super::primitive::{FINALIZER, standing};
 use super::lookup::{PartitionObjects, ReplicaObjects, was_never_bound};
 use super::observe::ObservedPartition;
 use super::plan::{Plan, Rollout};
@@ -37,7 +38,7 @@ pub(in super::super) enum Destruction<'a> {
     },
     /// Deletes a claim that an earlier group with the same name has left.
     Leftover(&'a PersistentVolumeClaim),
-    /// Deletes the data of a `Primitive` that is being deleted.
+    /// Deletes the data of a `Primitive` that is being deleted, if the object was in effect.
     Primitive { primitive: &'a Primitive, is_declared_by_another: bool },
 }
 
@@ -70,6 +71,8 @@ pub(in super::super) fn permit(destruction: Destruction<'_>) -> Result<(), Strin
         Destruction::Primitive { primitive, is_declared_by_another } => require(
             primitive.spec.deletion_policy == DeletionPolicy::Delete
                 && primitive.metadata.deletion_timestamp.is_some()
+                && finalizer::has(primitive, FINALIZER)
+                && !standing::is_rejected(primitive)
                 && !is_declared_by_another,
             "an object keeps the primitive",
         ),
@@ -108,22 +111,23 @@ pub(super) fn failing_node(
 fn failing_in(scope: &Scope, objects: &PartitionObjects, observed: &[ObservedPartition]) -> Option<String> {
     let mut pods = objects.replicas.iter().map(|replica| pod_state(scope, objects, replica));
     pods.find(|pod| {
-        pod.exists && !pod.is_outdated && !pod.is_ready && !runs_without_quorum(pod, objects.id, observed)
+        pod.exists && !pod.is_outdated && !pod.is_ready && !runs_without_quorum(pod, objects, observed)
     })
     .map(|pod| pod.node)
 }
 
 /// No pod can become ready without a vote in a partition that has a quorum. Then it is enough that the node and its replicas run.
-fn runs_without_quorum(pod: &PodState, set: PartitionId, observed: &[ObservedPartition]) -> bool {
+fn runs_without_quorum(pod: &PodState, objects: &PartitionObjects, observed: &[ObservedPartition]) -> bool {
+    let set = objects.id;
     if sets::hosted(observed, set).next().is_none() {
         return observed.get(set.get() as usize).is_some_and(|it| it.in_set.contains_key(&pod.node));
     }
-    sets::hosted(observed, set).all(|ObservedPartition { observation, placement, .. }| {
+    sets::hosted(observed, set).all(|partition @ ObservedPartition { observation, .. }| {
         let replica = observation.node(&pod.node).map(|node| &node.replica);
         let runs =
             matches!(replica, Some(Replica::Running(_) | Replica::Waiting { .. } | Replica::Uninitialized));
         let mut members = observation.leader().into_iter().flat_map(|(_, leader)| &leader.members);
-        let is_passed_by_move = placement.as_ref().is_some_and(Placement::is_moving)
+        let is_passed_by_move = (partition.is_moving() || objects.spares.is_some())
             && !members.any(|it| it.votes && it.node == pod.node);
         runs && (is_passed_by_move || !has_quorum(observation))
     })
@@ -200,12 +204,27 @@ impl<'a> Partition<'a> {
             )?;
         }
         match sets::typical_replica(self.hosted(), node) {
+            _ if replica.gives_up_volume || self.hides_partition(&pod) => Ok(()),
             Some(Replica::Uninitialized | Replica::Waiting { .. }) => Ok(()),
             Some(Replica::Running(_)) => self.are_others_ready(&pod),
             _ if !pod.has_worked => Ok(()),
             Some(Replica::Stalled { .. } | Replica::Failed { .. }) => self.can_give_up_revision(&pod, false),
             Some(Replica::Unreachable) | None => self.can_give_up_revision(&pod, pod.is_started),
         }
+    }
+
+    /// Whether a pod has started on the volume of a set without its settings. Its members of other partitions then reach no
+    /// peer, so an update would wait for them forever.
+    pub(super) fn hides_partition(self, pod: &PodState) -> bool {
+        let is_hidden = |(id, ObservedPartition { observation, .. }): (u32, &ObservedPartition)| {
+            id != self.objects.id.get()
+                && observation
+                    .leader_or_newest()
+                    .is_some_and(|it| it.members.iter().any(|it| it.votes && it.node == pod.node))
+        };
+        pod.is_outdated
+            && self.observed.in_set.get(&pod.node) == Some(&false)
+            && (0..).zip(self.partitions).any(is_hidden)
     }
 
     fn others(self, pod: &PodState) -> impl Iterator<Item = PodState> {
@@ -263,7 +282,7 @@ impl<'a> Partition<'a> {
     /// Whether an action gives up a copy of the data.
     pub(super) fn loses_data(self, action: &Action) -> bool {
         match action {
-            Action::Remove { member, .. } => {
+            Action::Remove { member, .. } | Action::Swap { voter: member, .. } => {
                 self.observed.observation.running().any(|(_, it)| it.member == *member)
             }
             other => matches!(other, Action::Discard { .. }),
@@ -277,7 +296,7 @@ impl<'a> Partition<'a> {
                 self.lasting_copies(self.observed, node).is_some_and(|(copies, _)| copies > 0),
                 format!("keeping the data of {node}: the volume claims of all other members were deleted"),
             ),
-            Action::Remove { member, .. } => {
+            Action::Remove { member, .. } | Action::Swap { voter: member, .. } => {
                 let votes = observation
                     .leader()
                     .is_some_and(|(_, it)| it.members.iter().any(|it| it.id == *member && it.votes));

@@ -1,16 +1,21 @@
 //! The limits for the memory and the volumes that the pods have. These can differ from the spec, for example during an update. Pure.
 
+use std::collections::BTreeMap;
+
 use k8s_openapi::api::core::v1::ResourceRequirements;
 use synod_api::internal::Quantity;
-use synod_api::v1alpha1::PartitionGroupSpec;
+use synod_api::v1alpha1::{PartitionGroup, PartitionGroupSpec};
+use synod_controller::internal::backup::{Refusal, Restore};
 use synod_controller::internal::decide::limits::volume;
 use synod_controller::internal::decide::limits::{self, Resources};
+use synod_controller::internal::sets::Sets;
 use synod_proto::types::v1::Limits as WireLimits;
 use synod_types::Limits;
 
 use super::lookup::{PartitionObjects, ReplicaObjects};
 use super::observe::ObservedPartition;
-use super::{CONTAINER, sets, volumes};
+use super::stored_layout::StoredLayout;
+use super::{CONTAINER, Scope, growth, sets, volumes};
 use synod_controller::internal::membership::Observation;
 
 /// The replicas of the observed nodes, in their order.
@@ -71,6 +76,67 @@ pub(super) fn memory_problem(
     ))
 }
 
+/// Why no pod must start on kept volumes: the memory limit in the spec is too low for their state.
+pub(super) fn stored_state_problem(
+    scope: &Scope,
+    group: &PartitionGroup,
+    objects: &[PartitionObjects],
+) -> Option<String> {
+    let spec = &group.spec;
+    let memory = memory_limit(spec.pod.as_ref()?.resources.as_ref()?).filter(|_| sets::is_starting(group))?;
+    let new = objects.iter().filter(|it| it.set.is_none());
+    let bytes = new.filter_map(|set| Some(StoredLayout::of_set(scope, set)?.state_bytes)).max()?;
+    limits::cannot_load(spec, memory, bytes).then(|| {
+        format!(
+            "a kept volume has a state of {}, which does not fit into a pod with {}: {}",
+            mebibytes(bytes),
+            mebibytes(memory),
+            raise_memory(spec, bytes)
+        )
+    })
+}
+
+/// Why a backup must not be restored: the partitions of a set would exceed the memory of its pods.
+pub(super) fn restore_problem(
+    group: &PartitionGroup,
+    objects: &[PartitionObjects],
+    restore: &Restore,
+) -> Option<Refusal> {
+    let (spec, replicas) =
+        (&group.spec, objects.iter().flat_map(|set| &set.replicas).filter(|it| it.desired));
+    let memory = replicas.filter_map(|replica| resources_of(replica)?.memory).min()?;
+    let sizes = restore.state_sizes(spec.partitions);
+    let largest = |count: u32| {
+        let mut sums = BTreeMap::<u32, u64>::new();
+        Sets::named(spec, count)
+            .targets()
+            .into_iter()
+            .zip(&sizes)
+            .for_each(|(set, size)| *sums.entry(set).or_default() += size);
+        sums.into_values().max().unwrap_or(0)
+    };
+    let count = growth::desired_sets(group).unwrap_or(spec.partitions);
+    let bytes = Some(largest(count)).filter(|bytes| limits::cannot_load(spec, memory, *bytes))?;
+    let limit = limits::for_memory(spec, memory).unwrap_or_else(|| spec.limits().state_bytes);
+    let sets = (count + 1..=spec.partitions).find(|count| largest(*count) <= limit);
+    let more_sets = sets.map(|sets| format!("set spec.sets to {sets}, or ")).unwrap_or_default();
+    let message = format!(
+        "the backup needs a state of {} in one pod, but its {} allow {}: {more_sets}{}",
+        mebibytes(bytes),
+        mebibytes(memory),
+        mebibytes(limit),
+        raise_memory(spec, bytes)
+    );
+    Some(Refusal { message, sets })
+}
+
+fn raise_memory(spec: &PartitionGroupSpec, state_bytes: u64) -> String {
+    format!(
+        "set spec.pod.resources.limits.memory to {}",
+        mebibytes(limits::needed_memory(spec, state_bytes + state_bytes / 4))
+    )
+}
+
 /// What to do about a full partition, if the memory or the volumes of its pods limit its state.
 pub(super) fn advice(
     spec: &PartitionGroupSpec,
@@ -129,7 +195,8 @@ mod tests {
             let pod =
                 json!({"spec": {"containers": [container("proxy", "1Mi"), container("synod", memory)]}});
             let pod = Some(Arc::new(serde_json::from_value(pod).unwrap()));
-            let replica = ReplicaObjects { ordinal: 0, pod, claim: None, desired: true, warning: None };
+            let replica =
+                ReplicaObjects { ordinal: 0, pod, claim: None, desired: true, ..Default::default() };
             assert_eq!(resources_of(&replica).unwrap().memory, Some(bytes));
             assert!(resources_of(&ReplicaObjects { pod: None, ..replica }).is_none());
         }

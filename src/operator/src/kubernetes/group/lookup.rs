@@ -6,13 +6,15 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::runtime::reflector::ObjectRef;
 use kube::{Resource, ResourceExt as _};
+use synod_api::names;
 use synod_api::v1alpha1::PartitionGroup;
-use synod_api::{REPLICAS_MAX, VolumePolicy, names};
 use synod_types::PartitionId;
 
-use super::super::cache::Cache;
+use super::super::cache::{Cache, ZONE};
 use super::bootstrap::read_configuration;
-use super::sets;
+use super::spares::Spares;
+use super::stored_layout::StoredLayout;
+use super::{PODS_MAX, build, sets, storage_class};
 use synod_controller::internal::membership::BootstrapConfiguration;
 
 /// The Kubernetes objects of one partition: its bootstrap configuration, and the StatefulSet with its number.
@@ -24,8 +26,10 @@ pub(super) struct PartitionObjects {
     pub(super) replicas: Vec<ReplicaObjects>,
     /// The bootstrap configuration, `None` before the bootstrap, or why it cannot be read.
     pub(super) bootstrap_configuration: Result<Option<BootstrapConfiguration>, String>,
-    /// Whether the spec allows the operator to replace volumes of another storage class.
-    pub(super) moves_volumes: bool,
+    /// Whether the operator replaces volumes of another storage class together with their members.
+    pub(super) replaces_in_place: bool,
+    /// Set while the members need spare pods.
+    pub(super) spares: Option<Spares>,
 }
 
 impl PartitionObjects {
@@ -35,7 +39,7 @@ impl PartitionObjects {
 }
 
 /// The Kubernetes objects of one replica.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct ReplicaObjects {
     pub(super) ordinal: u32,
     pub(super) pod: Option<Arc<Pod>>,
@@ -44,9 +48,29 @@ pub(super) struct ReplicaObjects {
     pub(super) desired: bool,
     /// The warning event that explains a missing pod or volume.
     pub(super) warning: Option<String>,
+    /// The zone of its Kubernetes node.
+    pub(super) zone: Option<String>,
+    /// Whether its Kubernetes node accepts no new pods, as during a drain.
+    pub(super) is_cordoned: bool,
+    /// Whether the PodDisruptionBudget leaves its pod out.
+    pub(super) is_exempt: bool,
+    /// The deleted Kubernetes node that had its volume.
+    pub(super) lost_node: Option<String>,
+    /// Whether the operator must replace its claim: no member can use the volume, and the spec allows that.
+    pub(super) gives_up_volume: bool,
 }
 
 impl ReplicaObjects {
+    /// The Kubernetes node of its pod.
+    pub(super) fn host(&self) -> Option<&str> {
+        self.pod.as_ref()?.spec.as_ref()?.node_name.as_deref()
+    }
+
+    /// Whether its pod is missing or terminates.
+    pub(super) fn is_pod_going(&self) -> bool {
+        self.pod.as_ref().is_none_or(|pod| pod.metadata.deletion_timestamp.is_some())
+    }
+
     /// Whether the replica cannot have data, because no pod has ever run with a volume.
     pub(super) fn is_empty(&self) -> bool {
         let never_ran = self.pod.as_ref().is_none_or(|pod| {
@@ -93,29 +117,31 @@ pub(super) fn find_objects(cache: &Cache, group: &PartitionGroup) -> Vec<Partiti
         let set = cache.sets.get(&ObjectRef::new(&partition).within(&namespace));
         let set = set.filter(|set| belongs_to(&**set, &uid));
         let set_uid = set.as_ref().and_then(|set| set.uid()).unwrap_or_default();
-        let existing = set.as_ref().map_or_else(|| pods_with_members(group, id), |set| replica_count(set));
-        let has_claim = |ordinal| {
-            cache
-                .claims
-                .get(&ObjectRef::new(&names::volume_claim(&name, id, ordinal)).within(&namespace))
-                .is_some()
+        let claim = |ordinal| {
+            cache.claims.get(&ObjectRef::new(&names::volume_claim(&name, id, ordinal)).within(&namespace))
         };
-        let is_used = targets
-            .as_ref()
-            .is_none_or(|targets| is_used(group, targets, id, (0..REPLICAS_MAX).any(has_claim)));
+        let claims = || (0..PODS_MAX).filter_map(claim);
+        let existing = set.as_deref().map_or_else(|| pods_of_new_set(group, id, claims()), replica_count);
+        let is_used =
+            targets.as_ref().is_none_or(|targets| is_used(group, targets, id, claims().next().is_some()));
+        let budget = cache.budgets.get(&ObjectRef::new(&partition).within(&namespace));
         let config_map = cache.configurations.get(&ObjectRef::new(&partition).within(&namespace));
         let config_map = config_map.filter(|config_map| belongs_to(&**config_map, &uid));
         let replica = |ordinal| {
             let pod_name = names::pod(&name, id, ordinal);
             let pod = cache.pods.get(&ObjectRef::new(&pod_name).within(&namespace));
-            let claim_name = names::volume_claim(&name, id, ordinal);
+            // The pods of a bootstrapped partition continue while their StatefulSet is replaced.
+            let pod = pod.filter(|pod| config_map.is_some() || belongs_to(&**pod, &set_uid));
+            let node = pod.as_ref().and_then(|pod| cache.node(pod.spec.as_ref()?.node_name.as_ref()?));
             ReplicaObjects {
                 ordinal,
-                // The pods of a bootstrapped partition continue while their StatefulSet is replaced.
-                pod: pod.filter(|pod| config_map.is_some() || belongs_to(&**pod, &set_uid)),
-                claim: cache.claims.get(&ObjectRef::new(&claim_name).within(&namespace)),
+                pod,
+                claim: claim(ordinal),
                 desired: ordinal < group.spec.replicas,
-                warning: None,
+                zone: node.as_ref().and_then(|node| node.labels().get(ZONE).cloned()),
+                is_cordoned: node.and_then(|node| node.spec.as_ref()?.unschedulable) == Some(true),
+                is_exempt: budget.as_deref().is_some_and(|budget| build::is_exempt(budget, &pod_name)),
+                ..ReplicaObjects::default()
             }
         };
         let replicas =
@@ -125,7 +151,8 @@ pub(super) fn find_objects(cache: &Cache, group: &PartitionGroup) -> Vec<Partiti
             replicas,
             bootstrap_configuration: config_map.map(|config_map| read_configuration(&config_map)).transpose(),
             set,
-            moves_volumes: group.spec.storage.when_scaled == VolumePolicy::Delete && group.spec.replicas > 1,
+            replaces_in_place: storage_class::is_in_place(group),
+            spares: None,
         }
     };
     (0..group.spec.partitions).map(PartitionId).map(find).collect()
@@ -138,14 +165,24 @@ pub(super) fn is_used(group: &PartitionGroup, targets: &[u32], set: PartitionId,
         || (has_claims && sets::is_starting(group))
 }
 
-/// The number of pods that a new StatefulSet needs for the members in the status.
+/// The number of pods that a new StatefulSet needs for existing members. Until a group has started, only its claims know them.
+pub(super) fn pods_of_new_set(
+    group: &PartitionGroup,
+    id: PartitionId,
+    mut claims: impl Iterator<Item = Arc<PersistentVolumeClaim>>,
+) -> u32 {
+    let stored = claims.find_map(|claim| StoredLayout::of_claim(&claim)).filter(|_| sets::is_starting(group));
+    pods_with_members(group, id).max(stored.map_or(0, |stored| stored.pods.min(PODS_MAX)))
+}
+
+/// The number of pods that the members in the status need.
 fn pods_with_members(group: &PartitionGroup, id: PartitionId) -> u32 {
     let Some(status) = &group.status else { return 0 };
     let partitions = status.partitions.iter().filter(|it| status.sets.is_some() || it.id == id.get());
     let pods = partitions
         .flat_map(|partition| &partition.members)
         .filter_map(|member| sets::parse_pod(&member.node));
-    let ordinals = pods.filter(|(set, ordinal)| *set == id && *ordinal < REPLICAS_MAX);
+    let ordinals = pods.filter(|(set, ordinal)| *set == id && *ordinal < PODS_MAX);
     ordinals.map(|(_, ordinal)| ordinal + 1).max().unwrap_or(0)
 }
 

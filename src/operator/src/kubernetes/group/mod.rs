@@ -8,7 +8,7 @@
 //!
 //! Invariants:
 //! - Decisions are pure functions. Each reconciliation takes at most one step per partition.
-//! - The only state between reconciliations are connections, events, failed restores and the times of full disks. So another
+//! - The only state between reconciliations are connections, events, answers, failed restores and the times of full disks. So another
 //!   operator can continue from the state of the cluster at any time.
 //! - The bootstrap configuration of a partition is stored before any replica receives it.
 //! - Every step that removes a pod or destroys data passes the [guard].
@@ -22,15 +22,19 @@ mod bootstrap;
 mod build;
 mod canary;
 mod certificates;
-mod claim_metadata;
 mod destroy;
+mod drains;
 mod events;
 mod fault_tolerance;
 mod from_backup;
 mod generation;
+mod growth;
 pub(super) mod guard;
 mod limits;
 mod lookup;
+mod lost_nodes;
+mod metadata;
+mod neighbors;
 mod observe;
 mod placement;
 mod plan;
@@ -43,9 +47,12 @@ mod retention;
 mod sets;
 #[cfg(test)]
 mod simulation;
+mod spares;
 mod stages;
 mod status;
 mod storage_class;
+mod stored_layout;
+mod verdict;
 mod verification;
 mod volumes;
 mod write;
@@ -58,8 +65,8 @@ use k8s_openapi::jiff::Timestamp;
 use kube::runtime::controller::Action as Next;
 use kube::runtime::events::Recorder;
 use kube::{Client, Resource as _, ResourceExt as _};
-use synod_api::names;
-use synod_api::v1alpha1::PartitionGroup;
+use synod_api::v1alpha1::{CommonMetadata, PartitionGroup};
+use synod_api::{REPLICAS_MAX, names};
 use synod_controller::internal::backup::Restores;
 use synod_types::PartitionId;
 
@@ -68,9 +75,10 @@ use self::bootstrap::BootstrapError;
 pub(super) use self::events::EventCache;
 pub(super) use self::observe::{Connections, GroupStalls};
 use self::stages::Found;
-use self::status::Report;
+use self::status::{Report, Surroundings};
 use super::ClusterSettings;
-use super::apply::ApplyError;
+use super::answers::Answers;
+use super::apply::{ApplyError, Writer};
 use super::cache::Cache;
 
 /// Name of the container that runs Synod. Admission can add others.
@@ -88,6 +96,18 @@ pub(super) const METRICS_PORT: u16 = 9090;
 const ETCD_PORT: u16 = 2379;
 /// The port for Atomix clients of 2019.
 pub(super) const ATOMIX_2019_PORT: u16 = 5677;
+/// All ports of a replica, with their names.
+const PORTS: [(&str, u16); 6] = [
+    ("client", CLIENT_PORT),
+    ("peer", PEER_PORT),
+    ("admin", ADMIN_PORT),
+    ("metrics", METRICS_PORT),
+    ("etcd", ETCD_PORT),
+    ("atomix-2019", ATOMIX_2019_PORT),
+];
+
+/// Maximum number of pods of a StatefulSet, with its [spares].
+const PODS_MAX: u32 = 2 * REPLICAS_MAX;
 
 /// Delay until the next reconciliation after a step was taken.
 const AFTER_STEP: Duration = Duration::from_millis(50);
@@ -102,6 +122,7 @@ pub(super) struct Context {
     /// For [`destroy`].
     pub(super) client_without_retries: Client,
     pub(super) cache: Arc<Cache>,
+    pub(super) answers: Answers,
     pub(super) connections: Connections,
     pub(super) stalls: GroupStalls,
     pub(super) events: EventCache,
@@ -113,6 +134,21 @@ pub(super) struct Context {
     pub(super) cluster: ClusterSettings,
     /// Namespace of the operator, from which it connects to replicas.
     pub(super) operator_namespace: String,
+}
+
+impl Context {
+    fn writer<'a>(&'a self, scope: &'a Scope, group: &PartitionGroup, is_dry_run: bool) -> Writer<'a> {
+        Writer {
+            client: self.client.clone(),
+            field_manager: names::PARTITION_GROUP_FIELD_MANAGER,
+            namespace: scope.namespace.clone(),
+            owner: owner(group),
+            is_dry_run,
+            common: &scope.common,
+            answers: &self.answers,
+            differed: None,
+        }
+    }
 }
 
 /// A reconciliation failed and must be retried.
@@ -142,13 +178,17 @@ pub(super) enum GroupError {
 }
 
 /// Identity of a group.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Scope {
     namespace: String,
     name: String,
     uid: String,
     /// UID of the group whose data it has: its own, or that of a deleted or restored group.
     data_of: String,
+    /// The names of its Service and its ServiceAccount, if they are not [its own](neighbors).
+    service: Option<String>,
+    account: Option<String>,
+    common: CommonMetadata,
 }
 
 impl Scope {
@@ -159,7 +199,17 @@ impl Scope {
             name: group.name_any(),
             data_of: group.spec.storage.restore_from.clone().unwrap_or_else(|| uid.clone()),
             uid,
+            common: group.spec.common_metadata.clone().unwrap_or_default(),
+            ..Self::default()
         }
+    }
+
+    fn service(&self) -> &str {
+        self.service.as_ref().unwrap_or(&self.name)
+    }
+
+    fn account(&self) -> &str {
+        self.account.as_ref().unwrap_or(&self.name)
     }
 
     /// Name of the group in requests to replicas.
@@ -190,7 +240,12 @@ pub(super) async fn reconcile(group: Arc<PartitionGroup>, context: Arc<Context>)
     if matches!(finalizer, Ok(true)) {
         return Ok(Next::requeue(AFTER_STEP));
     }
-    let found = Found::new(&context.cache, scope, &group);
+    let found = Found::new(&context.cache, neighbors::with_names(&context, &group, scope).await, &group);
+    let with_sets = stored_layout::with_stored_sets(&found.scope, &group, &found.objects);
+    let found = match &with_sets {
+        Some(group) => Found::new(&context.cache, found.scope, group),
+        None => found,
+    };
     let adopted = found.adopt(&context).await;
     if matches!(adopted, Ok(true)) {
         return Ok(Next::requeue(AFTER_STEP));
@@ -213,6 +268,7 @@ pub(super) async fn reconcile(group: Arc<PartitionGroup>, context: Arc<Context>)
         pending: written.pending,
         volume_problem: volumes.problem,
         write_error: outcome.as_ref().err().map(ToString::to_string),
+        surroundings: Surroundings::of(&context.cache, &observed.scope),
         ..observed.report(&planned, Timestamp::now())
     };
     let delay = stages::publish(&context, &report, &planned, written.has_acted).await?;

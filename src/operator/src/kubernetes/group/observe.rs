@@ -19,7 +19,7 @@ use synod_controller::channel::NodeTls;
 use synod_controller::internal::decide::stalls::Stalls;
 use synod_controller::internal::decide::usage::Usage;
 use synod_controller::internal::membership::{
-    AdminChannel, Node, Nodes, Observation, Replica, Unanswered, probe,
+    AdminChannel, Location, Node, Nodes, Observation, Replica, Unanswered, probe,
 };
 
 /// Timeout of a status request.
@@ -37,8 +37,6 @@ pub(super) struct ObservedPartition {
     pub(super) nodes: Nodes,
     /// The Synod version of each pod.
     pub(super) versions: BTreeMap<String, String>,
-    /// Where each pod runs.
-    pub(super) locations: BTreeMap<String, Location>,
     /// The replicas that pods have found on their volumes, with the ordinal of the pod.
     pub(super) stored: Vec<(u32, StoredReplica)>,
     /// Why a TLS handshake with a pod has failed.
@@ -51,16 +49,6 @@ pub(super) struct ObservedPartition {
     pub(super) placement: Option<Placement>,
     /// The state of the backup, by the nodes that report one.
     pub(super) backups: BTreeMap<String, BackupStatus>,
-}
-
-/// Where a pod runs.
-#[derive(Clone, Debug)]
-pub(super) struct Location {
-    /// The set and the ordinal of the pod.
-    pub(super) pod: (PartitionId, u32),
-    /// Name of the Kubernetes node.
-    pub(super) node: String,
-    pub(super) zone: Option<String>,
 }
 
 /// A connection, and the pod UID, pod IP and certificates for which it was created.
@@ -142,16 +130,11 @@ pub(super) async fn observe(
         for replica in &set.replicas {
             let (channel, status, tls_error) = responses.next().await.unwrap_or_default();
             let name = scope.node(set.id, replica.ordinal);
-            let location =
-                replica.pod.as_ref().and_then(|pod| pod.spec.as_ref()?.node_name.clone()).map(|node| {
-                    Location { pod: (set.id, replica.ordinal), zone: context.cache.zone_of(&node), node }
-                });
             let concerned = if is_shared { 0..objects.len() } else { position..position + 1 };
             for (partition, state) in
                 objects.iter().zip(&mut observed).take(concerned.end).skip(concerned.start)
             {
                 state.add(scope, partition.id, (set.id, replica), channel.clone(), status.as_ref());
-                state.locations.extend(location.clone().map(|location| (name.clone(), location)));
             }
             if let Some(state) = observed.get_mut(position) {
                 state.add_pod(name, replica.ordinal, status, tls_error);
@@ -228,6 +211,19 @@ impl ObservedPartition {
     pub(super) fn rejected_certificate(&self) -> Option<&str> {
         self.tls_error.as_deref().filter(|_| self.versions.is_empty())
     }
+
+    /// Whether members change places: to another set, or between the pods of one.
+    pub(super) fn is_moving(&self) -> bool {
+        let exchanges = self.observation.leader().is_some_and(|(_, leader)| {
+            let votes = |node: &Node| leader.members.iter().any(|it| it.votes && it.node == node.name);
+            let has = |desired| {
+                self.observation.nodes.iter().any(|it| it.desired == desired && votes(it) != desired)
+            };
+            has(true) && has(false)
+        });
+        exchanges || self.placement.as_ref().is_some_and(Placement::is_moving)
+    }
+
     fn add(
         &mut self,
         scope: &Scope,
@@ -244,6 +240,7 @@ impl ObservedPartition {
             peer_address: format!("{host}:{PEER_PORT}"),
             client_address: format!("{host}:{CLIENT_PORT}"),
             desired: replica.desired,
+            location: Location { host: replica.host().map(str::to_owned), zone: replica.zone.clone() },
             replica: status.map_or(Replica::Unreachable, of_status),
         });
         if let Some(channel) = channel {

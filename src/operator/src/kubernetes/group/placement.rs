@@ -3,11 +3,13 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use synod_api::conditions::reasons;
+use synod_api::v1alpha1::PartitionGroupSpec;
 use synod_types::PartitionId;
 
-use super::observe::{Location, ObservedPartition};
-use super::{Scope, replacement};
-use synod_controller::internal::membership::tolerated_failures;
+use super::observe::ObservedPartition;
+use super::{Scope, replacement, sets};
+use synod_controller::internal::membership::{Location, tolerated_failures};
 
 /// Something that fails as a whole.
 #[derive(Clone, Copy)]
@@ -26,7 +28,7 @@ impl Domain {
 
     fn of(self, location: &Location) -> Option<&str> {
         match self {
-            Self::Node => Some(&location.node),
+            Self::Node => location.host.as_deref(),
             Self::Zone => location.zone.as_deref(),
         }
     }
@@ -57,12 +59,10 @@ impl<'a> Sharing<'a> {
         let (_, leader) = observed.observation.leader()?;
         let mut domains: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for voter in leader.members.iter().filter(|member| member.votes) {
-            let is_running = observed.observation.node(&voter.node).is_some_and(|it| it.running().is_some());
-            if is_running
-                && let Some(location) = observed.locations.get(&voter.node)
-                && let Some(name) = domain.of(location)
+            if let Some(node) = observed.observation.node(&voter.node).filter(|it| it.running().is_some())
+                && let Some(name) = domain.of(&node.location)
             {
-                domains.entry(name).or_default().push(location.pod);
+                domains.entry(name).or_default().extend(sets::parse_pod(&node.name));
             }
         }
         let mut domains: Vec<_> = domains.into_iter().collect();
@@ -83,15 +83,31 @@ impl<'a> Sharing<'a> {
     }
 }
 
-/// The problem, with the fix, if the loss of one Kubernetes node can stop a partition that tolerates the loss of a replica.
-pub(super) fn shared_node(scope: &Scope, observed: &[ObservedPartition]) -> Option<String> {
-    let sharing = Sharing::worst(observed, Domain::Node).filter(|sharing| sharing.tolerated == 0)?;
+/// The reason and the message, with the fix, if the loss of one Kubernetes node or zone can stop a partition that tolerates the loss
+/// of a replica. A zone counts only in a cluster that has three, and not if the spec might keep all pods in one.
+pub(super) fn problem(
+    scope: &Scope,
+    spec: &PartitionGroupSpec,
+    observed: &[ObservedPartition],
+    zones: usize,
+) -> Option<(&'static str, String)> {
+    let worst = |domain| Sharing::worst(observed, domain).filter(|sharing| sharing.tolerated == 0);
+    let selects_nodes =
+        spec.pod.as_ref().is_some_and(|pod| !pod.node_selector.is_empty() || pod.affinity.is_some());
+    let is_avoidable =
+        |it: &Sharing<'_>| zones >= 3 && !(selects_nodes && it.ordinals.len() == spec.replicas as usize);
+    let sharing = worst(Domain::Node).or_else(|| worst(Domain::Zone).filter(is_avoidable))?;
+    let (reason, noun, volume) = match sharing.domain {
+        Domain::Node => (reasons::SHARED_NODE, "node", "is local"),
+        Domain::Zone => (reasons::SHARED_ZONE, "zone", "cannot leave the zone"),
+    };
     let (set, ordinal) = *sharing.ordinals.iter().max()?;
     let command = replacement::command(scope, set, ordinal, observed)?;
-    Some(format!(
-        "{}, which stops if the node fails: when another node can run a replica, delete pod {}; if its volume is \
-         local, replace the member with {command}",
+    let message = format!(
+        "{}, which stops if the {noun} fails: when another {noun} can run a replica, delete pod {}; if its volume {volume}, \
+         replace the member with {command}",
         sharing.describe(),
         synod_api::names::pod(&scope.name, set, ordinal)
-    ))
+    );
+    Some((reason, message))
 }

@@ -286,9 +286,9 @@ fn before_running_pods<'a>(
     // Those that might return by themselves are late, and those whose data would go with them are last.
     let stopped = outdated.iter().filter(|pod| !is_running(pod));
     let is_silent = |pod: &PodState| replica_on(&pod.node).is_none_or(|it| *it == Replica::Unreachable);
-    if let Some(pod) =
-        stopped.min_by_key(|pod| (pod.is_claim_deleted, pod.has_worked, pod.is_started && is_silent(pod)))
-    {
+    if let Some(pod) = stopped.min_by_key(|pod| {
+        (pod.is_claim_deleted || pod.needs_new_claim, pod.has_worked, pod.is_started && is_silent(pod))
+    }) {
         let reason = format!("{} is not running and differs from the spec", pod.node);
         return Some(Rollout::Replace { ordinal: pod.ordinal, is_running: false, reason });
     }

@@ -26,6 +26,19 @@ pub(super) fn pod_problem(replica: &ReplicaObjects, replace: Option<&str>, now: 
         };
         return Some(format!("the volume of {} is lost: {fix}", claim.name_any()));
     }
+    if let Some((node, claim)) = replica.lost_node.as_ref().zip(replica.claim.as_deref()) {
+        let fix = match replace {
+            Some(_) if replica.gives_up_volume => "the operator replaces the member".to_owned(),
+            Some(command) => {
+                format!("to replace the member, run {command}, or set spec.storage.whenNodeLost to Delete")
+            }
+            None => "the partition might need its data, so add that node again".to_owned(),
+        };
+        return Some(format!(
+            "the volume of {} is on Kubernetes node {node}, which was deleted: {fix}",
+            claim.name_any()
+        ));
+    }
     let warning = || replica.warning.clone();
     let Some(pod) = replica.pod.as_deref() else { return warning() };
     let problem = deleted_claim(replica, pod, replace).or_else(|| unresponsive_node(pod, now));
@@ -140,10 +153,15 @@ fn container(status: &ContainerStatus, now: Timestamp) -> Option<String> {
     Some(format!("{reason}{exit}{message}"))
 }
 
-fn scheduling(replica: &ReplicaObjects, pod: &Pod) -> Option<String> {
+/// The message of the scheduler, if it has found no node for a pod.
+pub(super) fn unschedulable(pod: &Pod) -> Option<&str> {
     let conditions = pod.status.as_ref()?.conditions.as_ref()?;
     let scheduled = conditions.iter().find(|condition| condition.type_ == "PodScheduled")?;
-    let message = scheduled.message.as_deref().filter(|_| scheduled.status == "False")?;
+    scheduled.message.as_deref().filter(|_| scheduled.status == "False")
+}
+
+fn scheduling(replica: &ReplicaObjects, pod: &Pod) -> Option<String> {
+    let message = unschedulable(pod)?;
     let fix = match replica.claim_in("Bound") {
         Some(_) if message.contains("topology spread constraints") => {
             " To let it start where its volume is, use ScheduleAnyway in spec.pod.topologySpreadConstraints"
@@ -173,7 +191,7 @@ mod tests {
             pod: Some(Arc::new(pod)),
             claim: Some(Arc::new(claim)),
             desired: true,
-            warning: None,
+            ..Default::default()
         };
         pod_problem(&replica, Some("`COMMAND`"), Timestamp::from_second(NOW).unwrap())
     }
@@ -284,8 +302,14 @@ mod tests {
         {
             let pod: Option<Pod> = pod.map(|pod| serde_json::from_value(pod).unwrap());
             let warning = Some("quota".to_owned());
-            let replica =
-                ReplicaObjects { ordinal: 0, pod: pod.map(Arc::new), claim: None, desired: true, warning };
+            let replica = ReplicaObjects {
+                ordinal: 0,
+                pod: pod.map(Arc::new),
+                claim: None,
+                desired: true,
+                warning,
+                ..Default::default()
+            };
             let message = pod_problem(&replica, None, Timestamp::from_second(NOW).unwrap());
             assert_eq!(message.as_deref(), Some(expected));
         }

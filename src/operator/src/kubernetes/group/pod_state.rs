@@ -21,9 +21,9 @@ pub(super) struct PodState {
     pub(super) is_ready: bool,
     /// Whether a pod of its revision was ever ready, among those that the partition has.
     pub(super) has_worked: bool,
-    /// Whether it has an older template, or needs a new claim.
+    /// Whether it has an older template, or its update includes a claim of another storage class.
     pub(super) is_outdated: bool,
-    /// Whether the operator must replace its volume claim, for another storage class.
+    /// Whether the operator must replace its volume claim together with it.
     pub(super) needs_new_claim: bool,
     /// Whether its volume goes with it.
     pub(super) is_claim_deleted: bool,
@@ -42,16 +42,16 @@ pub(super) fn pod_state(scope: &Scope, objects: &PartitionObjects, replica: &Rep
     // Updates and repairs go first: the guard can refuse a move, and would then hold them up.
     let is_settled =
         |it: &ReplicaObjects| it.pod.as_deref().is_some_and(|pod| is_ready(pod) && !has_old_template(pod));
-    let moves = objects.moves_volumes && objects.replicas.iter().filter(|it| it.desired).all(is_settled);
-    let needs_new_claim = storage_class::differs(objects, replica) && (moves || replica.is_empty());
+    let moves = objects.replaces_in_place && objects.replicas.iter().filter(|it| it.desired).all(is_settled);
+    let changes_class = storage_class::differs(objects, replica) && (moves || replica.is_empty());
     PodState {
         exists: true,
         is_started: is_started(pod),
         is_ready: is_ready(pod),
         has_worked: all
             .any(|other| other.labels().get(REVISION) == pod.labels().get(REVISION) && was_ready(other)),
-        is_outdated: needs_new_claim || has_old_template(pod),
-        needs_new_claim,
+        is_outdated: changes_class || has_old_template(pod),
+        needs_new_claim: changes_class || replica.gives_up_volume,
         is_claim_deleted: replica.is_claim_deleted(),
         ..state
     }

@@ -82,7 +82,8 @@ pub(super) fn unknown_volume(
     })
 }
 
-/// Why a group without `spec.sets` must not start a partition: its data is on the volumes of another one.
+/// Why a group without `spec.sets` cannot start a partition yet: its data is on the volumes of another one, whose claims have no
+/// [layout](super::stored_layout).
 pub(super) fn shared_data(scope: &Scope, observed: &[ObservedPartition]) -> Option<String> {
     let lacks_data =
         |id: u32| observed.get(id as usize).is_some_and(|it| it.observation.running().next().is_none());
@@ -96,7 +97,7 @@ pub(super) fn shared_data(scope: &Scope, observed: &[ObservedPartition]) -> Opti
             own.into_iter().find(|(_, it)| it.partition != set && lacks_data(it.partition))?;
         let claim = names::volume_claim(&scope.name, PartitionId(set), *ordinal);
         Some(format!(
-            "{claim} also has the data of partition {}: set spec.sets, to any number",
+            "{claim} also has the data of partition {}: restarting the pods as those of a set",
             stored.partition
         ))
     })
@@ -221,14 +222,15 @@ mod tests {
             pod: None,
             claim: Some(Arc::new(claim)),
             desired: true,
-            warning: None,
+            ..Default::default()
         };
         let objects = PartitionObjects {
             id: PartitionId(0),
             set: has_set.then(Arc::default),
             replicas: vec![replica],
             bootstrap_configuration: Ok(None),
-            moves_volumes: false,
+            replaces_in_place: false,
+            spares: None,
         };
         let objects = [objects];
         kept_volumes(&scope, &objects, 3).or_else(|| other_protocol(&objects, &ProtocolSpec::default()))

@@ -11,12 +11,12 @@ use kube::runtime::reflector::ObjectRef;
 use kube::{Api, Resource as _, ResourceExt as _};
 use serde_json::json;
 use synod_api::v1alpha1::PartitionGroup;
-use synod_api::{REPLICAS_MAX, VolumePolicy, labels, names};
+use synod_api::{VolumePolicy, labels, names};
 
 use super::super::finalizer;
 use super::destroy::Destroyer;
 use super::lookup::PartitionObjects;
-use super::{Context, Scope};
+use super::{Context, PODS_MAX, Scope};
 
 const FINALIZER: &str = "synod.dev/delete-volumes";
 
@@ -81,7 +81,7 @@ pub(super) async fn release_claims(
         let is_unwanted = |it: &OwnerReference| {
             it.uid == scope.uid || (!is_read_only && Some(&it.uid) == set.meta().uid.as_ref())
         };
-        for ordinal in 0..REPLICAS_MAX {
+        for ordinal in 0..PODS_MAX {
             let name = names::volume_claim(&scope.name, objects.id, ordinal);
             let claim = context.cache.claims.get(&ObjectRef::new(&name).within(&scope.namespace));
             let Some(claim) = claim.filter(|claim| has_data_of(claim, scope)) else { continue };

@@ -11,16 +11,14 @@ use synod_controller::internal::membership::Replica;
 use synod_controller::internal::sets::{Layout, SetNode, Sets};
 use synod_types::PartitionId;
 
-use super::Scope;
 use super::lookup::{PartitionObjects, ReplicaObjects};
 use super::observe::ObservedPartition;
 use super::status::Report;
+use super::{Scope, growth, restore};
 
-/// The desired sets, if partitions can share one. After the field was removed, they do until each is back on its own.
+/// The desired sets, if partitions can share one.
 pub(super) fn of(group: &PartitionGroup) -> Option<Sets> {
-    let had_sets = group.status.as_ref().is_some_and(|status| status.sets.is_some());
-    let count = group.spec.sets.or(had_sets.then_some(group.spec.partitions))?;
-    Some(Sets::named(&group.spec, count))
+    Some(Sets::named(&group.spec, growth::desired_sets(group)?))
 }
 
 /// The port for Atomix clients of 2019 serves the partition after which a set is named. The rules of the resource see only the spec.
@@ -65,15 +63,6 @@ pub(super) fn hosted(
     set: PartitionId,
 ) -> impl Iterator<Item = &ObservedPartition> + Clone {
     (0..).zip(observed).filter(move |(id, it)| is_on(PartitionId(*id), it, set)).map(|(_, it)| it)
-}
-
-/// The sets that host a partition.
-pub(super) fn hosts<'a>(
-    objects: &'a [PartitionObjects],
-    partition: PartitionId,
-    observed: &'a ObservedPartition,
-) -> impl Iterator<Item = &'a PartitionObjects> {
-    objects.iter().filter(move |objects| is_on(partition, observed, objects.id))
 }
 
 /// The replica that says most about the process of a node: it works if any replica runs.
@@ -137,16 +126,23 @@ pub(super) fn place(
     Some(layout)
 }
 
-/// The field `status.sets`. A group without `spec.sets` loses it when no node has anything of another partition.
+/// The field `status.sets`. A group without `spec.sets` has it while a node has anything of another partition.
 pub(super) fn status(report: &Report<'_>) -> Option<SetsStatus> {
     let Report { scope, group, observed, plans, layout, now, .. } = *report;
+    if restore::shared_data(scope, observed).is_some() {
+        return Some(SetsStatus::default());
+    }
     let is_at_home = |(id, observed): (u32, &ObservedPartition)| {
         let prefix = format!("{}/{}-", scope.namespace, names::partition(&scope.name, PartitionId(id)));
         let mut nodes = observed.observation.nodes.iter();
         observed.placement.as_ref().is_some_and(|placement| placement.has_arrived())
+            && !is_starting(group)
             && nodes.all(|node| node.name.starts_with(&prefix) && node.replica != Replica::Unreachable)
     };
     let layout = layout.filter(|_| group.spec.sets.is_some() || !(0..).zip(observed).all(is_at_home))?;
     let before = group.status.as_ref().and_then(|status| status.sets.as_ref());
-    Some(layout.status(plans.iter().map(|plan| &plan.step), before, now.as_millisecond().cast_unsigned()))
+    let mut status =
+        layout.status(plans.iter().map(|plan| &plan.step), before, now.as_millisecond().cast_unsigned());
+    growth::follow(group, &mut status, now);
+    Some(status)
 }

@@ -1,8 +1,9 @@
 //! Builds the status of a group. Pure.
 
 mod conditions;
+mod unapplied;
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use k8s_openapi::jiff::Timestamp;
 use synod_api::conditions::reasons;
 use synod_api::v1alpha1::{
@@ -11,13 +12,14 @@ use synod_api::v1alpha1::{
 use synod_api::{PartitionPhase, labels};
 use synod_proto::controller::v1 as wire;
 
-use super::super::condition::merge;
+use super::super::cache::Cache;
+use super::super::condition::{merge, whole_seconds};
 use super::certificates::Certificates;
 use super::lookup::{PartitionObjects, ReplicaObjects};
 use super::observe::ObservedPartition;
 use super::plan::Plan;
 use super::pod_problem::{deleted_claim, pod_problem};
-use super::{Scope, fault_tolerance, from_backup, generation, registers, replacement, sets};
+use super::{Scope, fault_tolerance, from_backup, generation, neighbors, registers, replacement, sets};
 use synod_controller::internal::membership::{
     Action, CAUGHT_UP_ENTRIES, Observation, Replica, Step, has_quorum, snapshot_problems, state_difference,
 };
@@ -45,7 +47,23 @@ pub(super) struct Report<'a> {
     pub(super) write_error: Option<String>,
     /// What must still happen until the spec is applied.
     pub(super) pending: Option<String>,
+    pub(super) surroundings: Surroundings,
     pub(super) now: Timestamp,
+}
+
+/// What the status says about the rest of the cluster.
+#[derive(Default)]
+pub(super) struct Surroundings {
+    /// The number of zones.
+    pub(super) zones: usize,
+    /// The problem of a Service that an application uses too, with the fix.
+    pub(super) shared_service: Option<String>,
+}
+
+impl Surroundings {
+    pub(super) fn of(cache: &Cache, scope: &Scope) -> Self {
+        Self { zones: cache.zones(), shared_service: neighbors::shared_service(cache, scope) }
+    }
 }
 
 impl Report<'_> {
@@ -65,8 +83,12 @@ impl Report<'_> {
         let is_adopted = spec.storage.restore_from.is_none() && self.scope.data_of != self.scope.uid;
         let mut status = PartitionGroupStatus::default();
         status.observed_generation = self.group.metadata.generation;
-        status.applied_generation =
-            if is_applied { self.group.metadata.generation } else { before.applied_generation };
+        status.applied_generation = if is_applied {
+            self.group.metadata.generation
+        } else {
+            before.applied_generation.filter(|it| Some(*it) != self.group.metadata.generation)
+        };
+        status.service = self.scope.service.clone().filter(|name| *name != self.scope.name);
         status.adopted_from = is_adopted.then(|| self.scope.data_of.clone());
         status.selector = labels::pod_selector(&self.scope.name);
         status.version = oldest(versions).cloned();
@@ -101,23 +123,6 @@ impl Report<'_> {
             matches!(step, Some(Step::Act { action: Action::RaiseFeatureLevel { .. }, .. }))
         };
         !problems.is_empty() && problems.iter().all(raises)
-    }
-
-    /// The reason and the message if the current generation of the spec is not applied.
-    fn unapplied(&self) -> Option<(&'static str, String)> {
-        if generation::was_applied(self.group) {
-            return None;
-        }
-        let refusal = self.layout.map_or(&None, |layout| &layout.refusal);
-        let obstacle =
-            [&self.rejected, refusal, &self.write_error, &self.volume_problem].into_iter().flatten().next();
-        match (obstacle, &self.pending) {
-            (Some(obstacle), _) => Some((reasons::NOT_APPLIED, truncated(obstacle))),
-            (None, Some(pending)) if self.group.spec.paused => {
-                Some((reasons::NOT_APPLIED, truncated(&format!("{pending}: set spec.paused to false"))))
-            }
-            (None, pending) => pending.as_ref().map(|pending| (reasons::APPLYING, truncated(pending))),
-        }
     }
 
     /// The problem of the pod of a replica in a set.
@@ -273,6 +278,8 @@ impl Report<'_> {
             reasons::NO_QUORUM
         } else if nodes.any(|node| matches!(node.replica, Replica::Failed { .. } | Replica::Stalled { .. })) {
             reasons::MEMBERS_FAILED
+        } else if partitions.iter().zip(self.plans).any(|(partition, plan)| cannot_start(partition, plan)) {
+            reasons::MAJORITY_LOST
         } else if !self.problems_of(state_difference).is_empty() {
             reasons::STATES_DIFFER
         } else if self.pod_problem(partitions).is_some() {
@@ -283,7 +290,7 @@ impl Report<'_> {
             from_backup::reason(&self.group.spec, self.objects, self.plans).unwrap_or(reasons::BOOTSTRAPPING)
         } else if is_any(PartitionPhase::Electing) {
             reasons::NO_LEADER
-        } else if self.observed.iter().flat_map(|it| &it.placement).any(|it| it.is_moving()) {
+        } else if self.observed.iter().any(ObservedPartition::is_moving) {
             reasons::MOVING
         } else if is_rolling {
             reasons::ROLLING
@@ -311,12 +318,21 @@ impl Report<'_> {
     /// The first problem of a pod, if a member is not ready.
     fn pod_problem(&self, partitions: &[PartitionStatus]) -> Option<String> {
         let mut members = partitions.iter().flat_map(|partition| &partition.members);
-        let mut pods = self.objects.iter().flat_map(|set| set.replicas.iter().map(move |pod| (set, pod)));
-        members
-            .any(|member| !member.ready)
-            .then(|| pods.find_map(|(set, replica)| self.problem_of_pod(set, replica)))
-            .flatten()
+        members.any(|member| !member.ready).then(|| self.any_pod_problem()).flatten()
     }
+
+    fn any_pod_problem(&self) -> Option<String> {
+        let mut pods = self.objects.iter().flat_map(|set| set.replicas.iter().map(move |pod| (set, pod)));
+        pods.find_map(|(set, replica)| self.problem_of_pod(set, replica))
+    }
+}
+
+/// Whether a partition that never had a leader in this group lacks the data that it expects.
+const fn cannot_start(partition: &PartitionStatus, plan: &Plan) -> bool {
+    matches!(
+        (partition.phase, &plan.step),
+        (PartitionPhase::Pending | PartitionPhase::Bootstrapping, Step::Stuck { .. })
+    )
 }
 
 fn any_bootstrapping(partitions: &[PartitionStatus]) -> bool {
@@ -327,12 +343,6 @@ fn any_bootstrapping(partitions: &[PartitionStatus]) -> bool {
 
 fn all_have_leaders(partitions: &[PartitionStatus]) -> bool {
     partitions.iter().all(|partition| partition.phase == PartitionPhase::Serving)
-}
-
-/// Rounds down to whole seconds, as the API server stores them. Otherwise the status would always differ from the
-/// stored one.
-fn whole_seconds(time: Timestamp) -> Time {
-    Time(Timestamp::from_second(time.as_second()).unwrap_or(time))
 }
 
 pub(super) fn truncated(text: &str) -> String {

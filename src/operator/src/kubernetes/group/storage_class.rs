@@ -1,17 +1,32 @@
 //! A change of `spec.storage.storageClassName`. Pure.
 //!
 //! The operator replaces the StatefulSet, so that new claims have the class. A rolling update then replaces each claim that never
-//! had a volume, and with `whenScaled: Delete` all others. Their members start empty, and catch up.
+//! had a volume. With `whenScaled: Delete`, the others move through [spare pods](super::spares). If the cluster has no room for those,
+//! the rolling update replaces these claims, too. Their members start empty, and catch up.
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::ResourceExt as _;
-use synod_api::v1alpha1::PartitionGroupSpec;
-use synod_api::{UpdateType, labels};
+use synod_api::v1alpha1::{PartitionGroup, PartitionGroupSpec};
+use synod_api::{UpdateType, VolumePolicy, labels};
 
 use super::lookup::{PartitionObjects, ReplicaObjects};
 use super::observe::ObservedPartition;
 use super::{Scope, replacement};
+
+/// Whether the operator moves existing volumes to the class of the spec.
+pub(super) fn is_automatic(spec: &PartitionGroupSpec) -> bool {
+    spec.storage.when_scaled == VolumePolicy::Delete
+        && spec.replicas > 1
+        && spec.update_policy.update_type == UpdateType::Rolling
+}
+
+/// Whether it does so without spare pods. Each new spec tries them first.
+pub(super) fn is_in_place(group: &PartitionGroup) -> bool {
+    let status = group.status.as_ref().filter(|it| it.observed_generation == group.metadata.generation);
+    is_automatic(&group.spec)
+        && status.and_then(|it| it.progress.as_ref()).is_some_and(|it| it.replaces_in_place)
+}
 
 fn of_claim(claim: &PersistentVolumeClaim) -> Option<&str> {
     claim.spec.as_ref()?.storage_class_name.as_deref()
@@ -46,9 +61,7 @@ pub(super) fn problem(
         let replica = objects.replicas.iter().find(|it| differs(objects, it) && !it.is_empty())?;
         let fix = match replacement::command(scope, objects.id, replica.ordinal, observed) {
             _ if spec.replicas == 1 => "scale the group to 3 replicas".to_owned(),
-            _ if objects.moves_volumes && spec.update_policy.update_type == UpdateType::Rolling => {
-                return None;
-            }
+            _ if is_automatic(spec) => return None,
             Some(command) => format!("replace its member with {command}"),
             None => "wait until all members are ready".to_owned(),
         };

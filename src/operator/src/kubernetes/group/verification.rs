@@ -16,6 +16,12 @@ use super::super::apply::api_message;
 use super::lookup::belongs_to;
 use super::{Context, Scope, build, owner};
 
+/// Annotation of a Job with the generation of its group. After a change of the spec, a Job that cannot start is replaced.
+const GENERATION: &str = "synod.dev/generation";
+
+/// How long the pod of a Job can take to start.
+const START_SECONDS_MAX: i64 = 300;
+
 /// A Job that has ended.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Outcome {
@@ -36,7 +42,18 @@ pub(super) async fn schedule(
     let name = names::verification_job(&scope.name);
     let failed = |error: kube::Error| format!("cannot run the Job \"{name}\": {}", api_message(&error));
     let api: Api<Job> = Api::namespaced(context.client.clone(), &scope.namespace);
-    let written = match api.get_opt(&name).await.map_err(failed)? {
+    let (last, generation) =
+        (api.get_opt(&name).await.map_err(failed)?, group.metadata.generation.unwrap_or(0).to_string());
+    let mut is_outdated = false;
+    if let Some(job) = last.as_ref().filter(|job| belongs_to(*job, &scope.uid))
+        && let Some(obstacle) = obstacle(context, scope, job, now).await
+    {
+        is_outdated = can_start && job.annotations().get(GENERATION) != Some(&generation);
+        if !is_outdated {
+            return Err(format!("the Job \"{name}\" cannot start: {obstacle}"));
+        }
+    }
+    let written = match last {
         None if can_start => {
             let ranges = &context.cache.limit_ranges;
             let ranges = ranges.state_filter(|it| it.metadata.namespace == group.metadata.namespace);
@@ -44,10 +61,13 @@ pub(super) async fn schedule(
             let spec = build::with_operator_defaults(spec, &context.image, &context.cluster);
             let mut job = build::verification_job(scope, &spec, backup, &context.image);
             job.metadata.owner_references = Some(vec![owner(group)]);
+            job.annotations_mut().insert(GENERATION.to_owned(), generation);
             api.create(&PostParams::default(), &job).await.map(|_| None)
         }
         None => Ok(None),
-        Some(job) if belongs_to(&job, &scope.uid) && !(can_start && is_due(&job, interval, now)) => {
+        Some(job)
+            if belongs_to(&job, &scope.uid) && !(is_outdated || can_start && is_due(&job, interval, now)) =>
+        {
             Ok(outcome(&job))
         }
         // Also that of an earlier group with this name.
@@ -64,6 +84,28 @@ pub(super) async fn schedule(
         Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => Ok(None),
         written => written.map_err(failed),
     }
+}
+
+/// Why a Job has not started its first pod. Kubernetes reports a denial only in an event, and keeps trying.
+async fn obstacle(context: &Context, scope: &Scope, job: &Job, now: Timestamp) -> Option<String> {
+    let (status, name) = (job.status.clone().unwrap_or_default(), job.name_any());
+    let has_ended_pod = status.uncounted_terminated_pods.is_some_and(|it| it != Default::default());
+    if end(job).is_some()
+        || has_ended_pod
+        || [status.ready, status.succeeded, status.failed].iter().any(|it| *it > Some(0))
+    {
+        return None;
+    }
+    if status.active.unwrap_or(0) == 0 {
+        return context.events.warning_of_job(&context.client, &scope.namespace, &name).await;
+    }
+    let is_late = now.as_second() - job.creation_timestamp()?.0.as_second() > START_SECONDS_MAX;
+    is_late.then(|| {
+        format!(
+            "its pod does not run: see `kubectl -n {} describe pods --selector job-name={name}`",
+            scope.namespace
+        )
+    })
 }
 
 fn end(job: &Job) -> Option<&JobCondition> {

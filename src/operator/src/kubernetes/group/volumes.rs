@@ -10,15 +10,46 @@ use kube::api::{DeleteParams, Patch, PatchParams, Preconditions};
 use kube::{Api, Client, ResourceExt as _};
 use serde_json::json;
 use synod_api::names;
+use synod_api::v1alpha1::{CommonMetadata, PartitionGroupSpec};
 
 use super::super::apply::{ApplyError, api_message};
+use super::super::common_metadata;
 use super::super::difference::thousandths;
 use super::lookup::PartitionObjects;
 use super::observe::ObservedPartition;
-use super::{Scope, replacement};
+use super::{Scope, replacement, storage_class};
 
 /// Types of the conditions that Kubernetes sets while it retries a failed expansion.
 const EXPANSION_FAILED: [&str; 2] = ["ControllerResizeError", "NodeResizeError"];
+
+/// Annotation of a StatefulSet with the size and class for which it was created. Admission can change them in its claim template.
+pub(super) const REQUESTED: &str = "synod.dev/requested-volumes";
+
+/// The value of [`REQUESTED`] for a new StatefulSet.
+pub(super) fn request(PartitionGroupSpec { storage, .. }: &PartitionGroupSpec) -> String {
+    format!("{}/{}", storage.storage_class_name.as_deref().unwrap_or_default(), storage.size)
+}
+
+/// `spec.commonMetadata` for claims, with the values that `spec.storage` has for the same keys.
+pub(super) fn common_metadata(spec: &PartitionGroupSpec) -> CommonMetadata {
+    let (mut common, storage) = (spec.common_metadata.clone().unwrap_or_default(), &spec.storage);
+    for (all, own) in [(&mut common.labels, &storage.labels), (&mut common.annotations, &storage.annotations)]
+    {
+        all.iter_mut()
+            .filter_map(|(key, value)| Some((value, own.get(key)?)))
+            .for_each(|(value, own)| value.clone_from(own));
+    }
+    common
+}
+
+/// Whether a StatefulSet creates the claims of the spec. A policy can require their labels from the start.
+pub(super) fn has_current_template(set: &StatefulSet, spec: &PartitionGroupSpec) -> bool {
+    let is_equal = creates_claims_of(set, &spec.storage.size)
+        && storage_class::of_set(set) == spec.storage.storage_class_name.as_deref();
+    let mut templates = set.spec.volume_claim_templates.iter().flatten().take(1);
+    (is_equal || set.annotations().get(REQUESTED) == Some(&request(spec)))
+        && templates.all(|it| common_metadata::patch(&it.metadata, &common_metadata(spec)).is_none())
+}
 
 /// Requests `size` for all volumes that can have it. Returns the first problem, with the fix.
 pub(super) async fn resize(
@@ -76,11 +107,7 @@ pub(super) async fn delete_set(client: &Client, scope: &Scope, set: &StatefulSet
         return Ok(());
     }
     let (api, name) = (Api::<StatefulSet>::namespaced(client.clone(), &scope.namespace), set.name_any());
-    tracing::info!(
-        group = scope.label(),
-        name,
-        "replacing the StatefulSet to change the size or class of new volumes"
-    );
+    tracing::info!(group = scope.label(), name, "replacing the StatefulSet to change its claim template");
     let preconditions = Some(Preconditions { uid: set.uid(), resource_version: None });
     match api.delete(&name, &DeleteParams { preconditions, ..DeleteParams::orphan() }).await {
         Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => Ok(()),

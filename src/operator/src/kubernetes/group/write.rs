@@ -2,22 +2,17 @@
 
 use kube::ResourceExt as _;
 use kube::runtime::reflector::ObjectRef;
-use synod_api::names;
 use synod_api::v1alpha1::PartitionGroup;
-use synod_controller::internal::membership::{Observation, copies, tolerated_failures};
-use synod_controller::internal::sets::Placement;
 use synod_types::PartitionId;
 
-use super::super::apply::{ApplyError, Writer};
+use super::super::apply::ApplyError;
 use super::act::{self, Task};
 use super::build::{self, PartitionSize, Shared};
 use super::certificates::Certificates;
 use super::destroy::Destroyer;
 use super::guard::Partition;
 use super::lookup::{PartitionObjects, has_same_spec, replica_count};
-use super::observe::ObservedPartition;
-use super::pod_state::pod_state;
-use super::{Context, GroupError, Scope, claim_metadata, owner, restore, retention, storage_class, volumes};
+use super::{Context, GroupError, Scope, drains, metadata, restore, retention, storage_class, volumes};
 
 /// The writes of one reconciliation.
 pub(super) struct Writes<'a> {
@@ -31,31 +26,17 @@ pub(super) struct Writes<'a> {
 
 /// `None` in a group without sets.
 pub(super) fn shared(partition: Partition<'_>) -> Option<Shared> {
-    let Partition { scope, spec, objects, observed, .. } = partition;
-    // A pod that is not ready uses the budget up, so only this one can be evicted.
-    let pods = objects.replicas.iter().map(|replica| pod_state(scope, objects, replica));
-    let unready = pods.filter(|pod| pod.exists).find(|pod| !pod.is_ready);
-    let has_spare_member = |observation: &Observation| match &unready {
-        Some(pod) => {
-            copies(observation, |node| node != pod.node).is_some_and(|(copies, needed)| copies >= needed)
-        }
-        None => tolerated_failures(observation) > Some(0),
-    };
-    // With two sets, each budget would allow an eviction.
-    let can_spare = |it: &ObservedPartition| {
-        !it.placement.as_ref().is_some_and(Placement::is_moving)
-            && (spec.replicas == 1 || has_spare_member(&it.observation))
-    };
+    let Partition { objects, observed, .. } = partition;
     Some(Shared {
         serving: PartitionId(observed.placement.as_ref()?.serving),
         exists: objects.set.is_some() || !objects.replicas.is_empty(),
-        allows_evictions: partition.hosted().all(can_spare),
+        allows_evictions: drains::allows_one(partition),
     })
 }
 
 impl Writes<'_> {
-    /// Writes the objects that differ from the spec. Returns whether there were any.
-    pub(super) async fn write(&self) -> Result<bool, GroupError> {
+    /// Writes the objects that differ from the spec. Returns the first of them.
+    pub(super) async fn write(&self) -> Result<Option<String>, GroupError> {
         let Self { context, scope, tasks, .. } = *self;
         let deleted = self.delete_unneeded_claims().await;
         let applied = self.apply(false, matches!(deleted, Ok(true))).await;
@@ -82,12 +63,12 @@ impl Writes<'_> {
         Ok(can_shrink)
     }
 
-    /// Returns whether an object differs from the spec.
-    pub(super) async fn compare(&self) -> Result<bool, GroupError> {
+    /// Returns the first object that differs from the spec.
+    pub(super) async fn compare(&self) -> Result<Option<String>, GroupError> {
         Ok(self.apply(true, true).await?)
     }
 
-    async fn apply(&self, is_dry_run: bool, can_shrink: bool) -> Result<bool, ApplyError> {
+    async fn apply(&self, is_dry_run: bool, can_shrink: bool) -> Result<Option<String>, ApplyError> {
         let Self { context, scope, group, tasks, certificates, can_create_sets } = *self;
         let cache = &context.cache;
         let ranges = cache.limit_ranges.state_filter(|it| it.metadata.namespace == group.metadata.namespace);
@@ -98,6 +79,11 @@ impl Writes<'_> {
         if let Some(shared) = tasks.iter().map(|task| shared(task.partition)).collect::<Option<Vec<_>>>() {
             build::share(&mut desired, scope, &group.spec, &shared);
         }
+        build::exempt(
+            &mut desired.budgets,
+            &scope.name,
+            &drains::exempt_pods(tasks.iter().map(|task| task.partition)),
+        );
         // Pods without a certificate Secret could not start, and the kubelet would retry them with increasing delays.
         let is_startable = |task: &Task<'_>| {
             let objects = task.partition.objects;
@@ -110,36 +96,28 @@ impl Writes<'_> {
             .zip(tasks)
             .filter_map(|(set, task)| is_startable(task).then_some(set))
             .collect();
-        let writer = Writer {
-            client: context.client.clone(),
-            field_manager: names::PARTITION_GROUP_FIELD_MANAGER,
-            namespace: scope.namespace.clone(),
-            owner: owner(group),
-            is_dry_run,
-        };
-        let differed = act::apply(&writer, cache, desired).await?;
-        let claims_differed =
-            claim_metadata::apply(&context.client, scope, &spec.storage, tasks, is_dry_run).await?;
-        // The plans are based on earlier versions of the StatefulSets than this comparison.
-        let is_stale = tasks.iter().filter_map(|task| task.partition.objects.set.as_deref()).any(|set| {
-            !cache.sets.get(&ObjectRef::from_obj(set)).is_some_and(|latest| has_same_spec(&latest, set))
-        });
-        Ok(differed
-            || claims_differed
-            || is_stale
-            || tasks.iter().any(|task| self.needs_new_set(task.partition.objects)))
+        let mut writer = context.writer(scope, group, is_dry_run);
+        act::apply(&mut writer, cache, desired).await?;
+        metadata::apply(&mut writer, cache, group, tasks).await?;
+        for objects in tasks.iter().map(|task| task.partition.objects) {
+            let Some(set) = objects.set.as_deref() else { continue };
+            // The plans are based on earlier versions of the StatefulSets than this comparison.
+            let is_latest =
+                cache.sets.get(&ObjectRef::from_obj(set)).is_some_and(|latest| has_same_spec(&latest, set));
+            if !is_latest || self.needs_new_set(objects) {
+                writer.note_difference(set);
+            }
+        }
+        Ok(writer.differed)
     }
 
-    /// Whether a StatefulSet creates claims of another size or class, and a new one would continue with all of its pods and their data.
+    /// Whether a StatefulSet creates other claims than the spec has, and a new one would continue with all of its pods and their data.
     fn needs_new_set(&self, objects: &PartitionObjects) -> bool {
         let Self { scope, group, .. } = *self;
         let Some(set) = objects.set.as_deref() else { return false };
         let adopted_from = group.status.as_ref().and_then(|status| status.adopted_from.as_ref());
         let recorded = group.spec.storage.restore_from.as_ref().or(adopted_from).unwrap_or(&scope.uid);
-        let storage = &group.spec.storage;
-        let is_current = volumes::creates_claims_of(set, &storage.size)
-            && storage_class::of_set(set) == storage.storage_class_name.as_deref();
-        !is_current
+        !volumes::has_current_template(set, &group.spec)
             && objects.replicas.iter().any(|replica| replica.desired)
             && replica_count(set) <= group.spec.replicas
             && *recorded == scope.data_of
@@ -161,10 +139,14 @@ impl Writes<'_> {
             plan.pods.max(existing)
         };
         let template = set.and_then(|set| set.spec.volume_claim_templates.as_ref()?.first());
-        let is_unannotated = template.is_some_and(|template| template.annotations().is_empty());
+        let claim_metadata = template.map(|template| template.metadata.clone());
+        let requested = set.map_or_else(
+            || Some(volumes::request(&self.group.spec)),
+            |set| set.annotations().get(volumes::REQUESTED).cloned(),
+        );
         let claimed = set.and_then(volumes::template_size).map(str::to_owned);
         let class = set.map(|set| storage_class::of_set(set).map(str::to_owned));
         let class = class.unwrap_or_else(|| self.group.spec.storage.storage_class_name.clone());
-        PartitionSize { id: objects.id, pods, claimed, class, is_unannotated }
+        PartitionSize { id: objects.id, pods, claimed, class, claim_metadata, requested }
     }
 }

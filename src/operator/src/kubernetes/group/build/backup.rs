@@ -15,6 +15,7 @@ use synod_api::{BackupSpec, EncryptionSpec, StoreSpec, labels, names};
 use synod_controller::internal::backup::variables::{self, Paths};
 use synod_types::PartitionId;
 
+use super::super::super::common_metadata;
 use super::super::Scope;
 use super::{metadata, pods};
 
@@ -152,14 +153,17 @@ pub(in super::super) fn verification_job(
     labels.insert("sidecar.istio.io/inject".to_owned(), "false".to_owned());
     let mut annotations = settings.annotations;
     annotations.insert("linkerd.io/inject".to_owned(), "disabled".to_owned());
-    let of_pod = ObjectMeta { labels: Some(labels), annotations: Some(annotations), ..Default::default() };
+    let mut of_pod =
+        ObjectMeta { labels: Some(labels), annotations: Some(annotations), ..Default::default() };
+    common_metadata::add(&mut of_pod, &scope.common);
     let job = JobSpec {
         template: PodTemplateSpec { metadata: Some(of_pod), spec: Some(pod) },
         backoff_limit: Some(1),
         active_deadline_seconds: Some(VERIFICATION_SECONDS_MAX),
         ..JobSpec::default()
     };
-    let metadata = metadata(names::verification_job(&scope.name), labels::of_group(&scope.name));
+    let mut metadata = metadata(names::verification_job(&scope.name), labels::of_group(&scope.name));
+    common_metadata::add(&mut metadata, &scope.common);
     Job { metadata, spec: Some(job), status: None }
 }
 
@@ -170,7 +174,13 @@ mod tests {
     use super::*;
 
     fn scope() -> Scope {
-        Scope { namespace: "shop".into(), name: "sample".into(), uid: "1234".into(), data_of: "99".into() }
+        Scope {
+            namespace: "shop".into(),
+            name: "sample".into(),
+            uid: "1234".into(),
+            data_of: "99".into(),
+            ..Scope::default()
+        }
     }
 
     fn spec(mut spec: Value) -> PartitionGroupSpec {

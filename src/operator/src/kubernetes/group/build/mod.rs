@@ -1,6 +1,7 @@
 //! Builds the desired Kubernetes objects of a group. Pure.
 
 mod backup;
+mod budgets;
 mod defaults;
 mod network;
 mod pods;
@@ -18,8 +19,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{Service, ServiceAccount, ServicePort, ServiceSpec};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
-use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::api::ObjectMeta;
 use synod_api::v1alpha1::PartitionGroupSpec;
@@ -27,6 +27,7 @@ use synod_api::{labels, names};
 use synod_types::PartitionId;
 
 pub(super) use self::backup::verification_job;
+pub(super) use self::budgets::{exempt, is_exempt};
 pub(super) use self::defaults::with_operator_defaults;
 pub(super) use self::requests::with_default_requests;
 pub(super) use self::shared::{Shared, share};
@@ -42,6 +43,7 @@ pub(super) struct DesiredObjects {
 }
 
 /// Size of the StatefulSet of a partition.
+#[derive(Default)]
 pub(super) struct PartitionSize {
     pub(super) id: PartitionId,
     /// Number of pods.
@@ -50,8 +52,10 @@ pub(super) struct PartitionSize {
     pub(super) claimed: Option<String>,
     /// Storage class in that template, or that of the spec.
     pub(super) class: Option<String>,
-    /// Whether that template has no annotations, because release `cd5f0c6` created it.
-    pub(super) is_unannotated: bool,
+    /// The metadata in that template.
+    pub(super) claim_metadata: Option<ObjectMeta>,
+    /// The annotation [`super::volumes::REQUESTED`].
+    pub(super) requested: Option<String>,
 }
 
 /// Builds the desired objects of a group. `image` is the default image of replicas, `operator_namespace` the namespace
@@ -64,18 +68,18 @@ pub(super) fn build(
     partitions: &[PartitionSize],
 ) -> DesiredObjects {
     let own_account = spec.pod.as_ref().is_none_or(|pod| pod.service_account_name.is_none());
-    let mut services = vec![group_service(&scope.name, spec.etcd.is_some())];
+    let mut services = vec![group_service(scope, spec.etcd.is_some())];
     for partition in partitions {
         services.push(client_service(&scope.name, partition.id, spec));
         services.push(headless_service(&scope.name, partition.id));
     }
-    service_settings::apply(&mut services, &scope.name, spec);
+    service_settings::apply(&mut services, scope.service(), spec);
     let policy =
         |partition: &PartitionSize| network::policy(&scope.name, partition.id, spec, operator_namespace);
     DesiredObjects {
-        account: own_account.then(|| account(&scope.name)),
+        account: own_account.then(|| account(scope)),
         services,
-        budgets: partitions.iter().map(|partition| budget(&scope.name, partition)).collect(),
+        budgets: partitions.iter().map(|partition| budgets::budget(&scope.name, partition)).collect(),
         policies: partitions.iter().map(policy).collect(),
         sets: partitions.iter().map(|partition| sets::build(scope, spec, image, partition)).collect(),
     }
@@ -93,9 +97,9 @@ fn pod_labels(group: &str, partition: PartitionId) -> BTreeMap<String, String> {
     ])
 }
 
-fn account(group: &str) -> ServiceAccount {
+fn account(scope: &Scope) -> ServiceAccount {
     ServiceAccount {
-        metadata: metadata(group, labels::of_group(group)),
+        metadata: metadata(scope.account(), labels::of_group(&scope.name)),
         // Replicas do not use the API server.
         automount_service_account_token: Some(false),
         ..ServiceAccount::default()
@@ -122,7 +126,8 @@ fn client_ports(has_etcd: bool) -> Vec<ServicePort> {
 }
 
 /// The Service for all ready replicas of the group. Each replica forwards requests to the leader.
-fn group_service(group: &str, has_etcd: bool) -> Service {
+fn group_service(scope: &Scope, has_etcd: bool) -> Service {
+    let group = &scope.name;
     let selector = BTreeMap::from([(labels::GROUP.to_owned(), group.to_owned())]);
     let spec = ServiceSpec {
         selector: Some(selector),
@@ -130,7 +135,11 @@ fn group_service(group: &str, has_etcd: bool) -> Service {
         ip_family_policy: dual_stack(),
         ..ServiceSpec::default()
     };
-    Service { metadata: metadata(group, labels::of_group(group)), spec: Some(spec), ..Service::default() }
+    Service {
+        metadata: metadata(scope.service(), labels::of_group(group)),
+        spec: Some(spec),
+        ..Service::default()
+    }
 }
 
 /// The Service for all ready replicas of one partition.
@@ -167,22 +176,4 @@ fn headless_service(group: &str, partition: PartitionId) -> Service {
     let metadata =
         metadata(names::headless_service(group, partition), labels::of_partition(group, partition));
     Service { metadata, spec: Some(spec), ..Service::default() }
-}
-
-/// Allows the eviction of one replica of a partition at a time. A replica is ready if it is a voter that has caught up.
-///
-/// While another replica is not ready, this also protects replicas that are not: they might be needed for a majority
-/// soon. A single replica that is not ready can always be evicted, because no other replica can replace it.
-fn budget(group: &str, partition: &PartitionSize) -> PodDisruptionBudget {
-    let PartitionSize { id, pods, .. } = *partition;
-    let selector = LabelSelector { match_labels: Some(pod_labels(group, id)), ..LabelSelector::default() };
-    let unhealthy = if pods > 1 { "IfHealthyBudget" } else { "AlwaysAllow" };
-    let spec = PodDisruptionBudgetSpec {
-        max_unavailable: Some(IntOrString::Int(1)),
-        selector: Some(selector),
-        unhealthy_pod_eviction_policy: Some(unhealthy.to_owned()),
-        ..PodDisruptionBudgetSpec::default()
-    };
-    let metadata = metadata(names::partition(group, id), labels::of_partition(group, id));
-    PodDisruptionBudget { metadata, spec: Some(spec), ..PodDisruptionBudget::default() }
 }

@@ -11,6 +11,7 @@ use synod_api::v1alpha1::{PartitionGroupSpec, PodSpec, ProtocolOptions};
 use synod_api::{AccessType, AuditLevel, ProtocolType, TlsType, labels, names};
 use synod_types::PartitionId;
 
+use super::super::super::common_metadata;
 use super::super::{
     ADMIN_PORT, ATOMIX_2019_PORT, CLIENT_PORT, CONTAINER, ETCD_PORT, METRICS_PORT, PEER_PORT, Scope,
 };
@@ -41,7 +42,8 @@ pub(super) fn template(
     labels.extend(labels::of_partition(&scope.name, partition));
     let container = container(scope, spec, &pod, image, partition);
     let volumes = encrypts(spec).then(|| vec![tls_volume(&scope.name, partition)]);
-    let account = pod.service_account_name.clone().unwrap_or_else(|| scope.name.clone());
+    let account = pod.service_account_name.clone().unwrap_or_else(|| scope.account().to_owned());
+    let security_context = Some(merged_security(&pod));
     let mut pod_spec = k8s_openapi::api::core::v1::PodSpec {
         containers: vec![container],
         volumes,
@@ -49,7 +51,7 @@ pub(super) fn template(
         service_account_name: Some(account),
         automount_service_account_token: Some(false),
         enable_service_links: Some(false),
-        security_context: Some(pod.security_context.unwrap_or_else(security)),
+        security_context,
         termination_grace_period_seconds: Some(GRACE_SECONDS),
         node_selector: Some(pod.node_selector).filter(|selector| !selector.is_empty()),
         affinity: Some(spread::affinity(&scope.name, partition, pod.affinity)),
@@ -63,11 +65,12 @@ pub(super) fn template(
         ..Default::default()
     };
     super::backup::add_to_replica(&mut pod_spec, scope, spec);
-    let metadata = ObjectMeta {
+    let mut metadata = ObjectMeta {
         labels: Some(labels),
         annotations: Some(pod.annotations).filter(|annotations| !annotations.is_empty()),
         ..ObjectMeta::default()
     };
+    common_metadata::add(&mut metadata, &scope.common);
     PodTemplateSpec { metadata: Some(metadata), spec: Some(pod_spec) }
 }
 
@@ -234,6 +237,19 @@ fn partition_addresses(Scope { name, namespace, .. }: &Scope) -> String {
     format!(
         "{service}.{namespace}.svc:{CLIENT_PORT},{service}-0.{service}-peers.{namespace}.svc:{CLIENT_PORT}"
     )
+}
+
+/// The security context of the spec, with the defaults that cannot keep its pods from starting. A context without IDs can be meant for
+/// a cluster that assigns them, and the image of a user can run as root.
+fn merged_security(pod: &PodSpec) -> PodSecurityContext {
+    let (Some(own), default) = (pod.security_context.clone(), security()) else { return security() };
+    let is_not_root = own.run_as_user.map_or(pod.image.is_none(), |user| user != 0);
+    PodSecurityContext {
+        run_as_non_root: own.run_as_non_root.or(is_not_root.then_some(true)),
+        seccomp_profile: own.seccomp_profile.or(default.seccomp_profile),
+        fs_group_change_policy: own.fs_group_change_policy.or(default.fs_group_change_policy),
+        ..own
+    }
 }
 
 pub(super) fn security() -> PodSecurityContext {

@@ -14,7 +14,8 @@ use kube::api::ObjectMeta;
 use synod_api::v1alpha1::PartitionGroupSpec;
 use synod_api::{ProtocolType, labels, names};
 
-use super::super::Scope;
+use super::super::super::common_metadata;
+use super::super::{Scope, volumes};
 use super::{PartitionSize, metadata, pod_labels, pods};
 
 /// Builds the StatefulSet of a partition. Its pods start in parallel, because the bootstrap needs all of them. They are
@@ -48,7 +49,8 @@ pub(super) fn build(
         ..StatefulSetSpec::default()
     };
     let metadata = metadata(names::partition(group, partition.id), labels::of_partition(group, partition.id));
-    StatefulSet { metadata, spec: set, ..StatefulSet::default() }
+    let annotations = partition.requested.clone().map(|it| [(volumes::REQUESTED.to_owned(), it)].into());
+    StatefulSet { metadata: ObjectMeta { annotations, ..metadata }, spec: set, ..StatefulSet::default() }
 }
 
 fn claim(scope: &Scope, spec: &PartitionGroupSpec, partition: &PartitionSize) -> PersistentVolumeClaim {
@@ -73,12 +75,15 @@ fn claim(scope: &Scope, spec: &PartitionGroupSpec, partition: &PartitionSize) ->
     if let Some(accept_quorum) = spec.protocol.accept_quorum {
         annotations.insert(labels::ACCEPT_QUORUM.to_owned(), accept_quorum.to_string());
     }
-    // The StatefulSet controller labels the claims.
+    // The StatefulSet controller adds the labels of the group.
+    let mut new = ObjectMeta {
+        name: Some(names::VOLUME.to_owned()),
+        annotations: Some(annotations),
+        ..ObjectMeta::default()
+    };
+    common_metadata::add_recorded(&mut new, &volumes::common_metadata(spec));
     PersistentVolumeClaim {
-        metadata: ObjectMeta {
-            annotations: (!partition.is_unannotated).then_some(annotations),
-            ..metadata(names::VOLUME, BTreeMap::new())
-        },
+        metadata: partition.claim_metadata.clone().unwrap_or(new),
         spec: Some(claim),
         ..PersistentVolumeClaim::default()
     }

@@ -15,17 +15,22 @@ fn spec(text: &str) -> PartitionGroupSpec {
 }
 
 fn built(text: &str) -> DesiredObjects {
-    let scope =
-        Scope { namespace: "shop".into(), name: "sample".into(), uid: "1234".into(), data_of: "1234".into() };
+    let scope = Scope {
+        namespace: "shop".into(),
+        name: "sample".into(),
+        uid: "1234".into(),
+        data_of: "1234".into(),
+        ..Scope::default()
+    };
     let class = spec(text).storage.storage_class_name;
     let partitions = [
-        PartitionSize { id: PartitionId(0), pods: 3, claimed: None, class, is_unannotated: false },
+        PartitionSize { id: PartitionId(0), pods: 3, claimed: None, class, ..Default::default() },
         PartitionSize {
             id: PartitionId(1),
             pods: 5,
             claimed: Some("7Gi".into()),
             class: None,
-            is_unannotated: false,
+            ..Default::default()
         },
     ];
     build(&scope, &spec(text), "operator/image:1", "synod-system", &partitions)
@@ -78,8 +83,13 @@ fn pods_inherit_from_the_operator_what_their_group_does_not_set() {
         assigns_user_ids: true,
         ..Default::default()
     };
-    let scope =
-        Scope { namespace: "shop".into(), name: "sample".into(), uid: "1".into(), data_of: "1".into() };
+    let scope = Scope {
+        namespace: "shop".into(),
+        name: "sample".into(),
+        uid: "1".into(),
+        data_of: "1".into(),
+        ..Scope::default()
+    };
     let pod = |text: &str| {
         let spec = with_operator_defaults(spec(text), "image", &cluster);
         json_of(&pods::template(&scope, &spec, "image", PartitionId(0)).spec)
@@ -301,11 +311,16 @@ fn stateful_sets_start_pods_in_parallel_and_replace_none() {
 
 #[test]
 fn disruption_budget_protects_unready_replicas_that_might_be_needed() {
-    let scope =
-        Scope { namespace: "shop".into(), name: "sample".into(), uid: "1234".into(), data_of: "1234".into() };
+    let scope = Scope {
+        namespace: "shop".into(),
+        name: "sample".into(),
+        uid: "1234".into(),
+        data_of: "1234".into(),
+        ..Scope::default()
+    };
     for (pods, policy) in [(3, "IfHealthyBudget"), (1, "AlwaysAllow")] {
         let partitions =
-            [PartitionSize { id: PartitionId(0), pods, claimed: None, class: None, is_unannotated: false }];
+            [PartitionSize { id: PartitionId(0), pods, claimed: None, class: None, ..Default::default() }];
         let objects = build(&scope, &spec("{partitions: 1}"), "image", "synod-system", &partitions);
         let budget = json_of(&objects.budgets[0]);
         assert_eq!(budget["spec"]["maxUnavailable"], json!(1));
@@ -346,7 +361,7 @@ fn restored_group_uses_the_data_of_the_deleted_one() {
     group.metadata = metadata;
     let scope = Scope::of(&group);
     let partitions =
-        [PartitionSize { id: PartitionId(0), pods: 3, claimed: None, class: None, is_unannotated: false }];
+        [PartitionSize { id: PartitionId(0), pods: 3, claimed: None, class: None, ..Default::default() }];
     let set = json_of(&build(&scope, &spec, "image", "synod-system", &partitions).sets[0]);
     assert_eq!(environment(&set)["SYNOD_DATA_DIR"], format!("/var/lib/synod/{uid}"));
     let annotations = &set["spec"]["volumeClaimTemplates"][0]["metadata"]["annotations"];
@@ -483,18 +498,34 @@ fn volume_claims_record_the_accept_quorum() {
 
 #[test]
 fn claim_template_without_annotations_gets_none_because_it_is_immutable() {
-    let scope =
-        Scope { namespace: "shop".into(), name: "sample".into(), uid: "1234".into(), data_of: "1234".into() };
-    let partitions =
-        [PartitionSize { id: PartitionId(0), pods: 3, claimed: None, class: None, is_unannotated: true }];
+    let scope = Scope {
+        namespace: "shop".into(),
+        name: "sample".into(),
+        uid: "1234".into(),
+        data_of: "1234".into(),
+        ..Scope::default()
+    };
+    let partitions = [PartitionSize {
+        id: PartitionId(0),
+        pods: 3,
+        claimed: None,
+        class: None,
+        claim_metadata: Some(ObjectMeta::default()),
+        requested: None,
+    }];
     let set = json_of(&build(&scope, &spec("{partitions: 1}"), "image", "synod-system", &partitions).sets[0]);
     assert_eq!(set["spec"]["volumeClaimTemplates"][0]["metadata"].get("annotations"), None);
 }
 
 #[test]
 fn partitions_of_a_set_keep_their_services_and_share_its_other_objects() {
-    let scope =
-        Scope { namespace: "shop".into(), name: "sample".into(), uid: "1234".into(), data_of: "1234".into() };
+    let scope = Scope {
+        namespace: "shop".into(),
+        name: "sample".into(),
+        uid: "1234".into(),
+        data_of: "1234".into(),
+        ..Scope::default()
+    };
     let with_sets = |sets, allows_evictions| {
         let (mut desired, mut spec) = (built("{partitions: 2}"), spec("{partitions: 2}"));
         spec.sets = Some(sets);

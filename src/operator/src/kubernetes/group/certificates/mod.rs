@@ -41,6 +41,7 @@ use super::super::certificates::{
     CaBundle, CertificateAuthority, PROPAGATION_SECONDS, Source, Subject, TlsCredentials, Validity,
     ca_secret, certificate_secret, changed_at,
 };
+use super::super::common_metadata;
 use super::super::create_or_replace::create_or_replace;
 use super::lookup::belongs_to;
 use super::{Context, Scope};
@@ -83,13 +84,7 @@ pub(super) async fn reconcile(
     if group.spec.security.tls.tls_type == TlsType::PlainText {
         return Certificates::default();
     }
-    let writer = Writer {
-        client: context.client.clone(),
-        field_manager: objects::PARTITION_GROUP_FIELD_MANAGER,
-        namespace: scope.namespace.clone(),
-        owner: super::owner(group),
-        is_dry_run: is_read_only,
-    };
+    let writer = context.writer(scope, group, is_read_only);
     let mut store =
         CertificateStore { scope, cache: &context.cache, writer, now, in_use: CaBundle::default() };
     let (mut certificates, shared) =
@@ -180,7 +175,7 @@ pub(super) fn next_content(
 struct CertificateStore<'a> {
     scope: &'a Scope,
     cache: &'a Cache,
-    writer: Writer,
+    writer: Writer<'a>,
     now: i64,
     /// The CAs that the certificate of the operator can be from. A Secret that is created again trusts them, too.
     in_use: CaBundle,
@@ -265,7 +260,8 @@ impl CertificateStore<'_> {
     }
 
     /// Creates or replaces a Secret. Fails if an object of that name belongs to another owner.
-    async fn store(&self, secret: Secret) -> Result<Secret, ApplyError> {
+    async fn store(&self, mut secret: Secret) -> Result<Secret, ApplyError> {
+        common_metadata::add_recorded(&mut secret.metadata, self.writer.common);
         let api = Api::namespaced(self.writer.client.clone(), &self.writer.namespace);
         let stored = create_or_replace(&api, self.writer.field_manager, &secret).await?;
         if self.writer.is_owned(&stored) {

@@ -75,7 +75,8 @@ impl Names {
     pub(super) fn of(scope: &Scope, partitions: impl IntoIterator<Item = PartitionId>) -> Self {
         let Scope { namespace, name, .. } = scope;
         let group_uri = format!("synod://{namespace}/{name}");
-        let mut services = vec![name.clone()];
+        // Clients can still use an earlier Service with the name of the group.
+        let mut services: Vec<_> = [name.clone()].into_iter().chain(scope.service.clone()).collect();
         let mut of_partition = |id| {
             let domain = format!("{}.{namespace}.svc", names::headless_service(name, id));
             services.push(names::partition(name, id));

@@ -11,7 +11,13 @@ const NOW: i64 = 1_800_000_000;
 const DAY: i64 = 24 * 3_600;
 
 fn scope() -> Scope {
-    Scope { namespace: "shop".into(), name: "sample".into(), uid: "1234".into(), data_of: "1234".into() }
+    Scope {
+        namespace: "shop".into(),
+        name: "sample".into(),
+        uid: "1234".into(),
+        data_of: "1234".into(),
+        ..Scope::default()
+    }
 }
 
 fn names_of(partitions: &[u32]) -> Names {

@@ -14,7 +14,13 @@ use super::*;
 use synod_controller::internal::membership::{Member, Node, Role, Running, Stall};
 
 fn scope() -> Scope {
-    Scope { namespace: "default".into(), name: "sample".into(), uid: "uid".into(), data_of: "uid".into() }
+    Scope {
+        namespace: "default".into(),
+        name: "sample".into(),
+        uid: "uid".into(),
+        data_of: "uid".into(),
+        ..Scope::default()
+    }
 }
 
 fn node(ordinal: u32) -> String {
@@ -47,6 +53,7 @@ fn observation(lags: &[Option<u64>], leader: u32) -> Observation {
     let observed = |(member, lag): (&Member, &Option<u64>)| Node {
         name: member.node.clone(),
         peer_address: String::new(),
+        location: Default::default(),
         client_address: String::new(),
         desired: true,
         replica: lag.map_or(Replica::Unreachable, |_| Replica::Running(running(member))),
@@ -134,7 +141,7 @@ fn objects(
         pod: pod.clone().map(Arc::new),
         claim: None,
         desired: *desired,
-        warning: None,
+        ..Default::default()
     };
     let set = StatefulSet {
         metadata: ObjectMeta { generation: Some(4), ..ObjectMeta::default() },
@@ -150,7 +157,8 @@ fn objects(
         set: Some(Arc::new(set)),
         replicas: (0..).zip(replicas).map(replica).collect(),
         bootstrap_configuration: Ok(bootstrap_configuration),
-        moves_volumes: false,
+        replaces_in_place: false,
+        spares: None,
     }
 }
 
@@ -238,6 +246,7 @@ fn plan_never_bootstraps_a_partition_twice() {
     let waiting = |ordinal| Node {
         name: node(ordinal),
         peer_address: String::new(),
+        location: Default::default(),
         client_address: String::new(),
         desired: true,
         replica: Replica::Waiting { member: MemberId(u64::from(ordinal) + 7), problem: String::new() },
@@ -265,7 +274,7 @@ fn replica(ordinal: u32, is_scheduled: Option<bool>, claim: Option<&str>) -> Rep
         pod: is_scheduled.map(pod).map(Arc::new),
         claim: claim.map(Arc::new),
         desired: true,
-        warning: None,
+        ..Default::default()
     }
 }
 

@@ -3,28 +3,34 @@
 //!
 //! `SYNOD_OPERATOR_SEEDS` searches longer.
 
+mod hosts;
+mod maintenance;
+mod primitives;
 mod secrets;
 mod set_faults;
 mod world;
 
 use k8s_openapi::jiff::Timestamp;
-use synod_api::VolumePolicy;
 use synod_api::conditions::{self, reasons};
 use synod_api::v1alpha1::PartitionGroupStatus;
+use synod_api::{VolumePolicy, labels};
 use synod_effort::{by_effort, variable_or};
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use self::hosts::{Budget, ZONES};
 use self::secrets::Secrets;
-use self::world::{Image, MISTYPED, SLOTS, World, scope};
+use self::world::{Image, MISTYPED, REPLICAS_MAX, SLOTS, World};
 use super::act::Task;
 use super::certificates::Certificates;
 use super::guard::{Destruction, Partition, permit};
+use super::lookup::PartitionObjects;
 use super::plan::Rollout;
 use super::pod_state::pod_state;
 use super::stages::{Found, plan_all};
-use super::status::Report;
-use super::{canary, generation};
+use super::status::{Report, Surroundings};
+use super::stored_layout::{StoredLayout, with_stored_sets};
+use super::{Scope, canary, drains, generation, verdict};
 
 const FAULTY_TURNS: usize = 40;
 const QUIET_TURNS: usize = 150;
@@ -74,11 +80,7 @@ impl Run {
 
     fn change_sets(&mut self) {
         let (count, before) = (1 + self.below(SHARED_PARTITIONS as usize) as u32, self.world.targets());
-        if self.world.group.spec.sets.replace(count).is_none() {
-            self.world.sets_since = Some(self.world.revisions.len());
-            self.world.revisions.push(Image::Works);
-        }
-        *self.world.group.metadata.generation.get_or_insert_default() += 1;
+        self.world.edit().sets = Some(count);
         for ((partition, old), new) in self.world.partitions.iter().zip(before).zip(self.world.targets()) {
             let is_on = |set: u32| partition.members.iter().any(|it| it.set == set as usize);
             *self.reversals.get_or_insert_default() += usize::from(old != new && is_on(old) && is_on(new));
@@ -93,7 +95,7 @@ impl Run {
 
     fn edit(&mut self, image: Image) {
         self.world.revisions.push(image);
-        *self.world.group.metadata.generation.get_or_insert_default() += 1;
+        self.world.edit();
     }
 
     fn inject_fault(&mut self) {
@@ -125,15 +127,14 @@ impl Run {
                 Some(name)
             }
             19 => {
-                self.world.class = class;
+                self.world.set_class(class);
                 Some(class)
             }
             20 if self.seed.is_multiple_of(7) => {
                 self.world.revisions.last_mut().map(|it| *it = Image::Crashes).map(|()| "crashes")
             }
             21..23 if self.seed % 4 >= 2 => {
-                self.world.group.spec.replicas = [1, 3, SLOTS as u32][self.below(3)];
-                *self.world.group.metadata.generation.get_or_insert_default() += 1;
+                self.world.edit().replicas = [1, 3, REPLICAS_MAX as u32][self.below(3)];
                 self.trace.push(format!("scale to {}", self.world.replicas()));
                 None
             }
@@ -148,16 +149,20 @@ impl Run {
         let slots = self.world.sets.iter_mut().flat_map(|set| &mut set.slots);
         slots.filter_map(|slot| slot.pod.as_mut()).for_each(|pod| pod.is_paused = false);
         self.edit(Image::Works);
-        self.world.class = "b";
+        self.world.set_class("b");
         self.trace.push("the faults end".to_owned());
     }
 
     /// One reconciliation, with the pure parts of its stages.
     fn reconcile(&mut self) -> Result<PartitionGroupStatus, String> {
-        let (scope, group, now) =
-            (scope(), self.cached.group.clone(), Timestamp::from_second(self.world.now).unwrap());
+        let (scope, now) = (Scope::of(&self.cached.group), Timestamp::from_second(self.world.now).unwrap());
         let ids = 0..self.world.partitions.len();
-        let objects: Vec<_> = ids.clone().map(|id| self.cached.objects(id)).collect();
+        let mut objects: Vec<_> = ids.clone().map(|id| self.cached.objects(id)).collect();
+        if let Some(group) = with_stored_sets(&scope, &self.cached.group, &objects) {
+            self.cached.group = group;
+            objects = ids.clone().map(|id| self.cached.objects(id)).collect();
+        }
+        let group = self.cached.group.clone();
         let is_trusted = self.secrets.as_mut().is_none_or(|secrets| secrets.reconcile(self.world.now));
         let partitions = ids.map(|id| self.world.observe(id, &self.cached, is_trusted)).collect();
         let found = Found { scope: scope.clone(), group: &group, objects, invalid: None, kept_volumes: None };
@@ -170,25 +175,74 @@ impl Run {
         if !self.has_guard {
             tasks.iter_mut().zip(&proposed).for_each(|(task, plan)| task.plan = plan);
         }
-        let (pending, before) = (generation::pending(&scope, &group, &tasks), self.world.clone());
+        let before = self.world.clone();
+        let pending = self.write(&tasks).or_else(|| generation::pending(&scope, &group, &tasks));
         for (id, task) in tasks.iter().enumerate() {
             self.execute(id, task)?;
         }
-        let status = Report { pending, ..observed.report(&planned, now) }.status();
-        self.world.group.status = Some(status.clone());
+        let surroundings = Surroundings { zones: ZONES, shared_service: None };
+        let report = Report { pending, surroundings, ..observed.report(&planned, now) };
+        let mut status = report.status();
+        verdict::add(&report, &mut status);
+        // The write has a precondition.
+        if self.world.group.status.is_none() || self.world.group.status == group.status {
+            self.world.group.status = Some(status.clone());
+        }
         check_status(&before, &self.cached, &status).map(|()| status)
+    }
+
+    /// Follows `write`, except for the numbers of pods. Returns what has differed.
+    fn write(&mut self, tasks: &[Task<'_>]) -> Option<String> {
+        let (world, mut differed) = (&mut self.world, None);
+        let is_shared = tasks[0].partition.observed.placement.is_some();
+        if is_shared != world.is_in_set(world.revisions.len()) {
+            world.set_revisions.insert(world.revisions.len(), is_shared);
+            world.revisions.push(*world.revisions.last().unwrap());
+            differed = Some("the pod template".to_owned());
+        }
+        let exempt = drains::exempt_pods(tasks.iter().map(|task| task.partition));
+        for (id, Task { partition, plan }) in tasks.iter().enumerate() {
+            let (now, replicas, set) = (world.next_id(), self.cached.replicas(), &mut world.sets[id]);
+            let exempt =
+                exempt.iter().filter(|it| it.0 == partition.objects.id).map(|it| it.1 as usize).collect();
+            set.budget = Budget { allows_one: drains::allows_one(*partition), exempt };
+            if !set.exists && plan.pods > 0
+                || set.exists && set.created.1 != self.cached.class && set.pods <= replicas
+            {
+                set.pods = if set.exists { set.pods } else { plan.pods as usize };
+                (set.exists, set.created) = (true, (now, self.cached.class));
+                differed = Some("a StatefulSet".to_owned());
+            }
+            if let Some(layout) =
+                StoredLayout::current(&self.cached.group, partition.objects, partition.partitions)
+            {
+                for claim in set.slots[..set.pods].iter_mut().flat_map(|slot| &mut slot.claim) {
+                    claim
+                        .annotations
+                        .insert(labels::LAYOUT.to_owned(), serde_json::to_string(&layout).unwrap());
+                }
+            }
+        }
+        self.trace.extend(differed.as_ref().map(|it| format!("operator: writes {it}")));
+        differed
+    }
+
+    /// Follows `Destroyer::current`.
+    fn current(&self, known: &PartitionObjects) -> PartitionObjects {
+        let mut current = self.world.objects(known.id.get() as usize);
+        for (replica, known) in current.replicas.iter_mut().zip(&known.replicas) {
+            let [uid, known_uid] =
+                [&*replica, known].map(|it| it.claim.as_ref().and_then(|it| it.metadata.uid.clone()));
+            (replica.desired, replica.gives_up_volume) =
+                (known.desired, known.gives_up_volume && uid == known_uid);
+        }
+        PartitionObjects { set: current.set, replicas: current.replicas, ..known.clone() }
     }
 
     /// Follows `destroy`, and the API server.
     fn execute(&mut self, id: usize, task: &Task<'_>) -> Result<(), String> {
         let Task { partition, plan } = task;
-        if self.world.sets[id].created.1 != self.world.class {
-            self.world.sets[id].created = (self.world.next_id(), self.world.class);
-        }
-        let (mut current, before) = (self.world.objects(id), self.world.clone());
-        for replica in &mut current.replicas {
-            replica.desired &= partition.objects.replica(replica.ordinal).is_none_or(|it| it.desired);
-        }
+        let (current, before) = (self.current(partition.objects), self.world.clone());
         let is_current = current.set == partition.objects.set
             && self.world.group.metadata.generation == self.cached.group.metadata.generation;
         let permits = |destruction| is_current && permit(destruction).is_ok();
@@ -202,7 +256,9 @@ impl Run {
             }
             self.world.sets[id].pods = plan.pods as usize;
             let mut members = self.world.partitions.iter().flat_map(|partition| &partition.members);
-            if members.any(|it| it.set == id && it.ordinal >= plan.pods as usize) {
+            if members
+                .any(|it| it.set == id && (plan.pods as usize..before.sets[id].pods).contains(&it.ordinal))
+            {
                 return Err("scale: a member loses its pod".to_owned());
             }
         }
@@ -212,12 +268,30 @@ impl Run {
             self.trace.push(format!("operator: {action:?}"));
             self.world.carry_out(id, action);
         }
-        let ids = 0..self.world.partitions.len();
-        if ids.clone().any(|id| before.lasting(id) > 0 && self.world.lasting(id) == 0) {
+        if (0..self.world.partitions.len()).any(|id| before.lasting(id) > 0 && self.world.lasting(id) == 0) {
             return Err("last copy: no member keeps the data".to_owned());
         }
+        self.check_tolerance(&before)?;
+        self.replace_pod(id, task)
+    }
+
+    /// Only fewer replicas in the spec lower the fault tolerance.
+    fn check_tolerance(&self, before: &World) -> Result<(), String> {
+        for (id, partition) in before.partitions.iter().enumerate() {
+            let (old, new) = (before.tolerance(id), self.world.tolerance(id));
+            let is_scaling = partition.members.iter().filter(|it| it.votes).count() != self.cached.replicas();
+            if self.has_guard && !is_scaling && (new[0] < old[0] || new[1] < old[1]) {
+                return Err(format!(
+                    "tolerance: partition {id} could lose {old:?} hosts and zones, and now {new:?}"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    fn replace_pod(&mut self, id: usize, Task { partition, plan }: &Task<'_>) -> Result<(), String> {
         let Rollout::Replace { ordinal, is_running, reason } = &plan.rollout else { return Ok(()) };
-        let (objects, at) = (&self.world.objects(id), *ordinal as usize);
+        let (objects, at) = (&self.current(partition.objects), *ordinal as usize);
         let (current, cached) = (&self.world.sets[id], &self.cached.sets[id]);
         let uid = |set: &world::Set| set.slots[at].pod.as_ref().map(|pod| pod.uid);
         let is_unchanged = uid(current) == uid(cached) && objects.set == partition.objects.set;
@@ -233,7 +307,10 @@ impl Run {
         let slot = &mut self.world.sets[id].slots[at];
         slot.claim.iter_mut().for_each(|claim| claim.is_deleted |= needs_new_claim);
         slot.remove_pod();
-        ids.clone().try_for_each(|id| check_removal(&before, &self.world, id))?;
+        (0..before.partitions.len()).try_for_each(|id| check_removal(&before, &self.world, id))?;
+        if needs_new_claim && !objects.replaces_in_place {
+            return self.check_tolerance(&before);
+        }
         let slot = &before.sets[id].slots[at];
         let is_paused =
             before.is_started(slot) && slot.pod.as_ref().is_some_and(|it| it.is_paused && it.was_ready);
@@ -263,15 +340,39 @@ impl Run {
         self.end_faults();
         let mut status = PartitionGroupStatus::default();
         for _ in 0..length * QUIET_TURNS {
+            self.world.now += 10;
             self.world.advance();
             self.cached = self.world.clone();
             self.secrets.iter_mut().for_each(Secrets::mount);
             status = self.reconcile()?;
             if has_converged(&self.world) && is_ready(&status) {
-                return Ok(());
+                return self.check_rest();
             }
         }
         check_cause(&self.world, &status)
+    }
+
+    /// No step follows `Ready`.
+    fn check_rest(&mut self) -> Result<(), String> {
+        let steps = self.trace.len();
+        for _ in 0..3 {
+            self.world.advance();
+            self.cached = self.world.clone();
+            self.secrets.iter_mut().for_each(Secrets::mount);
+            if !is_ready(&self.reconcile()?) || self.trace.len() > steps {
+                return Err("status: a step follows Ready".to_owned());
+            }
+        }
+        Ok(())
+    }
+
+    fn describe(&self, violation: &str) -> String {
+        let World { sets, partitions, hosts, .. } = &self.world;
+        format!(
+            "{violation}\nseed {}: {}\n{sets:?}\n{partitions:?}\n{hosts:?}",
+            self.seed,
+            self.trace.join("\n")
+        )
     }
 }
 
@@ -302,6 +403,16 @@ fn check_status(world: &World, cached: &World, status: &PartitionGroupStatus) ->
     let tolerated =
         status.fault_tolerance.strip_prefix("the loss of ").map(|it| it[..1].parse::<usize>().unwrap());
     let replicas = cached.replicas();
+    let verdicts = [conditions::READY, conditions::RECONCILING, conditions::STALLED];
+    if status
+        .conditions
+        .iter()
+        .filter(|it| it.status == "True" && verdicts.contains(&it.type_.as_str()))
+        .count()
+        != 1
+    {
+        return Err("status: not exactly one verdict".to_owned());
+    }
     for (id, partition) in world.partitions.iter().enumerate() {
         let ready = world.serving(id);
         if is_ready(status) && ready.clone().count() < replicas {
@@ -353,21 +464,17 @@ fn seeds() -> u64 {
 }
 
 /// The seeds that violate an invariant, with the violation and the trace.
-fn violations(seeds: u64, has_guard: bool) -> impl Iterator<Item = (String, String)> {
+fn violations(seeds: u64, has_guard: bool) -> impl Iterator<Item = String> {
     (0..seeds).filter_map(move |seed| {
         let mut run = Run::new(seed, has_guard);
         let violation = run.run().err()?;
-        Some((
-            violation,
-            format!("seed {seed}: {}\n{:?}", run.trace.join("\n"), (&run.world.sets, &run.world.partitions)),
-        ))
+        Some(run.describe(&violation))
     })
 }
 
 #[test]
 fn operator_never_makes_things_worse() {
-    let found: Vec<_> =
-        violations(seeds(), true).take(3).map(|(violation, trace)| format!("{violation}\n{trace}")).collect();
+    let found: Vec<_> = violations(seeds(), true).take(3).collect();
     assert!(found.is_empty(), "{}", found.join("\n\n"));
 }
 
@@ -378,8 +485,7 @@ fn moves_end_on_the_sets_of_the_spec_also_if_they_are_reversed_midway() {
     for seed in (0..seeds() / 6).chain([74, 224]) {
         let mut run = Run::with_sets(seed);
         if let Err(violation) = run.run() {
-            let World { sets, partitions, .. } = &run.world;
-            panic!("{violation}\nseed {seed}: {}\n{sets:?}\n{partitions:?}", run.trace.join("\n"));
+            panic!("{}", run.describe(&violation));
         }
         reversals += run.reversals.unwrap();
     }
@@ -389,6 +495,6 @@ fn moves_end_on_the_sets_of_the_spec_also_if_they_are_reversed_midway() {
 #[test]
 fn bug_operator_without_the_guard_removes_the_last_copy_and_a_quorum() {
     for invariant in ["last copy", "quorum"] {
-        assert!(violations(300, false).any(|(violation, _)| violation.starts_with(invariant)), "{invariant}");
+        assert!(violations(300, false).any(|violation| violation.starts_with(invariant)), "{invariant}");
     }
 }

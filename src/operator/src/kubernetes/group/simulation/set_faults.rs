@@ -11,7 +11,7 @@ use super::{Partition, QUIET_TURNS, Run, has_converged, is_ready};
 /// Three partitions that are about to move to one set.
 fn adopting(replicas: usize) -> Run {
     let mut world = World::new(3, replicas, false);
-    (world.group.spec.sets, world.sets_since) = (Some(1), Some(0));
+    (world.group.spec.sets, world.set_revisions) = (Some(1), [(0, true)].into());
     Run { cached: world.clone(), world, ..Run::with_sets(0) }
 }
 

@@ -3,26 +3,31 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use k8s_openapi::api::core::v1 as kubernetes;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
-use synod_api::v1alpha1::PartitionGroup;
+use synod_api::v1alpha1::{PartitionGroup, PartitionGroupSpec};
 use synod_api::{VolumePolicy, labels, names};
 use synod_controller::internal::membership::{
-    Action, BootstrapConfiguration, Member, Node, Replica, Role, Running,
+    Action, BootstrapConfiguration, Location, Member, Node, Replica, Role, Running,
 };
 use synod_proto::admin::v1 as admin;
-use synod_types::{Limits, LogIndex, MemberId, PartitionId, Term};
+use synod_types::{FeatureLevel, Limits, LogIndex, MemberId, PartitionId, Term};
 
-use super::super::lookup::{PartitionObjects, ReplicaObjects, is_used};
+use super::super::lookup::{PartitionObjects, ReplicaObjects, is_used, pods_of_new_set};
 use super::super::observe::ObservedPartition;
 use super::super::pod_state::REVISION;
-use super::super::{Scope, sets};
+use super::super::{Scope, sets, storage_class};
+use super::hosts::{Budget, Host, State, ZONES};
 
 /// The storage class for which no volume is ever provisioned.
 pub(super) const MISTYPED: &str = "mistyped";
 
 /// The largest number of replicas.
-pub(super) const SLOTS: usize = 5;
+pub(super) const REPLICAS_MAX: usize = 5;
+
+/// The largest number of pods in a set.
+pub(super) const SLOTS: usize = 2 * REPLICAS_MAX;
 
 /// What the image of a revision does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,12 +42,16 @@ pub(super) enum Image {
 pub(super) struct Pod {
     pub(super) uid: i64,
     pub(super) revision: usize,
+    pub(super) is_scheduled: bool,
     pub(super) is_paused: bool,
     pub(super) was_ready: bool,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Claim {
+    /// Where its volume is, once it has one.
+    pub(super) host: Option<usize>,
+    pub(super) annotations: BTreeMap<String, String>,
     created: i64,
     pub(super) class: &'static str,
     pub(super) is_deleted: bool,
@@ -58,6 +67,8 @@ pub(super) struct Slot {
 
 #[derive(Clone, Debug)]
 pub(super) struct Set {
+    pub(super) exists: bool,
+    pub(super) budget: Budget,
     /// When the StatefulSet was created, and the class of its claims.
     pub(super) created: (i64, &'static str),
     /// The number of pods of the StatefulSet.
@@ -86,8 +97,14 @@ pub(super) struct World {
     /// The last one is the template of the StatefulSets.
     pub(super) revisions: Vec<Image>,
     pub(super) class: &'static str,
-    /// The first revision whose nodes run in sets.
-    pub(super) sets_since: Option<usize>,
+    /// For some revisions, whether the nodes run in sets from then on.
+    pub(super) set_revisions: BTreeMap<usize, bool>,
+    pub(super) hosts: Vec<Host>,
+    pub(super) is_spread_strictly: bool,
+    /// How many pods of each set the hosts can run.
+    pub(super) room: usize,
+    /// The size of each partition, as a part of the limit of a set.
+    pub(super) state_percent: u64,
     /// One for each partition. It can be without pods.
     pub(super) sets: Vec<Set>,
     pub(super) partitions: Vec<Partition>,
@@ -98,7 +115,13 @@ pub(super) struct World {
 }
 
 pub(super) fn scope() -> Scope {
-    Scope { namespace: "default".into(), name: "g".into(), uid: "uid".into(), data_of: "uid".into() }
+    Scope {
+        namespace: "default".into(),
+        name: "g".into(),
+        uid: "uid".into(),
+        data_of: "uid".into(),
+        ..Scope::default()
+    }
 }
 
 fn time(seconds: i64) -> String {
@@ -125,7 +148,7 @@ impl Slot {
     }
 
     fn is_bound(&self) -> bool {
-        self.claim.as_ref().is_some_and(|claim| claim.class != MISTYPED)
+        self.host().is_some()
     }
 
     /// Removes the pod. A deleted claim goes with it.
@@ -138,23 +161,30 @@ impl Slot {
 impl World {
     /// A healthy group.
     pub(super) fn new(partitions: u32, replicas: usize, moves_volumes: bool) -> Self {
+        Self::with_hosts(partitions, replicas, moves_volumes, 4 * ZONES)
+    }
+
+    pub(super) fn with_hosts(partitions: u32, replicas: usize, moves_volumes: bool, hosts: usize) -> Self {
         let policy = if moves_volumes { VolumePolicy::Delete } else { VolumePolicy::Retain };
-        let spec = json!({"partitions": partitions, "replicas": replicas, "storage": {"whenScaled": policy}});
-        let mut group = PartitionGroup::new(
-            "g",
-            serde_json::from_value::<synod_api::v1alpha1::PartitionGroupSpec>(spec).unwrap(),
-        );
+        let spec = json!({"partitions": partitions, "replicas": replicas, "storage": {"whenScaled": policy, "storageClassName": "a"}});
+        let mut group = PartitionGroup::new("g", serde_json::from_value::<PartitionGroupSpec>(spec).unwrap());
         group.metadata.generation = Some(1);
+        (group.metadata.namespace, group.metadata.uid) = (Some(scope().namespace), Some(scope().uid));
         let set = |id: usize| {
             let claim = |member| Claim {
-                created: 0,
                 class: "a",
-                is_deleted: false,
                 replicas: [(id, (MemberId(member), true))].into(),
+                ..Claim::default()
             };
             let slots =
                 (1..=SLOTS).map(|it| Slot { pod: None, claim: (it <= replicas).then(|| claim(it as u64)) });
-            Set { created: (0, "a"), pods: replicas, slots: slots.collect() }
+            Set {
+                exists: true,
+                budget: Budget::default(),
+                created: (0, "a"),
+                pods: replicas,
+                slots: slots.collect(),
+            }
         };
         let partition = |set| {
             let seat = |ordinal| Seat { id: MemberId(ordinal as u64 + 1), set, ordinal, votes: true };
@@ -163,10 +193,36 @@ impl World {
         let ids = 0..partitions as usize;
         let (sets, partitions) = (ids.clone().map(set).collect(), ids.map(partition).collect());
         let revisions = vec![Image::Works];
-        let mut world =
-            Self { group, revisions, class: "a", sets_since: None, sets, partitions, failed: None, now: 100 };
+        let mut world = Self {
+            group,
+            revisions,
+            class: "a",
+            set_revisions: BTreeMap::new(),
+            hosts: (0..hosts).map(|it| Host { zone: it % ZONES, state: State::Up }).collect(),
+            is_spread_strictly: true,
+            room: SLOTS,
+            state_percent: 0,
+            sets,
+            partitions,
+            failed: None,
+            now: 100,
+        };
         world.advance();
         world
+    }
+
+    /// The spec of the next generation.
+    pub(super) fn edit(&mut self) -> &mut PartitionGroupSpec {
+        *self.group.metadata.generation.get_or_insert_default() += 1;
+        &mut self.group.spec
+    }
+
+    pub(super) fn set_class(&mut self, class: &'static str) {
+        (self.class, self.edit().storage.storage_class_name) = (class, Some(class.to_owned()));
+    }
+
+    pub(super) fn is_in_set(&self, revision: usize) -> bool {
+        self.set_revisions.range(..=revision).next_back().is_some_and(|(_, is_in_set)| *is_in_set)
     }
 
     pub(super) fn replicas(&self) -> usize {
@@ -180,10 +236,16 @@ impl World {
 
     /// The slots that the operator looks at.
     fn known(&self, set: usize) -> impl Iterator<Item = (usize, &Slot)> {
-        let Set { pods, slots, .. } = &self.sets[set];
+        let Set { exists, pods, slots, .. } = &self.sets[set];
+        let claims = (0..SLOTS).filter_map(|ordinal| self.claim(set, ordinal));
+        let pods = if *exists {
+            *pods
+        } else {
+            pods_of_new_set(&self.group, PartitionId(set as u32), claims) as usize
+        };
         let has_claims = slots.iter().any(|slot| slot.claim.is_some());
         let is_used = is_used(&self.group, &self.targets(), PartitionId(set as u32), has_claims);
-        slots.iter().take((*pods).max(if is_used { self.replicas() } else { 0 })).enumerate()
+        slots.iter().take(pods.max(if is_used { self.replicas() } else { 0 })).enumerate()
     }
 
     pub(super) fn slot(&self, seat: &Seat) -> &Slot {
@@ -207,7 +269,8 @@ impl World {
 
     /// Whether the process of a pod exists. It can be paused.
     pub(super) fn is_started(&self, slot: &Slot) -> bool {
-        slot.is_bound() && slot.pod.as_ref().is_some_and(|pod| self.revisions[pod.revision] == Image::Works)
+        slot.scheduled().is_some()
+            && slot.pod.as_ref().is_some_and(|pod| self.revisions[pod.revision] == Image::Works)
     }
 
     /// Whether a pod of any partition has the current template, and cannot start with it.
@@ -218,13 +281,22 @@ impl World {
     }
 
     pub(super) fn responds(&self, slot: &Slot) -> bool {
-        self.is_started(slot) && slot.pod.as_ref().is_some_and(|pod| !pod.is_paused)
+        self.is_started(slot)
+            && slot.pod.as_ref().is_some_and(|pod| !pod.is_paused)
+            && slot.host().is_some_and(|it| self.hosts[it].state != State::Off)
+    }
+
+    /// Only the node of a set has the certificate for other partitions.
+    fn reaches_peers(&self, id: usize, seat: &Seat) -> bool {
+        let slot = self.slot(seat);
+        self.responds(slot)
+            && (seat.set == id || slot.pod.as_ref().is_some_and(|pod| self.is_in_set(pod.revision)))
     }
 
     /// The leader, if a majority responds.
     fn leader(&self, id: usize) -> Option<MemberId> {
         let (partition, candidates) =
-            (&self.partitions[id], self.copies(id).filter(|it| self.responds(self.slot(it))));
+            (&self.partitions[id], self.copies(id).filter(|it| self.reaches_peers(id, it)));
         let leader = candidates.clone().max_by_key(|it| Some(it.id) == partition.leader)?;
         (candidates.count() >= partition.majority()).then_some(leader.id)
     }
@@ -232,7 +304,7 @@ impl World {
     /// The voters that serve a partition.
     pub(super) fn serving(&self, id: usize) -> impl Iterator<Item = &Seat> + Clone {
         let has_leader = self.leader(id).is_some();
-        self.copies(id).filter(move |it| has_leader && self.responds(self.slot(it)))
+        self.copies(id).filter(move |it| has_leader && self.reaches_peers(id, it))
     }
 
     /// One replica that works keeps a node ready.
@@ -244,25 +316,27 @@ impl World {
     pub(super) fn advance(&mut self) {
         for id in 0..self.sets.len() {
             let (now, revision) = (self.next_id(), self.revisions.len() - 1);
-            let Set { created: (_, class), pods, slots } = &mut self.sets[id];
+            let Set { created: (_, class), pods, slots, .. } = &mut self.sets[id];
             slots[*pods..].iter_mut().for_each(Slot::remove_pod);
             for slot in &mut slots[..*pods] {
-                if !slot.is_bound() {
+                if slot.scheduled().is_none() {
                     slot.claim.take_if(|claim| claim.is_deleted);
                 }
-                slot.claim.get_or_insert(Claim {
-                    created: now,
-                    class,
-                    is_deleted: false,
-                    replicas: BTreeMap::new(),
+                slot.claim.get_or_insert(Claim { created: now, class, ..Claim::default() });
+                slot.pod.get_or_insert(Pod {
+                    uid: now,
+                    revision,
+                    is_scheduled: false,
+                    is_paused: false,
+                    was_ready: false,
                 });
-                slot.pod.get_or_insert(Pod { uid: now, revision, is_paused: false, was_ready: false });
             }
+            self.schedule(id);
         }
         for id in 0..self.partitions.len() {
             self.partitions[id].leader = self.leader(id);
             for seat in self.partitions[id].members.clone() {
-                if self.partitions[id].leader.is_none() || !self.responds(self.slot(&seat)) {
+                if self.partitions[id].leader.is_none() || !self.reaches_peers(id, &seat) {
                     continue;
                 }
                 let Slot { pod, claim } = &mut self.sets[seat.set].slots[seat.ordinal];
@@ -304,6 +378,10 @@ impl World {
             Action::Promote { member, .. } => {
                 partition.members.iter_mut().for_each(|it| it.votes |= it.id == *member)
             }
+            Action::Swap { learner, voter, .. } => {
+                partition.members.retain(|it| it.id != *voter);
+                partition.members.iter_mut().for_each(|it| it.votes |= it.id == *learner);
+            }
             Action::TransferLeadership { to, .. } => partition.leader = Some(*to),
             other => panic!("the model has no cause for {other:?}"),
         }
@@ -311,59 +389,87 @@ impl World {
 
     /// The Kubernetes objects with the number of a partition.
     pub(super) fn objects(&self, id: usize) -> PartitionObjects {
-        let (Set { created, pods, .. }, partition_id) = (&self.sets[id], PartitionId(id as u32));
+        let (Set { exists, created, pods, budget, .. }, partition_id) =
+            (&self.sets[id], PartitionId(id as u32));
         let set = json!({
             "metadata": {"generation": self.revisions.len(), "creationTimestamp": time(created.0)},
             "spec": {"replicas": pods, "selector": {}, "template": {}, "volumeClaimTemplates": [{"spec": {"storageClassName": created.1}}]},
             "status": {"replicas": 0, "observedGeneration": self.revisions.len(), "updateRevision": (self.revisions.len() - 1).to_string()},
         });
         let replica = |(ordinal, slot): (usize, &Slot)| {
-            let pod = |pod: &Pod| {
-                let ready = if self.is_ready(id, ordinal) { "True" } else { "False" };
-                let state = if self.is_started(slot) {
-                    json!({"running": {}})
-                } else {
-                    json!({"waiting": {"reason": "BackOff"}})
-                };
-                let container = json!({"name": "synod", "image": "", "imageID": "", "ready": false, "restartCount": 0, "state": state});
-                object(json!({
-                    "metadata": {"name": names::pod("g", partition_id, ordinal as u32), "labels": {REVISION: pod.revision.to_string()}},
-                    "spec": {"containers": [], "nodeName": slot.is_bound().then(|| ordinal.to_string())},
-                    "status": {
-                        "startTime": time(pod.uid), "containerStatuses": [container],
-                        "conditions": [{"type": "Ready", "status": ready, "lastTransitionTime": time(pod.uid + i64::from(pod.was_ready))}],
-                    },
-                }))
-            };
-            let claim = |claim: &Claim| {
-                object(json!({
-                    "metadata": {
-                        "name": names::volume_claim("g", partition_id, ordinal as u32), "annotations": {labels::DATA_OF: "uid"},
-                        "creationTimestamp": time(claim.created), "deletionTimestamp": claim.is_deleted.then(|| time(self.now)),
-                    },
-                    "spec": {"storageClassName": claim.class},
-                    "status": {"phase": if slot.is_bound() { "Bound" } else { "Pending" }},
-                }))
-            };
-            let (pod, claim) = (slot.pod.as_ref().map(pod), slot.claim.as_ref().map(claim));
+            let host = slot.scheduled().map(|host| self.hosts[host]);
+            let is_lost = |host: &usize| slot.pod.is_some() && self.hosts[*host].state == State::Deleted;
+            let is_mistyped = slot.claim.as_ref().is_some_and(|claim| claim.class == MISTYPED);
             ReplicaObjects {
                 ordinal: ordinal as u32,
-                pod,
-                claim,
+                pod: self.pod(id, ordinal),
+                claim: self.claim(id, ordinal),
                 desired: ordinal < self.replicas(),
-                warning: None,
+                warning: is_mistyped.then(|| "storage class not found".to_owned()),
+                zone: host.map(|host| host.zone.to_string()),
+                is_cordoned: host.is_some_and(|host| host.state == State::Cordoned),
+                is_exempt: budget.exempt.contains(&ordinal),
+                lost_node: slot.host().filter(is_lost).map(|host| host.to_string()),
+                gives_up_volume: false,
             }
         };
         PartitionObjects {
             id: partition_id,
-            set: Some(object(set)),
+            set: exists.then(|| object(set)),
             replicas: self.known(id).map(replica).collect(),
             bootstrap_configuration: Ok(Some(
                 BootstrapConfiguration::new(Vec::new(), 1, &Limits::default(), 1).unwrap(),
             )),
-            moves_volumes: self.group.spec.storage.when_scaled == VolumePolicy::Delete
-                && self.group.spec.replicas > 1,
+            replaces_in_place: storage_class::is_in_place(&self.group),
+            spares: None,
         }
+    }
+
+    fn pod(&self, id: usize, ordinal: usize) -> Option<Arc<kubernetes::Pod>> {
+        let slot = &self.sets[id].slots[ordinal];
+        let pod = slot.pod.as_ref()?;
+        let status = |is_true| if is_true { "True" } else { "False" };
+        let state = if self.is_started(slot) {
+            json!({"running": {}})
+        } else {
+            json!({"waiting": {"reason": "BackOff"}})
+        };
+        let container = json!({"name": "synod", "image": "", "imageID": "", "ready": false, "restartCount": 0, "state": state});
+        let name = names::pod("g", PartitionId(id as u32), ordinal as u32);
+        Some(object(json!({
+            "metadata": {"name": name, "creationTimestamp": time(pod.uid), "labels": {REVISION: pod.revision.to_string()}},
+            "spec": {"containers": [], "nodeName": slot.scheduled().map(|host| host.to_string())},
+            "status": {
+                "startTime": time(pod.uid), "containerStatuses": pod.is_scheduled.then_some([container]),
+                "conditions": [
+                    {"type": "Ready", "status": status(self.is_ready(id, ordinal)), "lastTransitionTime": time(pod.uid + i64::from(pod.was_ready))},
+                    {"type": "PodScheduled", "status": status(pod.is_scheduled), "message": "no node fits"},
+                ],
+            },
+        })))
+    }
+
+    fn claim(&self, id: usize, ordinal: usize) -> Option<Arc<kubernetes::PersistentVolumeClaim>> {
+        let slot = &self.sets[id].slots[ordinal];
+        let claim = slot.claim.as_ref()?;
+        let mut annotations = claim.annotations.clone();
+        annotations.insert(labels::DATA_OF.to_owned(), scope().data_of);
+        Some(object(json!({
+            "metadata": {
+                "name": names::volume_claim("g", PartitionId(id as u32), ordinal as u32), "annotations": annotations,
+                "uid": claim.created.to_string(), "creationTimestamp": time(claim.created),
+                "deletionTimestamp": claim.is_deleted.then(|| time(self.now)),
+            },
+            "spec": {"storageClassName": claim.class},
+            "status": {"phase": if slot.is_bound() { "Bound" } else { "Pending" }},
+        })))
+    }
+
+    fn usage(&self) -> admin::Replica {
+        let limits = Limits::default();
+        let (phase, state_bytes) =
+            (admin::Phase::Running.into(), limits.state_bytes / 100 * self.state_percent);
+        admin::Replica { phase, state_bytes, limits: Some((&limits).into()), ..admin::Replica::default() }
     }
 
     /// What the replicas of a partition report to an operator that has the objects of `cached`.
@@ -376,17 +482,23 @@ impl World {
             client_address: String::new(),
             votes: seat.votes,
             matched: if self.slot(seat).has_data_of(id, seat.id) { log } else { LogIndex(0) },
-            active: self.responds(self.slot(seat)),
+            active: self.reaches_peers(id, seat),
         };
         let sets = if sets::of(&cached.group).is_some() { 0..self.sets.len() } else { id..id + 1 };
         let mut observed = ObservedPartition::default();
         for (set, ordinal) in sets.flat_map(|set| cached.known(set).map(move |(ordinal, _)| (set, ordinal))) {
             let (slot, name) = (&self.sets[set].slots[ordinal], name(set, ordinal));
             let claim = slot.claim.as_ref().filter(|_| is_trusted && self.responds(slot));
-            if let Some(pod) = slot.pod.as_ref().filter(|_| set == id && claim.is_some()) {
-                observed
-                    .in_set
-                    .insert(name.clone(), self.sets_since.is_some_and(|since| pod.revision >= since));
+            if let Some((pod, claim)) = slot.pod.as_ref().zip(claim).filter(|_| set == id) {
+                observed.in_set.insert(name.clone(), self.is_in_set(pod.revision));
+                let stored = |id: usize| admin::StoredReplica {
+                    directory: scope().data_of,
+                    group: scope().label(),
+                    partition: id as u32,
+                };
+                observed.stored.extend(
+                    claim.replicas.iter().filter(|it| it.1.1).map(|it| (ordinal as u32, stored(*it.0))),
+                );
             }
             let replica = match claim.map(|claim| claim.replicas.get(&id)) {
                 None => Replica::Unreachable,
@@ -398,8 +510,7 @@ impl World {
                     Replica::Failed { member: Some(*own), problem: String::new(), is_damaged: false }
                 }
                 Some(Some((own, true))) => {
-                    let phase = admin::Phase::Running.into();
-                    observed.usage.insert(&name, admin::Replica { phase, ..admin::Replica::default() });
+                    observed.usage.insert(&name, self.usage());
                     Replica::Running(Running {
                         member: *own,
                         role: if leader == Some(*own) { Role::Leader } else { Role::Follower },
@@ -408,12 +519,26 @@ impl World {
                         applied: log,
                         commit: log,
                         members: self.partitions[id].members.iter().map(member).collect(),
+                        feature_level: FeatureLevel(4),
                         ..Running::default()
                     })
                 }
             };
             let ((peer_address, client_address), desired) = (Default::default(), ordinal < cached.replicas());
-            observed.observation.nodes.push(Node { name, peer_address, client_address, desired, replica });
+            // A cache that has the address of a pod also has its host.
+            let host = slot.scheduled();
+            let location = Location {
+                host: host.map(|it| it.to_string()),
+                zone: host.map(|it| self.hosts[it].zone.to_string()),
+            };
+            observed.observation.nodes.push(Node {
+                location,
+                name,
+                peer_address,
+                client_address,
+                desired,
+                replica,
+            });
         }
         observed
     }

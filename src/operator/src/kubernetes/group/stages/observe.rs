@@ -1,6 +1,7 @@
 //! Finds the objects of a group, and observes its pods. It writes only what that requires: owners and certificates.
 
 use k8s_openapi::jiff::Timestamp;
+use synod_api::VolumePolicy;
 use synod_api::v1alpha1::PartitionGroup;
 use synod_controller::internal::decide;
 use synod_controller::internal::membership::register;
@@ -11,7 +12,8 @@ use crate::kubernetes::group::certificates::{self, Certificates};
 use crate::kubernetes::group::lookup::{PartitionObjects, find_objects};
 use crate::kubernetes::group::observe::{ObservedPartition, observe};
 use crate::kubernetes::group::{
-    Context, GroupError, Scope, adoption, backup, events, from_backup, limits, registers, restore, sets,
+    Context, GroupError, Scope, adoption, backup, events, from_backup, limits, lost_nodes, registers,
+    restore, sets, spares,
 };
 
 /// A group with its objects in the cache.
@@ -31,7 +33,8 @@ impl<'a> Found<'a> {
         let adopted_from =
             adoption::adopted_from(cache, &scope, group).or_else(|| restore::returning_data(group, &objects));
         let scope = Scope { data_of: adopted_from.unwrap_or(scope.data_of), ..scope };
-        let invalid = spec_problem(group, &objects);
+        let invalid =
+            spec_problem(group, &objects).or_else(|| limits::stored_state_problem(&scope, group, &objects));
         let kept_volumes = restore::kept_volumes(&scope, &objects, group.spec.partitions)
             .or_else(|| restore::other_protocol(&objects, &group.spec.protocol));
         Self { scope, group, objects, invalid, kept_volumes }
@@ -51,6 +54,7 @@ impl<'a> Found<'a> {
     ) -> (Observed<'a>, Result<(), GroupError>) {
         let (scope, group) = (&self.scope, self.group);
         events::add_warnings(&context.client, &context.events, scope, &mut self.objects).await;
+        lost_nodes::find(context, &mut self.objects).await;
         let mut certificates = renew_certificates(context, scope, group, self.invalid.is_some()).await;
         let renewed = certificates.error.take().map_or(Ok(()), |error| Err(error.into()));
         let mut partitions =
@@ -66,6 +70,11 @@ impl<'a> Found<'a> {
         certificates: Certificates,
     ) -> Observed<'a> {
         let Self { scope, group, mut objects, invalid, kept_volumes } = self;
+        for replica in objects.iter_mut().flat_map(|set| &mut set.replicas) {
+            replica.gives_up_volume = replica.lost_node.is_some()
+                && group.spec.storage.when_node_lost == Some(VolumePolicy::Delete);
+        }
+        spares::plan(&scope, group, &mut objects, &mut partitions);
         let layout = sets::place(&scope, group, &mut objects, &mut partitions);
         let rejected = invalid.or_else(|| limits::memory_problem(&group.spec, &objects, &partitions));
         let can_create_sets = kept_volumes.is_none();

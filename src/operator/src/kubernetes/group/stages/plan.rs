@@ -12,7 +12,7 @@ use crate::kubernetes::group::guard::{self, Partition};
 use crate::kubernetes::group::lookup::PartitionObjects;
 use crate::kubernetes::group::observe::ObservedPartition;
 use crate::kubernetes::group::plan::{Plan, PlanInputs, plan, plan_sets};
-use crate::kubernetes::group::{Context, Scope, canary, limits, pod_state, restore};
+use crate::kubernetes::group::{Context, Scope, canary, limits, pod_state, replacement, restore, sets};
 
 impl Observed<'_> {
     /// Plans the next steps. Only a restore calls the pods here: the same request starts it and returns its progress.
@@ -26,11 +26,14 @@ impl Observed<'_> {
         self.guard(plans, canary)
     }
 
-    /// Removes the steps that the guard refuses. Pure.
+    /// Removes the steps that the guard refuses, and adds the replacements that it permits. Pure.
     pub(in super::super) fn guard(&self, mut plans: Vec<Plan>, canary: Option<CanaryStatus>) -> Planned {
         let failing = guard::failing_node(&self.scope, &self.objects, &self.partitions);
         for (partition, plan) in self.each_partition(failing.as_deref()).zip(&mut plans) {
             guard::restrict(partition, plan);
+            if let Some(replacement) = replacement::next(partition) {
+                plan.rollout = replacement;
+            }
         }
         Planned { plans, canary, failing }
     }
@@ -102,6 +105,13 @@ pub(in super::super) fn plan_all(
     let mut plans: Vec<_> = objects.iter().zip(observed).map(plan_one).collect();
     if is_shared {
         plan_sets(scope, (objects, observed), update, &mut plans);
+    }
+    // Until each partition has had a leader, any kept volume can have its data.
+    if scope.data_of != scope.uid && sets::is_starting(group) {
+        for (set, plan) in objects.iter().zip(&mut plans) {
+            let last = set.replicas.iter().rfind(|replica| !replica.is_empty());
+            plan.pods = plan.pods.max(last.map_or(0, |replica| replica.ordinal + 1));
+        }
     }
     plans
 }

@@ -15,9 +15,10 @@ use synod_controller::internal::membership::Step;
 
 use super::{Observed, Planned};
 use crate::kubernetes::backoff::jittered;
+use crate::kubernetes::condition::find;
 use crate::kubernetes::group::plan::Plan;
-use crate::kubernetes::group::status::{self, Report};
-use crate::kubernetes::group::{AFTER_STEP, Context, GroupError, SETTLED, UNSETTLED, backup};
+use crate::kubernetes::group::status::{self, Report, Surroundings};
+use crate::kubernetes::group::{AFTER_STEP, Context, GroupError, SETTLED, UNSETTLED, backup, verdict};
 
 impl Observed<'_> {
     /// The inputs for the status, without the results of writes.
@@ -35,6 +36,7 @@ impl Observed<'_> {
             volume_problem: None,
             write_error: None,
             pending: None,
+            surroundings: Surroundings::default(),
             now,
         }
     }
@@ -49,15 +51,17 @@ pub(in super::super) async fn publish(
 ) -> Result<Duration, GroupError> {
     let mut status = backup::status(context, report).await;
     status.canary.clone_from(&planned.canary);
-    let is_moving = status.sets.as_ref().is_some_and(|sets| sets.moving > 0);
+    verdict::add(report, &mut status);
+    let is_changing = status.sets.as_ref().is_some_and(|sets| sets.moving > 0)
+        || find(&status.conditions, conditions::RECONCILING).is_some_and(|it| it.status == "True");
     let is_written = write_status(context, report.group, status).await?;
     // After a conflict, retry soon: a change that does not affect the spec triggers no reconciliation.
-    Ok(if is_written { delay(has_acted, is_moving, &planned.plans) } else { jittered(UNSETTLED) })
+    Ok(if is_written { delay(has_acted, is_changing, &planned.plans) } else { jittered(UNSETTLED) })
 }
 
-fn delay(acted: bool, is_moving: bool, plans: &[Plan]) -> Duration {
+fn delay(acted: bool, is_changing: bool, plans: &[Plan]) -> Duration {
     let is_settled = |plan: &Plan| plan.step == Step::Nothing && plan.rollout.is_idle();
-    match (acted, !is_moving && plans.iter().all(is_settled)) {
+    match (acted, !is_changing && plans.iter().all(is_settled)) {
         (true, _) => AFTER_STEP,
         (false, false) => jittered(UNSETTLED),
         (false, true) => jittered(SETTLED),
@@ -79,9 +83,9 @@ async fn write_status(
     let changed = status::changed_conditions(group.status.as_ref(), &status);
 
     let mut written = apply(context, group, &status).await;
-    // With an older definition, the API server rejects the whole status because of this field. `Ready` has the same facts.
+    // With an older definition, the API server rejects the whole status because of these fields. The group works without them.
     if matches!(&written, Err(kube::Error::Api(response)) if matches!(response.code, 400 | 422 | 500))
-        && status.restore.take().is_some()
+        && (status.restore.take(), status.progress.take(), status.service.take()) != (None, None, None)
     {
         written = apply(context, group, &status).await;
     }
@@ -101,7 +105,10 @@ async fn write_status(
         action: "Recover".to_owned(),
         secondary: None,
     });
-    for event in changed.into_iter().map(event_of).chain(recovered) {
+    // `Reconciling` repeats `Ready`.
+    for event in
+        changed.into_iter().filter(|it| it.type_ != conditions::RECONCILING).map(event_of).chain(recovered)
+    {
         // Events are best effort.
         if let Err(error) = context.recorder.publish(&event, &group.object_ref(&())).await {
             tracing::debug!(%error, "cannot publish event");

@@ -1,6 +1,7 @@
 //! Stores the bootstrap configurations, writes the objects and the claims, and executes the planned steps.
 
 use k8s_openapi::jiff::Timestamp;
+use synod_controller::internal::backup::Restore;
 use synod_controller::internal::decide;
 use synod_controller::internal::membership::Step;
 
@@ -28,12 +29,14 @@ impl Observed<'_> {
             namespace: &scope.namespace,
             group: &scope.name,
             owner: &owner,
+            common: &scope.common,
         };
         let (spec, restores) = (&group.spec, FromBackup::new(context, scope, group));
         let (mut restore, mut has_begun) =
             (from_backup::decided(objects).cloned(), from_backup::has_begun(objects));
         let limits: Vec<_> =
             observed.iter().map(|it| limits::limits(spec, objects, &it.observation)).collect();
+        let unchanged = if has_begun { Vec::new() } else { objects.clone() };
         for (((partition, plan), observed), limits) in objects.iter_mut().zip(plans).zip(observed).zip(limits)
         {
             let has_leader = observed.observation.leader().is_some();
@@ -44,8 +47,12 @@ impl Observed<'_> {
             };
             let decides = !has_leader && decide::bootstrap::needs_decision(spec, restore.as_ref(), has_begun);
             if decides {
-                let Some(start) = restores.of(partition.id, observed).decide_start(spec, &members).await
-                else {
+                let restoring = restores.of(partition.id, observed);
+                let check = |restore: &Restore| limits::restore_problem(group, &unchanged, restore);
+                let Some(start) = restoring.decide_checked(spec, &members, check).await else {
+                    if let Some((layout, refusal)) = self.layout.as_mut().zip(restoring.refusal()) {
+                        from_backup::ask_for_sets(layout, spec, refusal);
+                    }
                     continue;
                 };
                 restore = start.restore;
@@ -66,16 +73,18 @@ impl Observed<'_> {
         let Self { ref scope, group, ref certificates, can_create_sets, .. } = *self;
         let tasks = &self.tasks(planned);
         let writes = Writes { context, scope, group, tasks, certificates, can_create_sets };
+        let unknown = || Some("an object".to_owned());
         let (differed, acted) = if self.is_read_only() {
             // An object that cannot be compared does not match.
-            (Ok(!generation::was_applied(group) && writes.compare().await.unwrap_or(true)), Ok(false))
+            let compared = if generation::was_applied(group) { Ok(None) } else { writes.compare().await };
+            (Ok(compared.unwrap_or_else(|_| unknown())), Ok(false))
         } else {
             // Execute the plans even if an object could not be written.
             (writes.write().await, act::act(writes.destroyer(), tasks).await)
         };
-        let pending = match differed {
-            Ok(false) => generation::pending(scope, group, tasks),
-            _ => Some("the objects of the group do not match the spec yet".to_owned()),
+        let pending = match differed.as_ref().map_or_else(|_| unknown(), Clone::clone) {
+            Some(object) => Some(format!("{object} does not match the spec yet")),
+            None => generation::pending(scope, group, tasks),
         };
         Written {
             has_acted: matches!(acted, Ok(true)),

@@ -8,9 +8,10 @@ use super::super::super::condition::NewCondition;
 use super::super::access::access_controlled;
 use super::super::certificates::Certificates;
 use super::super::lookup::PartitionObjects;
+use super::super::observe::ObservedPartition;
 use super::super::plan::{Plan, Rollout};
-use super::super::{limits, placement, storage_class};
-use super::{Report, all_have_leaders, any_bootstrapping, truncated};
+use super::super::{limits, placement, storage_class, verdict};
+use super::{Report, all_have_leaders, any_bootstrapping, cannot_start, truncated};
 use synod_controller::internal::decide::status::{self, lost_data, state_pressure, storage_pressure};
 use synod_controller::internal::membership::{Action, Step, snapshot_problems, state_difference};
 use synod_controller::internal::sets::Resource;
@@ -31,14 +32,6 @@ impl Report<'_> {
         let message = summarize(&lead, &[differences.as_slice(), &snapshot_problems, problems].concat());
         let only_raises_level = self.only_raises_level(problems);
         let reason = if only_raises_level { reasons::ROLLING } else { self.reason(partitions) };
-        let lost: Vec<_> = partitions
-            .iter()
-            .zip(self.observed)
-            .filter(|(it, observed)| {
-                it.phase == PartitionPhase::QuorumLost && observed.rejected_certificate().is_none()
-            })
-            .map(|(partition, _)| partition.id.to_string())
-            .collect();
         let ready = self.ready(is_ready, reason, message.clone());
         // A move adds a member before it removes one.
         let only_moves = reason == reasons::MOVING
@@ -47,12 +40,7 @@ impl Report<'_> {
             });
         let degraded =
             self.degraded(is_ready || only_raises_level || only_moves, partitions, reason, message);
-        let quorum_lost = if lost.is_empty() {
-            NewCondition::new(conditions::QUORUM_LOST, false, reasons::RECONCILED, "")
-        } else {
-            let lead = format!("partitions without quorum: {}", join_names(&lost));
-            NewCondition::new(conditions::QUORUM_LOST, true, reason, summarize(&lead, problems))
-        };
+        let quorum_lost = self.quorum_lost(reason, problems, partitions);
         let rejected = match &self.rejected {
             Some(problem) => {
                 NewCondition::new(conditions::SPEC_REJECTED, true, reasons::INVALID_SPEC, truncated(problem))
@@ -93,6 +81,24 @@ impl Report<'_> {
         ]
     }
 
+    fn quorum_lost(
+        &self,
+        reason: &str,
+        problems: &[Problem],
+        partitions: &[PartitionStatus],
+    ) -> NewCondition {
+        let lost = partitions.iter().zip(self.observed).zip(self.plans).filter(|((it, observed), plan)| {
+            (it.phase == PartitionPhase::QuorumLost || cannot_start(it, plan))
+                && observed.rejected_certificate().is_none()
+        });
+        let lost: Vec<_> = lost.map(|((partition, _), _)| partition.id.to_string()).collect();
+        if lost.is_empty() {
+            return NewCondition::new(conditions::QUORUM_LOST, false, reasons::RECONCILED, "");
+        }
+        let lead = format!("partitions without quorum: {}", join_names(&lost));
+        NewCondition::new(conditions::QUORUM_LOST, true, reason, summarize(&lead, problems))
+    }
+
     /// The reason and the message of a condition about a resource, with what the sets need of it.
     fn with_advice(
         &self,
@@ -111,7 +117,15 @@ impl Report<'_> {
     }
 
     fn ready(&self, is_ready: bool, reason: &'static str, message: String) -> NewCondition {
+        // These states cannot end while the operator is kept from acting.
+        let waits_for_operator = !is_ready && verdict::patience(reason).is_none();
         let ready = match self.unapplied() {
+            _ if waits_for_operator && let Some(error) = &self.write_error => {
+                NewCondition::new(conditions::READY, false, reasons::CANNOT_WRITE, truncated(error))
+            }
+            Some((reasons::NOT_APPLIED, cause)) if waits_for_operator => {
+                NewCondition::new(conditions::READY, false, reasons::NOT_APPLIED, cause)
+            }
             _ if !is_ready => NewCondition::new(conditions::READY, false, reason, message),
             Some((reason, message)) => NewCondition::new(conditions::READY, false, reason, message),
             None => NewCondition::new(conditions::READY, true, reasons::RECONCILED, "all members are ready"),
@@ -175,13 +189,25 @@ impl Report<'_> {
                 reasons::SNAPSHOTS_FAILED,
                 summarize("", &snapshot_problems),
             ),
-            _ if is_ready && let Some(problem) = placement::shared_node(self.scope, self.observed) => {
-                NewCondition::new(conditions::DEGRADED, true, reasons::SHARED_NODE, truncated(&problem))
+            // The members of a move share nodes for a moment, and the advice would delete one of them.
+            _ if is_ready
+                && !self.observed.iter().any(ObservedPartition::is_moving)
+                && let Some((reason, problem)) = placement::problem(
+                    self.scope,
+                    &self.group.spec,
+                    self.observed,
+                    self.surroundings.zones,
+                ) =>
+            {
+                NewCondition::new(conditions::DEGRADED, true, reason, truncated(&problem))
             }
             _ if let Some(problem) =
                 storage_class::problem(self.scope, &self.group.spec, self.objects, self.observed) =>
             {
                 NewCondition::new(conditions::DEGRADED, true, reasons::VOLUMES_NOT_MOVED, truncated(&problem))
+            }
+            _ if let Some(problem) = &self.surroundings.shared_service => {
+                NewCondition::new(conditions::DEGRADED, true, reasons::SHARED_SERVICE, problem)
             }
             _ => NewCondition::new(conditions::DEGRADED, false, reasons::RECONCILED, ""),
         }

@@ -12,7 +12,13 @@ use synod_controller::internal::membership::{
 };
 
 fn scope() -> Scope {
-    Scope { namespace: "default".into(), name: "sample".into(), uid: "uid".into(), data_of: "uid".into() }
+    Scope {
+        namespace: "default".into(),
+        name: "sample".into(),
+        uid: "uid".into(),
+        data_of: "uid".into(),
+        ..Scope::default()
+    }
 }
 
 fn group(spec: &str) -> PartitionGroup {
@@ -52,6 +58,7 @@ fn observed(available: &[u32], has_leader: bool, lag: u64) -> ObservedPartition 
     let node = |ordinal: u32| Node {
         name: name(ordinal),
         peer_address: String::new(),
+        location: Default::default(),
         client_address: format!("host-{ordinal}:5678"),
         desired: true,
         replica: if available.contains(&ordinal) {
@@ -69,13 +76,15 @@ fn observed(available: &[u32], has_leader: bool, lag: u64) -> ObservedPartition 
 fn objects(is_bootstrapped: bool) -> PartitionObjects {
     let bootstrap_configuration =
         BootstrapConfiguration::new(Vec::new(), 1, &Limits::default(), 1_700_000_000_123).unwrap();
-    let replica = |ordinal| ReplicaObjects { ordinal, pod: None, claim: None, desired: true, warning: None };
+    let replica =
+        |ordinal| ReplicaObjects { ordinal, pod: None, claim: None, desired: true, ..Default::default() };
     PartitionObjects {
         id: PartitionId(0),
         set: None,
         replicas: (0..3).map(replica).collect(),
         bootstrap_configuration: Ok(is_bootstrapped.then_some(bootstrap_configuration)),
-        moves_volumes: false,
+        replaces_in_place: false,
+        spares: None,
     }
 }
 
@@ -145,6 +154,7 @@ fn status_with(
         kept_volumes: None,
         volume_problem: None,
         write_error: None,
+        surroundings: Surroundings::default(),
         pending: None,
         now: Timestamp::from_second(1_800_000_000).unwrap(),
     };
@@ -411,6 +421,7 @@ fn conditions_report_rejected_specs_write_errors_and_pauses_of_a_ready_group() {
         kept_volumes: None,
         volume_problem: None,
         write_error: Some("Service \"sample\" exists".into()),
+        surroundings: Surroundings::default(),
         pending: None,
         now: Timestamp::from_second(1_800_000_000).unwrap(),
     };
@@ -446,6 +457,7 @@ fn conditions_report_kept_volumes_and_volumes_that_cannot_grow() {
             kept_volumes: kept.map(str::to_owned),
             volume_problem: problem.map(str::to_owned),
             write_error: None,
+            surroundings: Surroundings::default(),
             pending: None,
             now: Timestamp::from_second(1_800_000_000).unwrap(),
         };
@@ -478,6 +490,7 @@ fn certificates_ready_is_false_with_the_fix_for_a_rejected_certificate() {
             kept_volumes: None,
             volume_problem: None,
             write_error: None,
+            surroundings: Surroundings::default(),
             pending: None,
             now: Timestamp::from_second(1_800_000_000).unwrap(),
         };

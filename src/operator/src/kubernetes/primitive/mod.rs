@@ -1,9 +1,9 @@
 //! Reconciliation of `Primitive` resources: creates and deletes the primitives in their group.
 //!
 //! Creating a primitive is idempotent, so the operator does it without checking first. The object has a finalizer only
-//! while its deletion policy is `Delete`.
-//!
-//! If several objects declare one primitive differently, the oldest applies. It is never deleted while one of them remains.
+//! while it is in effect and its deletion policy is `Delete`. A primitive is never deleted while another object declares it.
+
+pub(super) mod standing;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,10 +14,11 @@ use kube::runtime::controller::Action as Next;
 use kube::runtime::reflector::Store;
 use kube::{Api, Client, Resource as _, ResourceExt as _};
 use serde_json::json;
-use synod_api::conditions::{self, reasons};
-use synod_api::{DeletionPolicy, Primitive, PrimitiveStatus, names};
+use synod_api::conditions::reasons;
+use synod_api::{Primitive, PrimitiveStatus, names};
 use synod_types::{Error, ErrorCode};
 
+use self::standing::{Obstacle, declares_too, overrules};
 use super::backoff::jittered;
 use super::condition::{NewCondition, merge};
 use super::directory::ClusterDirectory;
@@ -26,7 +27,7 @@ use super::group::guard::{Destruction, permit};
 use synod_controller::service::{GroupKey, PrimitiveKey, create_primitive, delete_primitive, options_of};
 
 /// Finalizer that keeps the object until its primitive is deleted.
-const FINALIZER: &str = "synod.dev/delete-primitive";
+pub(super) const FINALIZER: &str = "synod.dev/delete-primitive";
 
 /// Delay until the next reconciliation if the group is not available or the status could not be written.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
@@ -73,59 +74,25 @@ pub(super) async fn reconcile(
     if primitive.metadata.deletion_timestamp.is_some() {
         return delete(&context, &primitive, &key).await;
     }
-    let deletes = primitive.spec.deletion_policy == DeletionPolicy::Delete;
-    if deletes != finalizer::has(&*primitive, FINALIZER) {
-        return set_finalizer(&context, &primitive, deletes).await;
-    }
-    let problems: Vec<_> = primitive.validate().iter().map(ToString::to_string).collect();
-    if !problems.is_empty() {
-        let ready = NewCondition::new(conditions::READY, false, reasons::INVALID_SPEC, problems.join("; "));
-        let is_written = write_status(&context, &primitive, vec![ready], Vec::new()).await?;
-        return Ok(if is_written { Next::await_change() } else { Next::requeue(jittered(RETRY_INTERVAL)) });
-    }
-    if let Some(older) = context.primitives.find(|other| overrules(other, &primitive)) {
-        let message = format!(
-            "the Primitive \"{}\" declares this primitive differently: make both equal, or delete one, which keeps the data",
-            older.name_any()
-        );
-        let ready = NewCondition::new(conditions::READY, false, reasons::ALREADY_DECLARED, message);
-        write_status(&context, &primitive, vec![ready], Vec::new()).await?;
-        return Ok(Next::requeue(jittered(RETRY_INTERVAL)));
-    }
-    let (name, options) = (PrimitiveKey::from(&*primitive), options_of(&primitive));
-    let created = create_primitive(&*context.directory, &key, &name, options).await;
-    let (ready, partitions, next) = match created {
-        Ok(partitions) => {
-            let ready =
-                NewCondition::new(conditions::READY, true, reasons::RECONCILED, "the primitive exists");
-            (ready, partitions, RESYNC_INTERVAL)
-        }
-        Err(error) => {
-            let ready = NewCondition::new(conditions::READY, false, reason(&error), error.to_string());
-            (ready, Vec::new(), RETRY_INTERVAL)
+    let (older, now) = (context.primitives.find(|other| overrules(other, &primitive)), Timestamp::now());
+    let created = match standing::rejection(&primitive, older.as_deref(), now) {
+        Some(rejection) => Err(rejection),
+        None => {
+            let (name, options) = (PrimitiveKey::from(&*primitive), options_of(&primitive));
+            let created = create_primitive(&*context.directory, &key, &name, options).await;
+            created.map_err(|error| Obstacle::of_group(&primitive, reason(&error), error.to_string(), now))
         }
     };
-    let is_written = write_status(&context, &primitive, vec![ready], partitions).await?;
-    Ok(Next::requeue(jittered(if is_written { next } else { RETRY_INTERVAL })))
-}
-
-/// Whether another object, which is not being deleted, declares the same primitive.
-fn declares_too(other: &Primitive, primitive: &Primitive) -> bool {
-    other.metadata.namespace == primitive.metadata.namespace
-        && other.metadata.name != primitive.metadata.name
-        && other.metadata.deletion_timestamp.is_none()
-        && other.spec.group == primitive.spec.group
-        && PrimitiveKey::from(other) == PrimitiveKey::from(primitive)
-}
-
-/// Whether another object is older, and validly declares the same primitive with other options or another deletion policy.
-fn overrules(other: &Primitive, primitive: &Primitive) -> bool {
-    let age = |object: &Primitive| (object.creation_timestamp(), object.name_any());
-    let settings = |object: &Primitive| (options_of(object), object.spec.deletion_policy);
-    declares_too(other, primitive)
-        && age(other) < age(primitive)
-        && settings(other) != settings(primitive)
-        && other.validate().is_empty()
+    if let Some(is_needed) = standing::needs_finalizer(&primitive, created.as_ref().err())
+        && is_needed != finalizer::has(&*primitive, FINALIZER)
+    {
+        return set_finalizer(&context, &primitive, is_needed).await;
+    }
+    let is_settled = created.is_ok() || !primitive.validate().is_empty();
+    let partitions = created.as_ref().cloned().unwrap_or_default();
+    let is_written =
+        write_status(&context, &primitive, standing::conditions(created.err()), partitions).await?;
+    Ok(Next::requeue(jittered(if is_written && is_settled { RESYNC_INTERVAL } else { RETRY_INTERVAL })))
 }
 
 fn reason(error: &Error) -> &'static str {

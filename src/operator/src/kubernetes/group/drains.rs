@@ -1,0 +1,85 @@
+//! Which pods a drain can evict. Pure.
+//!
+//! The PodDisruptionBudget of a set counts ready pods, and allows one eviction. It blocks all of them while a pod is not ready, or a
+//! partition is on two sets. The operator then exempts the pods of a cordoned node that every partition can spare.
+//!
+//! Invariants:
+//! - Only a budget that allows no eviction has exemptions, so the two never add up.
+//! - The exempt pods of a group are on one Kubernetes node, and it keeps that turn as long as it has any.
+
+use std::collections::BTreeMap;
+
+use synod_controller::internal::membership::{Observation, copies, tolerated_failures};
+use synod_controller::internal::sets::Placement;
+use synod_types::PartitionId;
+
+use super::guard::Partition;
+use super::lookup::ReplicaObjects;
+use super::observe::ObservedPartition;
+use super::pod_state::pod_state;
+use super::sets;
+
+/// Whether the budget of a set allows one unavailable pod. In a shared set, the readiness of a pod does not show that each of
+/// its partitions can spare another one.
+pub(super) fn allows_one(set: Partition<'_>) -> bool {
+    let Partition { scope, spec, objects, observed, .. } = set;
+    // A pod that is not ready uses the budget up, so only this one can be evicted.
+    let pods = objects.replicas.iter().map(|replica| pod_state(scope, objects, replica));
+    let unready = pods.filter(|pod| pod.exists).find(|pod| !pod.is_ready);
+    let has_spare_member = |observation: &Observation| match &unready {
+        Some(pod) => {
+            copies(observation, |node| node != pod.node).is_some_and(|(copies, needed)| copies >= needed)
+        }
+        None => tolerated_failures(observation) > Some(0),
+    };
+    // With two sets, each budget would allow an eviction.
+    let can_spare = |it: &ObservedPartition| {
+        !it.placement.as_ref().is_some_and(Placement::is_moving)
+            && (spec.replicas == 1 || has_spare_member(&it.observation))
+    };
+    observed.placement.is_none() || set.hosted().all(can_spare)
+}
+
+/// The sets and ordinals of the pods that no budget must cover.
+pub(super) fn exempt_pods<'a>(sets: impl Iterator<Item = Partition<'a>>) -> Vec<(PartitionId, u32)> {
+    let mut cordoned = BTreeMap::<&str, Vec<_>>::new();
+    for set in sets.filter(|set| set.objects.replicas.iter().any(|it| it.is_cordoned) && is_blocked(*set)) {
+        for replica in set.objects.replicas.iter().filter(|it| it.is_cordoned && !it.is_pod_going()) {
+            cordoned.entry(replica.host().unwrap_or_default()).or_default().push((set, replica));
+        }
+    }
+    let mut nodes: Vec<_> = cordoned.into_values().collect();
+    nodes.sort_by_key(|pods| !pods.iter().any(|(_, replica)| replica.is_exempt));
+    nodes.iter().map(|pods| spare_pods(pods)).find(|pods| !pods.is_empty()).unwrap_or_default()
+}
+
+fn is_blocked(set: Partition<'_>) -> bool {
+    !allows_one(set) || set.objects.replicas.iter().any(|it| !pod_state(set.scope, set.objects, it).is_ready)
+}
+
+/// As many of these pods as can be evicted together.
+fn spare_pods(pods: &[(Partition<'_>, &ReplicaObjects)]) -> Vec<(PartitionId, u32)> {
+    let mut spare = Vec::new();
+    for (set, replica) in pods {
+        spare.push((set.objects.id, replica.ordinal));
+        if !set.hosted().all(|it| continues_without(*set, &it.observation, &spare)) {
+            spare.pop();
+        }
+    }
+    spare
+}
+
+fn continues_without(set: Partition<'_>, observation: &Observation, pods: &[(PartitionId, u32)]) -> bool {
+    let is_evicted = |node: &str| sets::parse_pod(node).is_some_and(|pod| pods.contains(&pod));
+    // A pod that terminates can still respond.
+    let stays = |node: &str| {
+        !is_evicted(node)
+            && sets::replica_of(set.sets, node)
+                .is_some_and(|(_, it)| !it.is_pod_going() && !it.is_claim_deleted())
+    };
+    let members = observation.leader().into_iter().flat_map(|(_, leader)| &leader.members);
+    let has = |votes| members.clone().any(|it| it.votes == votes && is_evicted(&it.node));
+    // A learner can take the vote of another node before the budget changes again.
+    let margin = usize::from(has(false) && !has(true));
+    copies(observation, stays).is_some_and(|(copies, needed)| copies >= needed + margin)
+}

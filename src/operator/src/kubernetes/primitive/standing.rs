@@ -1,0 +1,125 @@
+//! Whether a `Primitive` is in effect. Pure.
+//!
+//! If several objects declare one primitive differently, the oldest applies.
+
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use kube::ResourceExt as _;
+use synod_api::conditions::{READY, RECONCILING, reasons};
+use synod_api::{DeletionPolicy, Primitive};
+use synod_controller::service::{PrimitiveKey, options_of};
+
+use super::super::condition::{NewCondition, PROGRESS_DEADLINE, Verdict, find};
+
+/// How long an object that deletes data waits before it succeeds the one that has overruled it. A command that deletes both
+/// objects does so one after the other.
+const SUCCESSION: SignedDuration = SignedDuration::from_secs(20);
+
+/// Why an object is not ready.
+#[derive(Debug)]
+pub(in super::super) struct Obstacle {
+    reason: &'static str,
+    message: String,
+    is_stalled: bool,
+}
+
+impl Obstacle {
+    /// Why the group has not created the primitive.
+    pub(super) fn of_group(
+        primitive: &Primitive,
+        reason: &'static str,
+        message: String,
+        now: Timestamp,
+    ) -> Self {
+        let conditions = primitive.status.as_ref().map_or(&[][..], |status| &status.conditions);
+        let since =
+            find(conditions, READY).filter(|it| it.status != "True").map(|it| it.last_transition_time.0);
+        let is_overdue = since.is_some_and(|since| now.duration_since(since) >= PROGRESS_DEADLINE);
+        Self { reason, message, is_stalled: is_overdue || is_rejection(reason) }
+    }
+
+    /// Whether the object itself is the cause, and not its group.
+    pub(in super::super) fn is_rejection(&self) -> bool {
+        is_rejection(self.reason)
+    }
+}
+
+fn is_rejection(reason: &str) -> bool {
+    [reasons::INVALID_SPEC, reasons::ALREADY_DECLARED, reasons::NAME_TAKEN].contains(&reason)
+}
+
+/// Whether the status says that the object is not in effect. Releases up to `6506583c` gave such objects the finalizer, too.
+pub(in super::super) fn is_rejected(primitive: &Primitive) -> bool {
+    let ready = primitive.status.as_ref().and_then(|status| find(&status.conditions, READY));
+    ready.is_some_and(|ready| is_rejection(&ready.reason))
+}
+
+/// Why an object must not take effect. `older` is an object that [overrules] it.
+pub(in super::super) fn rejection(
+    primitive: &Primitive,
+    older: Option<&Primitive>,
+    now: Timestamp,
+) -> Option<Obstacle> {
+    let problems: Vec<_> = primitive.validate().iter().map(ToString::to_string).collect();
+    if !problems.is_empty() {
+        return Some(Obstacle {
+            reason: reasons::INVALID_SPEC,
+            message: problems.join("; "),
+            is_stalled: true,
+        });
+    }
+    let reason = reasons::ALREADY_DECLARED;
+    if let Some(older) = older {
+        let message = format!(
+            "the Primitive \"{}\" declares this primitive differently: make both equal, or delete one, which keeps the data",
+            older.name_any()
+        );
+        return Some(Obstacle { reason, message, is_stalled: true });
+    }
+    let conditions = &primitive.status.as_ref()?.conditions;
+    let waiting = find(conditions, RECONCILING).filter(|it| it.status == "True");
+    let must_wait = primitive.spec.deletion_policy == DeletionPolicy::Delete
+        && find(conditions, READY)?.reason == reason
+        && waiting.is_none_or(|it| now.duration_since(it.last_transition_time.0) < SUCCESSION);
+    let message = format!(
+        "the conflict has ended: this object and its deletion policy take effect within {SUCCESSION:#}"
+    );
+    must_wait.then_some(Obstacle { reason, message, is_stalled: false })
+}
+
+/// Whether the object needs the finalizer that deletes its data. `None`: as before, because its group is not available.
+pub(in super::super) fn needs_finalizer(primitive: &Primitive, obstacle: Option<&Obstacle>) -> Option<bool> {
+    match obstacle {
+        _ if primitive.spec.deletion_policy != DeletionPolicy::Delete => Some(false),
+        Some(obstacle) => (obstacle.is_rejection() || is_rejected(primitive)).then_some(false),
+        None => Some(true),
+    }
+}
+
+pub(in super::super) fn conditions(obstacle: Option<Obstacle>) -> Vec<NewCondition> {
+    let (verdict, reason, message) = match obstacle {
+        None => (Verdict::Ready, reasons::RECONCILED, "the primitive exists".to_owned()),
+        Some(Obstacle { reason, message, is_stalled: true }) => (Verdict::Stalled, reason, message),
+        Some(Obstacle { reason, message, is_stalled: false }) => (Verdict::Reconciling, reason, message),
+    };
+    let ready = NewCondition::new(READY, verdict == Verdict::Ready, reason, &message);
+    [ready].into_iter().chain(verdict.conditions(reason, &message)).collect()
+}
+
+/// Whether another object, which is not being deleted, declares the same primitive.
+pub(in super::super) fn declares_too(other: &Primitive, primitive: &Primitive) -> bool {
+    other.metadata.namespace == primitive.metadata.namespace
+        && other.metadata.name != primitive.metadata.name
+        && other.metadata.deletion_timestamp.is_none()
+        && other.spec.group == primitive.spec.group
+        && PrimitiveKey::from(other) == PrimitiveKey::from(primitive)
+}
+
+/// Whether another object is older, and validly declares the same primitive with other options or another deletion policy.
+pub(in super::super) fn overrules(other: &Primitive, primitive: &Primitive) -> bool {
+    let age = |object: &Primitive| (object.creation_timestamp(), object.name_any());
+    let settings = |object: &Primitive| (options_of(object), object.spec.deletion_policy);
+    declares_too(other, primitive)
+        && age(other) < age(primitive)
+        && settings(other) != settings(primitive)
+        && other.validate().is_empty()
+}
