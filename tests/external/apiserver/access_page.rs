@@ -38,9 +38,9 @@ fn commands_of_the_page_grant_exactly_the_permissions_that_it_describes() {
         plane.apply(pod);
     }
     let expected = [
-        ("shop", "get", "sample", true),
-        ("shop", "update", "sample", true),
-        ("shop", "delete", "sample", false),
+        ("checkout", "get", "sample", true),
+        ("checkout", "update", "sample", true),
+        ("checkout", "delete", "sample", false),
         ("cart", "get", "sample", false),
         ("cart", "update", "sample/orders", true),
         ("cart", "get", "sample/prices", true),

@@ -7,7 +7,7 @@ use synod_proto::admin::v1::{BackupStatus, BackupWindow};
 use crate::restore::delete_group;
 use crate::test_cluster::TestCluster;
 
-fn bucket(secret: &str) -> Value {
+pub(crate) fn bucket(secret: &str) -> Value {
     json!({"url": "s3://backups/shop", "endpoint": "http://127.0.0.1:1", "credentials": {"secretName": secret}})
 }
 

@@ -141,6 +141,8 @@ fn start_api_server(dir: &Path, port: u16, store: &str) -> Process {
         "--bind-address=127.0.0.1",
         "--service-cluster-ip-range=10.96.0.0/16,fd00:96::/112",
         "--authorization-mode=RBAC",
+        "--feature-gates=MutatingAdmissionPolicy=true",
+        "--runtime-config=admissionregistration.k8s.io/v1beta1=true",
     ]);
     server.arg("--cert-dir").arg(path("pki")).arg("--token-auth-file").arg(path("tokens.csv"));
     server.arg("--service-account-key-file").arg(path("accounts.pub"));
@@ -227,6 +229,14 @@ impl ControlPlane {
         for kind in ["partitiongroups", "primitives"] {
             eventually_blocking("the CRDs are served", || self.run(&["get", kind], None).status.success());
         }
+    }
+
+    /// Starts these controllers of Kubernetes, separated by commas.
+    pub(crate) fn start_controllers(&self, names: &str) -> Process {
+        let mut manager = Command::new(program("kube-controller-manager"));
+        manager.args(["--controllers", names, "--leader-elect=false", "--secure-port=0"]);
+        manager.arg("--kubeconfig").arg(self.kubeconfig("admin"));
+        Process::start(&mut manager, &self.dir.path().join("kube-controller-manager.log"))
     }
 
     /// Allows operators to use leases in all namespaces.

@@ -127,16 +127,58 @@ fn only_volumes_of_members_that_have_left_are_deleted() {
     assert!(kept["metadata"]["deletionTimestamp"].is_null(), "{kept}");
 }
 
+/// Applies an object that declares the map `orders`.
+fn declare(cluster: &TestCluster, object: &str, policy: &str) {
+    let spec = json!({"group": "sample", "kind": "Map", "name": "orders", "deletionPolicy": policy});
+    let manifest = json!({
+        "apiVersion": synod_api::API_VERSION, "kind": "Primitive", "metadata": {"name": object}, "spec": spec,
+    });
+    cluster.plane.apply(&manifest.to_string());
+}
+
+/// Waits until this is the only true condition of a Primitive.
+fn wait_for_verdict(cluster: &TestCluster, object: &str, type_: &str) {
+    cluster.plane.wait(&format!("primitive/{object}"), |primitive| {
+        let conditions = primitive["status"]["conditions"].as_array();
+        conditions.is_some_and(|all| all.iter().all(|it| (it["type"] == type_) == (it["status"] == "True")))
+    });
+}
+
+#[test]
+fn bug_primitive_that_was_never_in_effect_deletes_nothing() {
+    let cluster = TestCluster::start();
+    cluster.create_group();
+    let exists = || cluster.simulation.members.primitives_exist("default/sample", 0);
+    let declare_both = || {
+        declare(&cluster, "orders", "Retain");
+        wait_for_verdict(&cluster, "orders", "Ready");
+        declare(&cluster, "orders-old", "Delete");
+        wait_for_verdict(&cluster, "orders-old", "Stalled");
+        assert!(cluster.each("primitives", "/metadata/finalizers").iter().all(Value::is_null));
+    };
+    declare_both();
+    // Earlier releases gave such an object the finalizer.
+    let finalizer = r#"--patch={"metadata": {"finalizers": ["synod.dev/delete-primitive"]}}"#;
+    cluster.plane.kubectl(&["patch", "primitive/orders-old", "--type=merge", finalizer]);
+    cluster.plane.kubectl(&["delete", "primitives", "--all"]);
+    assert!(exists());
+
+    declare_both();
+    cluster.plane.kubectl(&["delete", "primitive/orders"]);
+    wait_for_verdict(&cluster, "orders-old", "Reconciling");
+    cluster.plane.kubectl(&["delete", "primitive/orders-old"]);
+    assert!(exists(), "the operator was faster than the second deletion");
+
+    declare_both();
+    declare(&cluster, "orders-old", "Retain");
+    wait_for_verdict(&cluster, "orders-old", "Ready");
+}
+
 #[test]
 fn bug_primitive_that_another_object_declares_is_not_deleted() {
     let cluster = TestCluster::start();
     cluster.create_group();
-    let declare = |object: &str, policy: &str| {
-        let spec = json!({"group": "sample", "kind": "Map", "name": "orders", "deletionPolicy": policy});
-        let kind = "Primitive";
-        let manifest = json!({"apiVersion": synod_api::API_VERSION, "kind": kind, "metadata": {"name": object}, "spec": spec});
-        cluster.plane.apply(&manifest.to_string());
-    };
+    let declare = |object: &str, policy: &str| declare(&cluster, object, policy);
     let wait_for_reason = |object: &str, reason: &str| {
         eventually_blocking(reason, || {
             cluster.plane.find(object).unwrap()["status"]["conditions"][0]["reason"] == reason
@@ -157,6 +199,17 @@ fn bug_primitive_that_another_object_declares_is_not_deleted() {
     declare("third", "Delete");
     wait_for_reason("primitive/third", "AlreadyDeclared");
     cluster.plane.kubectl(&["delete", "primitive/first"]);
+    wait_for_verdict(&cluster, "third", "Reconciling");
+    let path = "/status/conditions/1/lastTransitionTime";
+    let age = json!([{"op": "replace", "path": path, "value": "2020-01-01T00:00:00Z"}]).to_string();
+    cluster.plane.kubectl(&[
+        "patch",
+        "primitive/third",
+        "--subresource=status",
+        "--type=json",
+        "--patch",
+        &age,
+    ]);
     wait_for_reason("primitive/third", "Reconciled");
     cluster.plane.kubectl(&["delete", "primitive/third"]);
     assert!(!exists(), "the only object has deleted it");

@@ -7,7 +7,7 @@ use std::process::Command;
 use serde_json::Value;
 use synod_tests::running::{Dev, binary};
 
-use crate::control_plane::{ControlPlane, Process, program, start_etcd};
+use crate::control_plane::{ControlPlane, program, start_etcd};
 
 const GROUP: &str = "apiVersion: synod.dev/v1alpha1
 kind: PartitionGroup
@@ -41,12 +41,7 @@ fn latest(plane: &ControlPlane) -> u64 {
 
 /// Scales the workload, and runs its controllers until they are done. Across a move, they would wait up to a minute to reconnect.
 fn scale(plane: &ControlPlane, replicas: u64) {
-    let (mut controllers, config) =
-        (Command::new(program("kube-controller-manager")), plane.kubeconfig("admin"));
-    controllers.arg("--controllers=deployment,replicaset,serviceaccount");
-    controllers.args(["--leader-elect=false", "--secure-port=0", "--kubeconfig"]).arg(&config);
-    let _controllers =
-        Process::start(&mut controllers, &config.with_file_name("kube-controller-manager.log"));
+    let _controllers = plane.start_controllers("deployment,replicaset,serviceaccount");
     plane.kubectl(&["scale", "deployment/web", &format!("--replicas={replicas}")]);
     plane.wait("deployment/web", |web| web["status"]["replicas"] == replicas);
     assert_eq!(plane.kubectl(&["get", "pods", "--output=name"]).lines().count() as u64, replicas);

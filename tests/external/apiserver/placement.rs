@@ -55,3 +55,16 @@ fn bug_replicas_that_share_a_node_or_zone_are_reported() {
         );
     }
 }
+
+#[test]
+fn replicas_leave_a_shared_node_with_the_command_of_the_status() {
+    let cluster = TestCluster::start();
+    (1..3).for_each(|ordinal| cluster.create_node(ordinal));
+    cluster.plane.kubectl(&["cordon", "worker-1", "worker-2"]);
+    cluster.create_group();
+    cluster.wait_for("Degraded", "SharedNode", "when another node can run a replica");
+    cluster.plane.kubectl(&["uncordon", "worker-2"]);
+    cluster.follow("Degraded", "pvc/data-sample-p0-2");
+    cluster.wait_until_healthy(3);
+    assert_eq!(cluster.each("pods", "/spec/nodeName"), ["worker-0", "reserve", "worker-2"]);
+}

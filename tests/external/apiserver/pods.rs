@@ -59,26 +59,23 @@ fn memory_limit_below_the_state_is_rejected(cluster: &TestCluster) {
     set_memory(cluster, "1Gi");
     cluster.wait_for("Ready", "Reconciled", "");
     assert_eq!(state_limit(cluster), Some(448 * MIB));
+    cluster.wait_for("StatePressure", "Reconciled", "");
 }
 
 fn crash_next_to_a_sidecar_is_reported(cluster: &TestCluster) {
-    cluster.simulation.members.power_off("default/sample-p0-2");
+    cluster.simulation.members.stop("default/sample-p0-2");
     let status = |name: &str, state: Value, last: Value| json!({"name": name, "image": "i", "imageID": "", "ready": false, "restartCount": 1, "state": state, "lastState": last});
     let killed = json!({"terminated": {"exitCode": 137, "reason": "OOMKilled"}});
     let statuses = [
         status("istio-proxy", json!({"running": {}}), json!({})),
         status("synod", json!({"waiting": {"reason": "CrashLoopBackOff"}}), killed),
     ];
-    let patch = json!({"status": {"containerStatuses": statuses}}).to_string();
-    cluster.plane.kubectl(&[
-        "patch",
-        "pod/sample-p0-2",
-        "--subresource=status",
-        "--type=merge",
-        "--patch",
-        &patch,
-    ]);
-    cluster.wait_for("Ready", "PodsBlocked", "pod sample-p0-2: OOMKilled");
+    let conditions = json!([{"type": "Ready", "status": "False"}]);
+    cluster.patch_status("pod/sample-p0-2", json!({"containerStatuses": statuses, "conditions": conditions}));
+    let message = cluster.wait_for("Ready", "PodsBlocked", "pod sample-p0-2: OOMKilled").message;
+    assert!(message.contains("raise spec.pod.resources.limits.memory"), "{message}");
+    set_memory(cluster, "2Gi");
+    cluster.wait_until_healthy(3);
 }
 
 #[test]

@@ -28,6 +28,14 @@ pub(crate) fn delete_group(cluster: &TestCluster) {
     });
 }
 
+/// Deletes the claims with these labels, which no pod uses.
+pub(crate) fn delete_claims(cluster: &TestCluster, selector: &str) {
+    let claims = format!("$(kubectl get pvc --output=name --selector={selector})");
+    let patch = json!({"metadata": {"finalizers": null}});
+    cluster.plane.shell(&format!("kubectl patch {claims} --patch '{patch}'")).unwrap();
+    cluster.plane.kubectl(&["delete", "pvc", "--selector", selector]);
+}
+
 fn create_group(cluster: &TestCluster, storage: &Value) {
     cluster.create_group_with(json!({"storage": storage}));
 }
@@ -61,6 +69,10 @@ fn deleted_group_comes_back_with_its_data() {
     let fix = format!("spec.partitions: 1 and spec.storage.restoreFrom: {}", uid.as_str().unwrap());
     assert!(message.contains(&fix), "{message}");
     assert!(cluster.plane.find("statefulset/sample-p0").is_none(), "no pod starts on the old volumes");
+
+    delete_group(&cluster);
+    cluster.create_group_with(json!({"storage": {"restoreFrom": uid}, "protocol": {"type": "Paxos"}}));
+    cluster.wait_for("Ready", "VolumesKept", "create it again with spec.protocol.type: Raft");
 
     delete_group(&cluster);
     create_group(&cluster, &json!({"restoreFrom": uid}));

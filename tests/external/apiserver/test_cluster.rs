@@ -1,7 +1,10 @@
 //! An API server, an operator behind a proxy, and simulated replicas.
 
+use std::time::{Duration, Instant};
+
+use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
-use kube::api::{Patch, PatchParams, PostParams};
+use kube::api::{DeleteParams, Patch, PatchParams, PostParams};
 use kube::{Api, ResourceExt as _};
 use serde_json::{Value, json};
 use synod_api::Primitive;
@@ -61,6 +64,11 @@ impl TestCluster {
         self.simulation.runtime.block_on(self.groups().create(&PostParams::default(), &group)).unwrap();
     }
 
+    /// Creates the group with certificates. It never gets pods, because simulated replicas have no TLS.
+    pub(crate) fn create_group_with_tls(&self) {
+        self.plane.apply("apiVersion: synod.dev/v1alpha1\nkind: PartitionGroup\nmetadata: {name: sample}\nspec: {partitions: 1}");
+    }
+
     pub(crate) fn create_primitive(&self, name: &str) {
         let primitive = json!({
             "apiVersion": synod_api::API_VERSION,
@@ -113,6 +121,82 @@ impl TestCluster {
         })
     }
 
+    /// Waits until the message of a condition of the current generation contains a text. Skips the delays of the operator.
+    pub(crate) fn wait_for_text(&self, type_: &str, text: &str) -> Condition {
+        self.wait_with_retries(type_, text, || {})
+    }
+
+    fn wait_with_retries(&self, type_: &str, text: &str, before_retry: impl Fn()) -> Condition {
+        let mut next_retry = Instant::now();
+        eventually_blocking(&format!("{type_} has {text:?}"), || {
+            if Instant::now() >= next_retry {
+                before_retry();
+                self.enqueue_group();
+                next_retry = Instant::now() + Duration::from_secs(1);
+            }
+            let group = self.group();
+            let conditions = group.status.unwrap_or_default().conditions;
+            let is_expected = |it: &&Condition| {
+                it.type_ == type_
+                    && it.message.contains(text)
+                    && it.observed_generation == group.metadata.generation
+            };
+            conditions.iter().find(is_expected).cloned().ok_or(conditions)
+        })
+    }
+
+    /// Moves a time in `status.progress` into the past, and waits until the group is stalled with a text. Returns the reason.
+    pub(crate) fn stall(&self, time: &str, text: &str) -> String {
+        let age = || {
+            let group = self.group();
+            let mut patch = json!({
+                "apiVersion": synod_api::API_VERSION, "kind": "PartitionGroup",
+                "metadata": {"resourceVersion": group.resource_version()}, "status": group.status,
+            });
+            patch["status"]["progress"][time] = json!("2020-01-01T00:00:00Z");
+            // The operator could not remove the field of another manager.
+            let parameters = PatchParams::apply(synod_api::names::PARTITION_GROUP_FIELD_MANAGER).force();
+            let (api, patch) = (self.groups(), Patch::Apply(patch));
+            match self.simulation.runtime.block_on(api.patch_status("sample", &parameters, &patch)) {
+                Err(kube::Error::Api(status)) if status.code == 409 => {}
+                patched => drop(patched.unwrap()),
+            }
+        };
+        let stalled = self.wait_with_retries("Stalled", text, age);
+        assert_eq!(stalled.status, "True");
+        stalled.reason
+    }
+
+    /// Runs the first command in the message of a condition, as soon as that contains a text. Returns the reason.
+    pub(crate) fn follow(&self, type_: &str, text: &str) -> String {
+        let Condition { reason, message, .. } = self.wait_for_text(type_, text);
+        self.plane.shell(message.split('`').nth(1).expect(&message)).unwrap();
+        reason
+    }
+
+    /// Waits until the group is ready with this number of members, and is not degraded.
+    pub(crate) fn wait_until_healthy(&self, members: usize) {
+        self.enqueue_group();
+        eventually_blocking("the group is ready and not degraded", || {
+            let conditions = self.group().status.unwrap_or_default().conditions;
+            let is_sound = conditions.iter().any(|it| it.type_ == "Degraded" && it.status == "False");
+            (is_sound && self.is_group_ready_with(members)).then_some(()).ok_or(conditions)
+        });
+    }
+
+    /// Changes the status of an object, as its controller would.
+    pub(crate) fn patch_status(&self, object: &str, status: Value) {
+        let patch = json!({"status": status}).to_string();
+        self.plane.kubectl(&["patch", object, "--subresource=status", "--type=merge", "--patch", &patch]);
+    }
+
+    /// Creates the Kubernetes node of the pods with this ordinal.
+    pub(crate) fn create_node(&self, ordinal: u32) {
+        let name = format!("worker-{ordinal}");
+        self.plane
+            .apply(&json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": name}}).to_string());
+    }
+
     /// A field of each object of a kind, in the order of their names.
     pub(crate) fn each(&self, kind: &str, pointer: &str) -> Vec<Value> {
         let list = self.plane.find(kind).unwrap();
@@ -134,15 +218,21 @@ impl TestCluster {
         })
     }
 
+    /// Makes a reconciliation due without a change to the objects of the group.
+    fn enqueue_group(&self) {
+        let object = json!({"metadata": {"name": "trigger", "labels": {"synod.dev/group": "sample", "team": "tests"}}});
+        let object: ConfigMap = serde_json::from_value(object).unwrap();
+        let api: Api<ConfigMap> = Api::default_namespaced(self.simulation.client.clone());
+        self.simulation.runtime.block_on(async {
+            api.create(&PostParams::default(), &object).await.unwrap();
+            api.delete("trigger", &DeleteParams::default()).await.unwrap();
+        });
+    }
+
     /// Triggers a reconciliation of the group and waits until it has started.
     pub(crate) fn trigger_reconciliation(&self) {
         let before = self.simulation.members.status_requests(NODE);
-        let patch = Patch::Merge(json!({"metadata": {"annotations": {"trigger": before.to_string()}}}));
-        let sets: Api<k8s_openapi::api::apps::v1::StatefulSet> =
-            Api::default_namespaced(self.simulation.client.clone());
-        let patched =
-            self.simulation.runtime.block_on(sets.patch("sample-p0", &PatchParams::default(), &patch));
-        assert_eq!(patched.unwrap().name_any(), "sample-p0");
+        self.enqueue_group();
         eventually_blocking("the operator reconciles the group", || {
             self.simulation.members.status_requests(NODE) > before
         });

@@ -78,8 +78,11 @@ fn volumes_that_cannot_grow_do_not_affect_the_rest_of_the_group() {
     cluster.assert_no_writes();
 }
 
+/// The classes of the claims that are not deleted.
 fn classes(cluster: &TestCluster) -> Vec<Value> {
-    cluster.each("persistentvolumeclaims", "/spec/storageClassName")
+    let claims = cluster.each("persistentvolumeclaims", "").into_iter();
+    let kept = claims.filter(|claim| claim["metadata"]["deletionTimestamp"].is_null());
+    kept.map(|claim| claim["spec"]["storageClassName"].clone()).collect()
 }
 
 /// Changes the class. The times of objects have whole seconds, so this waits until the claims are from an earlier one.
@@ -87,7 +90,8 @@ fn set_class(cluster: &TestCluster, class: &str) {
     eventually_blocking("the claims are from an earlier second", || {
         let now = json!(format!("{:.0}", k8s_openapi::jiff::Timestamp::now()));
         let created = cluster.each("persistentvolumeclaims", "/metadata/creationTimestamp");
-        created.len() == 3 && created.iter().all(|created| created.as_str() < now.as_str())
+        created.len() == cluster.group().spec.replicas as usize
+            && created.iter().all(|created| created.as_str() < now.as_str())
     });
     cluster.patch_group(json!({"spec": {"storage": {"storageClassName": class}}}));
 }
@@ -95,6 +99,7 @@ fn set_class(cluster: &TestCluster, class: &str) {
 #[test]
 fn bug_mistyped_class_is_corrected_in_place_and_a_running_group_moves_to_another() {
     let cluster = TestCluster::start();
+    cluster.simulation.members.set_feature_level(4);
     cluster.create_group_with(json!({"storage": {"storageClassName": "missing"}}));
     set_class(&cluster, "slow");
     cluster.wait_for("Ready", "Reconciled", "");
@@ -103,9 +108,9 @@ fn bug_mistyped_class_is_corrected_in_place_and_a_running_group_moves_to_another
     set_class(&cluster, "fast");
     cluster.wait_for("Degraded", "VolumesNotMoved", "delete --wait=false pvc/data-sample-p0-0");
     assert_eq!(classes(&cluster), ["slow"; 3], "the policy keeps volumes");
-    cluster.patch_group(json!({"spec": {"storage": {"whenScaled": "Delete"}}}));
-    cluster.wait_for("Ready", "Reconciled", "");
+    crate::readiness::change(&cluster, &json!({"storage": {"whenScaled": "Delete"}}));
     assert_eq!(classes(&cluster), ["fast"; 3]);
+    assert_eq!(cluster.simulation.members.swaps(), 6, "each member moves to a spare pod and back");
     assert_eq!(cluster.simulation.members.bootstrap_variants("default/sample", 0), 1);
 }
 
@@ -123,4 +128,34 @@ fn bug_claims_that_never_had_a_volume_do_not_block_a_new_group() {
     cluster.create_group_with(json!({"storage": {"storageClassName": "fast"}}));
     cluster.wait_for("Ready", "Reconciled", "");
     assert_eq!(classes(&cluster), ["fast"; 3]);
+}
+
+#[test]
+fn single_replica_moves_to_another_class_as_the_status_advises() {
+    let cluster = TestCluster::start();
+    cluster.create_group_with(json!({"replicas": 1, "storage": {"storageClassName": "slow"}}));
+    cluster.wait_until_healthy(1);
+    set_class(&cluster, "fast");
+    cluster.wait_for("Degraded", "VolumesNotMoved", "scale the group to 3 replicas");
+    cluster.patch_group(json!({"spec": {"replicas": 3}}));
+    assert_eq!(cluster.follow("Degraded", "pvc/data-sample-p0-0"), "VolumesNotMoved");
+    cluster.wait_until_healthy(3);
+    assert_eq!(classes(&cluster), ["fast"; 3]);
+}
+
+#[test]
+fn volumes_grow_by_the_replacements_that_the_status_advises() {
+    let cluster = TestCluster::start();
+    cluster.create_group();
+    cluster.wait_until_healthy(3);
+    bind(&cluster, 0..3);
+    cluster.patch_group(json!({"spec": {"storage": {"size": "20Gi"}}}));
+    for ordinal in 0..3 {
+        assert_eq!(
+            cluster.follow("Degraded", &format!("pvc/data-sample-p0-{ordinal}")),
+            "VolumesNotExpanded"
+        );
+    }
+    cluster.wait_until_healthy(3);
+    assert_eq!(requested_sizes(&cluster), ["20Gi"; 3]);
 }

@@ -100,6 +100,9 @@ fn normalize(kind: &str, mut object: Value) -> Value {
 
 fn normalize_status(mut status: Value) -> Value {
     status["caPem"].take();
+    for time in ["progressedAt", "blockedSince"] {
+        status["progress"][time] = json!(status["progress"][time].is_string());
+    }
     for condition in status["conditions"].as_array_mut().into_iter().flatten() {
         condition["lastTransitionTime"].take();
     }

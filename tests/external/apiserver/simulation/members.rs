@@ -22,7 +22,7 @@ use synod_proto::admin::v1::{
 use synod_proto::admin::v1::{
     BackupStatus, CreateBackupRequest, CreateBackupResponse, DiscardLostRequest, DiscardLostResponse,
     ExportBackupRequest, ExportBackupResponse, PlanRestoreRequest, PlanRestoreResponse, RestoreCut,
-    RestorePlan, RestoreRequest, RestoreResponse,
+    RestorePlan, RestoreRequest, RestoreResponse, SwapRequest, SwapResponse,
 };
 use synod_proto::primitive::v1::{Command, Query, command};
 use synod_proto::session::v1::session_server::{Session, SessionServer};
@@ -35,7 +35,7 @@ use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::membership::{Membership, Partition, Volume};
+use super::membership::{Membership, Partition};
 use super::primitives::Primitives;
 use crate::kill_switch::KillSwitch;
 
@@ -61,8 +61,12 @@ struct State {
     addresses: HashMap<String, IpAddr>,
     /// The nodes whose Kubernetes node is powered off.
     powered_off: BTreeSet<String>,
-    /// The content of the volume of each node.
-    volumes: HashMap<String, Volume>,
+    /// Whether each node has started with the settings of a set.
+    in_set: HashMap<String, bool>,
+    /// The member ID of each partition on the volume of each node.
+    volumes: HashMap<String, BTreeMap<Partition, u64>>,
+    /// The number of voters that were swapped with a learner.
+    swaps: usize,
     /// The replica in another directory on the volume of each node.
     other_data: HashMap<String, StoredReplica>,
     /// The size of the state of every replica.
@@ -86,6 +90,8 @@ pub(crate) struct BackupStore {
     pub(crate) status: Option<BackupStatus>,
     /// The number of partitions in the backup. 0: there is none.
     pub(crate) partitions: usize,
+    /// The size of the state of each of them.
+    pub(crate) state_bytes: u64,
     /// How much of the backup a restore has read.
     pub(crate) percent: u64,
     /// Why a restore fails.
@@ -136,13 +142,17 @@ impl Members {
     }
 
     /// Starts a node with a new, unique address.
-    pub(crate) fn start(self: &Arc<Self>, node: &str) -> IpAddr {
+    pub(crate) fn start(self: &Arc<Self>, node: &str, is_in_set: bool) -> IpAddr {
         let address = serve(self);
         let mut state = self.state();
         state.powered_off.remove(node);
         state.stop(node);
         state.nodes.insert(address, node.to_owned());
         state.addresses.insert(node.to_owned(), address);
+        state.in_set.insert(node.to_owned(), is_in_set);
+        for (partition, id) in state.replicas(node) {
+            state.partitions.entry(partition).and_modify(|membership| membership.restart(id));
+        }
         address
     }
 
@@ -155,15 +165,16 @@ impl Members {
     pub(crate) fn lose_volumes(&self, nodes: &[&str]) {
         let mut state = self.state();
         for node in nodes {
-            let Some(Volume { id, partition }) = state.volumes.remove(*node) else { continue };
-            state.partitions.get_mut(&partition).unwrap().lose(id);
+            for (partition, id) in state.volumes.remove(*node).unwrap_or_default() {
+                state.partitions.entry(partition).and_modify(|membership| membership.lose(id));
+            }
         }
     }
 
     /// Deletes the volumes of all replicas of a group.
     pub(crate) fn forget_group(&self, group: &str) {
         let mut state = self.state();
-        state.volumes.retain(|_, volume| volume.partition.0 != group);
+        state.volumes.values_mut().for_each(|volume| volume.retain(|partition, _| partition.0 != group));
         state.partitions.retain(|partition, _| partition.0 != group);
     }
 
@@ -184,6 +195,10 @@ impl Members {
     /// The limit of the state of partition 0.
     pub(crate) fn state_limit(&self, group: &str) -> Option<u64> {
         Some(self.state().partitions.get(&(group.to_owned(), 0))?.limits?.state_bytes)
+    }
+
+    pub(crate) fn swaps(&self) -> usize {
+        self.state().swaps
     }
 
     pub(crate) fn set_feature_level(&self, level: u32) {
@@ -244,12 +259,17 @@ impl Members {
 }
 
 impl State {
+    fn replicas(&self, node: &str) -> BTreeMap<Partition, u64> {
+        self.volumes.get(node).cloned().unwrap_or_default()
+    }
+
     fn stop(&mut self, node: &str) {
         let Some(address) = self.addresses.remove(node) else { return };
         self.nodes.remove(&address);
-        let Some(Volume { id, partition }) = self.volumes.get(node) else { return };
-        let Some(membership) = self.partitions.get_mut(partition) else { return };
-        if membership.leader == *id {
+        for (partition, id) in self.replicas(node) {
+            let Some(membership) = self.partitions.get_mut(&partition).filter(|it| it.leader == id) else {
+                continue;
+            };
             let voters = membership.members.iter().filter(|it| it.role() == MemberRole::Voter);
             let successor = voters.filter(|it| self.addresses.contains_key(&it.node)).map(|it| it.id).min();
             membership.take_over(successor.unwrap_or_default());
@@ -275,17 +295,17 @@ impl State {
         Member { client_address: format!("{address}:{CLIENT_PORT}"), ..member.clone() }
     }
 
-    fn describe(&mut self, volume: &Volume) -> Replica {
-        if let Some(membership) = self.partitions.get_mut(&volume.partition) {
-            membership.replicate_to(volume.id);
+    fn describe(&mut self, key: &Partition, id: u64) -> Replica {
+        if let Some(membership) = self.partitions.get_mut(key) {
+            membership.replicate_to(id);
         }
-        let (group, partition) = volume.partition.clone();
-        let uninitialized = Replica { group, partition, member_id: volume.id, ..Replica::default() };
-        let membership = self.partitions.get(&volume.partition);
-        let Some(membership) = membership.filter(|it| it.holds_data(volume.id)) else {
+        let (group, partition) = key.clone();
+        let uninitialized = Replica { group, partition, member_id: id, ..Replica::default() };
+        let membership = self.partitions.get(key);
+        let Some(membership) = membership.filter(|it| it.holds_data(id)) else {
             return Replica { phase: Phase::Waiting as i32, ..uninitialized };
         };
-        let leads = membership.leader == volume.id;
+        let leads = membership.leader == id;
         let members = membership.members.iter().map(|member| MemberStatus {
             member: Some(self.with_address(member)),
             matched_log_index: 1,
@@ -331,8 +351,9 @@ impl Admin for Service {
         let mut state = self.0.state();
         let node = state.target(&request)?;
         *state.status_requests.entry(node.clone()).or_default() += 1;
-        let replicas = state.volumes.get(&node).cloned().map(|volume| state.describe(&volume));
-        let replicas = replicas.into_iter().collect();
+        let replicas =
+            state.replicas(&node).iter().map(|(partition, id)| state.describe(partition, *id)).collect();
+        let is_in_set = state.in_set[&node];
         let version = if node.ends_with("-1") { "0.9.0" } else { "0.10.0" }.to_owned();
         let stored_replicas = state.other_data.get(&node).cloned().into_iter().collect();
         Ok(Response::new(StatusResponse {
@@ -341,18 +362,16 @@ impl Admin for Service {
             replicas,
             stored_replicas,
             certificate_expires_ms: 0,
-            is_in_set: false,
+            is_in_set,
         }))
     }
 
     async fn prepare(&self, request: Request<PrepareRequest>) -> Result<Response<PrepareResponse>, Status> {
         self.0.handle(request, "prepare", |state, node, PrepareRequest { group, partition }| {
-            if !state.volumes.contains_key(&node) {
-                state.last_id += 1;
-                let volume = Volume { id: state.last_id, partition: (group, partition) };
-                state.volumes.insert(node.clone(), volume);
-            }
-            Ok(PrepareResponse { member_id: state.volumes[&node].id, holds_data: false })
+            state.last_id += 1;
+            let volume = state.volumes.entry(node).or_default();
+            let member_id = *volume.entry((group, partition)).or_insert(state.last_id);
+            Ok(PrepareResponse { member_id, holds_data: false })
         })
     }
 
@@ -366,7 +385,7 @@ impl Admin for Service {
             if !begun.contains(&request) {
                 begun.push(request.clone());
             }
-            let id = state.volumes.get(&node).map_or(0, |volume| volume.id);
+            let id = state.replicas(&node).get(&partition).copied().unwrap_or(0);
             let mut members = request.members;
             if !members.iter().any(|member| member.id == id) {
                 return Err(Status::invalid_argument("not an initial member"));
@@ -406,6 +425,21 @@ impl Admin for Service {
         })
     }
 
+    async fn swap(&self, request: Request<SwapRequest>) -> Result<Response<SwapResponse>, Status> {
+        self.0.handle(request, "swap", |state, _, SwapRequest { group, partition, learner_id, voter_id }| {
+            let Membership { members, leader, .. } = state.membership(group, partition)?;
+            let learner =
+                members.iter_mut().find(|it| it.id == learner_id && it.role() == MemberRole::Learner);
+            let Some(learner) = learner.filter(|_| *leader != voter_id) else {
+                return Err(Status::aborted("a swap needs a learner, and a voter that does not lead"));
+            };
+            learner.role = MemberRole::Voter as i32;
+            members.retain(|member| member.id != voter_id);
+            state.swaps += 1;
+            Ok(SwapResponse {})
+        })
+    }
+
     async fn remove(&self, request: Request<RemoveRequest>) -> Result<Response<RemoveResponse>, Status> {
         self.0.handle(request, "remove", |state, _, RemoveRequest { group, partition, member_id }| {
             state.membership(group, partition)?.members.retain(|member| member.id != member_id);
@@ -414,8 +448,8 @@ impl Admin for Service {
     }
 
     async fn discard(&self, request: Request<DiscardRequest>) -> Result<Response<DiscardResponse>, Status> {
-        self.0.handle(request, "discard", |state, node, _| {
-            state.volumes.remove(&node);
+        self.0.handle(request, "discard", |state, node, DiscardRequest { group, partition, .. }| {
+            state.volumes.entry(node).or_default().remove(&(group, partition));
             Ok(DiscardResponse {})
         })
     }
@@ -424,7 +458,7 @@ impl Admin for Service {
         self.0.handle(request, "recover", |state, node, RecoverRequest { group, partition, member_id }| {
             state.last_id += 1;
             let new_id = state.last_id;
-            state.volumes.entry(node).and_modify(|volume| volume.id = new_id);
+            state.volumes.entry(node).or_default().insert((group.clone(), partition), new_id);
             state.membership(group, partition)?.recover(member_id, new_id);
             Ok(RecoverResponse { member_id: new_id })
         })
@@ -475,7 +509,8 @@ impl Admin for Service {
                 return Err(Status::not_found("the store is empty"));
             }
             store.plans += 1;
-            let (backup_id, cuts) = ("old".to_owned(), vec![RestoreCut::default(); store.partitions]);
+            let cut = RestoreCut { state_bytes: store.state_bytes, ..RestoreCut::default() };
+            let (backup_id, cuts) = ("old".to_owned(), vec![cut; store.partitions]);
             let plan = RestorePlan {
                 backup_id,
                 group,

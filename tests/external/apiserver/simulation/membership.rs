@@ -1,4 +1,4 @@
-//! Volumes and members of simulated partitions.
+//! Members of simulated partitions.
 
 use std::collections::BTreeSet;
 
@@ -6,12 +6,6 @@ use synod_proto::types::v1::{Limits, Member};
 
 /// A partition: its group ("namespace/name") and its number.
 pub(super) type Partition = (String, u32);
-
-#[derive(Clone)]
-pub(super) struct Volume {
-    pub(super) id: u64,
-    pub(super) partition: Partition,
-}
 
 #[derive(Default)]
 pub(super) struct Membership {
@@ -33,6 +27,13 @@ impl Membership {
         self.started.insert(id);
         if self.leader == 0 && self.started.len() > self.members.len() / 2 {
             self.take_over(self.started.first().copied().unwrap_or_default());
+        }
+    }
+
+    /// Starts a member again. The only one leads at once.
+    pub(super) fn restart(&mut self, id: u64) {
+        if self.members.len() == 1 && self.holds_data(id) {
+            self.take_over(id);
         }
     }
 

@@ -1,15 +1,20 @@
 //! Simulated StatefulSet controller, disruption controller, scheduler and kubelets. Pods start and terminate immediately,
 //! except that an image with the tag `broken` never starts, and a claim of the class `missing` gets no volume.
+//!
+//! Pod N runs on the Kubernetes node `worker-N`, or on `reserve` if that is cordoned. It gets no node if its claim has selected
+//! one that does not exist.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt as _;
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
+use k8s_openapi::api::core::v1::{Event, Node, PersistentVolumeClaim, Pod};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::api::{DeleteParams, ObjectMeta, Patch, PatchParams, PostParams};
 use kube::runtime::controller::{Action, Config, Controller};
+use kube::runtime::reflector::ObjectRef;
 use kube::runtime::watcher;
 use kube::{Api, Client, Resource as _, ResourceExt as _};
 use serde_json::json;
@@ -28,9 +33,16 @@ struct Context {
 pub(super) async fn run(client: Client, members: Arc<Members>) {
     let context = Arc::new(Context { client: client.clone(), members });
     let sets: Api<StatefulSet> = Api::all(client.clone());
-    let pods: Api<Pod> = Api::all(client);
+    let pods: Api<Pod> = Api::all(client.clone());
+    let budgets: Api<PodDisruptionBudget> = Api::all(client);
     Controller::new(sets, watcher::Config::default())
         .owns(pods, watcher::Config::default())
+        .watches(budgets, watcher::Config::default(), |budget: PodDisruptionBudget| {
+            let observed = budget.status.as_ref().and_then(|status| status.observed_generation);
+            let set = ObjectRef::<StatefulSet>::new(&budget.name_any())
+                .within(&budget.namespace().unwrap_or_default());
+            (observed != budget.metadata.generation).then_some(set)
+        })
         .with_config(Config::default().debounce(Duration::from_millis(50)).concurrency(16))
         .run(
             async |set, context| reconcile(&set, &context).await.map(|()| Action::await_change()),
@@ -49,8 +61,13 @@ async fn reconcile(set: &StatefulSet, context: &Context) -> Result<(), kube::Err
     }
     let mut running = 0;
     for ordinal in 0..replicas {
-        reconciler.claim(ordinal).await?;
-        running += i32::from(reconciler.pod(ordinal).await?);
+        let started = reconciler.pod(ordinal).await;
+        if let Err(kube::Error::Api(status)) = &started
+            && status.code == 403
+        {
+            reconciler.report_denial(ordinal, &status.message).await?;
+        }
+        running += i32::from(started?);
     }
     let mut surplus = replicas;
     while reconciler.delete_pod(surplus).await? {
@@ -75,16 +92,29 @@ impl Reconciler<'_> {
         Api::namespaced(self.context.client.clone(), &self.namespace)
     }
 
-    /// Whether the claim of a pod that does not exist has a volume. `None` if the claim was deleted, which then ends.
-    async fn has_volume(&self, ordinal: i32) -> Result<Option<bool>, kube::Error> {
-        let claim = self.claims().get(&format!("data-{}", self.name(ordinal))).await?;
+    async fn report_denial(&self, ordinal: i32, error: &str) -> Result<(), kube::Error> {
+        let (pod, set) = (self.name(ordinal), self.set.name_any());
+        let event = json!({
+            "apiVersion": "v1", "kind": "Event", "type": "Warning", "reason": "FailedCreate",
+            "involvedObject": {"kind": "StatefulSet", "namespace": self.namespace, "name": set},
+            "message": format!("create Pod {pod} in StatefulSet {set} failed error: {error}"),
+        });
+        let events: Api<Event> = Api::namespaced(self.context.client.clone(), &self.namespace);
+        events.patch(&pod, &PatchParams::apply("simulation"), &Patch::Apply(event)).await.map(drop)
+    }
+
+    /// The claim for a new pod. One that was deleted ends now, with its data.
+    async fn claim(&self, ordinal: i32) -> Result<PersistentVolumeClaim, kube::Error> {
+        let Some(claim) = self.claims().get_opt(&format!("data-{}", self.name(ordinal))).await? else {
+            return self.create_claim(ordinal).await;
+        };
         if claim.metadata.deletion_timestamp.is_none() {
-            return Ok(Some(claim.spec.is_some_and(|spec| spec.volume_name.is_some())));
+            return Ok(claim);
         }
         self.context.members.lose_volumes(&[&format!("{}/{}", self.namespace, self.name(ordinal))]);
         let patch = Patch::Merge(json!({"metadata": {"finalizers": null}}));
         self.claims().patch(&claim.name_any(), &PatchParams::default(), &patch).await?;
-        self.claim(ordinal).await.map(|()| None)
+        self.create_claim(ordinal).await
     }
 
     fn name(&self, ordinal: i32) -> String {
@@ -97,13 +127,14 @@ impl Reconciler<'_> {
         format!("{:08x}", crc32c::crc32c(&template))
     }
 
-    async fn claim(&self, ordinal: i32) -> Result<(), kube::Error> {
+    async fn create_claim(&self, ordinal: i32) -> Result<PersistentVolumeClaim, kube::Error> {
         let template = self.set.spec.volume_claim_templates.iter().flatten().next();
         let mut claim = template.cloned().unwrap_or_default();
         let name = claim.name_any();
+        claim.labels_mut().extend(self.set.spec.selector.match_labels.clone().unwrap_or_default());
         claim.metadata = ObjectMeta {
             name: Some(format!("{name}-{}", self.name(ordinal))),
-            labels: self.set.spec.selector.match_labels.clone(),
+            labels: claim.metadata.labels,
             annotations: claim.metadata.annotations,
             ..ObjectMeta::default()
         };
@@ -113,10 +144,31 @@ impl Reconciler<'_> {
         {
             spec.volume_name = claim.metadata.name.clone();
         }
-        match self.claims().create(&PostParams::default(), &claim).await {
-            Err(kube::Error::Api(status)) if status.code == 409 => Ok(()),
-            done => done.map(drop),
+        self.claims().create(&PostParams::default(), &claim).await
+    }
+
+    async fn create_pod(&self, ordinal: i32) -> Result<Pod, kube::Error> {
+        let (claim, mut pod) = (self.claim(ordinal).await?, self.template(ordinal));
+        let nodes: Api<Node> = Api::all(self.context.client.clone());
+        let is_stranded = match claim.annotations().get("volume.kubernetes.io/selected-node") {
+            Some(selected) => nodes.get_opt(selected).await?.is_none(),
+            None => false,
+        };
+        let host = &mut pod.spec.as_mut().unwrap().node_name;
+        let node = nodes.get_opt(host.as_deref().unwrap()).await?;
+        if is_stranded || claim.spec.is_none_or(|spec| spec.volume_name.is_none()) {
+            *host = None;
+        } else if node.and_then(|node| node.spec?.unschedulable) == Some(true) {
+            *host = Some("reserve".to_owned());
         }
+        let pod = self.pods().create(&PostParams::default(), &pod).await?;
+        if !is_stranded {
+            return Ok(pod);
+        }
+        let message = "0/2 nodes are available: 2 node(s) didn't match PersistentVolume's node affinity.";
+        let condition = json!({"type": "PodScheduled", "status": "False", "message": message});
+        let patch = Patch::Merge(json!({"status": {"conditions": [condition]}}));
+        self.pods().patch_status(&pod.name_any(), &PatchParams::default(), &patch).await
     }
 
     /// Creates a pod if it is missing. Returns whether it is running.
@@ -129,14 +181,7 @@ impl Reconciler<'_> {
                 return self.delete_pod(ordinal).await.map(|_| false);
             }
             Some(pod) => pod,
-            None => loop {
-                let Some(has_volume) = self.has_volume(ordinal).await? else { continue };
-                let mut pod = self.template(ordinal);
-                pod.spec
-                    .iter_mut()
-                    .for_each(|spec| spec.node_name = spec.node_name.take().filter(|_| has_volume));
-                break self.pods().create(&PostParams::default(), &pod).await?;
-            },
+            None => self.create_pod(ordinal).await?,
         };
         if pod.owner_references().is_empty() {
             self.adopt(&name).await?;
@@ -149,7 +194,9 @@ impl Reconciler<'_> {
         if !is_scheduled || images.into_iter().any(|image| image.ends_with(":broken")) {
             return Ok(false);
         }
-        let address = self.context.members.start(&node).to_string();
+        let variables = &pod.spec.as_ref().unwrap().containers[0].env;
+        let is_in_set = variables.iter().flatten().any(|variable| variable.name == "SYNOD_IN_SET");
+        let address = self.context.members.start(&node, is_in_set).to_string();
         let status = json!({
             "phase": "Running",
             "podIP": address,
@@ -192,7 +239,9 @@ impl Reconciler<'_> {
     async fn update_budget(&self, running: i32, pods: i32) -> Result<(), kube::Error> {
         let budgets: Api<PodDisruptionBudget> = Api::namespaced(self.context.client.clone(), &self.namespace);
         let Some(budget) = budgets.get_opt(&self.set.name_any()).await? else { return Ok(()) };
-        let is_allowed = running == pods && !self.context.members.are_evictions_blocked();
+        let allows_one =
+            budget.spec.as_ref().is_some_and(|it| it.max_unavailable == Some(IntOrString::Int(1)));
+        let is_allowed = allows_one && running == pods && !self.context.members.are_evictions_blocked();
         let is_current = |status: &k8s_openapi::api::policy::v1::PodDisruptionBudgetStatus| {
             status.observed_generation == budget.metadata.generation
                 && status.disruptions_allowed == Some(i32::from(is_allowed))
@@ -203,7 +252,7 @@ impl Reconciler<'_> {
         let status = json!({
             "observedGeneration": budget.metadata.generation,
             "currentHealthy": running,
-            "desiredHealthy": pods - 1,
+            "desiredHealthy": (pods - 1).max(0),
             "expectedPods": pods,
             "disruptionsAllowed": i32::from(is_allowed),
             "disruptedPods": null,
@@ -216,6 +265,7 @@ impl Reconciler<'_> {
         let template = self.set.spec.template.clone();
         let mut labels = template.metadata.as_ref().and_then(|it| it.labels.clone()).unwrap_or_default();
         labels.insert(REVISION.to_owned(), self.revision());
+        labels.insert("statefulset.kubernetes.io/pod-name".to_owned(), self.name(ordinal));
         let metadata = ObjectMeta {
             name: Some(self.name(ordinal)),
             labels: Some(labels),

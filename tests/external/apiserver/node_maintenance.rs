@@ -1,0 +1,144 @@
+//! Kubernetes nodes that are drained or deleted.
+
+use axum::http::StatusCode;
+use serde_json::{Value, json};
+use synod_harness::eventually_blocking;
+
+use crate::proxy::Decision;
+use crate::test_cluster::TestCluster;
+
+const LOCAL: (&str, &str) = ("kubernetes.io/hostname", "worker-2");
+const ZONAL: (&str, &str) = ("topology.kubernetes.io/zone", "c");
+
+fn claims(cluster: &TestCluster) -> Vec<Value> {
+    cluster.each("persistentvolumeclaims", "/metadata/uid")
+}
+
+/// Gives the last pod a volume for the nodes with a label. Then its node goes, and Kubernetes removes the pod.
+fn lose_node(cluster: &TestCluster, (label, value): (&str, &str)) {
+    cluster.create_node(2);
+    let term = json!({"matchExpressions": [{"key": label, "operator": "In", "values": [value]}]});
+    let volume = json!({
+        "apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": "data-sample-p0-2"},
+        "spec": {
+            "accessModes": ["ReadWriteOnce"], "capacity": {"storage": "10Gi"},
+            "csi": {"driver": "disks.example.com", "volumeHandle": "2"},
+            "nodeAffinity": {"required": {"nodeSelectorTerms": [term]}},
+        },
+    });
+    cluster.plane.apply(&volume.to_string());
+    cluster.plane.kubectl(&[
+        "annotate",
+        "pvc/data-sample-p0-2",
+        "volume.kubernetes.io/selected-node=worker-2",
+    ]);
+    cluster.patch_status("pvc/data-sample-p0-2", json!({"phase": "Bound"}));
+    cluster.simulation.members.power_off("default/sample-p0-2");
+    cluster.plane.kubectl(&["delete", "node/worker-2", "pod/sample-p0-2", "--force", "--wait=false"]);
+}
+
+fn assert_nothing_is_deleted(cluster: &TestCluster) {
+    cluster.assert_no_writes();
+    let traffic = cluster.proxy.traffic();
+    assert!(traffic.iter().any(|it| it.path.contains("/persistentvolumes/") && it.succeeded()));
+    assert!(traffic.iter().all(|it| it.method != "DELETE"));
+}
+
+#[test]
+fn bug_member_on_a_deleted_node_is_replaced_by_the_command_or_the_setting() {
+    let cluster = TestCluster::start();
+    cluster.create_group();
+    cluster.wait_until_healthy(3);
+    let before = claims(&cluster);
+    lose_node(&cluster, LOCAL);
+    let problem = "is on Kubernetes node worker-2, which was deleted";
+    cluster.wait_for("Reconciling", "PodsBlocked", problem);
+    assert_eq!(cluster.stall("blockedSince", problem), "PodsBlocked");
+    assert_nothing_is_deleted(&cluster);
+    cluster.follow("Stalled", problem);
+    cluster.wait_until_healthy(3);
+
+    lose_node(&cluster, LOCAL);
+    cluster.wait_for("Ready", "PodsBlocked", "set spec.storage.whenNodeLost to Delete");
+    cluster.patch_group(json!({"spec": {"storage": {"whenNodeLost": "Delete"}}}));
+    cluster.wait_until_healthy(3);
+    assert_eq!(claims(&cluster)[..2], before[..2]);
+}
+
+#[test]
+fn zonal_volume_is_kept_when_its_node_is_deleted() {
+    let cluster = TestCluster::start();
+    cluster.create_group_with(json!({"storage": {"whenNodeLost": "Delete"}}));
+    cluster.wait_until_healthy(3);
+    lose_node(&cluster, ZONAL);
+    cluster.wait_for("Ready", "PodsBlocked", "cannot be scheduled");
+    assert_nothing_is_deleted(&cluster);
+}
+
+#[test]
+fn local_volume_is_kept_until_the_api_server_confirms_that_its_node_is_gone() {
+    let cluster = TestCluster::start();
+    cluster.create_group_with(json!({"storage": {"whenNodeLost": "Delete"}}));
+    cluster.wait_until_healthy(3);
+    let before = claims(&cluster);
+    cluster.proxy.decide(|request| match request.path.ends_with("/nodes") {
+        true => Decision::Fail(StatusCode::FORBIDDEN),
+        false => Decision::Forward,
+    });
+    lose_node(&cluster, LOCAL);
+    cluster.wait_for("Ready", "PodsBlocked", "cannot be scheduled");
+    assert_nothing_is_deleted(&cluster);
+
+    cluster.proxy.decide(|_| Decision::Forward);
+    cluster.wait_until_healthy(3);
+    assert_ne!(claims(&cluster)[2], before[2]);
+}
+
+/// Whether the API server would evict a pod now.
+fn can_evict(cluster: &TestCluster, ordinal: u32) -> bool {
+    let name = format!("sample-p0-{ordinal}");
+    let eviction = json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}});
+    let path = format!("/api/v1/namespaces/default/pods/{name}/eviction?dryRun=All");
+    let output = cluster.plane.run(&["create", "--raw", &path, "-f", "-"], Some(&eviction.to_string()));
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success() || error.contains("disruption budget"), "{error}");
+    output.status.success()
+}
+
+fn wait_for_exemptions(cluster: &TestCluster, pods: &Value) {
+    eventually_blocking(&format!("the budget blocks all pods except {pods}"), || {
+        cluster.trigger_reconciliation();
+        let budget = cluster.plane.find("poddisruptionbudget/sample-p0").unwrap();
+        budget["spec"]["selector"]["matchExpressions"][0]["values"] == *pods
+            && budget["status"]["observedGeneration"] == budget["metadata"]["generation"]
+            && budget["status"]["disruptionsAllowed"] == 0
+    });
+}
+
+#[test]
+fn drain_passes_a_blocked_budget_only_while_the_partition_can_spare_the_pod() {
+    let cluster = TestCluster::start();
+    (1..3).for_each(|ordinal| cluster.create_node(ordinal));
+    cluster.create_group_with(json!({"replicas": 5}));
+    cluster.wait_until_healthy(5);
+    let fail = |pod: &str| {
+        cluster.simulation.members.power_off(&format!("default/{pod}"));
+        cluster.patch_status(
+            &format!("pod/{pod}"),
+            json!({"conditions": [{"type": "Ready", "status": "False"}]}),
+        );
+    };
+    fail("sample-p0-4");
+    wait_for_exemptions(&cluster, &Value::Null);
+    assert!(!can_evict(&cluster, 1));
+
+    cluster.plane.kubectl(&["cordon", "worker-1", "worker-2"]);
+    wait_for_exemptions(&cluster, &json!(["sample-p0-1"]));
+    assert_eq!([0, 1, 2].map(|ordinal| can_evict(&cluster, ordinal)), [false, true, false]);
+    cluster.plane.kubectl(&["drain", "worker-1", "--timeout=120s"]);
+    wait_for_exemptions(&cluster, &json!(["sample-p0-2"]));
+
+    fail("sample-p0-3");
+    wait_for_exemptions(&cluster, &Value::Null);
+    assert!(!can_evict(&cluster, 2), "only a majority is left");
+}
