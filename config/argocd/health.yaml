@@ -14,16 +14,21 @@ data:
     local function result(status, name)
       return {status = status, message = conditions[name].message}
     end
-    -- These reasons usually end by themselves.
-    local passing = {
-      Applying = true, Bootstrapping = true, GroupNotFound = true, GroupNotReady = true, MembersMissing = true, NoLeader = true,
-      Recovering = true, Restoring = true, Rolling = true, Scaling = true,
-    }
-    if isTrue("SpecRejected") then return result("Degraded", "SpecRejected") end
-    if isTrue("QuorumLost") then return result("Degraded", "QuorumLost") end
-    if conditions.Ready == nil then return {status = "Progressing", message = "waiting for the operator"} end
+    -- A pause hides the verdict, and earlier operators publish none.
+    if isTrue("Paused") or conditions.Stalled == nil then
+      if isTrue("SpecRejected") then return result("Degraded", "SpecRejected") end
+      if isTrue("QuorumLost") then return result("Degraded", "QuorumLost") end
+    end
     if isTrue("Degraded") and conditions.Degraded.reason == "StatesDiffer" then return result("Degraded", "Degraded") end
     if isTrue("Paused") then return result("Suspended", "Paused") end
+    if isTrue("Stalled") then return result("Degraded", "Stalled") end
+    if isTrue("Reconciling") then return result("Progressing", "Reconciling") end
     if isTrue("Ready") then return result("Healthy", "Ready") end
+    if conditions.Ready == nil then return {status = "Progressing", message = "waiting for the operator"} end
+    -- Only for earlier operators: these reasons usually end by themselves.
+    local passing = {
+      Applying = true, Bootstrapping = true, GroupNotFound = true, GroupNotReady = true, MembersMissing = true, Moving = true,
+      NoLeader = true, Recovering = true, Restoring = true, Rolling = true, Scaling = true,
+    }
     return result(passing[conditions.Ready.reason] and "Progressing" or "Degraded", "Ready")
   resource.customizations.health.synod.dev_Primitive: *check

@@ -66,10 +66,16 @@ groups:
     annotations:
       summary: The member {{ $labels.member }} of partition {{ $labels.partition }} of {{ $labels.group }} is down or lags.
       runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodmemberdown
+  # Earlier operators publish no condition Stalled. Only their groups need a list of reasons, here and in SynodGroupNotReady.
   - alert: SynodDegraded
     expr: |
       group by (group) (
-        synod_operator_group_condition{condition="Degraded", status="True", reason!~"Moving|Rolling|Scaling|DataLost"}
+        synod_operator_group_condition{condition="Degraded", status="True", reason!="DataLost"}
+        unless on (group, reason) (
+          synod_operator_group_condition{condition="Reconciling", status="True"}
+          or synod_operator_group_condition{condition="Degraded", reason=~"Moving|Rolling|Scaling"}
+          unless on (group) synod_operator_group_condition{condition="Stalled"}
+        )
         or synod_replica_failed == 1
       )
     for: 15m
@@ -214,13 +220,23 @@ groups:
     annotations:
       summary: No operator of Synod is active.
       runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodoperatordown
+  # The second part finds a change that repeats its steps, which the operator takes for progress.
   - alert: SynodGroupNotReady
     expr: |
       group by (group) (
-        synod_operator_group_condition{condition=~"Ready|CertificatesReady", status="False", reason!~"Applying|Moving|Restoring|Rolling|Scaling"}
-        or synod_operator_group_condition{condition="SpecRejected", status="True"}
+        (
+          synod_operator_group_condition{condition=~"Stalled|SpecRejected", status="True"}
+          or synod_operator_group_condition{condition="CertificatesReady", status="False"}
+          or synod_operator_group_condition{condition="Ready", status="False", reason!~"Applying|Moving|Restoring|Rolling|Scaling"}
+          unless on (group) synod_operator_group_condition{condition="Stalled"}
+        )
+        unless on (group, reason) synod_operator_group_condition{condition=~"Degraded|QuorumLost", status="True"}
       )
-      unless on (group) synod_operator_group_condition{condition=~"Degraded|QuorumLost", status="True"}
+      or group by (group) (
+        synod_operator_group_condition{condition="Ready", status="False"}
+        and on (group) synod_operator_group_condition{condition="Ready", status="False"} offset 6h
+        unless on (group) last_over_time(synod_operator_group_condition{condition="Ready", status="True"}[6h])
+      )
     for: 30m
     labels: {severity: warning}
     annotations:

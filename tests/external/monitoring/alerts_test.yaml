@@ -371,7 +371,104 @@ tests:
     exp_samples:
     - {value: 1, labels: 'ALERTS{alertname="SynodOperatorDown", alertstate="firing", severity="critical"}'}
 
-# A group does not start.
+# A change never ends.
+- interval: 1m
+  input_series:
+  - series: 'synod_operator_group_condition{group="shop/a", condition="Ready", status="False", reason="Applying"}'
+    values: 1x100
+  - series: 'synod_operator_group_condition{group="shop/a", condition="Reconciling", status="True", reason="Applying"}'
+    values: 1x9 stale
+  - series: 'synod_operator_group_condition{group="shop/a", condition="Stalled", status="False", reason="Reconciled"}'
+    values: 1x9 stale
+  - series: 'synod_operator_group_condition{group="shop/a", condition="Stalled", status="True", reason="Applying"}'
+    values: _x10 1x60
+  promql_expr_test:
+  - {expr: 'last_over_time(ALERTS{alertstate="firing"}[1d])', eval_time: 39m, exp_samples: []}
+  - expr: 'ALERTS{alertstate="firing"}'
+    eval_time: 40m
+    exp_samples:
+    - {value: 1, labels: 'ALERTS{alertname="SynodGroupNotReady", alertstate="firing", severity="warning", group="shop/a"}'}
+
+# A rolling update advances for 40 minutes, and then stalls.
+- interval: 1m
+  input_series:
+  - series: 'synod_operator_group_condition{group="shop/a", condition="Ready", status="False", reason="Rolling"}'
+    values: 1x100
+  - series: 'synod_operator_group_condition{group="shop/a", condition="Reconciling", status="True", reason="Rolling"}'
+    values: 1x39 stale
+  - series: 'synod_operator_group_condition{group="shop/a", condition="Stalled", status="False", reason="Reconciled"}'
+    values: 1x39 stale
+  - series: 'synod_operator_group_condition{group="shop/a", condition="Stalled", status="True", reason="Rolling"}'
+    values: _x40 1x60
+  - series: 'synod_operator_group_condition{group="shop/a", condition="Degraded", status="True", reason="Rolling"}'
+    values: 1x100
+  promql_expr_test:
+  - {expr: 'last_over_time(ALERTS{alertstate="firing"}[1d])', eval_time: 54m, exp_samples: []}
+  - expr: 'ALERTS{alertstate="firing"}'
+    eval_time: 80m
+    exp_samples:
+    - {value: 1, labels: 'ALERTS{alertname="SynodDegraded", alertstate="firing", severity="warning", group="shop/a"}'}
+
+# Pods wait for new Kubernetes nodes in turn, and then one never comes.
+- interval: 1m
+  input_series:
+  - series: 'synod_operator_group_condition{group="shop/a", condition="Ready", status="False", reason="PodsBlocked"}'
+    values: 1x100
+  - series: 'synod_operator_group_condition{group="shop/a", condition="Reconciling", status="True", reason="PodsBlocked"}'
+    values: 1x39 stale
+  - series: 'synod_operator_group_condition{group="shop/a", condition="Stalled", status="False", reason="Reconciled"}'
+    values: 1x39 stale
+  - series: 'synod_operator_group_condition{group="shop/a", condition="Stalled", status="True", reason="PodsBlocked"}'
+    values: _x40 1x60
+  promql_expr_test:
+  - {expr: 'last_over_time(ALERTS{alertstate="firing"}[1d])', eval_time: 69m, exp_samples: []}
+  - expr: 'ALERTS{alertstate="firing"}'
+    eval_time: 70m
+    exp_samples:
+    - {value: 1, labels: 'ALERTS{alertname="SynodGroupNotReady", alertstate="firing", severity="warning", group="shop/a"}'}
+
+# A change and another problem do not hide each other.
+- interval: 1m
+  input_series:
+  - series: 'synod_operator_group_condition{group="shop/a", condition="Ready", status="False", reason="Applying"}'
+    values: 1x100
+  - series: 'synod_operator_group_condition{group="shop/a", condition="Reconciling", status="True", reason="Applying"}'
+    values: 1x9 stale
+  - series: 'synod_operator_group_condition{group="shop/a", condition="Stalled", status="False", reason="Reconciled"}'
+    values: 1x9 stale
+  - series: 'synod_operator_group_condition{group="shop/a", condition="Stalled", status="True", reason="Applying"}'
+    values: _x10 1x60
+  - series: 'synod_operator_group_condition{group="shop/a", condition="Degraded", status="True", reason="SharedNode"}'
+    values: 1x100
+  promql_expr_test:
+  - {expr: 'last_over_time(ALERTS{alertstate="firing"}[1d])', eval_time: 14m, exp_samples: []}
+  - expr: 'ALERTS{alertstate="firing"}'
+    eval_time: 40m
+    exp_samples:
+    - {value: 1, labels: 'ALERTS{alertname="SynodDegraded", alertstate="firing", severity="warning", group="shop/a"}'}
+    - {value: 1, labels: 'ALERTS{alertname="SynodGroupNotReady", alertstate="firing", severity="warning", group="shop/a"}'}
+
+# A change repeats its steps. Another group is ready between two changes.
+- interval: 1m
+  input_series:
+  - series: 'synod_operator_group_condition{group="shop/a", condition="Ready", status="False", reason="Scaling"}'
+    values: 1x400
+  - series: 'synod_operator_group_condition{group="shop/a", condition="Reconciling", status="True", reason="Scaling"}'
+    values: 1x400
+  - series: 'synod_operator_group_condition{group="shop/a", condition="Stalled", status="False", reason="Reconciled"}'
+    values: 1x400
+  - series: 'synod_operator_group_condition{group="shop/b", condition="Ready", status="False", reason="Scaling"}'
+    values: 1x99 stale 1x300
+  - series: 'synod_operator_group_condition{group="shop/b", condition="Ready", status="True", reason="Reconciled"}'
+    values: _x100 1 stale
+  promql_expr_test:
+  - {expr: 'last_over_time(ALERTS{alertstate="firing"}[1d])', eval_time: 389m, exp_samples: []}
+  - expr: 'ALERTS{alertstate="firing"}'
+    eval_time: 390m
+    exp_samples:
+    - {value: 1, labels: 'ALERTS{alertname="SynodGroupNotReady", alertstate="firing", severity="warning", group="shop/a"}'}
+
+# A group of an earlier operator does not start.
 - interval: 1m
   input_series:
   - series: 'synod_operator_group_condition{group="shop/a", condition="Ready", status="False", reason="VolumesKept"}'

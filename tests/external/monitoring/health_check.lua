@@ -14,7 +14,26 @@ local function health(observed, ...)
   return result.status .. ": " .. result.message
 end
 
+-- The health of an object with this verdict.
+local function of(verdict, reason, ...)
+  local function condition(type) return type .. (type == verdict and " True " or " False ") .. reason end
+  return health(2, condition("Ready"), condition("Reconciling"), condition("Stalled"), ...)
+end
+
 for _, case in ipairs({
+  { of("Ready", "Reconciled", "Degraded True SharedZone"), "Healthy: Ready True Reconciled" },
+  { of("Ready", "Reconciled", "Degraded True StatesDiffer"), "Degraded: Degraded True StatesDiffer" },
+  { of("Ready", "Reconciled", "Paused True PausedBySpec"), "Suspended: Paused True PausedBySpec" },
+  { of("Reconciling", "Moving"), "Progressing: Reconciling True Moving" },
+  { of("Reconciling", "PodsBlocked"), "Progressing: Reconciling True PodsBlocked" },
+  { of("Reconciling", "NoQuorum", "QuorumLost True NoQuorum"), "Progressing: Reconciling True NoQuorum" },
+  { of("Stalled", "Applying"), "Degraded: Stalled True Applying" },
+  { of("Stalled", "NotApplied", "Paused True PausedBySpec"), "Suspended: Paused True PausedBySpec" },
+  { of("Stalled", "NoQuorum", "Paused True PausedBySpec", "QuorumLost True NoQuorum"), "Degraded: QuorumLost True NoQuorum" },
+  { health(2, "SpecRejected True InvalidSpec", "Stalled True InvalidSpec"), "Degraded: Stalled True InvalidSpec" },
+  { health(1, "Stalled True InvalidSpec"), "Progressing: waiting for the operator" },
+  -- Without a verdict, as from earlier operators.
+  { health(2, "Ready False Moving"), "Progressing: Ready False Moving" },
   { health(nil), "Progressing: waiting for the operator" },
   { health(1, "Ready True Reconciled"), "Progressing: waiting for the operator" },
   { health(2, "Ready True Reconciled", "Degraded True SharedNode"), "Healthy: Ready True Reconciled" },
