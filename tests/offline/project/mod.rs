@@ -6,6 +6,7 @@ mod dependencies;
 mod limits;
 mod mutants;
 mod operations;
+mod short_names;
 mod skipped;
 mod tidy;
 
