@@ -10,7 +10,7 @@ spec:
   # Keys are distributed over the partitions, and each partition has its own leader. This number cannot be changed.
   partitions: 3
 
-  # 3 replicas tolerate the loss of one, 5 of two. Can be changed at any time: kubectl scale pg/sample --replicas=5
+  # 3 replicas tolerate the loss of one, 5 of two. Can be changed at any time: kubectl scale pgroup/sample --replicas=5
   replicas: 3
 
   # A write is acknowledged when it is on the disks of a majority of the replicas. For Log and Paxos, see docs/operate.md.
