@@ -24,7 +24,7 @@ const WRITERS: usize = 3;
 /// Minimum number of these writes on each side of the chosen second.
 const WRITES_MIN: usize = 6;
 
-const STORE: &str = "{url: 'file:///shop', volumeClaimName: backups}";
+pub(crate) const STORE: &str = "{url: 'file:///shop', volumeClaimName: backups}";
 
 fn group(name: &str, field: &str) -> String {
     format!(
@@ -42,7 +42,7 @@ spec:
 
 /// Creates the claim `backups`, which all pods can mount. The nodes of the local cluster share the files of this host. Another
 /// cluster needs a default storage class with the access mode ReadWriteMany.
-fn claim_shared_volume(namespace: &Namespace, keeps_files: bool) -> Option<ClusterObjects> {
+pub(crate) fn claim_shared_volume(namespace: &Namespace, keeps_files: bool) -> Option<ClusterObjects> {
     let name = namespace.name.as_str();
     let mut claim = json!({
         "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "backups"},

@@ -21,11 +21,12 @@ const EVENTS_SHOWN: usize = 20;
 const LOG_LINES_SHOWN: usize = 8;
 
 /// A condition that does not hold after this time never will. It is three times the maximum backoff of the operator.
-const TIMEOUT: Duration = Duration::from_secs(180);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(180);
 
-/// A kill of the datastore can interrupt an eviction. Kubernetes then rejects further ones for two minutes.
+/// Each of six restarts in a row can wait 30 seconds for the cache of DNS. A kill of the datastore can interrupt an eviction, and
+/// Kubernetes then rejects further ones for two minutes.
 pub(crate) fn timeout_with_evictions() -> Duration {
-    if has_kills() { TIMEOUT + Duration::from_secs(120) } else { TIMEOUT }
+    TIMEOUT + Duration::from_secs(6 * 30 + if has_kills() { 120 } else { 0 })
 }
 
 static OBJECTS: LazyLock<Objects> = LazyLock::new(|| Objects::connect(Kubeconfig::read().unwrap()));
@@ -56,7 +57,17 @@ impl Namespace {
         let accounts = format!("--group=system:serviceaccounts:{name}");
         let binding = ["create", "rolebinding", "clients", "--clusterrole=synod-client", &accounts];
         run(&[&["--namespace", &name], &binding[..]].concat(), None);
-        run(&["label", "namespace", &name, "pod-security.kubernetes.io/enforce=restricted"], None);
+        // `cluster/admission.yaml` has the rules for the second label.
+        run(
+            &[
+                "label",
+                "namespace",
+                &name,
+                "pod-security.kubernetes.io/enforce=restricted",
+                "admission=strict",
+            ],
+            None,
+        );
         Self { name, _kills: Kills::start(), _turn: turn }
     }
 
@@ -205,6 +216,26 @@ spec:
 }
 
 impl Namespace {
+    /// Prints the objects, events and logs that explain a failure.
+    pub(crate) fn print_state(&self) {
+        let output = |arguments: &[&str]| self.try_kubectl(arguments, None).1;
+        println!("{}", output(&["get", "partitiongroups,pods,pvc,pdb,jobs", "--output=wide"]));
+        println!("{}", output(&["get", "nodes", "--label-columns=topology.kubernetes.io/zone"]));
+        let conditions =
+            r#"{range .items[*].status.conditions[*]}{.type}={.status} {.reason}: {.message}{"\n"}{end}"#;
+        println!("{}", output(&["get", "partitiongroups", &format!("--output=jsonpath={conditions}")]));
+        println!(
+            "{}",
+            last_lines(output(&["get", "events", "--sort-by=.lastTimestamp"]).lines(), EVENTS_SHOWN)
+        );
+        let operators = "--selector=app.kubernetes.io/component=operator";
+        println!("{}", output(&["--namespace=synod-system", "get", "pods", "--output=wide"]));
+        let log = output(&["--namespace=synod-system", "logs", operators, "--tail=2000", "--ignore-errors"]);
+        let is_relevant = |line: &&str| line.contains(&self.name) || line.contains("ERROR");
+        println!("-- operators:\n{}", last_lines(log.lines().filter(is_relevant), 2 * EVENTS_SHOWN));
+        self.print_replica_logs();
+    }
+
     /// Prints the last leader changes, warnings and errors of each replica.
     fn print_replica_logs(&self) {
         let (_, pods) =
@@ -228,10 +259,7 @@ fn last_lines<'a>(lines: impl Iterator<Item = &'a str>, count: usize) -> String 
 impl Drop for Namespace {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            println!("{}", self.try_kubectl(&["get", "partitiongroups,pods", "--output=wide"], None).1);
-            let (_, events) = self.try_kubectl(&["get", "events", "--sort-by=.lastTimestamp"], None);
-            println!("{}", last_lines(events.lines(), EVENTS_SHOWN));
-            self.print_replica_logs();
+            self.print_state();
             if std::env::var_os("E2E_KEEP").is_some() {
                 return;
             }
@@ -245,6 +273,11 @@ pub(crate) fn get(namespace: &str, what: &str) -> Value {
     eventually_blocking_within(TIMEOUT, what, || {
         OBJECTS.get(namespace, what).inspect_err(|error| assert!(is_interruption(error), "{error}"))
     })
+}
+
+/// Reads an object that might not exist.
+pub(crate) fn try_get(namespace: &str, what: &str) -> Result<Value, String> {
+    OBJECTS.get(namespace, what)
 }
 
 /// As [`Namespace::wait`], in any namespace.
@@ -351,6 +384,11 @@ fn attempt(arguments: &[&str], input: Option<&str>) -> Output {
         output.status = ExitStatus::from_raw(1 << 8);
     }
     output
+}
+
+/// The items of a list. Kubernetes omits an empty one.
+pub(crate) fn items(list: &Value) -> &[Value] {
+    list.as_array().map(Vec::as_slice).unwrap_or_default()
 }
 
 /// Status, reason and message of a condition.

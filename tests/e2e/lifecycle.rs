@@ -59,10 +59,12 @@ fn member_without_its_volume_is_replaced_by_a_new_member() {
 #[test]
 fn rolling_update_replaces_all_pods_and_loses_no_writes() {
     let namespace = Namespace::new("roll");
-    namespace.apply(SAMPLE);
+    // With the cache of DNS, the further partitions take another 100 seconds.
+    let partitions: usize = synod_effort::by_effort(1, 3);
+    namespace.apply(&SAMPLE.replace("partitions: 3", &format!("partitions: {partitions}")));
     namespace.wait_ready("sample");
     let before = uids(&namespace);
-    under_load(&namespace, "updating nine pods", || {
+    under_load(&namespace, "updating all pods", || {
         let started = Instant::now();
         let patch = r#"{"spec": {"pod": {"annotations": {"changed": "yes"}}}}"#;
         namespace.kubectl(&["patch", "partitiongroup/sample", "--type=merge", "--patch", patch]);
@@ -77,7 +79,7 @@ fn rolling_update_replaces_all_pods_and_loses_no_writes() {
         });
         println!("updated in {:.1} s", started.elapsed().as_secs_f64());
     });
-    assert_eq!(uids(&namespace).len(), 9);
+    assert_eq!(uids(&namespace).len(), 3 * partitions);
 }
 
 #[test]

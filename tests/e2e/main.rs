@@ -5,19 +5,24 @@
 //! Those that disturb the operator or a Kubernetes node have the cluster for themselves.
 
 mod access;
+mod advice;
 mod atomix;
 mod backup;
 mod datastore;
 mod helm;
+mod history;
 mod installations;
 mod kubectl;
 mod learner;
 mod lifecycle;
+mod local;
+mod maintenance;
 mod many_objects;
 mod node_failures;
 #[path = "../external/apiserver/objects.rs"]
 mod objects;
 mod operator;
+mod pages;
 mod placement;
 mod plugin;
 mod protocols;
@@ -29,9 +34,11 @@ mod security;
 mod sets;
 mod settings;
 mod shortage;
+mod terminal;
 mod turn;
 mod tutorial;
 mod unreadable;
+mod verdicts;
 mod volumes;
 mod workload;
 

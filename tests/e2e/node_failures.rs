@@ -70,10 +70,7 @@ impl Drop for Machines {
 
 #[test]
 fn disconnected_node_is_reported_and_its_replica_recovers() {
-    if !set_disconnected("node-1", false) {
-        println!("skipped: this test needs the local cluster of tests/e2e/cluster");
-        return;
-    }
+    let Some(_) = crate::local::cluster() else { return };
     let namespace = Namespace::exclusive("lost");
     namespace.apply(SMALL);
     namespace.wait_ready("small");

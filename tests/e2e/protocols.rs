@@ -75,10 +75,7 @@ fn log_and_paxos_groups_replace_their_leader() {
 
 #[test]
 fn log_group_of_two_replicas_loses_each_machine_in_turn() {
-    if !set_disconnected("node-1", false) {
-        println!("skipped: this test needs the local cluster of tests/e2e/cluster");
-        return;
-    }
+    let Some(_) = crate::local::cluster() else { return };
     let namespace = start(Namespace::exclusive("machines"), LOG);
     let machines =
         Machines::cordon(backup_and_primary(&namespace).map(|pod| node_of(&namespace, pod)).to_vec());

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::kubectl::{Namespace, get, is_ready, kubectl, members, wait, wait_until};
-use crate::{PRIMITIVES, SAMPLE};
+use crate::{PRIMITIVES, SAMPLE, local};
 
 #[test]
 fn sample_is_ready_and_serves_pods_in_its_namespace() {
@@ -20,7 +20,17 @@ fn sample_is_ready_and_serves_pods_in_its_namespace() {
     assert!(log.contains("100 concurrent increments: 100"), "{log}");
     println!("{}", namespace.kubectl(&["get", "partitiongroups,primitives", "--output=wide"]));
     println!("{}", namespace.kubectl(&["describe", "partitiongroup/sample"]));
+    assert_admission_applies(&namespace);
     assert_no_writes_without_changes(&namespace);
+}
+
+fn assert_admission_applies(namespace: &Namespace) {
+    let Some(_) = local::cluster() else { return };
+    let set = namespace.get("statefulset/sample-p0");
+    let image = set["spec"]["template"]["spec"]["containers"][0]["image"].as_str().unwrap();
+    assert!(image.starts_with(local::MIRROR), "the webhook has not changed {image}");
+    let (is_removed, output) = namespace.try_kubectl(&["label", "statefulset/sample-p0", "team-"], None);
+    assert!(!is_removed && output.contains("the label team is required"), "{output}");
 }
 
 /// Checks that nothing is written during two periodic reconciliations of the group.

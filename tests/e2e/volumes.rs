@@ -14,7 +14,6 @@ use crate::{SINGLE, SMALL};
 
 const SIZE: &str = "1Gi";
 const MORE: &str = "2Gi";
-const NODES: [&str; 3] = ["node-1", "node-2", "node-3"];
 
 fn mount(options: &str, at: &Path) -> bool {
     let options = format!("{options},mode=0777");
@@ -32,20 +31,17 @@ fn kernel_size(size: &str) -> String {
 struct Volumes {
     class: &'static str,
     directory: PathBuf,
+    nodes: Vec<String>,
     _objects: ClusterObjects,
 }
 
 impl Volumes {
     /// Returns `None` if the cluster is not the local one.
     fn create(namespace: &Namespace, class: &'static str) -> Option<Self> {
-        let Some(cluster) = std::env::var_os("CLUSTER") else {
-            println!("skipped: this test needs the local cluster of tests/e2e/cluster");
-            return None;
-        };
-        let directory = PathBuf::from(cluster).join(class);
+        let (directory, nodes) = (crate::local::cluster()?.join(class), namespace.names("nodes"));
         let mut objects = vec![storage_class(class, "kubernetes.io/no-provisioner")];
         objects[0]["allowVolumeExpansion"] = json!(true);
-        for node in NODES {
+        for node in &nodes {
             let path = directory.join(node);
             fs::create_dir_all(&path).ok()?;
             if !mount(&format!("size={}", kernel_size(SIZE)), &path) {
@@ -61,7 +57,7 @@ impl Volumes {
                 },
             }));
         }
-        Some(Self { class, directory, _objects: ClusterObjects::apply(namespace, &objects) })
+        Some(Self { class, directory, nodes, _objects: ClusterObjects::apply(namespace, &objects) })
     }
 
     /// The storage of a group with these volumes.
@@ -83,7 +79,7 @@ impl Volumes {
             let took = namespace.wait(&claim, |it| it["spec"]["resources"]["requests"]["storage"] == MORE);
             println!("{claim} requests more after {:.1} s", took.as_secs_f64());
             let volume = namespace.get(&claim)["spec"]["volumeName"].as_str().unwrap().to_owned();
-            let node = NODES.into_iter().find(|node| volume.ends_with(node)).unwrap();
+            let node = self.nodes.iter().find(|node| volume.ends_with(node.as_str())).unwrap();
             assert!(mount(&format!("remount,size={}", kernel_size(MORE)), &self.directory.join(node)));
             let capacity = json!({"capacity": {"storage": MORE}});
             namespace.patch(&format!("persistentvolume/{volume}"), &json!({ "spec": capacity }));
@@ -95,7 +91,7 @@ impl Volumes {
 
 impl Drop for Volumes {
     fn drop(&mut self) {
-        for node in NODES {
+        for node in &self.nodes {
             // Pods might still use the volume, so unmount it lazily.
             let at = self.directory.join(node);
             let _ = Command::new("umount").arg("--lazy").arg(at).status();

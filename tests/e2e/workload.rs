@@ -1,8 +1,9 @@
 //! A pod that writes constantly while a test changes its group, and checks the result at the end.
 
 use serde_json::Value;
+use synod_harness::eventually_blocking_within;
 
-use crate::kubectl::{Namespace, wait_until};
+use crate::kubectl::{Namespace, TIMEOUT, get, wait_until};
 
 const POD: &str = "workload";
 
@@ -25,4 +26,24 @@ pub(crate) fn under_load(namespace: &Namespace, what: &str, change: impl FnOnce(
     println!("{what}: {result}");
     assert!(result["acknowledged"].as_u64() > Some(0), "{result}");
     assert!(["lost", "doubled", "failed"].iter().all(|count| result[count] == 0), "{what}: {log}");
+}
+
+/// Puts keys with 100 kB each into a map that spans all partitions.
+pub(crate) fn fill(namespace: &Namespace, keys: usize) {
+    let operator = get("synod-system", "deployment/synod-operator");
+    let image = operator["spec"]["template"]["spec"]["containers"][0]["image"].as_str().unwrap();
+    let command = format!(
+        "bench --fill --keys={keys} --value-bytes=100000 --clients=4 --duration-s=1 --rate=1 --timeout=60s"
+    );
+    namespace.run_pod("fill", image, &Vec::from_iter(command.split(' ')));
+    namespace.kubectl(&["delete", "pod/fill"]);
+}
+
+/// The number of keys in that map. DNS can have the previous address of a pod for 30 seconds.
+pub(crate) fn filled_keys(namespace: &Namespace) -> usize {
+    let count = eventually_blocking_within(TIMEOUT, "the length of the map", || {
+        let (succeeded, output) = namespace.try_synod(&["map", "len", "bench", "--application=synod-bench"]);
+        if succeeded { Ok(output) } else { Err(output) }
+    });
+    count.trim().parse().expect(&count)
 }

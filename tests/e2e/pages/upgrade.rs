@@ -1,0 +1,98 @@
+//! `docs/upgrade.md`: from the last release to this version, back, and then to a next one with other definitions.
+
+use serde_json::Value;
+
+use super::{EmptyCluster, IMAGE, VERSION, blocks};
+use crate::history::History;
+use crate::kubectl::{Namespace, condition, items};
+use crate::terminal::Terminal;
+use crate::workload::{fill, filled_keys, under_load};
+use crate::{SMALL, local};
+
+const PAGE: &str = include_str!("../../../docs/upgrade.md");
+const GROUP: &str = "partitiongroup/sample";
+const KEYS: usize = 10;
+
+/// The tag of the release's image, and the feature levels of the release and of this version.
+const RELEASED: &str = "released";
+const OLD_LEVEL: u32 = 3;
+const NEW_LEVEL: u32 = 4;
+
+/// Installs the release with its own chart, and creates a group with data.
+fn install_release(namespace: &Namespace, terminal: &Terminal) {
+    let release = local::script("tests/e2e/pages/release", &[]);
+    local::script("tests/e2e/cluster/image", &[&format!("{IMAGE}:{RELEASED}"), &format!("{release}/synod")]);
+    // Its groups are never ready under the webhook, and cannot meet the policy.
+    namespace.kubectl(&["label", "namespace", &namespace.name, "admission=none", "--overwrite"]);
+    terminal.run(&format!(
+        "helm install synod '{release}/charts/synod' --namespace synod-system --set image.tag={RELEASED} --wait >/dev/null"
+    ));
+    namespace.apply(&SMALL.replace("small", "sample"));
+    namespace.wait_ready("sample");
+    assert_ne!(namespace.get(GROUP)["status"]["version"], VERSION, "this is not the release");
+    fill(namespace, KEYS);
+}
+
+fn assert_runs(namespace: &Namespace, tag: &str, level: u32) {
+    let image = format!("{IMAGE}:{tag}");
+    let runs =
+        |pod: &&Value| pod["spec"]["containers"][0]["image"] == image && condition(pod, "Ready").0 == "True";
+    namespace.wait("pods", |pods| items(&pods["items"]).iter().filter(runs).count() == 3);
+    namespace.wait_ready("sample");
+    assert_eq!(namespace.get(GROUP)["status"]["featureLevel"], level);
+    assert_eq!(filled_keys(namespace), KEYS);
+}
+
+/// Runs the commands of an upgrade with a chart whose definition has another description.
+fn upgrade_definition(namespace: &Namespace, terminal: &Terminal, commands: &str, mark: &str) {
+    terminal.run(&format!(
+        "sed -i 's/Observed state of the group/& {mark}/' charts/synod/charts/crds/files/partitiongroups.yaml"
+    ));
+    terminal.run(&format!("TAG={VERSION}\n{commands}"));
+    let definition = namespace.get("customresourcedefinition/partitiongroups.synod.dev");
+    assert!(definition["spec"].to_string().contains(mark), "the definition lacks \"{mark}\"");
+    assert_eq!(definition["metadata"]["annotations"]["helm.sh/resource-policy"], "keep");
+}
+
+fn run_twice(helm: &str) {
+    let Some(_) = local::cluster() else { return };
+    let [with_helm_3, with_helm_4, wait, definitions, hold, raise, pin, unpin] = blocks(PAGE, "sh");
+    let upgrade = if helm == "helm4" { with_helm_4 } else { with_helm_3 };
+    let namespace = Namespace::exclusive(&format!("upgrade-{helm}"));
+    let (terminal, _cluster) = (Terminal::with_helm(&namespace, helm), EmptyCluster::new(&namespace));
+    install_release(&namespace, &terminal);
+
+    under_load(&namespace, "upgrading from the release", || {
+        // From here on, kubectl is another owner of the definitions.
+        terminal.run(&format!("TAG={VERSION}\n{hold}{definitions}{upgrade}"));
+        let _history = History::record(&namespace, "sample");
+        terminal.run(wait);
+        assert_runs(&namespace, VERSION, OLD_LEVEL);
+    });
+    terminal.run(&format!("IMAGE={IMAGE} TAG={RELEASED}\n{pin}{upgrade}{unpin}"));
+    assert_runs(&namespace, RELEASED, OLD_LEVEL);
+
+    upgrade_definition(&namespace, &terminal, &[hold, upgrade, wait].concat(), "in the second release");
+    assert_runs(&namespace, VERSION, OLD_LEVEL);
+    under_load(&namespace, "raising the feature level", || terminal.run(raise));
+    assert_runs(&namespace, VERSION, NEW_LEVEL);
+
+    // Users of Helm 3 change to Helm 4 at some time.
+    let terminal = Terminal::with_helm(&namespace, "helm4");
+    upgrade_definition(
+        &namespace,
+        &terminal,
+        &[definitions, with_helm_4, wait].concat(),
+        "in the third release",
+    );
+}
+
+#[test]
+fn commands_upgrade_the_release_and_roll_back_with_helm_3() {
+    run_twice("helm");
+}
+
+#[test]
+fn commands_upgrade_the_release_and_roll_back_with_helm_4() {
+    run_twice("helm4");
+}
