@@ -115,7 +115,7 @@ pub(crate) struct Frames {
     input: Input,
     key: LessSafeKey,
     pub(crate) key_id: KeyId,
-    is_compressed: bool,
+    pub(crate) is_compressed: bool,
     number: u64,
     has_ended: bool,
 }

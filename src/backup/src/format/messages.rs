@@ -42,6 +42,18 @@ pub(crate) struct Header {
     /// In a base: where its other pairs are.
     #[prost(message, repeated, tag = "9")]
     pub(crate) packs: Vec<Pack>,
+    /// Those of the state after the last entry. Missing in objects of earlier releases, and in a segment that is not the last of its round.
+    #[prost(message, optional, tag = "10")]
+    pub(crate) sizes: Option<Sizes>,
+}
+
+/// The size of a state in memory, and that of its objects and messages.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub(crate) struct Sizes {
+    #[prost(uint64, tag = "1")]
+    pub(crate) state_bytes: u64,
+    #[prost(uint64, tag = "2")]
+    pub(crate) disk_bytes: u64,
 }
 
 /// The name and size of a pack.

@@ -48,7 +48,18 @@ pub(crate) fn add(frame: &mut Vec<u8>, table: Table, key: &[u8], value: &[u8]) {
 }
 
 /// Adds the pairs in a frame to a store.
-pub(crate) fn load(of: &Frames, mut frame: &[u8], store: &mut dyn StateStore) -> Result<()> {
+pub(crate) fn load(of: &Frames, frame: &[u8], store: &mut dyn StateStore) -> Result<()> {
+    each_pair(of, frame, |table, key, value| {
+        store.put(table, key, value)?;
+        Ok(())
+    })
+}
+
+pub(crate) fn each_pair(
+    of: &Frames,
+    mut frame: &[u8],
+    mut visit: impl FnMut(Table, &[u8], &[u8]) -> Result<()>,
+) -> Result<()> {
     while !frame.is_empty() {
         let (number, key, value) = next_pair(&mut frame).ok_or_else(|| of.damaged("a pair is incomplete"))?;
         let table = Table::from_number(number).ok_or_else(|| {
@@ -57,7 +68,7 @@ pub(crate) fn load(of: &Frames, mut frame: &[u8], store: &mut dyn StateStore) ->
                 format!("the backup has table {number}: use a newer version of Synod"),
             )
         })?;
-        store.put(table, key, value)?;
+        visit(table, key, value)?;
     }
     Ok(())
 }

@@ -7,6 +7,7 @@ pub(crate) mod progress;
 pub(crate) mod replay;
 mod scrub;
 pub(crate) mod search;
+pub(crate) mod sizes;
 
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -7,6 +7,7 @@ use synod_types::{Error, ErrorCode, Result};
 
 use super::catalog::{Catalog, Timeline, advice};
 use super::cut::{SKEW_MS, Track, behind_a_base, settle};
+use super::sizes::with_sizes;
 use crate::format::messages::{Entries, Header, Step};
 use crate::format::names::{Folder, Piece};
 use crate::store::bucket::{Bucket, is_damage};
@@ -117,7 +118,7 @@ fn plan_in(bucket: &Bucket, id: &str, all: &[Catalog], time_ms: Option<u64>) -> 
         backup_id: id.to_owned(),
         group: header.group.clone(),
         time_ms: cuts.iter().map(|cut| cut.time_ms).min().unwrap_or_default(),
-        cuts,
+        cuts: with_sizes(bucket, &ends)?,
         highest_number: headers.map(|header| header.number).max().unwrap_or_default(),
         bytes: bytes.iter().sum(),
         keeps_time: false,
@@ -158,7 +159,12 @@ fn select(all: &[Catalog], catalog: &Catalog, time_ms: Option<u64>) -> Result<Ti
 
 /// The last entry before a time.
 fn cut_at(bucket: &Bucket, folder: &Folder, timeline: &Timeline, time_ms: Option<u64>) -> Result<RestoreCut> {
-    let mut cut = RestoreCut { timeline: timeline.id, log_index: timeline.last, time_ms: timeline.until_ms };
+    let mut cut = RestoreCut {
+        timeline: timeline.id,
+        log_index: timeline.last,
+        time_ms: timeline.until_ms,
+        ..RestoreCut::default()
+    };
     let Some(time_ms) = time_ms else { return Ok(cut) };
     (cut.log_index, cut.time_ms) = (timeline.base(folder, |base| base.time_ms <= time_ms)?.last, time_ms);
     for segment in timeline.chain(folder, cut.log_index, timeline.last) {

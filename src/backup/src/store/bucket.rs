@@ -94,8 +94,8 @@ impl Bucket {
         // A head can grow after it was listed.
         let is_small = (1..FIRST_BLOCK_BYTES).contains(&object.bytes);
         let bytes = if is_small { FIRST_BLOCK_BYTES } else { object.bytes };
-        let blocks = self.blocks(&Object { bytes, ..object.clone() }, FIRST_BLOCK_BYTES);
-        let read = Frames::open(&self.keys, &object.name, blocks).and_then(|mut frames| {
+        let opened = self.open_in_blocks(&Object { bytes, ..object.clone() }, FIRST_BLOCK_BYTES);
+        let read = opened.and_then(|mut frames| {
             Ok((frames.message()?.ok_or_else(|| damaged(&object.name, "empty"))?, frames.key_id))
         });
         self.noting(object, read)
@@ -108,6 +108,11 @@ impl Bucket {
             blocks = Box::new(read_ahead(blocks)?);
         }
         self.noting(object, Frames::open(&self.keys, &object.name, blocks))
+    }
+
+    /// Opens an object of which only the start might be needed. Nothing reads ahead.
+    pub(crate) fn open_in_blocks(&self, object: &Object, block_bytes: u64) -> Result<Frames> {
+        Frames::open(&self.keys, &object.name, self.blocks(object, block_bytes))
     }
 
     fn blocks(&self, object: &Object, block_bytes: u64) -> Blocks {

@@ -14,6 +14,7 @@ mod owners;
 mod queue;
 mod releases;
 mod settings;
+mod sizes;
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};

@@ -10,6 +10,7 @@ use synod_protocol::Membership;
 use synod_storage::state::{KeyRange, Table};
 use synod_types::MemberId;
 
+use super::sizes::sizes_of;
 use super::*;
 
 fn name_for(kind: PrimitiveKind) -> String {
@@ -64,6 +65,11 @@ fn check(dir: &Path) {
         let (plan, scratch) =
             (repository.plan(None, None).unwrap(), crate::read::Scratch::new(scratch.path()).unwrap());
         let state = repository.replay(&plan, 0, scratch.store().unwrap(), &mut |_| {}).unwrap();
+        let first = repository.plan(None, Some(repository.list().unwrap()[0].windows[0].from_ms)).unwrap();
+        let base = repository.replay(&first, 0, MemoryStore::default(), &mut |_| {}).unwrap();
+        // Earlier releases recorded no sizes, so only their base counts.
+        let sizes = (plan.cuts[0].state_bytes, plan.cuts[0].disk_bytes);
+        assert!([sizes_of(&base), sizes_of(&state)].contains(&sizes), "{}: {sizes:?}", dir.display());
         let is_there = |kind: &PrimitiveKind| {
             synod_primitives::name_of(state.store(), id(*kind, &name_for(*kind))).is_some()
         };

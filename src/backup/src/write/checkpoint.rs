@@ -7,7 +7,7 @@ use synod_types::Result;
 use synod_types::internal::Feature;
 
 use super::queue;
-use crate::format::messages::{Header, Step};
+use crate::format::messages::{Header, Sizes, Step};
 use crate::format::names::Piece;
 use crate::format::owner::{self, Owner};
 use crate::format::state::StateFrames;
@@ -27,6 +27,7 @@ impl Checkpoint {
     /// The current state. A quorum must have confirmed the leadership after `time_ms`, as for a linearizable read. O(1).
     pub fn of(machine: &Machine, time_ms: u64) -> Self {
         let (applied, configuration) = (machine.applied(), machine.configuration());
+        let store = machine.store();
         let header = Header {
             group: configuration.group.clone(),
             partitions: configuration.placement.slots.partitions(),
@@ -34,6 +35,10 @@ impl Checkpoint {
             hash: machine.state_hash().into(),
             time_ms,
             number: queue::number(&applied),
+            sizes: Some(Sizes {
+                state_bytes: store.bytes(),
+                disk_bytes: store.disk_bytes() + store.payload_bytes(),
+            }),
             ..Header::default()
         };
         let partition = configuration.placement.partition.get();
@@ -43,7 +48,7 @@ impl Checkpoint {
             term: applied.term.get(),
             bootstrapped_ms: configuration.bootstrapped_at.get(),
             has_packs: configuration.feature_level.has(Feature::SharedBases),
-            state: machine.store().snapshot(),
+            state: store.snapshot(),
         }
     }
 

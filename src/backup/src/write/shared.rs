@@ -14,7 +14,7 @@ use super::spill::Block;
 use crate::store::spawn;
 
 /// The size of a segment at which the next one begins, and that of the queue at which a round begins early.
-pub(super) const SEGMENT_BYTES: usize = 4 << 20;
+pub(crate) const SEGMENT_BYTES: usize = 4 << 20;
 
 /// Below this, the queue follows the memory of the replica as other buffers do. If the store fails, it fills on all replicas.
 const QUEUE_BYTES_MAX: usize = 256 << 20;

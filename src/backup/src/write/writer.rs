@@ -399,7 +399,7 @@ impl Writer {
             });
             *head = Header { base, steps: Vec::new(), ..header };
         }
-        head.time_ms = head.time_ms.max(until.time_ms);
+        (head.time_ms, head.sizes) = (head.time_ms.max(until.time_ms), until.sizes);
         Ok(true)
     }
 
@@ -556,7 +556,7 @@ impl Writer {
 
 /// The header and the other frames of the segment that continues a head. `None` without entries.
 fn segment(head: &Header, until: &Header, entries: Vec<Queued>) -> Option<(Header, Vec<Entries>)> {
-    let mut header = Header { time_ms: head.time_ms, ..until.clone() };
+    let mut header = Header { time_ms: head.time_ms, sizes: None, ..until.clone() };
     let (mut frames, mut frame_bytes) = (Vec::<Entries>::new(), 0);
     for Queued { mut entry, steps, number } in entries {
         // No write in it was acknowledged before the time of the head, and times never decrease.
@@ -574,7 +574,7 @@ fn segment(head: &Header, until: &Header, entries: Vec<Queued>) -> Option<(Heade
         }
     }
     if header.log_index == until.log_index {
-        header.time_ms = header.time_ms.max(until.time_ms);
+        (header.time_ms, header.sizes) = (header.time_ms.max(until.time_ms), until.sizes);
     }
     (!frames.is_empty()).then_some((header, frames))
 }
