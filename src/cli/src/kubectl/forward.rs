@@ -1,4 +1,4 @@
-//! The tunnel into the cluster: one `kubectl port-forward` for each address that a client uses.
+//! One `kubectl port-forward` for each address that a client uses.
 //!
 //! A process starts on first use, and again after it has ended, for example with its pod. Threads read its output, because
 //! clients connect from several runtimes.
@@ -8,25 +8,17 @@ use std::io::{self, BufRead as _, BufReader};
 use std::net::SocketAddr;
 use std::os::unix::process::CommandExt as _;
 use std::process::{Command, Stdio};
-use std::sync::{Arc, Once};
 use std::time::Duration;
 
-use futures::FutureExt as _;
-use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use synod_client::tunnel::Tunnel;
 use synod_types::{CONTROLLER_SERVICE, check_label};
 use tokio::sync::watch;
 
 use super::cluster::{Cluster, failure_of};
 use crate::exit::{Exit, Failure};
-use crate::progress::notice;
 
 /// Maximum number of processes.
 const PROCESSES_MAX: usize = 128;
-
-/// Time limit for the start of a process.
-const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Time for which the failure of a start is repeated, because clients retry much faster than kubectl starts.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -41,16 +33,16 @@ type State = Option<Result<SocketAddr, Failure>>;
 
 /// What kubectl forwards to.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Destination {
-    namespace: String,
+pub(super) struct Destination {
+    pub(super) namespace: String,
     /// `pod/NAME` or `service/NAME`.
-    object: String,
-    port: u16,
+    pub(super) object: String,
+    pub(super) port: u16,
 }
 
 impl Destination {
     /// Returns the destination for the name of the controller's Service, or for that of a replica's pod.
-    fn of(host: &str, port: u16) -> Option<Self> {
+    pub(super) fn of(host: &str, port: u16) -> Option<Self> {
         let (kind, name, namespace) = match host.split('.').collect::<Vec<_>>().as_slice() {
             [CONTROLLER_SERVICE, namespace] => ("service", CONTROLLER_SERVICE, *namespace),
             [pod, _, namespace, "svc", ..] => ("pod", *pod, *namespace),
@@ -59,27 +51,34 @@ impl Destination {
         check_label("name", name).and(check_label("namespace", namespace)).ok()?;
         Some(Self { namespace: namespace.to_owned(), object: format!("{kind}/{name}"), port })
     }
+
+    pub(super) fn is_service(&self) -> bool {
+        self.object.starts_with("service/")
+    }
 }
 
 /// The running processes.
-#[derive(Clone)]
-pub(super) struct Forwards {
-    cluster: Cluster,
-    running: Arc<Mutex<HashMap<Destination, watch::Receiver<State>>>>,
+pub(super) struct Processes {
+    pub(super) cluster: Cluster,
+    running: Mutex<HashMap<Destination, watch::Receiver<State>>>,
 }
 
-impl Forwards {
+impl Processes {
     pub(super) fn new(cluster: Cluster) -> Self {
-        Self { cluster, running: Arc::default() }
+        Self { cluster, running: Mutex::default() }
     }
 
-    /// Returns the local address for a server, or `None` if its name is not one of the cluster.
-    pub(super) async fn open(&self, host: &str, port: u16) -> Result<Option<SocketAddr>, Failure> {
-        let Some(destination) = Destination::of(host, port) else { return Ok(None) };
+    /// Returns the local address for a destination, if its process already listens.
+    pub(super) fn address(&self, destination: &Destination) -> Option<SocketAddr> {
+        let state: State = self.running.lock().get(destination)?.borrow().clone();
+        state?.ok()
+    }
+
+    /// Returns the local address for a destination, as soon as its process listens.
+    pub(super) async fn open(&self, destination: Destination) -> Result<SocketAddr, Failure> {
         let mut state = self.start(destination)?;
-        let started = tokio::time::timeout(START_TIMEOUT, state.wait_for(Option::is_some)).await;
-        let started = started.ok().and_then(|state| state.ok()?.clone());
-        started.unwrap_or_else(|| Err(failure_of("port forwarding did not start in time"))).map(Some)
+        let started = state.wait_for(Option::is_some).await.ok().and_then(|state| State::clone(&state));
+        started.unwrap_or_else(|| Err(failure_of("")))
     }
 
     fn start(&self, destination: Destination) -> Result<watch::Receiver<State>, Failure> {
@@ -131,29 +130,6 @@ fn supervise(mut command: Command, state: &watch::Sender<State>) -> io::Result<F
     // This closes standard input.
     child.wait()?;
     Ok(failure_of(&last))
-}
-
-impl Tunnel for Forwards {
-    fn entrance(&self, host: &str, port: u16) -> BoxFuture<'static, io::Result<Option<SocketAddr>>> {
-        static EXPLAINED: Once = Once::new();
-        let (forwards, host) = (self.clone(), host.to_owned());
-        let open = async move {
-            forwards.open(&host, port).await.map_err(|mut failure| {
-                if failure.exit == Exit::FORBIDDEN {
-                    failure = failure
-                        .hint("you need `get` for pods and `create` for pods/portforward in this namespace");
-                }
-                // The client retries until its timeout, which does not help here.
-                if failure.exit != Exit::UNAVAILABLE {
-                    let hint = failure.hint.as_ref().map(|hint| format!("; {hint}")).unwrap_or_default();
-                    EXPLAINED
-                        .call_once(|| notice(&format!("cannot reach {host}: {}{hint}", failure.message)));
-                }
-                io::Error::other(failure.message)
-            })
-        };
-        open.boxed()
-    }
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use synod_client::{ClientBuilder, Credentials, tunnel};
 use synod_types::{CONTROLLER_CA_CONFIG_MAP, CONTROLLER_CA_KEY, CONTROLLER_SERVICE};
 
 use super::cluster::Cluster;
-use super::forward::Forwards;
+use super::tunnel::Forwards;
 use crate::exit::{Exit, Failure};
 use crate::progress::notice;
 
@@ -42,7 +42,8 @@ impl Login {
                  --clusterrole=synod-login --user=USER`; `kubectl auth whoami` prints your USER"
             )),
             Exit::UNAVAILABLE => failure.hint(format!(
-                "check that the operator runs in the namespace \"{namespace}\", or set --operator-namespace"
+                "check that an operator and its node are running with `kubectl --namespace {namespace} get pods --output wide`, \
+                 or set --operator-namespace"
             )),
             _ => failure,
         }

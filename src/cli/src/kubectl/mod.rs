@@ -7,6 +7,8 @@
 mod cluster;
 mod forward;
 mod login;
+mod operators;
+mod tunnel;
 
 use std::ffi::{OsStr, OsString};
 use std::os::unix::process::CommandExt as _;
