@@ -3,6 +3,7 @@
 pub(crate) mod direct;
 
 use std::str::FromStr;
+use std::sync::Once;
 use std::time::Duration;
 
 use synod_client::controller::{self, Controller};
@@ -153,7 +154,9 @@ impl Target {
     /// Returns a client builder with these options.
     pub(crate) fn builder(&self) -> ClientBuilder {
         let mut builder = Client::builder().request_timeout(self.timeout).client_name(process_name());
-        builder = self.direct.configure(builder);
+        if !self.ignores_addresses() {
+            builder = self.direct.configure(builder);
+        }
         if let Some(controller) = non_empty(self.controller.as_ref()) {
             builder = builder.controller(controller);
         }
@@ -174,11 +177,9 @@ impl Target {
 
     /// Returns a client builder with these options, for the primitives of an application.
     pub fn application_builder(&self, owner: &Owner) -> ClientBuilder {
+        // `synod atomix` prefers the addresses to a controller, as in all releases.
         let builder = self.builder();
-        match non_empty(owner.application.as_ref()) {
-            Some(application) => builder.application(application),
-            None => builder,
-        }
+        owner.configure(if self.ignores_addresses() { self.direct.configure(builder) } else { builder })
     }
 
     /// Returns a client that is not connected yet.
@@ -188,7 +189,13 @@ impl Target {
 
     /// Builds a client. Under `kubectl synod`, it uses the controller of the cluster, unless the options name one.
     pub(crate) async fn connect(&self, builder: ClientBuilder) -> Result<Client, Failure> {
+        static WARNED: Once = Once::new();
         self.check_one_source()?;
+        if self.ignores_addresses() {
+            let warning = "SYNOD_ADDRESSES is not used: this command must reach the nodes that the controller names; \
+                           outside a cluster, use `kubectl synod`";
+            WARNED.call_once(|| progress::notice(warning));
+        }
         let has_address = non_empty(self.controller.as_ref()).is_some() || self.is_direct();
         let builder = if has_address { builder } else { kubectl::attach(builder).await? };
         Ok(builder.build().await?)
@@ -201,7 +208,7 @@ impl Target {
         session_timeout: Option<Duration>,
         action: impl AsyncFnOnce(Group) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
-        let mut builder = self.application_builder(owner);
+        let mut builder = owner.configure(self.builder());
         if let Some(timeout) = session_timeout {
             builder = builder.session_timeout(timeout);
         }
@@ -298,6 +305,13 @@ impl Target {
 }
 
 impl Owner {
+    fn configure(&self, builder: ClientBuilder) -> ClientBuilder {
+        match non_empty(self.application.as_ref()) {
+            Some(application) => builder.application(application),
+            None => builder,
+        }
+    }
+
     /// Returns the application, or an empty string if none is set.
     pub(crate) fn application_name(&self) -> String {
         non_empty(self.application.as_ref()).unwrap_or_default()

@@ -112,7 +112,8 @@ impl ClientBuilder {
     /// Connects to the nodes of a group on plain machines, instead of a controller. Each is `host` or `host:port`. One node that
     /// responds is enough.
     ///
-    /// Defaults to `SYNOD_ADDRESSES`, separated by commas, unless a controller is set.
+    /// Defaults to `SYNOD_ADDRESSES`, separated by commas, unless a controller is set. Then the client logs a warning: it
+    /// connects to each leader, so it cannot use a load balancer.
     #[must_use]
     pub fn addresses(mut self, addresses: impl IntoIterator<Item = impl Into<String>>) -> Self {
         self.addresses = Some(addresses.into_iter().map(Into::into).collect());
@@ -309,13 +310,24 @@ impl ClientBuilder {
         if let (None, Some(path)) = (&self.ca_pem, variable("SYNOD_CA")) {
             self.ca_pem = Some(read_ca(Path::new(&path), "SYNOD_CA")?);
         }
-        let is_named = self.addresses.is_some()
-            || self.controller.is_some()
-            || ["SYNOD_ADDRESSES", "SYNOD_CONTROLLER"].into_iter().any(|name| variable(name).is_some());
-        if !is_named && variable("SYNOD_CONFIG").is_some() {
-            tracing::warn!("only the command line reads SYNOD_CONFIG: set SYNOD_ADDRESSES and SYNOD_TLS_DIR");
+        if let Some(warning) = self.unused_variable(|name| variable(name).is_some()) {
+            tracing::warn!("{warning}");
         }
         Ok(())
+    }
+
+    /// The warning for a variable that names nodes, but has no effect.
+    fn unused_variable(&self, is_set: impl Fn(&'static str) -> bool) -> Option<&'static str> {
+        if self.addresses.is_some() {
+            None
+        } else if self.controller.is_some() || is_set("SYNOD_CONTROLLER") {
+            is_set("SYNOD_ADDRESSES").then_some(
+                "SYNOD_ADDRESSES is not used: this client must reach the nodes that the controller names",
+            )
+        } else {
+            (is_set("SYNOD_CONFIG") && !is_set("SYNOD_ADDRESSES"))
+                .then_some("only the command line reads SYNOD_CONFIG: set SYNOD_ADDRESSES and SYNOD_TLS_DIR")
+        }
     }
 
     /// Sets the resolver, if there are addresses of nodes.
@@ -474,6 +486,17 @@ mod tests {
         );
         assert_eq!(file.credentials, Credentials::TokenFile("/token".into()));
         assert_eq!(set.namespace.as_deref(), Some("synod_namespace"));
+    }
+
+    #[test]
+    fn variable_without_effect_gets_a_warning() {
+        let warning = |builder: ClientBuilder, set: &str| builder.unused_variable(|name| set.contains(name));
+        let (new, both) = (ClientBuilder::new, "SYNOD_ADDRESSES SYNOD_CONTROLLER");
+        assert!(warning(new(), both).unwrap().starts_with("SYNOD_ADDRESSES"));
+        assert_eq!(warning(new().controller("a:1"), "SYNOD_ADDRESSES"), warning(new(), both));
+        assert!(warning(new(), "SYNOD_CONFIG").unwrap().contains("SYNOD_CONFIG"));
+        assert_eq!(warning(new().addresses(["a"]), both), None);
+        assert_eq!(warning(new(), "SYNOD_ADDRESSES SYNOD_CONFIG"), None);
     }
 
     #[test]

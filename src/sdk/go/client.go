@@ -42,11 +42,25 @@ func Connect(ctx context.Context, options ...ConnectOption) (*Client, error) {
 	if e != nil {
 		return nil, e
 	}
+	var c *Client
+	if listed := listedAddresses(); listed != nil && !s.direct {
+		c, e = connectEither(ctx, s, listed)
+	} else {
+		c, e = connect(ctx, s)
+	}
+	if e != nil {
+		return nil, e
+	}
+	return c, nil
+}
+
+func connect(ctx context.Context, s *settings) (*Client, *Error) {
 	r := &router{
 		settings: s, addresses: slices.Clone(s.addresses), ca: s.ca, nodes: map[string]*node{},
 		grants: &grants{renewing: make(chan struct{}, 1), renewed: make(chan struct{}, 1)},
 	}
 	if s.controller != "" {
+		var e *Error
 		if r.controller, e = newController(s); e != nil {
 			return nil, e
 		}

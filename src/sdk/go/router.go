@@ -107,6 +107,9 @@ func (r *router) discover(ctx context.Context) (*controllerpb.Group, *Error) {
 		return nil, e
 	}
 	if r.settings.ca == nil {
+		if r.settings.needsCA && group.CaPem == "" {
+			return nil, errorf(ErrInvalid, "group %q does not use TLS: unset the controller, or use WithAddresses", group.Name)
+		}
 		r.ca = []byte(group.CaPem)
 	}
 	if r.settings.direct {

@@ -23,6 +23,7 @@ type ConnectOption func(*settings)
 type settings struct {
 	addresses                     []string
 	direct                        bool // The addresses replace discovery.
+	needsCA                       bool // Only TLS shows that the addresses are those of the controller's group.
 	controller                    string
 	controllerCA, ca              []byte
 	tlsDir                        string
@@ -40,7 +41,8 @@ const defaultPort = "5678"
 
 // WithAddresses connects to these nodes, each as "host" or "host:port", instead of those that the controller names. One
 // address is enough, also that of the group's Service. With a token or [WithController], the controller still provides the
-// CA certificate and the grant. Defaults to the list in SYNOD_ADDRESSES, unless a controller is set.
+// CA certificate and the grant. Defaults to the list in SYNOD_ADDRESSES. If a controller is set, that list applies only
+// if the group uses TLS, and the nodes that the controller names do not respond first.
 func WithAddresses(addresses ...string) ConnectOption {
 	return func(s *settings) { s.addresses, s.direct = addresses, true }
 }
@@ -123,9 +125,9 @@ func readSettings(options []ConnectOption) (*settings, *Error) {
 	s.namespace = cmp.Or(s.namespace, os.Getenv("SYNOD_NAMESPACE"))
 	hasController := s.controller != "" || os.Getenv("SYNOD_CONTROLLER") != ""
 	// Those addresses are of plain machines, as for the command line.
-	listed := !s.direct && !hasController && os.Getenv("SYNOD_ADDRESSES") != ""
+	listed := !s.direct && !hasController && listedAddresses() != nil
 	if listed {
-		s.addresses, s.direct = convert(strings.Split(os.Getenv("SYNOD_ADDRESSES"), ","), strings.TrimSpace), true
+		s.addresses, s.direct = listedAddresses(), true
 	}
 	if !s.direct && !hasController && s.group == "" && os.Getenv("SYNOD_CONFIG") != "" {
 		s.log().Warn("synod: only the command line reads SYNOD_CONFIG: set SYNOD_ADDRESSES and SYNOD_TLS_DIR")
@@ -135,6 +137,13 @@ func readSettings(options []ConnectOption) (*settings, *Error) {
 		e = s.findController()
 	}
 	return s, e
+}
+
+func listedAddresses() []string {
+	if list := os.Getenv("SYNOD_ADDRESSES"); list != "" {
+		return convert(strings.Split(list, ","), strings.TrimSpace)
+	}
+	return nil
 }
 
 // checkAddresses also adds the default port.

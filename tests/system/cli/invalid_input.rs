@@ -79,3 +79,22 @@ async fn unreachable_controller_exits_with_5_and_hint() {
         assert!(answer.err.contains("hint: ") && answer.err.contains(elsewhere), "{answer:?}");
     }
 }
+
+#[tokio::test]
+async fn controller_accepts_addresses_only_from_the_environment_of_a_program_outside_the_cluster() {
+    let synod = Synod::start(1, 1).await;
+    let balancer = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = balancer.local_addr().unwrap().to_string();
+    let cases: &[(&[&str], i32, &str)] = &[
+        (&["counter", "set", "hits", "1"], 0, "SYNOD_ADDRESSES is not used"),
+        (&["group", "list"], 0, "SYNOD_ADDRESSES is not used"),
+        (&["counter", "set", "hits", "2", "--addresses", &address], 2, "use only one"),
+        (&["counter", "set", "hits", "3", "--tls-dir", "tls"], 2, "use only one"),
+    ];
+    for (arguments, code, message) in cases {
+        let output = synod.command(arguments).env("SYNOD_ADDRESSES", &address).output().await.unwrap();
+        let error = String::from_utf8(output.stderr).unwrap();
+        assert_eq!((output.status.code(), error.matches(message).count()), (Some(*code), 1), "{error}");
+    }
+    assert_eq!(synod.line("counter get hits").await.trim(), "1");
+}

@@ -75,7 +75,20 @@ impl Direct {
 impl Target {
     /// Returns whether the options name nodes instead of a controller.
     pub(crate) fn is_direct(&self) -> bool {
-        self.direct.config.is_some() || !self.direct.addresses.is_empty()
+        self.direct.config.is_some() || !self.direct.addresses.is_empty() && !self.ignores_addresses()
+    }
+
+    /// Returns whether the environment is that of a program outside a cluster: a controller, and the load balancer of its group.
+    /// An option, or the certificates of plain machines, might name another group.
+    pub(super) fn ignores_addresses(&self) -> bool {
+        let Direct { addresses, config, tls_dir } = &self.direct;
+        let mut options = std::env::args_os().take_while(|word| word != "--");
+        !addresses.is_empty()
+            && config.is_none()
+            && tls_dir.is_none()
+            && self.controller.as_ref().is_some_and(|it| !it.is_empty())
+            && std::env::var_os("SYNOD_ADDRESSES").is_some()
+            && !options.any(|word| word.to_string_lossy().starts_with("--addresses"))
     }
 
     /// Rejects an invalid file, and options that might name different groups.
@@ -89,7 +102,7 @@ impl Target {
             (!self.direct.addresses.is_empty(), "--addresses (SYNOD_ADDRESSES)"),
         ];
         let set: Vec<_> = sources.into_iter().filter(|(is_set, _)| *is_set).map(|(_, name)| name).collect();
-        if set.len() > 1 {
+        if set.len() > 1 && !self.ignores_addresses() {
             Err(Failure::usage(format!("{} are set: use only one", set.join(" and "))))
         } else {
             Ok(())

@@ -1,5 +1,6 @@
 """A client in a pod: the CA from the API server, the token, TLS and grants."""
 
+import asyncio
 import contextlib
 from collections.abc import Iterator
 from typing import Any
@@ -118,3 +119,53 @@ def test_debug_log_has_no_token(controller: Controller, caplog: pytest.LogCaptur
         client.value("logged").set("a-secret")
     assert controller.tokens
     assert "a-secret" not in caplog.text
+
+
+def outside(monkeypatch: pytest.MonkeyPatch, controller: str, behind: str, *, opens: bool = False) -> None:
+    """Lists a load balancer for a node. No other node responds, or with `opens` only after the balancer was tried."""
+    connect, tried = _Loop.create_connection, asyncio.Event()
+
+    async def route(loop: _Loop, protocol: Any, host: str, port: int, **options: Any) -> Any:
+        if port == 1:
+            port = int(behind.rpartition(":")[2])
+            if opens:
+                tried.set()
+        elif not controller.endswith(f":{port}"):
+            await tried.wait()
+        return await connect(loop, protocol, host, port, **options)
+
+    monkeypatch.setattr(_Loop, "create_connection", route)
+    monkeypatch.setenv("SYNOD_CONTROLLER", controller)
+    monkeypatch.setenv("SYNOD_ADDRESSES", "127.0.0.1:1")
+
+
+def test_variables_connect_through_a_load_balancer(
+    node: Node, controller: Controller, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    outside(monkeypatch, f"https://{controller.address}", node.address)
+    monkeypatch.setenv("SYNOD_CONTROLLER_CA", controller.ca.pem.decode())
+    with synod.connect(timeout=PATIENCE) as client:
+        assert (client.group, client.counter("balanced").increment()) == (GROUP, 1)
+
+
+def test_variable_for_another_group_does_not_fail_a_client_with_slow_nodes(
+    controller: Controller, synod_group: Group, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    outside(monkeypatch, f"https://{controller.address}", synod_group.addresses[0], opens=True)
+    monkeypatch.setenv("SYNOD_TLS_DIR", "missing")
+    with synod.connect(controller_ca=controller.ca.pem.decode(), timeout=PATIENCE) as client:
+        assert (client.group, client.counter("slow").increment()) == (GROUP, 1)
+
+
+def test_variable_never_replaces_the_nodes_of_a_group_without_tls(
+    synod_group: Group, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    outside(monkeypatch, synod_group.controller, synod_group.addresses[0])
+
+    def explains() -> bool:
+        with pytest.raises(synod.SynodError) as failure:
+            synod.connect(timeout=1)
+        assert failure.value.retryable
+        return "does not use TLS" in caplog.text
+
+    eventually(explains)

@@ -21,10 +21,11 @@ import { SynodSet } from "./primitives/set.js";
 import { Bloom, CountMin, HyperLogLog, TDigest, TopK } from "./primitives/sketches.js";
 import { Stream } from "./primitives/stream.js";
 import { Value } from "./primitives/value.js";
-import { Core, type Observers } from "./protocol/core.js";
+import type { Observers } from "./protocol/core.js";
 import { Holds } from "./protocol/holds.js";
 import { camelCase } from "./protocol/messages.js";
 import { type CallOptions, checked } from "./protocol/options.js";
+import { connectEither } from "./protocol/outside.js";
 import { type ConnectOptions, resolveSettings, type Settings } from "./protocol/settings.js";
 
 /**
@@ -43,15 +44,7 @@ export async function connect(
 }
 
 export async function open(settings: Settings, options: Observers & CallOptions = {}): Promise<Client> {
-  const limits = checked({ signal: options.signal });
-  const core = new Core(settings, options);
-  if (settings.warning) core.log.warn(settings.warning);
-  try {
-    await core.connect(limits);
-  } catch (error) {
-    await core.close();
-    throw error;
-  }
+  const core = await connectEither(settings, options, checked({ signal: options.signal }));
   return new Client({ core, holds: new Holds(core) });
 }
 

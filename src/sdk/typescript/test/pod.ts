@@ -7,7 +7,7 @@ import { execFileSync } from "node:child_process";
 import { once } from "node:events";
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { createServer } from "node:https";
-import type { AddressInfo } from "node:net";
+import { type AddressInfo, createServer as createTcpServer } from "node:net";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { test, type TestContext } from "node:test";
@@ -41,6 +41,9 @@ class Pod {
   /** The answer of the controller to a good token, instead of the group. */
   rejection: grpc.status | undefined;
   node = new Proxy();
+  /** What the controller reports instead of the node and its CA. */
+  reported: { endpoint?: string; caPem?: string } = {};
+  readonly log = new Log();
   #port = 0;
 
   constructor(private readonly context: TestContext) {
@@ -93,7 +96,7 @@ class Pod {
     );
     assert.equal(settings.controller?.target, "synod-controller.synod-system:5679");
     settings.controller.target = `127.0.0.1:${this.#port}`;
-    return open(settings, { logger: new Log() });
+    return open(settings, { logger: this.log });
   }
 
   async #startController(caPem: string): Promise<void> {
@@ -114,11 +117,17 @@ class Pod {
         "unary",
       );
     };
-    const partitions = [{ members: [{ endpoint: this.node.address }] }];
+    const partitions = () => [{ members: [{ endpoint: this.reported.endpoint ?? this.node.address }] }];
     serve("GetGroup", () =>
       toBinary(
         GroupSchema,
-        create(GroupSchema, { namespace: "default", name: "test", caPem, requiresGrant: true, partitions }),
+        create(GroupSchema, {
+          namespace: "default",
+          name: "test",
+          caPem: this.reported.caPem ?? caPem,
+          requiresGrant: true,
+          partitions: partitions(),
+        }),
       ),
     );
     serve("GetGrant", (request) => {
@@ -167,6 +176,52 @@ test("pod: addresses get the CA and a grant, unless the controller has no group 
     await using client = await pod.connect({ addresses: group.addresses, group: "test" });
     assert.equal(await client.counter("hits").get(), 2n);
   }
+});
+
+/** The address of a server that closes each connection. */
+async function deadEnd(context: TestContext, onConnection?: () => void): Promise<string> {
+  const server = createTcpServer((socket) => {
+    socket.destroy();
+    onConnection?.();
+  });
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  context.after(() => server.close());
+  return `127.0.0.1:${(server.address() as AddressInfo).port}`;
+}
+
+/** The controller is set, and names a node that the client cannot reach. */
+async function outside(context: TestContext): Promise<Pod> {
+  const pod = await new Pod(context).start();
+  pod.env.SYNOD_CONTROLLER = "https://synod-controller.synod-system:5679";
+  pod.reported.endpoint = await deadEnd(context);
+  return pod;
+}
+
+test("outside: calls and renewals use the addresses in the variable", async (context) => {
+  const pod = await outside(context);
+  pod.env.SYNOD_ADDRESSES = pod.node.address;
+  await using client = await pod.connect();
+  const held = await client.lock("deploy").acquire({ leaseMs: 6000 });
+  const expiry = held.expiresAt.getTime();
+  await until(() => held.expiresAt.getTime() > expiry + 1000 && held.held);
+});
+
+test("outside: a variable for another group does not fail a client with slow nodes", async (context) => {
+  const pod = await outside(context);
+  pod.env.SYNOD_ADDRESSES = await deadEnd(context, () => (pod.reported = {}));
+  pod.env.SYNOD_TLS_DIR = "missing";
+  await using client = await pod.connect();
+  assert.equal(await client.counter("hits").increment(), 1n);
+});
+
+test("outside: the variable never replaces the nodes of a group without TLS", async (context) => {
+  const pod = await outside(context);
+  pod.reported.caPem = "";
+  pod.env.SYNOD_ADDRESSES = group.addresses.join();
+  await until(async () => {
+    await assert.rejects(pod.connect({ timeoutMs: 1000 }), { code: /UNAVAILABLE|TIMEOUT/ });
+    return pod.log.has(/SYNOD_ADDRESSES.*does not use TLS/);
+  });
 });
 
 test("pod: a rejected grant is renewed with the current token, and streams continue", async (context) => {

@@ -201,6 +201,8 @@ export class Nodes {
   }
 
   #learn({ namespace, name, partitions, caPem, requiresGrant }: controller.Group): void {
+    if (this.settings.needsCa && !(this.settings.ca ?? caPem))
+      throw new Failure("INVALID", `group "${name}" does not use TLS: unset the controller, or pass the addresses`);
     this.#discovered = true;
     this.group = `${namespace}/${name}`;
     this.#ca = this.settings.ca ?? (caPem || undefined);

@@ -13,8 +13,8 @@ import type { Tracer } from "./tracing.js";
 export interface ConnectOptions {
   /**
    * `host:port` of one node or several. The port is 5678 by default. The client then asks a controller for the CA and for
-   * grants only in a pod with a token, or if `controller`, `token` or `tokenFile` is set. Default: `SYNOD_ADDRESSES` if
-   * no controller is set, or the nodes that the controller names.
+   * grants only in a pod with a token, or if `controller`, `token` or `tokenFile` is set. Default: `SYNOD_ADDRESSES`. If
+   * a controller is set, that applies only if the group uses TLS and the nodes that the controller names do not respond first.
    */
   addresses?: string | readonly string[];
   /** `https://host:port` or `http://host:port`. Default: `SYNOD_CONTROLLER`, the operator in a pod, or `synod dev`. */
@@ -75,6 +75,10 @@ export interface PublishedCa {
 /** Plain data, so that the renewal thread can get a copy. */
 export interface Settings {
   addresses: Endpoint[];
+  /** `SYNOD_ADDRESSES`, if it is only an alternative to the nodes that the controller names. */
+  listed?: string;
+  /** Only TLS shows that the addresses are those of the controller's group. */
+  needsCa?: boolean;
   controller?: ControllerSettings;
   ca?: string;
   tlsDir?: string;
@@ -149,6 +153,7 @@ export function resolveSettings(options: ConnectOptions, env = process.env, secr
   const ignoresConfig = variables.SYNOD_CONFIG !== undefined && addresses.length === 0 && !hasController && !group;
   return {
     addresses,
+    listed: addresses.length === 0 ? variables.SYNOD_ADDRESSES : undefined,
     controller: found,
     ca: ca === undefined ? undefined : certificates("ca", ca),
     tlsDir,
@@ -160,6 +165,10 @@ export function resolveSettings(options: ConnectOptions, env = process.env, secr
       ? "only the command line reads SYNOD_CONFIG: set SYNOD_ADDRESSES and SYNOD_TLS_DIR"
       : undefined,
   };
+}
+
+export function throughListed(settings: Settings): Settings {
+  return { ...settings, addresses: nodes(undefined, settings.listed), listed: undefined, needsCa: true };
 }
 
 function nodes(given: ConnectOptions["addresses"], variable: string | undefined): Endpoint[] {

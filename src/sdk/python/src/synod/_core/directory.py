@@ -164,7 +164,8 @@ class Directory:
         if not addresses:
             raise SynodError(Code.UNAVAILABLE, f'group "{group.name}" has no nodes yet: {group.message}')
         if options.ca == "" and not group.ca_pem:
-            raise SynodError(Code.INVALID, f'group "{group.name}" does not use TLS: remove https:// from the addresses')
+            advice = "remove https:// from the addresses, and pass them to connect"
+            raise SynodError(Code.INVALID, f'group "{group.name}" does not use TLS: {advice}')
         if set(addresses) != set(self._addresses):
             self._addresses, self._untried = addresses, deque(addresses)
         self.ca = options.ca or group.ca_pem or None

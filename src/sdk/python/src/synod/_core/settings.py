@@ -218,6 +218,16 @@ class Settings:
             pem = ""  # TLS is required, and the controller provides the CA.
         return cls(targets, controller, pem, namespace or "", group, application, limit, directory)
 
+    def through(self, addresses: Sequence[str]) -> "Settings":
+        """Replaces the nodes that the controller names. Requires TLS, which shows that they are those of its group."""
+        return dataclasses.replace(self, addresses=tuple(node.target for node in _nodes(addresses)), ca=self.ca or "")
+
+
+def listed_addresses() -> list[str] | None:
+    """Returns the addresses in `SYNOD_ADDRESSES`."""
+    listed = _variable("SYNOD_ADDRESSES")
+    return None if listed is None else listed.replace(",", " ").split()
+
 
 def _nodes(addresses: str | Sequence[str] | None) -> list[Address]:
     return [
@@ -253,9 +263,8 @@ def resolve(
     """Returns the settings for the arguments of `connect`."""
     has_credentials = (controller_ca, token, token_file) != (None, None, None)
     if addresses is None and controller is None and not has_credentials and not _variable("SYNOD_CONTROLLER"):
-        if (listed := _variable("SYNOD_ADDRESSES")) is not None:
-            addresses = listed.replace(",", " ").split()
-        elif _variable("SYNOD_CONFIG"):
+        addresses = listed_addresses()
+        if addresses is None and _variable("SYNOD_CONFIG"):
             log.warning("only the command line reads SYNOD_CONFIG: set SYNOD_ADDRESSES and SYNOD_TLS_DIR instead")
     nodes = _nodes(addresses)
     plain = any(node.scheme == "http" for node in nodes)

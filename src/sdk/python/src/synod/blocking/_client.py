@@ -12,6 +12,7 @@ from synod._core.connection import Connection
 from synod._core.convert import Duration, millis
 from synod._core.job import Mode, finished
 from synod._core.link import Link
+from synod._core.outside import connect_either
 from synod._core.settings import Certificates
 from synod._errors import Code, SynodError
 from synod._records import PrimitiveInfo, V
@@ -224,8 +225,9 @@ def connect(
     """Connects to a group. Without arguments: in a pod to the only group of its namespace, elsewhere to `synod dev`.
 
     Args:
-        addresses: `host` or `host:port` of one or more nodes. Without a controller, defaults to `SYNOD_ADDRESSES`. In a
-            pod with a token, the controller provides their CA and the grant, unless they start with `http://`.
+        addresses: `host` or `host:port` of one or more nodes. Defaults to `SYNOD_ADDRESSES`; if a controller is set,
+            only if the group uses TLS and the nodes that the controller names do not respond first.
+            In a pod with a token, the controller provides their CA and the grant, unless they start with `http://`.
         controller: `https://host:port`, or `http://host:port` for plain text. Defaults to `SYNOD_CONTROLLER`.
         controller_ca: CA certificates of the controller, as PEM text or a path. Defaults to `SYNOD_CONTROLLER_CA`, then
             in a pod to those that the operator publishes.
@@ -247,5 +249,5 @@ def connect(
         addresses, controller, controller_ca, token, token_file, ca, tls_dir, namespace, group, application, timeout
     )
     link = Link(found, tracer)
-    run(link, link.connect(), mode=Mode.OBSERVE, undo=lambda _: link.close())
+    link = run(link, connect_either(link), mode=Mode.OBSERVE, undo=Link.close)
     return Client(Connection(link))
