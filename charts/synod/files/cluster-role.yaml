@@ -46,9 +46,10 @@ rules:
 - apiGroups: [""]
   resources: [secrets]
   verbs: [get, list, watch, create, update, patch]
+# `patch` adds the labels of spec.commonMetadata before a StatefulSet is replaced.
 - apiGroups: [""]
   resources: [pods]
-  verbs: [list, watch, delete]
+  verbs: [list, watch, patch, delete]
 # Running pods are evicted, so that their PodDisruptionBudget is respected.
 - apiGroups: [""]
   resources: [pods/eviction]

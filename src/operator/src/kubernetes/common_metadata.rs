@@ -41,6 +41,19 @@ pub(super) fn add(metadata: &mut ObjectMeta, common: &CommonMetadata) {
     }
 }
 
+/// As [`add`], as a merge patch. `None` if nothing is missing.
+pub(super) fn additions(metadata: &ObjectMeta, common: &CommonMetadata) -> Option<Value> {
+    let own = ObjectMeta {
+        labels: metadata.labels.clone(),
+        annotations: metadata.annotations.clone(),
+        uid: metadata.uid.clone(),
+        ..ObjectMeta::default()
+    };
+    let mut complete = own.clone();
+    add(&mut complete, common);
+    (complete != own).then(|| json!({"metadata": complete}))
+}
+
 /// As [`add`], for an object that [`patch`] updates later.
 pub(super) fn add_recorded(metadata: &mut ObjectMeta, common: &CommonMetadata) {
     add(metadata, common);

@@ -16,7 +16,7 @@ const INTRODUCTION: &str = "\
 # Custom resources
 
 The fields of [PartitionGroup](#partitiongroup) and [Primitive](#primitive). `[]` marks the items of a list. On a cluster,
-`kubectl explain pg.spec` and `kubectl explain prim.spec` show the same, and the fields of the types of Kubernetes.
+`kubectl explain partitiongroup.spec` and `kubectl explain prim.spec` show the same, and the fields of the types of Kubernetes.
 ";
 
 /// The field whose parts have their own page.

@@ -21,7 +21,7 @@ const RESTORE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Why a spec is invalid that no longer has `bootstrap`, although nothing is decided yet.
 pub const ABANDONED: &str = "it was removed before the restore has started, and the group does not start empty: delete the \
-                             group, and create it again";
+                             group and its empty volumes, and create it again";
 
 /// What a group restores. It is decided once, and is the same in the bootstrap configurations of all partitions, so that a
 /// transaction is restored in all of them or in none.
@@ -149,7 +149,7 @@ fn check_partitions(plan: &RestorePlan, group: &str, partitions: u32) -> Result<
         return synod_backup::internal::check_new_group(plan, group, partitions);
     }
     let message = format!(
-        "spec.partitions is {partitions}, but the backup has {stored}: delete this group, and create it with \
+        "spec.partitions is {partitions}, but the backup has {stored}: delete this group and its empty volumes, and create it with \
          partitions: {stored}, or a multiple"
     );
     Err(Error::new(ErrorCode::Invalid, message))

@@ -14,6 +14,7 @@ use synod_api::v1alpha1::CommonMetadata;
 use synod_api::{labels, names};
 use synod_types::PartitionId;
 
+use super::super::apply::api_message;
 use super::super::common_metadata;
 use synod_controller::internal::membership::BootstrapConfiguration;
 
@@ -35,7 +36,7 @@ pub(super) struct BootstrapStore<'a> {
 /// A bootstrap configuration could not be saved or read.
 #[derive(Debug, thiserror::Error)]
 pub(in super::super) enum BootstrapError {
-    #[error("cannot save the bootstrap configuration of partition {partition}: {source}")]
+    #[error("cannot save the bootstrap configuration of partition {partition}: {}", api_message(source))]
     WriteFailed {
         partition: PartitionId,
         #[source]

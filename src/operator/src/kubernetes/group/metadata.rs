@@ -39,7 +39,13 @@ pub(super) async fn apply(
         update(writer, &cache.secrets, &names::tls_secret(&name, objects.id)).await?;
         update(writer, &cache.configurations, &names::partition(&name, objects.id)).await?;
         let layout = StoredLayout::current(group, objects, partitions).filter(|_| !writer.is_dry_run);
+        let is_replaced =
+            objects.set.as_deref().is_some_and(|set| !volumes::has_current_template(set, &group.spec));
         for replica in &objects.replicas {
+            // Kubernetes gives the pods to the next StatefulSet. A policy can deny that update of a pod without the labels.
+            if let Some(pod) = replica.pod.as_deref().filter(|_| is_replaced) {
+                merge(writer, pod, common_metadata::additions(&pod.metadata, &scope.common)).await?;
+            }
             let Some(claim) =
                 replica.claim.as_deref().filter(|it| objects.set.is_some() && has_data_of(it, scope))
             else {

@@ -78,7 +78,7 @@ use self::stages::Found;
 use self::status::{Report, Surroundings};
 use super::ClusterSettings;
 use super::answers::Answers;
-use super::apply::{ApplyError, Writer};
+use super::apply::{ApplyError, Writer, api_message};
 use super::cache::Cache;
 
 /// Name of the container that runs Synod. Admission can add others.
@@ -167,10 +167,10 @@ pub(super) enum GroupError {
     #[error(transparent)]
     BootstrapConfiguration(#[from] synod_types::Error),
     /// A volume claim could not be changed or deleted.
-    #[error("cannot apply spec.storage.whenDeleted and whenScaled to a volume claim: {0}")]
+    #[error("cannot apply spec.storage.whenDeleted and whenScaled to a volume claim: {}", api_message(.0))]
     Claim(#[source] kube::Error),
     /// The finalizer could not be written.
-    #[error("cannot write the finalizer for spec.storage.whenDeleted: {0}")]
+    #[error("cannot write the finalizer for spec.storage.whenDeleted: {}", api_message(.0))]
     Finalizer(#[source] kube::Error),
     /// The status could not be written.
     #[error("cannot write the status: {0}")]

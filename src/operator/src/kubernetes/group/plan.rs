@@ -99,7 +99,7 @@ pub(super) fn plan(
     if bootstrap_configuration.is_none() && bootstrapped && matches!(step, Step::Bootstrap { .. }) {
         step = Step::Stuck {
             problem: "the partition was bootstrapped before, but no replica has its data".to_owned(),
-            next: "bind the volumes that have its data to the volume claims again, or restore a backup with new claims".to_owned(),
+            next: "bind the volumes that have its data to the volume claims again, or restore a backup with new claims, in place of this group and all of its claims".to_owned(),
         };
     }
     if matches!(step, Step::Stuck { .. } | Step::Wait(_)) && observation.leader().is_none() {

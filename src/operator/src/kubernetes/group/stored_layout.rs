@@ -48,8 +48,7 @@ impl StoredLayout {
         observed: &[ObservedPartition],
     ) -> Option<Self> {
         let own = observed.get(set.id.get() as usize)?;
-        let is_complete = !sets::is_starting(group)
-            && sets::hosted(observed, set.id).all(|it| it.observation.leader().is_some());
+        let is_complete = observed.iter().all(|it| it.observation.leader().is_some());
         let pods = replica_count(set.set.as_deref()?);
         is_complete.then(|| Self { sets: growth::desired_sets(group), pods, state_bytes: own.state_bytes })
     }

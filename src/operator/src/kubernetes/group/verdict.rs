@@ -49,12 +49,14 @@ pub(super) fn add(report: &Report<'_>, status: &mut PartitionGroupStatus) {
     let new = match unready.map(|ready| if_true(conditions::SPEC_REJECTED).unwrap_or(ready)) {
         None => Verdict::Ready.conditions(reasons::RECONCILED, ""),
         Some(Condition { reason, message, .. }) => {
-            let mut progress = progress(report, before, status, patience(reason).is_some());
+            let patience =
+                patience(reason).or(report.plans.iter().any(|plan| plan.step.is_stuck()).then_some(RETRIES));
+            let mut progress = progress(report, before, status, patience.is_some());
             let age = |time: &Option<Time>| time.as_ref().map(|it| report.now.duration_since(it.0));
             let is_overdue = age(&progress.progressed_at) >= Some(PROGRESS_DEADLINE);
             progress.replaces_in_place |= age(&progress.blocked_since) >= Some(PROGRESS_DEADLINE)
                 && report.no_room_for_spares().is_some();
-            let new = if patience(reason).is_some_and(|it| age(&progress.blocked_since) >= Some(it)) {
+            let new = if patience.is_some_and(|it| age(&progress.blocked_since) >= Some(it)) {
                 Verdict::Stalled.conditions(reason, message)
             } else if is_overdue {
                 let step = if_true(conditions::PROGRESSING).filter(|it| it.message != *message);

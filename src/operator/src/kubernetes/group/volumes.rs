@@ -89,7 +89,7 @@ pub(super) async fn resize(
 }
 
 /// The size in the claim template of a StatefulSet.
-pub(super) fn template_size(set: &StatefulSet) -> Option<&str> {
+fn template_size(set: &StatefulSet) -> Option<&str> {
     requested(set.spec.volume_claim_templates.as_ref()?.first()?)
 }
 

@@ -12,7 +12,7 @@ use super::certificates::Certificates;
 use super::destroy::Destroyer;
 use super::guard::Partition;
 use super::lookup::{PartitionObjects, has_same_spec, replica_count};
-use super::{Context, GroupError, Scope, drains, metadata, restore, retention, storage_class, volumes};
+use super::{Context, GroupError, Scope, drains, metadata, restore, retention, volumes};
 
 /// The writes of one reconciliation.
 pub(super) struct Writes<'a> {
@@ -139,14 +139,10 @@ impl Writes<'_> {
             plan.pods.max(existing)
         };
         let template = set.and_then(|set| set.spec.volume_claim_templates.as_ref()?.first());
-        let claim_metadata = template.map(|template| template.metadata.clone());
         let requested = set.map_or_else(
             || Some(volumes::request(&self.group.spec)),
             |set| set.annotations().get(volumes::REQUESTED).cloned(),
         );
-        let claimed = set.and_then(volumes::template_size).map(str::to_owned);
-        let class = set.map(|set| storage_class::of_set(set).map(str::to_owned));
-        let class = class.unwrap_or_else(|| self.group.spec.storage.storage_class_name.clone());
-        PartitionSize { id: objects.id, pods, claimed, class, claim_metadata, requested }
+        PartitionSize { id: objects.id, pods, claim: template.cloned(), requested }
     }
 }

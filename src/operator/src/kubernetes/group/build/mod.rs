@@ -17,7 +17,7 @@ mod tests;
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::{Service, ServiceAccount, ServicePort, ServiceSpec};
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Service, ServiceAccount, ServicePort, ServiceSpec};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
@@ -48,12 +48,8 @@ pub(super) struct PartitionSize {
     pub(super) id: PartitionId,
     /// Number of pods.
     pub(super) pods: u32,
-    /// Volume size in the claim template of the existing StatefulSet, which is immutable.
-    pub(super) claimed: Option<String>,
-    /// Storage class in that template, or that of the spec.
-    pub(super) class: Option<String>,
-    /// The metadata in that template.
-    pub(super) claim_metadata: Option<ObjectMeta>,
+    /// The claim template of the existing StatefulSet, which is immutable.
+    pub(super) claim: Option<PersistentVolumeClaim>,
     /// The annotation [`super::volumes::REQUESTED`].
     pub(super) requested: Option<String>,
 }

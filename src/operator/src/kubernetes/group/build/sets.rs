@@ -45,7 +45,9 @@ pub(super) fn build(
         selector,
         service_name: Some(names::headless_service(group, partition.id)),
         template: pods::template(scope, spec, image, partition.id),
-        volume_claim_templates: Some(vec![claim(scope, spec, partition)]),
+        volume_claim_templates: Some(vec![
+            partition.claim.clone().map_or_else(|| claim(scope, spec), without_defaults),
+        ]),
         ..StatefulSetSpec::default()
     };
     let metadata = metadata(names::partition(group, partition.id), labels::of_partition(group, partition.id));
@@ -53,16 +55,21 @@ pub(super) fn build(
     StatefulSet { metadata: ObjectMeta { annotations, ..metadata }, spec: set, ..StatefulSet::default() }
 }
 
-fn claim(scope: &Scope, spec: &PartitionGroupSpec, partition: &PartitionSize) -> PersistentVolumeClaim {
+/// A stored template as it was sent, so that a new StatefulSet is not written twice.
+fn without_defaults(mut claim: PersistentVolumeClaim) -> PersistentVolumeClaim {
+    claim.spec.get_or_insert_default().volume_mode.take_if(|mode| mode == "Filesystem");
+    PersistentVolumeClaim { status: None, ..claim }
+}
+
+fn claim(scope: &Scope, spec: &PartitionGroupSpec) -> PersistentVolumeClaim {
     let storage = &spec.storage;
-    let size = partition.claimed.clone().unwrap_or_else(|| storage.size.clone());
     let claim = PersistentVolumeClaimSpec {
         access_modes: Some(vec!["ReadWriteOnce".to_owned()]),
         resources: Some(VolumeResourceRequirements {
-            requests: Some(BTreeMap::from([("storage".to_owned(), Quantity(size))])),
+            requests: Some(BTreeMap::from([("storage".to_owned(), Quantity(storage.size.clone()))])),
             ..VolumeResourceRequirements::default()
         }),
-        storage_class_name: partition.class.clone(),
+        storage_class_name: storage.storage_class_name.clone(),
         ..PersistentVolumeClaimSpec::default()
     };
     let mut annotations = BTreeMap::from([
@@ -82,9 +89,5 @@ fn claim(scope: &Scope, spec: &PartitionGroupSpec, partition: &PartitionSize) ->
         ..ObjectMeta::default()
     };
     common_metadata::add_recorded(&mut new, &volumes::common_metadata(spec));
-    PersistentVolumeClaim {
-        metadata: partition.claim_metadata.clone().unwrap_or(new),
-        spec: Some(claim),
-        ..PersistentVolumeClaim::default()
-    }
+    PersistentVolumeClaim { metadata: new, spec: Some(claim), ..PersistentVolumeClaim::default() }
 }

@@ -22,16 +22,11 @@ fn built(text: &str) -> DesiredObjects {
         data_of: "1234".into(),
         ..Scope::default()
     };
-    let class = spec(text).storage.storage_class_name;
+    let claim =
+        serde_json::from_value(json!({"spec": {"resources": {"requests": {"storage": "7Gi"}}}})).unwrap();
     let partitions = [
-        PartitionSize { id: PartitionId(0), pods: 3, claimed: None, class, ..Default::default() },
-        PartitionSize {
-            id: PartitionId(1),
-            pods: 5,
-            claimed: Some("7Gi".into()),
-            class: None,
-            ..Default::default()
-        },
+        PartitionSize { id: PartitionId(0), pods: 3, ..Default::default() },
+        PartitionSize { id: PartitionId(1), pods: 5, claim, ..Default::default() },
     ];
     build(&scope, &spec(text), "operator/image:1", "synod-system", &partitions)
 }
@@ -319,8 +314,7 @@ fn disruption_budget_protects_unready_replicas_that_might_be_needed() {
         ..Scope::default()
     };
     for (pods, policy) in [(3, "IfHealthyBudget"), (1, "AlwaysAllow")] {
-        let partitions =
-            [PartitionSize { id: PartitionId(0), pods, claimed: None, class: None, ..Default::default() }];
+        let partitions = [PartitionSize { id: PartitionId(0), pods, ..Default::default() }];
         let objects = build(&scope, &spec("{partitions: 1}"), "image", "synod-system", &partitions);
         let budget = json_of(&objects.budgets[0]);
         assert_eq!(budget["spec"]["maxUnavailable"], json!(1));
@@ -360,8 +354,7 @@ fn restored_group_uses_the_data_of_the_deleted_one() {
     let mut group = synod_api::v1alpha1::PartitionGroup::new("", spec.clone());
     group.metadata = metadata;
     let scope = Scope::of(&group);
-    let partitions =
-        [PartitionSize { id: PartitionId(0), pods: 3, claimed: None, class: None, ..Default::default() }];
+    let partitions = [PartitionSize { id: PartitionId(0), pods: 3, ..Default::default() }];
     let set = json_of(&build(&scope, &spec, "image", "synod-system", &partitions).sets[0]);
     assert_eq!(environment(&set)["SYNOD_DATA_DIR"], format!("/var/lib/synod/{uid}"));
     let annotations = &set["spec"]["volumeClaimTemplates"][0]["metadata"]["annotations"];
@@ -508,9 +501,8 @@ fn claim_template_without_annotations_gets_none_because_it_is_immutable() {
     let partitions = [PartitionSize {
         id: PartitionId(0),
         pods: 3,
-        claimed: None,
-        class: None,
-        claim_metadata: Some(ObjectMeta::default()),
+
+        claim: Some(PersistentVolumeClaim::default()),
         requested: None,
     }];
     let set = json_of(&build(&scope, &spec("{partitions: 1}"), "image", "synod-system", &partitions).sets[0]);

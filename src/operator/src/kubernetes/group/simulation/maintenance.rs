@@ -117,7 +117,11 @@ impl Run {
 
     fn follow(&mut self, message: &str) {
         let after = |text| message.split_once(text).and_then(|(_, rest)| rest.split([' ', '`', ',']).next());
-        if let Some((set, ordinal)) = after("--wait=false pvc/").and_then(parse_pod) {
+        let crowded = message
+            .split_once(" must run outside")
+            .map(|(pod, _)| pod)
+            .filter(|_| message.ends_with("its volume claim"));
+        if let Some((set, ordinal)) = after("--wait=false pvc/").or(crowded).and_then(parse_pod) {
             self.world.sets[set.get() as usize].slots[ordinal as usize] = Slot::default();
         } else if message.contains("add that node again") {
             self.world.hosts[after("on Kubernetes node ").unwrap().parse::<usize>().unwrap()].state =
