@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use synod_types::{LogIndex, MemberId, Monotonic, Term};
 
+use crate::membership::Swap;
 use crate::{Change, Configuration, Membership, Message};
 
 /// An entry of the replicated log.
@@ -278,6 +279,22 @@ pub trait Protocol: Send {
     /// # Errors
     /// [`Rejected::NotLeader`], [`Rejected::Busy`] while another change is in progress, or [`Rejected::Invalid`].
     fn change(&mut self, change: &Change) -> Result<LogIndex, Rejected>;
+
+    /// Internal: as [`Protocol::change`], for a swap. All members must know swaps.
+    ///
+    /// A primary with backups needs none: each of them can continue alone, so one more voter never lowers the fault tolerance.
+    #[doc(hidden)]
+    fn swap(&mut self, _swap: Swap) -> Result<LogIndex, Rejected> {
+        Err(Rejected::Invalid(
+            "this protocol has no swaps: promote the learner, then remove the voter".to_owned(),
+        ))
+    }
+
+    /// Internal: the swap that counts in the quorums of this member, and has not ended. Cheap.
+    #[doc(hidden)]
+    fn current_swap(&self) -> Option<Swap> {
+        None
+    }
 
     /// Applies a committed entry of kind [`EntryKind::Membership`]. Returns the new membership, and the context of
     /// [`Change::AddLearner`] if the entry adds a member.

@@ -18,6 +18,8 @@
 
 mod configuration;
 mod contract;
+#[doc(hidden)]
+pub mod internal;
 mod kind;
 mod lease;
 mod membership;

@@ -59,6 +59,33 @@ impl Membership {
         let (Change::AddLearner { member, .. } | Change::Promote(member) | Change::Remove(member)) = change;
         Err(Rejected::Invalid(format!("member {member} {problem}")))
     }
+
+    /// Checks whether a swap is valid. `leader` proposes it.
+    pub(crate) fn check_swap(&self, Swap { learner, voter }: Swap, leader: MemberId) -> Result<(), Rejected> {
+        self.check(&Change::Promote(learner), leader)?;
+        if !self.voters.contains(&voter) {
+            return Err(Rejected::Invalid(format!("member {voter} is not a voter")));
+        }
+        self.check(&Change::Remove(voter), leader)
+    }
+}
+
+/// A membership change in which a learner takes the place of a voter. Until it has ended, every decision needs a quorum of the
+/// old voters and one of the new voters. Neither set has both members, so their common failure counts as one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Swap {
+    /// The member that becomes a voter.
+    pub learner: MemberId,
+    /// The member that is removed.
+    pub voter: MemberId,
+}
+
+impl Swap {
+    /// The swap that leads from one set of voters to another, if each has a member that the other lacks.
+    pub(crate) fn between(old: &[MemberId], new: &[MemberId]) -> Option<Self> {
+        let learner = *new.iter().find(|member| !old.contains(member))?;
+        Some(Self { learner, voter: *old.iter().find(|member| !new.contains(member))? })
+    }
 }
 
 /// A membership change. It affects one member.

@@ -111,6 +111,10 @@ features! {
         /// A dead letter has the time and the cause of its failure.
         FailureCauses,
     }
+    4 => {
+        /// One membership change promotes a learner and removes a voter.
+        MemberSwaps,
+    }
 }
 
 impl FeatureLevel {

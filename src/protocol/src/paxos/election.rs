@@ -63,7 +63,7 @@ impl Paxos {
     /// The number of voters that campaign before this one.
     fn turn(&self, lost: Option<MemberId>) -> u32 {
         let earlier =
-            self.all_voters().iter().filter(|voter| **voter < self.core.id && Some(**voter) != lost);
+            self.all_voters().into_iter().filter(|voter| *voter < self.core.id && Some(*voter) != lost);
         u32::try_from(earlier.count()).unwrap_or(u32::MAX)
     }
 
@@ -164,8 +164,7 @@ impl Paxos {
 
     fn ask(&mut self, campaign: &Campaign) {
         let context = if campaign.is_successor { Bytes::from_static(SUCCESSOR) } else { Bytes::new() };
-        let undecided = self.all_voters().iter().filter(|voter| !campaign.supporters.contains(voter));
-        for to in undecided.copied().collect::<Vec<_>>() {
+        for &to in self.all_voters().difference(&campaign.supporters) {
             self.core
                 .send(Message { context: context.clone(), ..self.election_message(to, campaign.request) });
         }

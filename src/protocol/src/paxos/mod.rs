@@ -26,6 +26,7 @@ use synod_types::{LogIndex, MemberId, Monotonic, Term};
 
 use self::election::Election;
 use self::transfer::Transfer;
+use crate::membership::Swap;
 use crate::raft::change::proven_commit;
 use crate::replication::{Primary, Replication};
 use crate::{
@@ -146,6 +147,20 @@ impl Protocol for Paxos {
         let index = self.core.propose_change(change)?;
         self.update_voters();
         Ok(index)
+    }
+
+    fn swap(&mut self, swap: Swap) -> Result<LogIndex, Rejected> {
+        if self.transfer.is_some() {
+            return Err(Rejected::Busy);
+        }
+        let index = self.core.propose_swap(swap)?;
+        self.update_voters();
+        Ok(index)
+    }
+
+    fn current_swap(&self) -> Option<Swap> {
+        let Membership { voters, learners, .. } = &self.core.membership;
+        Swap::between(voters, self.voters.last()?).filter(|swap| learners.contains(&swap.learner))
     }
 
     fn suspect(&mut self, now: Monotonic, member: MemberId) {

@@ -211,9 +211,14 @@ fn quorums_of_one_membership_intersect() {
 
 #[test]
 fn later_leader_has_all_committed_entries() {
-    for (accept_quorum, old, new) in
-        [(2, 0b01111, 0b11111), (2, 0b11111, 0b01111), (1, 0b01111, 0b11111), (3, 0b11111, 0b01111)]
-    {
+    for (accept_quorum, old, new) in [
+        (2, 0b01111, 0b11111),
+        (2, 0b11111, 0b01111),
+        (1, 0b01111, 0b11111),
+        (3, 0b11111, 0b01111),
+        (0, 0b00111, 0b01011),
+        (2, 0b01111, 0b10111),
+    ] {
         let group = Group { design: Design::Implemented, accept_quorum, old, new };
         let checker = group.checker().target_state_count(by_effort(30_000, usize::MAX)).spawn_bfs().join();
         eprintln!("{accept_quorum} of {old:05b}, then of {new:05b}: {} states", checker.unique_state_count());

@@ -5,7 +5,9 @@
 //!
 //! So a change counts as soon as it is in the log. Until a member knows that the change is committed, it needs quorums of
 //! both the old and the new voters. A candidate without the change needs an election quorum of the old voters. If the change
-//! is committed, one of these has it and rejects the candidate.
+//! is committed, one of these has it and rejects the candidate. This holds for any two sets, so a swap is one entry, too.
+
+use std::collections::BTreeSet;
 
 use synod_types::{MemberId, Quorums};
 
@@ -53,9 +55,9 @@ impl Paxos {
         self.voters.iter().any(|set| set.contains(&member))
     }
 
-    /// The old and new voters, sorted. They differ by one member, so one set contains the other.
-    pub(super) fn all_voters(&self) -> &[MemberId] {
-        self.voters.iter().max_by_key(|set| set.len()).map_or(&[], Vec::as_slice)
+    /// The old and new voters.
+    pub(super) fn all_voters(&self) -> BTreeSet<MemberId> {
+        self.voters.iter().flatten().copied().collect()
     }
 
     fn sizes(&self, voters: &[MemberId]) -> Quorums {

@@ -11,6 +11,7 @@ use raft::eraftpb::{ConfChangeSingle, ConfChangeTransition, ConfChangeType, Conf
 use synod_types::{LogIndex, MemberId, Monotonic};
 
 use super::{Options, Raft, log};
+use crate::membership::Swap;
 use crate::{Change, Entry, EntryKind, Membership, Protocol as _, Rejected, SnapshotMetadata, Start};
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -43,6 +44,13 @@ pub(crate) fn encode(change: &Change, transition: ConfChangeTransition) -> Bytes
     };
     let step = WireStep { kind: kind as i32, member: member.get() };
     WireChange { transition: transition as i32, steps: vec![step], context }.encode_to_vec().into()
+}
+
+/// As [`encode`], for a swap.
+pub(crate) fn encode_swap(swap: Swap, transition: ConfChangeTransition) -> Bytes {
+    let steps = [(ConfChangeType::AddNode, swap.learner), (ConfChangeType::RemoveNode, swap.voter)];
+    let steps = steps.map(|(kind, member)| WireStep { kind: kind as i32, member: member.get() }).into();
+    WireChange { transition: transition as i32, steps, context: Bytes::new() }.encode_to_vec().into()
 }
 
 /// Decodes a change and its context. An empty change ends joint consensus.
@@ -89,8 +97,12 @@ pub fn membership_after(
 ) -> Result<(Membership, Bytes), Rejected> {
     let accept_quorum = before.membership.accept_quorum;
     let start = Start { snapshot: before, ..Start::default() };
-    let (membership, context) =
-        Raft::new(Monotonic::default(), member, Options::default(), start)?.apply_membership(entry)?;
+    let mut raft = Raft::new(Monotonic::default(), member, Options::default(), start)?;
+    let (mut membership, context) = raft.apply_membership(entry)?;
+    // The crate enters joint consensus for every swap. With Paxos, that has ended when the entry is committed.
+    if membership.auto_leave && decode(&entry.data)?.0.transition == ConfChangeTransition::Auto {
+        (membership, _) = raft.apply_membership(&Entry { data: Bytes::new(), ..*entry })?;
+    }
     Ok((Membership { accept_quorum, ..membership }, context))
 }
 
@@ -109,6 +121,19 @@ pub(crate) fn apply_to_voters(entry: &Entry, voters: &mut Vec<MemberId>) {
 impl Raft {
     pub(super) fn membership(&self) -> Membership {
         log::membership_from_raft(&self.node.raft.prs().conf().to_conf_state())
+    }
+
+    /// Checks whether this member can propose a change now.
+    pub(super) fn check_can_change(&self) -> Result<(), Rejected> {
+        if !self.is_leader() {
+            return Err(Rejected::NotLeader);
+        }
+        let raft = &self.node.raft;
+        let in_progress = raft.pending_conf_index > raft.raft_log.applied;
+        if in_progress || !self.is_settled_leader() || !self.membership().voters_outgoing.is_empty() {
+            return Err(Rejected::Busy);
+        }
+        Ok(())
     }
 
     /// Steps down if this member was removed. A leader never removes itself, but a member can be elected while its
@@ -141,6 +166,9 @@ mod tests {
         assert_eq!(decoded.changes[0].node_id, 300);
         assert_eq!(decoded.changes[0].change_type, ConfChangeType::AddLearnerNode);
         assert_eq!(context, "ab");
+        let swap =
+            encode_swap(Swap { learner: MemberId(4), voter: MemberId(3) }, ConfChangeTransition::Implicit);
+        assert_eq!(swap[..], *b"\x08\x01\x12\x02\x10\x04\x12\x04\x08\x01\x10\x03");
     }
 
     #[test]

@@ -47,6 +47,7 @@ use self::election::Election;
 use self::log::Log;
 use self::ready::PendingReadies;
 use crate::lease::{LEASE_MAX, Lease, Promise};
+use crate::membership::Swap;
 use crate::{
     Change, Entry, Leadership, Membership, Message, Output, Progress, Protocol, ProtocolKind, ReadReady,
     Rejected, Role, SnapshotMetadata, Start, Status, Token,
@@ -316,19 +317,26 @@ impl Protocol for Raft {
     }
 
     fn change(&mut self, change: &Change) -> Result<LogIndex, Rejected> {
-        if !self.is_leader() {
-            return Err(Rejected::NotLeader);
-        }
-        let raft = &self.node.raft;
-        let in_progress = raft.pending_conf_index > raft.raft_log.applied;
-        if in_progress || !self.is_settled_leader() || !self.membership().voters_outgoing.is_empty() {
-            return Err(Rejected::Busy);
-        }
+        self.check_can_change()?;
         self.membership().check(change, self.id())?;
         self.propose_entry(
             EntryType::EntryConfChangeV2,
             change::encode(change, ConfChangeTransition::Implicit),
         )
+    }
+
+    fn swap(&mut self, swap: Swap) -> Result<LogIndex, Rejected> {
+        self.check_can_change()?;
+        self.membership().check_swap(swap, self.id())?;
+        self.propose_entry(
+            EntryType::EntryConfChangeV2,
+            change::encode_swap(swap, ConfChangeTransition::Implicit),
+        )
+    }
+
+    fn current_swap(&self) -> Option<Swap> {
+        let joint = self.node.raft.prs().conf().auto_leave().then(|| self.membership())?;
+        Swap::between(&joint.voters_outgoing, &joint.voters)
     }
 
     fn apply_membership(&mut self, entry: &Entry) -> Result<(Membership, Bytes), Rejected> {

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use synod_types::MemberId;
 
 use super::{Group, MS};
+use crate::membership::Swap;
 use crate::{Change, Options, Persist, ProtocolKind};
 
 /// Maximum number of members in a run, including removed ones.
@@ -44,7 +45,7 @@ pub(super) fn run(kind: ProtocolKind, seed: u64) -> Group {
 }
 
 impl Group {
-    fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
+    pub(super) fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
         choices[self.draw(choices.len() as u64) as usize]
     }
 
@@ -69,6 +70,10 @@ impl Group {
         let learners = &self.members[number].applied.membership.learners;
         let ready = learners.iter().copied().find(|learner| self.members[learner.get() as usize].has_data());
         let change = match ready {
+            Some(learner) if self.kind != ProtocolKind::Log && self.draw(3) > 0 => {
+                self.call(number, |protocol, _| protocol.swap(Swap { learner, voter: other }));
+                return;
+            }
             Some(learner) => Change::Promote(learner),
             None if self.members.len() > MEMBERS_MAX || self.draw(2) == 0 => Change::Remove(other),
             None => Change::AddLearner { member: MemberId(self.members.len() as u64), context: Bytes::new() },

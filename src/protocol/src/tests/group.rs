@@ -111,6 +111,12 @@ impl Group {
         member.reads.clear();
     }
 
+    /// Stops a member, and drops its messages in flight.
+    pub(super) fn lose(&mut self, number: usize) {
+        self.crash(number);
+        self.events.retain(|_, event| !matches!(event, Event::Message(it) if it.from.get() == number as u64));
+    }
+
     /// Cuts the network between these members and the others.
     pub(crate) fn partition(&mut self, side: &[usize]) {
         let side: Vec<_> = side.iter().map(|number| MemberId(*number as u64)).collect();
@@ -190,7 +196,7 @@ impl Group {
     }
 
     /// Processes the next event, unless it is after `end`.
-    fn step(&mut self, end: u64) -> bool {
+    pub(super) fn step(&mut self, end: u64) -> bool {
         let (due, number) = self.members.iter().map(|member| member.due).zip(0..).min().unwrap();
         if let Some(event) = self.events.first_entry().filter(|event| event.key().0 <= due.min(end)) {
             self.now = event.key().0;

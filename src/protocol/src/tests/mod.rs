@@ -7,6 +7,7 @@ mod group;
 mod history;
 mod member;
 mod quorum_reads;
+mod swaps;
 
 use synod_effort::variable_or;
 

@@ -1,0 +1,3 @@
+//! Items for the other crates of Synod. They can change in any release.
+
+pub use crate::membership::Swap;
