@@ -4,7 +4,9 @@
 use prost::Message as _;
 use synod_proto::log::v1::proposal::Body;
 use synod_proto::log::v1::{Proposal, RaiseFeatureLevel};
+use synod_protocol::internal::Swap;
 use synod_protocol::{Change, Protocol, Rejected, Role, Status};
+use synod_types::internal::Feature;
 use synod_types::{Error, ErrorCode, FeatureLevel, LogIndex, MemberId, Monotonic, Quorums};
 
 use crate::event::{Admin, Options};
@@ -65,15 +67,17 @@ impl Administration<'_> {
                 let id = MemberId(member.id);
                 let context = member.encode_to_vec().into();
                 check_member(&member).and_then(|()| {
-                    self.change_membership(request, id, &Change::AddLearner { member: id, context })
+                    self.change_membership(request, id, |it| {
+                        it.change(&Change::AddLearner { member: id, context })
+                    })
                 })
             }
-            Admin::Promote(member) => self
-                .check_caught_up(member)
-                .and_then(|()| self.change_membership(request, member, &Change::Promote(member))),
-            Admin::Remove(member) => self
-                .check_quorum_without(member)
-                .and_then(|()| self.change_membership(request, member, &Change::Remove(member))),
+            Admin::Promote(member) => self.check_caught_up(member).and_then(|()| {
+                self.change_membership(request, member, |it| it.change(&Change::Promote(member)))
+            }),
+            Admin::Remove(member) => self.check_quorum_without(member, None).and_then(|()| {
+                self.change_membership(request, member, |it| it.change(&Change::Remove(member)))
+            }),
             Admin::Transfer(to) => self.transfer(request, to),
             Admin::RaiseFeatureLevel(level) => self.raise_feature_level(request, level),
             Admin::SetLimits(limits) => self.propose(request, Body::SetLimits((&limits).into())),
@@ -85,6 +89,29 @@ impl Administration<'_> {
         if let Err(error) = started {
             self.effects.push(Effect::AdminReply(request, Err(error)));
         }
+    }
+
+    /// As [`Self::start`], for a swap.
+    pub(crate) fn start_swap(&mut self, request: u64, swap: Swap) {
+        let started = self.swap(request, swap);
+        self.effects.extend(started.err().map(|error| Effect::AdminReply(request, Err(error))));
+    }
+
+    fn swap(&mut self, request: u64, swap: Swap) -> Result<(), Error> {
+        if self.protocol.leadership().role != Role::Leader {
+            return Err(not_leader(self.protocol, self.member));
+        }
+        let level = self.machine.configuration().feature_level;
+        if !level.has(Feature::MemberSwaps) {
+            let message = format!(
+                "a swap requires feature level {}, but the partition has level {level}: promote the learner, then remove the voter",
+                Feature::MemberSwaps.level()
+            );
+            return Err(Error::new(ErrorCode::NotSupported, message));
+        }
+        self.check_caught_up(swap.learner)?;
+        self.check_quorum_without(swap.voter, Some(swap.learner))?;
+        self.change_membership(request, swap.learner, |protocol| protocol.swap(swap))
     }
 
     fn raise_feature_level(&mut self, request: u64, level: FeatureLevel) -> Result<(), Error> {
@@ -108,12 +135,17 @@ impl Administration<'_> {
         Ok(())
     }
 
-    fn change_membership(&mut self, request: u64, member: MemberId, change: &Change) -> Result<(), Error> {
+    fn change_membership(
+        &mut self,
+        request: u64,
+        member: MemberId,
+        propose: impl FnOnce(&mut dyn Protocol) -> Result<LogIndex, Rejected>,
+    ) -> Result<(), Error> {
         if self.requests.change.is_some() {
             let message = "another membership change is in progress: try again when it has finished";
             return Err(Error::new(ErrorCode::Unavailable, message));
         }
-        let index = self.protocol.change(change).map_err(|rejected| self.rejection(rejected))?;
+        let index = propose(self.protocol).map_err(|rejected| self.rejection(rejected))?;
         self.requests.change = Some((request, member, index));
         Ok(())
     }
@@ -151,7 +183,7 @@ impl Administration<'_> {
 
     /// Checks that a quorum of the other voters has caught up. The operator checks this too, but earlier: voters can
     /// have failed since, or another operator can have removed one.
-    fn check_quorum_without(&self, removed: MemberId) -> Result<(), Error> {
+    fn check_quorum_without(&self, removed: MemberId, successor: Option<MemberId>) -> Result<(), Error> {
         let Status { progress, membership, commit, configuration, .. } = self.protocol.status();
         if configuration.is_some() {
             // A primary needs no majority. The protocol first replaces the configuration by one without the member.
@@ -164,12 +196,13 @@ impl Administration<'_> {
                 progress.member == **voter && progress.active && has_data
             })
         };
-        let others: Vec<_> = membership.voters.iter().filter(|voter| **voter != removed).collect();
+        let others: Vec<_> =
+            membership.voters.iter().filter(|voter| **voter != removed).chain(&successor).collect();
         let available = others.iter().copied().filter(has_caught_up).count();
         let quorums = Quorums::of(others.len(), membership.accept_quorum);
         // The removal of a lost voter makes an election easier, so it needs only enough voters to be committed.
         let needed = if has_caught_up(&&removed) { quorums.election } else { quorums.write };
-        if others.is_empty() || others.len() == membership.voters.len() || available >= needed {
+        if others.is_empty() || !membership.voters.contains(&removed) || available >= needed {
             return Ok(());
         }
         let message = format!(

@@ -184,6 +184,8 @@ pub enum Input {
     Propose(u64, proposal::Body),
     /// As `Admin`, for a request to discard the next lost pieces.
     DiscardLost(u64),
+    /// As `Admin`, for a request to swap a voter with a learner.
+    Swap(u64, synod_protocol::internal::Swap),
     /// The pieces of the last [`Effect::LoadPayloads`] were loaded, as far as possible.
     PayloadsLoaded,
     /// A round of repair has these pieces of damaged files in memory. The replica writes them again.

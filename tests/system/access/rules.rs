@@ -42,6 +42,7 @@ pub(crate) const RULES: &[(&str, Rule, &[&str])] = &[
             "Bootstrap",
             "AddLearner",
             "Promote",
+            "Swap",
             "Remove",
             "Discard",
             "Recover",

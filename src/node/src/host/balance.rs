@@ -85,6 +85,7 @@ pub(super) fn can_lead(replica: &Replica, member: MemberId) -> bool {
     let status = replica.status().protocol;
     let has_caught_up = |matched: u64| matched + LAG_MAX >= status.commit.get();
     !status.has_pending_change
+        && replica.current_swap().is_none()
         && status
             .progress
             .iter()

@@ -77,6 +77,8 @@ pub(crate) enum Mail {
     Propose(proposal::Body, oneshot::Sender<Result<u64, Error>>),
     /// A request from an operator to discard the next lost pieces.
     DiscardLost(oneshot::Sender<Result<u64, Error>>),
+    /// A request from an operator to swap a voter with a learner.
+    Swap(synod_protocol::internal::Swap, oneshot::Sender<Result<u64, Error>>),
     /// An offer of the leadership to a member. The answer is [`ErrorCode::Conflict`] if clients would notice the transfer.
     HandOver(MemberId, oneshot::Sender<Result<u64, Error>>),
     /// A short read of the core. Only an input can change it.
@@ -366,6 +368,7 @@ impl Worker {
             Mail::Admin(admin, answer) => self.administer(answer, |request| Input::Admin(request, admin)),
             Mail::Propose(body, answer) => self.administer(answer, |request| Input::Propose(request, body)),
             Mail::DiscardLost(answer) => self.administer(answer, Input::DiscardLost),
+            Mail::Swap(swap, answer) => self.administer(answer, |request| Input::Swap(request, swap)),
             Mail::HandOver(to, answer) if can_lead(&self.replica, to) && !self.backups.is_exporting() => {
                 self.process(Mail::Admin(synod_replica::Admin::Transfer(Some(to)), answer));
             }

@@ -11,15 +11,17 @@ use synod_proto::admin::v1::{
     AddLearnerRequest, AddLearnerResponse, BootstrapRequest, BootstrapResponse,
     Configuration as WireConfiguration, ConfigureRequest, ConfigureResponse, CreateBackupRequest,
     CreateBackupResponse, DiscardLostRequest, DiscardLostResponse, DiscardRequest, DiscardResponse,
-    ExportBackupRequest, ExportBackupResponse, MemberStatus, Phase, PlanRestoreRequest, PlanRestoreResponse,
-    PrepareRequest, PrepareResponse, PromoteRequest, PromoteResponse, RaiseFeatureLevelRequest,
-    RaiseFeatureLevelResponse, RecoverRequest, RecoverResponse, RemoveRequest, RemoveResponse, Replica,
-    RestoreRequest, RestoreResponse, Role, SetLimitsRequest, SetLimitsResponse, SnapshotRequest,
-    SnapshotResponse, StatusRequest, StatusResponse, TransferLeadershipRequest, TransferLeadershipResponse,
+    ExportBackupRequest, ExportBackupResponse, MemberStatus, MemberSwap, Phase, PlanRestoreRequest,
+    PlanRestoreResponse, PrepareRequest, PrepareResponse, PromoteRequest, PromoteResponse,
+    RaiseFeatureLevelRequest, RaiseFeatureLevelResponse, RecoverRequest, RecoverResponse, RemoveRequest,
+    RemoveResponse, Replica, RestoreRequest, RestoreResponse, Role, SetLimitsRequest, SetLimitsResponse,
+    SnapshotRequest, SnapshotResponse, StatusRequest, StatusResponse, SwapRequest, SwapResponse,
+    TransferLeadershipRequest, TransferLeadershipResponse,
 };
 use synod_proto::log::v1::proposal::Body;
 use synod_proto::types::v1::{Limits as WireLimits, MemberRole};
 use synod_protocol as protocol;
+use synod_protocol::internal::Swap;
 use synod_replica::internal::Input;
 use synod_replica::machine::check_member;
 use synod_replica::{
@@ -124,6 +126,15 @@ impl Admin for AdminService {
         let PromoteRequest { group, partition, member_id } = authorized(request, |request| &request.group)?;
         self.command(&group, partition, Command::Promote(MemberId(member_id))).await?;
         Ok(Response::new(PromoteResponse {}))
+    }
+
+    async fn swap(&self, request: Request<SwapRequest>) -> Result<Response<SwapResponse>, Status> {
+        let SwapRequest { group, partition, learner_id, voter_id } =
+            authorized(request, |request| &request.group)?;
+        let running = self.host.running(&group, partition).map_err(status)?;
+        let swap = Swap { learner: MemberId(learner_id), voter: MemberId(voter_id) };
+        ask(&running, |answer| Mail::Swap(swap, answer)).await.map_err(status)?;
+        Ok(Response::new(SwapResponse {}))
     }
 
     async fn remove(&self, request: Request<RemoveRequest>) -> Result<Response<RemoveResponse>, Status> {
@@ -382,6 +393,9 @@ fn inspect(core: &synod_replica::internal::Replica, base: Replica) -> Replica {
     let message_bytes =
         synod_primitives::internal::message_limit(core.machine().store()).ok().flatten().unwrap_or_default();
     Replica {
+        swap: core
+            .current_swap()
+            .map(|it| MemberSwap { learner_id: it.learner.get(), voter_id: it.voter.get() }),
         is_blocked: Some(core.blocked().is_some()),
         problem: problem_text(core.blocked().as_ref().or(status.snapshot_problem.as_ref())),
         limits: Some(WireLimits { message_bytes, ..(&status.limits).into() }),

@@ -143,6 +143,7 @@ of_each_replica! {
     leader: IntGauge = IntGauge::default, "replica_leader", "1 if this replica is the leader of its partition";
     failed: IntGauge = IntGauge::default, "replica_failed", "1 if this replica has stopped, permanently or until its disk has space or its node is updated";
     states_differ: IntGauge = IntGauge::default, "replica_states_differ", "1 if this replica is the leader, and members have different states without a majority that agrees";
+    swapping: IntGauge = IntGauge::default, "replica_swapping", "1 while a learner takes the place of a voter, and this replica needs quorums of both the old and the new voters";
     term: IntGauge = IntGauge::default, "replica_term", "Current Raft term";
     log_index: IntGauge = IntGauge::default, "replica_applied_log_index", "Index of the last applied log entry";
     command_index: IntGauge = IntGauge::default, "replica_applied_index", "Index of the applied state";
@@ -369,6 +370,7 @@ impl ReplicaMetrics {
     pub(crate) fn observe(&self, replica: &Replica, clients: usize) {
         let (leadership, applied) = (replica.leadership(), replica.machine().applied());
         self.leader.set(i64::from(leadership.role == Role::Leader));
+        self.swapping.set(i64::from(replica.current_swap().is_some()));
         self.term.set(number(leadership.term.get()));
         self.log_index.set(number(applied.log_index.get()));
         self.command_index.set(number(applied.index.get()));

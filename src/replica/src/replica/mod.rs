@@ -238,6 +238,7 @@ impl Replica {
             Input::RecordEntries(is_on) => self.recorded = is_on.then(Vec::new),
             Input::Propose(request, body) => self.propose_for_admin(request, body),
             Input::DiscardLost(request) => self.discard_lost(request),
+            Input::Swap(request, swap) => self.administration().start_swap(request, swap),
             Input::PayloadsLoaded => self.payloads_loaded(),
             Input::Rewrite(pieces) => self.rewrite(&pieces),
             Input::Repaired(report) => self.repaired(&report),
@@ -255,14 +256,20 @@ impl Replica {
         synod_primitives::name_of(self.machine.store(), self.legacy.current_id(&self.machine, client, id))
     }
 
+    /// The swap of two members that is in progress.
+    pub fn current_swap(&self) -> Option<synod_protocol::internal::Swap> {
+        self.protocol.current_swap()
+    }
+
     /// Rejects a request to a stopped replica. Nothing was done, so the client can retry on another replica.
     fn reject(&mut self, input: Input) {
         let error = stopped();
         match input {
             Input::Request(client, request) => self.reject_request(client, request.tag, &error),
-            Input::Admin(request, _) | Input::Propose(request, _) | Input::DiscardLost(request) => {
-                self.effects.push(Effect::AdminReply(request, Err(error)))
-            }
+            Input::Admin(request, _)
+            | Input::Propose(request, _)
+            | Input::DiscardLost(request)
+            | Input::Swap(request, _) => self.effects.push(Effect::AdminReply(request, Err(error))),
             _ => {}
         }
     }

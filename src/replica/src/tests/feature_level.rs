@@ -121,7 +121,7 @@ fn replica_rejects_state_with_higher_level() {
     assert_eq!(error.code(), ErrorCode::NotSupported);
     assert_eq!(
         error.message(),
-        "this version of Synod does not support feature level 3 of the partition, only up to 2: update Synod on this node"
+        "this version of Synod does not support feature level 4 of the partition, only up to 3: update Synod on this node"
     );
 }
 
@@ -154,4 +154,15 @@ fn bug_unknown_enum_values_in_options_are_not_logged() {
         assert_eq!(partition.propose(0, 0, 0, PrimitiveId(1), unknown), Err(ErrorCode::NotSupported));
     }
     assert_eq!(partition.replica.machine().applied(), before);
+}
+
+#[test]
+fn swap_requires_level_4() {
+    let mut partition = partition(Features::default());
+    let swap = synod_protocol::internal::Swap { learner: MemberId(8), voter: MemberId(9) };
+    for (level, expected) in [(3, ErrorCode::NotSupported), (4, ErrorCode::Conflict)] {
+        partition.input(Input::Admin(1, Admin::RaiseFeatureLevel(FeatureLevel(level))));
+        partition.input(Input::Swap(2, swap));
+        assert_eq!(partition.admin_replies[&2], Err(expected));
+    }
 }
