@@ -92,6 +92,7 @@ impl Cluster {
                     peer_address: peer.to_string(),
                     client_address: client.to_string(),
                     desired: self.desired.contains(name),
+                    location: Default::default(),
                     replica: status
                         .as_ref()
                         .map_or(Replica::Unreachable, |status| Replica::of_status(status, GROUP, partition)),
@@ -211,6 +212,25 @@ async fn real_nodes_are_bootstrapped_replaced_and_scaled() {
         assert!(all[..4].iter().all(|name| can_decommission(&observation, None, name)));
     }
     assert!(cluster.group().ready);
+}
+
+#[tokio::test]
+async fn real_nodes_move_without_a_fourth_voter() {
+    let mut cluster = Cluster::with(3, 1, |_| {}).await;
+    cluster.settle().await;
+    let new = ["node-3", "node-4", "node-5"];
+    for name in new {
+        cluster.start(name).await;
+    }
+    cluster.desired = new.map(str::to_owned).into();
+    eventually("the partition has moved", async || {
+        cluster.reconcile().await;
+        let observation = cluster.observe().await.1.remove(0);
+        let is_settled = observation.leader().is_some_and(|(_, leader)| leader.swap.is_none());
+        assert!(!is_settled || Cluster::voters(&observation).len() == 3, "{observation:#?}");
+        is_settled && Cluster::voters(&observation) == new
+    })
+    .await;
 }
 
 struct FixedDirectory(Catalog);

@@ -240,6 +240,7 @@ impl Group {
                     peer_address: self.shared.settings.address(node.ports.peer),
                     client_address: self.shared.settings.address(node.ports.client),
                     desired: !node.leaving,
+                    location: Default::default(),
                     replica: status.map_or(Replica::Unreachable, of_status),
                 }
             });
@@ -474,8 +475,14 @@ mod tests {
         });
         let mut partition = Partition::new(PartitionId(0));
         let (peer_address, client_address) = Default::default();
-        partition.observation.nodes =
-            vec![SeenNode { name, peer_address, client_address, desired: true, replica }];
+        partition.observation.nodes = vec![SeenNode {
+            name,
+            peer_address,
+            client_address,
+            desired: true,
+            location: Default::default(),
+            replica,
+        }];
         partition.plan(&serde_yaml::from_str(spec).unwrap(), None, None, false);
         let partitions = vec![PartitionView { observation: &partition.observation, step: &partition.step }];
         GroupView { namespace: "", name: "", protocol: String::new(), replicas: 1, slots: 1, partitions }

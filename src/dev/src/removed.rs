@@ -49,6 +49,7 @@ mod tests {
             peer_address: String::new(),
             client_address: String::new(),
             desired: false,
+            location: Default::default(),
             replica,
         };
         let running = |role, term, commit, last| {

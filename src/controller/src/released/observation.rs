@@ -204,6 +204,7 @@ impl From<Node> for working::Node {
             peer_address: it.peer_address,
             client_address: it.client_address,
             desired: it.desired,
+            location: working::Location::default(),
             replica: it.replica.into(),
         }
     }
@@ -276,6 +277,7 @@ impl From<Running> for working::Running {
             proposal: it.proposal,
             accept_quorum: it.accept_quorum,
             has_pending_change: it.has_pending_change,
+            swap: None,
             feature_level: it.feature_level,
             supported_feature_level: it.supported_feature_level,
             problem: it.problem,

@@ -249,6 +249,8 @@ impl From<working::Action> for Action {
             working::Action::Remove { leader, member } => Self::Remove { leader, member },
             working::Action::AddLearner { leader, learner } => Self::AddLearner { leader, learner },
             working::Action::Promote { leader, member } => Self::Promote { leader, member },
+            // The next plan removes the voter.
+            working::Action::Swap { leader, learner, .. } => Self::Promote { leader, member: learner },
             working::Action::Discard { leader, node, member, term } => {
                 Self::Discard { leader, node, member, term }
             }

@@ -112,6 +112,7 @@ impl PartitionView<'_> {
         let is_stuck = |leader: &Running| {
             lag > 0 && !member.active && member.id != leader.member && !leader.excludes(member.id)
         };
+        let swap = self.observation.leader_or_newest().and_then(|replica| replica.swap);
         let message = match node.map(|node| &node.replica) {
             None | Some(Replica::Unreachable) => "not responding".to_owned(),
             Some(Replica::Failed { problem, .. } | Replica::Stalled { problem, .. }) => problem.clone(),
@@ -122,6 +123,9 @@ impl PartitionView<'_> {
             }
             _ if lag > CAUGHT_UP_ENTRIES || leader.is_some_and(is_stuck) => {
                 snapshot_problem().unwrap_or_else(|| "catching up".to_owned())
+            }
+            _ if swap.is_some_and(|swap| swap.learner == member.id) => {
+                "taking the place of a voter".to_owned()
             }
             _ if !member.votes => "not a voter yet".to_owned(),
             _ if leader.is_some_and(|leader| leader.excludes(member.id)) => "not a backup yet".to_owned(),
@@ -135,6 +139,7 @@ impl PartitionView<'_> {
             endpoint: member.client_address.clone(),
             // Known only to the program that manages the nodes.
             admin_endpoint: String::new(),
+            zone: node.and_then(|node| node.location.zone.clone()).unwrap_or_default(),
             ready,
             lag,
             message: if ready { snapshot_problem().unwrap_or_default() } else { message },

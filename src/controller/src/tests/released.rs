@@ -47,6 +47,20 @@ fn planner_has_the_results_of_the_working_one() {
 }
 
 #[test]
+fn planner_promotes_instead_of_swapping() {
+    let mut seen = Observation::from(scenario::observation(
+        "a=leader:1 b=follower:2 c-=follower:3 d=learner:4",
+        "a1 b2 c3 d4?",
+    ));
+    let Replica::Running(leader) = &mut seen.nodes[0].replica else { panic!("{seen:?}") };
+    leader.feature_level = synod_types::FeatureLevel::LATEST;
+    assert!(matches!(
+        plan(&seen, None),
+        Step::Act { action: Action::Promote { member: MemberId(4), .. }, .. }
+    ));
+}
+
+#[test]
 fn texts_of_a_replica_keep_their_meaning() {
     let mut observation =
         Observation::from(scenario::observation("a=leader:1 b=follower:2 c=down", "a1 b2 c3"));

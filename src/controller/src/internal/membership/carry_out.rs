@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use synod_proto::admin::v1::{
     AddLearnerRequest, DiscardRequest, PrepareRequest, PromoteRequest, RaiseFeatureLevelRequest,
-    RecoverRequest, RemoveRequest, SetLimitsRequest, StatusRequest, TransferLeadershipRequest,
+    RecoverRequest, RemoveRequest, SetLimitsRequest, StatusRequest, SwapRequest, TransferLeadershipRequest,
 };
 use synod_proto::types::v1::Limits as WireLimits;
 use synod_types::{Error, ErrorCode, FeatureLevel, MemberId, PartitionId, Term};
@@ -47,6 +47,7 @@ pub async fn carry_out(
         Action::Remove { leader, member } => target.remove(leader, *member).await,
         Action::AddLearner { leader, learner } => target.add_learner(leader, learner).await,
         Action::Promote { leader, member } => target.promote(leader, *member).await,
+        Action::Swap { leader, learner, voter } => target.swap(leader, *learner, *voter).await,
         Action::Discard { leader, node, member, term } => target.discard(leader, node, *member, *term).await,
         Action::Recover { node, member } => target.recover(node, *member).await,
         Action::RaiseFeatureLevel { leader, level } => target.raise_feature_level(leader, *level).await,
@@ -116,6 +117,16 @@ impl Target<'_> {
             member_id: member.get(),
         };
         within(REQUEST_TIMEOUT, self.nodes.client(leader)?.promote(request)).await.map(drop)
+    }
+
+    async fn swap(&self, leader: &str, learner: MemberId, voter: MemberId) -> Result<(), Error> {
+        let request = SwapRequest {
+            group: self.group.clone(),
+            partition: self.partition.get(),
+            learner_id: learner.get(),
+            voter_id: voter.get(),
+        };
+        within(REQUEST_TIMEOUT, self.nodes.client(leader)?.swap(request)).await.map(drop)
     }
 
     /// Asks the leader again before deleting data. The earlier observation did not show all nodes at the same moment,

@@ -19,6 +19,8 @@
 //! - A replica that is damaged beyond repair is replaced in the same way, but only while a majority is healthy. No message advises
 //!   deleting data. So is a replica whose disk stays full, if the host allows it and no other replica has stopped.
 //! - Members are changed one at a time. Each change must leave a quorum that has caught up (`quorum`).
+//! - A voter leaves only for a successor, or if there are too many. The pairs keep the hosts and zones that the partition can
+//!   lose (`spread`).
 //! - If manual intervention is required, [`Step::Stuck`] names the exact next step. The planner never guesses.
 //!
 //! Out of scope: how nodes are started and found.
@@ -30,9 +32,12 @@ mod observation;
 mod plan;
 mod quorum;
 pub mod register;
+mod spread;
 
 #[cfg(test)]
 mod model;
+#[cfg(test)]
+mod move_tests;
 #[cfg(test)]
 pub(crate) mod scenario;
 #[cfg(test)]
@@ -42,10 +47,11 @@ pub use bootstrap_configuration::{BootstrapConfiguration, NewMember};
 pub use carry_out::{carry_out, is_rejection};
 pub(crate) use nodes::within;
 pub use nodes::{AdminChannel, Nodes, Unanswered, probe};
-pub use observation::{Member, Node, Observation, Replica, Role, Running, Stall};
+pub use observation::{Location, Member, Node, Observation, Replica, Role, Running, Stall, Swap};
 pub(crate) use plan::during_move;
 pub use plan::{
     Action, Restart, Step, can_decommission, most_up_to_date, plan, plan_recovery, plan_restart, plan_up_to,
     snapshot_problems, state_difference, with_limits,
 };
 pub use quorum::{CAUGHT_UP_ENTRIES, copies, has_quorum, tolerated_failures};
+pub use spread::keeps_spread;

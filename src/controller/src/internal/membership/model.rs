@@ -1,6 +1,6 @@
 //! Random tests of the planner with a small model of a partition.
 //!
-//! Hosts crash, lose their data, fill their disks, and are scaled in any order. As long as a majority keeps its data, the planner must
+//! Hosts crash, lose their data, fill their disks, and are scaled and moved in any order. As long as a majority keeps its data, the planner must
 //! restore the partition. It must bootstrap the partition only once, and every membership change must be committable at
 //! once.
 //!
@@ -10,13 +10,15 @@
 //! The model of consensus is simple: an entry is committed when a majority of the voters has it. For a membership
 //! change, these are the voters after the change. If a majority is up, the voter with the most entries is the leader.
 
+mod zones;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
 use synod_effort::by_effort;
-use synod_types::{Limits, LogIndex, MemberId, Term};
+use synod_types::{FeatureLevel, Limits, LogIndex, MemberId, Term};
 
-use super::observation::{Member, Node, Observation, Replica, Role, Running, Stall};
+use super::observation::{Location, Member, Node, Observation, Replica, Role, Running, Stall};
 use super::plan::{Action, Step, can_decommission, plan};
 use super::scenario::majority_of;
 use super::{BootstrapConfiguration, CAUGHT_UP_ENTRIES};
@@ -27,6 +29,8 @@ const WRITE: u64 = CAUGHT_UP_ENTRIES / 2 + 1;
 /// The number of operators that plan concurrently.
 const OPERATORS: usize = 2;
 
+const ZONES: usize = 3;
+
 #[derive(Clone, Debug)]
 enum Event {
     Crash(usize),
@@ -35,6 +39,11 @@ enum Event {
     /// The replica stops until its data is discarded, or the user frees space.
     Fill(usize),
     Scale(usize),
+    /// Desires new hosts, of which the first one is in this zone.
+    Move(usize),
+    /// Desires the hosts before the last move, if they still exist.
+    MoveBack,
+    CrashZone(usize),
     /// Commits a write on as few voters as possible, starting with this one.
     Write(usize),
     CatchUp(usize),
@@ -57,6 +66,7 @@ fn event() -> impl Strategy<Value = Event> {
         2 => node.clone().prop_map(Event::Wipe),
         2 => node.clone().prop_map(Event::Fill),
         1 => prop_oneof![Just(1), Just(3), Just(5)].prop_map(Event::Scale),
+        1 => prop_oneof![(0..ZONES).prop_map(Event::Move), Just(Event::MoveBack), (0..ZONES).prop_map(Event::CrashZone)],
         3 => node.clone().prop_map(Event::Write),
         3 => node.clone().prop_map(Event::CatchUp),
         2 => (0..OPERATORS).prop_map(Event::Observe),
@@ -79,6 +89,7 @@ struct Host {
     /// The member that has stopped because the disk is full.
     filled: Option<MemberId>,
     desired: bool,
+    zone: usize,
     disk: Disk,
 }
 
@@ -113,11 +124,16 @@ struct Model {
     node_names: BTreeMap<MemberId, String>,
     last_id: u64,
     last_name: usize,
+    level: FeatureLevel,
+    /// The zone of the first desired host. The others follow in turn.
+    first_zone: usize,
+    /// The desired hosts before the last move.
+    left: Vec<String>,
 }
 
 impl Model {
-    fn new(size: usize) -> Self {
-        let mut model = Self::default();
+    fn new(size: usize, level: u32) -> Self {
+        let mut model = Self { level: FeatureLevel(level), ..Self::default() };
         model.scale(size);
         model
     }
@@ -127,11 +143,18 @@ impl Model {
         for host in self.hosts.values_mut().filter(|host| host.desired).skip(size) {
             host.desired = false;
         }
-        for _ in desired..size {
+        for place in desired..size {
+            let zone = (self.first_zone + place) % ZONES;
             self.last_name += 1;
-            let host = Host { is_up: true, filled: None, desired: true, disk: Disk::Uninitialized };
+            let host = Host { is_up: true, filled: None, desired: true, zone, disk: Disk::Uninitialized };
             self.hosts.insert(format!("n{:04}", self.last_name), host);
         }
+    }
+
+    fn desire(&mut self, names: &[String]) {
+        self.left =
+            self.hosts.iter().filter(|(_, host)| host.desired).map(|(name, _)| name.clone()).collect();
+        self.hosts.iter_mut().for_each(|(name, host)| host.desired = names.contains(name));
     }
 
     fn name(&self, number: usize) -> String {
@@ -229,6 +252,20 @@ impl Model {
                 }
             }
             Event::Scale(size) => self.scale(*size),
+            Event::Move(zone) => {
+                self.desire(&[]);
+                self.first_zone = *zone;
+                self.scale(self.left.len());
+            }
+            Event::MoveBack => {
+                if !self.left.is_empty() && self.left.iter().all(|name| self.hosts.contains_key(name)) {
+                    self.first_zone = self.hosts[&self.left[0]].zone;
+                    self.desire(&self.left.clone());
+                }
+            }
+            Event::CrashZone(zone) => {
+                self.hosts.values_mut().for_each(|host| host.is_up &= host.zone != *zone)
+            }
             Event::Write(first) => {
                 if let Some(leader) = self.leader() {
                     self.commit(leader, WRITE, *first);
@@ -272,6 +309,7 @@ impl Model {
             peer_address: format!("{name}:2"),
             client_address: format!("{name}:1"),
             desired: host.desired,
+            location: Location { host: Some(name.clone()), zone: Some(host.zone.to_string()) },
             replica: match host.disk {
                 _ if !host.is_up => Replica::Unreachable,
                 Disk::Uninitialized => Replica::Uninitialized,
@@ -303,6 +341,7 @@ impl Model {
             applied: LogIndex(applied),
             commit: LogIndex(applied),
             members: config.voters.union(&config.learners).map(member).collect(),
+            feature_level: self.level,
             ..Running::default()
         }
     }
@@ -375,6 +414,7 @@ impl Model {
     fn accepts(&self, action: &Action) -> bool {
         let (Action::AddLearner { leader: node, .. }
         | Action::Promote { leader: node, .. }
+        | Action::Swap { leader: node, .. }
         | Action::Remove { leader: node, .. }
         | Action::TransferLeadership { leader: node, .. }) = action
         else {
@@ -391,6 +431,14 @@ impl Model {
                 config.voters.union(&config.learners).all(|id| *id != learner.id)
             }
             Action::Promote { member, .. } => config.learners.contains(member) && has_caught_up(member),
+            Action::Swap { learner, voter, .. } => {
+                let others = config.voters.iter().filter(|other| *other != voter && has_caught_up(other));
+                config.learners.contains(learner)
+                    && has_caught_up(learner)
+                    && config.voters.contains(voter)
+                    && *voter != leader
+                    && others.count() + 1 >= majority_of(config.voters.len())
+            }
             Action::Remove { member, .. } if config.voters.contains(member) => {
                 let others = || config.voters.iter().filter(|voter| *voter != member);
                 let available = others().filter(|voter| has_caught_up(voter)).count();
@@ -412,6 +460,12 @@ impl Model {
             Action::AddLearner { learner, .. } => assert!(new.learners.insert(learner.id)),
             Action::Promote { member, .. } => {
                 assert!(new.learners.remove(member) && new.voters.insert(*member));
+            }
+            Action::Swap { learner, voter, .. } => {
+                assert!(self.level >= FeatureLevel(4));
+                assert!(
+                    new.learners.remove(learner) && new.voters.insert(*learner) && new.voters.remove(voter)
+                );
             }
             Action::Remove { member, .. } => {
                 assert!(new.learners.remove(member) | new.voters.remove(member));
@@ -472,8 +526,9 @@ proptest! {
     fn planner_restores_the_partition_after_any_events(
         size in prop_oneof![Just(1_usize), Just(3), Just(5)],
         events in prop::collection::vec(event(), 0..120),
+        level in 3..=4_u32,
     ) {
-        let mut model = Model::new(size);
+        let mut model = Model::new(size, level);
         for event in &events {
             model.apply(event);
         }

@@ -28,6 +28,26 @@ pub struct Node {
     pub desired: bool,
     /// The replica on this node.
     pub replica: Replica,
+    /// Where the node runs.
+    pub location: Location,
+}
+
+/// The failure domains of a node. The planner assumes that it shares an unknown one with no other node.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Location {
+    /// The machine or Kubernetes node.
+    pub host: Option<String>,
+    /// The zone of the host.
+    pub zone: Option<String>,
+}
+
+/// A change in which a learner takes the place of a voter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Swap {
+    /// The member that becomes a voter.
+    pub learner: MemberId,
+    /// The member that is removed.
+    pub voter: MemberId,
 }
 
 /// The state of a replica.
@@ -133,6 +153,8 @@ pub struct Running {
     pub accept_quorum: u32,
     /// With protocol `Paxos`: whether the log has a membership change after `applied`. It already counts in elections.
     pub has_pending_change: bool,
+    /// The swap in progress. `members` has both of its members.
+    pub swap: Option<Swap>,
     /// The feature level of the partition, as of `applied`.
     pub feature_level: FeatureLevel,
     /// The highest feature level that the replica supports.
@@ -318,6 +340,17 @@ impl Running {
         self.configuration.as_ref().is_some_and(|known| !known.members.contains(&member.get()))
     }
 
+    /// The voters that decide whether the members that `counts` selects are a quorum. A swap needs quorums of both the old and
+    /// the new voters, so these are the ones with fewer such members.
+    pub(super) fn deciding_voters(&self, counts: impl Fn(&Member) -> bool) -> Vec<&Member> {
+        let Some(Swap { learner, voter }) = self.swap else {
+            return self.members.iter().filter(|member| member.votes).collect();
+        };
+        let left_out =
+            if self.members.iter().any(|it| it.id == learner && counts(it)) { learner } else { voter };
+        self.members.iter().filter(|it| (it.votes || it.id == learner) && it.id != left_out).collect()
+    }
+
     fn of(member: MemberId, replica: &wire::Replica) -> Self {
         let limits = replica.limits.as_ref().map(Limits::from);
         let configuration = |wire::Configuration { epoch, term, primary, members }| {
@@ -342,6 +375,9 @@ impl Running {
             proposal: replica.proposal.clone().map(configuration),
             accept_quorum: replica.accept_quorum,
             has_pending_change: replica.has_pending_change,
+            swap: replica
+                .swap
+                .map(|it| Swap { learner: MemberId(it.learner_id), voter: MemberId(it.voter_id) }),
             feature_level: FeatureLevel(replica.feature_level),
             supported_feature_level: FeatureLevel(replica.supported_feature_level),
             problem: replica.problem.clone(),
@@ -437,6 +473,7 @@ mod tests {
             peer_address: String::new(),
             client_address: String::new(),
             desired: true,
+            location: Default::default(),
             replica: Replica::Running(Running { role: Role::Leader, term: Term(term), ..Running::default() }),
         };
         let observation = Observation { nodes: vec![node("a", 3), node("b", 4), node("c", 2)] };

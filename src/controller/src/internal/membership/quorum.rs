@@ -24,11 +24,21 @@ pub fn has_quorum(observation: &Observation) -> bool {
 }
 
 /// Whether a membership change that is not applied could prevent an election. Paxos counts a change as soon as it is in the
-/// log, but replicas report only the applied members.
+/// log, but replicas report only the applied members, and swaps.
 pub(super) fn change_might_block(observation: &Observation) -> bool {
     let Some(newest) = observation.newest() else { return false };
-    let is_pending = observation.running().any(|(_, it)| it.has_pending_change && it.last > newest.applied);
-    if observation.leader().is_some() || !is_pending {
+    if observation.leader().is_some() {
+        return false;
+    }
+    let pending = observation
+        .running()
+        .map(|(_, it)| it)
+        .filter(|it| it.has_pending_change && it.last > newest.applied);
+    let (swaps, others): (Vec<_>, Vec<_>) = pending.partition(|it| it.swap.is_some());
+    if swaps.iter().any(|replica| !can_elect(observation, replica)) {
+        return true;
+    }
+    if others.is_empty() {
         return false;
     }
     let responds = |member: &Member| observation.running().any(|(_, it)| it.member == member.id);
@@ -42,11 +52,17 @@ pub(super) fn change_might_block(observation: &Observation) -> bool {
 
 /// Whether enough of the voters that a replica knows respond to elect a leader.
 pub(super) fn can_elect(observation: &Observation, replica: &Running) -> bool {
-    let voters = replica.members.iter().filter(|member| member.votes);
-    let responds = |member: &&Member| {
+    let responds = |member: &Member| {
         observation.node(&member.node).is_some_and(|node| node.running_as(member.id).is_some())
     };
-    voters.clone().filter(responds).count() >= quorums(replica, voters.count()).election
+    let (responding, all) = count_voters(replica, responds);
+    responding >= quorums(replica, all).election
+}
+
+/// How many of the [deciding voters](Running::deciding_voters) `counts` selects, and how many there are.
+pub(super) fn count_voters(replica: &Running, counts: impl Fn(&Member) -> bool) -> (usize, usize) {
+    let voters = replica.deciding_voters(&counts);
+    (voters.iter().filter(|voter| counts(voter)).count(), voters.len())
 }
 
 /// The replicas of all voters that ever had data. `None` if one of them is not running.
@@ -72,21 +88,19 @@ pub(super) fn quorums(replica: &Running, voters: usize) -> Quorums {
 /// How many more replicas can fail, including the leader, while the partition stays available. `None` without a leader.
 pub fn tolerated_failures(observation: &Observation) -> Option<usize> {
     let (_, leader) = observation.leader()?;
-    let voters = leader.members.iter().filter(|member| member.votes);
-    let ready = voters.clone().filter(|voter| has_caught_up(observation, leader, voter)).count();
-    Some(ready.saturating_sub(quorums(leader, voters.count()).election))
+    let (ready, all) = count_voters(leader, |voter| has_caught_up(observation, leader, voter));
+    Some(ready.saturating_sub(quorums(leader, all).election))
 }
 
 /// How many voters on the nodes that `counts` selects have caught up, and how many the partition needs to continue
 /// without the others. `None` without a leader.
 pub fn copies(observation: &Observation, counts: impl Fn(&str) -> bool) -> Option<(usize, usize)> {
     let (_, leader) = observation.leader()?;
-    let voters = leader.members.iter().filter(|member| member.votes);
-    let Quorums { write, election } = quorums(leader, voters.clone().count());
-    let has_copy = |voter: &&Member| {
+    let (copies, all) = count_voters(leader, |voter| {
         counts(&voter.node) && !leader.excludes(voter.id) && has_caught_up(observation, leader, voter)
-    };
-    Some((voters.filter(has_copy).count(), write.max(election)))
+    });
+    let Quorums { write, election } = quorums(leader, all);
+    Some((copies, write.max(election)))
 }
 
 /// The number of committed entries that a member is not known to have.
@@ -119,10 +133,8 @@ pub(super) fn can_have_healthy_majority(observation: &Observation, leader: &Runn
 }
 
 fn is_majority(leader: &Running, counts: impl Fn(&Member) -> bool) -> bool {
-    let voters = leader.members.iter().filter(|member| member.votes);
-    let all = voters.clone().count();
-    let needed = Quorums::of(all, 0).election.max(quorums(leader, all).election);
-    voters.filter(|voter| counts(voter)).count() >= needed
+    let (counted, all) = count_voters(leader, counts);
+    counted >= Quorums::of(all, 0).election.max(quorums(leader, all).election)
 }
 
 /// Whether a member with data was removed from the partition. `term` is the latest term that the member knew when it
@@ -143,20 +155,23 @@ pub(super) fn is_known_to_be_removed(
     is_member: impl Fn(&Member) -> bool,
 ) -> bool {
     let knows = |running: &Running| !running.members.iter().any(&is_member);
-    let confirms = |voter: &&Member| observation.running().any(|(_, it)| it.member == voter.id && knows(it));
-    let voters = leader.members.iter().filter(|member| member.votes);
-    let needed = Quorums::of(voters.clone().count(), leader.accept_quorum).election;
-    knows(leader) && voters.filter(confirms).count() >= needed
+    let confirms = |voter: &Member| observation.running().any(|(_, it)| it.member == voter.id && knows(it));
+    let (confirming, all) = count_voters(leader, confirms);
+    knows(leader) && confirming >= Quorums::of(all, leader.accept_quorum).election
 }
 
-/// Checks that enough voters remain without one. The error is the reason.
+/// Checks that enough voters remain without one, and with the learner that succeeds it. The error is the reason.
 pub(super) fn check_removal(
     observation: &Observation,
     leader: &Running,
     removed: &Member,
+    successor: Option<MemberId>,
 ) -> Result<(), String> {
-    let voters: Vec<_> =
-        leader.members.iter().filter(|member| member.votes && member.id != removed.id).collect();
+    let voters: Vec<_> = leader
+        .members
+        .iter()
+        .filter(|member| (member.votes || Some(member.id) == successor) && member.id != removed.id)
+        .collect();
     let Quorums { write, election } = quorums(leader, voters.len());
     let needed = match has_caught_up(observation, leader, removed) {
         // The partition loses nothing with this member.

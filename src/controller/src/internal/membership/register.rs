@@ -339,7 +339,14 @@ impl Poller {
                 let of_status = |status| Replica::of_status(status, group, PartitionId(partition));
                 let replica = responses.get(name)?.as_ref().map_or(Replica::Unreachable, of_status);
                 let (peer_address, client_address) = Default::default();
-                Some(Node { name: name.to_owned(), peer_address, client_address, desired: true, replica })
+                Some(Node {
+                    name: name.to_owned(),
+                    peer_address,
+                    client_address,
+                    desired: true,
+                    location: Default::default(),
+                    replica,
+                })
             });
             Observation { nodes: nodes.collect() }
         };

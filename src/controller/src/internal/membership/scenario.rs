@@ -1,7 +1,8 @@
 //! A short notation for observations and steps, used in tables of planning tests.
 //!
 //! A scenario is a line of nodes: `a=leader:1 b=follower:2 c=waiting:9 d-=uninitialized`. The number is the member
-//! ID. A dash after the name means that the node is not desired. `new` is a follower without entries since the
+//! ID. A dash after the name means that the node is not desired, and `@x` at the end is its zone.
+//! `new` is a follower without entries since the
 //! bootstrap. `outdated` is a follower that still knows the removed member c3. `overdue` has been `stalled` for too long.
 //!
 //! Every running replica knows these members: `a1 b2 c3` are voters, `d4?` is a learner, and `~` marks a member that
@@ -14,7 +15,7 @@
 use synod_api::Configuration;
 use synod_types::{Limits, LogIndex, MemberId, Term};
 
-use super::observation::{Member, Node, Observation, Replica, Role, Running, Stall};
+use super::observation::{Location, Member, Node, Observation, Replica, Role, Running, Stall};
 use super::plan::{Action, Step};
 use super::{BootstrapConfiguration, NewMember};
 
@@ -96,10 +97,12 @@ pub(crate) fn observation(nodes: &str, members: &str) -> Observation {
     let members: Vec<_> = members.split_whitespace().map(member).collect();
     let nodes = nodes.split_whitespace().map(|text| {
         let (name, state) = text.split_once('=').unwrap();
+        let (state, zone) = state.split_once('@').map_or((state, None), |(state, zone)| (state, Some(zone)));
+        let location = Location { host: None, zone: zone.map(str::to_owned) };
         let desired = !name.ends_with('-');
         let name = name.trim_end_matches('-').to_owned();
         let (peer_address, client_address) = (format!("{name}:2"), format!("{name}:1"));
-        Node { name, peer_address, client_address, desired, replica: replica(state, &members) }
+        Node { name, peer_address, client_address, desired, location, replica: replica(state, &members) }
     });
     Observation { nodes: nodes.collect() }
 }
@@ -135,6 +138,7 @@ pub(super) fn summary(step: Step) -> String {
                 format!("{leader}: add {}{}", learner.node, learner.id)
             }
             Action::Promote { leader, member } => format!("{leader}: promote {member}"),
+            Action::Swap { leader, learner, voter } => format!("{leader}: swap {voter} for {learner}"),
             Action::Discard { node, member, .. } => format!("{node}: discard {node}{member}"),
             Action::Recover { node, member } => format!("{node}: continue as {member}"),
             Action::RaiseFeatureLevel { leader, level } => format!("{leader}: raise to {level}"),

@@ -6,7 +6,7 @@
 //! - Where a partition lives is observed, never computed. Without a leader it stays where it is, and all nodes count as possible
 //!   holders of its data. So no number of sets bootstraps a partition next to its data.
 //! - A set receives one partition at a time. A move that is stuck delays no other set.
-//! - No move starts if the data would not fit. One that has started ends on the set of the spec, also if that has changed.
+//! - No move starts if the data would not fit, or the fault tolerance would fall. One that has started ends on the set of the spec, also if that has changed.
 
 mod capacity;
 mod status;
@@ -22,7 +22,7 @@ use synod_types::PartitionId;
 pub use self::capacity::{Advice, Resource, Size};
 pub use self::status::add_to_wire;
 use crate::internal::decide::usage::Usage;
-use crate::internal::membership::{Observation, Replica, Step, during_move};
+use crate::internal::membership::{Observation, Replica, Step, during_move, keeps_spread};
 use crate::message::join_names;
 
 /// The desired sets of a group.
@@ -87,6 +87,8 @@ pub enum Obstacle {
     Queued(u32),
     /// It is next. This is the reason, for users.
     Blocked(String),
+    /// The nodes of its target share hosts or zones, so it would tolerate fewer failures. This names them, for users.
+    Crowded(String),
 }
 
 impl Sets {
@@ -186,13 +188,16 @@ fn start_arrival(
         if placement.destination != target {
             placement.obstacle = first.map(Obstacle::Queued).or_else(|| {
                 let blocked = placement.blocked(nodes, observation).or_else(|| obstacle.map(str::to_owned));
-                blocked.map(Obstacle::Blocked)
+                blocked.map(Obstacle::Blocked).or_else(|| placement.crowded(nodes, observation))
             });
         }
         if placement.obstacle.is_none() {
             placement.destination = target;
         }
-        first.get_or_insert(id);
+        // Another partition can come from a set that is no better than the target.
+        if !matches!(placement.obstacle, Some(Obstacle::Crowded(_))) {
+            first.get_or_insert(id);
+        }
     }
 }
 
@@ -249,6 +254,13 @@ impl Placement {
                 format!("waiting for {} to restart with sets, in a version that has them", join_names(&alone))
             })
         }
+    }
+
+    fn crowded(&self, nodes: &BTreeMap<String, SetNode>, observation: &Observation) -> Option<Obstacle> {
+        let is_in_target = |name: &str| nodes.get(name).is_some_and(|it| it.set == self.target);
+        keeps_spread(observation, |node| node.desired && is_in_target(&node.name))
+            .err()
+            .map(Obstacle::Crowded)
     }
 
     fn narrow(&mut self, nodes: &BTreeMap<String, SetNode>, observation: &mut Observation) {

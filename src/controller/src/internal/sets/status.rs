@@ -58,9 +58,8 @@ impl Placement {
         let text = match (&self.obstacle, step) {
             _ if self.has_arrived() => return None,
             (Some(Obstacle::Queued(other)), _) => format!("waiting until partition {other} has arrived"),
-            (Some(Obstacle::Blocked(reason)), _) | (None, Step::Act { reason, .. } | Step::Wait(reason)) => {
-                reason.clone()
-            }
+            (Some(Obstacle::Blocked(reason) | Obstacle::Crowded(reason)), _)
+            | (None, Step::Act { reason, .. } | Step::Wait(reason)) => reason.clone(),
             (None, Step::Stuck { problem, next }) => format!("{problem}: {next}"),
             (None, Step::Restore(progress)) => progress.to_string(),
             (None, Step::Nothing | Step::Bootstrap { .. }) => "starting".to_owned(),
@@ -88,7 +87,9 @@ impl Placement {
                 .filter(|it| (it.moving_to, it.moved_members) == (status.moving_to, status.moved_members));
             let since = same.and_then(|it| it.progressed_at.as_ref()?.parse().ok()).unwrap_or(now);
             status.progressed_at = Some(Timestamp::to_string(&since));
-            status.stuck = step.is_stuck() || now.duration_since(since) >= PATIENCE;
+            status.stuck = step.is_stuck()
+                || matches!(self.obstacle, Some(Obstacle::Crowded(_)))
+                || now.duration_since(since) >= PATIENCE;
         }
         status
     }

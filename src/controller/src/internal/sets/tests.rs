@@ -6,7 +6,7 @@ use synod_proto::types::v1::Limits;
 use synod_types::{LogIndex, MemberId};
 
 use super::*;
-use crate::internal::membership::{Member, Node, Role, Running, plan};
+use crate::internal::membership::{Member, Node, Role, Running, plan, scenario};
 
 const MIB: u64 = 1 << 20;
 
@@ -37,6 +37,7 @@ impl Group {
                 peer_address: String::new(),
                 client_address: String::new(),
                 desired: true,
+                location: Default::default(),
                 replica: if number == *set { running.clone() } else { Replica::Uninitialized },
             });
             let (mut usage, phase) = (Usage::default(), admin::Phase::Running.into());
@@ -131,4 +132,22 @@ fn full_set_is_no_reason_to_fill_another_one() {
     assert_eq!(Sets::numbered(&spec("partitions: 4"), 2).targets(), [0, 1, 1, 0]);
     let layout = Group::new(&[(0, 95), (1, 50), (2, 44), (0, 0)]).plan(2);
     assert!(layout.refusal.unwrap().contains("set 1 would need 94 MiB"));
+}
+
+#[test]
+fn move_to_a_set_that_shares_a_zone_does_not_start() {
+    for (zone, destination) in [("y", 1), ("z", 0)] {
+        let nodes = format!(
+            "a=leader:1@x b=follower:2@y c=follower:3@z d=waiting:4@x e=waiting:5@y f=waiting:6@{zone}"
+        );
+        let mut group = Group::new(&[(1, 1)]);
+        group.partitions[0].0 = scenario::observation(&nodes, "a1 b2 c3");
+        let facts = |node: &Node| SetNode { set: u32::from(node.running().is_some()), is_in_set: Some(true) };
+        group.nodes =
+            group.partitions[0].0.nodes.iter().map(|node| (node.name.clone(), facts(node))).collect();
+        let layout = group.plan(1);
+        assert_eq!(destinations(&layout), [destination]);
+        let shown = layout.status([Step::Nothing].iter(), None, 0).partitions.remove(0);
+        assert_eq!([shown.stuck, shown.message.starts_with("e, f share zone")], [destination == 1; 2]);
+    }
 }

@@ -34,6 +34,7 @@ mod tests {
             peer_address: String::new(),
             client_address: String::new(),
             desired: true,
+            location: Default::default(),
             replica: Replica::Running(running),
         };
         let observation = Observation { nodes: vec![node] };

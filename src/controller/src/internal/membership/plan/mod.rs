@@ -3,6 +3,7 @@
 mod limits;
 mod recovery;
 mod restart;
+mod succession;
 mod with_leader;
 mod without_leader;
 
@@ -98,6 +99,15 @@ pub enum Action {
         /// The learner.
         member: MemberId,
     },
+    /// Promotes a learner and removes a voter, in one change.
+    Swap {
+        /// The node of the leader.
+        leader: String,
+        /// The learner.
+        learner: MemberId,
+        /// The voter, which is not the leader.
+        voter: MemberId,
+    },
     /// Deletes the data of a removed member, so that a new member can take its place. The node sets damaged data aside instead.
     Discard {
         /// The node of the leader, which is asked again before anything is deleted.
@@ -163,15 +173,18 @@ pub fn plan_up_to(
     };
     let partition = WithLeader { observation, node, leader: running, level_max };
     let checks = [
+        WithLeader::await_swap,
         WithLeader::prepare_uninitialized,
         WithLeader::remove_replaced,
         WithLeader::replace_stopped,
         WithLeader::remove_undesired_learner,
+        WithLeader::remove_surplus_voter,
         WithLeader::finish_learner,
+        WithLeader::await_copy,
         WithLeader::add_learner,
         WithLeader::discard_removed,
-        WithLeader::remove_undesired_voter,
         WithLeader::report_failed,
+        WithLeader::report_held,
         WithLeader::raise_feature_level,
         WithLeader::await_missing,
     ];
@@ -181,13 +194,11 @@ pub fn plan_up_to(
 /// Adapts the next step of a partition whose nodes host other partitions, too. `is_foreign` selects the nodes of the sets that it
 /// leaves, or has left.
 ///
-/// These nodes keep running, so a removed replica there must be discarded. And a voter leaves before the next learner joins, so
-/// that the partition never has more than one member too many.
+/// These nodes keep running, so a removed replica there must be discarded.
 pub(crate) fn during_move(step: Step, observation: &Observation, is_foreign: impl Fn(&str) -> bool) -> Step {
     let Some((node, leader)) = observation.leader() else { return step };
     let partition = WithLeader { observation, node, leader, level_max: None };
     let instead = match &step {
-        Step::Act { action: Action::AddLearner { .. }, .. } => partition.remove_surplus_voter(),
         Step::Act { .. } => None,
         _ => partition.discard_foreign(is_foreign),
     };

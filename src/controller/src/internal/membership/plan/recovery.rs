@@ -113,6 +113,7 @@ mod tests {
             peer_address: String::new(),
             client_address: String::new(),
             desired: true,
+            location: Default::default(),
             replica: replica(id, text),
         });
         Observation { nodes: nodes.collect() }

@@ -24,14 +24,13 @@ pub fn plan_restart(observation: &Observation, node: &str, prefers: impl Fn(&str
     let Some((leader_node, leader)) = observation.leader() else {
         return Restart::NotYet("the partition has no leader".to_owned());
     };
-    let voters: Vec<_> = leader.members.iter().filter(|member| member.votes).collect();
-    let is_voter = voters.iter().any(|voter| voter.node == node);
+    let remains = |voter: &Member| voter.node != node && has_caught_up(observation, leader, voter);
+    let voters = leader.deciding_voters(remains);
+    let is_voter = leader.deciding_voters(|it| it.node != node).iter().any(|voter| voter.node == node);
     if !is_voter || voters.len() == 1 {
         return Restart::Now;
     }
-    let others = voters.iter().filter(|voter| voter.node != node);
-    let ready: Vec<&Member> =
-        others.copied().filter(|voter| has_caught_up(observation, leader, voter)).collect();
+    let ready: Vec<&Member> = voters.iter().copied().filter(|voter| remains(voter)).collect();
     let needed = quorums(leader, voters.len()).election;
     if ready.len() < needed {
         return Restart::NotYet(format!(
@@ -43,7 +42,12 @@ pub fn plan_restart(observation: &Observation, node: &str, prefers: impl Fn(&str
     if leader_node.name != node {
         return Restart::Now;
     }
-    match ready.into_iter().max_by_key(|voter| (prefers(&voter.node), voter.matched)) {
+    let is_swapped = |id| leader.swap.is_some_and(|swap| swap.learner == id || swap.voter == id);
+    match ready
+        .into_iter()
+        .filter(|voter| !is_swapped(voter.id))
+        .max_by_key(|voter| (prefers(&voter.node), voter.matched))
+    {
         Some(successor) => {
             Restart::TransferFirst(Action::TransferLeadership { leader: node.to_owned(), to: successor.id })
         }
@@ -79,6 +83,7 @@ mod tests {
             peer_address: String::new(),
             client_address: String::new(),
             desired: true,
+            location: Default::default(),
             replica: lag.map_or(Replica::Unreachable, |_| {
                 Replica::Running(Running {
                     member: member.id,

@@ -2,11 +2,11 @@
 
 use synod_types::{FeatureLevel, Term};
 
-use super::{Action, Step, act, all_failed, all_stalled, failed, names, stalled, wait, waiting};
+use super::{Action, Step, act, all_failed, all_stalled, failed, names, stalled, wait};
 use crate::internal::membership::observation::{Member, Node, Observation, Replica, Running, Stall};
 use crate::internal::membership::quorum::{
-    CAUGHT_UP_ENTRIES, can_have_healthy_majority, check_promotion, check_removal, has_caught_up,
-    has_healthy_majority, is_known_to_be_removed, lag, was_removed,
+    CAUGHT_UP_ENTRIES, can_have_healthy_majority, check_removal, has_caught_up, has_healthy_majority,
+    is_known_to_be_removed, lag, was_removed,
 };
 use crate::message::join_names;
 
@@ -31,11 +31,11 @@ pub(super) struct WithLeader<'a> {
 }
 
 impl WithLeader<'_> {
-    fn member_on(&self, node: &Node) -> Option<&Member> {
+    pub(super) fn member_on(&self, node: &Node) -> Option<&Member> {
         self.leader.members.iter().find(|member| member.node == node.name)
     }
 
-    fn is_desired(&self, member: &Member) -> bool {
+    pub(super) fn is_desired(&self, member: &Member) -> bool {
         self.observation.node(&member.node).is_some_and(|node| node.desired)
     }
 
@@ -120,7 +120,7 @@ impl WithLeader<'_> {
     /// Plans the removal of a member. Returns an error with the reason if the removal is not safe now.
     fn remove(&self, member: &Member, reason: String) -> Result<Option<Step>, String> {
         if member.votes {
-            check_removal(self.observation, self.leader, member)?;
+            check_removal(self.observation, self.leader, member, None)?;
         }
         let leader = self.node.name.clone();
         Ok(act(Action::Remove { leader, member: member.id }, reason))
@@ -134,27 +134,7 @@ impl WithLeader<'_> {
             .flatten()
     }
 
-    /// Promotes a learner that has caught up. Until then, no other change is planned.
-    pub(super) fn finish_learner(&self) -> Option<Step> {
-        let has_failed = |member: &Member| {
-            let node = self.observation.node(&member.node);
-            node.is_some_and(|node| matches!(node.replica, Replica::Failed { .. }))
-        };
-        let learner = self.leader.members.iter().find(|member| !member.votes && !has_failed(member))?;
-        if !has_caught_up(self.observation, self.leader, learner) {
-            return self.report_failed().or_else(|| wait(self.why_behind(learner)));
-        }
-        if let Err(why) = check_promotion(self.observation, self.leader, learner.id) {
-            return wait(format!("cannot promote the learner on {} yet: {why}", learner.node));
-        }
-        let (leader, member) = (self.node.name.clone(), learner.id);
-        act(
-            Action::Promote { leader, member },
-            format!("promoting the learner on {}: it has caught up", learner.node),
-        )
-    }
-
-    fn why_behind(&self, member: &Member) -> String {
+    pub(super) fn why_behind(&self, member: &Member) -> String {
         let name = &member.node;
         match self.observation.node(name).map(|node| &node.replica) {
             None | Some(Replica::Unreachable) => format!("{name} does not respond"),
@@ -176,46 +156,6 @@ impl WithLeader<'_> {
         }
     }
 
-    /// Adds a learner on a desired node whose replica is waiting.
-    pub(super) fn add_learner(&self) -> Option<Step> {
-        let can_join =
-            |node: &&Node| node.desired && self.member_on(node).is_none() && waiting(node).is_some();
-        let node = self.observation.nodes.iter().find(can_join)?;
-        let learner = node.new_member(waiting(node)?);
-        let leader = self.node.name.clone();
-        act(Action::AddLearner { leader, learner }, format!("adding a learner on {}", node.name))
-    }
-
-    /// Removes a voter on a node that is not desired: unavailable voters first, the leader last.
-    pub(super) fn remove_undesired_voter(&self) -> Option<Step> {
-        let mut undesired: Vec<_> =
-            self.leader.members.iter().filter(|member| member.votes && !self.is_desired(member)).collect();
-        let is_leader = |member: &Member| member.id == self.leader.member;
-        let is_available = |member: &Member| has_caught_up(self.observation, self.leader, member);
-        undesired.sort_by_key(|member| (is_leader(member), is_available(member)));
-        let mut blocked = None;
-        for member in undesired {
-            if is_leader(member) {
-                return self.transfer_leadership(member).or(blocked);
-            }
-            match self.remove(
-                member,
-                format!("removing the member on {}: the node is no longer needed", member.node),
-            ) {
-                Ok(step) => return step,
-                Err(why) => blocked = wait(format!("cannot remove the member on {} yet: {why}", member.node)),
-            }
-        }
-        blocked
-    }
-
-    /// Removes a voter on a node that is not desired, if there are more voters than desired nodes, and if that is safe now.
-    pub(super) fn remove_surplus_voter(&self) -> Option<Step> {
-        let voters = self.leader.members.iter().filter(|member| member.votes).count();
-        let has_surplus = voters > self.observation.nodes.iter().filter(|node| node.desired).count();
-        self.remove_undesired_voter().filter(|step| has_surplus && matches!(step, Step::Act { .. }))
-    }
-
     /// Deletes what a replica that is no member has left on a node of another set.
     pub(super) fn discard_foreign(&self, is_foreign: impl Fn(&str) -> bool) -> Option<Step> {
         if !has_healthy_majority(self.observation, self.leader) {
@@ -235,22 +175,6 @@ impl WithLeader<'_> {
             act(action, format!("deleting the data on {}: the partition has left it", node.name))
                 .filter(|_| is_removed)
         })
-    }
-
-    /// Transfers leadership away from a leader that must be removed.
-    fn transfer_leadership(&self, leader: &Member) -> Option<Step> {
-        let candidates = self.leader.members.iter().filter(|member| {
-            let fits = member.votes && member.id != leader.id && self.is_desired(member);
-            fits && has_caught_up(self.observation, self.leader, member)
-        });
-        let Some(successor) = candidates.max_by_key(|member| member.matched) else {
-            let why = "it is the leader, and no remaining voter has caught up";
-            return self
-                .report_failed()
-                .or_else(|| wait(format!("cannot remove {} yet: {why}", leader.node)));
-        };
-        let action = Action::TransferLeadership { leader: leader.node.clone(), to: successor.id };
-        act(action, format!("transferring leadership from {}: the node is no longer needed", leader.node))
     }
 
     /// Reports replicas that require manual intervention, or a healthy majority.

@@ -107,7 +107,8 @@ impl WithoutLeader<'_> {
     fn voters(&self) -> Vec<Voter<'_>> {
         let voter = |id, name| Voter { id, name, node: self.observation.node(name) };
         if let Some(newest) = self.observation.newest() {
-            let voters = newest.members.iter().filter(|member| member.votes);
+            let runs = |id| self.observation.running().any(|(_, it)| it.member == id);
+            let voters = newest.deciding_voters(|member| runs(member.id)).into_iter();
             return voters.map(|member| voter(member.id, &member.node)).collect();
         }
         let initial_members = self
