@@ -5,3 +5,4 @@ nodes:
   b: 10.0.0.2
   c: 10.0.0.3
 etcd: {}
+# zones: {east: [a], west: [b], north: [c]}

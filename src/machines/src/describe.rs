@@ -43,6 +43,9 @@ impl Machines {
             usage.annotate(partition, observation);
             for member in &mut partition.members {
                 append(&mut member.message, survey.expiries.get(&member.node).and_then(|ms| expiry(*ms)));
+                if member.id == partition.leader {
+                    append(&mut member.message, self.zones.warning(observation));
+                }
             }
         }
         if let Some(layout) = &survey.layout {

@@ -12,11 +12,12 @@ use synod_api::{API_VERSION, Problem, REPLICAS_MAX};
 use synod_types::{DEFAULT_NAMESPACE, Error, check_label, shortened};
 
 use crate::address::Address;
+use crate::zones::Zones;
 use crate::{files, invalid};
 
 /// The fields that only the file has.
-const OWN: [&str; 8] =
-    ["group", "nodes", "sets", "balanceLeaders", "tls", "certificateHosts", "access", "audit"];
+const OWN: [&str; 9] =
+    ["group", "nodes", "sets", "balanceLeaders", "tls", "certificateHosts", "access", "audit", "zones"];
 
 const CERTIFICATE_HOSTS_MAX: usize = 32;
 
@@ -82,6 +83,7 @@ pub struct GroupFile {
     pub nodes: BTreeMap<String, Address>,
     /// The names of the nodes of each set. Partitions leave the nodes that are in none of them. Empty if the file has no sets.
     pub sets: Vec<Vec<String>>,
+    pub(crate) zones: Zones,
     /// Whether the nodes spread leadership evenly.
     pub balances_leaders: bool,
     /// Whether connections use TLS.
@@ -137,6 +139,8 @@ impl GroupFile {
         let (namespace, name) = (namespace.to_owned(), name.to_owned());
         let nodes = nodes(fields.get("nodes"), fields.contains_key("sets"))?;
         let sets = fields.get("sets").map(|field| sets(field, &nodes)).transpose()?.unwrap_or_default();
+        let zones =
+            fields.get("zones").map(|field| Zones::parse(field, &nodes)).transpose()?.unwrap_or_default();
         let balances_leaders = fields.get("balanceLeaders").map_or(Some(true), Value::as_bool);
         let balances_leaders =
             balances_leaders.ok_or_else(|| Problem::new("balanceLeaders", "use true or false"))?;
@@ -150,6 +154,7 @@ impl GroupFile {
             name,
             nodes,
             sets,
+            zones,
             balances_leaders,
             has_tls,
             certificate_hosts,
@@ -409,6 +414,10 @@ mod tests {
             (more("sets: [[a, b, d]]"), "sets: there is no node \"d\""),
             (more("sets: [[a, b]]"), "sets: an even number"),
             (more("sets: [[a], [b]]"), "sets: 2 sets are more than the 1 partitions"),
+            (more("zones: {a: east}"), "zones: list the nodes of each zone"),
+            (more("zones: {East: [a, b, c]}"), "zones: zone \"East\""),
+            (more("zones: {east: [a, b], west: [b, c]}"), "zones: node b is listed twice"),
+            (more("zones: {east: [a, b], west: [d]}"), "zones: node c has no zone"),
             (more("balanceLeaders: 1"), "balanceLeaders: use true or false"),
             (more("replicas: 3"), "replicas: each node has a replica"),
             (more("pod: {logLevel: Debug}"), "pod: only Kubernetes"),

@@ -157,6 +157,7 @@ mod tests {
             peer_address: String::new(),
             client_address: name.to_owned(),
             desired: true,
+            location: Default::default(),
             replica: match replica {
                 '-' => Replica::Unreachable,
                 '0' => Replica::Uninitialized,

@@ -31,6 +31,7 @@ mod released;
 mod restore;
 mod steps;
 mod survey;
+mod zones;
 
 pub use address::Address;
 pub use certificates::Issuing;

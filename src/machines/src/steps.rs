@@ -121,7 +121,8 @@ impl Machines {
                     step = placement.adapt(step, observation);
                     if step == Step::Nothing && matches!(self.spread, Spread::Sets { starts_moves: true, .. })
                     {
-                        is_blocked |= matches!(placement.obstacle, Some(Obstacle::Blocked(_)));
+                        is_blocked |=
+                            matches!(placement.obstacle, Some(Obstacle::Blocked(_) | Obstacle::Crowded(_)));
                         let activity =
                             placement.activity(&step).or_else(|| survey.layout.as_ref()?.refusal.clone());
                         step = activity.map_or(step, Step::Wait);

@@ -15,6 +15,7 @@ use synod_types::{Error, ErrorCode, MemberId, PartitionId};
 use crate::address::Address;
 use crate::file::GroupFile;
 use crate::invalid;
+use crate::zones::Zones;
 
 /// A node that takes longer to report its status counts as unreachable.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
@@ -48,6 +49,7 @@ pub struct Machines {
     pub(crate) protocol: String,
     /// The nodes that should have members.
     pub(crate) listed: BTreeMap<String, Address>,
+    pub(crate) zones: Zones,
     pub(crate) replicas: u32,
     /// How the partitions are spread over them.
     pub(crate) spread: Spread,
@@ -119,6 +121,7 @@ impl Machines {
             partitions: file.spec.partitions,
             protocol: format!("{:?}", file.spec.protocol.protocol),
             listed: file.nodes.clone(),
+            zones: file.zones.clone(),
             replicas: file.spec.replicas,
             spread: match file.sets.len() as u32 {
                 0 => Spread::Everywhere,
@@ -140,6 +143,7 @@ impl Machines {
             partitions: 0,
             protocol,
             listed,
+            zones: Zones::default(),
             replicas: 0,
             spread: Spread::Everywhere,
             backup_id: None,
@@ -301,6 +305,7 @@ impl Machines {
                     peer_address: address.with_port(address.peer_port()),
                     client_address: address.to_string(),
                     desired,
+                    location: self.zones.location(&name, &address),
                     replica: status.as_ref().map_or(Replica::Unreachable, of_status),
                 });
             }

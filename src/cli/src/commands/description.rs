@@ -1,11 +1,13 @@
 //! Output records and table rows for the groups that the controller describes.
 
 use std::collections::BTreeSet;
+use std::io::Write;
 
 use serde::Serialize;
 use synod_client::controller::{self, Role};
 
-use crate::output::Row;
+use crate::exit::Failure;
+use crate::output::{Printer, Row};
 
 /// A group.
 #[derive(Debug, Serialize)]
@@ -80,9 +82,24 @@ pub(super) struct Member {
     /// The reason if it is not ready, or a warning.
     #[serde(skip_serializing_if = "String::is_empty")]
     message: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    zone: String,
 }
 
 impl Group {
+    /// Prints the table of the members, with their zones if any is known. The other formats print `record`.
+    pub(super) fn print_members(
+        &self,
+        printer: &mut Printer<impl Write>,
+        record: &impl Serialize,
+    ) -> Result<(), Failure> {
+        let rows: Vec<_> = MemberRow::all(self).collect();
+        if rows.iter().all(|row| row.member.zone.is_empty()) {
+            return printer.table(record, &rows);
+        }
+        printer.table(record, &Vec::from_iter(rows.into_iter().map(ZoneRow)))
+    }
+
     /// Returns the lines that explain why partitions have no leader or no majority. Their members do not know the cause.
     pub(super) fn outage(&self) -> Vec<String> {
         let Self { namespace, name, message, .. } = self;
@@ -176,8 +193,8 @@ impl From<controller::Member> for Member {
             Role::Learner => "learner",
             Role::Unspecified => "unknown",
         };
-        let controller::Member { id, node, endpoint, ready, lag, message, .. } = member;
-        Self { id, node, role, endpoint, ready, lag, message }
+        let controller::Member { id, node, endpoint, ready, lag, message, zone, .. } = member;
+        Self { id, node, role, endpoint, ready, lag, message, zone }
     }
 }
 
@@ -328,6 +345,19 @@ impl Row for MemberRow<'_> {
     }
 }
 
+/// A member as a table row, with its zone.
+#[derive(Debug, Serialize)]
+struct ZoneRow<'a>(MemberRow<'a>);
+
+impl Row for ZoneRow<'_> {
+    const HEADERS: &'static [&'static str] =
+        &["PARTITION", "MEMBER", "NODE", "ROLE", "READY", "LAG", "ENDPOINT", "MESSAGE", "ZONE"];
+
+    fn cells(&self) -> Vec<String> {
+        [self.0.cells(), vec![or_dash(&self.0.member.zone)]].concat()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -403,5 +433,6 @@ mod tests {
         assert_eq!(group.cells().len(), Group::HEADERS.len());
         assert!(PartitionRow::all(&group).all(|row| row.cells().len() == PartitionRow::HEADERS.len()));
         assert!(MemberRow::all(&group).all(|row| row.cells().len() == MemberRow::HEADERS.len()));
+        assert!(MemberRow::all(&group).all(|row| ZoneRow(row).cells().len() == ZoneRow::HEADERS.len()));
     }
 }

@@ -1,6 +1,6 @@
 //! `synod group`.
 
-use super::description::{Group, MemberRow};
+use super::description::Group;
 use super::machines::GroupVerb;
 use crate::exit::{Exit, Failure};
 use crate::manifests::ManifestArgument;
@@ -68,8 +68,7 @@ impl Arguments {
             }
             Verb::Status { name } => {
                 let group = Group::from(target.with_group_name(name).describe().await?);
-                let rows: Vec<_> = MemberRow::all(&group).collect();
-                printer.table(&group, &rows)?;
+                group.print_members(&mut printer, &group)?;
                 return Ok(if group.ready { Exit::SUCCESS } else { Exit::UNAVAILABLE });
             }
             Verb::Create { manifest } => {

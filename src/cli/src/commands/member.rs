@@ -10,7 +10,7 @@ use synod_client::{ErrorCode, PartitionId, Trust};
 use synod_types::MemberId;
 use tokio::time::{Instant, sleep};
 
-use super::description::{Group, MemberRow};
+use super::description::Group;
 use super::machines::MemberVerb;
 use crate::exit::{Exit, Failure};
 use crate::output::{Printing, Row};
@@ -135,6 +135,15 @@ struct Replica {
     state_hash: String,
     feature_level: u32,
     supported_feature_level: u32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    swap: Option<Swap>,
+}
+
+/// A learner that is taking the place of a voter.
+#[derive(Serialize)]
+struct Swap {
+    learner: u64,
+    voter: u64,
 }
 
 impl Replica {
@@ -172,6 +181,7 @@ impl Replica {
             state_hash,
             feature_level: replica.feature_level,
             supported_feature_level: replica.supported_feature_level,
+            swap: replica.swap.map(|it| Swap { learner: it.learner_id, voter: it.voter_id }),
         }
     }
 }
@@ -191,6 +201,7 @@ impl Row for Replica {
         "KEYS",
         "LEVEL",
         "PROBLEM",
+        "SWAP",
     ];
 
     fn cells(&self) -> Vec<String> {
@@ -208,6 +219,7 @@ impl Row for Replica {
             self.keys.to_string(),
             self.feature_level.to_string(),
             self.problem.clone(),
+            self.swap.as_ref().map(|it| format!("{} replaces {}", it.learner, it.voter)).unwrap_or_default(),
         ]
     }
 }
@@ -259,8 +271,7 @@ async fn run(target: &Target, printing: Printing, verb: Verb) -> Result<(), Fail
     match verb {
         Verb::List => {
             let group = Group::from(target.describe().await?);
-            let rows: Vec<_> = MemberRow::all(&group).collect();
-            printer.table(&group.partitions, &rows)
+            group.print_members(&mut printer, &group.partitions)
         }
         Verb::Status => {
             let (group, trust) = target.administer().await?;
