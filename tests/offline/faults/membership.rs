@@ -1,7 +1,7 @@
 //! Membership changes during other faults.
 
 use synod_effort::by_effort;
-use synod_testkit::sim::Scenario;
+use synod_testkit::sim::{Scenario, ScriptedRun};
 
 use super::{PROGRESS, ms, run_script, with_snapshots};
 
@@ -25,6 +25,33 @@ fn f07_membership_changes_survive_an_isolated_leader() {
                 votes(3) && !votes(leaves) && run.voters().len() == 3
             })?;
             run.progress(PROGRESS)
+        });
+    }
+}
+
+/// All members move to other nodes. Each zone has an old and a new node, and one zone is cut off after some steps.
+#[test]
+fn f07_move_survives_the_loss_of_a_zone_at_each_step() {
+    const ZONES: [usize; 6] = [0, 1, 2, 2, 0, 1];
+    for case in (0..60).skip(by_effort(13, 0)).step_by(by_effort(25, 1)) {
+        let (steps, lost) = (case / 3, case % 3);
+        run_script(Scenario { spares: 3, ..with_snapshots(1) }, |run| {
+            let has_moved = |run: &ScriptedRun| {
+                run.voters() == (3..6).filter_map(|node| Some(run.status(node)?.member)).collect()
+            };
+            run.set_zones(&ZONES);
+            run.wait("the partition has swaps", ScriptedRun::is_upgraded)?;
+            // Makes each step last long enough to be seen.
+            (0..6).for_each(|node| run.slow_disk(node, ms(15)));
+            (0..3).for_each(|node| run.replace(node, node + 3));
+            for _ in 0..steps {
+                let before = run.membership_step();
+                run.wait("the next step", |run| run.membership_step() != before || has_moved(run))?;
+            }
+            (0..6).filter(|node| ZONES[*node] == lost).for_each(|node| run.isolate(node));
+            run.progress(PROGRESS)?;
+            run.heal();
+            run.wait("all members have moved", has_moved)
         });
     }
 }

@@ -349,6 +349,7 @@ impl Process {
                 }
             }
             Mail::Admin(request, admin) => self.replica.handle(local, Input::Admin(request, admin)),
+            Mail::Swap(request, swap) => self.replica.handle(local, Input::Swap(request, swap)),
             Mail::Payloads(pieces) => {
                 Piece::load_all(&pieces);
                 self.replica.handle(local, Input::PayloadsLoaded);

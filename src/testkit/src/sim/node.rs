@@ -85,6 +85,7 @@ pub(super) enum Mail {
     Request(ClientId, synod_proto::session::v1::Request),
     PeerLost(usize),
     Admin(u64, Admin),
+    Swap(u64, synod_protocol::internal::Swap),
     /// The payloads of replies, which another thread has read by now.
     Payloads(Vec<Piece>),
 }

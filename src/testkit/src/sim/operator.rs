@@ -7,8 +7,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use synod_controller::internal::membership::{
-    Action, Node as Observed, Observation, Replica, Step, plan_up_to, with_limits,
+    Action, Location, Node as Observed, Observation, Replica, Step, plan_up_to, with_limits,
 };
+use synod_proto::admin::v1 as wire;
+use synod_protocol::internal::Swap;
 use synod_replica::Admin;
 use synod_types::{Error, Limits, MemberId, Monotonic};
 
@@ -24,6 +26,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) struct Operator {
     /// The nodes that must have a member.
     pub(super) desired: BTreeSet<usize>,
+    /// The zone of each node. Empty if there are no zones.
+    pub(super) zones: Vec<usize>,
     /// The desired limit of the state, while it is lower than that of the plan.
     pub(super) state_bytes: Option<u64>,
     pending: Option<(u64, Monotonic)>,
@@ -42,6 +46,7 @@ impl Operator {
     pub(super) const fn new(desired: BTreeSet<usize>) -> Self {
         Self {
             desired,
+            zones: Vec::new(),
             state_bytes: None,
             pending: None,
             last_arrival: Monotonic::from_nanos(0),
@@ -115,6 +120,10 @@ impl World {
             peer_address: address(node),
             client_address: address(node),
             desired: self.operator.desired.contains(&node),
+            location: Location {
+                host: Some(address(node)),
+                zone: self.operator.zones.get(node).map(usize::to_string),
+            },
             replica: if times_out { Replica::Unreachable } else { status(&self.nodes[node]) },
         }
     }
@@ -130,6 +139,18 @@ impl World {
             Action::AddLearner { leader, learner } => {
                 (leader, Admin::AddLearner(member(node_at(&learner.node)?, learner.id.get())))
             }
+            Action::Promote { member, .. } if self.depends_on_damaged_disk(Some(member), None) => {
+                return None;
+            }
+            Action::Remove { member, .. } if self.depends_on_damaged_disk(None, Some(member)) => return None,
+            Action::Swap { leader, learner, voter } => {
+                let leader =
+                    node_at(&leader).filter(|_| !self.depends_on_damaged_disk(Some(learner), Some(voter)))?;
+                let swap = Swap { learner, voter };
+                self.note(leader, format_args!("receives an operator request: {swap:?}"));
+                self.send_operator_mail(leader, |request| Mail::Swap(request, swap));
+                return Some(());
+            }
             Action::Promote { leader, member } => (leader, Admin::Promote(member)),
             Action::Remove { leader, member } => (leader, Admin::Remove(member)),
             Action::TransferLeadership { leader, to } => (leader, Admin::Transfer(Some(to))),
@@ -137,19 +158,22 @@ impl World {
             Action::SetLimits { leader, limits } => (leader, Admin::SetLimits((&*limits).into())),
             Action::Bootstrap { .. } | Action::Recover { .. } => return None,
         };
-        let leader = node_at(&leader).filter(|_| !self.depends_on_damaged_disk(&request))?;
-        self.send_admin_request(leader, request);
+        self.send_admin_request(node_at(&leader)?, request);
         Some(())
     }
 
     /// Sends an administrative request to a node.
     pub(super) fn send_admin_request(&mut self, leader: usize, step: Admin) {
         self.note(leader, format_args!("receives an operator request: {step:?}"));
-        self.operator.requests += 1;
         self.operator.has_raised_feature_level |= matches!(step, Admin::RaiseFeatureLevel(_));
+        self.send_operator_mail(leader, |request| Mail::Admin(request, step));
+    }
+
+    fn send_operator_mail(&mut self, leader: usize, mail: impl FnOnce(u64) -> Mail) {
+        self.operator.requests += 1;
         let request = self.operator.requests;
         self.operator.pending = Some((request, self.now));
-        let (incarnation, mail) = (Some(self.nodes[leader].incarnation), Mail::Admin(request, step));
+        let (incarnation, mail) = (Some(self.nodes[leader].incarnation), mail(request));
         let is_late = !self.faults_ended && self.random.one_in(8);
         let delay = if is_late { self.random.ms(0, 10_000) } else { self.network.delay() };
         let at = self.now + delay;
@@ -184,13 +208,10 @@ impl World {
 
     /// Whether an election after a change would need a replica with damaged data. No operator can know that, so
     /// such a run would have more faults than a partition tolerates.
-    fn depends_on_damaged_disk(&self, request: &Admin) -> bool {
+    fn depends_on_damaged_disk(&self, promoted: Option<MemberId>, removed: Option<MemberId>) -> bool {
         let mut voters: BTreeSet<MemberId> = self.checker.membership().voters.iter().copied().collect();
-        match request {
-            Admin::Promote(member) => voters.insert(*member),
-            Admin::Remove(member) => voters.remove(member),
-            _ => return false,
-        };
+        voters.extend(promoted);
+        voters.retain(|voter| Some(*voter) != removed);
         let votes = |node: &&Node| node.working().is_some_and(|process| voters.contains(&process.member));
         let whole = self.nodes.iter().filter(votes).filter(|node| !node.is_damaged).count();
         // A replica that has just stopped can still count as running in an observation.
@@ -216,7 +237,11 @@ fn status(node: &Node) -> Replica {
         Stage::Uninitialized => Replica::Uninitialized,
         Stage::Waiting(identity) => Replica::Waiting { member: identity.member, problem: String::new() },
         Stage::Running(process) if process.failed.is_none() => {
-            Replica::from(&synod_node::running_replica(Default::default(), &process.replica.status()))
+            let swap = process.replica.current_swap();
+            let swap =
+                swap.map(|it| wire::MemberSwap { learner_id: it.learner.get(), voter_id: it.voter.get() });
+            let base = wire::Replica { swap, ..Default::default() };
+            Replica::from(&synod_node::running_replica(base, &process.replica.status()))
         }
         Stage::Running(_) | Stage::Failed => {
             Replica::Failed { member: node.member(), problem: String::new(), is_damaged: node.is_damaged }
