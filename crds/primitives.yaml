@@ -491,7 +491,7 @@ spec:
             description: Observed state of the primitive, written by the operator.
             properties:
               conditions:
-                description: 'Conditions of the primitive: `Ready` and `SpecRejected`.'
+                description: Conditions of the primitive. Exactly one of `Ready`, `Reconciling` and `Stalled` is true.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:

@@ -216,6 +216,7 @@ fn member(member: &MemberStatus) -> wire::Member {
         node: member.node.clone(),
         role: role as i32,
         admin_endpoint: host.map(|host| format!("{host}:{ADMIN_PORT}")).unwrap_or_default(),
+        zone: String::new(),
         endpoint,
         ready: member.ready,
         lag: member.lag,

@@ -12,6 +12,7 @@ spec:
     plural: partitiongroups
     shortNames:
     - pg
+    - pgroup
     singular: partitiongroup
   scope: Namespaced
   versions:
@@ -416,6 +417,28 @@ spec:
                 required:
                 - fromBackup
                 type: object
+              commonMetadata:
+                description: Labels and annotations of every object of the group, including its pods, volume claims, Secrets and Jobs. Those in `pod`, `service` and `storage` take precedence. Replicas restart when this changes. `synod dev` ignores it.
+                properties:
+                  annotations:
+                    additionalProperties:
+                      type: string
+                    description: Additional annotations. At most 32. The prefix `synod.dev/` is reserved for the operator.
+                    maxProperties: 32
+                    type: object
+                    x-kubernetes-validations:
+                    - message: 'the annotation prefix synod.dev/ is reserved for the operator: use another prefix'
+                      rule: self.all(key, !key.startsWith('synod.dev/'))
+                  labels:
+                    additionalProperties:
+                      type: string
+                    description: 'Additional labels. At most 32. The operator reserves the prefix `synod.dev/`, and with the prefix `app.kubernetes.io/` the labels `name`, `instance`, `managed-by` and `component: operator`.'
+                    maxProperties: 32
+                    type: object
+                    x-kubernetes-validations:
+                    - message: 'the operator reserves the prefix synod.dev/, and of app.kubernetes.io/ the labels name, instance, managed-by and component=operator: use another label'
+                      rule: self.all(key, !key.startsWith('synod.dev/') && key != 'app.kubernetes.io/name' && key != 'app.kubernetes.io/instance' && key != 'app.kubernetes.io/managed-by' && (key != 'app.kubernetes.io/component' || self[key] != 'operator'))
+                type: object
               durability:
                 description: 'Deprecated, and has no effect: a write is always on the disks of a quorum before it is acknowledged. Must be `Quorum` if it is set.'
                 enum:
@@ -562,6 +585,11 @@ spec:
                 - fieldPath: .requestBytes
                   messageExpression: '''%d bytes are too few for the longest key and value: increase requestBytes to at least %d, or reduce valueBytes''.format([(has(self.requestBytes) ? (self.requestBytes != string(self.requestBytes) ? int(self.requestBytes) : int(quantity(self.requestBytes.replace('' '', '''').replace(''KB'', ''k'').replace(''B'', '''')).asApproximateFloat())) : 1572864), (has(self.keyBytes) ? (self.keyBytes != string(self.keyBytes) ? int(self.keyBytes) : int(quantity(self.keyBytes.replace('' '', '''').replace(''KB'', ''k'').replace(''B'', '''')).asApproximateFloat())) : 4096) + (has(self.valueBytes) ? (self.valueBytes != string(self.valueBytes) ? int(self.valueBytes) : int(quantity(self.valueBytes.replace('' '', '''').replace(''KB'', ''k'').replace(''B'', '''')).asApproximateFloat())) : 1048576) + 1024])'
                   rule: '(has(self.requestBytes) ? (self.requestBytes != string(self.requestBytes) ? int(self.requestBytes) : int(quantity(self.requestBytes.replace('' '', '''').replace(''KB'', ''k'').replace(''B'', '''')).asApproximateFloat())) : 1572864) >= (has(self.keyBytes) ? (self.keyBytes != string(self.keyBytes) ? int(self.keyBytes) : int(quantity(self.keyBytes.replace('' '', '''').replace(''KB'', ''k'').replace(''B'', '''')).asApproximateFloat())) : 4096) + (has(self.valueBytes) ? (self.valueBytes != string(self.valueBytes) ? int(self.valueBytes) : int(quantity(self.valueBytes.replace('' '', '''').replace(''KB'', ''k'').replace(''B'', '''')).asApproximateFloat())) : 1048576) + 1024'
+              maxSets:
+                description: Number of sets to which the group grows by itself, when `status.sets.recommended` stays higher for 5 minutes. From `sets` to `partitions`. To remove the added sets, lower or remove this field. Only the operator uses it. By default, the group does not grow.
+                maximum: 128
+                minimum: 1
+                type: integer
               partitions:
                 description: Number of partitions. 1 to 1024, with protocol `Log` to 128; `partitions` times `replicas` must not exceed 4096. Immutable, because it determines the partition of each key. Each partition has its own leader, so more partitions allow more writes in parallel.
                 maximum: 1024
@@ -1223,12 +1251,12 @@ spec:
                   labels:
                     additionalProperties:
                       type: string
-                    description: Additional labels of the pods. At most 32. The prefixes `app.kubernetes.io/` and `synod.dev/` are reserved for the operator.
+                    description: Additional labels of the pods. At most 32. The same labels are reserved as in `commonMetadata`.
                     maxProperties: 32
                     type: object
                     x-kubernetes-validations:
-                    - message: 'the label prefixes app.kubernetes.io/ and synod.dev/ are reserved for the operator: use another prefix'
-                      rule: self.all(key, !key.startsWith('app.kubernetes.io/') && !key.startsWith('synod.dev/'))
+                    - message: 'the operator reserves the prefix synod.dev/, and of app.kubernetes.io/ the labels name, instance, managed-by and component=operator: use another label'
+                      rule: self.all(key, !key.startsWith('synod.dev/') && key != 'app.kubernetes.io/name' && key != 'app.kubernetes.io/instance' && key != 'app.kubernetes.io/managed-by' && (key != 'app.kubernetes.io/component' || self[key] != 'operator'))
                   logLevel:
                     description: The least severe messages that replicas log.
                     enum:
@@ -1293,7 +1321,7 @@ spec:
                       message: 'cpu, memory and ephemeral-storage must be quantities: use for example 500m, 512Mi or 1Gi'
                       rule: '!has(self.requests) || ((!(''cpu'' in self.requests) || self.requests[''cpu''] != string(self.requests[''cpu'']) || isQuantity(self.requests[''cpu''])) && (!(''memory'' in self.requests) || self.requests[''memory''] != string(self.requests[''memory'']) || isQuantity(self.requests[''memory''])) && (!(''ephemeral-storage'' in self.requests) || self.requests[''ephemeral-storage''] != string(self.requests[''ephemeral-storage'']) || isQuantity(self.requests[''ephemeral-storage''])))'
                   securityContext:
-                    description: Security context of the pods. Defaults to one that complies with the Pod Security Standard `restricted`. With the chart value `openshift`, it has no user and group IDs.
+                    description: 'Security context of the pods. Defaults to one that complies with the Pod Security Standard `restricted`. With the chart value `openshift`, it has no user and group IDs. Your fields are merged with the default, except for its IDs: set `runAsUser` and `fsGroup`, unless the cluster assigns them.'
                     properties:
                       appArmorProfile:
                         description: appArmorProfile is the AppArmor options to use by the containers in this pod. Note that this field cannot be set when spec.os.name is windows.
@@ -1883,7 +1911,7 @@ spec:
                   annotations:
                     additionalProperties:
                       type: string
-                    description: Additional annotations of the Service that has the name of the group. At most 32. The prefix `synod.dev/` is reserved for the operator.
+                    description: Additional annotations of the Service of the whole group. At most 32. The prefix `synod.dev/` is reserved for the operator.
                     maxProperties: 32
                     type: object
                     x-kubernetes-validations:
@@ -1903,12 +1931,20 @@ spec:
                   labels:
                     additionalProperties:
                       type: string
-                    description: Additional labels of all Services of the group. At most 32. The prefixes `app.kubernetes.io/` and `synod.dev/` are reserved for the operator.
+                    description: Additional labels of all Services of the group. At most 32. The same labels are reserved as in `commonMetadata`.
                     maxProperties: 32
                     type: object
                     x-kubernetes-validations:
-                    - message: 'the label prefixes app.kubernetes.io/ and synod.dev/ are reserved for the operator: use another prefix'
-                      rule: self.all(key, !key.startsWith('app.kubernetes.io/') && !key.startsWith('synod.dev/'))
+                    - message: 'the operator reserves the prefix synod.dev/, and of app.kubernetes.io/ the labels name, instance, managed-by and component=operator: use another label'
+                      rule: self.all(key, !key.startsWith('synod.dev/') && key != 'app.kubernetes.io/name' && key != 'app.kubernetes.io/instance' && key != 'app.kubernetes.io/managed-by' && (key != 'app.kubernetes.io/component' || self[key] != 'operator'))
+                  name:
+                    description: Name of the Service of the whole group. After a change, the earlier Service stays until you delete it. Defaults to the name of the group, or to `<group>-synod` if another Service has that name.
+                    maxLength: 63
+                    minLength: 1
+                    type: string
+                    x-kubernetes-validations:
+                    - messageExpression: '''"%s" is not valid for the Service: use lowercase letters, digits and dashes, start with a letter, and do not end in -p<number> or -p<number>-peers''.format([self])'
+                      rule: self.matches('^[a-z]([a-z0-9-]*[a-z0-9])?$') && !self.matches('-p[0-9]+(-peers)?$')
                   partitionAnnotations:
                     additionalProperties:
                       type: string
@@ -1920,7 +1956,7 @@ spec:
                       rule: self.all(key, !key.startsWith('synod.dev/'))
                   type:
                     default: ClusterIP
-                    description: 'Type of the Service that has the name of the group. `ClusterIP`: only for pods. `NodePort` and `LoadBalancer`: also for the clients outside the cluster that `security.clients` allows. Defaults to ClusterIP.'
+                    description: 'Type of the Service of the whole group. `ClusterIP`: only for pods. `NodePort` and `LoadBalancer`: also for the clients outside the cluster that `security.clients` allows. Defaults to ClusterIP.'
                     enum:
                     - ClusterIP
                     - NodePort
@@ -1951,12 +1987,12 @@ spec:
                   labels:
                     additionalProperties:
                       type: string
-                    description: Additional labels of the volume claims. At most 32. The operator adds them after a claim is created. The prefixes `app.kubernetes.io/` and `synod.dev/` are reserved for the operator.
+                    description: Additional labels of the volume claims. At most 32. The operator adds them after a claim is created. The same labels are reserved as in `commonMetadata`.
                     maxProperties: 32
                     type: object
                     x-kubernetes-validations:
-                    - message: 'the label prefixes app.kubernetes.io/ and synod.dev/ are reserved for the operator: use another prefix'
-                      rule: self.all(key, !key.startsWith('app.kubernetes.io/') && !key.startsWith('synod.dev/'))
+                    - message: 'the operator reserves the prefix synod.dev/, and of app.kubernetes.io/ the labels name, instance, managed-by and component=operator: use another label'
+                      rule: self.all(key, !key.startsWith('synod.dev/') && key != 'app.kubernetes.io/name' && key != 'app.kubernetes.io/instance' && key != 'app.kubernetes.io/managed-by' && (key != 'app.kubernetes.io/component' || self[key] != 'operator'))
                   restoreFrom:
                     description: UID of a deleted group with the same name, whose volumes were kept. The group then starts with the data of the deleted one. The condition `Ready` of a group that finds such volumes contains this UID. Immutable.
                     maxLength: 36
@@ -1976,13 +2012,19 @@ spec:
                     - messageExpression: '''%s is too small: use at least 1Gi''.format([self])'
                       rule: '!self.matches(''^[0-9]{1,15}([.][0-9]{1,3})?( ?([KMGTPE]iB?|[kMGTPE]B?|KB))?$'') || quantity(self.replace('' '', '''').replace(''KB'', ''k'').replace(''B'', '''')).compareTo(quantity(''1Gi'')) >= 0'
                   storageClassName:
-                    description: 'StorageClass of the volumes. Defaults to the cluster''s default StorageClass. A change applies to new volumes. With `whenScaled: Delete`, the operator also moves the existing members to new volumes, one at a time.'
+                    description: 'StorageClass of the volumes. Defaults to the cluster''s default StorageClass. A change applies to new volumes. With `whenScaled: Delete`, the operator also moves the existing members to new volumes, through spare pods.'
                     maxLength: 253
                     minLength: 1
                     type: string
                   whenDeleted:
                     default: Retain
                     description: 'Whether to keep the volumes when the group is deleted. `Retain`: keep them with all data. `Delete`: delete them. The value at the time of the deletion decides. With `Delete`, the deletion waits for the operator. Defaults to Retain.'
+                    enum:
+                    - Retain
+                    - Delete
+                    type: string
+                  whenNodeLost:
+                    description: Whether to keep a volume that is no longer used.
                     enum:
                     - Retain
                     - Delete
@@ -2049,6 +2091,9 @@ spec:
             - fieldPath: .sets
               message: 'Atomix clients of 2019 need pods for each partition: remove sets or atomix2019'
               rule: '!has(self.sets) || !has(self.atomix2019)'
+            - fieldPath: .maxSets
+              messageExpression: '''maxSets requires sets: use a number from sets to the %d partitions''.format([self.partitions])'
+              rule: '!has(self.maxSets) || (has(self.sets) && self.sets <= self.maxSets && self.maxSets <= self.partitions)'
           status:
             default:
               observedGeneration: -1
@@ -2129,7 +2174,7 @@ spec:
                 - image
                 type: object
               conditions:
-                description: 'Conditions of the group: `Ready`, `Progressing`, `Degraded`, `QuorumLost`, `StatePressure`, `StoragePressure`, `CertificatesReady`, `AccessControlled`, `SpecRejected` and `Paused`, and with `spec.backup` also `BackedUp`. The message of a condition describes the problem and what to do.'
+                description: Conditions of the group. Exactly one of `Ready`, `Reconciling` and `Stalled` is true. The others are `Progressing`, `Degraded`, `QuorumLost`, `StatePressure`, `StoragePressure`, `CertificatesReady`, `AccessControlled`, `SpecRejected` and `Paused`, and with `spec.backup` also `BackedUp`. The message of a condition describes the problem and what to do.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -2305,6 +2350,21 @@ spec:
                 maxItems: 1024
                 type: array
                 x-kubernetes-list-type: atomic
+              progress:
+                description: The progress of the group. Missing while it is ready.
+                properties:
+                  blockedSince:
+                    description: Since when a known obstacle has prevented progress, such as a denial or a pod that cannot run.
+                    format: date-time
+                    type: string
+                  progressedAt:
+                    description: When the spec, a pod or a member has last changed, or a copy has advanced.
+                    format: date-time
+                    type: string
+                  replacesInPlace:
+                    description: Whether volumes change their storage class without spare pods, because the cluster had no room for them.
+                    type: boolean
+                type: object
               readyMembers:
                 default: 0
                 description: Number of members that are ready.
@@ -2349,6 +2409,9 @@ spec:
                 default: ''
                 description: Label selector for the pods of the group.
                 type: string
+              service:
+                description: Name of the Service of the whole group, if it is not that of the group.
+                type: string
               sets:
                 description: Where the partitions live. Missing if each has its own pods.
                 properties:
@@ -2357,7 +2420,11 @@ spec:
                     minimum: 0
                     type: integer
                   desired:
-                    description: Number of sets in the spec.
+                    description: Number of sets in the spec, or `grownTo` if that is higher.
+                    minimum: 0
+                    type: integer
+                  grownTo:
+                    description: 'With `spec.maxSets`: the number of sets to which the group has grown by itself.'
                     minimum: 0
                     type: integer
                   message:
@@ -2424,6 +2491,9 @@ spec:
                     description: The smallest number of sets that has enough space. Set only if the memory or the volume of a set is more than 70 % full.
                     minimum: 0
                     type: integer
+                  recommendedSince:
+                    description: 'With `spec.maxSets`: since when `recommended` has been higher than `desired`, in RFC 3339.'
+                    type: string
                   summary:
                     description: For display, for example `3` or `2/3, 5 to move`.
                     type: string

@@ -209,7 +209,7 @@ class Placement(_message.Message):
     def __init__(self, set: _Optional[int] = ..., moving_to: _Optional[int] = ..., moved_members: _Optional[int] = ..., message: _Optional[str] = ..., is_stuck: _Optional[bool] = ..., state_bytes: _Optional[int] = ..., disk_bytes: _Optional[int] = ..., requests_per_second: _Optional[int] = ...) -> None: ...
 
 class Member(_message.Message):
-    __slots__ = ("id", "node", "role", "endpoint", "ready", "lag", "message", "admin_endpoint")
+    __slots__ = ("id", "node", "role", "endpoint", "ready", "lag", "message", "admin_endpoint", "zone")
     ID_FIELD_NUMBER: _ClassVar[int]
     NODE_FIELD_NUMBER: _ClassVar[int]
     ROLE_FIELD_NUMBER: _ClassVar[int]
@@ -218,6 +218,7 @@ class Member(_message.Message):
     LAG_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     ADMIN_ENDPOINT_FIELD_NUMBER: _ClassVar[int]
+    ZONE_FIELD_NUMBER: _ClassVar[int]
     id: int
     node: str
     role: Role
@@ -226,7 +227,8 @@ class Member(_message.Message):
     lag: int
     message: str
     admin_endpoint: str
-    def __init__(self, id: _Optional[int] = ..., node: _Optional[str] = ..., role: _Optional[_Union[Role, str]] = ..., endpoint: _Optional[str] = ..., ready: _Optional[bool] = ..., lag: _Optional[int] = ..., message: _Optional[str] = ..., admin_endpoint: _Optional[str] = ...) -> None: ...
+    zone: str
+    def __init__(self, id: _Optional[int] = ..., node: _Optional[str] = ..., role: _Optional[_Union[Role, str]] = ..., endpoint: _Optional[str] = ..., ready: _Optional[bool] = ..., lag: _Optional[int] = ..., message: _Optional[str] = ..., admin_endpoint: _Optional[str] = ..., zone: _Optional[str] = ...) -> None: ...
 
 class ListPrimitivesRequest(_message.Message):
     __slots__ = ("namespace", "group", "application")
