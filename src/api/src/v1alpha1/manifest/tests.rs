@@ -119,7 +119,7 @@ fn rejects_values_that_violate_the_schema() {
         ("Replicas: 3", "line 6: spec.Replicas: unknown field, did you mean `replicas`?"),
         (
             "storage: {class: fast}",
-            "line 6: spec.storage.class: unknown field: use annotations, labels, restoreFrom, size, storageClassName, whenDeleted or whenScaled",
+            "line 6: spec.storage.class: unknown field: use annotations, labels, restoreFrom, size, storageClassName, whenDeleted, whenNodeLost or whenScaled",
         ),
         ("replicas: three", r#"line 6: spec.replicas: invalid type: string "three", expected an integer"#),
         ("replicas: 3.5", "line 6: spec.replicas: invalid type: number 3.5, expected an integer"),

@@ -33,6 +33,13 @@ pub(super) struct PartitionObjects {
 }
 
 impl PartitionObjects {
+    /// Whether a new StatefulSet must wait until this one has shrunk. It does not if a pod lacks a volume, because that can be what
+    /// the members wait for.
+    pub(super) fn shrinks_first(&self, replicas: u32) -> bool {
+        self.set.as_deref().is_some_and(|set| replica_count(set) > replicas)
+            && !self.replicas.iter().any(|replica| replica.desired && replica.is_empty())
+    }
+
     pub(super) fn replica(&self, ordinal: u32) -> Option<&ReplicaObjects> {
         self.replicas.iter().find(|replica| replica.ordinal == ordinal)
     }
@@ -121,7 +128,15 @@ pub(super) fn find_objects(cache: &Cache, group: &PartitionGroup) -> Vec<Partiti
             cache.claims.get(&ObjectRef::new(&names::volume_claim(&name, id, ordinal)).within(&namespace))
         };
         let claims = || (0..PODS_MAX).filter_map(claim);
-        let existing = set.as_deref().map_or_else(|| pods_of_new_set(group, id, claims()), replica_count);
+        let pod =
+            |ordinal| cache.pods.get(&ObjectRef::new(&names::pod(&name, id, ordinal)).within(&namespace));
+        // The pods that a replaced StatefulSet has left.
+        let orphans = || {
+            (1..=PODS_MAX).rfind(|count| pod(count - 1).is_some_and(|pod| pod.owner_references().is_empty()))
+        };
+        let existing = set
+            .as_deref()
+            .map_or_else(|| pods_of_new_set(group, id, claims()).max(orphans().unwrap_or(0)), replica_count);
         let is_used =
             targets.as_ref().is_none_or(|targets| is_used(group, targets, id, claims().next().is_some()));
         let budget = cache.budgets.get(&ObjectRef::new(&partition).within(&namespace));
@@ -129,9 +144,8 @@ pub(super) fn find_objects(cache: &Cache, group: &PartitionGroup) -> Vec<Partiti
         let config_map = config_map.filter(|config_map| belongs_to(&**config_map, &uid));
         let replica = |ordinal| {
             let pod_name = names::pod(&name, id, ordinal);
-            let pod = cache.pods.get(&ObjectRef::new(&pod_name).within(&namespace));
             // The pods of a bootstrapped partition continue while their StatefulSet is replaced.
-            let pod = pod.filter(|pod| config_map.is_some() || belongs_to(&**pod, &set_uid));
+            let pod = pod(ordinal).filter(|pod| config_map.is_some() || belongs_to(&**pod, &set_uid));
             let node = pod.as_ref().and_then(|pod| cache.node(pod.spec.as_ref()?.node_name.as_ref()?));
             ReplicaObjects {
                 ordinal,

@@ -215,6 +215,7 @@ mod tests {
             name: "sample".into(),
             uid: "new".into(),
             data_of: data_of.into(),
+            ..Scope::default()
         };
         let claim = serde_json::from_value(claim).unwrap();
         let replica = ReplicaObjects {

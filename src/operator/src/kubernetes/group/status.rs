@@ -321,9 +321,11 @@ impl Report<'_> {
         members.any(|member| !member.ready).then(|| self.any_pod_problem()).flatten()
     }
 
+    /// The pods that can have data go first.
     fn any_pod_problem(&self) -> Option<String> {
-        let mut pods = self.objects.iter().flat_map(|set| set.replicas.iter().map(move |pod| (set, pod)));
-        pods.find_map(|(set, replica)| self.problem_of_pod(set, replica))
+        let pods = self.objects.iter().flat_map(|set| set.replicas.iter().map(move |pod| (set, pod)));
+        let (empty, others): (Vec<_>, Vec<_>) = pods.partition(|(_, replica)| replica.is_empty());
+        others.into_iter().chain(empty).find_map(|(set, replica)| self.problem_of_pod(set, replica))
     }
 }
 

@@ -51,11 +51,9 @@ pub(super) fn add(report: &Report<'_>, status: &mut PartitionGroupStatus) {
         Some(Condition { reason, message, .. }) => {
             let patience =
                 patience(reason).or(report.plans.iter().any(|plan| plan.step.is_stuck()).then_some(RETRIES));
-            let mut progress = progress(report, before, status, patience.is_some());
+            let progress = progress(report, before, status, patience.is_some());
             let age = |time: &Option<Time>| time.as_ref().map(|it| report.now.duration_since(it.0));
             let is_overdue = age(&progress.progressed_at) >= Some(PROGRESS_DEADLINE);
-            progress.replaces_in_place |= age(&progress.blocked_since) >= Some(PROGRESS_DEADLINE)
-                && report.no_room_for_spares().is_some();
             let new = if patience.is_some_and(|it| age(&progress.blocked_since) >= Some(it)) {
                 Verdict::Stalled.conditions(reason, message)
             } else if is_overdue {
@@ -88,7 +86,14 @@ fn progress(
     let pods =
         report.objects.iter().flat_map(|set| &set.replicas).filter_map(|replica| replica.pod.as_deref());
     let newest_pod = pods.filter_map(|pod| pod.creation_timestamp()).max();
-    if progress.progressed_at.is_none() || newest_pod > progress.progressed_at || has_advanced(before, after)
+    let is_overdue =
+        progress.blocked_since.as_ref().is_some_and(|it| now.0.duration_since(it.0) >= PROGRESS_DEADLINE);
+    let gives_up_spares = is_overdue && report.no_room_for_spares().is_some();
+    progress.replaces_in_place |= gives_up_spares;
+    if gives_up_spares
+        || progress.progressed_at.is_none()
+        || newest_pod > progress.progressed_at
+        || has_advanced(before, after)
     {
         // The clock of the API server can be ahead.
         (progress.progressed_at, progress.blocked_since) = (newest_pod.max(Some(now.clone())), None);

@@ -119,7 +119,7 @@ impl Writes<'_> {
         let recorded = group.spec.storage.restore_from.as_ref().or(adopted_from).unwrap_or(&scope.uid);
         !volumes::has_current_template(set, &group.spec)
             && objects.replicas.iter().any(|replica| replica.desired)
-            && replica_count(set) <= group.spec.replicas
+            && !objects.shrinks_first(group.spec.replicas)
             && *recorded == scope.data_of
             && self.can_create_sets
             && !self.certificates.without_certificate.contains(&objects.id)

@@ -173,7 +173,8 @@ impl Run {
 
 #[test]
 fn no_step_lowers_the_fault_tolerance_and_the_advice_leads_to_a_ready_group() {
-    let violations = (0..seeds() / 3).filter_map(|seed| {
+    // In run 22, a set with spare pods loses its majority while its storage class is mistyped.
+    let violations = (0..seeds() / 3).chain([22]).filter_map(|seed| {
         let mut run = Run::in_zones(seed);
         run.maintain().err().map(|violation| run.describe(&violation))
     });
@@ -190,7 +191,8 @@ fn at_each_step(test: impl Fn(Run, usize)) {
         change(&mut run);
         for step in 0.. {
             if is_ready(&run.turn().unwrap()) {
-                break assert!(step > 5);
+                assert!(step > 5);
+                break;
             }
             for host in (0..ZONES).filter(|host| (step * ZONES + host) % by_effort(16, 1) == 0) {
                 test(
@@ -241,7 +243,7 @@ fn lost_host_needs_the_setting_or_the_command_and_a_majority() {
     run.world.replace_host(2);
     assert_eq!(run.until_stalled(), (reasons::NO_QUORUM.to_owned(), 4));
     assert_eq!(run.world.copies(0).count(), 3);
-    run.expect_advice(&[reasons::NO_QUORUM]);
+    run.expect_advice(&[reasons::NO_QUORUM, reasons::PODS_BLOCKED]);
 }
 
 #[test]

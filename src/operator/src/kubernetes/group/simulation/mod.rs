@@ -207,7 +207,9 @@ impl Run {
                 exempt.iter().filter(|it| it.0 == partition.objects.id).map(|it| it.1 as usize).collect();
             set.budget = Budget { allows_one: drains::allows_one(*partition), exempt };
             if !set.exists && plan.pods > 0
-                || set.exists && set.created.1 != self.cached.class && set.pods <= replicas
+                || set.exists
+                    && set.created.1 != self.cached.class
+                    && !partition.objects.shrinks_first(replicas as u32)
             {
                 set.pods = if set.exists { set.pods } else { plan.pods as usize };
                 (set.exists, set.created) = (true, (now, self.cached.class));
@@ -481,8 +483,9 @@ fn operator_never_makes_things_worse() {
 #[test]
 fn moves_end_on_the_sets_of_the_spec_also_if_they_are_reversed_midway() {
     let mut reversals = 0;
+    // In run 47, a set can shrink only after its storage class is corrected.
     // In runs 74 and 224, the readiness of pods without a member says nothing about their image.
-    for seed in (0..seeds() / 6).chain([74, 224]) {
+    for seed in (0..seeds() / 6).chain([47, 74, 224]) {
         let mut run = Run::with_sets(seed);
         if let Err(violation) = run.run() {
             panic!("{}", run.describe(&violation));
