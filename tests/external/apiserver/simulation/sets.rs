@@ -95,7 +95,7 @@ impl Reconciler<'_> {
     async fn report_denial(&self, ordinal: i32, error: &str) -> Result<(), kube::Error> {
         let (pod, set) = (self.name(ordinal), self.set.name_any());
         let event = json!({
-            "apiVersion": "v1", "kind": "Event", "type": "Warning", "reason": "FailedCreate",
+            "apiVersion": "v1", "kind": "Event", "type": "Warning", "reason": "FailedCreate", "metadata": {"name": pod},
             "involvedObject": {"kind": "StatefulSet", "namespace": self.namespace, "name": set},
             "message": format!("create Pod {pod} in StatefulSet {set} failed error: {error}"),
         });

@@ -34,6 +34,9 @@ pub(super) fn pending(scope: &Scope, group: &PartitionGroup, tasks: &[Task<'_>])
         if let Step::Act { reason, .. } = &plan.step {
             return Some(format!("partition {}: {reason}", objects.id));
         }
+        if let Step::Stuck { problem, next } = &plan.step {
+            return Some(format!("partition {}: {problem}: {next}", objects.id));
+        }
         if let Some(placement) = &partition.observed.placement
             && let Some(activity) = placement.activity(&plan.step)
         {
