@@ -5,7 +5,7 @@ use synod_types::{Error, ErrorCode, FeatureLevel, shortened};
 
 use crate::file::GroupFile;
 use crate::steps::{Pace, plan_existing};
-use crate::survey::{Machines, Spread, Survey, members};
+use crate::survey::{Machines, Spread, Survey, members, with_old_nodes};
 use crate::{conflict, invalid};
 
 const START_IT: &str = "start it with an empty data directory, or put another node into the file";
@@ -29,9 +29,9 @@ impl Machines {
         let named =
             intact.flat_map(|(observation, _)| &observation.nodes).filter(|it| lost.contains(&it.name));
         let full: Vec<_> = named.filter_map(|node| node.replica.with_full_disk()).collect();
-        let leaving = self.leaving(lost);
+        let (leaving, old) = (self.leaving(lost), self.old_nodes(&survey, lost));
         let plan = |_: &Survey, observation: &Observation| {
-            let mut observation = observation.clone();
+            let mut observation = with_old_nodes(observation, &old);
             for Node { replica, .. } in &mut observation.nodes {
                 if replica.with_full_disk().is_some_and(|member| full.contains(&member)) {
                     replica.allow_replacement();
@@ -66,9 +66,11 @@ impl Machines {
         if let Spread::Sets { starts_moves, .. } = &mut self.spread {
             *starts_moves = true;
         }
-        let leaving = self.leaving(removed);
-        self.converge_with_limits(pace, &file.spec, |_, observation| step(observation, &leaving, level_max))
-            .await
+        let (leaving, old) = (self.leaving(removed), self.old_nodes(&survey, removed));
+        self.converge_with_limits(pace, &file.spec, |_, observation| {
+            step(&with_old_nodes(observation, &old), &leaving, level_max)
+        })
+        .await
     }
 }
 

@@ -7,7 +7,9 @@ use std::time::Duration;
 use futures::future::join_all;
 use synod_controller::channel::{ClientCertificate, NodeTls};
 use synod_controller::internal::decide::usage::Usage;
-use synod_controller::internal::membership::{AdminChannel, Member, Node, Nodes, Observation, Replica};
+use synod_controller::internal::membership::{
+    AdminChannel, Location, Member, Node, Nodes, Observation, Replica,
+};
 use synod_controller::internal::sets::{Layout, SetNode, Sets};
 use synod_proto::admin::v1::StatusResponse;
 use synod_types::{Error, ErrorCode, MemberId, PartitionId};
@@ -111,6 +113,26 @@ impl Survey {
 /// The members of a partition, as its leader knows them, or else the replica that has applied most.
 pub(crate) fn members(observation: &Observation) -> &[Member] {
     observation.leader_or_newest().map_or(&[], |running| running.members.as_slice())
+}
+
+fn absent(name: &str, location: Location) -> Node {
+    let (peer_address, client_address) = Default::default();
+    Node {
+        name: name.to_owned(),
+        peer_address,
+        client_address,
+        desired: false,
+        replica: Replica::Unreachable,
+        location,
+    }
+}
+
+/// Adds all `old` nodes while one of them has a member, so that the planner can compare the new nodes with them.
+pub(crate) fn with_old_nodes(observation: &Observation, old: &[Node]) -> Observation {
+    let is_old = |member: &Member| old.iter().any(|node| node.name == member.node);
+    let is_moving = observation.leader().is_some() && members(observation).iter().any(is_old);
+    let missing = old.iter().filter(|node| is_moving && observation.node(&node.name).is_none());
+    Observation { nodes: observation.nodes.iter().chain(missing).cloned().collect() }
 }
 
 impl Machines {
@@ -244,22 +266,39 @@ impl Machines {
                 .iter_mut()
                 .for_each(|it| it.desired &= is_in_a_set(&it.name) || names.contains(&it.name));
         }
+        let mut facts = BTreeMap::<String, SetNode>::new();
         if let Spread::Sets { sets, nodes, starts_moves } = &self.spread {
             // The nodes outside of all sets count as one more.
-            let facts = |name: &String| {
+            let facts_of = |name: &String| {
                 let set = nodes.iter().position(|set| set.contains(name)).unwrap_or(nodes.len()) as u32;
                 (name.clone(), SetNode { set, is_in_set: survey.in_set.get(name).copied() })
             };
-            let facts = self.listed.keys().map(facts).collect();
+            facts = self.listed.keys().map(facts_of).collect();
             let mut partitions: Vec<_> = survey.partitions.iter_mut().zip(&survey.usages).collect();
             survey.layout = Some(sets.plan(&facts, &mut partitions, |_| None, *starts_moves));
         }
-        for observation in &mut survey.partitions {
-            let names: Vec<_> = members(observation).iter().map(|member| member.node.clone()).collect();
+        for (id, observation) in survey.partitions.iter_mut().enumerate() {
+            let mut names: Vec<_> = members(observation).iter().map(|member| member.node.clone()).collect();
+            // The planner compares the new nodes of a move with all old ones.
+            let placement = survey.layout.as_ref().and_then(|layout| layout.placements.get(id));
+            if let Some(placement) = placement.filter(|it| it.is_moving() && observation.leader().is_some()) {
+                let hosts = facts.iter().filter(|(_, node)| placement.hosts.contains(&node.set));
+                names.extend(hosts.map(|(name, _)| name.clone()));
+            }
             observation
                 .nodes
                 .retain(|it| it.desired || it.replica != Replica::Uninitialized || names.contains(&it.name));
         }
+    }
+
+    /// The named nodes that the file lacks, for [`with_old_nodes`]. A survey finds them only while they have a member.
+    pub(crate) fn old_nodes(&self, survey: &Survey, named: &[String]) -> Vec<Node> {
+        let old_node = |name: &String| {
+            let seen = survey.nodes().find(|node| node.name == *name);
+            let assumed = self.zones.location_by_name(name)?;
+            Some(absent(name, seen.map_or(assumed, |node| node.location.clone())))
+        };
+        named.iter().filter(|name| !self.listed.contains_key(*name)).filter_map(old_node).collect()
     }
 
     /// The nodes that a command can take members from: those that its caller names, and with sets all that the file lists.
@@ -313,5 +352,76 @@ impl Machines {
             self.nodes.insert(name, channel);
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use synod_api::v1alpha1::PartitionGroupSpec;
+    use synod_controller::internal::membership::{Role, Running, Step};
+    use synod_types::LogIndex;
+
+    use super::*;
+    use crate::steps::plan_existing;
+
+    /// The last step of a move from a, b and c to d, e and f: the learner on e must replace the voter on b.
+    fn last_step(zones: &str, listed: &[&str]) -> (Machines, Survey) {
+        let mut machines = Machines::unknown(None);
+        machines.listed =
+            listed.iter().map(|it| ((*it).to_owned(), format!("{it}:5678").parse().unwrap())).collect();
+        machines.zones = Zones::parse(&serde_yaml::from_str(zones).unwrap(), &machines.listed).unwrap();
+        let members = [(2, "b"), (4, "d"), (5, "e"), (6, "f")].map(|(id, node)| Member {
+            id: MemberId(id),
+            node: node.to_owned(),
+            client_address: String::new(),
+            votes: node != "e",
+            matched: LogIndex(1),
+            active: true,
+        });
+        let names = ["a", "b", "c", "d", "e", "f"].into_iter().filter(|it| *it == "b" || listed.contains(it));
+        let nodes = names.map(|name| {
+            let replica = members.iter().find(|it| it.node == name).map_or(Replica::Uninitialized, |it| {
+                let role = if name == "d" { Role::Leader } else { Role::Follower };
+                let leader = Some(MemberId(4));
+                Replica::Running(Running {
+                    member: it.id,
+                    role,
+                    leader,
+                    members: members.to_vec(),
+                    ..Running::default()
+                })
+            });
+            let location = machines.zones.location_by_name(name).unwrap();
+            Node { desired: listed.contains(&name), replica, ..absent(name, location) }
+        });
+        let partitions = vec![Observation { nodes: nodes.collect() }];
+        (machines, Survey { partitions, usages: vec![Usage::default()], ..Survey::default() })
+    }
+
+    #[test]
+    fn move_to_crowded_nodes_ends_only_if_the_old_ones_were_no_better() {
+        let [old, new] = [["a", "b", "c"], ["d", "e", "f"]];
+        let owned = |names: [&str; 3]| names.map(str::to_owned).to_vec();
+        for (zones, ends) in
+            [("{u: [a, b], v: [c, f], w: [d, e]}", true), ("{u: [b], v: [c, f], w: [a, d, e]}", false)]
+        {
+            let (machines, survey) = last_step(zones, &new);
+            let named = with_old_nodes(&survey.partitions[0], &machines.old_nodes(&survey, &owned(old)));
+
+            let (mut machines, mut survey) = last_step(zones, &[old, new].concat());
+            let spec: PartitionGroupSpec = serde_yaml::from_str("{partitions: 1, replicas: 3}").unwrap();
+            machines.spread =
+                Spread::Sets { sets: Sets::numbered(&spec, 1), nodes: vec![owned(new)], starts_moves: true };
+            machines.place(&mut survey);
+
+            for observation in [&named, &survey.partitions[0]] {
+                let step = plan_existing(observation, None);
+                assert_eq!(
+                    (matches!(step, Step::Act { .. }), step.is_stuck()),
+                    (ends, !ends),
+                    "{zones}: {step:?}"
+                );
+            }
+        }
     }
 }

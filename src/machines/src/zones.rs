@@ -46,6 +46,11 @@ impl Zones {
         Location { host: zone.is_some().then(|| address.host().to_owned()), zone }
     }
 
+    /// The location of a node whose address is unknown. It counts as alone on its host.
+    pub(crate) fn location_by_name(&self, node: &str) -> Option<Location> {
+        Some(Location { host: Some(node.to_owned()), zone: Some(self.0.get(node)?.clone()) })
+    }
+
     /// The warning of a partition that has a majority of its voters in one zone, although the nodes are in three.
     pub(crate) fn warning(&self, observation: &Observation) -> Option<String> {
         let voters: Vec<_> = members(observation).iter().filter(|it| it.votes).map(|it| &it.node).collect();

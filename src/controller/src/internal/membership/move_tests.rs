@@ -96,6 +96,61 @@ fn backup_stays_until_its_successor_is_one() {
 }
 
 #[test]
+fn backup_that_is_down_delays_a_move_but_no_scale_down() {
+    check(
+        4,
+        "a=head:1 b=backup:2 c=down e-=backup:5",
+        &[
+            ("d-=backup:4", "a1 b2 c3 d4 e5", "a: remove 4"),
+            ("d-=down", "a1 b2 c3 e5", "a: remove 5"),
+            ("d-=backup:4 f=down", "a1 b2 c3 d4 e5", "wait: cannot remove the member on d"),
+            ("d-=uninitialized f-=uninitialized", "a1 b2 c3 e5", "a: remove 5"),
+        ],
+    );
+    let last = observation("a=head:1 b=backup:2 c=down e-=backup:5", "a1 b2 c3 e5");
+    let step = |is_moving| summary(during_move(plan(&last, None), &last, is_moving, |node| node == "e"));
+    assert_eq!(step(true), "wait: cannot remove the member on e yet: c does not respond");
+    assert_eq!(step(false), "a: remove 5");
+}
+
+#[test]
+fn wait_for_a_node_without_room_names_the_member_to_remove() {
+    let advice = "wait: cannot add a member on c: the node does not respond; start c, or, if it needs the resources of d, run \
+                  `synod member remove` for member 4";
+    let nodes = "a=leader:1 b=follower:2 c=down d-=follower:4";
+    check(4, nodes, &[("", "a1 b2 d4", advice)]);
+    assert!(can_decommission(&observation(nodes, "a1 b2"), None, "d"));
+    for needed in [observation(nodes, "a1 b2~ d4"), observation("a-=leader:1 c=down", "a1")] {
+        assert_eq!(summary(plan(&needed, None)), "wait: cannot add a member on c: the node does not respond");
+    }
+}
+
+#[test]
+fn two_voters_wait_for_a_third_zone() {
+    let why = "wait: promoting the learner on d now would lower the fault tolerance, because fewer zones or hosts would store \
+               each write: waiting for f; if it is down, start it or replace it";
+    check(
+        4,
+        "a-=leader:1@x b-=follower:2@y c-=uninitialized@z d=learner:4@x e=learner:5@y",
+        &[("f=down@z", "a1 b2 d4? e5?", why), ("f=learner:6@z", "a1 b2 d4? e5? f6?", "a: promote 6")],
+    );
+}
+
+#[test]
+fn scale_down_to_crowded_nodes_must_start_again_after_a_loss_of_data() {
+    check(
+        4,
+        "a=leader:1@x b=follower:2@y",
+        &[
+            ("c=learner:6@x d-=follower:4@z e-=down@y", "a1 b2 d4 c6?", "stuck: a, c share"),
+            ("c=learner:6@x d=follower:4@z e=learner:7@y", "a1 b2 d4 c6? e7?", "a: promote"),
+            ("c=follower:6@x d-=follower:4@z e-=follower:7@y", "a1 b2 d4 c6 e7", "a: remove"),
+            ("c=follower:6@x d-=follower:4@z e-=down@y", "a1 b2 d4 c6", "a: remove 4"),
+        ],
+    );
+}
+
+#[test]
 fn growth_copies_to_both_nodes_before_two_of_four_voters_share_a_zone() {
     check(
         4,

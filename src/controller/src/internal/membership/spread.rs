@@ -83,6 +83,11 @@ impl Spread {
         }
     }
 
+    /// Whether the loss of fewer zones or hosts than before can lose an acknowledged write.
+    pub(super) fn is_less_durable(&self, before: &Self) -> bool {
+        self.durable.into_iter().zip(before.durable).any(|(after, before)| after < before)
+    }
+
     /// Whether no tolerance is lower than before.
     pub(super) fn keeps(&self, before: &Self) -> bool {
         let figures = |it: &Self| [it.placed, it.durable, it.available].into_iter().flatten();

@@ -302,7 +302,7 @@ impl Placement {
         if self.foreign.is_empty() {
             step
         } else {
-            during_move(step, observation, |node| self.foreign.contains(node))
+            during_move(step, observation, self.is_moving(), |node| self.foreign.contains(node))
         }
     }
 }

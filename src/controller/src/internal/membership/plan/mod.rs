@@ -195,11 +195,16 @@ pub fn plan_up_to(
 /// leaves, or has left.
 ///
 /// These nodes keep running, so a removed replica there must be discarded.
-pub(crate) fn during_move(step: Step, observation: &Observation, is_foreign: impl Fn(&str) -> bool) -> Step {
+pub(crate) fn during_move(
+    step: Step,
+    observation: &Observation,
+    is_moving: bool,
+    is_foreign: impl Fn(&str) -> bool,
+) -> Step {
     let Some((node, leader)) = observation.leader() else { return step };
     let partition = WithLeader { observation, node, leader, level_max: None };
     let instead = match &step {
-        Step::Act { .. } => None,
+        Step::Act { .. } => partition.hold_predecessor(&step).filter(|_| is_moving),
         _ => partition.discard_foreign(is_foreign),
     };
     instead.unwrap_or(step)

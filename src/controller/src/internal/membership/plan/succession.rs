@@ -131,6 +131,22 @@ impl WithLeader<'_> {
         self.removal().or_else(|| self.promotion())
     }
 
+    /// The way out if a node cannot start while its predecessor runs. Only the user can tell that from a move to a node that
+    /// is down.
+    pub(super) fn how_to_make_room(&self, node: &str) -> Option<String> {
+        let can_leave = |voter: &&Member| {
+            !self.is_desired(voter)
+                && self.voters().count() > 1
+                && check_removal(self.observation, self.leader, voter, None).is_ok()
+        };
+        let voter = self.voters().filter(can_leave).min_by_key(|voter| self.rank(None, Some(voter)))?;
+        Some(format!(
+            "start {node}, or, if it needs the resources of {}, run `synod member remove` for member {}, which lowers the \
+             fault tolerance until {node} runs",
+            voter.node, voter.id
+        ))
+    }
+
     fn promotion(&self) -> Option<Step> {
         let possible = self.successions(|node| self.has_ready_member(node));
         first_action(possible.iter().filter_map(|it| self.hold(it).or_else(|| self.promote(it))))
@@ -144,8 +160,15 @@ impl WithLeader<'_> {
         }
         let wait_for = |other: &str| {
             let node = &succession.node.name;
+            let after = self.spread_after(Some(succession.node), succession.leaving);
+            let why = if after.is_less_durable(&self.spread_after(None, None)) {
+                ", because fewer zones or hosts would store each write"
+            } else {
+                ""
+            };
             wait(format!(
-                "promoting the learner on {node} now would lower the fault tolerance: waiting for {other}"
+                "promoting the learner on {node} now would lower the fault tolerance{why}: waiting for {other}; if it is \
+                 down, start it or replace it"
             ))
         };
         if let Some(missing) = self.newcomers().find(|node| !self.has_ready_member(node)) {
@@ -209,7 +232,7 @@ impl WithLeader<'_> {
             }
             let (leader, name) = (self.node.name.clone(), &voter.node);
             match check_removal(self.observation, self.leader, voter, None)
-                .and_then(|()| self.check_backups(voter))
+                .and_then(|()| self.check_backups(voter, others_stay))
             {
                 Ok(()) => act(
                     Action::Remove { leader, member: voter.id },
@@ -220,11 +243,23 @@ impl WithLeader<'_> {
         }))
     }
 
+    /// Why a removal must wait if it is part of a move. By the observation alone, the last one looks like a scale-down.
+    pub(super) fn hold_predecessor(&self, step: &Step) -> Option<Step> {
+        let Step::Act { action: Action::Remove { member, .. }, .. } = step else { return None };
+        let voter = self.voters().find(|voter| voter.id == *member)?;
+        let why = self.check_backups(voter, true).err()?;
+        self.report_failed()
+            .or_else(|| wait(format!("cannot remove the member on {} yet: {why}", voter.node)))
+    }
+
     /// With protocol `Log`, a new voter becomes a backup only after a while. Its predecessor stays until then.
-    fn check_backups(&self, leaving: &Member) -> Result<(), String> {
+    ///
+    /// A scale-down does not wait for a voter that is down.
+    fn check_backups(&self, leaving: &Member, is_move: bool) -> Result<(), String> {
         let is_backup = self.leader.configuration.is_some() && self.is_ready(leaving);
-        let missing =
-            self.voters().find(|voter| is_backup && self.is_desired(voter) && !self.is_ready(voter));
+        let is_awaited =
+            |voter: &Member| if is_move { !self.is_ready(voter) } else { self.is_catching_up(voter) };
+        let missing = self.voters().find(|voter| is_backup && self.is_desired(voter) && is_awaited(voter));
         missing.map_or(Ok(()), |voter| Err(self.why_behind(voter)))
     }
 

@@ -219,7 +219,8 @@ impl WithLeader<'_> {
         let without_member =
             self.observation.nodes.iter().find(|node| node.desired && self.member_on(node).is_none());
         if let Some(node) = without_member {
-            return wait(format!("cannot add a member on {}: the node does not respond", node.name));
+            let next = self.how_to_make_room(&node.name).map(|next| format!("; {next}")).unwrap_or_default();
+            return wait(format!("cannot add a member on {}: the node does not respond{next}", node.name));
         }
         let behind =
             self.leader.members.iter().find(|member| !has_caught_up(self.observation, self.leader, member));
