@@ -64,7 +64,8 @@ fn compare(kind: PrimitiveKind, mix: Mix, seeds: u64) -> Tally {
 #[test]
 fn checker_agrees_with_brute_force_search() {
     for kind in modeled() {
-        let tally = compare(kind, Mix { ends: false, joins: false, keys: 2 }, by_effort(50, 250));
+        let tally =
+            compare(kind, Mix { ends: false, joins: false, keys: 2, ..Mix::default() }, by_effort(50, 250));
         println!("{kind}: {tally:?}");
         // Estimates hide many faults.
         let is_estimate =
@@ -76,7 +77,7 @@ fn checker_agrees_with_brute_force_search() {
 #[test]
 fn checker_agrees_with_expiry() {
     for kind in [PrimitiveKind::Value, PrimitiveKind::Map, PrimitiveKind::Set, PrimitiveKind::Lock] {
-        let tally = compare(kind, Mix { ends: true, joins: false, keys: 2 }, 150);
+        let tally = compare(kind, Mix { ends: true, joins: false, keys: 2, ..Mix::default() }, 150);
         println!("{kind}: {tally:?}");
         tally.assert_both_occur(40);
     }
@@ -85,7 +86,7 @@ fn checker_agrees_with_expiry() {
 #[test]
 fn checker_agrees_with_joined_keys() {
     for kind in [PrimitiveKind::Map, PrimitiveKind::Set] {
-        let tally = compare(kind, Mix { ends: false, joins: true, keys: 2 }, 250);
+        let tally = compare(kind, Mix { ends: false, joins: true, keys: 2, ..Mix::default() }, 250);
         println!("{kind}: {tally:?}");
         tally.assert_both_occur(90);
     }
@@ -231,7 +232,7 @@ fn checker_agrees_with_product_state_machines() {
             for seed in 0..120 {
                 // One key: the state machines have one order of versions for all keys, the models have one for each
                 // key.
-                let mix = Mix { ends: false, joins: false, keys: 1 };
+                let mix = Mix { ends: false, joins: false, keys: 1, ..Mix::default() };
                 let plan = Plan { unanswered_one_in: 0, ..tiny(kind, mix, fault) };
                 let (history, requests) = record_with_requests(plan, seed);
                 let report = check(&model, &history, Budget::default()).unwrap();

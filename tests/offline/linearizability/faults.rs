@@ -15,7 +15,7 @@ const SEEDS: u64 = 60;
 /// Number of runs with a detected fault, up to `enough`. In some runs no operation observes it.
 fn detected(kind: PrimitiveKind, fault: Fault, enough: u64) -> u64 {
     let model = PrimitivesModel::new(ClockBound::default());
-    let mix = Mix { ends: false, joins: false, keys: 2 };
+    let mix = Mix { ends: false, joins: false, keys: 2, ..Mix::default() };
     let plan = Plan { kind, clients: 4, operations: 60, mix, unanswered_one_in: 0, fault: Some(fault) };
     let runs = (0..SEEDS).map(|seed| check(&model, &record(plan, seed), Budget::default()).unwrap());
     let runs = runs.inspect(|report| assert_eq!(report.unknown, []));

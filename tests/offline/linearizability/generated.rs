@@ -22,7 +22,7 @@ fn accept_all(plan: Plan) {
 }
 
 fn plan(kind: PrimitiveKind) -> Plan {
-    let mix = Mix { ends: false, joins: false, keys: 2 };
+    let mix = Mix { ends: false, joins: false, keys: 2, ..Mix::default() };
     Plan { kind, clients: 5, operations: 60, mix, unanswered_one_in: 0, fault: None }
 }
 
@@ -41,9 +41,15 @@ fn lost_responses_are_linearizable() {
 }
 
 #[test]
+fn deliveries_of_a_stream_are_linearizable() {
+    let plan = plan(PrimitiveKind::Stream);
+    accept_all(Plan { mix: Mix { delivers: true, ..plan.mix }, ..plan });
+}
+
+#[test]
 fn expiry_is_linearizable() {
     for kind in [PrimitiveKind::Value, PrimitiveKind::Map, PrimitiveKind::Set, PrimitiveKind::Lock] {
-        let plan = Plan { mix: Mix { ends: true, joins: false, keys: 2 }, ..plan(kind) };
+        let plan = Plan { mix: Mix { ends: true, joins: false, keys: 2, ..Mix::default() }, ..plan(kind) };
         accept_all(plan);
         // Without a response, it is unknown whether a request waits, holds or has lost the lock. Each further operation
         // multiplies the possibilities.
@@ -55,9 +61,9 @@ fn expiry_is_linearizable() {
 #[test]
 fn operations_on_several_keys_are_linearizable() {
     for kind in [PrimitiveKind::Map, PrimitiveKind::Set] {
-        accept_all(Plan { mix: Mix { ends: false, joins: true, keys: 2 }, ..plan(kind) });
+        accept_all(Plan { mix: Mix { ends: false, joins: true, keys: 2, ..Mix::default() }, ..plan(kind) });
         accept_all(Plan {
-            mix: Mix { ends: true, joins: true, keys: 2 },
+            mix: Mix { ends: true, joins: true, keys: 2, ..Mix::default() },
             unanswered_one_in: 15,
             ..plan(kind)
         });

@@ -7,7 +7,7 @@ use synod_types::{PrimitiveKind, SessionId};
 use crate::machine::{Request, primitive};
 
 /// The composition of the requests.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Mix {
     /// Whether TTLs and leases expire.
     pub(crate) ends: bool,
@@ -15,11 +15,14 @@ pub(crate) struct Mix {
     pub(crate) joins: bool,
     /// Number of keys, 1 or 2.
     pub(crate) keys: usize,
+    /// Whether a stream gets only valid commands for few consumers. Among all commands, two fetches of one consumer are rare.
+    pub(crate) delivers: bool,
 }
 
 /// Generates requests for one primitive type.
 pub(crate) struct Requests {
     kind: PrimitiveKind,
+    delivers: bool,
     pub(crate) samples: Samples,
 }
 
@@ -39,7 +42,7 @@ impl Requests {
             shares_request_ids: true,
             ..Default::default()
         });
-        Self { kind, samples }
+        Self { kind, delivers: mix.delivers, samples }
     }
 
     pub(crate) fn next(&mut self, random: &mut SeededRandom) -> Request {
@@ -47,6 +50,9 @@ impl Requests {
         let session = SessionId(match kind {
             PrimitiveKind::Counter | PrimitiveKind::Value | PrimitiveKind::Map | PrimitiveKind::Set => 0,
             PrimitiveKind::Lock | PrimitiveKind::Election => random.between(901, 903),
+            PrimitiveKind::Stream if self.delivers => {
+                return Request::Command(SessionId(0), id, self.samples.stream_command(random));
+            }
             _ => return self.sample(random),
         });
         let end = Request::EndSession(id, kind, session);
