@@ -121,6 +121,17 @@ scenario("a misspelled option is rejected with the allowed ones, before any effe
   assert.deepEqual(await client.primitives(), []);
 });
 
+scenario("a wrong option neither widens a purge nor drops a condition", async (client) => {
+  const [map, stream] = [client.map("m"), client.stream("s")];
+  await stream.publish("a", "1");
+  for (const wrong of [{ kepe: 9 }, { subject: "b" }, { filter: "a", beforeSequence: 1 }, { keep: 0, subject: "b" }])
+    await fails("INVALID", stream.purge(wrong), /unknown option/);
+  assert.equal(await stream.purge(), 1);
+  for (const name of ["expectedVersion", "verison", "timout"])
+    await fails("INVALID", map.put("a", "", { [name]: 1 }), /unknown option/);
+  await fails("INVALID", client.lock("l").acquire({ wiat: 1 } as never), /unknown option/);
+});
+
 scenario("another unknown option is ignored with one warning", async (client, _, context) => {
   const warnings: string[] = [];
   const listener = (warning: Error): void => void warnings.push(warning.message);

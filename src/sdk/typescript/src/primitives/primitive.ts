@@ -97,7 +97,7 @@ export interface Context {
 export type Case = NonNullable<Event["event"]["case"]>;
 export type EventOf<C extends Case> = Extract<Event["event"], { case: C }>["value"];
 
-const WRITE: Names<WriteOptions> = { signal: true, timeoutMs: true, ifFence: true };
+export const WRITE: Names<WriteOptions> = { signal: true, timeoutMs: true, ifFence: true };
 const WATCH: Names<WatchOptions> = { signal: true, timeoutMs: true, after: true };
 
 /** The calls of one primitive. `own` names the options of a method that not every read or write has. */

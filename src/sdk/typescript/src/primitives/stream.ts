@@ -19,7 +19,7 @@ import {
   toMessage,
   toOptions,
 } from "./consumer.js";
-import { Configurable, type Context, pages, type WriteOptions } from "./primitive.js";
+import { Configurable, type Context, pages, WRITE, type WriteOptions } from "./primitive.js";
 
 const rpc = wire.Stream.method;
 
@@ -173,16 +173,14 @@ export class Stream<T> extends Configurable<StreamOptions> {
 
   /** Removes the messages that match `filter` and are `before` a sequence number, except the last `keep`. Returns their number. */
   async purge(options: WriteOptions & { filter?: string; before?: Integer; keep?: number } = {}): Promise<number> {
+    const bounds = { filter: true, before: true, keep: true } as const;
+    checkNames(options, { ...bounds, ...WRITE }, ...Object.keys(bounds));
     const { filter, before, keep } = options;
     // On the wire, 0 means all messages.
     if (before === 0 || before === 0n) return 0;
     let request: Init<wire.PurgeRequest> = { filter, beforeSequence: before, keep };
     for (let total = 0; ;) {
-      const { removed, fromSequence, beforeSequence } = await this.write(rpc.purge, request, options, {
-        filter: true,
-        before: true,
-        keep: true,
-      });
+      const { removed, fromSequence, beforeSequence } = await this.write(rpc.purge, request, options, bounds);
       total += count(removed);
       if (fromSequence === 0n) return total;
       request = { filter, fromSequence, beforeSequence };

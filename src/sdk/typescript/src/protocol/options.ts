@@ -37,10 +37,10 @@ export function limitsOf(signal?: AbortSignal, timeoutMs?: number): Limits {
 /**
  * Warns of a property that is not among the names. Throws `INVALID` if it is a likely misspelling of one.
  *
- * Without the property `guard`, an operation changes more data. If that is missing, any unknown name counts as its misspelling.
+ * Without each of the `guards`, an operation changes more data. If one is missing, any unknown name counts as its misspelling.
  */
-export function checkNames<O>(given: O, names: Names<O>, guard?: string): void {
-  reportUnknown(given, names, names, guard);
+export function checkNames<O>(given: O, names: Names<O>, ...guards: string[]): void {
+  reportUnknown(given, names, names, guards);
 }
 
 /** Checks the options of an operation. `own` names those that not every operation has. */
@@ -58,14 +58,18 @@ export function checkedWith(options: CallOptions, base: Names<CallOptions>, own:
   return limitsOf(signal, timeoutMs);
 }
 
-function reportUnknown(given: unknown, own: object, base: object, guard?: string): void {
+function reportUnknown(given: unknown, own: object, base: object, guards?: string[]): void {
   if (typeof given !== "object" || given === null) throw invalid("the last argument", given, "an object with options");
   const values = given as Record<string, unknown>;
   for (const name in values) {
     if (Object.hasOwn(own, name) || Object.hasOwn(base, name) || values[name] === undefined) continue;
     const known = Object.keys({ ...own, ...base });
     const problem = `unknown option "${name}": use ${known.join(", ")}`;
-    if (known.some((meant) => values[meant] === undefined && (meant === guard || isMisspelling(name, meant))))
+    if (
+      known.some(
+        (meant) => values[meant] === undefined && (guards?.includes(meant) === true || isMisspelling(name, meant)),
+      )
+    )
       throw new SynodError("INVALID", problem);
     if (reported.has(problem) || reported.size >= WARNINGS_MAX) continue;
     reported.add(problem);

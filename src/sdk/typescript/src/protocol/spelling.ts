@@ -1,9 +1,9 @@
 // Recognizes misspelled names of options.
 
-/** A name without case, separators, a leading `if`, and a unit of time, `Id` or a plural at its end. */
+/** A name without case, separators, a leading `if` or `expected`, and a unit of time, `Id` or a plural at its end. */
 function stem(name: string): string {
   return name
-    .replace(/^if(?=[A-Z_])|Id$/g, "")
+    .replace(/^(?:if|expected)(?=[A-Z_])|Id$/g, "")
     .replace(/(?:_|(?=[A-Z]))(?:[mM]s|MS|[mM]illis(?:econds)?|[sS]ec(?:ond)?s?)$|s$/, "")
     .replace(/[-_]/g, "")
     .toLowerCase();
@@ -18,8 +18,14 @@ function isWithin(edits: number, a: string, b: string): boolean {
   return after(1, 0) || after(0, 1) || after(1, 1) || (a[0] === b[1] && a[1] === b[0] && after(2, 2));
 }
 
-/** Whether `name` is probably meant to be `known`. Short words such as `mode` and `code` are similar by chance. */
+/** Short words such as `mode` and `code` are similar by chance, so only a swap counts for them. */
+function isSimilar(word: string, known: string): boolean {
+  if (known.length >= 5) return isWithin(known.length < 9 ? 1 : 2, word, known);
+  const letters = (text: string): string => text.split("").sort().join("");
+  return isWithin(1, word, known) && letters(word) === letters(known);
+}
+
+/** Whether `name` is probably meant to be `known`. */
 export function isMisspelling(name: string, known: string): boolean {
-  const edits = known.length < 5 ? 0 : known.length < 9 ? 1 : 2;
-  return stem(name) === stem(known) || isWithin(edits, name.toLowerCase(), known.toLowerCase());
+  return isSimilar(stem(name), stem(known)) || isSimilar(name.toLowerCase(), known.toLowerCase());
 }
