@@ -362,6 +362,22 @@ fn isolated_leader_serves_no_reads_after_its_lease_expires() {
     assert!(!group.get(leader).raft.is_leader(), "it heard from no majority for an election timeout");
 }
 
+#[test]
+fn late_acknowledgments_give_no_lease_beyond_their_promises() {
+    let reads_after = |delay| {
+        let mut group = Group::new(&[1, 2, 3]);
+        let leader = group.elect();
+        group.run(ms(200));
+        group.run_until("acknowledgments", |group| group.wire.iter().any(|(_, to, _)| *to == id(leader)));
+        group.isolate(leader);
+        group.wire.iter_mut().for_each(|(due, ..)| *due = *due + delay);
+        group.run(delay + ms(2));
+        group.reads_at_once(leader, 1)
+    };
+    assert!(reads_after(ms(150)), "the earlier lease has expired, and these renew it");
+    assert!(!reads_after(Options::default().lease));
+}
+
 /// A crash would make the member forget the term, and a member that knows only the initial term has made no promise.
 #[test]
 fn heartbeat_is_not_acknowledged_before_its_term_is_durable() {
