@@ -6,7 +6,7 @@
 //!                        desired nodes    BootstrapConfiguration, if the partition was ever bootstrapped
 //! ```
 //!
-//! The planner ([`plan`]) is a pure function. It runs an ordered list of checks. The first check that finds something
+//! The planner ([`plan()`]) is a pure function. It runs an ordered list of checks. The first check that finds something
 //! to do returns the next step and its reason. The planner keeps no state, so any process can call it, whatever the
 //! outcome of the previous step was: the next observation shows it.
 //!
