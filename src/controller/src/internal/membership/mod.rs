@@ -50,8 +50,8 @@ pub use nodes::{AdminChannel, Nodes, Unanswered, probe};
 pub use observation::{Location, Member, Node, Observation, Replica, Role, Running, Stall, Swap};
 pub(crate) use plan::during_move;
 pub use plan::{
-    Action, Restart, Step, can_decommission, most_up_to_date, plan, plan_recovery, plan_restart, plan_up_to,
-    snapshot_problems, state_difference, with_limits,
+    Action, Intent, Restart, Step, can_decommission, most_up_to_date, plan, plan_recovery, plan_restart,
+    plan_up_to, snapshot_problems, state_difference, with_intent, with_limits,
 };
 pub use quorum::{CAUGHT_UP_ENTRIES, copies, has_quorum, tolerated_failures};
 pub use spread::keeps_spread;

@@ -108,9 +108,9 @@ fn backup_that_is_down_delays_a_move_but_no_scale_down() {
         ],
     );
     let last = observation("a=head:1 b=backup:2 c=down e-=backup:5", "a1 b2 c3 e5");
-    let step = |is_moving| summary(during_move(plan(&last, None), &last, is_moving, |node| node == "e"));
-    assert_eq!(step(true), "wait: cannot remove the member on e yet: c does not respond");
-    assert_eq!(step(false), "a: remove 5");
+    let step = |intent| summary(with_intent(plan(&last, None), &last, intent));
+    assert_eq!(step(Intent::Move), "wait: cannot remove the member on e yet: c does not respond");
+    assert_eq!(step(Intent::ScaleDown), "a: remove 5");
 }
 
 #[test]
@@ -137,17 +137,20 @@ fn two_voters_wait_for_a_third_zone() {
 }
 
 #[test]
-fn scale_down_to_crowded_nodes_must_start_again_after_a_loss_of_data() {
-    check(
-        4,
-        "a=leader:1@x b=follower:2@y",
-        &[
-            ("c=learner:6@x d-=follower:4@z e-=down@y", "a1 b2 d4 c6?", "stuck: a, c share"),
-            ("c=learner:6@x d=follower:4@z e=learner:7@y", "a1 b2 d4 c6? e7?", "a: promote"),
-            ("c=follower:6@x d-=follower:4@z e-=follower:7@y", "a1 b2 d4 c6 e7", "a: remove"),
-            ("c=follower:6@x d-=follower:4@z e-=down@y", "a1 b2 d4 c6", "a: remove 4"),
-        ],
-    );
+fn scale_down_continues_where_a_move_waits() {
+    for (nodes, members, of_move, of_scale_down) in [
+        ("c=learner:6@x d-=follower:4@z e-=down@y", "a1 b2 d4 c6?", "stuck: a, c share", "a: promote 6"),
+        ("c=down d-=follower:4@z", "a1 b2 d4", "wait: cannot add a member on c", "a: remove 4"),
+        ("c=down d-=follower:4@z", "a1 b2~ d4", "wait", "wait"),
+        ("c=learner:6@z d-=follower:4@z", "a1 b2 d4 c6?~", "wait", "wait"),
+    ] {
+        let observed = observation(&format!("a=leader:1@x b=follower:2@y {nodes}"), members);
+        let observed = with(observed, |running| running.feature_level = FeatureLevel::FIRST);
+        for (intent, expected) in [(Intent::Move, of_move), (Intent::ScaleDown, of_scale_down)] {
+            let step = summary(with_intent(plan(&observed, None), &observed, intent));
+            assert!(step.starts_with(expected), "{intent:?} of {nodes}: {step}");
+        }
+    }
 }
 
 #[test]

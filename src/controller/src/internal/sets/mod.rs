@@ -22,7 +22,9 @@ use synod_types::PartitionId;
 pub use self::capacity::{Advice, Resource, Size};
 pub use self::status::add_to_wire;
 use crate::internal::decide::usage::Usage;
-use crate::internal::membership::{Observation, Replica, Step, during_move, keeps_spread};
+use crate::internal::membership::{
+    Intent, Observation, Replica, Step, during_move, keeps_spread, with_intent,
+};
 use crate::message::join_names;
 
 /// The desired sets of a group.
@@ -302,7 +304,8 @@ impl Placement {
         if self.foreign.is_empty() {
             step
         } else {
-            during_move(step, observation, self.is_moving(), |node| self.foreign.contains(node))
+            let step = during_move(step, observation, |node| self.foreign.contains(node));
+            if self.is_moving() { with_intent(step, observation, Intent::Move) } else { step }
         }
     }
 }

@@ -10,8 +10,8 @@ use super::observe::ObservedPartition;
 use super::pod_state::{PodState, pod_state};
 use super::{Scope, sets};
 use synod_controller::internal::membership::{
-    Action, BootstrapConfiguration, Node, Observation, Replica, Restart, Step, can_decommission, has_quorum,
-    most_up_to_date, plan_recovery, plan_restart, plan_up_to,
+    Action, BootstrapConfiguration, Intent, Node, Observation, Replica, Restart, Step, can_decommission,
+    has_quorum, most_up_to_date, plan_recovery, plan_restart, plan_up_to, with_intent,
 };
 use synod_controller::internal::sets::Placement;
 
@@ -72,6 +72,8 @@ pub(super) struct PlanInputs<'a> {
     pub(super) survivor: Option<MemberId>,
     /// The highest feature level to which the partition can be raised.
     pub(super) level_max: Option<FeatureLevel>,
+    /// Whether members move to other pods. Otherwise, they leave only for a scale-down.
+    pub(super) is_move: bool,
 }
 
 /// How to recover if a majority has lost its data and a survivor is available.
@@ -86,7 +88,7 @@ pub(super) fn plan(
     observation: &Observation,
     inputs: PlanInputs<'_>,
 ) -> Plan {
-    let PlanInputs { sets, update, bootstrapped, survivor, level_max } = inputs;
+    let PlanInputs { sets, update, bootstrapped, survivor, level_max, is_move } = inputs;
     let bootstrap_configuration = match &objects.bootstrap_configuration {
         Ok(bootstrap_configuration) => bootstrap_configuration.as_ref(),
         Err(problem) => return unreadable(objects, problem),
@@ -95,7 +97,9 @@ pub(super) fn plan(
     // The new pods can have an older version.
     let level_max =
         if pods.iter().any(|pod| pod.is_outdated) { Some(FeatureLevel::FIRST) } else { level_max };
-    let mut step = plan_up_to(observation, bootstrap_configuration, level_max);
+    let intent = if is_move { Intent::Move } else { Intent::ScaleDown };
+    let mut step =
+        with_intent(plan_up_to(observation, bootstrap_configuration, level_max), observation, intent);
     if bootstrap_configuration.is_none() && bootstrapped && matches!(step, Step::Bootstrap { .. }) {
         step = Step::Stuck {
             problem: "the partition was bootstrapped before, but no replica has its data".to_owned(),

@@ -3,7 +3,7 @@
 //! The claim of a pod has a fixed name, and the operator cannot choose the zone of a single pod. So a set doubles: its members move
 //! to the spare pods, the others get new claims, and the members move back. One set does this at a time.
 //!
-//! The step follows from the claims and the members, so nothing records it.
+//! The step follows from the claims and the members. Only the way back looks like a scale-down, so the status records the spare pods.
 
 use synod_api::v1alpha1::PartitionGroup;
 use synod_controller::internal::membership::{Node, can_decommission, keeps_spread};
@@ -50,6 +50,13 @@ pub(super) fn plan(
         }
         set.spares = Some(spares);
     }
+}
+
+/// The number of spare pods of a set, until the group is ready or has another number of replicas.
+pub(super) fn count(group: &PartitionGroup, objects: &[PartitionObjects]) -> Option<u32> {
+    let recorded = group.status.as_ref().and_then(|status| status.progress.as_ref()?.spare_pods);
+    Some(group.spec.replicas)
+        .filter(|count| recorded == Some(*count) || objects.iter().any(|set| set.spares.is_some()))
 }
 
 /// Whether a volume with data must move, and the StatefulSet creates the right claims.

@@ -11,6 +11,7 @@ use synod_api::v1alpha1::{PartitionGroupStatus, PartitionStatus, ProgressStatus}
 use synod_api::{MemberRole, PartitionPhase};
 
 use super::super::condition::{PROGRESS_DEADLINE, Verdict, find, merge, whole_seconds};
+use super::spares;
 use super::status::{Report, truncated};
 
 /// Long enough for retries, and for the other objects of the same `kubectl apply`.
@@ -83,6 +84,7 @@ fn progress(
     let same_spec =
         before.progress.clone().filter(|_| before.observed_generation == after.observed_generation);
     let mut progress = same_spec.unwrap_or_default();
+    progress.spare_pods = spares::count(report.group, report.objects);
     let pods =
         report.objects.iter().flat_map(|set| &set.replicas).filter_map(|replica| replica.pod.as_deref());
     let newest_pod = pods.filter_map(|pod| pod.creation_timestamp()).max();

@@ -191,23 +191,40 @@ pub fn plan_up_to(
     checks.into_iter().find_map(|check| check(&partition)).unwrap_or(Step::Nothing)
 }
 
+/// Why a partition has members on nodes that are not desired. An observation does not show that.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Intent {
+    /// Other nodes take their places. The fault tolerance must stay.
+    Move,
+    /// The user has asked for fewer replicas.
+    ScaleDown,
+}
+
+/// Adapts the next step of a partition to the reason why members leave it.
+pub fn with_intent(step: Step, observation: &Observation, intent: Intent) -> Step {
+    let Some((node, leader)) = observation.leader() else { return step };
+    let partition = WithLeader { observation, node, leader, level_max: None };
+    let instead = match (intent, &step) {
+        (Intent::Move, _) => partition.hold_predecessor(&step),
+        (Intent::ScaleDown, Step::Wait(_) | Step::Stuck { .. }) => partition.continue_scale_down(),
+        (Intent::ScaleDown, _) => None,
+    };
+    instead.unwrap_or(step)
+}
+
 /// Adapts the next step of a partition whose nodes host other partitions, too. `is_foreign` selects the nodes of the sets that it
 /// leaves, or has left.
 ///
 /// These nodes keep running, so a removed replica there must be discarded.
-pub(crate) fn during_move(
-    step: Step,
-    observation: &Observation,
-    is_moving: bool,
-    is_foreign: impl Fn(&str) -> bool,
-) -> Step {
-    let Some((node, leader)) = observation.leader() else { return step };
-    let partition = WithLeader { observation, node, leader, level_max: None };
-    let instead = match &step {
-        Step::Act { .. } => partition.hold_predecessor(&step).filter(|_| is_moving),
-        _ => partition.discard_foreign(is_foreign),
-    };
-    instead.unwrap_or(step)
+pub(crate) fn during_move(step: Step, observation: &Observation, is_foreign: impl Fn(&str) -> bool) -> Step {
+    match observation.leader() {
+        Some((node, leader)) if !matches!(step, Step::Act { .. }) => {
+            WithLeader { observation, node, leader, level_max: None }
+                .discard_foreign(is_foreign)
+                .unwrap_or(step)
+        }
+        _ => step,
+    }
 }
 
 /// Whether a node that is not desired can be shut down permanently and its data deleted, as far as one partition is

@@ -221,10 +221,26 @@ impl WithLeader<'_> {
         if self.voters().count() <= self.desired().count() {
             return None;
         }
+        self.remove_undesired_voter(self.newcomers().next().is_some())
+    }
+
+    /// The next action of a scale-down that the rules of a move hold back. It ends on the desired nodes, wherever they run, and
+    /// can free the resources that one of them lacks.
+    pub(super) fn continue_scale_down(&self) -> Option<Step> {
+        if self.voters().all(|voter| self.is_desired(voter))
+            || self.await_swap().or_else(|| self.await_copy()).is_some()
+        {
+            return None;
+        }
+        let possible = self.successions(|node| self.has_ready_member(node));
+        let promotion = first_action(possible.iter().filter_map(|it| self.promote(it)));
+        promotion.or_else(|| self.remove_undesired_voter(false)).filter(is_action)
+    }
+
+    /// If the others stay for the time of a copy, only the best choice is good enough.
+    fn remove_undesired_voter(&self, others_stay: bool) -> Option<Step> {
         let mut undesired: Vec<_> = self.voters().filter(|voter| !self.is_desired(voter)).collect();
         undesired.sort_by_cached_key(|voter| self.rank(None, Some(voter)));
-        // The others stay for the time of a copy, so only the best choice is good enough.
-        let others_stay = self.newcomers().next().is_some();
         let choices = undesired.into_iter().take(if others_stay { 1 } else { usize::MAX });
         first_action(choices.filter_map(|voter| {
             if voter.id == self.leader.member {
@@ -243,7 +259,7 @@ impl WithLeader<'_> {
         }))
     }
 
-    /// Why a removal must wait if it is part of a move. By the observation alone, the last one looks like a scale-down.
+    /// Why a removal must wait if it is part of a move.
     pub(super) fn hold_predecessor(&self, step: &Step) -> Option<Step> {
         let Step::Act { action: Action::Remove { member, .. }, .. } = step else { return None };
         let voter = self.voters().find(|voter| voter.id == *member)?;

@@ -2,6 +2,7 @@
 
 use synod_api::v1alpha1::{CanaryStatus, PartitionGroup};
 use synod_controller::internal::membership::{Step, with_limits};
+use synod_controller::internal::sets::Placement;
 use synod_types::{FeatureLevel, MemberId};
 
 use super::observe::unused_data;
@@ -12,7 +13,9 @@ use crate::kubernetes::group::guard::{self, Partition};
 use crate::kubernetes::group::lookup::PartitionObjects;
 use crate::kubernetes::group::observe::ObservedPartition;
 use crate::kubernetes::group::plan::{Plan, PlanInputs, plan, plan_sets};
-use crate::kubernetes::group::{Context, Scope, canary, limits, pod_state, replacement, restore, sets};
+use crate::kubernetes::group::{
+    Context, Scope, canary, limits, pod_state, replacement, restore, sets, spares,
+};
 
 impl Observed<'_> {
     /// Plans the next steps. Only a restore calls the pods here: the same request starts it and returns its progress.
@@ -77,14 +80,22 @@ pub(in super::super) fn plan_all(
     let expects_data =
         scope.data_of != scope.uid && !restore::backup_stands_in(&group.spec, objects, observed);
     let (all, is_shared) = (objects, observed.iter().any(|it| it.placement.is_some()));
+    let has_spares = spares::count(group, objects).is_some();
     let plan_one = |(objects, observed): (&PartitionObjects, &ObservedPartition)| {
         let is_this = |id: u32| id == objects.id.get();
         let bootstrapped = expects_data
             || known.iter().any(|partition| is_this(partition.id) && partition.bootstrapped_at.is_some());
         let recovery = group.spec.recovery.iter().find(|recovery| is_this(recovery.partition));
         let survivor = recovery.and_then(|recovery| recovery.survivor.parse().ok()).map(MemberId);
-        let inputs =
-            PlanInputs { sets: if is_shared { all } else { &[] }, update, bootstrapped, survivor, level_max };
+        let is_move = has_spares || observed.placement.as_ref().is_some_and(Placement::is_moving);
+        let inputs = PlanInputs {
+            sets: if is_shared { all } else { &[] },
+            update,
+            bootstrapped,
+            survivor,
+            level_max,
+            is_move,
+        };
         let plan = plan(scope, objects, &observed.observation, inputs);
         if has_unused_data && observed.observation.running().next().is_none() {
             return Plan { step: Step::Wait("the volumes have other data".to_owned()), ..plan };
