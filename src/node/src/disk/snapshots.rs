@@ -215,3 +215,37 @@ pub(crate) fn offered(message: &Message) -> Result<SnapshotMetadata, Error> {
     let message = wire::message_from_wire(message.clone())?;
     message.snapshot.ok_or_else(|| Error::new(ErrorCode::Invalid, "the message offers no snapshot"))
 }
+
+#[cfg(test)]
+mod tests {
+    use std::time::{Duration, Instant};
+
+    use synod_harness::{GROUP, GroupOf, eventually};
+    use synod_proto::admin::v1::{AddLearnerRequest, Phase};
+
+    use crate::Node;
+
+    #[tokio::test]
+    async fn receiver_that_cannot_store_a_snapshot_gets_fewer_and_fewer_offers() {
+        let mut cluster = GroupOf::<Node>::of_partitions(1, 1).await;
+        cluster.start(1).await;
+        let member = Some(cluster.prepare(1, 0).await);
+        let obstacle = cluster.dir.path().join(format!("1/replicas/{GROUP}/0/snapshots"));
+        let _ = std::fs::remove_dir_all(&obstacle);
+        std::fs::write(&obstacle, "").unwrap();
+        let (begin, request) =
+            (Instant::now(), AddLearnerRequest { group: GROUP.into(), partition: 0, member });
+        cluster.admin(0).await.add_learner(request).await.unwrap();
+        eventually("5 offers have failed", async || {
+            let page = cluster.nodes[&0].host.metrics.page();
+            let mut counters =
+                page.lines().filter(|line| line.starts_with("synod_replica_snapshots_failed_total{"));
+            counters.any(|line| line.rsplit_once(' ').unwrap().1.parse::<u64>().unwrap() >= 5)
+        })
+        .await;
+        assert!(begin.elapsed() >= Duration::from_millis(100 + 200 + 400 + 800));
+        std::fs::remove_file(&obstacle).unwrap();
+        std::fs::create_dir_all(&obstacle).unwrap();
+        cluster.until(1, "has a snapshot", |replica| replica.phase() == Phase::Running).await;
+    }
+}

@@ -174,7 +174,22 @@ mod tests {
     use synod_storage::wal::WalError;
     use synod_types::{Error, ErrorCode};
 
+    use crate::Node;
     use crate::disk::replica_dir::ReplicaDirError;
+
+    #[tokio::test]
+    async fn start_ignores_foreign_files_and_directories() {
+        let mut cluster = synod_harness::GroupOf::<Node>::of_partitions(1, 1).await;
+        cluster.stop(0).await;
+        for dir in ["replicas", "replicas/default", "replicas/default/sample"] {
+            let dir = cluster.dir.path().join("0").join(dir);
+            std::fs::write(dir.join(".DS_Store"), "").unwrap();
+            std::fs::write(dir.join("notes"), "").unwrap();
+            std::fs::create_dir_all(dir.join(".Trash/0/0")).unwrap();
+        }
+        cluster.start(0).await;
+        assert_eq!((cluster.leader().await, cluster.replicas(0).await.len()), (0, 1));
+    }
 
     #[test]
     fn disk_errors_tell_full_disk_failed_disk_and_damage_apart() {

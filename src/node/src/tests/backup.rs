@@ -5,6 +5,8 @@ use synod_proto::admin::v1::{
     Configuration, ConfigureRequest, CreateBackupRequest, ExportBackupRequest, PlanRestoreRequest,
     RestoreRequest,
 };
+use synod_proto::objects::v1::objects_client::ObjectsClient;
+use synod_proto::objects::v1::{AppendRequest, CommitRequest, ReadRequest};
 use synod_protocol::ProtocolKind;
 use synod_replica::Admin;
 use synod_types::{Clock as _, MemberId};
@@ -203,4 +205,75 @@ async fn export_does_not_begin_during_a_transfer() {
     cluster.assert_consistent().await;
     let (_, exported) = tokio::join!(biased; run_command(&running, Admin::Transfer(None)), export(&running));
     assert_eq!(exported.err().map(|error| error.code()), Some(ErrorCode::NotLeader));
+}
+
+/// A group with a backup and an object. The leader's copy is damaged, and no snapshot can rebuild it. Also returns a read of it.
+async fn with_damaged_object(size: usize, store: &std::path::Path) -> (Cluster, usize, ReadRequest) {
+    let mut settings = Settings::new(location(store), "old");
+    settings.upload_interval = Duration::from_millis(50);
+    let configure = move |config: &mut Config| {
+        (config.backup, config.file_thresholds.copied_bytes) = (Some(settings.clone()), 0);
+    };
+    let cluster = Cluster::default().with_config(configure).started(size).await.bootstrapped(1).await;
+    cluster.raise_feature_level().await;
+    let leader = cluster.leader().await;
+    stored(&cluster, leader).await;
+    let mut objects = ObjectsClient::new(cluster.channel(leader).await);
+    let data = vec![7u8; 100_000].into();
+    objects
+        .append(AppendRequest { primitive: named("files"), upload_id: "upload".into(), number: 0, data })
+        .await
+        .unwrap();
+    let commit = CommitRequest {
+        primitive: named("files"),
+        name: "report".into(),
+        upload_id: "upload".into(),
+        chunks: 1,
+        size: 100_000,
+        ..CommitRequest::default()
+    };
+    let content = objects.commit(commit).await.unwrap().into_inner().object.unwrap().content;
+    let running = cluster.nodes[&leader].host.running(GROUP, 0).unwrap();
+    for _ in 0..2 {
+        increment(&mut cluster.counter(leader).await, "hits").await.unwrap();
+        run_command(&running, Admin::Snapshot).await.unwrap();
+    }
+    cluster.assert_consistent().await;
+    let chunks = cluster.dir.path().join(format!("{leader}/replicas/{GROUP}/0/chunks"));
+    let path = std::fs::read_dir(chunks).unwrap().next().unwrap().unwrap().path();
+    let mut bytes = std::fs::read(&path).unwrap();
+    bytes[50_000] ^= 1;
+    std::fs::write(path, bytes).unwrap();
+    (cluster, leader, ReadRequest { primitive: named("files"), content, number: 0 })
+}
+
+#[tokio::test]
+async fn requested_base_waits_for_the_repair_of_a_value() {
+    let (store, scratch) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (cluster, leader, _) = with_damaged_object(3, store.path()).await;
+    let request = CreateBackupRequest { group: GROUP.into(), partition: 0 };
+    cluster.admin(leader).await.create_backup(request).await.unwrap();
+    let from = location(store.path());
+    let verify =
+        move || Repository::open(&from).unwrap().verify(None, None, scratch.path(), &mut |_| {}).map(drop);
+    tokio::task::spawn_blocking(verify).await.unwrap().unwrap();
+}
+
+#[tokio::test]
+async fn backups_report_a_lost_value_as_a_read_does() {
+    let store = tempfile::tempdir().unwrap();
+    let (cluster, leader, read) = with_damaged_object(1, store.path()).await;
+    let mut admin = cluster.admin(leader).await;
+    let of_base =
+        admin.create_backup(CreateBackupRequest { group: GROUP.into(), partition: 0 }).await.unwrap_err();
+    assert!(of_base.message().contains("discard-lost"), "{of_base}");
+    let of_export =
+        admin.export_backup(ExportBackupRequest { group: GROUP.into(), partition: 0 }).await.unwrap_err();
+    let of_read = ObjectsClient::new(cluster.channel(leader).await).read(read).await.unwrap_err();
+    for error in [of_base, of_export] {
+        assert_eq!((code(&error), error.message()), (ErrorCode::Corrupt, of_read.message()));
+    }
+    let names_it =
+        |replica: &Replica| replica.backup.as_ref().is_some_and(|it| it.problem.contains("discard-lost"));
+    cluster.until(leader, "the status names the loss", names_it).await;
 }

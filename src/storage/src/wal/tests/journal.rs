@@ -238,8 +238,9 @@ fn failed_log_stops_blocking_the_journal_when_it_is_removed() {
 
 #[test]
 fn member_of_a_lost_journal_never_opens_and_other_logs_do() {
+    // The bit is in the first copy of log 1.
     let damages: [fn(&SimDisk, &Path); 2] =
-        [|disk, path| disk.flip_bit(path, 400, 0).unwrap(), |disk, path| disk.remove(path).unwrap()];
+        [|disk, path| disk.flip_bit(path, 640, 0).unwrap(), |disk, path| disk.remove(path).unwrap()];
     for damage in damages {
         let disk = SimDisk::new(1);
         let mut node = Node::create(&disk);
@@ -275,5 +276,115 @@ fn journal_is_removed_after_the_last_log_has_left() {
     assert!(segments(&disk).is_empty());
     for (dir, (model, term)) in dirs().iter().zip(node.models()) {
         open_run(&disk, dir, model, term).unwrap();
+    }
+}
+
+/// Starts the next process, and returns which logs open. Panics if one of these lacks a durable record.
+fn opening(disk: &SimDisk, node: &Node) -> Vec<bool> {
+    let recovered = journal(disk).recover(&dirs());
+    let opens = |(dir, (model, term)): (PathBuf, (Model, u64))| match open_run(disk, &dir, model, term) {
+        Ok(_) => true,
+        Err(WalError::NotReplayed { .. }) => false,
+        Err(error) => panic!("{error} after {recovered:?}"),
+    };
+    dirs().into_iter().zip(node.models()).map(opens).collect()
+}
+
+#[test]
+fn journal_that_returns_changes_no_log_that_has_continued_without_it() {
+    let disk = SimDisk::new(1);
+    let mut node = Node::create(&disk);
+    (0..3).for_each(|_| node.round_with(100));
+    disk.kill();
+    let dir = dirs().swap_remove(0);
+    let marker = disk.list(&dir).unwrap().into_iter().find(|name| name.starts_with("journal-"));
+    disk.remove(&dir.join(marker.unwrap())).unwrap();
+    node.logs[0] = open_run(&disk, &dir, Model::new(State::default()), 2).unwrap();
+    node.act(&Action::Step(0, Step::Entries { back: 0, sizes: vec![70], new_term: false })).unwrap();
+    node.act(&Action::Step(0, Step::Sync)).unwrap();
+    disk.crash();
+    assert_eq!(opening(&disk, &node), [true; LOGS]);
+}
+
+#[test]
+fn damaged_copy_fails_only_a_log_that_has_not_synced_it() {
+    // In the header of the segment, and in the first copy of log 1.
+    for (offset, is_synced, opens) in [(30, false, true), (640, false, false), (640, true, true)] {
+        let disk = SimDisk::new(1);
+        let mut node = Node::create(&disk);
+        (0..3).for_each(|_| node.round_with(100));
+        if is_synced {
+            node.act(&Action::Step(1, Step::Sync)).unwrap();
+        }
+        disk.crash();
+        disk.flip_bit(&segments(&disk)[0], offset, 0).unwrap();
+        assert_eq!(opening(&disk, &node), [true, opens, true], "{offset}");
+    }
+}
+
+#[test]
+fn damaged_last_copy_of_a_log_fails_it_unless_all_logs_had_synced() {
+    for is_synced in [false, true] {
+        let disk = SimDisk::new(1);
+        let mut node = Node::create(&disk);
+        node.round_with(100);
+        if is_synced {
+            (0..LOGS).for_each(|log| node.act(&Action::Step(log, Step::Sync)).unwrap());
+        }
+        node.act(&Action::Step(0, Step::Entries { back: 0, sizes: vec![70], new_term: false })).unwrap();
+        assert!(node.journal.copy(&mut node.logs[0].wal));
+        node.journal.sync().unwrap();
+        node.logs[0].model.sync();
+        disk.crash();
+        disk.flip_bit(&segments(&disk)[0], 640, 0).unwrap();
+        assert_eq!(opening(&disk, &node), [true, is_synced, true]);
+    }
+}
+
+#[test]
+fn old_copies_in_a_spare_segment_do_not_replace_a_missing_journal() {
+    let disk = SimDisk::new(1);
+    let mut node = Node::create(&disk);
+    while segments(&disk)[0] == segment::path(Path::new(JOURNAL), 1) {
+        node.round_with(100);
+    }
+    disk.crash();
+    disk.remove(&segments(&disk)[0]).unwrap();
+    assert_eq!(opening(&disk, &node), [false; LOGS]);
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(by_effort(18, 1_000)))]
+
+    /// The second fault hits the replay.
+    #[test]
+    fn log_is_whole_or_does_not_open_after_damage_of_the_journal(
+        seed: u64,
+        actions in prop::collection::vec(action(), 1..150),
+        flips in prop::collection::vec((0usize..3, 0u64..16_384), 1..4),
+        again in 0u64..30,
+    ) {
+        let disk = SimDisk::new(seed);
+        let mut node = Node::create(&disk);
+        node.act_all(&actions);
+        // Damage of the last round looks like a crash. So the last ones have only empty copies, of one log.
+        node.act(&Action::Join(0)).unwrap();
+        node.act(&Action::Step(0, Step::Sync)).unwrap();
+        for _ in 0..=flips.len() {
+            prop_assume!(node.journal.copy(&mut node.logs[0].wal));
+            node.journal.sync().unwrap();
+        }
+        disk.crash();
+        let files = segments(&disk);
+        for (file, offset) in flips {
+            disk.flip_bit(&files[file % files.len()], offset, 0).unwrap();
+        }
+        disk.power_off_after(again);
+        let _ = journal(&disk).recover(&dirs());
+        disk.crash();
+        let first = opening(&disk.fork(), &node);
+        let _ = journal(&disk).recover(&dirs());
+        disk.crash();
+        prop_assert_eq!(opening(&disk, &node), first);
     }
 }

@@ -230,3 +230,20 @@ proptest! {
         model.check(&Wal::open(disk, &path, options()).unwrap().1);
     }
 }
+
+#[test]
+fn spare_segment_that_does_not_fit_leaves_no_file() {
+    let disk = SimDisk::new(1);
+    let mut wal = create(&disk);
+    disk.set_capacity_bytes(Some(30_000));
+    assert!((0..4).any(|_| wal.prepare_spare(4096).is_err()));
+    assert!(!disk.exists(&Path::new(DIR).join(segment::PREPARING)).unwrap());
+}
+
+#[test]
+fn log_with_a_full_segment_opens_without_space_for_another() {
+    let disk = SimDisk::new(1);
+    append_groups(&mut create(&disk), 1, 1, 16_000);
+    disk.set_capacity_bytes(Some(16_384 + 4096));
+    assert_eq!(open(&disk).1.entries.len(), 1);
+}
