@@ -77,6 +77,8 @@
 //! | 16 | 8 | offset in the segment |
 //! | 24 | | whole records |
 //!
+//! No log needs the entries up to the commit index of a hard state. Release `6506583c` leaves that index at 0, and ignores it.
+//!
 //! # Snapshot, version 4
 //!
 //! The file starts with the magic `SYNODSNP` (8), the version (4) and a reserved field (4). Then come blocks: one

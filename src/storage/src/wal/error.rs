@@ -50,7 +50,11 @@ pub enum WalError {
     },
     /// The last records of the log were in the journal of the node, which is damaged or missing. As after
     /// [`WalError::Corrupt`], the replica must be replaced.
-    #[error("damaged log: the journal of the node has not restored the last records of \"{}\"", dir.display())]
+    #[error(
+        "damaged log: the journal of the node is damaged or missing: put it back, or replace the replica; without a majority \
+         or a backup, give up the last writes: delete journal-* in \"{}\", and restart the node",
+        dir.display()
+    )]
     #[doc(hidden)]
     NotReplayed {
         /// The directory of the log.

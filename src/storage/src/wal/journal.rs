@@ -6,14 +6,17 @@
 //!
 //! Invariants:
 //! - The journal keeps a copy until its log has synced the records itself.
-//! - A copy names its log by the salt, and has only the new bytes. To replay it again, or late, changes nothing.
+//! - A copy names its log by the salt, and has only the new bytes. To replay it again changes nothing.
+//! - Only a log with the marker gets copies. Any other can have continued without them.
 //! - While a log is a member, its directory has a marker that names the journal. Only a replay removes the marker after a crash.
 //!   So a log whose journal is damaged or missing does not open, instead of being shorter. As with any log, a journal whose end
 //!   was cut off or zeroed after its sync looks like one that a crash has interrupted.
+//! - Nothing shows whose copy a damaged record was. A log does not need it if the journal states that all logs had synced it, or
+//!   if the log has no hole up to a later copy of its own.
 //!
 //! The journal is a [`Wal`] itself, and has no threads of its own. For the layout, see [formats](crate::formats).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -21,7 +24,8 @@ use parking_lot::Mutex;
 use synod_types::{LogIndex, MemberId, Term};
 
 use super::error::{Result, WalError};
-use super::{Batch, Entry, EntryKind, SnapshotMark, Wal, WalOptions, check, recovery, segment};
+use super::salvage::{self, Remains};
+use super::{Batch, Entry, EntryKind, HardState, SnapshotMark, Wal, WalOptions, check, recovery, segment};
 use crate::disk::{Disk, DiskFile, remove_if_exists};
 use crate::fields::Fields;
 
@@ -62,6 +66,11 @@ struct Member {
 }
 
 impl Invitation {
+    /// The first entry that any member needs.
+    fn first_needed(&self) -> Option<LogIndex> {
+        self.members.lock().values().filter_map(|member| member.needs).min()
+    }
+
     /// Forgets the members that need copies, but whose directory is gone.
     fn forget_removed(&self, disk: &dyn Disk) {
         self.members
@@ -148,6 +157,8 @@ struct Open {
     wal: Wal,
     invitation: Invitation,
     last: LogIndex,
+    /// The journal states that no log needs the entries up to this one.
+    released: LogIndex,
     /// The size of all copies so far.
     bytes: u64,
 }
@@ -167,10 +178,12 @@ impl Journal {
             return Ok(());
         }
         let _lock = self.disk.lock_dir(&self.dir)?;
-        match self.replay(logs) {
-            Err(WalError::Corrupt { .. })
-                if logs.iter().all(|log| needs_replay(&*self.disk, log) == Ok(false)) => {}
-            replayed => replayed?,
+        self.replay(logs)?;
+        // The earlier process might have removed a marker, but not durably.
+        for log in logs {
+            if self.disk.exists(log)? {
+                self.disk.sync_dir(log)?;
+            }
         }
         self.remove_files()
     }
@@ -178,25 +191,52 @@ impl Journal {
     /// Writes the copies into logs that are not open, durably, and removes their markers.
     ///
     /// # Errors
-    /// Those of [`Wal::open`] for the journal. After an error of one log, it still tries the others.
+    /// [`WalError::NotReplayed`] if a log might need a damaged copy, and those of [`Wal::open`].
+    /// After an error of one log, it still tries the others.
     pub fn replay(&mut self, logs: &[PathBuf]) -> Result<()> {
         if !self.disk.exists(&self.dir)? {
             return Ok(());
         }
         let found = match recovery::read(&*self.disk, &self.dir, &self.options()) {
             Err(WalError::NoLog { .. }) => return Ok(()),
+            Err(WalError::Corrupt { .. }) => return self.replay_damaged(logs),
             found => found?,
         };
-        let copies = found.recovered.entries.iter().map(|entry| Copied::decode(entry, &self.dir));
-        let copies = copies.collect::<Result<Vec<_>>>()?;
-        let outcomes: Vec<_> =
-            logs.iter().map(|log| self.replay_into(log, found.header.salt, &copies)).collect();
+        self.replay_remains(
+            logs,
+            found.header.salt,
+            &Remains { entries: found.recovered.entries, last_lost: None },
+        )
+    }
+
+    /// Takes the salt from the markers, because the headers can be damaged.
+    fn replay_damaged(&self, logs: &[PathBuf]) -> Result<()> {
+        let (disk, mut salts) = (&*self.disk, BTreeSet::new());
+        for log in logs {
+            if disk.exists(log)? {
+                let names = disk.list(log)?;
+                salts.extend(
+                    names.iter().filter_map(|name| u64::from_str_radix(name.strip_prefix(MARKER)?, 16).ok()),
+                );
+            }
+        }
+        let replay = |salt: u64| self.replay_remains(logs, salt, &salvage::read(disk, &self.dir, salt)?);
+        let outcomes: Vec<_> = salts.into_iter().map(replay).collect();
         outcomes.into_iter().collect()
     }
 
-    fn replay_into(&self, log: &Path, journal: u64, copies: &[Copied<'_>]) -> Result<()> {
+    fn replay_remains(&self, logs: &[PathBuf], journal: u64, remains: &Remains) -> Result<()> {
+        let copies = remains.entries.iter().map(|entry| Copied::decode(entry, &self.dir));
+        let copies = copies.collect::<Result<Vec<_>>>()?;
+        let gap = remains.last_lost.map(|lost| remains.entries.partition_point(|entry| entry.index <= lost));
+        let outcomes: Vec<_> = logs.iter().map(|log| self.replay_into(log, journal, &copies, gap)).collect();
+        outcomes.into_iter().collect()
+    }
+
+    /// `gap` is the number of copies before the last one that is lost.
+    fn replay_into(&self, log: &Path, journal: u64, copies: &[Copied<'_>], gap: Option<usize>) -> Result<()> {
         let disk = &*self.disk;
-        if !disk.exists(log)? {
+        if !disk.exists(&marker(log, journal))? {
             return Ok(());
         }
         let _lock = disk.lock_dir(log)?;
@@ -210,6 +250,12 @@ impl Journal {
             let file = disk.open(&segment::path(log, sequence))?;
             if !write_copies(&*file, &copies)? {
                 return Err(WalError::NotReplayed { dir: log.to_owned() });
+            }
+        }
+        if let Some(gap) = gap {
+            match copies.iter().skip(gap).rfind(|copy| copy.salt == header.salt) {
+                Some(last) if make_durable_up_to(disk, log, header.member, last)? => {}
+                _ => return Err(WalError::NotReplayed { dir: log.to_owned() }),
             }
         }
         remove_if_exists(disk, &marker(log, journal))?;
@@ -231,7 +277,13 @@ impl Journal {
         let wal =
             Wal::create_small(self.disk.clone(), &self.dir, salt, self.sizes.first_bytes, self.options())?;
         let invitation = Invitation { journal: salt, members: Arc::default() };
-        self.open = Some(Open { wal, invitation: invitation.clone(), last: LogIndex(0), bytes: 0 });
+        self.open = Some(Open {
+            wal,
+            invitation: invitation.clone(),
+            last: LogIndex(0),
+            released: LogIndex(0),
+            bytes: 0,
+        });
         Ok(invitation)
     }
 
@@ -276,7 +328,15 @@ impl Journal {
     /// # Errors
     /// Those of [`Wal::sync`]. The logs must then sync themselves, now and later.
     pub fn sync(&mut self) -> Result<()> {
-        self.open.as_mut().map_or(Ok(()), |open| open.wal.sync().map(drop))
+        let Some(Open { wal, invitation, last, released, .. }) = &mut self.open else { return Ok(()) };
+        let commit = invitation.first_needed().map_or(*last, |needed| LogIndex(needed.get() - 1));
+        // This is not worth a sync of its own.
+        if commit > *released && wal.appended() > wal.synced() {
+            let hard_state = Some(HardState { commit, ..HardState::default() });
+            wal.append(&Batch { hard_state, ..Batch::default() })?;
+            *released = commit;
+        }
+        wal.sync().map(drop)
     }
 
     /// Removes a segment that no log needs, or prepares at most `spare_bytes` of the next one.
@@ -291,7 +351,7 @@ impl Journal {
         if wal.size_bytes() > 3 * self.sizes.segment_bytes {
             invitation.forget_removed(&*self.disk);
         }
-        if invitation.members.lock().values().filter_map(|member| member.needs).all(|needed| needed > index) {
+        if invitation.first_needed().is_none_or(|needed| needed > index) {
             let snapshot_mark = Some(SnapshotMark { index, term: VERSION });
             wal.append(&Batch { snapshot_mark, ..Batch::default() })?;
             wal.sync()?;
@@ -368,6 +428,18 @@ fn write_copies(file: &dyn DiskFile, copies: &[&Copied<'_>]) -> Result<bool> {
     copies.iter().try_for_each(|copy| file.write_at(copy.offset, copy.bytes))?;
     file.sync_data()?;
     Ok(true)
+}
+
+/// Returns false if the log has a hole before the end of a copy.
+fn make_durable_up_to(disk: &dyn Disk, log: &Path, member: MemberId, last: &Copied<'_>) -> Result<bool> {
+    let options = WalOptions { payloads_after: LogIndex(u64::MAX), ..WalOptions::new(member) };
+    let recovery::Found { header, written, unproven_from, .. } = recovery::read(disk, log, &options)?;
+    // After a failed sync, records can be readable without being on the disk.
+    let file = disk.open(&segment::path(log, header.sequence))?;
+    file.write_at(unproven_from as u64, written.get(unproven_from..).unwrap_or_default())?;
+    file.sync_data()?;
+    let end = last.offset.saturating_add(last.bytes.len() as u64);
+    Ok((header.sequence, written.len() as u64) >= (last.sequence, end))
 }
 
 fn marker(log: &Path, journal: u64) -> PathBuf {

@@ -33,6 +33,7 @@ mod log;
 pub(crate) mod record;
 mod recovery;
 mod replay;
+mod salvage;
 pub(crate) mod segment;
 #[cfg(test)]
 mod tests;

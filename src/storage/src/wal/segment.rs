@@ -92,8 +92,12 @@ impl Header {
 
     /// The seed of this log's checksums. The salt is secret, so no payload can be crafted to look like a record.
     pub(crate) fn seed(&self) -> u32 {
-        crc32c::crc32c(&self.salt.to_le_bytes())
+        seed(self.salt)
     }
+}
+
+pub(super) fn seed(salt: u64) -> u32 {
+    crc32c::crc32c(&salt.to_le_bytes())
 }
 
 /// Checks that a newer version of Synod wrote none of the segments in a directory. Reads only their headers, and changes
