@@ -4,14 +4,15 @@
 //! is treated as written.
 
 use std::panic::resume_unwind;
-use std::path::PathBuf;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::Duration;
 
 use rustix::fs::statvfs;
-use synod_types::{Error, ErrorCode};
+use synod_storage::disk::DiskError;
+use synod_types::{Error, ErrorCode, check_label};
 
 use super::Host;
 use crate::disk::replica_dir::LOG;
@@ -48,18 +49,12 @@ impl Host {
     fn start_all(self: &Arc<Self>) -> Result<(), Error> {
         // The first call reads the volume, which must not block the network thread.
         self.stored_replicas();
-        let list = |dir: &PathBuf| match self.disk.exists(dir) {
-            Ok(true) => self.disk.list(dir),
-            Ok(false) => Ok(Vec::new()),
-            Err(error) => Err(error),
-        };
-        let unreadable =
-            |error: synod_storage::disk::DiskError| Error::new(ErrorCode::Corrupt, error.to_string());
+        let unreadable = |error: DiskError| Error::new(ErrorCode::Corrupt, error.to_string());
         let (root, mut found) = (self.replicas_dir(), Vec::new());
-        for namespace in list(&root).map_err(unreadable)? {
+        for namespace in self.named_dirs(&root).map_err(unreadable)? {
             let dir = root.join(&namespace);
-            for group in list(&dir).map_err(unreadable)? {
-                for partition in list(&dir.join(&group)).map_err(unreadable)? {
+            for group in self.named_dirs(&dir).map_err(unreadable)? {
+                for partition in self.names_in(&dir.join(&group)).map_err(unreadable)? {
                     let group = format!("{namespace}/{group}");
                     match partition.parse() {
                         Ok(partition) => found.push((group, partition)),
@@ -84,6 +79,24 @@ impl Host {
             handles.retain(|_, handle| !matches!(handle.status(), ReplicaStatus::Uninitialized));
         }
         Ok(())
+    }
+
+    fn names_in(&self, dir: &Path) -> Result<Vec<String>, DiskError> {
+        if self.disk.exists(dir)? { self.disk.list(dir) } else { Ok(Vec::new()) }
+    }
+
+    /// The entries that can be the directory of a namespace or a group. An unreadable one stays, because it might have data.
+    fn named_dirs(&self, dir: &Path) -> Result<Vec<String>, DiskError> {
+        let mut names = self.names_in(dir)?;
+        names.retain(|name| {
+            let path = dir.join(name);
+            let is_foreign = check_label("directory", name).is_err() || path.metadata().is_ok_and(|it| !it.is_dir());
+            if is_foreign {
+                tracing::warn!(path = %path.display(), "ignoring an entry that is not the directory of a namespace or group");
+            }
+            !is_foreign
+        });
+        Ok(names)
     }
 
     /// Opens replicas in parallel. No server runs yet, so nothing else opens one.
