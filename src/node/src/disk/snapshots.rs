@@ -23,9 +23,6 @@ use crate::telemetry::metrics::SnapshotOperation;
 
 const CHUNK_BYTES: u32 = 512 << 10;
 
-/// Time until a snapshot is offered again after an error that does not end by itself, such as a receiver of an older version.
-const REJECTION_DELAY: Duration = Duration::from_secs(5);
-
 /// How long a receiver can take to say which files it lacks. It checks those that it has.
 const OFFER_TIMEOUT: Duration = Duration::from_secs(300);
 
@@ -101,13 +98,24 @@ pub(crate) fn send(
         // The protocol knows only of the snapshots that it offers.
         let is_of_protocol =
             wire::message_from_wire(message.clone()).is_ok_and(|it| it.request_snapshot.get() == 0);
+        // The protocol waits for the report, but a repair repeats its offers.
+        if !is_of_protocol && context.dir.offer_delays.lock().is_waiting(to, begin) {
+            return;
+        }
         let sent = stream(&context.dir, &context.peers, &address, message).await;
         context.metrics.snapshot(SnapshotOperation::Send, begin.elapsed(), sent.is_ok());
         match &sent {
-            Ok(()) => tracing::info!(replica = context.name, member = %to, "snapshot sent"),
+            Ok(()) => {
+                tracing::info!(replica = context.name, member = %to, "snapshot sent");
+                context.dir.offer_delays.lock().succeeded(to);
+            }
             Err(error) => {
                 tracing::warn!(replica = context.name, member = %to, %error, "cannot send snapshot");
-                handle_failure(&context, &inbox, id, error.code()).await;
+                let is_replaced =
+                    error.code() == ErrorCode::Corrupt && replace_if_damaged(&context, &inbox, id).await;
+                let code = if is_replaced { ErrorCode::Unavailable } else { error.code() };
+                let delay = context.dir.offer_delays.lock().failed(to, code, begin, Instant::now());
+                tokio::time::sleep(delay).await;
             }
         }
         if is_of_protocol {
@@ -116,26 +124,15 @@ pub(crate) fn send(
     });
 }
 
-/// Requests a new snapshot if the one that could not be sent is damaged. Waits after other permanent errors.
-async fn handle_failure(
-    context: &Arc<DriverContext>,
-    inbox: &Inbox<Mail>,
-    id: Option<SnapshotId>,
-    code: ErrorCode,
-) {
-    use ErrorCode::{Corrupt, Forbidden, Invalid, NotSupported};
-    if let Some(id) = id.filter(|_| code == Corrupt) {
-        let dir = context.dir.clone();
-        let checked = tokio::task::spawn_blocking(move || dir.check_snapshots(id.index, &mut |_| {})).await;
-        if let Ok(Some(error)) = checked {
-            tracing::warn!(replica = context.name, %error, "damaged snapshot, saving a new one");
-            inbox.push(Mail::Input(Input::Damaged(DamagedFile::Snapshot)));
-            return;
-        }
-    }
-    if matches!(code, Corrupt | Forbidden | Invalid | NotSupported) {
-        tokio::time::sleep(REJECTION_DELAY).await;
-    }
+/// Requests a new snapshot if the one that could not be sent is damaged. Returns whether it is.
+async fn replace_if_damaged(context: &DriverContext, inbox: &Inbox<Mail>, id: Option<SnapshotId>) -> bool {
+    let dir = context.dir.clone();
+    let Ok(Some(error)) = blocking(move || dir.check_snapshots(id?.index, &mut |_| {})).await else {
+        return false;
+    };
+    tracing::warn!(replica = context.name, %error, "damaged snapshot, saving a new one");
+    inbox.push(Mail::Input(Input::Damaged(DamagedFile::Snapshot)));
+    true
 }
 
 /// Sends a snapshot, and keeps its files until the receiver has read the values that it lacks. Release `feb2c603` requests whole

@@ -43,6 +43,7 @@ use synod_types::{Error, ErrorCode, LogIndex, MemberId, Random};
 pub use self::catch_up::{CatchUp, accept_snapshot};
 use self::damage::Findings;
 use crate::disk::log::from_record;
+use crate::disk::offer_delays::OfferDelays;
 
 /// Numbers of the snapshot sections that contain the history, and the payloads of its events and of results.
 const HISTORY_SECTION: u8 = 128;
@@ -173,6 +174,7 @@ pub struct ReplicaDir {
     /// Whether the next snapshots must save space.
     is_space_short: AtomicBool,
     unfinished_transfer: Mutex<Option<(LogIndex, FileTables)>>,
+    pub(super) offer_delays: Mutex<OfferDelays>,
 }
 
 impl ReplicaDir {
@@ -194,6 +196,7 @@ impl ReplicaDir {
             findings,
             is_space_short: AtomicBool::new(false),
             unfinished_transfer: Mutex::default(),
+            offer_delays: Mutex::default(),
         }
     }
 
