@@ -12,9 +12,10 @@ use synod_protocol::{Leadership, Role};
 use synod_replica::internal::{Input, Replica};
 use synod_replica::machine::AppliedEntry;
 use synod_replica::{ClientId, Tag};
+use synod_types::internal::Reason;
 use synod_types::{Clock as _, Error, ErrorCode, LogIndex, Monotonic, Term};
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::Host;
 use super::driver::Mail;
@@ -37,6 +38,11 @@ const EXPORT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Maximum number of exports of a replica. Each keeps a state and a queue in memory.
 const EXPORTS_MAX: usize = 2;
+
+/// A requested base waits for this many repairs, and this long for each. An attempt finds only the first damaged file.
+const REPAIRS_MAX: usize = 16;
+const REPAIR_TIMEOUT: Duration = Duration::from_secs(30);
+const REPAIR_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 const UNCONFIRMED_MAX: usize = 64;
 
@@ -64,6 +70,14 @@ pub(crate) struct Backups {
 
 fn stopped() -> Error {
     Error::new(ErrorCode::Unavailable, "the replica has stopped, or is busy: try again")
+}
+
+/// Fails if the state has a lost value, because a base needs all.
+fn check_nothing_lost(replica: &Replica) -> Result<(), Error> {
+    let Some((_, name)) = replica.lost_pieces().next() else { return Ok(()) };
+    Err(Reason::DataLost.error(format!(
+        "{name} is lost: no replica has an intact copy; restore a backup, or give it up with `synod member discard-lost`"
+    )))
 }
 
 fn source(inbox: Arc<Inbox<Mail>>) -> impl Fn() -> Result<Checkpoint, Error> + Send + 'static {
@@ -171,6 +185,7 @@ impl Backups {
         if replica.leadership().role != Role::Leader || replica.is_transferring_leadership() {
             return Err(Error::new(ErrorCode::NotLeader, "only the leader of the partition exports it"));
         }
+        check_nothing_lost(replica)?;
         self.exports.retain(|export| !export.has_ended());
         if self.exports.len() >= EXPORTS_MAX {
             let message = format!("{EXPORTS_MAX} exports of the partition are in progress: try again later");
@@ -195,6 +210,11 @@ impl Backups {
         let Some((uploader, _)) = &self.continuous else { return Status::default() };
         let mut status = uploader.status();
         status.of_leader.take_if(|_| replica.leadership().role != Role::Leader);
+        if let Some(failing) = status.of_leader.as_mut().filter(|it| !it.problem.is_empty())
+            && let Err(loss) = check_nothing_lost(replica)
+        {
+            failing.problem = format!("{}; {}", loss.message(), failing.problem);
+        }
         status
     }
 
@@ -225,9 +245,36 @@ pub(crate) async fn status(running: &Running) -> Option<BackupStatus> {
     ask(running, BackupMail::Status).await.ok()?
 }
 
-/// Uploads a base.
+/// Uploads a base. If that finds damage, it begins again after the repair.
 pub(crate) async fn create(running: &Running) -> Result<CreateBackupResponse, Error> {
-    ask(running, BackupMail::Base).await?
+    let mut seen = Vec::new();
+    loop {
+        match ask(running, BackupMail::Base).await? {
+            // An error that outlasts a repair has another cause, such as the store.
+            Err(error)
+                if error.code() == ErrorCode::Corrupt
+                    && seen.len() < REPAIRS_MAX
+                    && !seen.contains(&error) =>
+            {
+                seen.push(error)
+            }
+            outcome => return outcome,
+        }
+        until_repaired(running).await?;
+    }
+}
+
+async fn until_repaired(running: &Running) -> Result<(), Error> {
+    let deadline = Instant::now() + REPAIR_TIMEOUT;
+    while running.inspect(|replica| check_nothing_lost(replica).map(|()| replica.needs_repair())).await?? {
+        if Instant::now() >= deadline {
+            let message =
+                "the leader has not repaired a damaged value yet: let all replicas run, and try again";
+            return Err(Error::new(ErrorCode::Unavailable, message));
+        }
+        sleep(REPAIR_POLL_INTERVAL).await;
+    }
+    Ok(())
 }
 
 /// Starts an export, which ends when the result is dropped.
