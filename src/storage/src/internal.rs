@@ -10,3 +10,4 @@ pub use crate::state::piece::{Piece, PieceId};
 pub use crate::state::sizes::Size;
 pub use crate::wal::files::SpareFiller;
 pub use crate::wal::journal::{Invitation, Journal, JournalSizes, needs_replay};
+pub use crate::wal::space::{LogSpace, small_segment_bytes};

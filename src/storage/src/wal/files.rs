@@ -9,8 +9,9 @@
 use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use super::segment::{self, PREPARING};
 use crate::disk::{Disk, DiskFile, Result, remove_if_exists};
@@ -24,10 +25,10 @@ pub(super) struct Spare {
     pub(super) file: Box<dyn DiskFile>,
 }
 
-/// A file that is being filled with zeros.
+/// The file that is being filled with zeros, if there is one, and the size that it must reach.
 struct Filling {
-    file: Box<dyn DiskFile>,
-    filled: u64,
+    file: Option<Box<dyn DiskFile>>,
+    size: u64,
 }
 
 /// Fills the next spare segment of a log with zeros. Any thread can do that while the log is written.
@@ -35,9 +36,9 @@ struct Filling {
 pub struct SpareFiller {
     disk: Arc<dyn Disk>,
     path: PathBuf,
-    /// The size of new segments.
-    segment_bytes: u64,
-    filling: Arc<Mutex<Option<Filling>>>,
+    filling: Arc<Mutex<Filling>>,
+    /// The size of the file. It changes only under the lock, but the log reads it without waiting for a sync.
+    filled: Arc<AtomicU64>,
 }
 
 impl SpareFiller {
@@ -46,29 +47,42 @@ impl SpareFiller {
     /// # Errors
     /// Disk errors. Only this file is given up: the next call starts a new one.
     pub fn fill(&self, bytes_max: u64) -> Result<bool> {
-        let mut held = self.lock();
-        let mut filling = match held.take() {
-            Some(filling) => filling,
+        let mut held = self.filling.lock();
+        let file = match held.file.take() {
+            Some(file) => file,
             None => {
-                remove_if_exists(&*self.disk, &self.path)?;
-                Filling { file: self.disk.create(&self.path)?, filled: 0 }
+                self.discard(&mut held)?;
+                self.disk.create(&self.path)?
             }
         };
-        if filling.filled < self.segment_bytes {
-            zero_fill(&*filling.file, &mut filling.filled, self.segment_bytes, bytes_max)?;
+        let mut filled = self.filled.load(Relaxed);
+        if filled < held.size
+            && let Err(error) = zero_fill(&*file, &mut filled, held.size, bytes_max)
+        {
+            // The file would keep the last free space of the volume.
+            let _ = self.discard(&mut held);
+            return Err(error);
         }
-        Ok(held.insert(filling).filled == self.segment_bytes)
+        self.filled.store(filled, Relaxed);
+        held.file = Some(file);
+        Ok(filled == held.size)
     }
 
-    fn lock(&self) -> MutexGuard<'_, Option<Filling>> {
-        self.filling.lock()
+    fn discard(&self, held: &mut Filling) -> Result<()> {
+        held.file = None;
+        self.filled.store(0, Relaxed);
+        remove_if_exists(&*self.disk, &self.path)
     }
 }
 
 pub(super) struct SegmentFiles {
     pub(super) disk: Arc<dyn Disk>,
     pub(super) dir: PathBuf,
+    /// The size of spare segments.
+    segment_bytes: u64,
     spares_max: usize,
+    /// The sizes of the segments that have begun in the buffer, but have no file yet.
+    pub(super) begun: VecDeque<u64>,
     /// The segment that is being written.
     sequence: u64,
     file: Box<dyn DiskFile>,
@@ -90,13 +104,15 @@ impl SegmentFiles {
         let filler = SpareFiller {
             disk: disk.clone(),
             path: dir.join(PREPARING),
-            segment_bytes,
-            filling: Arc::default(),
+            filling: Arc::new(Mutex::new(Filling { file: None, size: segment_bytes })),
+            filled: Arc::default(),
         };
         Self {
             disk,
             dir,
+            segment_bytes,
             spares_max,
+            begun: VecDeque::new(),
             sequence: current.sequence,
             file: current.file,
             dirty: false,
@@ -125,6 +141,9 @@ impl SegmentFiles {
 
     fn advance(&mut self) -> Result<()> {
         self.sync()?;
+        let usual = self.segment_bytes;
+        let size = self.begun.pop_front().unwrap_or(usual);
+        self.limit_spares(size, self.spares_max)?;
         while self.spares.is_empty() {
             if self.filler.fill(FILL_BYTES)? {
                 self.publish()?;
@@ -134,7 +153,39 @@ impl SegmentFiles {
             self.sequence = spare.sequence;
             self.file = spare.file;
         }
-        Ok(())
+        self.limit_spares(usual, self.spares_max)
+    }
+
+    /// Sets the size and the number of the spare segments, and removes all others. After an error, the log must stop.
+    pub(super) fn limit_spares(&mut self, segment_bytes: u64, spares_max: usize) -> Result<()> {
+        if (segment_bytes, spares_max) == (self.segment_bytes, self.spares_max) {
+            return Ok(());
+        }
+        let kept = if segment_bytes == self.segment_bytes { spares_max } else { 0 };
+        (self.segment_bytes, self.spares_max) = (segment_bytes, spares_max);
+        self.remove_spares(kept)
+    }
+
+    /// Also removes the file that is being filled.
+    fn remove_spares(&mut self, kept: usize) -> Result<()> {
+        let mut held = self.filler.filling.lock();
+        held.size = self.segment_bytes;
+        self.filler.discard(&mut held)?;
+        while self.spares.len() > kept
+            && let Some(spare) = self.spares.pop_back()
+        {
+            remove_if_exists(&*self.disk, &segment::path(&self.dir, spare.sequence))?;
+        }
+        self.disk.sync_dir(&self.dir)
+    }
+
+    pub(super) const fn segment_bytes(&self) -> u64 {
+        self.segment_bytes
+    }
+
+    /// The size of the spare segments, and of the file that is being filled.
+    pub(super) fn spare_bytes(&self) -> u64 {
+        self.spares.len() as u64 * self.segment_bytes + self.filler.filled.load(Relaxed)
     }
 
     pub(super) fn has_spare(&self) -> bool {
@@ -145,15 +196,14 @@ impl SegmentFiles {
     /// the log must stop.
     pub(super) fn publish(&mut self) -> Result<()> {
         // Locked until the file has another name, because the filler would replace it.
-        let mut held = self.filler.lock();
-        let Some(filling) = held.take_if(|filling| filling.filled == self.filler.segment_bytes) else {
-            return Ok(());
-        };
+        let mut held = self.filler.filling.lock();
+        let is_full = self.filler.filled.load(Relaxed) == self.segment_bytes;
+        let Some(file) = held.file.take_if(|_| is_full) else { return Ok(()) };
+        self.filler.filled.store(0, Relaxed);
         let sequence = self.next_sequence();
         let path = segment::path(&self.dir, sequence);
         self.disk.rename(&self.filler.path, &path)?;
         self.disk.sync_dir(&self.dir)?;
-        let file = filling.file;
         self.spares.push_back(Spare { sequence, file });
         Ok(())
     }
@@ -161,7 +211,7 @@ impl SegmentFiles {
     /// Removes a segment from the log, durably. It becomes a spare segment, or is deleted if there are enough.
     pub(super) fn retire(&mut self, sequence: u64, size: u64) -> Result<()> {
         let path = segment::path(&self.dir, sequence);
-        if size != self.filler.segment_bytes || self.spares.len() >= self.spares_max {
+        if size != self.segment_bytes || self.spares.len() >= self.spares_max {
             remove_if_exists(&*self.disk, &path)?;
             return self.disk.sync_dir(&self.dir);
         }
@@ -184,11 +234,7 @@ impl SegmentFiles {
                 self.disk.create(&path)?.sync_data()?;
             }
         }
-        *self.filler.lock() = None;
-        while let Some(spare) = self.spares.pop_back() {
-            remove_if_exists(&*self.disk, &segment::path(&self.dir, spare.sequence))?;
-        }
-        self.disk.sync_dir(&self.dir)
+        self.remove_spares(0)
     }
 
     fn next_sequence(&self) -> u64 {

@@ -360,13 +360,19 @@ impl Journal {
         wal.prepare_spare(spare_bytes).map(drop)
     }
 
-    /// Removes the files, unless a log has not left.
+    /// The size of the files that this process has created.
+    pub fn held_bytes(&self) -> u64 {
+        self.open.as_ref().map_or(0, |open| open.wal.space().held_bytes)
+    }
+
+    /// Removes the files, unless a log has not left or can still join. The next invitation begins a new journal.
     ///
     /// # Errors
     /// Disk errors.
     pub fn close(&mut self) -> Result<()> {
         self.open.iter().for_each(|open| open.invitation.forget_removed(&*self.disk));
-        match self.open.take_if(|open| open.invitation.members.lock().is_empty()) {
+        let is_unused = |it: &Invitation| Arc::strong_count(&it.members) == 1 && it.members.lock().is_empty();
+        match self.open.take_if(|open| is_unused(&open.invitation)) {
             Some(_locked) => self.remove_files(),
             None => Ok(()),
         }

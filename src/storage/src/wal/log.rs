@@ -14,6 +14,7 @@ use super::group::{BLOCK_BYTES, Group};
 use super::journal::{self, Membership};
 use super::record::{self, Body, Kind, PREAMBLE_BYTES, Place};
 use super::segment::{self, Header, PREPARING, Segment};
+use super::space::small_segment_bytes;
 use super::{Batch, Entry, HardState, Lsn, Preparation, Recovered, SnapshotMark, WalOptions, recovery};
 use crate::disk::{DirLock, Disk, DiskError, remove_if_exists};
 
@@ -21,7 +22,7 @@ use crate::disk::{DirLock, Disk, DiskError, remove_if_exists};
 pub struct Wal {
     pub(super) files: SegmentFiles,
     pub(super) group: Group,
-    options: WalOptions,
+    pub(super) options: WalOptions,
     pub(super) salt: u64,
     /// The journal that can have records which the segments lack.
     pub(super) journal: Option<Membership>,
@@ -30,13 +31,15 @@ pub struct Wal {
     next_lsn: Lsn,
     synced: Lsn,
     /// Full segments, oldest first.
-    closed: VecDeque<Segment>,
+    pub(super) closed: VecDeque<Segment>,
     /// The segment of the next record.
-    current: Segment,
+    pub(super) current: Segment,
     extent: Extent,
     hard_state: HardState,
     /// The durable snapshot mark.
-    synced_mark: SnapshotMark,
+    pub(super) synced_mark: SnapshotMark,
+    /// Set while space is short: the durable snapshot mark when that began.
+    pub(super) short_since: Option<LogIndex>,
     checker: LogChecker,
     poison: Option<DiskError>,
     _lock: Box<dyn DirLock>,
@@ -122,6 +125,7 @@ impl Wal {
             extent: Extent::of(mark, &found.recovered.entries),
             hard_state: found.recovered.hard_state,
             synced_mark: mark,
+            short_since: None,
             checker: LogChecker::new(disk.clone(), dir),
             poison: None,
             _lock: lock,
@@ -310,9 +314,11 @@ impl Wal {
 
     /// Appends a record, in the next segment if the current one has no space for it.
     fn put(&mut self, body: &Body<'_>) {
-        let end = self.group.position() + record::encoded_bytes(body.payload.len()) as u64;
-        if end > self.current.size {
-            self.begin_segment();
+        let bytes = record::encoded_bytes(body.payload.len()) as u64;
+        if self.group.position() + bytes > self.current.size {
+            let needed =
+                (segment::HEADER_BYTES as u64 + PREAMBLE_BYTES + bytes).next_multiple_of(BLOCK_BYTES as u64);
+            self.begin_segment(needed.max(self.files.segment_bytes()));
         }
         self.encode(body);
     }
@@ -323,7 +329,8 @@ impl Wal {
         self.next_lsn = self.next_lsn.next();
     }
 
-    fn begin_segment(&mut self) {
+    pub(super) fn begin_segment(&mut self, size: u64) {
+        self.files.begun.push_back(size);
         let sequence = self.group.sequence() + 1;
         self.group.begin_segment(&Header {
             member: self.options.member,
@@ -331,14 +338,10 @@ impl Wal {
             sequence,
             epoch: self.epoch,
             first_lsn: self.next_lsn,
-            size: self.options.segment_bytes as u32,
+            size: size as u32,
         });
-        let next = Segment {
-            sequence,
-            size: self.options.segment_bytes,
-            index_max: LogIndex(0),
-            preamble: self.next_lsn,
-        };
+        let next =
+            Segment { sequence, size, file_bytes: size, index_max: LogIndex(0), preamble: self.next_lsn };
         self.closed.push_back(std::mem::replace(&mut self.current, next));
         let (state, mark) = (self.hard_state, self.extent.mark());
         self.encode(&Body::hard_state(&state, &state.vote.get().to_le_bytes()));
@@ -347,6 +350,11 @@ impl Wal {
     }
 
     fn begin_epoch(&mut self) {
+        let end = self.group.position() + record::HEADER_BYTES as u64 + PREAMBLE_BYTES;
+        if end > self.current.size && !self.files.has_spare() {
+            // A full volume leaves a log in this state.
+            self.begin_segment(small_segment_bytes(self.options.segment_bytes));
+        }
         self.put(&Body::empty(Kind::Opened));
         let (state, mark) = (self.hard_state, self.extent.mark());
         self.put(&Body::hard_state(&state, &state.vote.get().to_le_bytes()));
@@ -354,14 +362,14 @@ impl Wal {
         self.current.preamble = self.appended();
     }
 
-    fn check_poison(&self) -> Result<()> {
+    pub(super) fn check_poison(&self) -> Result<()> {
         match &self.poison {
             Some(cause) => Err(WalError::Poisoned { cause: cause.clone() }),
             None => Ok(()),
         }
     }
 
-    fn poison_on_error<T>(&mut self, result: Result<T, DiskError>) -> Result<T> {
+    pub(super) fn poison_on_error<T>(&mut self, result: Result<T, DiskError>) -> Result<T> {
         if let Err(error) = &result {
             self.poison = Some(error.clone());
         }
@@ -406,7 +414,13 @@ impl Wal {
         let files = files(&disk, dir, &options, Spare { sequence: 1, file }, VecDeque::new());
         let mut group = Group::continuing(1, &[], 0);
         group.buffer().extend_from_slice(&header.encode());
-        let current = Segment { sequence: 1, size: first_bytes, index_max: LogIndex(0), preamble: Lsn(1) };
+        let current = Segment {
+            sequence: 1,
+            size: first_bytes,
+            file_bytes: first_bytes,
+            index_max: LogIndex(0),
+            preamble: Lsn(1),
+        };
         let mut wal = Self {
             files,
             group,
@@ -422,6 +436,7 @@ impl Wal {
             extent: Extent::default(),
             hard_state: HardState::default(),
             synced_mark: SnapshotMark::default(),
+            short_since: None,
             checker: LogChecker::new(disk.clone(), dir),
             poison: None,
             _lock: lock,
@@ -435,7 +450,8 @@ impl Wal {
 
     /// Whether [`Wal::prepare_spare`] has work.
     pub fn needs_spare(&self) -> bool {
-        let is_small = self.current.size < self.options.segment_bytes;
+        let is_small =
+            self.current.size < self.options.segment_bytes && self.current.size <= self.files.segment_bytes();
         !(self.files.has_spare() || (is_small && self.group.position() < self.current.size / 2))
     }
 

@@ -35,6 +35,7 @@ mod recovery;
 mod replay;
 mod salvage;
 pub(crate) mod segment;
+pub(crate) mod space;
 #[cfg(test)]
 mod tests;
 

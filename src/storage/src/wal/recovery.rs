@@ -190,6 +190,7 @@ impl LogReader {
         segments.push_back(Segment {
             sequence: header.sequence,
             size: u64::from(header.size),
+            file_bytes: live.bytes.len() as u64,
             index_max,
             preamble: header.first_lsn,
         });

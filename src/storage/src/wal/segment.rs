@@ -170,7 +170,9 @@ pub(super) fn read_start(bytes: &[u8], path: &Path, sequence: u64, member: Membe
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Segment {
     pub(super) sequence: u64,
+    /// Where its records must end. 0 if it was abandoned.
     pub(super) size: u64,
+    pub(super) file_bytes: u64,
     /// The greatest index of its entries; 0 if there are none.
     pub(super) index_max: LogIndex,
     /// The record that completes the segment's copy of hard state and snapshot mark. Once it is durable, they need no

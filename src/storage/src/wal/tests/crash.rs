@@ -17,6 +17,7 @@ pub(super) enum Step {
     Seal,
     Truncate,
     Prepare,
+    SpaceShort(bool),
 }
 
 pub(super) fn step() -> impl Strategy<Value = Step> {
@@ -37,6 +38,7 @@ pub(super) fn step() -> impl Strategy<Value = Step> {
         1 => Just(Step::Seal),
         2 => Just(Step::Truncate),
         2 => Just(Step::Prepare),
+        1 => any::<bool>().prop_map(Step::SpaceShort),
     ]
 }
 
@@ -82,7 +84,8 @@ impl Run {
                 let synced = self.model.states[self.model.synced].mark.index;
                 self.wal.truncate_up_to(synced)
             }
-            Step::Prepare => self.wal.prepare_spare(6_000).map(|_| ()),
+            Step::Prepare => self.wal.prepare_spare(6_000).and_then(|_| self.wal.shrink()),
+            Step::SpaceShort(is_short) => self.wal.set_space_short(*is_short),
         }
     }
 

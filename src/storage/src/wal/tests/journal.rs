@@ -388,3 +388,20 @@ proptest! {
         prop_assert_eq!(opening(&disk, &node), first);
     }
 }
+
+#[test]
+fn journal_stays_while_a_log_can_still_join_and_begins_again() {
+    let disk = SimDisk::new(1);
+    let mut node = Node::create(&disk);
+    (0..LOGS).for_each(|log| node.act(&Action::Leave(log)).unwrap());
+    let invitation = node.journal.invite(99).unwrap();
+    node.journal.close().unwrap();
+    assert_eq!(node.journal.held_bytes(), 16_384);
+    drop(invitation);
+    node.journal.close().unwrap();
+    assert_eq!((node.journal.held_bytes(), segments(&disk).len()), (0, 0));
+    (0..LOGS).for_each(|log| node.act(&Action::Join(log)).unwrap());
+    node.round_with(100);
+    disk.crash();
+    assert_eq!(opening(&disk, &node), [true; LOGS]);
+}

@@ -6,6 +6,7 @@ mod damage;
 mod journal;
 mod rejected;
 mod segments;
+mod space;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
