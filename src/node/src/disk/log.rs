@@ -4,6 +4,7 @@
 //! its only thread.
 
 use synod_protocol::{Entry, EntryKind, Persist, Token};
+use synod_storage::internal::LogSpace;
 use synod_storage::wal::{self, Batch, Preparation, SnapshotMark, Wal, WalError};
 use synod_types::{LogIndex, MemberId, Term};
 
@@ -93,6 +94,7 @@ impl LogWriter {
         match self.wal.prepare_spare(spare_bytes) {
             Ok(preparation) => {
                 self.has_no_space = false;
+                self.wal.shrink()?;
                 Ok(preparation == Preparation::InProgress)
             }
             Err(error) if self.wal.poison().is_none() => {
@@ -120,6 +122,24 @@ impl LogWriter {
             self.wal.seal()?;
         }
         Ok(())
+    }
+}
+
+/// Internal methods.
+#[doc(hidden)]
+impl LogWriter {
+    /// The space that the log holds and needs.
+    pub fn space(&self) -> LogSpace {
+        self.wal.space()
+    }
+
+    /// Sets whether the log frees all that it can, now and in each [`LogWriter::tidy`]. It then also leaves the journal.
+    ///
+    /// # Errors
+    /// Disk errors.
+    pub fn set_space_short(&mut self, is_short: bool) -> Result<(), WalError> {
+        self.wal.set_space_short(is_short)?;
+        if is_short && self.wal.is_in_journal() { self.wal.leave_journal() } else { Ok(()) }
     }
 }
 

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock, Weak, mpsc};
 use std::time::Instant;
 
@@ -42,14 +42,15 @@ pub(crate) struct Rounds {
     requests: OnceLock<Option<UnboundedSender<Arc<Log>>>>,
     logs: AtomicUsize,
     has_failed: AtomicBool,
+    held_bytes: AtomicU64,
 }
 
 impl Rounds {
     pub(crate) fn new(disk: Arc<dyn Disk>, data_dir: &Path, runtime: Handle) -> Self {
         let journal = Mutex::new(Journal::new(disk.clone(), data_dir.join(JOURNAL), JournalSizes::default()));
         let volume = Volume { dir: data_dir.to_owned(), reserved_bytes: 0 };
-        let (requests, logs, has_failed) = Default::default();
-        Self { disk, volume, runtime, journal, requests, logs, has_failed }
+        let (requests, logs, has_failed, held_bytes) = Default::default();
+        Self { disk, volume, runtime, journal, requests, logs, has_failed, held_bytes }
     }
 
     /// Completes the logs in these directories, which are all of the node, from the journal of an earlier process.
@@ -71,11 +72,30 @@ impl Rounds {
 
     /// The journal ends with the last log.
     pub(super) fn remove_log(&self) {
-        if self.logs.fetch_sub(1, Ordering::Relaxed) == 1
-            && let Err(error) = self.journal.lock().close()
+        if self.logs.fetch_sub(1, Ordering::Relaxed) == 1 {
+            self.close(&mut self.journal.lock());
+        }
+    }
+
+    /// The size of the journal. Does not wait for the disk.
+    pub(crate) fn held_bytes(&self) -> u64 {
+        self.held_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Removes the journal if no log uses it.
+    pub(super) fn free_space(&self) {
+        if self.held_bytes() > 0
+            && let Some(mut journal) = self.journal.try_lock()
         {
+            self.close(&mut journal);
+        }
+    }
+
+    fn close(&self, journal: &mut Journal) {
+        if let Err(error) = journal.close() {
             self.fail(&error);
         }
+        self.held_bytes.store(journal.held_bytes(), Ordering::Relaxed);
     }
 
     /// Lets the next round write the queue of a log. Returns false if there are no rounds.
@@ -139,6 +159,7 @@ impl Rounds {
         if let Err(error) = self.invite(&mut journal, &new).and_then(|()| journal.tidy(SPARE_STEP_BYTES)) {
             self.fail(&error);
         }
+        self.held_bytes.store(journal.held_bytes(), Ordering::Relaxed);
     }
 
     fn invite(&self, journal: &mut Journal, logs: &[&Arc<Log>]) -> Result<(), WalError> {

@@ -5,7 +5,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
@@ -14,7 +14,7 @@ use parking_lot::{Mutex, MutexGuard};
 use synod_proto::admin::v1::VolumeStatus;
 use synod_protocol::Token;
 use synod_replica::internal::Input;
-use synod_storage::internal::Invitation;
+use synod_storage::internal::{Invitation, LogSpace};
 use synod_storage::wal::{Wal, WalError};
 
 use crate::disk::log::{LogWriter, Write};
@@ -93,6 +93,7 @@ impl Writer {
         metrics: Arc<ReplicaMetrics>,
     ) -> std::io::Result<Self> {
         let ((wakes, woken), reserved_bytes) = (mpsc::channel(), volume.reserved_bytes);
+        let space = Mutex::new(wal.space());
         let state = State {
             spares: Spares::default(),
             writer: LogWriter::new(wal),
@@ -109,6 +110,8 @@ impl Writer {
             driver,
             metrics,
             measured,
+            space,
+            is_space_short: AtomicBool::new(false),
         });
         log.measured.set(volume.measure());
         let worker = Worker { log: log.clone(), woken, volume, rounds: rounds.clone() };
@@ -138,6 +141,18 @@ impl Writer {
         })
     }
 
+    /// The space of the log, as last measured. Does not wait for the disk.
+    pub(crate) fn space(&self) -> LogSpace {
+        *self.log.space.lock()
+    }
+
+    /// Lets the thread [free space](LogWriter::set_space_short). The journal ends when all logs have left it.
+    pub(crate) fn set_space_short(&self, is_short: bool) {
+        if self.log.is_space_short.swap(is_short, Ordering::Relaxed) != is_short {
+            self.log.wake(Wake::Write);
+        }
+    }
+
     /// Queues a write. Drops the write if the writer is closed. It `can_share` a sync if no earlier version will open the log.
     pub(crate) fn push(&self, write: Write, can_share: bool) {
         if self.is_closed {
@@ -148,6 +163,7 @@ impl Writer {
         // Otherwise, a thread is about to take the queue.
         let is_first = queue.len() == 1;
         drop(queue);
+        let can_share = can_share && !self.log.is_space_short.load(Ordering::Relaxed);
         if is_first && !(can_share && self.free_bytes() >= FREE_BYTES_MIN && self.rounds.request(&self.log)) {
             self.log.wake(Wake::Write);
         }
@@ -188,6 +204,8 @@ pub(super) struct Log {
     driver: Arc<Inbox<Mail>>,
     metrics: Arc<ReplicaMetrics>,
     pub(super) measured: Measured,
+    space: Mutex<LogSpace>,
+    is_space_short: AtomicBool,
 }
 
 pub(super) struct State {
@@ -288,6 +306,9 @@ impl Worker {
                 self.woken.recv_timeout(timeout).into_iter().chain(self.woken.try_iter()).collect();
             let mut held = self.log.state.lock();
             let Some(state) = held.as_mut() else { return Ok(()) };
+            let is_space_short = self.log.is_space_short.load(Ordering::Relaxed);
+            // Before the writes, which might need a segment.
+            state.writer.set_space_short(is_space_short)?;
             let has_written = self.write(state)?;
             for wake in wakes {
                 match wake {
@@ -312,10 +333,15 @@ impl Worker {
                 state.writer.wal.leave_journal()?;
             }
             state.spares.advance(&mut state.writer)?;
+            state.writer.wal.shrink()?;
+            *self.log.space.lock() = state.writer.space();
             // If a round wrote last, it wakes this thread when the log is idle.
             let is_done = (is_idle || state.is_in_rounds) && !state.spares.is_filling();
             timeout = if is_done { MEASURE_INTERVAL } else { IDLE };
             drop(held);
+            if is_space_short {
+                self.rounds.free_space();
+            }
             self.log.measured.set(self.volume.measure());
         }
     }
