@@ -240,6 +240,11 @@ impl Machine {
         self.advance_ms(duration_ms)
     }
 
+    /// As [`Machine::change_leader_after_ms`], for a time that only the wall clocks have counted.
+    pub(crate) fn skip_ms(&mut self, duration_ms: u64) -> u64 {
+        self.change_leader_after_ms(duration_ms)
+    }
+
     /// Ends a session.
     pub(crate) fn end_session(&mut self, session: SessionId) {
         self.index = self.index.next();

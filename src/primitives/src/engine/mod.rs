@@ -8,6 +8,8 @@ pub(crate) mod context;
 pub(crate) mod deferred;
 #[cfg(test)]
 mod determinism;
+#[cfg(test)]
+mod ends;
 pub(crate) mod files;
 #[cfg(test)]
 mod first_level;

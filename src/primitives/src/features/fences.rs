@@ -105,7 +105,7 @@ mod tests {
     use synod_proto::primitive::v1::command::Operation;
     use synod_proto::primitive::v1::{Command, Delete};
     use synod_proto::value::v1::{DeleteRequest, SetRequest};
-    use synod_types::PrimitiveKind;
+    use synod_types::{FeatureLevel, PrimitiveKind};
 
     use super::*;
     use crate::testing::{Machine, described};
@@ -146,8 +146,39 @@ mod tests {
     }
 
     #[test]
-    fn number_of_locks_is_limited() {
+    fn any_number_of_locks_guards_a_primitive_until_it_is_deleted() {
+        let (mut machine, locks) = (Machine::new(), LOCKS_MAX as u64 + 500);
+        let set = || Operation::ValueSet(SetRequest::default());
+        // The tokens of locks on different partitions have no order.
+        let token = |lock: u64| 10 + lock % 3 * 1_000_000 + lock;
+        for lock in 0..locks {
+            machine.level = FeatureLevel(if lock < 100 { 3 } else { 4 });
+            assert_eq!(write(&mut machine, set(), lock, token(lock)), Ok(()), "{lock}");
+        }
+        machine = machine.restored();
+        let records = machine.store.len();
+        for lock in 0..locks {
+            assert_eq!(write(&mut machine, set(), lock, token(lock) - 1), Err(ErrorCode::NotHeld));
+            assert_eq!(write(&mut machine, set(), lock, token(lock) + 1), Ok(()));
+            assert_eq!(write(&mut machine, set(), lock, token(lock)), Err(ErrorCode::NotHeld));
+        }
+        assert_eq!(machine.store.len(), records);
+
+        let (primitive, _) = described(PrimitiveKind::Value, "v");
+        machine.apply::<()>(primitive, Operation::Delete(Delete {})).unwrap();
+        assert!(!machine.is_empty(), "the work of one command is bounded");
+        (0..locks).for_each(|lock| write(&mut machine, set(), lock, 2).unwrap());
+        machine.advance_ms(0);
+        assert_eq!(machine.store.len(), records, "the removal has taken only the earlier tokens");
+        machine.apply::<()>(primitive, Operation::Delete(Delete {})).unwrap();
+        machine.advance_ms(0);
+        assert!(machine.is_empty());
+    }
+
+    #[test]
+    fn number_of_locks_is_limited_at_level_3() {
         let mut machine = Machine::new();
+        machine.level = FeatureLevel(3);
         let set = || Operation::ValueSet(SetRequest::default());
         for lock in 0..LOCKS_MAX as u64 {
             write(&mut machine, set(), lock, 1).unwrap();

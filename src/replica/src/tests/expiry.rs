@@ -158,3 +158,29 @@ fn bug_timer_that_removes_many_records_counts_as_several() {
     partition.flush();
     assert_eq!(records(&partition), empty);
 }
+
+#[test]
+fn lease_keeps_its_remaining_time_when_log_time_skips_a_pause() {
+    let (mut partition, start_ms) = (Partition::new(), 1_700_000_000_000);
+    partition.input(Input::WallClock(start_ms));
+    let id = partition.create(PrimitiveKind::Lock, "l");
+    let acquire = |partition: &mut Partition, request_id: &str| {
+        let request = lock::AcquireRequest {
+            request_id: request_id.into(),
+            mode: lock::Mode::Write.into(),
+            lease_ms: Some(60_000),
+            max_wait_ms: Some(0),
+            ..Default::default()
+        };
+        partition.propose(0, 0, 0, id, Operation::LockAcquire(request)).map(drop)
+    };
+    assert_eq!(acquire(&mut partition, "a"), Ok(()));
+    partition.run(ms(40_000));
+    assert_eq!(acquire(&mut partition, "b"), Err(ErrorCode::Expired));
+    partition.now = partition.now + ms(10_000);
+    partition.input(Input::WallClock(start_ms + 50_000));
+    partition.run(ms(19_900));
+    assert_eq!(acquire(&mut partition, "c"), Err(ErrorCode::Expired));
+    partition.run(ms(200));
+    assert_eq!(acquire(&mut partition, "d"), Ok(()));
+}

@@ -194,3 +194,20 @@ fn revisions_are_compacted_after_their_maximum_age_and_never_earlier() {
     keyspace.machine.apply::<()>(keyspace.id, Operation::Delete(Delete {})).unwrap();
     assert!(keyspace.machine.is_empty());
 }
+
+#[test]
+fn compaction_on_a_full_volume_frees_the_values_that_its_revision_has_deleted() {
+    for (level, frees) in [(3, false), (4, true)] {
+        let (mut keyspace, value) = (Keyspace::new(), "v".repeat(10_000));
+        keyspace.machine.level = synod_types::FeatureLevel(level);
+        for key in 0..40 {
+            keyspace.put(&key.to_string(), &value);
+        }
+        let full = keyspace.machine.store.bytes();
+        let (revision, _) = keyspace.run(vec![delete_everything()]).unwrap();
+        keyspace.machine.meter.set_volume_full(true);
+        keyspace.compact(revision).unwrap();
+        while keyspace.machine.advance_ms(5) > 0 {}
+        assert_eq!(keyspace.machine.store.bytes() < full / 100, frees, "level {level}");
+    }
+}

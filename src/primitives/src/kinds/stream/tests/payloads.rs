@@ -50,10 +50,24 @@ fn messages_beyond_their_limit_are_rejected_until_a_purge() {
     let large = || vec![NewMessage { payload: vec![0; 4_000].into(), ..message("a") }];
     let stored = (0..).take_while(|_| stream.send(large(), None).is_ok()).count();
     assert!((245..250).contains(&stored), "{stored} messages");
-    assert!(stream.machine.last_error().ends_with("raise spec.limits.objectBytes"));
+    assert!(stream.machine.last_error().contains("raise spec.limits.messageBytes"));
     assert!(stream.machine.store.bytes() < 100 * stored as u64);
     assert_eq!(stream.purge(PurgeRequest::default()), stored as u64);
     stream.machine.advance_ms(0);
     assert_eq!(stream.machine.store.payload_bytes(), 0);
     assert_eq!(stream.send(large(), None), Ok(vec![(stored as u64 + 1, false)]));
+}
+
+#[test]
+fn message_counts_as_much_as_at_level_2_except_at_level_3() {
+    for subject in ["a".to_owned(), "a".repeat(255)] {
+        let [second, third, latest] = [2, 3, FeatureLevel::LATEST.get()].map(|level| {
+            let mut stream = Stream::new();
+            stream.machine.level = FeatureLevel(level);
+            stream.publish(&[subject.as_str(); 10]).unwrap();
+            stream.machine.restored().store.bytes()
+        });
+        assert_eq!(latest, second);
+        assert!(third > second + 10 * subject.len() as u64);
+    }
 }
