@@ -15,7 +15,8 @@ use synod_types::{
     PrimitiveKind, Sequence, SessionId, SlotTable,
 };
 
-use crate::internal::{Completed, Deferred};
+use crate::internal::{Completed, Deferred, leader_changed};
+use crate::records::keys::META_GAPS;
 use crate::{
     Change, Environment, Meter, Placement, UnfinishedTransaction, apply, fire_timer, query, session_ended,
 };
@@ -236,13 +237,19 @@ impl Machine {
 
     /// Advances log time to the start of a new leader and fires due timers.
     pub(crate) fn change_leader_after_ms(&mut self, duration_ms: u64) -> u64 {
-        self.leader_since = self.now.plus_ms(duration_ms);
-        self.advance_ms(duration_ms)
+        self.change_leader(duration_ms, false)
     }
 
     /// As [`Machine::change_leader_after_ms`], for a time that only the wall clocks have counted.
     pub(crate) fn skip_ms(&mut self, duration_ms: u64) -> u64 {
-        self.change_leader_after_ms(duration_ms)
+        self.change_leader(duration_ms, true)
+    }
+
+    fn change_leader(&mut self, duration_ms: u64, skips: bool) -> u64 {
+        let before = self.environment();
+        self.leader_since = self.now.plus_ms(duration_ms);
+        leader_changed(&mut self.store, &before, self.leader_since, skips).unwrap();
+        self.advance_ms(duration_ms)
     }
 
     /// Ends a session.
@@ -281,9 +288,9 @@ impl Machine {
         }
     }
 
-    /// Whether the store is empty.
+    /// Whether the store is empty, except for the record of leader changes.
     pub(crate) fn is_empty(&self) -> bool {
-        self.store.is_empty()
+        self.store.len() == u64::from(self.store.get(Table::Meta, META_GAPS).unwrap().is_some())
     }
 
     /// The changes since the last call.

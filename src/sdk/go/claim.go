@@ -11,7 +11,7 @@ import (
 // responseCountMax limits the messages in one response of a subscription, and in one request that returns them.
 const responseCountMax = 16
 
-// settleTime limits the retries of a settlement. The timeout of its message does not, because a new leader restarts that.
+// settleTime limits the retries of a settlement. The timeout of its message does not, because a new leader can extend that.
 const settleTime = time.Hour
 
 // receipt identifies a delivery: by a number in a queue, and by bytes in a stream. It is empty with [AckNone].

@@ -114,6 +114,18 @@ features! {
     4 => {
         /// One membership change promotes a learner and removes a voter.
         MemberSwaps,
+        /// A counter that its first use has created disappears when it expires.
+        ExpiredCountersEnd,
+        /// Any number of locks can guard a primitive.
+        UnlimitedGuards,
+        /// A leader change gives leases a short grace, instead of restarting them.
+        LeaseGrace,
+        /// The subject of a new message counts once toward the limit of the state.
+        UncountedEnvelopes,
+        /// On a full volume, a compaction frees as much as in a full partition.
+        CompactionOnFullVolume,
+        /// The error of a rejected message names `messageBytes`.
+        NamedMessageLimit,
     }
 }
 

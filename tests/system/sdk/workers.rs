@@ -91,7 +91,7 @@ async fn failed_jobs_back_off_and_the_grace_period_ends(
     assert_eq!(inspector.drain(kind, &name, 1).await, [(0, 4)], "{name}");
 }
 
-/// A new leader restarts the timeouts of the messages, so a worker still has them after an outage that was longer.
+/// A new leader gives the messages a grace, so a worker still has them after an outage that was longer.
 #[tokio::test]
 async fn jobs_run_once_and_only_within_their_timeout_through_an_outage() {
     const TIMEOUT: Duration = Duration::from_secs(15);

@@ -101,7 +101,7 @@ pub struct Environment<'a> {
     pub position: Position,
     /// The time of the entry. For a timer: its deadline, or the time of the previous entry if that is later.
     pub now: LogTime,
-    /// The time of the last leader change, which can be the time of this entry. Leases count from this time or later.
+    /// The time of the last leader change, which can be the time of this entry. The grace of leases counts from it.
     pub leader_since: LogTime,
     /// Wall time minus log time, if a leader has measured it.
     pub wall_offset_ms: Option<i64>,
@@ -272,7 +272,8 @@ impl<'a> View<'a> {
     }
 }
 
-fn encode(message: &impl Message) -> Vec<u8> {
+/// Encodes a structured record.
+pub(crate) fn encode(message: &impl Message) -> Vec<u8> {
     let mut value = Vec::with_capacity(1 + message.encoded_len());
     value.push(FORMAT);
     message.encode_raw(&mut value);

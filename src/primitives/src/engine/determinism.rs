@@ -153,7 +153,8 @@ proptest! {
         for table in Table::ALL {
             let left: Vec<_> = machine.store.scan(table, KeyRange::all()).map(|pair| pair.unwrap().0).collect();
             let is_command = |key: &[u8]| table == Table::Ownership && key[8..16] == [0; 8];
-            prop_assert!(left.iter().all(|key| is_command(key)), "{:?}: {:?}", table, left);
+            let is_gaps = |key: &[u8]| table == Table::Meta && key == crate::keys::META_GAPS;
+            prop_assert!(left.iter().all(|key| is_command(key) || is_gaps(key)), "{:?}: {:?}", table, left);
         }
     }
 }

@@ -152,7 +152,9 @@ fn check_messages(store: &dyn StateRead, environment: &Environment<'_>, before: 
     if store.payload_bytes() <= max {
         return Ok(());
     }
-    let setting = if own.is_some() {
+    let setting = if environment.has(Feature::NamedMessageLimit) {
+        "spec.limits.messageBytes, whose default follows spec.storage.size or spec.limits.objectBytes"
+    } else if own.is_some() {
         "spec.storage.size or spec.limits.objectBytes"
     } else {
         "spec.limits.objectBytes"

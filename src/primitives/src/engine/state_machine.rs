@@ -128,10 +128,12 @@ pub(crate) trait StateMachine: Sync {
     }
 
     /// Whether the primitive holds data or requests of clients. A primitive that its first use has created is removed
-    /// when this ends. By default, a primitive stays until it is deleted: no partition can tell whether a map or set is
-    /// empty on all others.
-    fn is_in_use(&self, _: &View<'_>) -> Outcome<bool> {
-        Ok(true)
+    /// when this ends. A keyed type is always in use: no partition can tell whether it is empty on all others.
+    fn is_in_use(&self, view: &View<'_>) -> Outcome<bool>;
+
+    /// Whether a command can end the use of the primitive. By default, it can.
+    fn can_end_use(&self, _: &Command) -> bool {
+        true
     }
 
     /// The counts of the type, and the size of its contents. See [`crate::features::usage`]. By default, it has neither.

@@ -1,7 +1,8 @@
 //! Timers: deadlines in log time, stored in the table `Timers` in the order in which they fire.
 
 use synod_storage::state::{Blob, Fault, KeyRange, StateRead, StateStore, Table};
-use synod_types::{Index, LogTime, PrimitiveId};
+use synod_types::internal::Feature;
+use synod_types::{FeatureLevel, Index, LogTime, PrimitiveId};
 
 use crate::records::keys::{self, Timer};
 
@@ -11,20 +12,37 @@ const FORMAT: u8 = 1;
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub(crate) struct StoredTimer {
     #[prost(uint64, tag = "1")]
-    deadline_ms: u64,
+    pub(crate) deadline_ms: u64,
     #[prost(uint64, tag = "2")]
-    index: u64,
+    pub(crate) index: u64,
+    /// What leader changes have added to the deadline of a [lease](crate::features::leases).
+    #[prost(uint64, tag = "3")]
+    pub(crate) postponed_ms: u64,
 }
 
 impl StoredTimer {
     pub(crate) const fn timer(self) -> Timer {
         Timer { deadline: LogTime(self.deadline_ms), index: Index(self.index) }
     }
+
+    /// The start of the lease that this timer ends.
+    pub(crate) const fn start(self, length_ms: u64) -> LogTime {
+        LogTime(self.deadline_ms.saturating_sub(self.postponed_ms).saturating_sub(length_ms))
+    }
+
+    /// A later timer for the same lease. Before feature level 4, the lease gets a new start.
+    pub(crate) fn postponed(self, later: Timer, level: FeatureLevel) -> Self {
+        let postponed_ms = self.postponed_ms + later.deadline.get().saturating_sub(self.deadline_ms);
+        Self {
+            postponed_ms: if level.has(Feature::LeaseGrace) { postponed_ms } else { 0 },
+            ..Self::from(later)
+        }
+    }
 }
 
 impl From<Timer> for StoredTimer {
     fn from(timer: Timer) -> Self {
-        Self { deadline_ms: timer.deadline.get(), index: timer.index.get() }
+        Self { deadline_ms: timer.deadline.get(), index: timer.index.get(), postponed_ms: 0 }
     }
 }
 

@@ -175,7 +175,23 @@ fn full_partition_accepts_every_command_that_adds_nothing() {
 /// type, or add a feature level. Only new operations or other samples are a reason to change the numbers.
 #[test]
 fn work_of_each_level_is_fixed() {
-    assert_eq!([2, FeatureLevel::LATEST.get()].map(|level| work_at(FeatureLevel(level))), WORK);
+    assert_eq!([2, 3].map(|level| work_at(FeatureLevel(level))), WORK);
+}
+
+#[test]
+fn typical_writes_need_at_most_1_percent_more_work_than_at_level_3() {
+    for kind in PrimitiveKind::ALL {
+        let [before, latest] = [FeatureLevel(3), FeatureLevel::LATEST].map(|level| {
+            let mut machine = Machine::new();
+            (machine.level, machine.session) = (level, SessionId(1));
+            let primitive = machine.create_on_first_use(kind, "p");
+            for number in 0..20 {
+                machine.apply::<()>(primitive, typical::commands(kind, number).0).unwrap();
+            }
+            machine.meter.total()
+        });
+        assert!(latest <= before + before / 100, "{kind}: {before}, then {latest}");
+    }
 }
 
 fn work_at(level: FeatureLevel) -> [u64; 20] {
@@ -196,7 +212,7 @@ fn work_at(level: FeatureLevel) -> [u64; 20] {
     })
 }
 
-/// The work of the test above, for each level from 2 and each type.
+/// The work of the test above, for each released level from 2 and each type.
 const WORK: [[u64; 20]; 2] = [
     [
         1_153_125, 1_845_883, 2_161_009, 2_615_465, 5_082_813, 18_507_028, 1_511_000, 2_163_998, 2_685_260,

@@ -6,29 +6,39 @@
 //! of its own writes, and only those of writes that succeeded. A guarded primitive exists until it is deleted, because it must
 //! remember the tokens.
 //!
+//! No token is forgotten earlier. Tokens of different partitions have no order, and a lock can be held for any time. So a lower
+//! bound for the forgotten ones would reject valid holders.
+//!
 //! A request that waits for messages keeps its token. If the token is outdated at its turn, the request ends without a message.
 //!
 //! Source: M. Kleppmann, "How to do distributed locking" (2016).
 //!
-//! Record `Fence`: the greatest token, by the ID of the lock.
+//! Record `Fence`: the greatest token, by the ID of the lock. Without a subkey: the number of the [`overflow`].
 
 use prost::Message as _;
 use synod_proto::primitive::v1::FenceGuard;
-use synod_storage::state::{StateRead, StateStore, Table};
-use synod_types::internal::Reason;
+use synod_storage::state::{Blob, StateRead, StateStore, Table};
+use synod_types::internal::{Feature, Reason};
 use synod_types::{ErrorCode, PrimitiveId};
 
 use crate::engine::context::{Context, Environment, Failure, Outcome, View};
 use crate::engine::quota;
 use crate::records::keys::{self, Record};
 
-/// Maximum number of locks that can guard one primitive.
+/// Maximum number of tokens among the records of the primitive. Before feature level 4, no further lock can guard it.
 const LOCKS_MAX: usize = 1_000;
+
+/// Set in the number of an overflow, so that it is no index. The bit above is not set, so it is no ID of a primitive.
+const OVERFLOW_BIT: u64 = 1 << 62;
 
 const FORMAT: u8 = 1;
 
 fn key(primitive: PrimitiveId, lock: u64) -> Vec<u8> {
     keys::data(primitive, Record::Fence, &lock.to_be_bytes())
+}
+
+fn encode(number: u64) -> Vec<u8> {
+    [&[FORMAT][..], &number.to_le_bytes()].concat()
 }
 
 fn decode(stored: &[u8]) -> Outcome<u64> {
@@ -39,6 +49,22 @@ fn decode(stored: &[u8]) -> Outcome<u64> {
     fence.ok_or_else(|| Failure::unreadable("fencing token"))
 }
 
+/// The [contents](crate::records::contents) with the tokens beyond [`LOCKS_MAX`]. A deletion removes them in steps.
+pub(crate) fn overflow(store: &dyn StateRead, primitive: PrimitiveId) -> Outcome<Option<PrimitiveId>> {
+    let stored = store.get(Table::Data, &keys::data_inline(primitive, Record::Fence, b""))?;
+    stored.map(|stored| decode(&stored).map(PrimitiveId)).transpose()
+}
+
+/// The stored token of a lock.
+fn find(view: &View<'_>, lock: u64) -> Outcome<Option<Blob>> {
+    let found = view.get(Record::Fence, &lock.to_be_bytes())?;
+    if found.is_some() || !view.environment.has(Feature::UnlimitedGuards) {
+        return Ok(found);
+    }
+    let Some(contents) = overflow(view.store, view.primitive)? else { return Ok(None) };
+    Ok(view.store.get(Table::Data, &key(contents, lock))?)
+}
+
 /// Rejects a command whose fencing token is smaller than one that the primitive has seen.
 pub(crate) fn check(
     store: &dyn StateRead,
@@ -46,9 +72,10 @@ pub(crate) fn check(
     primitive: PrimitiveId,
     guard: &FenceGuard,
 ) -> Outcome<()> {
-    let Some(seen) = store.get(Table::Data, &key(primitive, guard.lock))? else {
-        let locks = store.scan(Table::Data, keys::data_range(primitive, Record::Fence, b"")).take(LOCKS_MAX);
-        if locks.count() < LOCKS_MAX {
+    let Some(seen) = find(&View::new(store, *environment, primitive), guard.lock)? else {
+        let locks =
+            || store.scan(Table::Data, keys::data_range(primitive, Record::Fence, b"")).take(LOCKS_MAX);
+        if environment.has(Feature::UnlimitedGuards) || locks().count() < LOCKS_MAX {
             return Ok(quota::check_space(store, environment, || guard.encoded_len())?);
         }
         let message =
@@ -70,19 +97,37 @@ pub(crate) fn is_outdated(context: &Context<'_>, guard: Option<FenceGuard>) -> O
     if context.guard.is_some_and(|running| running.lock == guard.lock && running.fence > guard.fence) {
         return Ok(true);
     }
-    let Some(seen) = context.view().get(Record::Fence, &guard.lock.to_be_bytes())? else { return Ok(false) };
+    let Some(seen) = find(&context.view(), guard.lock)? else { return Ok(false) };
     Ok(decode(&seen)? > guard.fence)
 }
 
 /// Remembers the fencing token of a command that was executed.
 pub(crate) fn remember(
     store: &mut dyn StateStore,
+    environment: &Environment<'_>,
     primitive: PrimitiveId,
     guard: &FenceGuard,
 ) -> Outcome<()> {
-    let mut value = vec![FORMAT];
-    value.extend_from_slice(&guard.fence.to_le_bytes());
-    store.put(Table::Data, &key(primitive, guard.lock), &value)?;
+    let (own, value) = (key(primitive, guard.lock), encode(guard.fence));
+    let all = keys::data_inline(primitive, Record::Fence, b"");
+    let was_known = store.put(Table::Data, &own, &value)?;
+    if was_known
+        || !environment.has(Feature::UnlimitedGuards)
+        || store.size(Table::Data, &all).pairs <= LOCKS_MAX as u64
+    {
+        return Ok(());
+    }
+    store.delete(Table::Data, &own)?;
+    let contents = match overflow(&*store, primitive)? {
+        Some(contents) => contents,
+        None => {
+            // A move guards two primitives at one index.
+            let number = OVERFLOW_BIT | ((primitive.get() ^ environment.index.get()) % OVERFLOW_BIT);
+            store.put(Table::Data, &all, &encode(number))?;
+            PrimitiveId(number)
+        }
+    };
+    store.put(Table::Data, &key(contents, guard.lock), &value)?;
     Ok(())
 }
 
@@ -94,7 +139,10 @@ pub(crate) fn is_guarded(view: &View<'_>) -> Outcome<bool> {
 /// Forgets all fencing tokens of a deleted primitive. At once, because the primitive can be created again.
 pub(crate) fn forget(context: &mut Context<'_>) -> Outcome<()> {
     let locks: Vec<_> = context.view().scan(Record::Fence).collect::<Result<_, _>>()?;
-    for (lock, _) in locks {
+    for (lock, stored) in locks {
+        if lock.is_empty() {
+            context.within(decode(&stored)?).discard(Record::Fence, b"")?;
+        }
         context.delete(Record::Fence, &lock)?;
     }
     Ok(())

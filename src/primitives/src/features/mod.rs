@@ -4,6 +4,7 @@ pub(crate) mod cache;
 pub(crate) mod expiry;
 pub(crate) mod failures;
 pub(crate) mod fences;
+pub(crate) mod leases;
 pub(crate) mod moves;
 pub(crate) mod options;
 pub(crate) mod sketch;

@@ -200,7 +200,7 @@ impl Transfers<'_> {
             (queue::escrow::hold(source, escrow.from_back)?, Transferred::default())
         };
         if let Some(guard) = &guard {
-            fences::remember(self.store, id, guard)?;
+            fences::remember(self.store, &self.environment, id, guard)?;
         }
         self.save(transaction, Transfer { value: Some(kept), hold: Some(hold), ..escrow })?;
         Ok(Some(value))

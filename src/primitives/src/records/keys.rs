@@ -7,6 +7,7 @@
 //!
 //! | table | key | value | written by |
 //! |---|---|---|---|
+//! | `Meta` | `gaps` | {gaps, whether the next leader restarts all leases}; a gap is {from ms, to ms} | leader changes, from feature level 4 on |
 //! | `Registry` | `i` primitive(8) | 1, kind(1), whether it is a cache(1), `Description` message | create, delete |
 //! | `Registry` | `n` application `\0` name | 1, primitive(8) | create, delete |
 //! | `Registry` | `c` primitive(8) | {limits, entries, bytes, evictions, expirations, first uncounted key?, timer?, next key} | caches |
@@ -23,11 +24,11 @@
 //! | `Archive` | contents(8) 1, then revision(8) number(4) of the last change | 2, then for each change: distance from that revision, bytes shared with the previous key, other bytes (3 varints), these bytes | keyspaces |
 //! | `Archive` | contents(8) 2 key, escaped, revision(8) | as the `Item` of a keyspace; empty if the key was deleted in this revision | keyspaces |
 //! | `Payloads` | contents(8) record(1) subkey | `Item` and `Subject` of a stream, as in `Data`, from feature level 2 on | streams |
-//! | `Payloads` | contents(8) 1 sequence(8), then the message {subject, size, time ms, log time minus that} | `Item` of a stream, from feature level 3 on | streams |
+//! | `Payloads` | contents(8) 1 sequence(8), then the message {subject, size, time ms, log time minus that} | `Item` of a stream, from feature level 3 on; from level 4 on, a 0 byte precedes the message | streams |
 //! | `Payloads` | contents(8) 1 payload(8) | a value above 256 bytes, without a format byte | queues |
 //!
 //! Contents of `Data` for each primitive type and [`Record`]. A value in braces is a format byte of 1, then a protobuf
-//! message with these fields in this order. `?` marks an optional field. A timer is the message {deadline ms, index}.
+//! message with these fields in this order. `?` marks an optional field. A timer is the message {deadline ms, index, postponed ms}.
 //!
 //! | type | record | subkey | value |
 //! |---|---|---|---|
@@ -73,6 +74,7 @@
 //! | none: primitive 0 | `Unused` | contents(8), or contents(8) content(8) | 1, for the chunks with this prefix |
 //! | none: primitive 4 | `Transaction` | partition(4) index(8) | {list or queue, timer, partition of the source?, value in escrow?, whether it is from the end, its gap or receipt?} |
 //! | all | `Fence` | lock(8) | 1, fence (u64, little-endian) |
+//! | all | `Fence` | none, with more than 1,000 locks | 1, the contents with the further `Fence` records (u64, little-endian) |
 //!
 //! In the contents of a primitive:
 //!
@@ -112,7 +114,7 @@
 //!
 //! An item is 1, flags, version (u64, little-endian), deadline ms (u64, little-endian) with flag 1, lock with flag 2, bytes. A
 //! lock is the ID of a transaction: partition (u32, little-endian), index (u64, little-endian). Flag 4: the transaction changes
-//! the item. Flag 8: the item does not exist. A lease is the message {length ms, deadline ms, index}.
+//! the item. Flag 8: the item does not exist. A lease is the message {length ms, deadline ms, index, postponed ms}.
 //!
 //! The timer of primitive 0 ends the session in its subkey. The timer of primitive 1 removes the records with the prefix in its
 //! subkey, that of primitive 2 the chunks, that of primitive 3 the records of `Archive`, and that of primitive 5 those of `Payloads`. That of primitive 4 has the subkey of a transfer.
@@ -140,6 +142,9 @@ use synod_types::{Index, LogTime, PrimitiveId, SessionId};
 
 /// The key of the limit of the messages.
 pub(crate) const REGISTRY_MESSAGE_LIMIT: &[u8] = b"m";
+
+/// The key of `Meta` for the times that leases do not count.
+pub(crate) const META_GAPS: &[u8] = b"gaps";
 
 /// The kind of record under a key of the table `Data`. The numbers are persisted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

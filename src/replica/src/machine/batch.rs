@@ -59,6 +59,12 @@ fn must_wait(error: &Error) -> bool {
 
 impl Machine {
     pub(super) fn apply_batch(&mut self, decoded: DecodedBatch, effects: &mut Effects) -> Result<(), Fault> {
+        if decoded.batch.leader_change {
+            let before = self.context.environment(self.context.applied.index, SessionId::default());
+            let time = before.now.max(LogTime(decoded.batch.time_ms));
+            let might_skip = decoded.batch.wall_offset_ms.is_some();
+            primitives::internal::leader_changed(&mut *self.store, &before, time, might_skip)?;
+        }
         let DecodedBatch { batch, commands } = decoded;
         let applied = &mut self.context.applied;
         applied.wall_offset_ms = batch.wall_offset_ms.or(applied.wall_offset_ms);

@@ -132,16 +132,25 @@ const ENTRY_OVERHEAD_BYTES: usize = 8;
 /// The size of a pair in memory, as counted by [`StateRead::bytes`]. A pair in [`Table::Archive`] counts in full: its file
 /// must fit into the cache of the operating system, or reads would wait for the disk.
 pub const fn pair_bytes(table: Table, key: &[u8], value: &[u8]) -> u64 {
-    memory_bytes(table, key.len(), value.len())
+    memory_bytes(table, key, value.len())
 }
 
-const fn memory_bytes(table: Table, key_bytes: usize, value_bytes: usize) -> u64 {
+const fn memory_bytes(table: Table, key: &[u8], value_bytes: usize) -> u64 {
     let is_outside = disk_bytes(table, value_bytes) > 0;
     let rest = match table {
         Table::Payloads => ENTRY_OVERHEAD_BYTES + if is_outside { PLACE_BYTES } else { value_bytes },
         _ => PAIR_OVERHEAD_BYTES + if is_outside { HANDLE_BYTES } else { value_bytes },
     };
-    (key_bytes + rest) as u64
+    (counted_key_bytes(table, key) + rest) as u64
+}
+
+/// The key of a message has its contents(8), 1 and its sequence number(8). What follows does not count if it starts with 0. It
+/// repeats the subject, which counts in full in another key, although the index shares it between the messages.
+const fn counted_key_bytes(table: Table, key: &[u8]) -> usize {
+    match (table, key.split_first_chunk::<17>()) {
+        (Table::Payloads, Some(([_, _, _, _, _, _, _, _, 1, ..], [0, ..]))) => 17,
+        _ => key.len(),
+    }
 }
 
 /// The size of a value, as counted by [`StateRead::disk_bytes`] or [`StateRead::payload_bytes`].
@@ -213,9 +222,7 @@ pub trait StateRead {
     #[doc(hidden)]
     fn size(&self, table: Table, prefix: &[u8]) -> Size {
         let pairs = self.scan(table, KeyRange::prefix(prefix)).map_while(Result::ok);
-        pairs
-            .map(|(key, value)| Size::of_pair(table, key.len(), value.len()))
-            .fold(Size::default(), Size::plus)
+        pairs.map(|(key, value)| Size::of_pair(table, &key, value.len())).fold(Size::default(), Size::plus)
     }
 
     /// Whether all tables are empty.

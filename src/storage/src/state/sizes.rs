@@ -19,8 +19,8 @@ pub struct Size {
 }
 
 impl Size {
-    pub(super) const fn of_pair(table: Table, key_bytes: usize, value_bytes: usize) -> Self {
-        Self { pairs: 1, bytes: memory_bytes(table, key_bytes, value_bytes) + disk_bytes(table, value_bytes) }
+    pub(super) const fn of_pair(table: Table, key: &[u8], value_bytes: usize) -> Self {
+        Self { pairs: 1, bytes: memory_bytes(table, key, value_bytes) + disk_bytes(table, value_bytes) }
     }
 
     /// Wraps around, so a size can also be a negative difference.
@@ -53,8 +53,7 @@ impl Sizes {
         if *prefix != self.recent.0 {
             self.store_recent();
         }
-        let size =
-            |value: Option<usize>| value.map(|it| Size::of_pair(table, key.len(), it)).unwrap_or_default();
+        let size = |value: Option<usize>| value.map(|it| Size::of_pair(table, key, it)).unwrap_or_default();
         self.recent = (*prefix, self.recent.1.plus(size(after)).minus(size(before)));
     }
 
@@ -98,7 +97,7 @@ mod tests {
                 store.replace(TABLES[table], &key, value.as_deref()).unwrap();
                 for prefix in [&key[..0], &key[..8], &key[..9]] {
                     let pairs = store.scan(TABLES[table], KeyRange::prefix(prefix)).map(Result::unwrap);
-                    let sizes = pairs.map(|(key, value)| Size::of_pair(TABLES[table], key.len(), value.len()));
+                    let sizes = pairs.map(|(key, value)| Size::of_pair(TABLES[table], &key, value.len()));
                     prop_assert_eq!(store.size(TABLES[table], prefix), sizes.fold(Size::default(), Size::plus));
                 }
             }

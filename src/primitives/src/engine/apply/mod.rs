@@ -120,7 +120,7 @@ fn dispatch(
             let created =
                 registry::create(store, &environment, primitive, create, Lifetime::UntilDeleted, changes)?;
             if let Some(guard) = guard {
-                fences::remember(store, primitive, &guard)?;
+                fences::remember(store, &environment, primitive, &guard)?;
             }
             encode(Ok(created))
         }
@@ -163,6 +163,7 @@ pub(crate) fn run(
     let before = cache.as_ref().map(Cache::size);
     let mut context = Context::new(store, environment, primitive, changes).with_cache(cache.as_mut());
     context.guard = guard;
+    let can_end_use = state_machine(kind).can_end_use(&command);
     let response = state_machine(kind).apply(&mut context, command);
     match response {
         Ok(_) => {
@@ -173,9 +174,11 @@ pub(crate) fn run(
                 cache.write(store, primitive)?;
             }
             if let Some(guard) = guard {
-                fences::remember(store, primitive, &guard)?;
+                fences::remember(store, &environment, primitive, &guard)?;
             }
-            remove_unused(store, environment, primitive, kind)?;
+            if can_end_use {
+                remove_unused(store, environment, primitive, kind)?;
+            }
         }
         Err(Failure::Rejected(_)) if is_new => drop(registry::delete(store, primitive)?),
         Err(_) => {}
@@ -221,7 +224,7 @@ fn move_value(
         if registry::find_as(&*store, source, kind)?.is_none() {
             create_on_first_use(store, environment, (source, kind), first_use, changes)?;
         }
-        fences::remember(store, source, &guard)?;
+        fences::remember(store, &environment, source, &guard)?;
     }
     Ok(response)
 }

@@ -11,6 +11,7 @@ use synod_types::{PrimitiveId, PrimitiveKind};
 use crate::engine::apply::expect_no_rejection;
 use crate::engine::context::{Context, Environment, Failure, Outcome, View};
 use crate::engine::registry;
+use crate::features::leases;
 use crate::kinds::{indexed_map, keyspace, stream};
 use crate::records::keys;
 
@@ -32,7 +33,7 @@ impl Gap {
 }
 
 /// Skips `length` numbers in every primitive of the partition. The work grows with their count: call it only while the replica
-/// is stopped. It emits no events, because no watch continues across a recovery.
+/// is stopped. It emits no events, because no watch continues across a recovery. The next leader restarts all leases.
 ///
 /// # Errors
 /// [`Fault`] if the store fails.
@@ -50,6 +51,7 @@ fn skip_in_all(store: &mut dyn StateStore, environment: Environment<'_>, length:
     for (id, kind) in all_primitives(&*store)? {
         skip(kind, &mut Context::new(store, environment, id, &mut Vec::new()), gap)?;
     }
+    leases::restart(store, &environment)?;
     Ok(raise_floor(store, gap.after(0))?)
 }
 

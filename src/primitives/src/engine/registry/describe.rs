@@ -1,11 +1,11 @@
 //! `describe`: lists the primitives of this partition.
 
-use synod_proto::primitive::v1::{Describe, DescribeResponse, Description};
+use synod_proto::primitive::v1::{Describe, DescribeResponse, Description, Usage};
 use synod_storage::state::Table;
 use synod_types::{PrimitiveId, PrimitiveKind};
 
 use super::create::check_name;
-use super::{decode, description_of};
+use super::{decode, description_of, entry_bytes};
 use crate::engine::context::{Outcome, View};
 use crate::features::usage;
 use crate::records::keys;
@@ -20,6 +20,8 @@ pub(crate) fn describe(view: &View<'_>, query: &Describe) -> Outcome<DescribeRes
     let complete = |description: Description| -> Outcome<Description> {
         let kind = PrimitiveKind::from_number(description.kind).filter(|_| query.with_usage);
         let usage = kind.map(|kind| usage::of(&view.within(description.primitive), kind)).transpose()?;
+        // An empty primitive takes space, too.
+        let usage = usage.map(|usage| Usage { bytes: usage.bytes.max(entry_bytes(&description)), ..usage });
         Ok(Description { usage, ..description })
     };
     if view.primitive == PrimitiveId::default() {

@@ -13,7 +13,7 @@ pub(crate) use describe::describe;
 
 use prost::Message as _;
 use synod_proto::primitive::v1::Description;
-use synod_storage::state::{StateRead, Table};
+use synod_storage::state::{StateRead, Table, pair_bytes};
 use synod_types::{ErrorCode, PrimitiveId, PrimitiveKind};
 
 use crate::engine::context::{Failure, Outcome};
@@ -98,6 +98,14 @@ pub(crate) fn description_of(store: &dyn StateRead, primitive: PrimitiveId) -> O
 /// The descriptions of all primitives, in the order of their IDs.
 pub(crate) fn descriptions(store: &dyn StateRead) -> impl Iterator<Item = Outcome<Description>> {
     store.scan(Table::Registry, keys::registry_ids()).map(|pair| decode(&pair?.1))
+}
+
+/// What the two records of a primitive count against the limit of the state.
+fn entry_bytes(description: &Description) -> u64 {
+    let by_id = keys::registry_id(PrimitiveId(description.primitive));
+    let by_name = keys::registry_name(&description.application, &description.name);
+    pair_bytes(Table::Registry, &by_id, &encode(description))
+        + pair_bytes(Table::Registry, &by_name, &keys::tagged(FORMAT, description.primitive))
 }
 
 fn encode(description: &Description) -> Vec<u8> {

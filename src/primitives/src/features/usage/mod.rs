@@ -6,12 +6,15 @@ use synod_types::PrimitiveKind;
 
 use crate::engine::context::{Outcome, View};
 use crate::engine::state_machine::state_machine;
+use crate::features::fences;
 use crate::records::keys::{self, Record};
 
 /// The usage of the primitive of a view on this partition.
 pub(crate) fn of(view: &View<'_>, kind: PrimitiveKind) -> Outcome<Usage> {
     let usage = state_machine(kind).usage(view)?;
-    Ok(Usage { bytes: usage.bytes + bytes(view, view.primitive.get()), ..usage })
+    let tokens =
+        fences::overflow(view.store, view.primitive)?.map_or(0, |contents| bytes(view, contents.get()));
+    Ok(Usage { bytes: usage.bytes + tokens + bytes(view, view.primitive.get()), ..usage })
 }
 
 /// A usage with the size of some [contents](crate::records::contents), and a length.

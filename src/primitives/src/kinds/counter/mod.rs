@@ -17,6 +17,7 @@ use synod_proto::primitive::v1::command::Operation as Command;
 use synod_proto::primitive::v1::event;
 use synod_proto::primitive::v1::options::OfType as Options;
 use synod_proto::primitive::v1::query::Operation as Query;
+use synod_types::internal::Feature;
 
 use crate::engine::apply::Apply as _;
 use crate::engine::context::{Context, Failure, Outcome, View};
@@ -95,6 +96,17 @@ impl StateMachine for Counter {
     /// A counter stores only one number, so its commands do not accumulate data.
     fn ends_something(&self, _: &Command) -> bool {
         true
+    }
+
+    fn is_in_use(&self, view: &View<'_>) -> Outcome<bool> {
+        Ok(!view.environment.has(Feature::ExpiredCountersEnd)
+            || view.get(Record::Item, b"")?.is_some()
+            || expiry::expires(view)?)
+    }
+
+    /// A new counter that is set to 0 stores nothing, but programs can require that it exists.
+    fn can_end_use(&self, command: &Command) -> bool {
+        matches!(command, Command::CounterExpire(_))
     }
 
     fn timer_fired(&self, context: &mut Context<'_>, timer: Timer, _: Vec<u8>) -> Outcome<()> {

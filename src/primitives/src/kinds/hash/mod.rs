@@ -139,6 +139,10 @@ impl StateMachine for Hash {
         }
     }
 
+    fn is_in_use(&self, _: &View<'_>) -> Outcome<bool> {
+        Ok(true)
+    }
+
     fn usage(&self, view: &View<'_>) -> Outcome<Usage> {
         collection::usage(view)
     }

@@ -3,6 +3,7 @@
 use synod_proto::keyspace::v1::{CompactRequest, CompactResponse, Options};
 use synod_storage::state::Table;
 use synod_types::ErrorCode;
+use synod_types::internal::Feature;
 
 use super::history::{DELETION_BYTES, revision_of, versions_before};
 use super::record::{COMPACTION, Header, compacted, future};
@@ -85,7 +86,7 @@ pub(super) fn continue_compaction(context: &mut Context<'_>, fired: Timer) -> Ou
 
 /// Forgets the oldest changes before the compacted revision, with the versions that they have replaced.
 ///
-/// Watches can start at the compacted revision, so its changes keep their previous versions, unless the partition is nearly
+/// Watches can start at the compacted revision, so its changes keep their previous versions, unless the partition or its volume is nearly
 /// full. After a deletion, these can be all that remains, and a full partition accepts no put that would create a later revision.
 fn step(context: &mut Context<'_>, mut header: Header) -> Outcome<()> {
     let written = if header.compaction.is_some() { header.revision - header.last_step } else { 0 };
@@ -113,7 +114,9 @@ fn step(context: &mut Context<'_>, mut header: Header) -> Outcome<()> {
 }
 
 fn is_nearly_full(context: &Context<'_>) -> bool {
-    context.view().store.bytes() > context.limits().state_bytes / 3 * 2
+    let environment = &context.environment;
+    (environment.meter.is_volume_full() && environment.has(Feature::CompactionOnFullVolume))
+        || context.view().store.bytes() > context.limits().state_bytes / 3 * 2
 }
 
 /// Removes the versions of a key before a revision, except for the newest ones. If the revision has deleted the key, nothing

@@ -209,13 +209,12 @@ pub(super) fn keys<'a>(
 
 /// Ends the next lease whose deadline has passed.
 pub(super) fn timer_fired(context: &mut Context<'_>, fired: Timer) -> Outcome<()> {
-    let leader_since = context.environment.leader_since;
     let mut writer = Writer::start(context)?;
     let Some((timer, subkey)) = deadlines::take_due(&mut writer.contents(), fired)? else { return Ok(()) };
     let lease: Option<Lease> = writer.view().read(Record::Holder, &subkey, "lease")?;
     let lease = lease.filter(|lease| lease.timer.map(StoredTimer::timer) == Some(timer));
     let (Some(lease), Some(id)) = (lease, lease_id(&subkey)) else { return Ok(()) };
-    let deadline = lease.deadline(&writer.header, leader_since);
+    let deadline = lease.deadline(&writer.header, &writer.view())?;
     let (now, must_wait) = (writer.contents().now(), writer.header.unfinished_changes > 0);
     let is_due = lease.has_ended || deadline <= now;
     if is_due && !must_wait {
@@ -246,7 +245,7 @@ impl Execute for GetLeaseRequest {
         if !self.without_keys {
             long_write::check_idle(&header)?;
         }
-        let LogTime(deadline_ms) = lease.deadline(&header, view.environment.leader_since);
+        let LogTime(deadline_ms) = lease.deadline(&header, view)?;
         let start = if self.after_key.is_empty() { Vec::new() } else { successor(&self.after_key) };
         let mut page = Page::new(0);
         let keys = keys(&contents, self.id, &start).take(if self.without_keys { 0 } else { usize::MAX });

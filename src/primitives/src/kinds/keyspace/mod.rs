@@ -8,7 +8,7 @@
 //! - A compaction takes effect at once. The old versions are then removed in steps, except for the newest ones of each key if
 //!   the keyspace has the option `history`.
 //! - With the option `max_age_ms`, a revision is compacted no earlier than this time after it was replaced.
-//! - A lease lives for at least its TTL after its last renewal, and after a leader change.
+//! - A lease lives for at least its TTL after its last renewal. A leader change can [extend](crate::features::leases) it.
 //!
 //! Source: the API of etcd v3. Its error messages begin those of this module, and programs compare them.
 //!

@@ -7,6 +7,7 @@ use synod_types::internal::Reason;
 
 use crate::engine::context::{Context, Failure, Outcome, View, decode};
 use crate::engine::timers::StoredTimer;
+use crate::features::leases;
 use crate::records::keys::Record;
 
 /// The subkey of the timer that continues a compaction.
@@ -112,9 +113,9 @@ pub(super) fn compacted(requested: i64, oldest: i64) -> Failure {
 }
 
 impl Lease {
-    /// When the lease ends unless it is renewed. A leader change restarts the TTL, and so does the end of an import.
-    pub(super) fn deadline(&self, header: &Header, leader_since: LogTime) -> LogTime {
-        LogTime(self.renewed_ms.max(header.imported_ms)).max(leader_since).plus_ms(self.ttl_ms)
+    /// When the lease ends unless it is renewed. The end of an import restarts the TTL.
+    pub(super) fn deadline(&self, header: &Header, view: &View<'_>) -> Outcome<LogTime> {
+        leases::end(view, LogTime(self.renewed_ms.max(header.imported_ms)), self.ttl_ms)
     }
 }
 

@@ -27,16 +27,18 @@ impl Execute for GetRequest {
             view.numbered::<Holder>(Record::Holder, "lock holder").take(others).chain(selected.map(Ok))
         {
             let (fence, holder) = pair?;
-            holders.extend(holder.shares.into_iter().map(|share| HolderInfo {
-                session_id: holder.session,
-                mode: share.mode().into(),
-                fence,
-                lease_left_ms: share.lease.map(|lease| lease.left_ms(&view.environment)),
-                request_id: share.request_id,
-                metadata: share.metadata,
-                permits: share.permits,
-                held_ms: age_ms(holder.since_ms),
-            }));
+            for share in holder.shares {
+                holders.push(HolderInfo {
+                    session_id: holder.session,
+                    mode: share.mode().into(),
+                    fence,
+                    lease_left_ms: share.lease.map(|lease| lease.left_ms(view)).transpose()?,
+                    request_id: share.request_id,
+                    metadata: share.metadata,
+                    permits: share.permits,
+                    held_ms: age_ms(holder.since_ms),
+                });
+            }
         }
         let mut queue = Vec::new();
         for pair in view.numbered::<Waiter>(Record::Queue, "lock waiter").take(others) {
@@ -49,7 +51,7 @@ impl Execute for GetRequest {
                 waited_ms: age_ms(waiter.since_ms),
             });
         }
-        let until = header.delay_end(&view.environment).map_or(0, |end| end.get());
+        let until = header.delay_end(view)?.map_or(0, |end| end.get());
         Ok(GetResponse {
             holders,
             queue,

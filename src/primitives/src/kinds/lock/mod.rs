@@ -33,8 +33,8 @@
 //!
 //! # Time
 //!
-//! A wait ends at the deadline that was set when it began. After a leader change, every lease and the lock delay run
-//! for their full length again; a timer is set again when it fires too early. If a grant is lost instead of released, the lock stays
+//! A wait ends at the deadline that was set when it began. A leader change can [extend](crate::features::leases) every lease and
+//! the lock delay; a timer is set again when it fires too early. If a grant is lost instead of released, the lock stays
 //! unavailable for the lock delay that the grant asked for. This includes grants that an administrator ends, and those that
 //! their client gives up as lost.
 //!

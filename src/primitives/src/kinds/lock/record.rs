@@ -3,10 +3,11 @@
 use synod_proto::lock::v1::Mode;
 use synod_storage::state::Fault;
 use synod_types::internal::Feature;
-use synod_types::{Fence, Index, LogTime, SessionId};
+use synod_types::{Fence, LogTime, SessionId};
 
 use crate::engine::context::{Context, Environment, Failure, Outcome, View};
 use crate::engine::timers::StoredTimer;
+use crate::features::leases;
 use crate::records::keys::{Record, Timer};
 
 /// The state of the lock as a whole.
@@ -165,27 +166,32 @@ pub(super) struct Lease {
     deadline_ms: u64,
     #[prost(uint64, tag = "3")]
     index: u64,
+    #[prost(uint64, tag = "4")]
+    postponed_ms: u64,
 }
 
 impl Lease {
-    pub(super) const fn new(length_ms: u64, timer: Timer) -> Self {
-        Self { length_ms, deadline_ms: timer.deadline.get(), index: timer.index.get() }
+    pub(super) fn new(length_ms: u64, timer: impl Into<StoredTimer>) -> Self {
+        let StoredTimer { deadline_ms, index, postponed_ms } = timer.into();
+        Self { length_ms, deadline_ms, index, postponed_ms }
+    }
+
+    pub(super) const fn stored_timer(self) -> StoredTimer {
+        StoredTimer { deadline_ms: self.deadline_ms, index: self.index, postponed_ms: self.postponed_ms }
     }
 
     pub(super) const fn timer(self) -> Timer {
-        Timer { deadline: LogTime(self.deadline_ms), index: Index(self.index) }
+        self.stored_timer().timer()
     }
 
-    /// The end of the lease. A leader change restarts every lease with its full length. The stored deadline is
-    /// corrected when its timer fires.
-    pub(super) fn end(self, environment: &Environment<'_>) -> LogTime {
-        let restarted = environment.leader_since.plus_ms(self.length_ms);
-        self.timer().deadline.max(restarted)
+    /// The end of the lease. After a leader change, the stored deadline is corrected when its timer fires.
+    pub(super) fn end(self, view: &View<'_>) -> Outcome<LogTime> {
+        leases::end(view, self.stored_timer().start(self.length_ms), self.length_ms)
     }
 
     /// The remaining time of the lease.
-    pub(super) fn left_ms(self, environment: &Environment<'_>) -> u64 {
-        self.end(environment).get().saturating_sub(environment.now.get())
+    pub(super) fn left_ms(self, view: &View<'_>) -> Outcome<u64> {
+        Ok(self.end(view)?.get().saturating_sub(view.environment.now.get()))
     }
 }
 
@@ -203,11 +209,14 @@ impl Header {
         }
     }
 
-    /// The end of the lock delay. It restarts after a leader change like a lease, because log time can have skipped it.
-    pub(super) fn delay_end(&self, environment: &Environment<'_>) -> Option<LogTime> {
-        let deadline = self.delay?.timer().deadline;
-        let restarted = (self.delay_ms > 0).then(|| environment.leader_since.plus_ms(self.delay_ms));
-        Some(deadline.max(restarted.unwrap_or(deadline)))
+    /// The end of the lock delay. It counts like a lease, because log time can have skipped it.
+    pub(super) fn delay_end(&self, view: &View<'_>) -> Outcome<Option<LogTime>> {
+        let Some(delay) = self.delay else { return Ok(None) };
+        let deadline = delay.timer().deadline;
+        if self.delay_ms == 0 {
+            return Ok(Some(deadline));
+        }
+        Ok(Some(deadline.max(leases::end(view, delay.start(self.delay_ms), self.delay_ms)?)))
     }
 
     pub(super) const fn is_in_use(&self) -> bool {

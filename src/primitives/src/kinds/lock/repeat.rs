@@ -18,7 +18,7 @@ pub(super) fn repeat(context: &mut Context<'_>, claim: &Waiter, state: State) ->
             let mut holder = Holder::expect(&context.view(), fence)?;
             check_owner(context, claim, holder.owner())?;
             let share = holder.share(&claim.request_id).ok_or_else(|| Failure::unreadable("lock holder"))?;
-            let left_ms = share.lease.map(|lease| lease.left_ms(&context.environment));
+            let left_ms = share.lease.map(|lease| lease.left_ms(&context.view())).transpose()?;
             claim.calls.iter().for_each(|call| calls::add(&mut share.calls, *call));
             holder.write(context, fence)?;
             granted(fence, left_ms)

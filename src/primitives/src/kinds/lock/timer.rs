@@ -63,10 +63,11 @@ fn lease_over(context: &mut Context<'_>, timer: Timer, request_id: &str) -> Outc
     let Some(lease) = lease.filter(|lease| lease.timer() == timer) else {
         return Ok(());
     };
-    let end = lease.end(&context.environment);
+    let end = lease.end(&context.view())?;
     if end > timer.deadline {
         let again = context.set_timer(end, &Purpose::Lease(request_id).encode())?;
-        *lease = Lease::new(lease.length_ms, again);
+        *lease =
+            Lease::new(lease.length_ms, lease.stored_timer().postponed(again, context.environment.level));
         return Ok(holder.write(context, fence)?);
     }
     let mut transition = Transition::start(context)?;
@@ -92,10 +93,12 @@ fn delay_over(context: &mut Context<'_>, timer: Timer) -> Outcome<()> {
         return Ok(());
     }
     let mut transition = Transition::start(context)?;
-    match header.delay_end(&transition.context.environment).filter(|end| *end > timer.deadline) {
+    let end = header.delay_end(&transition.context.view())?;
+    match end.filter(|end| *end > timer.deadline) {
         Some(end) => {
-            transition.header.delay =
-                Some(transition.context.set_timer(end, &Purpose::Delay.encode())?.into())
+            let again = transition.context.set_timer(end, &Purpose::Delay.encode())?;
+            let level = transition.context.environment.level;
+            transition.header.delay = header.delay.map(|delay| delay.postponed(again, level));
         }
         None => (transition.header.delay, transition.header.delay_ms) = (None, 0),
     }

@@ -298,6 +298,10 @@ impl StateMachine for Map {
         Ok(Listing::of(request))
     }
 
+    fn is_in_use(&self, _: &View<'_>) -> Outcome<bool> {
+        Ok(true)
+    }
+
     fn usage(&self, view: &View<'_>) -> Outcome<Usage> {
         Ok(Usage { length: Some(count::read(view)?), ..Usage::default() })
     }

@@ -1,11 +1,13 @@
 //! Changes of objects, with the counts and deadlines that follow from them.
 
 use synod_proto::objects::v1::event::{Deleted, Event as EventKind};
+use synod_types::LogTime;
 
 use super::record::{Header, Stored, Upload};
 use super::{ABANDONED_MS, READERS_MS};
 use crate::engine::context::{Context, Failure, Outcome};
 use crate::engine::timers::StoredTimer;
+use crate::features::leases;
 use crate::records::deadlines;
 use crate::records::keys::{self, Record, Timer};
 
@@ -119,8 +121,8 @@ impl<'c, 'a> Transition<'c, 'a> {
     /// Removes an upload if it is abandoned. While there was no leader, it could not make progress.
     fn check_progress(&mut self, upload_id: &str, mut upload: Upload) -> Outcome<()> {
         upload.timer = None;
-        let since = upload.progress_ms.max(self.context.environment.leader_since.get());
-        let left_ms = since.saturating_add(ABANDONED_MS).saturating_sub(self.context.now().get());
+        let end = leases::end(&self.context.view(), LogTime(upload.progress_ms), ABANDONED_MS)?;
+        let left_ms = end.get().saturating_sub(self.context.now().get());
         if left_ms > 0 {
             upload.timer = Some(self.set_deadline(UPLOAD, upload_id.as_bytes(), left_ms)?);
             return Ok(self.contents().write(Record::Request, upload_id.as_bytes(), &upload)?);

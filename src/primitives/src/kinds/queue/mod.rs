@@ -5,7 +5,7 @@
 //! - A message is delivered to one client at a time. Each delivery has its own receipt, and only this receipt acknowledges it.
 //! - While requests wait, no message is ready. A message that becomes ready is delivered by the same command.
 //! - An event reports every message that is added, changes its place or is removed. Only `Delivered` contains values.
-//! - After a leader change, a received message stays hidden for its full visibility timeout again.
+//! - A leader change can [extend](crate::features::leases) a visibility timeout.
 //!
 //! A receipt is 1,024 x the index of the command that delivered the message, plus a number. So receipts never repeat, also
 //! after the queue was deleted.

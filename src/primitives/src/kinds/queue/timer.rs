@@ -7,6 +7,7 @@ use super::record::Stored;
 use super::transition::{CONTINUE, Transition};
 use crate::engine::context::{Context, Failure, Outcome};
 use crate::features::failures::Cause;
+use crate::features::leases;
 use crate::records::deadlines;
 use crate::records::keys::{self, Record, Timer};
 
@@ -37,13 +38,13 @@ pub(super) fn timer_fired(context: &mut Context<'_>, timer: Timer, subkey: &[u8]
         return transition.finish().map(drop);
     };
     let mut message = transition.expect_hidden(receipt)?;
-    message.timer = None;
+    let fired = message.timer.take().unwrap_or_default();
     transition.unhide(&message, receipt)?;
-    // A leader change restarts every visibility timeout.
-    let restarted = transition.context.environment.leader_since.plus_ms(message.visibility_ms);
-    if message.visibility_ms > 0 && restarted > transition.context.now() {
-        let visibility_ms = message.visibility_ms;
-        transition.hide(message, receipt, restarted, visibility_ms)?;
+    let visibility_ms = message.visibility_ms;
+    let end = leases::end(&transition.context.view(), fired.start(visibility_ms), visibility_ms)?;
+    if visibility_ms > 0 && end > transition.context.now() {
+        let level = transition.context.environment.level;
+        transition.hide_with(message, receipt, end, visibility_ms, |later| fired.postponed(later, level))?;
     } else {
         let (event, cause) = match message.visibility_ms {
             0 => (EventKind::DelayEnded(DelayEnded {}), Cause::LimitLowered),

@@ -10,11 +10,12 @@ use synod_types::internal::Feature;
 use super::record::{Header, Stored};
 use crate::engine::context::{Context, Failure, Outcome};
 use crate::engine::references::{Holder, Payloads};
+use crate::engine::timers::StoredTimer;
 use crate::features::failures::{self, Cause};
 use crate::features::waiting::Waiter;
 use crate::features::{fences, waiting};
 use crate::records::deadlines;
-use crate::records::keys::Record;
+use crate::records::keys::{Record, Timer};
 use crate::records::page::Page;
 
 /// Maximum number of receipts that one command assigns.
@@ -129,10 +130,22 @@ impl<'c, 'a> Transition<'c, 'a> {
     /// Hides a message until a deadline. A visibility timeout of 0 means that it is delayed, not received.
     pub(super) fn hide(
         &mut self,
+        message: Stored,
+        receipt: u64,
+        until: LogTime,
+        visibility_ms: u64,
+    ) -> Outcome<()> {
+        self.hide_with(message, receipt, until, visibility_ms, StoredTimer::from)
+    }
+
+    /// As [`Self::hide`], with another way to store the timer.
+    pub(super) fn hide_with(
+        &mut self,
         mut message: Stored,
         receipt: u64,
         until: LogTime,
         visibility_ms: u64,
+        stored: impl FnOnce(Timer) -> StoredTimer,
     ) -> Outcome<()> {
         if visibility_ms == 0 {
             self.header.delayed += 1
@@ -142,7 +155,7 @@ impl<'c, 'a> Transition<'c, 'a> {
         let mut contents = self.contents();
         let subkey = receipt.to_be_bytes();
         message.visibility_ms = visibility_ms;
-        message.timer = Some(deadlines::set(&mut contents, until, &subkey)?.into());
+        message.timer = Some(stored(deadlines::set(&mut contents, until, &subkey)?));
         Ok(contents.write(Record::Holder, &subkey, &message)?)
     }
 

@@ -16,7 +16,7 @@ use crate::engine::apply::Apply;
 use crate::engine::bounds;
 use crate::engine::context::{Context, Failure, Outcome, View, decode};
 use crate::engine::timers::StoredTimer;
-use crate::features::waiting;
+use crate::features::{leases, waiting};
 use crate::records::keys::{Record, Timer};
 
 /// Maximum number of different waits before the next delivery.
@@ -222,18 +222,17 @@ impl Transition<'_, '_> {
         }
     }
 
-    /// When the consumer is deleted if no client uses it. After a leader change, the full time starts again. A client can
-    /// work on a message until its wait ends.
+    /// When the consumer is deleted if no client uses it. A client can work on a message until its wait ends.
     fn expiry_of(&self, consumer: &Consumer) -> Outcome<Option<LogTime>> {
         let Some(inactive_ms) = consumer.options.inactive_ms else { return Ok(None) };
-        let unused =
-            LogTime(consumer.used_ms).max(self.context.environment.leader_since).plus_ms(inactive_ms);
+        let unused = leases::end(&self.view(), LogTime(consumer.used_ms), inactive_ms)?;
         if consumer.pending == 0 || !self.context.environment.has(Feature::ConsumerExpiryAfterDeliveries) {
             return Ok(Some(unused));
         }
         let last = self.view().last_before(Record::Holder, &(consumer.number + 1).to_be_bytes())?;
         let last = last.map_or(Ok(None), |(subkey, _)| self.pending_from(consumer, &subkey))?;
-        Ok(Some(last.map_or(unused, |(_, receipt, pending)| unused.max(self.due(&receipt, &pending)))))
+        let due = last.map(|(_, receipt, pending)| self.due(&receipt, &pending)).transpose()?;
+        Ok(due.max(Some(unused)))
     }
 
     /// Sets the timer of the expiry earlier if it waits for a message that is no longer pending.

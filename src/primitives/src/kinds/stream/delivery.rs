@@ -16,8 +16,8 @@ use super::{CHANGES, DELIVERY, FAILURE, SERVICE, subject, timer_of};
 use crate::engine::context::{Failure, Outcome, decode};
 use crate::engine::quota;
 use crate::engine::references::{Holder, Payloads};
-use crate::features::fences;
 use crate::features::waiting::{self, Waiter};
+use crate::features::{fences, leases};
 use crate::records::keys::{self, Record};
 use crate::records::page::Page;
 
@@ -117,14 +117,13 @@ impl Transition<'_, '_> {
         Ok(self.contents().delete(Record::Holder, &consumer.place(receipt))?)
     }
 
-    /// When a pending message can be delivered again. A leader change restarts every acknowledgment wait.
-    pub(super) const fn due(&self, receipt: &Receipt, pending: &Pending) -> LogTime {
-        let restarted = self.context.environment.leader_since.plus_ms(pending.wait_ms);
-        if pending.wait_ms > 0 && restarted.get() > receipt.deadline.get() {
-            restarted
-        } else {
-            receipt.deadline
+    /// When a pending message can be delivered again.
+    pub(super) fn due(&self, receipt: &Receipt, pending: &Pending) -> Outcome<LogTime> {
+        if pending.wait_ms == 0 {
+            return Ok(receipt.deadline);
         }
+        let delivered = LogTime(receipt.deadline.get().saturating_sub(pending.wait_ms));
+        leases::end(&self.view(), delivered, pending.wait_ms)
     }
 
     /// Emits an event about a message that is not delivered again.
@@ -188,7 +187,7 @@ impl Transition<'_, '_> {
                 break;
             }
             from = [&subkey[..], b"\0"].concat();
-            if self.due(&receipt, &pending) > now {
+            if self.due(&receipt, &pending)? > now {
                 continue;
             }
             let message = envelope::get(&self.log_view(), receipt.sequence)?;
@@ -374,7 +373,7 @@ impl Transition<'_, '_> {
             if self.context.is_exhausted() {
                 return Ok(Some(now));
             }
-            let due = self.due(&receipt, &pending).max(now);
+            let due = self.due(&receipt, &pending)?.max(now);
             next = Some(next.map_or(due, |next| next.min(due)));
             from = [&subkey[..], b"\0"].concat();
         }

@@ -14,6 +14,9 @@ use crate::engine::context::{Failure, Outcome, View, decode};
 use crate::engine::references::Payloads;
 use crate::records::keys::{self, Record};
 
+/// The store does not [count](synod_storage::state::pair_bytes) a suffix after this byte. No protobuf message starts with it.
+const UNCOUNTED: u8 = 0;
+
 /// The end of a subkey. The tags are persisted: they and their meaning never change.
 #[derive(Clone, PartialEq, prost::Message)]
 struct Suffix {
@@ -46,6 +49,9 @@ pub(super) struct Envelope {
 /// The subkey of a new message.
 pub(super) fn subkey(contents: &View<'_>, sequence: u64, message: &Message) -> Vec<u8> {
     let mut subkey = sequence.to_be_bytes().to_vec();
+    if contents.environment.has(Feature::UncountedEnvelopes) {
+        subkey.push(UNCOUNTED);
+    }
     if contents.environment.has(Feature::PayloadReferences) {
         let size = u32::try_from(record::size(message)).unwrap_or(u32::MAX);
         let log_offset_ms = contents.environment.now.get().wrapping_sub(message.time_ms).cast_signed();
@@ -79,7 +85,7 @@ impl Envelope {
             return Self::of_value(table.table, subkey, stored);
         }
         let Suffix { subject, size, time_ms, log_offset_ms } =
-            Suffix::decode(suffix).map_err(|_| unreadable())?;
+            Suffix::decode(suffix.strip_prefix(&[UNCOUNTED]).unwrap_or(suffix)).map_err(|_| unreadable())?;
         let (sequence, published) =
             (u64::from_be_bytes(*sequence), LogTime(time_ms.wrapping_add_signed(log_offset_ms)));
         Ok(Self {

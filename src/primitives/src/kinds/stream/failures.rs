@@ -47,14 +47,13 @@ impl Transition<'_, '_> {
             return Ok(None);
         }
         let from = [&consumer.number.to_be_bytes()[..], &consumer.unchecked].concat();
-        Ok(self.pending_from(consumer, &from)?.map(|(_, receipt, pending)| {
-            let end = if consumer.is_last(receipt.deliveries) {
-                self.due(&receipt, &pending)
-            } else {
-                receipt.deadline
-            };
-            (end.max(self.context.now()), receipt, pending)
-        }))
+        let Some((_, receipt, pending)) = self.pending_from(consumer, &from)? else { return Ok(None) };
+        let end = if consumer.is_last(receipt.deliveries) {
+            self.due(&receipt, &pending)?
+        } else {
+            receipt.deadline
+        };
+        Ok(Some((end.max(self.context.now()), receipt, pending)))
     }
 }
 

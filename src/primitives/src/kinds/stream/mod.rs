@@ -7,7 +7,7 @@
 //!   delivered in the order of the stream, after those that must be delivered again.
 //! - An acknowledged message is never delivered again to the same consumer. A failed one is, but only after a redrive.
 //! - While requests wait, nothing can be delivered to them, or a timer is set that continues.
-//! - After a leader change, a delivered message stays with its client for its full acknowledgment wait again.
+//! - A leader change can [extend](crate::features::leases) an acknowledgment wait.
 //!
 //! Records: `Header`, while the stream is in use; `Item`, the options; `Queue` and `Request`, the [waiting](crate::features::waiting)
 //! requests, with the number of the consumer as line. In the [contents](crate::records::contents): `Consumer`, the consumers; `Holder`, the

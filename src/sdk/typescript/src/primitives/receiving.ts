@@ -46,7 +46,7 @@ export const COUNT_MAX = 32;
 const EARLY_MS = 100;
 const WITHDRAW_MS = { first: 10, max: 500 };
 const EXTEND_RETRY_MS = 250;
-/** Limits the retries of a settlement. The timeout of its message does not, because a new leader restarts that. */
+/** Limits the retries of a settlement. The timeout of its message does not, because a new leader extends that. */
 const SETTLE_MS = 3_600_000;
 
 /** Returns up to `count` messages. After an abort, it withdraws the request and returns its messages to the server. */

@@ -38,14 +38,14 @@ pub(super) struct Totals {
 impl Totals {
     fn add(&mut self, table: Table, key: &[u8], place: Place<'_>) {
         self.hash.add_hash(place.hash(table, key));
-        self.bytes += memory_bytes(table, key.len(), place.value_bytes());
+        self.bytes += memory_bytes(table, key, place.value_bytes());
         self.disk_bytes += disk_bytes(table, place.value_bytes());
         self.sizes.change(table, key, None, Some(place.value_bytes()));
     }
 
     fn remove(&mut self, table: Table, key: &[u8], place: Place<'_>) {
         self.hash.remove_hash(place.hash(table, key));
-        self.bytes -= memory_bytes(table, key.len(), place.value_bytes());
+        self.bytes -= memory_bytes(table, key, place.value_bytes());
         self.disk_bytes -= disk_bytes(table, place.value_bytes());
         self.sizes.change(table, key, Some(place.value_bytes()), None);
     }

@@ -19,7 +19,7 @@ _WAIT_SECONDS_MAX = 60
 _ACKNOWLEDGMENT_WAIT = 30
 _RETRY_SECONDS = 0.25
 _SAFE_SHARE = 0.9
-# The timeout of a message does not limit its settlement, because a new leader restarts it.
+# The timeout of a message does not limit its settlement, because a new leader can extend it.
 _SETTLE_SECONDS = 3600
 
 

@@ -68,7 +68,7 @@ export type AcquireRequest = Message<"synod.lock.v1.AcquireRequest"> & {
 
   /**
    * Lock delay: how long the lock stays unavailable if this grant is lost instead of released, also if an administrator
-   * ends it. At most 600,000. Like a lease, it restarts after a leader change.
+   * ends it. At most 600,000. Like a lease, it can last longer with a new leader.
    *
    * @generated from field: uint64 lock_delay_ms = 8;
    */

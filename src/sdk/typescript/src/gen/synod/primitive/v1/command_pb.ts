@@ -78,7 +78,7 @@ export type Command = Message<"synod.primitive.v1.Command"> & {
 
   /**
    * Creates the primitive if it does not exist. One that was created this way disappears when it is no longer in use, if all
-   * its data is on one partition and it is not a counter. Without this field, a command for a missing primitive returns UNKNOWN_PRIMITIVE.
+   * its data is on one partition; a counter only when it expires. Without this field, a command for a missing primitive returns UNKNOWN_PRIMITIVE.
    *
    * @generated from field: synod.primitive.v1.Create first_use = 4;
    */
@@ -984,7 +984,7 @@ export const TransferredSchema: GenMessage<Transferred> = /*@__PURE__*/
 /**
  * A fencing token. The primitive remembers the largest one of each lock, and returns NOT_HELD for commands with a smaller
  * one. Only successful commands count, and each partition of a keyed primitive remembers its own. A primitive can be guarded by
- * at most 1,000 locks. Deleting it forgets them.
+ * any number of locks, but at most 1,000 below feature level 4. Deleting it forgets them.
  *
  * @generated from message synod.primitive.v1.FenceGuard
  */
