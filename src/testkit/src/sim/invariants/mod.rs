@@ -18,6 +18,7 @@
 //! | [`exactly_once`] | a request of a session is executed once, and all replies to it are equal |
 //! | [`capacity`] | limits hold, and nothing else rejects a request |
 //! | [`state_limit`] | no command grows the state above its limit, and a full partition accepts those that add nothing |
+//! | [`leftovers`] | what has ended takes no space |
 //! | [`work`] | the work of an entry is bounded |
 //! | [`eviction`] | caches hold their limits, and evict no more than they must |
 //! | [`ended_watches`] | a watch ends only if it has missed changes |
@@ -46,6 +47,7 @@ pub(super) mod holders;
 pub(super) mod keyspace_watches;
 pub(super) mod leader_completeness;
 pub(super) mod lease;
+mod leftovers;
 pub(super) mod log_matching;
 pub(super) mod monotonic;
 pub(super) mod quorums;

@@ -14,6 +14,7 @@ use synod_types::internal::Reason;
 use synod_types::{Error, Index, Limits, PrimitiveKind, Sequence, SessionId};
 
 use super::super::committed_log::Committed;
+use super::leftovers::Leftovers;
 use super::{Check, Violation};
 
 /// A longer response counts as added data, because its session stores it.
@@ -34,11 +35,13 @@ pub(in crate::sim) fn is_low(limits: &Limits) -> bool {
 pub(in crate::sim) struct StateLimit {
     /// Its index, and the size of its primitives. `None` unless the limit is low.
     before: Option<(Index, u64)>,
+    leftovers: Leftovers,
 }
 
 impl StateLimit {
     /// Checks the next committed entry. `machine` has applied it.
     pub(in crate::sim) fn check(&mut self, machine: &Machine, committed: &Committed<'_>) -> Check {
+        self.leftovers.check(machine)?;
         let (limits, before) = (&machine.configuration().limits, self.before.take());
         if !is_low(limits) {
             return Ok(());
