@@ -6,6 +6,7 @@ mod budgets;
 mod copies;
 mod discard;
 mod drain;
+mod fitness;
 mod group;
 mod http;
 mod leader_loss;

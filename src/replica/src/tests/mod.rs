@@ -6,6 +6,7 @@ mod chosen_sessions;
 mod eviction;
 mod expiry;
 mod feature_level;
+mod fitness;
 mod leadership;
 mod legacy;
 mod limits;
