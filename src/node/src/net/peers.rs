@@ -1,7 +1,7 @@
 //! Connections to other nodes: one per node, for the messages of all partitions.
 //!
-//! Messages can be lost, when a connection breaks or a queue is full. Connection failures are reported immediately,
-//! because they are the first sign of a crash: every replica then suspects the members on that node.
+//! Messages can be lost, when a connection breaks or a queue is full. A proxy can reset a connection, so a broken one is
+//! opened again at once. If that fails, the node has probably crashed: every replica then suspects the members on it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,9 +11,10 @@ use futures::StreamExt as _;
 use parking_lot::Mutex;
 use prost::Message as _;
 use synod_proto::peer::v1::peer_client::PeerClient;
-use synod_proto::peer::v1::{Frame, Hello, Message};
+use synod_proto::peer::v1::{Frame, FrameResponse, Hello, Message};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::Streaming;
 use tonic::transport::Channel;
 
 use crate::net::dialer::{Dialer, reason};
@@ -46,6 +47,9 @@ const MESSAGE_AGE_MAX: Duration = Duration::from_millis(200);
 
 /// Interval between measurements of the round-trip time.
 const PROBE_INTERVAL: Duration = Duration::from_secs(5);
+
+/// A node is suspected if a new connection takes this much longer than twice the last one. Its address can vanish with its process.
+const RECONNECT_MARGIN: Duration = Duration::from_millis(200);
 
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_millis(1_000);
@@ -151,6 +155,13 @@ fn in_frames(batch: Vec<Message>) -> Vec<Vec<Message>> {
     frames
 }
 
+/// A stream that the other node has accepted. A proxy accepts connections also for a node that is down.
+struct Accepted {
+    channel: Channel,
+    frames: mpsc::Sender<Frame>,
+    end: Streaming<FrameResponse>,
+}
+
 struct Link {
     hello: Hello,
     dialer: Dialer,
@@ -165,17 +176,20 @@ impl Link {
     async fn run(self, mut messages: mpsc::Receiver<Queued>) {
         let mut backoff = BACKOFF_MIN;
         let (mut last_used, mut emptied) = (Instant::now(), Instant::now());
+        let mut patience = None;
         loop {
-            match self.dialer.connect(&self.address).await {
-                Ok(channel) => {
-                    backoff = BACKOFF_MIN;
+            let began = Instant::now();
+            let pause = match self.connect_or_suspect(patience.take()).await {
+                Ok(accepted) => {
+                    (backoff, patience) = (BACKOFF_MIN, Some(RECONNECT_MARGIN + 2 * began.elapsed()));
                     if emptied.elapsed() > MESSAGE_AGE_MAX {
                         while messages.try_recv().is_ok() {}
                     }
                     self.metrics.peer_connected();
+                    let channel = accepted.channel.clone();
                     let broken = tokio::select! {
                         biased;
-                        broken = self.transmit(channel.clone(), &mut messages) => broken,
+                        broken = self.transmit(accepted, &mut messages) => broken,
                         never = self.probe(channel) => match never {},
                     };
                     self.metrics.peer_disconnected();
@@ -184,25 +198,54 @@ impl Link {
                     }
                     (last_used, emptied) = (Instant::now(), Instant::now());
                     tracing::debug!(address = %self.address, "connection to peer lost");
+                    BACKOFF_MIN.saturating_sub(began.elapsed())
                 }
                 Err(error) => {
-                    tracing::debug!(address = %self.address, error = reason(&error), "cannot connect to peer");
+                    tracing::debug!(address = %self.address, error, "cannot connect to peer");
+                    self.suspect();
                     while messages.try_recv().is_ok() {
                         last_used = Instant::now();
                     }
                     emptied = Instant::now();
+                    let next = (backoff * 2).min(BACKOFF_MAX);
+                    std::mem::replace(&mut backoff, next)
                 }
-            }
+            };
             self.metrics.peer_connection_failed();
             self.metrics.peer_traffic.failed(&self.address);
-            // The receiver is gone when the node is shutting down.
-            let _ = self.lost.send(self.address.clone());
-            tokio::time::sleep(backoff).await;
-            backoff = (backoff * 2).min(BACKOFF_MAX);
+            tokio::time::sleep(pause).await;
             if messages.is_closed() || (last_used.elapsed() > IDLE_TIMEOUT && self.close(&mut messages)) {
                 return;
             }
         }
+    }
+
+    fn suspect(&self) {
+        // The receiver is gone when the node is shutting down.
+        let _ = self.lost.send(self.address.clone());
+    }
+
+    /// Connects, and suspects the node meanwhile if that takes too long.
+    async fn connect_or_suspect(&self, patience: Option<Duration>) -> Result<Accepted, String> {
+        let mut connecting = std::pin::pin!(self.connect());
+        if let Some(patience) = patience {
+            match tokio::time::timeout(patience, &mut connecting).await {
+                Ok(connected) => return connected,
+                Err(_) => self.suspect(),
+            }
+        }
+        connecting.await
+    }
+
+    async fn connect(&self) -> Result<Accepted, String> {
+        let channel = self.dialer.connect(&self.address).await.map_err(|error| reason(&error))?;
+        let (frames, outbound) = mpsc::channel(4);
+        let hello = Frame { hello: Some(self.hello.clone()), messages: Vec::new() };
+        frames.send(hello).await.map_err(|error| error.to_string())?;
+        let mut client = client(channel.clone());
+        let response =
+            client.stream(ReceiverStream::new(outbound)).await.map_err(|status| status.to_string())?;
+        Ok(Accepted { channel, frames, end: response.into_inner() })
     }
 
     /// Forgets the node unless there are messages for it. Returns whether it did.
@@ -231,13 +274,8 @@ impl Link {
     }
 
     /// Sends messages until the connection breaks. Returns `None` if there will be no more messages.
-    async fn transmit(&self, channel: Channel, messages: &mut mpsc::Receiver<Queued>) -> Option<()> {
-        let (frames, outbound) = mpsc::channel(4);
-        let hello = Frame { hello: Some(self.hello.clone()), messages: Vec::new() };
-        frames.send(hello).await.ok()?;
-        let mut client = client(channel);
-        let Ok(response) = client.stream(ReceiverStream::new(outbound)).await else { return Some(()) };
-        let mut end = response.into_inner();
+    async fn transmit(&self, accepted: Accepted, messages: &mut mpsc::Receiver<Queued>) -> Option<()> {
+        let Accepted { frames, mut end, .. } = accepted;
         loop {
             let mut batch = Vec::new();
             tokio::select! {
