@@ -1,5 +1,7 @@
 //! The trait that every consensus protocol implements, and its data types.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use synod_types::{LogIndex, MemberId, Monotonic, Term};
 
@@ -303,7 +305,7 @@ pub trait Protocol: Send {
     /// [`Rejected::Fatal`] if the entry cannot be decoded or applied.
     fn apply_membership(&mut self, entry: &Entry) -> Result<(Membership, Bytes), Rejected>;
 
-    /// Reports that a member has probably crashed, because its connection was closed or refused. This is only a hint:
+    /// Reports that a member has probably crashed, because a new connection to it has failed. This is only a hint:
     /// a false alarm costs at most an election that changes nothing.
     fn suspect(&mut self, now: Monotonic, member: MemberId);
 
@@ -339,6 +341,12 @@ pub trait Protocol: Send {
     /// Whether this member is in the latest configuration that it knows. True if the protocol has no register. Cheap.
     fn is_in_configuration(&self) -> bool {
         true
+    }
+
+    /// Internal: the minimum election timeout. Cheap.
+    #[doc(hidden)]
+    fn min_election_timeout(&self) -> Duration {
+        crate::Options::default().election_timeout()
     }
 
     /// Returns what the caller must do now.

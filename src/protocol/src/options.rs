@@ -25,6 +25,12 @@ pub struct Options {
     pub uncommitted_bytes_max: u64,
 }
 
+impl Options {
+    pub(crate) fn election_timeout(&self) -> Duration {
+        self.tick.saturating_mul(u32::try_from(self.election_ticks).unwrap_or(u32::MAX))
+    }
+}
+
 impl Default for Options {
     fn default() -> Self {
         Self {

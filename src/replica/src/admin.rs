@@ -10,14 +10,12 @@ use synod_types::internal::Feature;
 use synod_types::{Error, ErrorCode, FeatureLevel, LogIndex, MemberId, Monotonic, Quorums};
 
 use crate::event::{Admin, Options};
+use crate::fitness::{CAUGHT_UP_ENTRIES, Fitness, Unfit};
 use crate::internal::Effect;
 use crate::leader::not_leader;
 use crate::machine::{Machine, check_member};
 use crate::snapshots::Snapshots;
 use crate::writes::proposals::{Proposals, Waiter};
-
-/// A member at most this many entries behind the commit index counts as caught up.
-pub(crate) const CAUGHT_UP_ENTRIES: u64 = 1_000;
 
 /// Administrative requests in progress.
 #[derive(Debug, Default)]
@@ -52,6 +50,7 @@ pub(crate) struct Administration<'a> {
     pub(crate) now: Monotonic,
     pub(crate) options: &'a Options,
     pub(crate) machine: &'a Machine,
+    pub(crate) fitness: &'a Fitness,
     pub(crate) requests: &'a mut AdminRequests,
     pub(crate) protocol: &'a mut dyn Protocol,
     pub(crate) proposals: &'a mut Proposals,
@@ -169,6 +168,12 @@ impl Administration<'_> {
                 format!("member {member} has no data yet: wait until it has received its first snapshot");
             return Err(Error::new(ErrorCode::Conflict, message));
         }
+        if let Some(cause @ Unfit::HangingDisk) = self.fitness.of(member).unfit {
+            return Err(Error::new(
+                ErrorCode::Conflict,
+                format!("member {member} is unfit, because {cause}"),
+            ));
+        }
         let behind = status.commit.get().saturating_sub(progress.matched.get());
         if progress.active && behind <= CAUGHT_UP_ENTRIES {
             return Ok(());
@@ -193,7 +198,8 @@ impl Administration<'_> {
             progress.iter().any(|progress| {
                 let behind = commit.get().saturating_sub(progress.matched.get());
                 let has_data = progress.matched > LogIndex(0) && behind <= CAUGHT_UP_ENTRIES;
-                progress.member == **voter && progress.active && has_data
+                let hangs = self.fitness.of(progress.member).unfit == Some(Unfit::HangingDisk);
+                progress.member == **voter && progress.active && has_data && !hangs
             })
         };
         let others: Vec<_> =
@@ -228,9 +234,7 @@ impl Administration<'_> {
             self.effects.push(Effect::AdminReply(request, Ok(self.member.get())));
             return Ok(());
         }
-        let target = to.or_else(|| transfer_target(&status, self.member)).ok_or_else(|| {
-            Error::new(ErrorCode::Conflict, "cannot transfer leadership: no other voter responds")
-        })?;
+        let target = self.fitness.successor(&status, to)?;
         self.protocol.transfer(target).map_err(|rejected| self.rejection(rejected))?;
         let deadline = self.now + self.options.transfer_timeout;
         self.requests.transfer = Some(Transfer { request, to, deadline });
@@ -276,14 +280,4 @@ impl Administration<'_> {
         self.requests.transfer = None;
         self.effects.push(Effect::AdminReply(request, answer));
     }
-}
-
-/// The best target for a leadership transfer: the voter with the highest matched index.
-pub(crate) fn transfer_target(status: &Status, own: MemberId) -> Option<MemberId> {
-    let voters = &status.membership.voters;
-    let candidates = status
-        .progress
-        .iter()
-        .filter(|progress| progress.member != own && progress.active && voters.contains(&progress.member));
-    candidates.max_by_key(|progress| progress.matched).map(|progress| progress.member)
 }

@@ -15,6 +15,7 @@ use synod_types::{Error, FeatureLevel, Index, Limits, LogIndex, MemberId, Positi
 
 use crate::Features;
 use crate::access::Caller;
+use crate::fitness::FitnessReport;
 use crate::machine::{AppliedEntry, History};
 use crate::neighbors::Neighbors;
 use crate::repair::RepairReport;
@@ -111,7 +112,7 @@ pub enum Admin {
     Promote(MemberId),
     /// Removes a member.
     Remove(MemberId),
-    /// Transfers leadership to this member, or to the voter that has caught up furthest.
+    /// Transfers leadership to this member, or to the fittest voter that has caught up furthest.
     Transfer(Option<MemberId>),
     /// Raises the feature level. All members must support the new one.
     RaiseFeatureLevel(FeatureLevel),
@@ -129,7 +130,7 @@ pub enum Input {
     Message(Message),
     /// The configuration of a partition with a primary and backups, as stored outside the partition.
     Configured(Configuration),
-    /// The connection to a member was closed or refused: its process has probably ended.
+    /// A new connection to a member has failed: its process has probably ended.
     PeerLost(MemberId),
     /// This write and all earlier ones are durable.
     Persisted(Token),
@@ -173,8 +174,10 @@ pub enum Input {
     FreeBytes(u64),
     /// The other replicas of a node in a set.
     Neighbors(Neighbors),
-    /// Whether the volume of another member is full, according to its latest message.
-    PeerVolumeFull(MemberId, bool),
+    /// The fitness of another member, according to its latest message.
+    PeerFitness(MemberId, FitnessReport),
+    /// The duration of a sync of the log. It excludes the time in queues, so that a busy replica does not seem to have a slow disk.
+    Synced(Duration),
     /// A client can name primitives by the IDs of release `cd5f0c6`. Must precede its requests. These IDs can collide, so admit
     /// only a client that is not authenticated and can access everything.
     LegacyClient(ClientId),

@@ -29,19 +29,20 @@
 //!
 //! | effect | input that reports its end |
 //! |---|---|
-//! | `Persist` | `Persisted`, or `DiskFailed` |
+//! | `Persist` | `Synced` and `Persisted`, or `DiskFailed` |
 //! | `SaveSnapshot` | `SnapshotSaved` |
 //! | `SendSnapshot` | `SnapshotSent` |
 //! | `LoadPayloads` | `PayloadsLoaded` |
 //! | `Reply` | `RepliesSent` |
 //! | `Deliver` | `EventsSent` |
 //!
-//! All other methods only read. Three of them describe a state that the driver must act on:
+//! All other methods only read. Four of them describe a state that the driver must act on:
 //!
 //! - While `needs_repair` is true, it runs rounds of repair at its own pace. Any thread that reads a file can find damage, so this is
 //!   not the effect of a step. A round begins with `damage`, and reports `Rewrite` and `Repaired`. The drivers of the other members
 //!   answer it from `copies`, and report `PeerBlocked`.
-//! - It sends `is_volume_full` with each message. The receiving driver reports `PeerVolumeFull`.
+//! - It sends `fitness_report` with each message. The receiving driver reports `PeerFitness`.
+//! - While `unfit` returns a cause, the replica is not ready, and the driver sends its clients elsewhere.
 //! - With a primary and backups, it passes `proposed_configuration` to the register, and reports `Configured`.
 //!
 //! # Invariants
@@ -58,6 +59,7 @@ mod access;
 mod admin;
 mod buffers;
 mod event;
+mod fitness;
 #[doc(hidden)]
 pub mod internal;
 mod leader;

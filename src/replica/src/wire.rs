@@ -18,7 +18,7 @@ pub fn message_to_wire(message: Message) -> peer::Message {
         ProtocolKind::Log => peer::message::Body::Log(replication_to_wire(message)),
         ProtocolKind::Paxos => peer::message::Body::Paxos(replication_to_wire(message)),
     };
-    peer::Message { group: 0, partition: 0, from, to, body: Some(body), volume_full: false }
+    peer::Message { group: 0, partition: 0, from, to, body: Some(body), volume_full: false, fitness: None }
 }
 
 fn replication_to_wire(message: Message) -> peer::Replication {

@@ -6,9 +6,13 @@ use std::time::Duration;
 
 use synod_client::ErrorCode;
 use synod_client::admin::{Phase, Replica, ReplicaName, Role};
-use synod_harness::eventually;
+use synod_harness::{eventually, soon};
+use synod_proto::admin::v1::UnfitCause;
+use synod_proto::counter::v1::{self as counter, counter_client::CounterClient};
+use synod_proto::primitive::v1::PrimitiveReference;
 use synod_tests::running::protocol;
 use synod_types::{PartitionId, SlotTable};
+use tonic::transport::Endpoint;
 
 use crate::agreement::Agreement;
 use crate::history_checker::check_history;
@@ -382,6 +386,51 @@ fn f15_node_with_slow_disk_gives_up_leadership_and_does_not_slow_writes() {
         run.load.record.progress(WRITERS + PROGRESS).await;
         cluster.hosts[slow].clear_disk_faults();
         cluster.view.wait_until_healthy().await;
+        run.check(cluster).await;
+    });
+}
+
+/// Waits until every replica on a node reports this cause.
+async fn wait_for_cause(cluster: &HostCluster, node: usize, cause: UnfitCause) {
+    eventually(cause.as_str_name(), async || {
+        replicas(cluster, node).await.iter().filter(|it| it.unfit_cause() == cause).count() == PARTITIONS
+    })
+    .await;
+}
+
+#[test]
+fn f15_node_with_throttled_disk_is_unfit_until_the_disk_recovers() {
+    run_on_hosts(Options::default(), async |cluster| {
+        let run = Run::start(cluster, 1).await;
+        let slow = cluster.leader(0).await;
+        cluster.hosts[slow].inject_disk_fault("sync-ms", "150");
+        wait_for_cause(cluster, slow, UnfitCause::SlowDisk).await;
+        wait_until_not_leader(cluster, slow).await;
+        cluster.hosts[slow].clear_disk_faults();
+        wait_for_cause(cluster, slow, UnfitCause::Unspecified).await;
+        run.check(cluster).await;
+    });
+}
+
+#[test]
+fn f15_watch_continues_on_a_node_whose_disk_hangs() {
+    run_on_hosts(Options::default(), async |cluster| {
+        let run = Run::start(cluster, 1).await;
+        let partition = SlotTable::new(PARTITIONS as u32).unwrap().partition_of(b"watched").get();
+        let node = (cluster.leader(partition).await + 1) % NODES;
+        let endpoint = Endpoint::from_shared(format!("http://{}", cluster.view.nodes[node].client)).unwrap();
+        let mut client = CounterClient::new(endpoint.connect().await.unwrap());
+        let primitive = Some(PrimitiveReference { name: "watched".into(), ..Default::default() });
+        let increment = counter::IncrementRequest { primitive: primitive.clone(), delta: 1 };
+        client.increment(increment.clone()).await.unwrap();
+        let watch = client.watch(counter::WatchRequest { primitive, after_position: 0 }).await;
+        let mut watch = watch.unwrap().into_inner();
+        cluster.hosts[node].inject_disk_fault("sync-hang", "");
+        wait_for_cause(cluster, node, UnfitCause::HangingDisk).await;
+        client.increment(increment).await.unwrap();
+        soon("the event", async { while watch.message().await.unwrap().unwrap().event.is_none() {} }).await;
+        cluster.hosts[node].clear_disk_faults();
+        wait_for_cause(cluster, node, UnfitCause::Unspecified).await;
         run.check(cluster).await;
     });
 }

@@ -38,8 +38,11 @@ pub(super) fn routes(gateway: Arc<Gateway>) -> Router {
     router.with_state(gateway)
 }
 
-/// Whether the node can serve requests: it has a replica with a leader.
-fn is_healthy(gateway: &Gateway) -> bool {
+fn unfit_message(gateway: &Gateway) -> Option<String> {
+    gateway.keyspace().ok()?.unfit_message()
+}
+
+fn has_leader(gateway: &Gateway) -> bool {
     let replica = gateway.keyspace().ok().and_then(|keyspace| keyspace.replica().ok());
     replica.is_some_and(|replica| replica.leader.is_some())
 }
@@ -52,19 +55,22 @@ async fn health(State(gateway): State<Arc<Gateway>>, uri: Uri) -> impl IntoRespo
     // Liveness probes use it, so that nodes do not restart because the others are down.
     let is_local =
         uri.query().unwrap_or_default().split('&').any(|parameter| parameter == "serializable=true");
-    let (status, body) = if is_healthy(&gateway) || (is_local && has_replica(&gateway)) {
-        (StatusCode::OK, r#"{"health":"true","reason":""}"#)
-    } else {
-        (StatusCode::SERVICE_UNAVAILABLE, r#"{"health":"false","reason":"RAFT NO LEADER"}"#)
+    let problem =
+        if has_leader(&gateway) { unfit_message(&gateway) } else { Some("RAFT NO LEADER".to_owned()) };
+    let (status, body) = match problem.filter(|_| !(is_local && has_replica(&gateway))) {
+        None => (StatusCode::OK, r#"{"health":"true","reason":""}"#.to_owned()),
+        Some(reason) => {
+            (StatusCode::SERVICE_UNAVAILABLE, format!(r#"{{"health":"false","reason":"{reason}"}}"#))
+        }
     };
     (status, [(header::CONTENT_TYPE, "application/json")], body)
 }
 
-async fn ready(State(gateway): State<Arc<Gateway>>) -> (StatusCode, &'static str) {
-    if is_healthy(&gateway) {
-        (StatusCode::OK, "ok\n")
-    } else {
-        (StatusCode::SERVICE_UNAVAILABLE, "no leader\n")
+async fn ready(State(gateway): State<Arc<Gateway>>) -> (StatusCode, String) {
+    let problem = if has_leader(&gateway) { unfit_message(&gateway) } else { Some("no leader".to_owned()) };
+    match problem {
+        None => (StatusCode::OK, "ok\n".to_owned()),
+        Some(problem) => (StatusCode::SERVICE_UNAVAILABLE, problem + "\n"),
     }
 }
 
@@ -74,7 +80,7 @@ async fn one_ready_check(
 ) -> (StatusCode, &'static str) {
     let replica = gateway.keyspace().ok().and_then(|keyspace| keyspace.replica().ok());
     let has_passed = match check.as_str() {
-        "linearizable_read" => is_healthy(&gateway),
+        "linearizable_read" => has_leader(&gateway),
         // A replica that finds damaged data stops.
         "serializable_read" | "data_corruption" => replica.is_some(),
         "non_learner" => replica.is_some_and(|replica| !replica.is_learner),

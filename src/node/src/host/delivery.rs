@@ -5,6 +5,7 @@ use std::sync::Arc;
 use prost::Message as _;
 use synod_proto::peer::v1::Message;
 use synod_protocol::Message as ReplicaMessage;
+use synod_replica::internal::FitnessReport;
 use synod_replica::wire;
 use synod_types::{Error, ErrorCode};
 
@@ -18,7 +19,7 @@ impl Host {
     /// Delivers a message from another node. Drops snapshot offers: they must come with the snapshot.
     pub(crate) fn deliver(&self, peer: &PeerIdentity, message: Message, reply_to: Option<&Address>) {
         let Ok(handle) = self.recipient(peer, &message) else { return };
-        let (to, bytes, is_volume_full) = (message.to, message.encoded_len(), message.volume_full);
+        let (to, bytes, fitness) = (message.to, message.encoded_len(), FitnessReport::of(&message));
         let message = match wire::message_from_wire(message) {
             Ok(message) => message,
             Err(error) => {
@@ -32,11 +33,7 @@ impl Host {
         }
         match handle.status() {
             ReplicaStatus::Running(running) if running.member.get() == to => {
-                if !running.send_message(
-                    message,
-                    Sender { address: reply_to.cloned(), is_volume_full },
-                    bytes,
-                ) {
+                if !running.send_message(message, Sender { address: reply_to.cloned(), fitness }, bytes) {
                     self.metrics.peer_message_dropped();
                 }
             }

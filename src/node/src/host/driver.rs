@@ -13,13 +13,13 @@ use synod_proto::admin::v1::VolumeStatus;
 use synod_proto::log::v1::proposal;
 use synod_proto::session::v1::{Delivery, Reply, Request, reply};
 use synod_proto::types::v1::{Member, MemberRole};
-use synod_protocol::{Leadership, Message, Persist};
-use synod_replica::internal::{Effect, Input, Replica, memory_share};
+use synod_protocol::{Leadership, Message, Persist, Role};
+use synod_replica::internal::{Effect, FitnessReport, Input, Replica, Unfit, memory_share};
 use synod_replica::{ClientId, DamagedFile, Status, Tag, wire};
 use synod_storage::internal::Piece;
 use synod_types::internal::Feature;
 use synod_types::{
-    Clock as _, Error, ErrorCode, Index, LogIndex, MemberId, Monotonic, REDUCE_STATE, StatePressure,
+    Clock as _, Error, ErrorCode, Index, LogIndex, MemberId, Monotonic, REDUCE_STATE, StatePressure, Term,
 };
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
@@ -29,7 +29,6 @@ use crate::disk::replica_dir::{ReplicaDir, set_space_short};
 use crate::disk::snapshots;
 use crate::disk::writer::Writer;
 use crate::host::backup::{self, BackupMail, Backups};
-use crate::host::balance::can_lead;
 use crate::host::budget::Share;
 use crate::host::inbox::Inbox;
 use crate::memory::buffers::Buffers;
@@ -89,7 +88,7 @@ pub(crate) enum Mail {
 pub(crate) struct Sender {
     /// The address for replies.
     pub(crate) address: Option<Address>,
-    pub(crate) is_volume_full: bool,
+    pub(crate) fitness: FitnessReport,
 }
 
 /// Everything that a driver works with.
@@ -130,7 +129,7 @@ impl Driver {
         context: DriverContext,
         runtime: &tokio::runtime::Handle,
     ) -> Self {
-        let (summary, receiver) = watch::channel(Summary::default());
+        let (summary, receiver) = watch::channel(Summary { unfit: replica.unfit(), ..Summary::default() });
         let due = Arc::new(AtomicU64::new(u64::MAX));
         let metrics = context.metrics.clone();
         let (buffers, is_executing) = (context.buffers.clone(), Arc::new(AtomicBool::new(false)));
@@ -292,16 +291,30 @@ impl Worker {
         self.is_executing.store(true, Ordering::Relaxed);
         let effects = self.replica.flush(SystemClock.now());
         self.is_executing.store(false, Ordering::Relaxed);
+        self.publish_fitness();
         self.carry_out(effects);
-        let now = (self.replica.has_caught_up(), self.replica.needs_repair());
-        let before = {
-            let summary = self.summary.borrow();
-            (summary.has_caught_up, summary.needs_repair)
-        };
-        if now != before {
-            self.summary.send_modify(|summary| (summary.has_caught_up, summary.needs_repair) = now);
-        }
         self.measure(begin);
+    }
+
+    fn publish_fitness(&self) {
+        let (unfit, needs_repair) = (self.replica.unfit(), self.replica.needs_repair());
+        let (before, needed_repair) = {
+            let summary = self.summary.borrow();
+            (summary.unfit, summary.needs_repair)
+        };
+        if (unfit, needs_repair) == (before, needed_repair) {
+            return;
+        }
+        self.summary.send_modify(|summary| (summary.unfit, summary.needs_repair) = (unfit, needs_repair));
+        let replica = self.context.name.as_str();
+        let is_fault = |it: &Unfit| !matches!(it, Unfit::CatchingUp | Unfit::Replaying);
+        match (before.filter(is_fault), unfit.filter(is_fault)) {
+            (before, Some(cause)) if before != unfit => {
+                tracing::warn!(replica, cause = cause.name(), "replica is unfit, because {cause}");
+            }
+            (Some(cause), None) => tracing::info!(replica, cause = cause.name(), "replica has recovered"),
+            _ => {}
+        }
     }
 
     /// The free space that other replicas need.
@@ -318,6 +331,7 @@ impl Worker {
             }
             Mail::Input(input @ Input::Persisted(token)) => {
                 self.slow.write_finished(token);
+                self.replica.handle(now, Input::Synced(self.context.metrics.last_sync()));
                 self.replica.handle(now, input);
             }
             Mail::Input(input) => self.replica.handle(now, input),
@@ -325,12 +339,12 @@ impl Worker {
                 self.clients.insert(client, outbox);
                 self.audit.connected(client, source);
             }
-            Mail::Message(message, Sender { address, is_volume_full }) => {
+            Mail::Message(message, Sender { address, fitness }) => {
                 self.note_unknown_sender(message.from, address);
                 if self.leader_heard.0 == Some(message.from) {
                     self.leader_heard.1 = now;
                 }
-                self.replica.handle(now, Input::PeerVolumeFull(message.from, is_volume_full));
+                self.replica.handle(now, Input::PeerFitness(message.from, fitness));
                 self.replica.handle(now, Input::Message(message));
             }
             // The core would keep reads and watches of a client that is gone.
@@ -369,7 +383,9 @@ impl Worker {
             Mail::Propose(body, answer) => self.administer(answer, |request| Input::Propose(request, body)),
             Mail::DiscardLost(answer) => self.administer(answer, Input::DiscardLost),
             Mail::Swap(swap, answer) => self.administer(answer, |request| Input::Swap(request, swap)),
-            Mail::HandOver(to, answer) if can_lead(&self.replica, to) && !self.backups.is_exporting() => {
+            Mail::HandOver(to, answer)
+                if self.replica.can_hand_over_to(to) && !self.backups.is_exporting() =>
+            {
                 self.process(Mail::Admin(synod_replica::Admin::Transfer(Some(to)), answer));
             }
             Mail::HandOver(_, answer) => {
@@ -544,7 +560,7 @@ impl Worker {
             let mut message = wire::message_to_wire(message);
             message.group = self.context.group;
             message.partition = self.context.partition;
-            message.volume_full = self.replica.is_volume_full();
+            self.replica.fitness_report().add_to(&mut message);
             self.context.peers.send(address, message);
         }
     }
@@ -626,10 +642,12 @@ pub(crate) struct Summary {
     pub(crate) leadership: Leadership,
     /// How many leaders the replica has had since it started.
     pub(crate) leader_changes: u64,
+    /// The term of the last of them.
+    led_term: Term,
     /// How long the previous leader had sent nothing when the replica learned of the current one.
     pub(crate) previous_leader_silence: Duration,
     pub(crate) members: Vec<Member>,
-    pub(crate) has_caught_up: bool,
+    pub(crate) unfit: Option<Unfit>,
     pub(crate) needs_repair: bool,
     /// The space of the volume. Updated each second, without a notification.
     pub(crate) volume: Option<VolumeStatus>,
@@ -643,10 +661,26 @@ impl Summary {
     pub(crate) fn leader(&self) -> Option<&Member> {
         self.members.iter().find(|member| Some(MemberId(member.id)) == self.leadership.leader)
     }
+
+    /// The address of the leader, if it must serve the clients of this replica. An unfit leader has found no better replica.
+    pub(crate) fn substitute(&self) -> Option<&str> {
+        if self.leadership.role == Role::Leader || !self.unfit.is_some_and(Unfit::diverts_clients) {
+            return None;
+        }
+        self.leader().map(|leader| leader.client_address.as_str())
+    }
+
+    /// Whether neither this replica nor a leader can serve a watch.
+    pub(crate) fn is_cut_off(&self) -> bool {
+        self.leadership.leader.is_none() && matches!(self.unfit, Some(Unfit::CutOff | Unfit::HangingDisk))
+    }
+
     /// Sets the role, the term and the leader.
     pub(crate) fn set_leadership(&mut self, leadership: Leadership) {
-        let is_new = leadership.leader.is_some() && leadership.leader != self.leadership.leader;
-        self.leader_changes += u64::from(is_new);
+        if leadership.leader.is_some() && leadership.term != self.led_term {
+            self.leader_changes += 1;
+            self.led_term = leadership.term;
+        }
         self.leadership = leadership;
     }
 }

@@ -1,13 +1,14 @@
 //! A replica on this node: its directory, its state, and access to it while it is running.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use parking_lot::Mutex;
 use prost::Message as _;
 use synod_proto::session::v1::{InChosenSession, Request, in_chosen_session, request};
 use synod_protocol::{Leadership, Message, Role};
 use synod_replica::ClientId;
-use synod_replica::internal::Replica;
+use synod_replica::internal::{Replica, Unfit};
 use synod_storage::identity::Identity;
 use synod_types::internal::Reason;
 use synod_types::{Clock as _, Error, ErrorCode, LogIndex, MemberId, SlotTable};
@@ -192,18 +193,21 @@ impl ReplicaHandle {
         matches!(self.status(), ReplicaStatus::Failed(_, error) if error.code() == ErrorCode::ResourceExhausted)
     }
 
-    /// The reason why this replica is not ready, or `None` if it is ready: a voter that has a leader and has caught up.
+    /// The reason why this replica is not ready, or `None` if it is ready: a voter that has a leader and is fit.
     /// Kubernetes evicts a pod if enough others are ready. So a replica that does not count for the majority yet must not
     /// be ready.
     pub(crate) fn problem(&self) -> Option<String> {
         let problem = match self.status() {
             ReplicaStatus::Running(running) => {
                 let summary = running.summary();
-                let Summary { leadership, has_caught_up, .. } = &*summary.borrow();
-                match leadership {
-                    Leadership { leader: None, .. } => "has no leader".to_owned(),
-                    Leadership { role: Role::Learner, .. } => "is not a voter yet".to_owned(),
-                    _ if !has_caught_up => "is catching up".to_owned(),
+                let Summary { leadership, unfit, .. } = *summary.borrow();
+                match (leadership, unfit) {
+                    (Leadership { leader: None, .. }, _) if unfit != Some(Unfit::HangingDisk) => {
+                        "has no leader".to_owned()
+                    }
+                    (Leadership { role: Role::Learner, .. }, _) => "is not a voter yet".to_owned(),
+                    (_, Some(Unfit::CatchingUp)) => "is catching up".to_owned(),
+                    (_, Some(cause)) => format!("is unfit, because {cause}"),
                     _ => return None,
                 }
             }
@@ -235,12 +239,14 @@ pub(crate) struct Running {
     pub(crate) member: MemberId,
     /// The assignment of keys to the partitions of the group.
     pub(crate) slots: SlotTable,
+    /// The highest index of a local read. No later one is older, whether the replica or its substitute serves it.
+    pub(crate) read_index: AtomicU64,
     driver: Driver,
 }
 
 impl Running {
     pub(crate) const fn new(member: MemberId, slots: SlotTable, driver: Driver) -> Self {
-        Self { member, slots, driver }
+        Self { member, slots, read_index: AtomicU64::new(0), driver }
     }
 
     /// Adds an item to the replica's queue. Returns false if the replica has stopped.
@@ -304,6 +310,16 @@ impl Running {
     /// The state that is visible without asking the replica.
     pub(crate) fn summary(&self) -> watch::Receiver<Summary> {
         self.driver.summary.clone()
+    }
+
+    /// See [`Summary::substitute`].
+    pub(crate) fn substitute(&self) -> Option<String> {
+        self.driver.summary.borrow().substitute().map(str::to_owned)
+    }
+
+    /// Why the replica is unfit.
+    pub(crate) fn unfit(&self) -> Option<Unfit> {
+        self.driver.summary.borrow().unfit
     }
 
     /// How long the replica's task has been late with its next step.

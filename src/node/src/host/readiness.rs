@@ -3,9 +3,16 @@
 use std::sync::atomic::Ordering;
 
 use synod_protocol::Role;
+use synod_replica::internal::Unfit;
 
 use super::Host;
 use super::handle::{ReplicaHandle, ReplicaStatus};
+
+/// All replicas of the node have this disk, although the idle ones do not notice its fault.
+fn has_bad_disk(handle: &ReplicaHandle) -> bool {
+    let ReplicaStatus::Running(running) = handle.status() else { return false };
+    matches!(running.unfit(), Some(Unfit::HangingDisk | Unfit::SlowDisk))
+}
 
 impl Host {
     /// The reasons why this node is not ready. Empty if it is ready.
@@ -20,6 +27,7 @@ impl Host {
         // In a set, a replica that arrives, has failed or has no leader must not take its neighbors out of their Services.
         if self.hosting.is_in_set
             && of_replicas.len() < handles.len()
+            && !handles.iter().any(|it| has_bad_disk(it))
             && (self.has_been_ready.load(Ordering::Relaxed)
                 || !handles.iter().any(|it| self.delays_start(it)))
         {
@@ -36,7 +44,9 @@ impl Host {
             ReplicaStatus::Running(running) => match &*running.summary().borrow() {
                 summary if summary.leadership.role == Role::Learner => started_empty,
                 summary => {
-                    summary.leadership.leader.is_some() && !summary.has_caught_up && !summary.needs_repair
+                    summary.leadership.leader.is_some()
+                        && !summary.unfit.is_none_or(Unfit::keeps_up)
+                        && !summary.needs_repair
                 }
             },
             ReplicaStatus::Waiting(_) => started_empty,

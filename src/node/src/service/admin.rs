@@ -396,6 +396,8 @@ fn inspect(core: &synod_replica::internal::Replica, base: Replica) -> Replica {
         swap: core
             .current_swap()
             .map(|it| MemberSwap { learner_id: it.learner.get(), voter_id: it.voter.get() }),
+        unfit_cause: core.unfit().map_or(0, |it| it.to_wire() as i32),
+        unfit_message: core.unfit().map(|it| it.to_string()).unwrap_or_default(),
         is_blocked: Some(core.blocked().is_some()),
         problem: problem_text(core.blocked().as_ref().or(status.snapshot_problem.as_ref())),
         limits: Some(WireLimits { message_bytes, ..(&status.limits).into() }),

@@ -272,7 +272,8 @@ impl Primitive {
         answer(self.0.read(query).await)
     }
 
-    /// Reads from the replica on this node, after it has applied the index `seen`. The result can be outdated.
+    /// Reads from the replica on this node, after it has applied the index `seen`. The result can be outdated. While the replica
+    /// is unfit, the leader serves the read.
     ///
     /// # Errors
     /// Those of the query, and if the replica has stopped.
@@ -353,6 +354,15 @@ impl Primitive {
 /// Internal methods.
 #[doc(hidden)]
 impl Primitive {
+    /// Why clients should use another node, although the replica on this one runs.
+    pub fn unfit_message(&self) -> Option<String> {
+        let running = self.0.client.host().running(self.0.client.group(), self.0.partition).ok()?;
+        running
+            .unfit()
+            .filter(|it| it.diverts_clients())
+            .map(|it| format!("the replica is unfit, because {it}"))
+    }
+
     /// The same primitive for a read that can take long. A caller without a deadline gets more time.
     #[must_use]
     pub fn for_long_request(&self) -> Self {

@@ -5,6 +5,7 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use synod_proto::session::v1::in_chosen_session::Request as InSession;
@@ -25,8 +26,9 @@ use crate::host::handle::Running;
 use crate::memory::outbox::{OutboxReceiver, Outgoing, outbox};
 use crate::net::tls::PeerIdentity;
 use crate::service::access::{Caller, ClientAccess};
-use crate::service::cut_off::{request_patience, silence_of_lost_leader};
 use crate::service::forward::{Destination, Opened};
+use crate::service::patience::{request_patience, silence_of_lost_leader};
+use crate::service::unfit::until_moved;
 use crate::telemetry::audit::Source;
 use crate::telemetry::trace_id::TraceId;
 
@@ -319,8 +321,11 @@ impl GroupClient {
         self.host.forwarder.leader(&self.group, partition)
     }
 
-    /// Asks the leader of a partition that this node does not host, and returns its address.
+    /// The address of the leader of a partition. If this node does not host it, this asks the leader.
     pub(super) async fn find_leader(&self, partition: u32) -> Option<String> {
+        if let Ok(Some(running)) = self.locate(partition) {
+            return running.summary().borrow().leader().map(|leader| leader.client_address.clone());
+        }
         let client =
             Self { deadline: Instant::now() + SEARCH_TIMEOUT, has_own_deadline: true, ..self.clone() };
         // Only a leader knows that there is no session 0.
@@ -379,7 +384,7 @@ impl GroupClient {
         timeout_at(self.deadline, answer).await.unwrap_or_else(|_| Err(no_answer()))
     }
 
-    /// Sends a request to the replica on this node and returns its only response.
+    /// Sends a sequential read to the replica on this node, or to its substitute, and returns the response.
     pub(crate) async fn call_here(&self, partition: u32, body: request::Body) -> Result<Reply, WireError> {
         match self.try_here(partition, &body).await {
             Err(error) if is_in_progress(&error, Retry::Always) => {
@@ -392,27 +397,44 @@ impl GroupClient {
 
     async fn try_here(&self, partition: u32, body: &request::Body) -> Result<Reply, WireError> {
         self.caller.check(&self.group, partition)?;
-        let answer = self.ask(self.host.running(&self.group, partition)?, body.clone());
-        match timeout_at(self.deadline, answer).await.unwrap_or_else(|_| Err(no_answer()))? {
+        let (running, mut body) = (self.host.running(&self.group, partition)?, body.clone());
+        if let request::Body::Query(query) = &mut body {
+            query.seen_index = query.seen_index.max(running.read_index.load(Ordering::Relaxed));
+        }
+        let local = tokio::select! {
+            biased;
+            () = until_moved(running.summary(), None) => None,
+            answer = timeout_at(self.deadline, self.ask(running.clone(), body.clone())) => Some(answer),
+        };
+        let answer = match local {
+            Some(answer) => answer.unwrap_or_else(|_| Err(no_answer()))?,
+            None => Box::pin(self.call_leader(partition, &body, Retry::Always)).await?,
+        };
+        running.read_index.fetch_max(answer.index, Ordering::Relaxed);
+        match answer {
             Reply { body: Some(reply::Body::Error(error)), .. } => Err(error),
             reply => Ok(reply),
         }
     }
 
-    /// Starts a request with many responses: a watch or a scan. The replica on this node serves it, or else the one that has
-    /// answered the last [call](Self::call).
+    /// Starts a request with many responses: a watch or a scan. The replica on this node or its substitute serves it, or else
+    /// the one that has answered the last [call](Self::call).
     ///
     /// # Errors
     /// If that replica is not running or not reachable, or its queue is full.
     pub(crate) async fn stream(&self, partition: u32, body: request::Body) -> Result<Call, Error> {
         self.caller.check(&self.group, partition)?;
-        let replica = if let Some(running) = self.locate(partition)? {
+        let running = self.locate(partition)?;
+        let summary = running.as_ref().map(|running| running.summary());
+        let substitute = running.as_ref().and_then(|running| running.substitute());
+        let replica = if let Some(running) = running.filter(|_| substitute.is_none()) {
             Replica::Local(self.begin(running, body)?)
         } else {
-            let destination = self.destination(self.address_of(partition, 0), partition);
+            let address = substitute.clone().unwrap_or_else(|| self.address_of(partition, 0));
+            let destination = self.destination(address, partition);
             Replica::Remote(Box::new(Box::pin(self.host.forwarder.begin(&destination, body)).await?))
         };
-        Ok(Call { replica, expired: Box::pin(self.caller.expired()) })
+        Ok(Call { replica, summary, substitute, expired: Box::pin(self.caller.expired()) })
     }
 
     /// Sends a request with one response to a replica on this node. As for a forwarded request, the grant can have expired a moment
@@ -515,6 +537,10 @@ pub(super) fn timeout_of(metadata: &MetadataMap) -> Option<Duration> {
 /// A request with many responses. Dropping it cancels the request if possible.
 pub(crate) struct Call {
     replica: Replica,
+    /// The state of the replica on this node, if there is one.
+    summary: Option<watch::Receiver<Summary>>,
+    /// The address of the leader, if it serves the call in place of that replica.
+    substitute: Option<String>,
     /// Completes when the grant of the caller expires.
     expired: Pin<Box<dyn Future<Output = Error> + Send>>,
 }
@@ -532,6 +558,28 @@ struct Local {
 }
 
 impl Call {
+    /// Waits until the call must start again, because the fitness of the replica on this node or its substitute has changed.
+    pub(crate) fn moved(&self) -> impl Future<Output = ()> + Send + use<> {
+        let (summary, substitute) = (self.summary.clone(), self.substitute.clone());
+        async move {
+            match summary {
+                Some(summary) => until_moved(summary, substitute).await,
+                None => std::future::pending().await,
+            }
+        }
+    }
+
+    /// Whether a substitute serves the call or should serve it, and the node is not cut off.
+    pub(crate) fn can_move(&self) -> bool {
+        self.summary.as_ref().is_some_and(|summary| {
+            let is_running = summary.has_changed().is_ok();
+            let summary = summary.borrow();
+            is_running
+                && !summary.is_cut_off()
+                && (self.substitute.is_some() || summary.substitute().is_some())
+        })
+    }
+
     /// The next responses and events.
     pub(crate) async fn next(&mut self) -> Result<Outgoing, Error> {
         tokio::select! {

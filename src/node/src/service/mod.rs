@@ -5,15 +5,16 @@ pub(crate) mod access;
 mod admin;
 mod calls;
 mod changes;
-mod cut_off;
 mod forward;
 mod gateway;
 pub(crate) mod group_client;
 mod health;
+mod patience;
 mod peer;
 mod relay;
 pub(crate) mod scans;
 mod session;
+mod unfit;
 pub(crate) mod waiting_calls;
 mod waits;
 

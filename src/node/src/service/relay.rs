@@ -2,6 +2,8 @@
 //!
 //! It follows the leader that a replica names, so this node answers like a follower. But it expects every follower to serve watches
 //! and sequential reads. From the first of those on, this node passes the stream on to the leader.
+//!
+//! A node whose replica is unfit does the same.
 
 use std::future::ready;
 
@@ -56,7 +58,7 @@ async fn next(
     Some((relayed.map_or_else(failed, |answers| answers.boxed()), None))
 }
 
-fn is_for_any_replica(request: &Request) -> bool {
+pub(super) fn is_for_any_replica(request: &Request) -> bool {
     match &request.body {
         Some(request::Body::Watch(_)) => true,
         Some(request::Body::Query(query)) => query.consistency() == Consistency::Sequential,

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 
-use futures::{Stream, StreamExt};
+use futures::{FutureExt as _, Stream, StreamExt};
 use synod_proto::CURRENT_IDS_METADATA;
 use synod_proto::session::v1 as wire;
 use synod_proto::session::v1::session_server::Session;
@@ -13,7 +13,7 @@ use synod_proto::session::v1::{
     ClientFrame, Close, CloseRequest, CloseResponse, Hello, KeepAlive, KeepAliveRequest, KeepAliveResponse,
     Open, OpenRequest, OpenResponse, Reply, ServerFrame, reply, request,
 };
-use synod_replica::internal::Input;
+use synod_replica::internal::{Input, Unfit};
 use synod_replica::machine::check_client_name;
 use synod_replica::{ClientId, SMALL_REPLY_BYTES, Tag, payload_bytes};
 use synod_types::{Error, ErrorCode};
@@ -21,17 +21,17 @@ use tokio::sync::Notify;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::host::Host;
-use crate::host::driver::Mail;
+use crate::host::driver::{Mail, Summary};
 use crate::host::handle::{Running, is_keep_alive};
 use crate::memory::outbox::{Outbox, OutboxReceiver, Outgoing, WeakOutbox, outbox};
 use crate::memory::streams::Requests;
 use crate::service::abandoned_transactions::check_reads_outcome;
 use crate::service::access::{Authenticator, Caller};
-use crate::service::cut_off::{until_leaderless, watch_patience};
 use crate::service::forward::{Destination, FORWARDER};
 use crate::service::group_client::{GroupClient, Retry};
-use crate::service::relay::relay;
+use crate::service::relay::{is_for_any_replica, relay};
 use crate::service::status;
+use crate::service::unfit::{has_substitute, moved, until, until_cut_off};
 use crate::service::waits::Waits;
 use crate::telemetry::audit::Source;
 use crate::telemetry::trace_id::TraceId;
@@ -72,15 +72,16 @@ impl SessionService {
         if !only_outcomes {
             caller.check(&full_name, partition).map_err(status)?;
         }
+        // Other nodes search by themselves.
+        let is_direct = only_outcomes || client == FORWARDER;
         let replica = match self.host.running(&group, partition) {
-            Ok(replica) => replica,
-            // Other nodes search by themselves.
-            Err(error) if !self.host.hosting().is_in_set || only_outcomes || client == FORWARDER => {
-                return Err(status(error));
-            }
-            Err(error) => {
+            Ok(replica) if is_direct || can_be_legacy || replica.substitute().is_none() => replica,
+            Err(error) if is_direct || !self.host.hosting().is_in_set => return Err(status(error)),
+            here => {
                 let client = GroupClient::of_node(&self.host, &full_name).map_err(status)?;
-                if client.locate(partition).map_err(status)?.is_some() {
+                if let Err(error) = here
+                    && client.locate(partition).map_err(status)?.is_some()
+                {
                     return Err(status(Error::new(ErrorCode::Unavailable, error.message())));
                 }
                 let partitions = self.host.placement(&full_name).map_err(status)?.partitions();
@@ -106,7 +107,8 @@ impl SessionService {
         }
         let authenticator = self.authenticator.clone();
         tokio::spawn(async move {
-            if let Err(reason) = connection.serve(first, frames, caller, only_outcomes, &authenticator).await
+            if let Err(reason) =
+                connection.serve(first, frames, caller, only_outcomes, can_be_legacy, &authenticator).await
             {
                 // The reason can be set only here.
                 let _ = connection.flow.end.set(reason);
@@ -216,20 +218,27 @@ impl Connection {
     /// - its grant has expired, or was replaced by an invalid one
     /// - it can only read the outcomes of transactions, and has sent another request
     /// - it has started a watch, and the replica is cut off
+    /// - it has sent a watch or a sequential read, and the replica is unfit
     async fn serve(
         &self,
         first: ClientFrame,
         mut frames: Requests<ClientFrame>,
         mut caller: Caller,
         only_outcomes: bool,
+        can_be_legacy: bool,
         authenticator: &Authenticator,
     ) -> Result<(), Status> {
         let mut expired = Box::pin(caller.expired());
-        let mut cut_off =
-            Box::pin(until_leaderless(self.replica.summary(), watch_patience(self.host.config())));
+        let mut cut_off = Box::pin(until_cut_off(self.replica.summary()));
+        // The next stream of a legacy client is not relayed, and this node might be the only one that it knows.
+        let must_leave = move |it: &Summary| {
+            has_substitute(it) && !(can_be_legacy && it.unfit.is_some_and(Unfit::keeps_up))
+        };
+        let (mut unfit, mut reads_here) = (until(self.replica.summary(), must_leave).boxed(), false);
         let (ClientFrame { mut requests, mut trace_ids, .. }, mut has_watch) = (first, false);
         loop {
             has_watch |= requests.iter().any(|it| matches!(it.body, Some(request::Body::Watch(_))));
+            reads_here |= requests.iter().any(is_for_any_replica);
             if only_outcomes {
                 requests.iter().try_for_each(check_reads_outcome).map_err(status)?;
             }
@@ -251,6 +260,7 @@ impl Connection {
                 error = &mut expired => return Err(status(error)),
                 next = next => next,
                 error = &mut cut_off, if has_watch => return Err(status(error)),
+                () = &mut unfit, if reads_here => return Err(status(moved())),
             };
             let Some(frame) = next.transpose()? else { return Ok(()) };
             if frame.hello.is_some() {

@@ -14,9 +14,9 @@ use rustix::time::{ClockId, clock_gettime};
 use synod_proto::admin::v1::VolumeStatus;
 use synod_protocol::Role;
 use synod_replica::Status;
-use synod_replica::internal::Replica;
+use synod_replica::internal::{Replica, Unfit};
 use synod_replica::machine::Machine;
-use synod_types::Quorums;
+use synod_types::{MemberId, Quorums};
 
 use super::backlogs::{self, Backlogs, Named};
 use super::metrics::IntGauge;
@@ -27,14 +27,12 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(2);
 /// The pause after a sample is this many times its CPU time, so sampling takes at most 1 % of a core.
 const PAUSE_FACTOR: u32 = 100;
 
-/// Maximum number of committed entries that a ready member lacks.
-const CAUGHT_UP_ENTRIES: u64 = 1_000;
-
 type Labels = Vec<(&'static str, String)>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Metric {
     HasLeader,
+    Unfit,
     ElectionQuorum,
     MemberReady,
     DiskBytes,
@@ -50,13 +48,18 @@ enum Metric {
     NamedDeadLetters,
 }
 
-const METRICS: [(Metric, &str, &str); 14] = [
+const METRICS: [(Metric, &str, &str); 15] = [
+    (
+        Metric::Unfit,
+        "replica_unfit",
+        "1 if this replica is unfit for this cause: it is not ready, and gets no leadership",
+    ),
     (Metric::HasLeader, "replica_has_leader", "1 if this replica knows the leader of its partition"),
     (Metric::ElectionQuorum, "replica_election_quorum", "Replicas that the partition needs for a new leader"),
     (
         Metric::MemberReady,
         "replica_member_ready",
-        "On the leader: 1 if the member on this node is a voter that responds and has caught up",
+        "On the leader: 1 if the member on this node is a voter that responds, has caught up and is fit",
     ),
     (Metric::DiskBytes, "replica_disk_bytes", "Size of the file system that has the data of this replica"),
     (Metric::DiskAvailableBytes, "replica_disk_available_bytes", "Free space of that file system"),
@@ -187,7 +190,7 @@ impl Health {
             (Metric::LostPieces, vec![], replica.lost_pieces().count() as u64),
         ];
         of_files.extend(volume.map(|volume| (Metric::DiskReserveBytes, vec![], volume.reserve_bytes)));
-        self.of_status.show([of_status(status), of_files].concat());
+        self.of_status.show([of_status(status, replica), of_fitness(replica.unfit()), of_files].concat());
     }
 
     /// Removes the series.
@@ -208,7 +211,9 @@ impl Health {
             Metric::DamagedPieces,
             Metric::LostPieces,
         ];
-        self.of_status.show([others.map(|metric| (metric, vec![], 0)).to_vec(), vec![member]].concat());
+        self.of_status.show(
+            [others.map(|metric| (metric, vec![], 0)).to_vec(), vec![member], of_fitness(None)].concat(),
+        );
         self.of_disk.show(of_disk((0, 0)));
         self.of_backlogs.show(of_backlogs(Backlogs { named: vec![Named::default()], ..Backlogs::default() }));
     }
@@ -260,22 +265,14 @@ fn start_sample(leader: Option<&Machine>, dir: &Path) -> Receiver<Sample> {
     receiver
 }
 
-fn of_status(Status { protocol, members, .. }: &Status) -> Vec<Value> {
+fn of_status(Status { protocol, members, .. }: &Status, replica: &Replica) -> Vec<Value> {
     let voters = &protocol.membership.voters;
     let quorum = match protocol.configuration {
         // A primary, or any of its backups, can continue alone.
         Some(_) => 1,
         None => Quorums::of(voters.len(), protocol.membership.accept_quorum).election,
     };
-    let is_ready = |id: u64| {
-        protocol.progress.iter().any(|progress| {
-            let lag = protocol.commit.get().saturating_sub(progress.matched.get());
-            progress.member.get() == id
-                && voters.contains(&progress.member)
-                && progress.active
-                && lag <= CAUGHT_UP_ENTRIES
-        })
-    };
+    let is_ready = |id: u64| replica.is_ready_voter(MemberId(id));
     let mut values = vec![
         (Metric::HasLeader, vec![], u64::from(protocol.leadership.leader.is_some())),
         (Metric::ElectionQuorum, vec![], quorum as u64),
@@ -286,6 +283,13 @@ fn of_status(Status { protocol, members, .. }: &Status) -> Vec<Value> {
         }));
     }
     values
+}
+
+fn of_fitness(unfit: Option<Unfit>) -> Vec<Value> {
+    let value = |cause: Unfit| {
+        (Metric::Unfit, vec![("cause", cause.name().to_owned())], u64::from(unfit == Some(cause)))
+    };
+    Unfit::ALL.map(value).to_vec()
 }
 
 fn of_disk((size, available): (u64, u64)) -> Vec<Value> {

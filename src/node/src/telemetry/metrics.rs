@@ -2,6 +2,7 @@
 //! `partition`.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -97,6 +98,7 @@ macro_rules! of_each_replica {
         /// The metrics of one replica.
         #[derive(Clone, Debug)]
         pub(crate) struct ReplicaMetrics {
+            last_sync_us: Arc<AtomicU64>,
             labels: Labels,
             $($field: $kind,)*
             errors: Family<ErrorLabels, Counter>,
@@ -123,6 +125,7 @@ macro_rules! of_each_replica {
             fn of(&self, group: &str, partition: u32) -> ReplicaMetrics {
                 let labels = Labels { group: group.to_owned(), partition };
                 let metrics = ReplicaMetrics {
+                    last_sync_us: Arc::default(),
                     $($field: self.$field.get_or_create(&labels).clone(),)*
                     errors: self.errors.clone(),
                     snapshot_seconds: self.snapshot_seconds.clone(),
@@ -439,6 +442,12 @@ impl ReplicaMetrics {
     /// Records the duration of a log sync.
     pub(crate) fn synced(&self, took: Duration) {
         self.sync_seconds.observe(took.as_secs_f64());
+        self.last_sync_us.store(u64::try_from(took.as_micros()).unwrap_or(u64::MAX), Ordering::Relaxed);
+    }
+
+    /// The duration of the last sync of the log.
+    pub(crate) fn last_sync(&self) -> Duration {
+        Duration::from_micros(self.last_sync_us.load(Ordering::Relaxed))
     }
 
     /// Records the size of the log on disk.

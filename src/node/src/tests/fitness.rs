@@ -134,6 +134,8 @@ async fn watches_waits_and_local_reads_continue_while_a_replica_applies_nothing(
     }
     soon("an event from the leader", events.next()).await.unwrap().unwrap();
     assert_eq!(super::http::get(&cluster.nodes[&2], "/readyz").await.status, 503);
+    assert_eq!(cluster.replica(2).await.unfit_cause(), synod_proto::admin::v1::UnfitCause::Lagging);
+    super::http::page_where(&cluster.nodes[&2], |page| page.contains(r#"cause="lagging"} 1"#)).await;
     let of_gateway = Primitives(host.clone()).open(PrimitiveKind::Counter, "c").unwrap();
     let read =
         of_gateway.read_here::<GetResponse>(query::Operation::CounterGet(GetRequest::default()), Index(0));
@@ -158,18 +160,19 @@ async fn watches_waits_and_local_reads_continue_while_a_replica_applies_nothing(
 }
 
 #[tokio::test]
-async fn reset_connections_cause_no_election() {
+async fn only_a_failed_reconnection_causes_an_election() {
     let cluster = Cluster::default().with_config(|config| {
         // Neither a promise delays an election, nor does a busy host cause one.
-        (config.raft.lease, config.raft.election_ticks) = (Duration::ZERO, 200);
+        (config.raft.lease, config.raft.election_ticks) = (Duration::ZERO, 100_000);
     });
-    let (cluster, listener) = (cluster.started(3).await, TcpListener::bind("127.0.0.1:0").await.unwrap());
+    let (mut cluster, listener) = (cluster.started(3).await, TcpListener::bind("127.0.0.1:0").await.unwrap());
     let (address, target) = (listener.local_addr().unwrap(), cluster.nodes[&0].peer_address());
     let reset = Arc::new(Notify::new());
     let of_proxy = reset.clone();
     tokio::spawn(async move {
         while let Ok((mut from, _)) = listener.accept().await {
-            let (reset, mut to) = (of_proxy.clone(), TcpStream::connect(target).await.unwrap());
+            let Ok(mut to) = TcpStream::connect(target).await else { continue };
+            let reset = of_proxy.clone();
             from.set_nodelay(true).and_then(|()| to.set_nodelay(true)).unwrap();
             tokio::spawn(async move {
                 tokio::select! {
@@ -194,4 +197,8 @@ async fn reset_connections_cause_no_election() {
             |it: &Replica| it.members.iter().all(|member| member.matched_log_index == it.last_log_index);
         cluster.until(0, "both followers are connected", have_answered).await;
     }
+    // The proxy still accepts connections, and no test lasts as long as the election timeout.
+    drop(cluster.nodes.remove(&0));
+    reset.notify_waiters();
+    eventually("another node leads", async || elections().1 > before.1).await;
 }

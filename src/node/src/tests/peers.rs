@@ -83,6 +83,7 @@ impl Numbers {
         };
         Message {
             volume_full: false,
+            fitness: None,
             group: groups[self.below(groups.len())],
             partition: [0, 0, 0, 1, u32::MAX][self.below(5)],
             from: senders[self.below(senders.len())],
@@ -168,6 +169,7 @@ async fn invalid_messages_from_members_are_dropped() {
         for raft in nonsense {
             let message = Message {
                 volume_full: false,
+                fitness: None,
                 group: group_hash(GROUP),
                 partition: 0,
                 from: other,
@@ -201,6 +203,7 @@ fn offered(replica: &Replica, from: u64, to: u64) -> Message {
     };
     Message {
         volume_full: false,
+        fitness: None,
         group: group_hash(GROUP),
         partition: 0,
         from,
@@ -321,6 +324,7 @@ async fn flood_of_messages_does_not_exhaust_memory() {
     };
     let message = Message {
         volume_full: false,
+        fitness: None,
         group: group_hash(GROUP),
         partition: 0,
         from: 7,

@@ -21,6 +21,8 @@ mod tests;
 mod transfer;
 mod voters;
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use synod_types::{LogIndex, MemberId, Monotonic, Term};
 
@@ -216,6 +218,10 @@ impl Protocol for Paxos {
 
     fn compact(&mut self, keep_from: LogIndex, bytes_max: u64) {
         self.core.compact(keep_from, bytes_max);
+    }
+
+    fn min_election_timeout(&self) -> Duration {
+        self.core.options.election_timeout()
     }
 
     fn commit(&self) -> LogIndex {

@@ -31,6 +31,8 @@ mod reconfiguration;
 #[cfg(test)]
 mod tests;
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use synod_types::{LogIndex, MemberId, Monotonic, Term};
 
@@ -210,6 +212,10 @@ impl Protocol for Log {
 
     fn compact(&mut self, keep_from: LogIndex, bytes_max: u64) {
         self.core.compact(keep_from, bytes_max);
+    }
+
+    fn min_election_timeout(&self) -> Duration {
+        self.core.options.election_timeout()
     }
 
     fn commit(&self) -> LogIndex {

@@ -5,7 +5,7 @@
 //!
 //! - `lease`: leader leases, for reads without a round trip. They measure real time instead of ticks, so a pause of the
 //!   process is safe. A pause that stops the clock is not.
-//! - Early campaigns: if the connection to the leader breaks, a follower campaigns as soon as its lease promise
+//! - Early campaigns: if the leader accepts no new connection, a follower campaigns as soon as its lease promise
 //!   expires, instead of after an election timeout. The voters take turns. Pre-vote makes a false alarm harmless.
 //!   Members also campaign early when they start, so a group that starts as a whole elects a leader at once.
 //! - Heartbeat responses that do not wait for the disk, unless the term itself is not durable yet.
@@ -32,6 +32,8 @@ mod propose;
 mod ready;
 #[cfg(test)]
 mod tests;
+
+use std::time::Duration;
 
 use bytes::Bytes;
 use raft::eraftpb::{ConfChangeTransition, EntryType, MessageType};
@@ -440,6 +442,10 @@ impl Protocol for Raft {
             configuration: None,
             proposal: None,
         }
+    }
+
+    fn min_election_timeout(&self) -> Duration {
+        self.options.election_timeout()
     }
 
     fn commit(&self) -> LogIndex {

@@ -13,8 +13,8 @@ use synod_storage::state::{Fault, FileTables};
 use synod_types::internal::Reason;
 use synod_types::{Error, ErrorCode, LogIndex, MemberId, Monotonic};
 
-use crate::admin::CAUGHT_UP_ENTRIES;
 use crate::event::Effect;
+use crate::fitness::CAUGHT_UP_ENTRIES;
 use crate::repair::{Damage, RepairReport};
 use crate::replica::Replica;
 use crate::replica::committed::ReceivedSnapshot;

@@ -2,6 +2,7 @@
 
 mod committed;
 mod damage;
+mod fitness;
 mod placement;
 mod requests;
 mod space;
@@ -19,8 +20,9 @@ use synod_types::{
 };
 
 use crate::access::Callers;
-use crate::admin::{AdminRequests, Administration, CAUGHT_UP_ENTRIES};
+use crate::admin::{AdminRequests, Administration};
 use crate::event::{ClientId, Effect, Input, Options};
+use crate::fitness::{CAUGHT_UP_ENTRIES, Fitness};
 use crate::leader::Leading;
 use crate::leader::eviction::Uses;
 use crate::leader::expiry::{ActiveClock, CALL_INTERVAL_MAX};
@@ -38,7 +40,6 @@ use crate::snapshots::Snapshots;
 use crate::snapshots::volume::Space;
 use crate::writes::answers::Answers;
 use crate::writes::proposals::{Proposals, Waiter};
-use crate::writes::slow_disk::DiskWork;
 
 /// Deadline of a replica that has stopped permanently: it has no more work, but must return some deadline.
 const NO_DEADLINE: Duration = Duration::from_secs(3_600);
@@ -80,7 +81,7 @@ pub struct Replica {
     step_work: u64,
     /// Whether the last flush had no work left for reads that it could serve.
     has_reads_left: bool,
-    disk: DiskWork,
+    fitness: Fitness,
     next_progress: Monotonic,
     next_overdue_reads: Monotonic,
     /// The snapshots that have arrived since the last flush. The protocol can accept any of them.
@@ -149,6 +150,7 @@ impl Replica {
         let members = machine.members().iter().cloned().collect();
         Self {
             member,
+            fitness: Fitness::new(member, machine.applied().log_index, protocol.commit()),
             protocol,
             proposals: Proposals::default(),
             answers: Answers::default(),
@@ -171,7 +173,6 @@ impl Replica {
             deferred: VecDeque::new(),
             step_work: 0,
             has_reads_left: false,
-            disk: DiskWork::none(now),
             next_progress: now + options.progress_interval,
             next_overdue_reads: now + options.read_timeout,
             received: Vec::new(),
@@ -198,7 +199,7 @@ impl Replica {
             Input::Configured(configuration) => self.protocol.configured(self.now, &configuration),
             Input::PeerLost(member) => self.protocol.suspect(self.now, member),
             Input::Persisted(token) => {
-                self.disk.done(token, self.now);
+                self.fitness.disk.done(token, self.now);
                 self.protocol.persisted(self.now, token);
             }
             Input::Caller(client, caller) => {
@@ -233,7 +234,11 @@ impl Replica {
             }
             Input::DiskFailed(error) => self.fail(error),
             Input::Damaged(file) => self.snapshots.replace(file),
-            Input::PeerVolumeFull(member, is_full) => self.set_volume_full(member, is_full),
+            Input::PeerFitness(member, report) => {
+                self.set_volume_full(member, report.is_volume_full);
+                self.fitness.heard(member, report, self.leadership.leader, &self.machine);
+            }
+            Input::Synced(took) => self.fitness.disk.synced(took, self.now),
             Input::LegacyClient(client) => self.legacy.admit(client),
             Input::RecordEntries(is_on) => self.recorded = is_on.then(Vec::new),
             Input::Propose(request, body) => self.propose_for_admin(request, body),
@@ -373,8 +378,8 @@ impl Replica {
         self.proposals.in_flight()
     }
 
-    /// Whether this replica has applied nearly everything that it knows to be committed, and could replace a primary. Cheap.
-    pub fn has_caught_up(&self) -> bool {
+    /// For the released replica, which has no fitness.
+    pub(crate) fn has_caught_up(&self) -> bool {
         self.lag() <= CAUGHT_UP_ENTRIES
             && self.repairs.blocked.is_none()
             && self.protocol.is_in_configuration()
@@ -407,6 +412,7 @@ impl Replica {
             now: self.now,
             options: &self.options,
             machine: &self.machine,
+            fitness: &self.fitness,
             requests: &mut self.requests,
             protocol: &mut *self.protocol,
             proposals: &mut self.proposals,
@@ -421,7 +427,7 @@ impl Replica {
     /// for new writes would not make their replies any faster. They wait instead, and share one entry, one disk write
     /// and one message to each member. They also wait while committed entries do, or while many bytes wait for their commit.
     fn can_propose(&self) -> bool {
-        (!self.disk.is_busy() || !self.proposals.has_proposed())
+        (!self.fitness.disk.is_busy() || !self.proposals.has_proposed())
             && self.deferred.is_empty()
             && self.proposals.proposed_bytes() < self.buffer_bytes(PROPOSED_BYTES_MAX)
     }
@@ -468,9 +474,7 @@ impl Replica {
         if self.protocol.deadline() <= self.now {
             self.protocol.tick(self.now);
         }
-        let applied = self.machine.applied().log_index;
-        self.disk.transfer_if_slow(self.now, &self.options, self.member, applied, &mut *self.protocol);
-        self.transfer_if_full();
+        self.fitness.hand_over_if_due(self.now, &self.options, &self.machine, &mut *self.protocol);
         match self.leading {
             Some(_) => self.checks.start_round_if_due(
                 self.now,
@@ -504,6 +508,8 @@ impl Replica {
         self.snapshots.start_if_due(self.now, &self.options, &self.machine, &mut self.effects);
         self.snapshots.trim_log(&self.options, &self.machine, &mut *self.protocol);
         self.administration().complete();
+        let (is_blocked, is_volume_full) = (self.repairs.blocked.is_some(), self.is_volume_full());
+        self.fitness.assess(self.now, &*self.protocol, &self.machine, is_blocked, is_volume_full);
         Ok(())
     }
 
@@ -643,7 +649,7 @@ impl Replica {
             self.snapshots.request();
         }
         if let Some(persist) = persist {
-            self.disk.begin(persist.token, self.now);
+            self.fitness.disk.begin(persist.token, self.now);
             self.effects.push(Effect::Persist(persist));
         }
         if let Some(metadata) = restored {

@@ -300,7 +300,9 @@ impl Replica {
         }
         let applied = self.machine.applied();
         let mut ready = self.reads.take_confirmed(applied.log_index);
-        ready.extend(self.reads.take_sequential(applied.index));
+        if !self.fitness.is_replaying(applied.log_index) {
+            ready.extend(self.reads.take_sequential(applied.index));
+        }
         for waiting in ready {
             // All other replies are small, or sent no faster than the client receives them.
             let can_serve = has_work_left(self) && self.replies.has_capacity(waiting.client);
@@ -323,10 +325,14 @@ impl Replica {
         }
         let applied = self.machine.applied().index;
         for (seen, Waiting { client, tag, .. }) in self.reads.take_overdue() {
-            let message = format!(
-                "the read waits for command {seen}, but this replica is at command {applied}: try another replica, \
-                 or check that the index is from this partition"
-            );
+            let message = if self.fitness.is_replaying(self.machine.applied().log_index) {
+                "this replica replays its log after a start: try another replica".to_owned()
+            } else {
+                format!(
+                    "the read waits for command {seen}, but this replica is at command {applied}: try another replica, \
+                     or check that the index is from this partition"
+                )
+            };
             self.reject_request(client, tag, &Error::new(ErrorCode::Unavailable, message));
         }
     }

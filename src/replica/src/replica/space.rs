@@ -10,7 +10,6 @@ use synod_types::internal::{Feature, Reason};
 use synod_types::{Error, MemberId};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::admin::transfer_target;
 use crate::internal::Neighbors;
 use crate::machine::Machine;
 use crate::replica::Replica;
@@ -111,20 +110,6 @@ impl Replica {
             }
         }
         space
-    }
-
-    /// Lets another voter lead if only the volume of this leader is full. The partition then accepts all writes again.
-    pub(super) fn transfer_if_full(&mut self) {
-        let is_due = self.leading.is_some()
-            && self.snapshots.volume.can_hand_over(self.now)
-            && self.machine.configuration().feature_level.has(Feature::VolumeGuard);
-        if is_due && self.is_volume_full() && !self.snapshots.volume.is_any_other_full() {
-            self.snapshots.volume.hand_over_began(self.now);
-            if let Some(target) = transfer_target(&self.protocol.status(), self.member) {
-                // Another attempt follows if it fails.
-                let _ = self.protocol.transfer(target);
-            }
-        }
     }
 
     /// Moves the values out of one sparse file, if that is due. Later snapshots then remove the file.

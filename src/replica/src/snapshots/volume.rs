@@ -20,9 +20,6 @@ const GRACE: Duration = Duration::from_secs(6);
 const RECLAIM_PAUSE: Duration = Duration::from_millis(10);
 const RECLAIM_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The time between two attempts of a leader with a full volume to hand over.
-const HAND_OVER_INTERVAL: Duration = Duration::from_secs(10);
-
 /// How much space a volume has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Space {
@@ -60,8 +57,6 @@ pub(crate) struct Volume {
     full_since: Option<Monotonic>,
     /// When to look for unused space in the files.
     next_reclaim: Monotonic,
-    /// When a leader with a full volume can next try to hand over.
-    next_hand_over: Monotonic,
 }
 
 impl Volume {
@@ -76,14 +71,6 @@ impl Volume {
     /// Records a search for unused space, and whether it has moved values.
     pub(crate) fn reclaimed(&mut self, now: Monotonic, has_moved: bool) {
         self.next_reclaim = now + if has_moved { RECLAIM_PAUSE } else { RECLAIM_INTERVAL };
-    }
-
-    pub(crate) fn can_hand_over(&self, now: Monotonic) -> bool {
-        now >= self.next_hand_over
-    }
-
-    pub(crate) fn hand_over_began(&mut self, now: Monotonic) {
-        self.next_hand_over = now + HAND_OVER_INTERVAL;
     }
 
     pub(crate) const fn set_free_bytes(&mut self, bytes: u64) {
@@ -106,10 +93,6 @@ impl Volume {
     /// Whether writes that do not fit still wait for space.
     pub(crate) fn is_in_grace(&self, now: Monotonic) -> bool {
         self.full_since.is_none_or(|since| now < since + GRACE)
-    }
-
-    pub(crate) fn is_any_other_full(&self) -> bool {
-        !self.full.is_empty()
     }
 
     /// Whether the volumes of so many other voters are full that the rest is no majority.

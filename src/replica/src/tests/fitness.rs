@@ -3,6 +3,7 @@
 use synod_protocol::{ProtocolKind, Role};
 
 use super::*;
+use crate::internal::{Balancer, FitnessReport, Unfit};
 use crate::wire::{message_from_wire, message_to_wire};
 
 const STEP: Duration = Duration::from_millis(25);
@@ -37,6 +38,7 @@ impl Node {
 
     fn run_disk(&mut self, now: Monotonic) {
         if let Some((_, writes)) = self.syncing.take_if(|(began, _)| now.since(*began) >= self.sync) {
+            self.replica.handle(now, Input::Synced(self.sync));
             for write in writes {
                 for entry in write.entries {
                     while self.durable.entries.pop_if(|last| last.index >= entry.index).is_some() {}
@@ -95,6 +97,19 @@ impl Group {
         self.nodes.iter().position(|node| node.replica.leadership().role == Role::Leader)
     }
 
+    fn unfit(&self) -> [Option<Unfit>; 3] {
+        [0, 1, 2].map(|number: usize| self.nodes[number].replica.unfit())
+    }
+
+    /// Runs, and checks that all replicas stay fit and the leader stays.
+    fn run_undisturbed(&mut self, seconds: u64) {
+        let term = self.term();
+        for _ in 0..seconds {
+            self.run(1);
+            assert_eq!((self.unfit(), self.term()), ([None; 3], term));
+        }
+    }
+
     fn term(&self) -> u64 {
         self.nodes.iter().map(|node| node.replica.leadership().term.get()).max().unwrap()
     }
@@ -141,8 +156,9 @@ impl Group {
 
     fn send(&mut self, from: usize, to: usize, message: synod_protocol::Message) {
         if self.isolated.is_none_or(|it| it != from && it != to) {
-            let wire = message_to_wire(message);
-            self.input(to, Input::PeerVolumeFull(id(from), self.nodes[from].replica.is_volume_full()));
+            let mut wire = message_to_wire(message);
+            self.nodes[from].replica.fitness_report().add_to(&mut wire);
+            self.input(to, Input::PeerFitness(id(from), FitnessReport::of(&wire)));
             self.input(to, Input::Message(message_from_wire(wire).unwrap()));
         }
     }
@@ -151,12 +167,12 @@ impl Group {
 /// Node 0 hands over after a fault, and gets the leadership only after the repair.
 fn check_leads_only_when_fit(fault: impl Fn(&mut Group), repair: impl Fn(&mut Group)) {
     for mut group in Group::each() {
-        let term = group.term();
         fault(&mut group);
         group.run(12);
         assert!(matches!(group.leader(), Some(1 | 2)));
+        let term = group.term();
         group.transfer(0);
-        assert_eq!(group.term(), term + 1);
+        assert_eq!(group.term(), term);
         repair(&mut group);
         group.run(8);
         group.transfer(0);
@@ -193,4 +209,103 @@ fn restarted_replica_serves_no_read_before_it_has_applied_its_log() {
         _ => None,
     });
     assert!(served >= Some(seen), "{served:?} after {seen}");
+}
+
+#[test]
+fn replica_with_hanging_disk_is_unfit_until_the_disk_works() {
+    for hanging in [0, 2] {
+        for mut group in Group::each() {
+            group.nodes[hanging].sync = Duration::MAX;
+            group.run(6);
+            assert_eq!(group.unfit(), [0, 1, 2].map(|it| (it == hanging).then_some(Unfit::HangingDisk)));
+            let leader = &group.nodes[group.leader().unwrap()].replica;
+            assert_eq!(leader.unfit(), None);
+            assert!(!leader.is_ready_voter(id(hanging)) && !leader.can_hand_over_to(id(hanging)));
+            group.nodes[hanging].sync = ms(2);
+            group.run(4);
+            group.run_undisturbed(2);
+        }
+    }
+}
+
+#[test]
+fn leader_stays_if_all_disks_hang() {
+    let mut group = Group::new(ProtocolKind::Raft);
+    (0..10).for_each(|_| group.step());
+    group.nodes.iter_mut().for_each(|node| node.sync = Duration::MAX);
+    group.run_undisturbed(9);
+    group.run(3);
+    assert_eq!((group.unfit(), group.leader()), ([Some(Unfit::HangingDisk); 3], Some(0)));
+}
+
+#[test]
+fn replicas_stay_fit_if_all_become_slow_or_full() {
+    let mut group = Group::new(ProtocolKind::Raft);
+    group.run_undisturbed(5);
+    for (sync, order) in [(150, [0_usize, 1, 2]), (2, [2, 1, 0])] {
+        for number in order {
+            group.nodes[number].sync = ms(sync);
+            group.run_undisturbed(1);
+        }
+        group.run_undisturbed(12);
+    }
+    for number in [2, 1, 0] {
+        group.input(number, Input::FreeBytes(0));
+        group.run_undisturbed(1);
+    }
+    group.run_undisturbed(8);
+}
+
+#[test]
+fn bursts_of_slow_syncs_and_pauses_of_the_host_leave_replicas_fit() {
+    for seed in 0..synod_effort::by_effort(2_u64, 50) {
+        let mut group = Group::new(ProtocolKind::Raft);
+        for round in 0..6 {
+            let drawn = xxhash_rust::xxh3::xxh3_64(&(seed * 6 + round).to_le_bytes());
+            let number = (drawn % 3) as usize;
+            group.nodes[number].sync = ms(50 + (drawn >> 8) % 300);
+            group.run_undisturbed(1 + (drawn >> 24) % 3);
+            group.nodes[number].sync = ms(2);
+            group.run_undisturbed(4);
+            group.write(increment());
+            group.step();
+            group.now = group.now + ms((drawn >> 32) % 20_000);
+            group.step();
+            assert_eq!(group.unfit(), [None; 3], "seed {seed}");
+        }
+    }
+}
+
+#[test]
+fn slow_replica_is_fit_again_when_the_partition_needs_it() {
+    let mut group = Group::new(ProtocolKind::Raft);
+    group.nodes[1].sync = ms(150);
+    group.run(12);
+    assert_eq!(group.unfit(), [None, Some(Unfit::SlowDisk), None]);
+    group.isolated = Some(2);
+    group.run(7);
+    assert_eq!(group.unfit(), [None, None, Some(Unfit::CutOff)]);
+}
+
+#[test]
+fn balancer_offers_nothing_to_a_full_replica_or_to_a_node_with_a_slow_disk() {
+    let (mut busy, idle) = (Group::new(ProtocolKind::Raft), Group::new(ProtocolKind::Raft));
+    let offered = |busy: &Group| {
+        let replicas = BTreeMap::from([("busy", &busy.nodes[0].replica), ("idle", &idle.nodes[0].replica)]);
+        let views: BTreeMap<_, _> =
+            replicas.iter().map(|(name, it)| ((*name).to_owned(), it.balance_view().unwrap())).collect();
+        let mut balancer = Balancer::default();
+        assert!(balancer.plan("node-0", &views, busy.now).is_empty(), "it must see the leaders twice");
+        let mut offers = balancer.plan("node-0", &views, busy.now).concat();
+        offers.retain(|it| replicas[it.partition.as_str()].can_hand_over_to(it.member));
+        Vec::from_iter(offers.into_iter().map(|it| format!("{} to {}", it.partition, it.node)))
+    };
+    assert_eq!(offered(&busy).len(), 4);
+    busy.input(1, Input::FreeBytes(0));
+    busy.run(1);
+    assert_eq!(offered(&busy), ["idle to node-1", "busy to node-2", "idle to node-2"]);
+    busy.nodes[2].sync = ms(150);
+    busy.run(12);
+    assert_eq!(busy.unfit(), [None, Some(Unfit::FullVolume), Some(Unfit::SlowDisk)]);
+    assert_eq!(offered(&busy), ["idle to node-1"]);
 }

@@ -6,6 +6,7 @@ use synod_types::internal::Reason;
 use synod_types::{LogIndex, Term};
 
 use super::*;
+use crate::internal::FitnessReport;
 use crate::wire::{message_from_wire, message_to_wire};
 
 const PRE_VOTE: u32 = 17;
@@ -132,13 +133,18 @@ fn hands_over(leader: &mut Replica) -> bool {
     false
 }
 
+/// The report of a member of an earlier release.
+fn volume_of(member: MemberId, volume_full: bool) -> Input {
+    Input::PeerFitness(member, FitnessReport::of(&peer::Message { volume_full, ..peer::Message::default() }))
+}
+
 #[test]
 fn leader_hands_over_if_only_its_volume_is_full() {
     for is_other_full in [false, true] {
         let mut leader = elected();
         assert!(!hands_over(&mut leader));
         leader.handle(leader.now(), Input::FreeBytes(0));
-        leader.handle(leader.now(), Input::PeerVolumeFull(MemberId(2), is_other_full));
+        leader.handle(leader.now(), volume_of(MemberId(2), is_other_full));
         assert_eq!(hands_over(&mut leader), !is_other_full);
     }
 }
@@ -147,9 +153,7 @@ fn leader_hands_over_if_only_its_volume_is_full() {
 fn bug_writes_wait_for_the_space_of_followers() {
     let mut leader = elected();
     assert!(!hands_over(&mut leader));
-    [2, 3]
-        .into_iter()
-        .for_each(|member| leader.handle(leader.now(), Input::PeerVolumeFull(MemberId(member), true)));
+    [2, 3].into_iter().for_each(|member| leader.handle(leader.now(), volume_of(MemberId(member), true)));
     let propose = Propose { command: command(PrimitiveId(1), put("k", "v")), ..Default::default() };
     let (now, body) = (leader.now(), Some(request::Body::Propose(propose)));
     leader.handle(now, Input::Request(CLIENT, Request { tag: 7, body }));
@@ -166,9 +170,7 @@ fn locks_of_etcd_clients_do_not_fill_the_smaller_volumes_of_followers() {
         let mut leader = elected();
         leader.handle(leader.now(), Input::FreeBytes(u64::MAX));
         leader.handle(leader.now(), Input::FreeBytes(leader.reserve_bytes() + above_reserve));
-        [2, 3]
-            .into_iter()
-            .for_each(|member| leader.handle(leader.now(), Input::PeerVolumeFull(MemberId(member), true)));
+        [2, 3].into_iter().for_each(|member| leader.handle(leader.now(), volume_of(MemberId(member), true)));
         let propose =
             Propose { command: command(PrimitiveId(1), volume::leased_put(7, 0)), ..Default::default() };
         let (now, body) = (leader.now(), Some(request::Body::Propose(propose)));

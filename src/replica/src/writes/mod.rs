@@ -2,4 +2,3 @@
 
 pub(crate) mod answers;
 pub(crate) mod proposals;
-pub(crate) mod slow_disk;

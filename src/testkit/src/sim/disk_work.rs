@@ -75,15 +75,15 @@ impl World {
         let written = writes.into_iter().try_for_each(|write| log.append(write));
         let took = Duration::from_micros(random.between(from, to));
         match written {
-            Ok(()) => self.schedule.at(self.now + took, Event::Sync { node, incarnation }),
+            Ok(()) => self.schedule.at(self.now + took, Event::Sync { node, incarnation, took }),
             Err(error) => self.disk_failed(node, &error.to_string())?,
         }
         self.cut_power_if_off(node);
         Ok(())
     }
 
-    pub(super) fn sync(&mut self, node: usize, incarnation: u64) -> Check {
-        if self.defer_while_paused(node, Event::Sync { node, incarnation }).is_none() {
+    pub(super) fn sync(&mut self, node: usize, incarnation: u64, took: Duration) -> Check {
+        if self.defer_while_paused(node, Event::Sync { node, incarnation, took }).is_none() {
             return Ok(());
         }
         let disk = self.nodes[node].disk.clone();
@@ -104,6 +104,9 @@ impl World {
             return Ok(());
         }
         if let Some(token) = token {
+            if let Some(process) = self.nodes[node].process_mut() {
+                process.inbox.push(Mail::Input(Input::Synced(took)));
+            }
             self.arrive(node, Some(incarnation), Mail::Input(Input::Persisted(token)));
         }
         if let Some(error) = failed {

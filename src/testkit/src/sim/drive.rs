@@ -6,7 +6,7 @@ use std::time::Duration;
 use synod_node::Write;
 use synod_proto::session::v1::reply;
 use synod_protocol::Message;
-use synod_replica::internal::{Effect, Input};
+use synod_replica::internal::{Effect, FitnessReport, Input};
 use synod_replica::{payload_bytes, wire};
 use synod_storage::internal::Piece;
 use synod_types::{Error, MemberId, Monotonic, Position};
@@ -268,16 +268,20 @@ impl World {
         if arrivals == [None, None] {
             return;
         }
-        let message = wire::message_to_wire(message);
+        let mut message = wire::message_to_wire(message);
+        if let Some(process) = self.nodes[from].process() {
+            process.replica.fitness_report().add_to(&mut message);
+        }
+        let fitness = FitnessReport::of(&message);
         for delay in arrivals.into_iter().flatten() {
             if let Ok(message) = wire::message_from_wire(message.clone()) {
-                self.schedule.at(self.now + delay, Event::Peer { from, to, message });
+                self.schedule.at(self.now + delay, Event::Peer { from, to, message, fitness });
             }
         }
     }
 
     /// Delivers a message to a node: to its replica, or to a waiting member that can only reply that it has no data.
-    pub(super) fn peer_message(&mut self, from: usize, to: usize, message: Message) {
+    pub(super) fn peer_message(&mut self, from: usize, to: usize, message: Message, fitness: FitnessReport) {
         if self.network.is_cut(Endpoint::Node(from), Endpoint::Node(to)) {
             return;
         }
@@ -297,7 +301,7 @@ impl World {
         );
         match &self.nodes[to].stage {
             Stage::Running(process) if process.member == message.to => {
-                self.arrive(to, None, Mail::Message(message, from));
+                self.arrive(to, None, Mail::Message(message, from, fitness));
             }
             Stage::Waiting(identity) if identity.member == message.to => {
                 if let Some(answer) = message.response_without_log() {
@@ -334,7 +338,8 @@ impl Process {
     fn handle_mail(&mut self, local: Monotonic, mail: Mail) {
         match mail {
             Mail::Input(input) => self.replica.handle(local, input),
-            Mail::Message(message, from) => {
+            Mail::Message(message, from, fitness) => {
+                self.replica.handle(local, Input::PeerFitness(message.from, fitness));
                 self.remember_address(message.from, from);
                 self.replica.handle(local, Input::Message(message));
             }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use synod_node::{FileThresholds, LogWriter, ReplicaDir, Write};
 use synod_protocol::Message;
-use synod_replica::internal::{Damage, Input, Replica};
+use synod_replica::internal::{Damage, FitnessReport, Input, Replica};
 use synod_replica::{Admin, ClientId, Features, SnapshotJob};
 use synod_storage::disk::SimDisk;
 use synod_storage::identity::Identity;
@@ -81,7 +81,7 @@ pub(super) enum Stage {
 pub(super) enum Mail {
     Input(Input),
     /// A protocol message from another node.
-    Message(Message, usize),
+    Message(Message, usize, FitnessReport),
     Request(ClientId, synod_proto::session::v1::Request),
     PeerLost(usize),
     Admin(u64, Admin),

@@ -240,7 +240,8 @@ fn status(node: &Node) -> Replica {
             let swap = process.replica.current_swap();
             let swap =
                 swap.map(|it| wire::MemberSwap { learner_id: it.learner.get(), voter_id: it.voter.get() });
-            let base = wire::Replica { swap, ..Default::default() };
+            let unfit_cause = process.replica.unfit().map_or(0, |it| it.to_wire() as i32);
+            let base = wire::Replica { swap, unfit_cause, ..Default::default() };
             Replica::from(&synod_node::running_replica(base, &process.replica.status()))
         }
         Stage::Running(_) | Stage::Failed => {

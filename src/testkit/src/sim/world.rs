@@ -1,12 +1,14 @@
 //! The state of a run and its event loop.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use bytes::Bytes;
 use synod_primitives::{Placement, UnfinishedTransaction};
 use synod_proto::session::v1::reply;
 use synod_proto::types::v1::Member;
 use synod_protocol::{Configuration as ReplicationConfiguration, Message, ProtocolKind};
+use synod_replica::internal::FitnessReport;
 use synod_replica::{BootstrapConfiguration, ClientId, Configuration, Features, Tag};
 use synod_types::{Index, LogTime, MemberId, Monotonic, PartitionId, Position, Random as _, SlotTable};
 
@@ -37,11 +39,11 @@ pub(super) enum Event {
     /// A message arrives in the mailbox of a replica.
     Arrival { node: usize, incarnation: Option<u64>, mail: Mail },
     /// A protocol message arrives at a node.
-    Peer { from: usize, to: usize, message: Message },
+    Peer { from: usize, to: usize, message: Message, fitness: FitnessReport },
     /// The log writer processes pending writes.
     Write { node: usize, incarnation: u64 },
     /// The disk completes a sync.
-    Sync { node: usize, incarnation: u64 },
+    Sync { node: usize, incarnation: u64, took: Duration },
     /// There were no writes for a while.
     Idle { node: usize, incarnation: u64, syncs: u64 },
     /// The pending snapshot is written.
@@ -230,12 +232,12 @@ impl World {
                 self.arrive(node, incarnation, mail);
                 Ok(())
             }
-            Event::Peer { from, to, message } => {
-                self.peer_message(from, to, message);
+            Event::Peer { from, to, message, fitness } => {
+                self.peer_message(from, to, message, fitness);
                 Ok(())
             }
             Event::Write { node, incarnation } => self.write(node, incarnation),
-            Event::Sync { node, incarnation } => self.sync(node, incarnation),
+            Event::Sync { node, incarnation, took } => self.sync(node, incarnation, took),
             Event::Idle { node, incarnation, syncs } => self.idle(node, incarnation, syncs),
             Event::Save { node, incarnation } => self.save(node, incarnation),
             Event::Offer { from, from_incarnation, to, message, file } => {
@@ -317,10 +319,7 @@ fn bootstrap_configuration(plan: &Plan, members: Vec<Member>) -> Result<Bootstra
 
 /// The clock accuracy that the checkers can assume in a run.
 pub(super) fn clock_bound(plan: &Plan) -> ClockBound {
-    let slack = if plan.has(Fault::ClockJump) {
-        std::time::Duration::from_secs(1 << 20)
-    } else {
-        std::time::Duration::from_millis(2)
-    };
+    let slack =
+        if plan.has(Fault::ClockJump) { Duration::from_secs(1 << 20) } else { Duration::from_millis(2) };
     ClockBound { drift_ppm: plan.drift_ppm, slack }
 }

@@ -1,5 +1,5 @@
 //! Calls with many responses: lists and watches. A replica serves them after it has applied everything that the leader had
-//! applied when the call started: the one on this node, if there is one.
+//! applied when the call started: the one on this node, if there is one and it is fit.
 
 use std::collections::VecDeque;
 
@@ -188,8 +188,18 @@ pub(super) async fn outcome<T>(
 
 /// Starts a call with many responses and waits for the first ones. Fails if the first is an error.
 pub(super) async fn begin(target: &Target, body: request::Body) -> Result<(Call, Outgoing), Status> {
-    let mut call = target.client.stream(target.partition, body).await.map_err(status)?;
-    let first = timeout_at(target.client.deadline(), call.next()).await.map_err(|_| {
+    let mut call = target.client.stream(target.partition, body.clone()).await.map_err(status)?;
+    let moved = call.moved();
+    let first = async {
+        tokio::select! {
+            biased;
+            first = call.next() => return first,
+            () = moved => {}
+        }
+        call = Box::pin(target.client.stream(target.partition, body)).await?;
+        call.next().await
+    };
+    let first = timeout_at(target.client.deadline(), first).await.map_err(|_| {
         let message = "timeout: the replica lags behind, try another node";
         status(Error::new(ErrorCode::Timeout, message))
     })?;

@@ -1,12 +1,12 @@
 //! The watch of one partition, on which all calls wait: for events, for a lock or for messages.
 //!
 //! A replica that is cut off delivers nothing, and reports no error. So a watch on this node ends with UNAVAILABLE if there is no
-//! leader for a while. A watch on another node continues at the current leader.
+//! leader for a while. While the replica is unfit otherwise, or on another node, the watch continues at the current leader.
 
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use futures::future::{BoxFuture, Fuse};
+use futures::future::{BoxFuture, Fuse, FusedFuture as _};
 use synod_proto::session::v1::{Watch, reply, request};
 use synod_proto::types::v1::Error as WireError;
 use synod_types::{Error, ErrorCode};
@@ -15,9 +15,9 @@ use tonic::Status;
 use super::answers::{Filter, begin};
 use super::target::Target;
 use crate::memory::outbox::Outgoing;
-use crate::service::cut_off::{cut_off, until_leaderless, watch_patience};
 use crate::service::group_client::Call;
 use crate::service::status;
+use crate::service::unfit::{cut_off, moved, until_cut_off};
 
 /// How often a watch reads from the leader. A learner, a removed member and a replica on another node do not notice its loss.
 const CHECK_INTERVAL: Duration = Duration::from_secs(15);
@@ -53,6 +53,7 @@ impl Watching {
         let started = Self::start(target, after_position, filter, seen_index).await?;
         // The leader checks this itself. A follower has everything that a client can have seen only because of `seen_index`.
         if after_position > 0
+            && !started.0.call.can_move()
             && let Ok(Some(running)) = target.client.locate(target.partition)
             && let Ok(last) = running.inspect(|replica| replica.machine().history().last().get()).await
             && after_position > last
@@ -67,7 +68,7 @@ impl Watching {
 
     async fn send(target: &Target, request: Watch) -> Result<(Self, Outgoing), Status> {
         let (call, first) = begin(target, request::Body::Watch(request.clone())).await?;
-        let lost = until_lost(target.clone()).boxed().fuse();
+        let lost = until_lost(target.clone(), call.moved()).boxed().fuse();
         let mut watching = Self { target: target.clone(), request, call, lost };
         watching.advance(&first);
         Ok((watching, first))
@@ -75,10 +76,13 @@ impl Watching {
 
     /// The next events, or the reply that ends the watch.
     pub(crate) async fn next(&mut self) -> Result<Outgoing, Error> {
+        // The caller might have dropped an earlier call of this function while the watch moved.
+        let is_lost = self.lost.is_terminated();
         let next = tokio::select! {
             biased;
             next = self.call.next() => next,
             error = &mut self.lost => Err(error),
+            () = std::future::ready(()), if is_lost => Err(moved()),
         };
         match next {
             Ok(outgoing) => {
@@ -105,7 +109,7 @@ impl Watching {
     fn can_resume(&self) -> bool {
         let Target { client, partition, .. } = &self.target;
         self.request.after_position > 0
-            && matches!(client.locate(*partition), Ok(None))
+            && (self.call.can_move() || matches!(client.locate(*partition), Ok(None)))
             && !client.host().drain.has_started()
     }
 
@@ -119,12 +123,13 @@ impl Watching {
     }
 }
 
-/// Waits until the replica that serves a watch might be cut off.
-async fn until_lost(target: Target) -> Error {
+/// Waits until the replica that serves a watch might be cut off, or another one must serve it.
+async fn until_lost(target: Target, has_moved: impl Future<Output = ()>) -> Error {
     let Target { client, partition, .. } = &target;
     let Ok(Some(running)) = client.locate(*partition) else { return until_check_fails(&target).await };
     tokio::select! {
-        error = until_leaderless(running.summary(), watch_patience(client.host().config())) => error,
+        () = has_moved => moved(),
+        error = until_cut_off(running.summary()) => error,
         error = until_check_fails(&target) => error,
     }
 }
