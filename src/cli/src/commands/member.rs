@@ -165,6 +165,7 @@ impl Replica {
             Role::Unspecified => "-",
         };
         let admin::Replica { partition, member_id, problem, term, sessions, keys, state_hash, .. } = replica;
+        let problem = if problem.is_empty() { replica.unfit_message } else { problem };
         Self {
             node: node.to_owned(),
             partition,

@@ -278,6 +278,8 @@ impl From<Running> for working::Running {
             accept_quorum: it.accept_quorum,
             has_pending_change: it.has_pending_change,
             swap: None,
+            unfit_cause: wire::UnfitCause::Unspecified,
+            unfit_message: String::new(),
             feature_level: it.feature_level,
             supported_feature_level: it.supported_feature_level,
             problem: it.problem,

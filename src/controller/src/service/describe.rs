@@ -1,9 +1,11 @@
 //! Conversion of observed groups to the format of the controller service.
 
+use synod_proto::admin::v1::UnfitCause;
 use synod_proto::controller::v1 as wire;
 use synod_types::MemberId;
 
 use crate::internal::backup::Progress;
+use crate::internal::decide::status::append;
 use crate::internal::membership::{
     Action, CAUGHT_UP_ENTRIES, Member, Node, Observation, Replica, Role, Running, Step, state_difference,
 };
@@ -113,11 +115,17 @@ impl PartitionView<'_> {
             lag > 0 && !member.active && member.id != leader.member && !leader.excludes(member.id)
         };
         let swap = self.observation.leader_or_newest().and_then(|replica| replica.swap);
+        let unfit = || running.map(|it| it.unfit_message.clone()).unwrap_or_default();
         let message = match node.map(|node| &node.replica) {
             None | Some(Replica::Unreachable) => "not responding".to_owned(),
             Some(Replica::Failed { problem, .. } | Replica::Stalled { problem, .. }) => problem.clone(),
             _ if running.is_none() => not_running_message(node, member.id),
             Some(replica) if replica.blocked().is_some() => replica.blocked().unwrap_or_default().to_owned(),
+            _ if running.is_some_and(Running::has_unfit_disk) => {
+                let mut message = unfit();
+                append(&mut message, snapshot_problem());
+                message
+            }
             _ if leader.is_some() && running.is_some_and(|running| running.role == Role::Candidate) => {
                 "looking for the leader".to_owned()
             }
@@ -129,7 +137,11 @@ impl PartitionView<'_> {
             }
             _ if !member.votes => "not a voter yet".to_owned(),
             _ if leader.is_some_and(|leader| leader.excludes(member.id)) => "not a backup yet".to_owned(),
-            _ => String::new(),
+            // Without a leader, the partition has the problem. A short lag counts only as above.
+            _ if leader.is_none() || running.is_some_and(|it| it.unfit_cause == UnfitCause::CatchingUp) => {
+                String::new()
+            }
+            _ => unfit(),
         };
         let ready = message.is_empty();
         wire::Member {
@@ -226,6 +238,7 @@ mod tests {
     use synod_types::Term;
 
     use super::*;
+    use crate::internal::membership::scenario;
 
     #[test]
     fn restore_is_that_of_a_failed_partition_or_of_the_slowest_also_for_older_releases() {
@@ -258,6 +271,21 @@ mod tests {
                 );
                 assert!(found.is_none_or(|it| it.failure.is_empty() || it.failure.contains("no access")));
             }
+        }
+    }
+
+    #[test]
+    fn unfit_member_is_not_ready_and_has_the_message_of_its_replica() {
+        for cause in
+            [UnfitCause::HangingDisk, UnfitCause::SlowDisk, UnfitCause::FullVolume, UnfitCause::Lagging]
+        {
+            let mut seen = scenario::observation("a=leader:1 b=follower:2 c=follower:3", "a1 b2 c3");
+            let Replica::Running(running) = &mut seen.nodes[2].replica else { panic!("not running") };
+            (running.unfit_cause, running.unfit_message) = (cause, "cause: remedy".to_owned());
+            let view = PartitionView { observation: &seen, step: &Step::Nothing };
+            let partition = view.describe(0);
+            assert_eq!(Vec::from_iter(partition.members.iter().map(|it| it.ready)), [true, true, false]);
+            assert_eq!(view.problem(&partition, 3).unwrap().problem, "c: cause: remedy");
         }
     }
 

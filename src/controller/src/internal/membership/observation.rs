@@ -163,6 +163,10 @@ pub struct Running {
     pub problem: String,
     /// Whether the replica cannot apply its next entry.
     pub is_blocked: bool,
+    /// Why the replica is unfit.
+    pub unfit_cause: wire::UnfitCause,
+    /// That cause and its remedy. Empty if the replica is fit.
+    pub unfit_message: String,
     /// Two members with different states, if this replica is the leader and no majority has the same state. Empty if there
     /// are none.
     pub state_difference: String,
@@ -237,6 +241,12 @@ impl Observation {
     /// All running replicas, with their nodes.
     pub fn running(&self) -> impl Iterator<Item = (&Node, &Running)> {
         self.nodes.iter().filter_map(|node| Some((node, node.running()?)))
+    }
+
+    /// Whether the replica of a member runs and is fit.
+    pub(super) fn is_fit(&self, member: &Member) -> bool {
+        let running = self.node(&member.node).and_then(|node| node.running_as(member.id));
+        running.is_some_and(|it| it.unfit_cause == wire::UnfitCause::Unspecified)
     }
 
     /// The replica that knows the latest membership.
@@ -335,6 +345,12 @@ impl From<&wire::Replica> for Replica {
 }
 
 impl Running {
+    /// Whether the replica is unfit because its disk hangs, is slow or is full.
+    pub const fn has_unfit_disk(&self) -> bool {
+        use wire::UnfitCause::{FullVolume, HangingDisk, SlowDisk};
+        matches!(self.unfit_cause, HangingDisk | SlowDisk | FullVolume)
+    }
+
     /// Whether the partition has a primary and backups, and the member is none of them.
     pub fn excludes(&self, member: MemberId) -> bool {
         self.configuration.as_ref().is_some_and(|known| !known.members.contains(&member.get()))
@@ -382,6 +398,8 @@ impl Running {
             supported_feature_level: FeatureLevel(replica.supported_feature_level),
             problem: replica.problem.clone(),
             is_blocked: is_blocked(replica),
+            unfit_cause: replica.unfit_cause(),
+            unfit_message: replica.unfit_message.clone(),
             state_difference: replica.state_difference.clone(),
             state_pressure: limits
                 .as_ref()

@@ -1,5 +1,6 @@
 //! Checks that a membership change leaves a quorum that has caught up. The protocol determines its size.
 
+use synod_proto::admin::v1::UnfitCause;
 use synod_types::{MemberId, Quorums, Term};
 
 use super::observation::{Member, Node, Observation, Replica, Running};
@@ -112,13 +113,14 @@ pub(super) fn lag(leader: &Running, member: &Member) -> u64 {
 }
 
 /// Whether a member is available and has caught up: its node responds, the leader hears from it, and it is at most
-/// [`CAUGHT_UP_ENTRIES`] behind.
+/// [`CAUGHT_UP_ENTRIES`] behind. A slow or full disk still counts for a quorum, but one that hangs does not.
 pub(super) fn has_caught_up(observation: &Observation, leader: &Running, member: &Member) -> bool {
     if member.id == leader.member {
         return true;
     }
-    let responds = observation.node(&member.node).is_some_and(|node| node.running_as(member.id).is_some());
-    responds && member.active && member.matched.get() > 0 && lag(leader, member) <= CAUGHT_UP_ENTRIES
+    let running = observation.node(&member.node).and_then(|node| node.running_as(member.id));
+    let stores = running.is_some_and(|it| it.unfit_cause != UnfitCause::HangingDisk);
+    stores && member.active && member.matched.get() > 0 && lag(leader, member) <= CAUGHT_UP_ENTRIES
 }
 
 /// Whether a majority of the voters, and at least enough for an election, is available and has caught up.

@@ -229,7 +229,10 @@ fn plan_set_rollout(hosted: &[(&ObservedPartition, &Step)], pods: &[PodState]) -
         before_running_pods(pods, |node| sets::typical_replica(partitions(), node), is_settled)
     {
         let can_repair = matches!(rollout, Rollout::Wait(_)) && pods.iter().all(|pod| pod.exists);
-        return repair(partitions(), pods).filter(|_| can_repair).unwrap_or(rollout);
+        let is_moving = partitions().any(|it| it.placement.as_ref().is_some_and(Placement::is_moving));
+        let steps: Vec<_> = hosted.iter().map(|(it, step)| (&it.observation, *step)).collect();
+        let unfit = replace_unfit(&steps, pods).filter(|_| !is_moving);
+        return repair(partitions(), pods).or(unfit).filter(|_| can_repair).unwrap_or(rollout);
     }
     let leads = |node: &str| {
         partitions().filter(|it| it.observation.leader().is_some_and(|(it, _)| it.name == node)).count()
@@ -266,6 +269,25 @@ fn repair<'a>(
     })?;
     let reason = format!("{} has a replica that has stopped, and differs from the spec", pod.node);
     Some(Rollout::Replace { ordinal: pod.ordinal, is_running: false, reason })
+}
+
+/// Replaces the only pod that is not ready, if it is outdated and its disk is the cause. The update can be the remedy.
+fn replace_unfit(hosted: &[(&Observation, &Step)], pods: &[PodState]) -> Option<Rollout> {
+    let mut unready = pods.iter().filter(|pod| !pod.exists || !pod.is_ready);
+    let pod = unready.next().filter(|pod| pod.exists && pod.is_outdated)?;
+    let is_unfit = hosted
+        .iter()
+        .any(|(it, _)| it.node(&pod.node).and_then(Node::running).is_some_and(|it| it.has_unfit_disk()));
+    let can_spare = hosted.iter().all(|(it, step)| {
+        matches!(step, Step::Nothing | Step::Wait(_))
+            && !matches!(plan_restart(it, &pod.node, |_| false), Restart::NotYet(_))
+    });
+    let reason = format!("{} is unfit and differs from the spec", pod.node);
+    (is_unfit && can_spare && unready.next().is_none()).then_some(Rollout::Replace {
+        ordinal: pod.ordinal,
+        is_running: true,
+        reason,
+    })
 }
 
 /// The step of an update, unless it is the turn of a pod that runs. `is_settled`: no member must change.
@@ -307,7 +329,8 @@ fn before_running_pods<'a>(
 fn plan_rollout(observation: &Observation, step: &Step, pods: &[PodState]) -> Rollout {
     let replica_on = |node: &str| observation.node(node).map(|node| &node.replica);
     if let Some(rollout) = before_running_pods(pods, replica_on, *step == Step::Nothing) {
-        return rollout;
+        let waits = matches!(rollout, Rollout::Wait(_));
+        return replace_unfit(&[(observation, step)], pods).filter(|_| waits).unwrap_or(rollout);
     }
     let leader = observation.leader();
     let order = |pod: &&PodState| {

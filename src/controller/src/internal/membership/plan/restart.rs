@@ -46,7 +46,7 @@ pub fn plan_restart(observation: &Observation, node: &str, prefers: impl Fn(&str
     match ready
         .into_iter()
         .filter(|voter| !is_swapped(voter.id))
-        .max_by_key(|voter| (prefers(&voter.node), voter.matched))
+        .max_by_key(|voter| (observation.is_fit(voter), prefers(&voter.node), voter.matched))
     {
         Some(successor) => {
             Restart::TransferFirst(Action::TransferLeadership { leader: node.to_owned(), to: successor.id })
@@ -57,6 +57,7 @@ pub fn plan_restart(observation: &Observation, node: &str, prefers: impl Fn(&str
 
 #[cfg(test)]
 mod tests {
+    use synod_proto::admin::v1::UnfitCause;
     use synod_types::{LogIndex, MemberId, Term};
 
     use super::*;
@@ -131,6 +132,19 @@ mod tests {
         };
         assert_eq!(restart(&[Some(0), Some(0), Some(5)], "node-0"), to(3));
         assert_eq!(plan_restart(&observation(&[Some(0), Some(0), Some(5)]), "node-0", |_| false), to(2));
+    }
+
+    #[test]
+    fn unfit_voter_gets_no_leadership_and_counts_unless_its_disk_hangs() {
+        let with = |cause| {
+            let mut seen = observation(&[Some(0); 3]);
+            let Replica::Running(running) = &mut seen.nodes[2].replica else { panic!("not running") };
+            running.unfit_cause = cause;
+            plan_restart(&seen, "node-0", |name| name == "node-2")
+        };
+        let action = Action::TransferLeadership { leader: "node-0".into(), to: MemberId(2) };
+        assert_eq!(with(UnfitCause::SlowDisk), Restart::TransferFirst(action));
+        assert!(matches!(with(UnfitCause::HangingDisk), Restart::NotYet(_)));
     }
 
     #[test]

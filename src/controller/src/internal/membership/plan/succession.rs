@@ -284,7 +284,9 @@ impl WithLeader<'_> {
         let name = &self.node.name;
         let candidates =
             self.voters().filter(|it| it.id != self.leader.member && self.is_ready(it) && fits(it));
-        let Some(successor) = candidates.max_by_key(|voter| (self.is_desired(voter), voter.matched)) else {
+        let Some(successor) = candidates
+            .max_by_key(|voter| (self.observation.is_fit(voter), self.is_desired(voter), voter.matched))
+        else {
             return wait(format!(
                 "cannot remove {name} yet: it is the leader, and no remaining voter has caught up"
             ));

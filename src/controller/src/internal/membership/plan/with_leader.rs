@@ -143,6 +143,9 @@ impl WithLeader<'_> {
             Some(Replica::Uninitialized | Replica::Waiting { .. }) => {
                 format!("{name} is waiting for its first snapshot")
             }
+            Some(Replica::Running(running)) if running.has_unfit_disk() => {
+                format!("{name}: {}", running.unfit_message)
+            }
             Some(Replica::Running(_)) if lag(self.leader, member) > CAUGHT_UP_ENTRIES => {
                 format!("{name} is catching up: {} entries behind", lag(self.leader, member))
             }

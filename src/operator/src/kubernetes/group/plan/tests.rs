@@ -102,6 +102,21 @@ fn plan_rollout_replaces_the_slowest_follower_first_and_the_leader_last() {
 }
 
 #[test]
+fn plan_rollout_replaces_a_pod_with_an_unfit_disk_if_the_others_can_spare_it() {
+    let next = |lags: &[Option<u64>], letters| {
+        let mut seen = observation(lags, 0);
+        let Replica::Running(running) = &mut seen.nodes[1].replica else { panic!("not running") };
+        running.unfit_cause = synod_proto::admin::v1::UnfitCause::SlowDisk;
+        replaced(&plan_rollout(&seen, &Step::Nothing, &pods(letters)))
+    };
+    assert_eq!(next(&CAUGHT_UP, "oOo"), Some(1));
+    for letters in ["oNo", "oOO", "oO-", "ooO"] {
+        assert_eq!(next(&CAUGHT_UP, letters), None, "{letters}");
+    }
+    assert_eq!(next(&[Some(0), Some(0), Some(5_000)], "oOo"), None);
+}
+
+#[test]
 fn plan_rollout_waits_while_another_replica_is_missing() {
     let wait = |lags: &[Option<u64>], step: Step, letters| {
         let rollout = plan_rollout(&observation(lags, 0), &step, &pods(letters));
