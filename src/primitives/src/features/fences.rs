@@ -224,6 +224,20 @@ mod tests {
     }
 
     #[test]
+    fn new_locks_take_bounded_space_and_their_earlier_tokens_stay_rejected() {
+        let mut machine = Machine::new();
+        let set = || Operation::ValueSet(SetRequest::default());
+        for lock in 1..=8_000 {
+            write(&mut machine, set(), lock, lock).unwrap();
+            machine.advance_ms(0);
+            assert!(machine.store.len() < 5_010, "{lock}");
+        }
+        for lock in 1..=8_000 {
+            assert_eq!(write(&mut machine, set(), lock, lock - 1), Err(ErrorCode::NotHeld), "{lock}");
+        }
+    }
+
+    #[test]
     fn number_of_locks_is_limited_at_level_3() {
         let mut machine = Machine::new();
         machine.level = FeatureLevel(3);

@@ -360,6 +360,21 @@ fn lock_delay_restarts_when_a_new_leader_skips_time() {
 }
 
 #[test]
+fn bug_lock_delay_that_starts_in_skipped_time_outlasts_an_earlier_one() {
+    let mut lock = Lock::new();
+    lock.hold(1, AcquireRequest { lock_delay_ms: 60_000, ..read("a") });
+    lock.hold(2, AcquireRequest { lock_delay_ms: 60_000, ..read("b") });
+    lock.machine.end_session(SessionId(1));
+    // A busy entry leaves both the end of the first delay and that of the second session to the next leader.
+    let machine = &mut lock.machine;
+    (machine.now, machine.index) = (machine.now.plus_ms(60_000), machine.index.next());
+    let environment = machine.environment();
+    crate::end_session_later(&mut machine.store, environment, SessionId(2)).unwrap();
+    machine.skip_ms(3_600_000);
+    assert_eq!(lock.get().unavailable_ms, 60_000);
+}
+
+#[test]
 fn longest_lock_delay_applies_to_readers_too() {
     for (first_ms, second_ms) in [(300, 100), (100, 300)] {
         let mut lock = Lock::new();
