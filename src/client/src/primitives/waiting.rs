@@ -27,7 +27,7 @@ const RETRY: Duration = Duration::from_millis(250);
 /// How long a cleanup waits for the outcome of its request.
 const OUTCOME_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How long the client tries to return a message. Its own timeout is no limit, because a new leader restarts it.
+/// How long the client tries to return a message. Its own timeout is no limit, because a new leader can extend it.
 const RETURN_TIMEOUT: Duration = Duration::from_secs(3_600);
 
 /// What the server has answered.

@@ -34,7 +34,7 @@ pub struct Lifetime {
 /// The conditions for a latest expiry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Settled {
-    /// Since when there were no faults and no leader changes. A leader change restarts all durations.
+    /// Since when there were no faults and no leader changes. A leader change can restart all durations.
     pub since: Monotonic,
     /// Additional time until an expiry is noticed.
     pub within: Duration,

@@ -8,6 +8,7 @@ use synod_types::internal::Feature;
 use super::record::{Header, Holder, Lease, Request, Share, State, Waiter};
 use super::timer::Purpose;
 use crate::engine::context::{Context, Failure, Outcome};
+use crate::features::leases;
 use crate::records::keys::Record;
 
 /// Maximum number of requests that hold the lock at once: readers, or holders of permits. The others wait. All replicas must
@@ -208,7 +209,12 @@ impl<'c, 'a> Transition<'c, 'a> {
 
     /// Starts a lock delay, unless the current one ends later.
     fn delay(&mut self, delay_ms: u64) -> Outcome<()> {
-        let until = self.context.now().plus_ms(delay_ms);
+        // A timer can start the delay in a time that the new leader has skipped.
+        let until = if delay_ms > 0 && self.context.environment.has(Feature::LeaseGrace) {
+            leases::end(&self.context.view(), self.context.now(), delay_ms)?
+        } else {
+            self.context.now().plus_ms(delay_ms)
+        };
         if self.context.environment.has(Feature::StoredLockDelay) {
             self.header.delay_ms = self.header.delay_ms.max(delay_ms);
         }
