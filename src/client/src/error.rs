@@ -4,6 +4,7 @@ use std::fmt;
 
 use synod_proto::types::v1::Error as WireError;
 use synod_types::ErrorCode;
+use synod_types::internal::Reason;
 use tonic::Status;
 
 /// Result with [`Error`] as the default error type.
@@ -54,6 +55,12 @@ impl Error {
     pub(crate) fn has_other_partitions(&self) -> bool {
         self.0.fields().iter().any(|field| field.name == PARTITIONS)
     }
+
+    /// Whether a write was rejected until its lock confirms the fencing token.
+    pub(crate) fn needs_confirmation(&self) -> bool {
+        self.0.reason() == Some(Reason::UnconfirmedFence) && !self.may_have_happened()
+    }
+
     /// An error that guarantees that nothing was written.
     pub(crate) fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         Self(synod_types::Error::new(code, message))

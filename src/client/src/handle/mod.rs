@@ -15,6 +15,7 @@
 //! which keeps the futures of all requests small.
 
 pub(crate) mod declare;
+pub(crate) mod fences;
 pub(crate) mod spans;
 pub(crate) mod transactions;
 
@@ -28,13 +29,9 @@ use synod_proto::primitive::v1::command::Operation as Write;
 use synod_proto::primitive::v1::options::OfType;
 use synod_proto::primitive::v1::query::Operation as Read;
 use synod_proto::primitive::v1::scan::Operation as List;
-use synod_proto::primitive::v1::{
-    self as wire, Create, CreateResponse, Describe, DescribeResponse, FenceGuard, Options,
-};
+use synod_proto::primitive::v1::{self as wire, Create, CreateResponse, Describe, DescribeResponse, Options};
 use synod_transactions::{ignore_undecided, ignore_undecided_in_scan, locks_of_query, locks_of_scan};
-use synod_types::{
-    ErrorCode, Fence, Index, Monotonic, PartitionId, PrimitiveId, PrimitiveKind, PrimitiveName,
-};
+use synod_types::{ErrorCode, Index, Monotonic, PartitionId, PrimitiveId, PrimitiveKind, PrimitiveName};
 use tracing::Instrument as _;
 
 use crate::clock;
@@ -62,7 +59,7 @@ pub(crate) struct Handle {
     pub(crate) consistency: Consistency,
     pub(crate) timeout: Duration,
     /// The fencing token with which writes are sent.
-    pub(crate) guard: Option<FenceGuard>,
+    pub(crate) guard: Option<Arc<fences::Token>>,
     /// The version that writes expect.
     pub(crate) if_version: Option<u64>,
 }
@@ -111,11 +108,6 @@ impl Handle {
         self.id
     }
 
-    /// The condition of writes that a grant of this lock protects.
-    pub(crate) fn guard_of(&self, fence: Fence) -> FenceGuard {
-        FenceGuard { lock: self.id.get(), fence: fence.get() }
-    }
-
     /// The same handle without a fencing token, for commands that end what this client holds.
     pub(crate) fn unguarded(&self) -> Self {
         let mut handle = self.clone();
@@ -125,7 +117,7 @@ impl Handle {
 
     /// A handle with the same options for another primitive of this type.
     pub(crate) fn sibling(&self, name: &str) -> Self {
-        let Self { must_exist, timeout, guard, .. } = *self;
+        let (must_exist, timeout, guard) = (self.must_exist, self.timeout, self.guard.clone());
         Self { must_exist, timeout, guard, ..Self::new(&self.group, self.kind, name.to_owned()) }
     }
 
@@ -403,7 +395,7 @@ impl Handle {
 
     async fn create_on(&self, at: &Partition, create: Create, deadline: Monotonic) -> Result<()> {
         let command = self.command(Write::Create(create), None);
-        let created = at.write(command, SessionScope::Any, deadline).await;
+        let created = self.write_confirmed(at, &command, SessionScope::Any, deadline).await;
         let created: CreateResponse = decode(created.map_err(|error| self.about(error))?.result)?;
         if created.created {
             tracing::debug!(kind = %self.kind, name = self.name(), partition = %at.id(), "primitive created");
@@ -423,7 +415,7 @@ impl Handle {
     }
 
     fn command(&self, operation: Write, first_use: Option<Create>) -> Bytes {
-        let (primitive, guard) = (self.id.get(), self.guard);
+        let (primitive, guard) = (self.id.get(), self.guard.as_ref().map(|token| token.guard));
         let expected_version = self.if_version.filter(|_| operation.kind().is_some());
         let command =
             wire::Command { primitive, first_use, guard, expected_version, operation: Some(operation) };

@@ -48,7 +48,7 @@ impl Handle {
         deadline: Monotonic,
     ) -> Result<Answer> {
         loop {
-            let executed = at.write(command.clone(), scope, deadline).await;
+            let executed = self.write_confirmed(at, command, scope, deadline).await;
             if !is_locked(&executed) {
                 return executed;
             }

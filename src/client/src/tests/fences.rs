@@ -70,3 +70,42 @@ async fn bug_waiting_receive_with_an_outdated_token_gets_no_message() {
     assert_outdated(received);
     assert_eq!(new.pop(5).await.unwrap(), ["a"]);
 }
+
+#[tokio::test]
+async fn only_the_latest_holders_write_after_a_primitive_has_forgotten_their_tokens() {
+    let client = Client::embedded().partitions(3).await.unwrap();
+    let group = client.default_group().await.unwrap();
+    let queue = || group.queue("q");
+    for round in 0..20 {
+        let writes = (0..250).map(|number| {
+            let fenced = queue().if_fence_of(&group.lock(format!("{round}/{number}")), Fence(u64::MAX));
+            async move { fenced.push(["a"]).await }
+        });
+        futures::future::try_join_all(writes).await.unwrap();
+    }
+    let (lock, election) = (group.lock("l"), group.election("e"));
+    let first = lock.acquire().await.unwrap();
+    let old = queue().if_fence(&first);
+    first.release().await.unwrap();
+    assert_outdated(old.clear().await);
+    let second = lock.acquire().await.unwrap();
+    assert_outdated(old.clear().await);
+    queue().if_fence(&second).push(["a"]).await.unwrap();
+
+    let (_candidacy, term) = election.campaign("a").await.unwrap();
+    queue().if_term(&election, term).push(["a"]).await.unwrap();
+    let permit = group.semaphore("s").limit(1).acquire().await.unwrap();
+    queue().if_fence(&permit).push(["a"]).await.unwrap();
+
+    for is_near in [false, true] {
+        let mut names = (0..100).map(|number| format!("from{number}"));
+        let name = names
+            .find(|it| (group.partition_of(it.as_bytes()) == group.partition_of(b"q")) == is_near)
+            .unwrap();
+        let held = group.lock(format!("{name}/lock")).acquire().await.unwrap();
+        let source = group.queue(name).if_fence(&held);
+        source.push(["a"]).await.unwrap();
+        source.move_to("q", End::Back, End::Back).await.unwrap();
+    }
+    assert_eq!(queue().clear().await.unwrap(), 5_005);
+}

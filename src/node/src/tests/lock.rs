@@ -7,6 +7,9 @@ use synod_proto::lock::v1::{
     AcquireRequest, AcquireResponse, CheckFenceRequest, ForceReleaseRequest, GetRequest, Mode,
     ReleaseRequest, RenewRequest, WatchRequest,
 };
+use synod_proto::primitive::v1::Fence;
+use synod_proto::session::v1::OpenRequest;
+use synod_proto::session::v1::session_client::SessionClient;
 use tokio::time::timeout;
 use tonic::{Code, Request};
 
@@ -196,4 +199,54 @@ async fn acquire_continues_to_wait_on_another_node() {
     until_queued(&mut client, 1).await;
     client.release(release("a", held)).await.unwrap();
     assert!(fence(&call.await.unwrap().unwrap().into_inner()) > held);
+}
+
+#[tokio::test]
+async fn node_confirms_a_forgotten_token_and_writes_once_in_every_kind_of_session() {
+    let mut cluster = Cluster::new(2).await;
+    bootstrap_separately(&mut cluster).await;
+    cluster.raise_feature_level().await;
+    let (mut counter, mut client) = (cluster.counter(0).await, locks(&cluster, 0).await);
+    // This name belongs to partition 0, and "foo" to partition 1.
+    let add = |lock: &str, fence: u64| {
+        let if_fence = Some(Fence { lock: lock.into(), fence });
+        IncrementRequest {
+            primitive: Some(PrimitiveReference { if_fence, ..named("bar").unwrap() }),
+            delta: 1,
+        }
+    };
+    for round in 0..50 {
+        let writes = (0..100).map(|number| {
+            let (mut counter, request) = (counter.clone(), add(&format!("{round}/{number}"), u64::MAX));
+            async move { counter.increment(request).await }
+        });
+        futures::future::try_join_all(writes).await.unwrap();
+    }
+    let open = OpenRequest { timeout_ms: 600_000, ..Default::default() };
+    let opened = SessionClient::new(cluster.channel(0).await)
+        .open(open)
+        .await
+        .unwrap()
+        .into_inner()
+        .session_id
+        .to_string();
+    let (chosen, locked) = ("019b5d3a-7c00-7d21-8f3e-5a1c9b0e4d27", Err(ErrorCode::Locked));
+    for (lock, session, attempts) in [
+        ("foo", None, vec![(0_u64, Ok(5_001))]),
+        ("b", Some(chosen), vec![(1, Ok(5_002)), (1, Ok(5_002))]),
+        ("c", Some(opened.as_str()), vec![(1, locked), (1, locked), (2, Ok(5_003))]),
+    ] {
+        let request = AcquireRequest { primitive: named(lock), ..acquire("a") };
+        let held = fence(&client.acquire(request).await.unwrap().into_inner());
+        assert_eq!(code(&counter.increment(add(lock, held - 1)).await.unwrap_err()), ErrorCode::NotHeld);
+        for (sequence, expected) in attempts {
+            let mut request = Request::new(add(lock, held));
+            if let Some(session) = session {
+                request.metadata_mut().insert("synod-session", session.parse().unwrap());
+                request.metadata_mut().insert("synod-sequence", sequence.into());
+            }
+            let written = counter.increment(request).await;
+            assert_eq!(written.map(|it| it.into_inner().value).map_err(|it| code(&it)), expected, "{lock}");
+        }
+    }
 }

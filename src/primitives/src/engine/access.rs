@@ -15,7 +15,7 @@ use crate::engine::state_machine::state_machine;
 /// The permission that an operation requires. Scans and watches require [`AccessLevel::Read`].
 pub fn required_level(operation: &Operation) -> AccessLevel {
     match (operation, operation.kind()) {
-        (Operation::Create(_), _) => AccessLevel::Write,
+        (Operation::Create(_) | Operation::ConfirmFence(_), _) => AccessLevel::Write,
         (_, Some(kind)) => state_machine(kind).required_level(operation),
         (_, None) => AccessLevel::Administer,
     }

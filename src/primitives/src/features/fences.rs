@@ -6,30 +6,29 @@
 //! of its own writes, and only those of writes that succeeded. A guarded primitive exists until it is deleted, because it must
 //! remember the tokens.
 //!
-//! No token is forgotten earlier. Tokens of different partitions have no order, and a lock can be held for any time. So a lower
-//! bound for the forgotten ones would reject valid holders.
+//! The tokens of the first [`LOCKS_MAX`] locks stay. Of the others, a [`Window`] keeps the recent ones, and a floor for the rest.
+//! Tokens of different partitions have no order, so one below the floor can be valid. Its write is rejected until the sender has
+//! asked the lock and [confirmed](confirm) the token.
 //!
 //! A request that waits for messages keeps its token. If the token is outdated at its turn, the request ends without a message.
 //!
 //! Source: M. Kleppmann, "How to do distributed locking" (2016).
 //!
-//! Record `Fence`: the greatest token, by the ID of the lock. Without a subkey: the number of the [`overflow`].
+//! Record `Fence`: the greatest token, by the ID of the lock. Without a subkey: the [`Window`].
 
 use prost::Message as _;
-use synod_proto::primitive::v1::FenceGuard;
+use synod_proto::primitive::v1::{ConfirmFence, FenceGuard};
 use synod_storage::state::{Blob, StateRead, StateStore, Table};
 use synod_types::internal::{Feature, Reason};
-use synod_types::{ErrorCode, PrimitiveId};
+use synod_types::{ErrorCode, PrimitiveId, PrimitiveKind};
 
 use crate::engine::context::{Context, Environment, Failure, Outcome, View};
-use crate::engine::quota;
+use crate::engine::{quota, registry};
+use crate::features::fence_window::Window;
 use crate::records::keys::{self, Record};
 
 /// Maximum number of tokens among the records of the primitive. Before feature level 4, no further lock can guard it.
 const LOCKS_MAX: usize = 1_000;
-
-/// Set in the number of an overflow, so that it is no index. The bit above is not set, so it is no ID of a primitive.
-const OVERFLOW_BIT: u64 = 1 << 62;
 
 const FORMAT: u8 = 1;
 
@@ -49,20 +48,22 @@ fn decode(stored: &[u8]) -> Outcome<u64> {
     fence.ok_or_else(|| Failure::unreadable("fencing token"))
 }
 
-/// The [contents](crate::records::contents) with the tokens beyond [`LOCKS_MAX`]. A deletion removes them in steps.
-pub(crate) fn overflow(store: &dyn StateRead, primitive: PrimitiveId) -> Outcome<Option<PrimitiveId>> {
-    let stored = store.get(Table::Data, &keys::data_inline(primitive, Record::Fence, b""))?;
-    stored.map(|stored| decode(&stored).map(PrimitiveId)).transpose()
+/// The [contents](crate::records::contents) with the tokens beyond [`LOCKS_MAX`].
+pub(crate) fn overflow(view: &View<'_>) -> Outcome<Option<u64>> {
+    Ok(Window::read(view)?.map(|window| window.contents))
 }
 
 /// The stored token of a lock.
 fn find(view: &View<'_>, lock: u64) -> Outcome<Option<Blob>> {
-    let found = view.get(Record::Fence, &lock.to_be_bytes())?;
-    if found.is_some() || !view.environment.has(Feature::UnlimitedGuards) {
-        return Ok(found);
+    match view.get(Record::Fence, &lock.to_be_bytes())? {
+        None => Window::read(view)?.map_or(Ok(None), |window| window.find(view, lock)),
+        found => Ok(found),
     }
-    let Some(contents) = overflow(view.store, view.primitive)? else { return Ok(None) };
-    Ok(view.store.get(Table::Data, &key(contents, lock))?)
+}
+
+/// Whether the primitive has forgotten a greater token of any lock.
+fn is_below_floor(view: &View<'_>, fence: u64) -> Outcome<bool> {
+    Ok(Window::read(view)?.is_some_and(|window| fence < window.floor))
 }
 
 /// Rejects a command whose fencing token is smaller than one that the primitive has seen.
@@ -72,7 +73,16 @@ pub(crate) fn check(
     primitive: PrimitiveId,
     guard: &FenceGuard,
 ) -> Outcome<()> {
-    let Some(seen) = find(&View::new(store, *environment, primitive), guard.lock)? else {
+    let view = View::new(store, *environment, primitive);
+    let Some(seen) = find(&view, guard.lock)? else {
+        if is_below_floor(&view, guard.fence)? {
+            let message = format!(
+                "fencing token {} might be outdated, and its lock has not confirmed it: acquire the lock again, or update the \
+                 client if it holds the lock",
+                guard.fence
+            );
+            return Err(Failure::because(Reason::UnconfirmedFence, message));
+        }
         let locks =
             || store.scan(Table::Data, keys::data_range(primitive, Record::Fence, b"")).take(LOCKS_MAX);
         if environment.has(Feature::UnlimitedGuards) || locks().count() < LOCKS_MAX {
@@ -91,13 +101,15 @@ pub(crate) fn check(
     Err(Failure::because(Reason::OutdatedFence, message))
 }
 
-/// Whether the token of a waiting request is smaller than that of the running command or an earlier one.
+/// Whether the token of a waiting request might be smaller than that of the running command or an earlier one.
 pub(crate) fn is_outdated(context: &Context<'_>, guard: Option<FenceGuard>) -> Outcome<bool> {
     let Some(guard) = guard else { return Ok(false) };
     if context.guard.is_some_and(|running| running.lock == guard.lock && running.fence > guard.fence) {
         return Ok(true);
     }
-    let Some(seen) = find(&context.view(), guard.lock)? else { return Ok(false) };
+    let Some(seen) = find(&context.view(), guard.lock)? else {
+        return is_below_floor(&context.view(), guard.fence);
+    };
     Ok(decode(&seen)? > guard.fence)
 }
 
@@ -108,26 +120,51 @@ pub(crate) fn remember(
     primitive: PrimitiveId,
     guard: &FenceGuard,
 ) -> Outcome<()> {
-    let (own, value) = (key(primitive, guard.lock), encode(guard.fence));
-    let all = keys::data_inline(primitive, Record::Fence, b"");
-    let was_known = store.put(Table::Data, &own, &value)?;
-    if was_known
-        || !environment.has(Feature::UnlimitedGuards)
-        || store.size(Table::Data, &all).pairs <= LOCKS_MAX as u64
-    {
-        return Ok(());
+    let view = View::new(&*store, *environment, primitive);
+    let is_beyond = environment.has(Feature::UnlimitedGuards)
+        && view.get(Record::Fence, &guard.lock.to_be_bytes())?.is_none()
+        && store.size(Table::Data, &keys::data_inline(primitive, Record::Fence, b"")).pairs
+            >= LOCKS_MAX as u64;
+    if is_beyond {
+        let window = Window::read(&view)?.unwrap_or_else(|| Window::new(&view));
+        return window.insert(
+            &mut Context::new(store, *environment, primitive, &mut Vec::new()),
+            guard,
+            &encode(guard.fence),
+        );
     }
-    store.delete(Table::Data, &own)?;
-    let contents = match overflow(&*store, primitive)? {
-        Some(contents) => contents,
-        None => {
-            // A move guards two primitives at one index.
-            let number = OVERFLOW_BIT | ((primitive.get() ^ environment.index.get()) % OVERFLOW_BIT);
-            store.put(Table::Data, &all, &encode(number))?;
-            PrimitiveId(number)
+    store.put(Table::Data, &key(primitive, guard.lock), &encode(guard.fence))?;
+    Ok(())
+}
+
+/// Remembers a token that was the latest of its lock after `request.index`. A greater one can only have arrived after that index. So
+/// this does nothing if the lock is known, or if a token is forgotten that is so recent.
+pub(crate) fn confirm(
+    store: &mut dyn StateStore,
+    environment: &Environment<'_>,
+    primitive: PrimitiveId,
+    guard: Option<FenceGuard>,
+    request: &ConfirmFence,
+) -> Outcome<()> {
+    let guard =
+        guard.ok_or_else(|| Failure::rejected(ErrorCode::Invalid, "no token to confirm: set guard"))?;
+    let Some(source) = registry::description_of(&*store, primitive)? else { return Ok(()) };
+    let mut primitives = vec![primitive];
+    if let Some(kind) = PrimitiveKind::from_number(source.kind).filter(|_| !request.destination.is_empty()) {
+        let id = PrimitiveId::of(&source.application, kind, &request.destination);
+        // The permission is for one application, and IDs can collide.
+        if registry::description_of(&*store, id)?.is_some_and(|it| it.application == source.application) {
+            primitives.push(id);
         }
-    };
-    store.put(Table::Data, &key(contents, guard.lock), &value)?;
+    }
+    for primitive in primitives {
+        let view = View::new(&*store, *environment, primitive);
+        let is_recent = Window::read(&view)?.is_some_and(|window| window.has_all_after(request.index));
+        if is_recent && find(&view, guard.lock)?.is_none() {
+            quota::check_space(&*store, environment, || guard.encoded_len())?;
+            remember(store, environment, primitive, &guard)?;
+        }
+    }
     Ok(())
 }
 
@@ -138,11 +175,11 @@ pub(crate) fn is_guarded(view: &View<'_>) -> Outcome<bool> {
 
 /// Forgets all fencing tokens of a deleted primitive. At once, because the primitive can be created again.
 pub(crate) fn forget(context: &mut Context<'_>) -> Outcome<()> {
+    if let Some(contents) = overflow(&context.view())? {
+        context.within(contents).discard(Record::Fence, b"")?;
+    }
     let locks: Vec<_> = context.view().scan(Record::Fence).collect::<Result<_, _>>()?;
-    for (lock, stored) in locks {
-        if lock.is_empty() {
-            context.within(decode(&stored)?).discard(Record::Fence, b"")?;
-        }
+    for (lock, _) in locks {
         context.delete(Record::Fence, &lock)?;
     }
     Ok(())
@@ -152,8 +189,9 @@ pub(crate) fn forget(context: &mut Context<'_>) -> Outcome<()> {
 mod tests {
     use synod_proto::primitive::v1::command::Operation;
     use synod_proto::primitive::v1::{Command, Delete};
+    use synod_proto::samples::SeededRandom;
     use synod_proto::value::v1::{DeleteRequest, SetRequest};
-    use synod_types::{FeatureLevel, PrimitiveKind};
+    use synod_types::FeatureLevel;
 
     use super::*;
     use crate::testing::{Machine, described};
@@ -234,6 +272,43 @@ mod tests {
         }
         for lock in 1..=8_000 {
             assert_eq!(write(&mut machine, set(), lock, lock - 1), Err(ErrorCode::NotHeld), "{lock}");
+        }
+    }
+
+    fn confirmation(index: u64) -> Operation {
+        Operation::ConfirmFence(ConfirmFence { index, ..Default::default() })
+    }
+
+    #[test]
+    fn holders_always_write_and_outdated_tokens_never_do_although_confirmations_are_late() {
+        let set = || Operation::ValueSet(SetRequest::default());
+        for seed in 0..synod_effort::by_effort(1, 10_u64) {
+            let (mut machine, mut random) = (Machine::new(), SeededRandom::new(seed));
+            let (mut outdated, mut confirmed) = (Vec::new(), 0);
+            for lock in 0..8_000 {
+                // Tokens of three partitions, and some that are made up.
+                let fence = if lock % 2_500 == 0 { u64::MAX } else { random.below(3) * 1_000_000 + lock + 1 };
+                let index = machine.index.get();
+                if write(&mut machine, set(), lock, fence).is_err() {
+                    write(&mut machine, confirmation(index), lock, fence).unwrap();
+                    assert_eq!(write(&mut machine, set(), lock, fence), Ok(()), "seed {seed}");
+                    confirmed += 1;
+                }
+                // The previous holder has asked the lock just before this grant.
+                outdated.push((lock, fence - 1, index));
+                let (lock, fence, index) = outdated[random.below(lock + 1) as usize];
+                write(&mut machine, confirmation(index), lock, fence).unwrap();
+                assert_eq!(write(&mut machine, set(), lock, fence), Err(ErrorCode::NotHeld), "seed {seed}");
+                if random.below(2_000) == 0 {
+                    machine = machine.restored();
+                    machine.advance_ms(0);
+                }
+            }
+            assert!(confirmed > 2_000, "{confirmed}");
+            let (primitive, _) = described(PrimitiveKind::Value, "v");
+            machine.apply::<()>(primitive, Operation::Delete(Delete {})).unwrap();
+            machine.advance_ms(0);
+            assert!(machine.is_empty());
         }
     }
 

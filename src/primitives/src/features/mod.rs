@@ -3,6 +3,7 @@
 pub(crate) mod cache;
 pub(crate) mod expiry;
 pub(crate) mod failures;
+mod fence_window;
 pub(crate) mod fences;
 pub(crate) mod leases;
 pub(crate) mod moves;

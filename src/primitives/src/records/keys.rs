@@ -74,7 +74,7 @@
 //! | none: primitive 0 | `Unused` | contents(8), or contents(8) content(8) | 1, for the chunks with this prefix |
 //! | none: primitive 4 | `Transaction` | partition(4) index(8) | {list or queue, timer, partition of the source?, value in escrow?, whether it is from the end, its gap or receipt?} |
 //! | all | `Fence` | lock(8) | 1, fence (u64, little-endian) |
-//! | all | `Fence` | none, with more than 1,000 locks | 1, the contents with the further `Fence` records (u64, little-endian) |
+//! | all | `Fence` | none, with more than 1,000 locks | {contents, floor, previous and current generation: {index, tokens, greatest}}; the contents have further tokens, by index(8) lock(8) |
 //!
 //! In the contents of a primitive:
 //!

@@ -315,8 +315,10 @@ impl Machine {
             Admission::Execute(slot) => {
                 let result = self.execute(request_id, command)?;
                 // A node removes these causes, and sends the command again with the same number.
-                let passes =
-                    |error: &Error| matches!(error.code(), ErrorCode::Locked | ErrorCode::UnknownPrimitive);
+                let passes = |error: &Error| {
+                    matches!(error.code(), ErrorCode::Locked | ErrorCode::UnknownPrimitive)
+                        || error.reason() == Some(Reason::UnconfirmedFence)
+                };
                 let is_final =
                     !result.as_ref().is_err_and(|error| (is_chosen && passes(error)) || must_wait(error));
                 let outcome = Outcome { index, result, is_final };

@@ -55,6 +55,7 @@ const ADDED: &[Addition] = &[
     Addition::field(Feature::PutWithoutPrevious, "omit_previous", &[4, 301, 7]),
     Addition::field(Feature::PutWithoutPrevious, "omit_previous", &[4, 306, 2, 1, 7]),
     Addition::field(Feature::PutWithoutPrevious, "omit_previous", &[4, 308, 2, 1, 7]),
+    Addition::field(Feature::UnlimitedGuards, "confirming a fencing token", &[4, 8]),
 ];
 
 /// Something that a feature level added to the log.

@@ -10,6 +10,7 @@ use synod_primitives::internal::Completed;
 use synod_proto::log::v1::result_record::Outcome as StoredOutcome;
 use synod_proto::log::v1::{ResultRecord, SessionRecord};
 use synod_storage::state::{Fault, KeyRange, StateRead, StateStore, Table, pair_bytes};
+use synod_types::internal::Reason;
 use synod_types::{Error, ErrorCode, Limits, Sequence, SessionId};
 
 use super::meta::{decode, encode};
@@ -100,6 +101,10 @@ impl Results {
         let stored = match &outcome.result {
             _ if matches!(wait, Some(Wait::End)) => StoredOutcome::InProgress(true),
             Ok(result) => StoredOutcome::Result(result.clone()),
+            // The client must also learn from a retry that it can confirm its token.
+            Err(error) if error.reason() == Some(Reason::UnconfirmedFence) => {
+                StoredOutcome::Error(Reason::UnconfirmedFence.error("").into())
+            }
             // Only its code: the rest can differ between versions of Synod, but all replicas must have the same state.
             Err(error) => StoredOutcome::Error(Error::new(error.code(), "").into()),
         };
@@ -199,7 +204,6 @@ mod tests {
     use prost::Message as _;
     use synod_storage::state::MemoryStore;
     use synod_types::Index;
-    use synod_types::internal::Reason;
 
     use super::*;
 

@@ -223,7 +223,8 @@ pub(super) fn outcome_of(kept: &ResultRecord) -> Result<Outcome, Fault> {
         Some(StoredOutcome::Error(error)) => {
             let message =
                 "an earlier attempt of this request was rejected, and its response with the reason was lost";
-            Err(Error::new(ErrorCode::from_number(error.code), message))
+            Err(Error::new(ErrorCode::from_number(error.code), message)
+                .with_reason(Reason::from_number(error.reason)))
         }
         Some(StoredOutcome::InProgress(_)) => return Ok(Outcome::in_progress(Index(kept.index))),
         None => {

@@ -1,3 +1,4 @@
 //! Rules that the client and the node share. They are not part of the API.
 
+pub mod fences;
 pub mod lock_order;

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use synod_proto::lock::v1 as wire;
-use synod_proto::primitive::v1::FenceGuard;
 use synod_proto::primitive::v1::command::Operation as Write;
 use synod_types::{ErrorCode, Fence, PartitionId};
 use tokio::sync::watch;
@@ -15,6 +14,7 @@ use crate::clock::millis;
 use crate::error::{Error, Result};
 use crate::events::ChangeFeed;
 use crate::handle::Handle;
+use crate::handle::fences::Token;
 use crate::ownership::{Loss, Ownership, OwnershipTracker};
 use crate::partition::pipeline::SessionScope;
 
@@ -120,7 +120,7 @@ impl Guard {
     }
 
     /// The condition of a write that this grant protects.
-    pub(crate) fn to_wire(&self) -> FenceGuard {
+    pub(crate) fn token(&self) -> Arc<Token> {
         self.grant.handle.guard_of(self.grant.fence)
     }
 

@@ -400,7 +400,9 @@ impl UnaryService {
         let answered = target.propose(id, operation.clone()).await;
         match &answered {
             Err(error) if is_unknown(error) => self.known.forget(target),
-            Err(error) if is_locked(error) => self.unblock(target, locks_of_command(&operation)).await?,
+            Err(error) if is_locked(error) && !is_unconfirmed(error) => {
+                self.unblock(target, locks_of_command(&operation)).await?
+            }
             _ => {}
         }
         answered
@@ -439,6 +441,10 @@ impl KnownPrimitives {
 
 fn is_unknown(error: &WireError) -> bool {
     ErrorCode::from_number(error.code) == ErrorCode::UnknownPrimitive
+}
+
+const fn is_unconfirmed(error: &WireError) -> bool {
+    error.reason == Reason::UnconfirmedFence.number()
 }
 
 fn is_locked(error: &WireError) -> bool {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use prost::Message as _;
 use synod_proto::etcd::etcdserverpb::TxnRequest;
 use synod_proto::etcd::etcdserverpb::request_op::Request as KeyOperation;
@@ -10,14 +11,15 @@ use synod_proto::primitive::v1::{
 };
 use synod_proto::session::v1::{Consistency, Query as SessionQuery, Reply, reply, request};
 use synod_proto::types::v1::Error as WireError;
+use synod_transactions::internal::fences;
 use synod_types::{
     Application, Error, ErrorCode, PartitionId, PrimitiveId, PrimitiveKind, PrimitiveName, SlotTable,
 };
 use tonic::Request;
 
-use super::{PrimitiveRequest, RequestId, Routing, Typed, is_unknown};
+use super::{PrimitiveRequest, RequestId, Routing, Typed, is_unconfirmed, is_unknown};
 use crate::host::Host;
-use crate::service::group_client::{GroupClient, Retry};
+use crate::service::group_client::{GroupClient, Retry, after_attempts};
 
 /// The fields of a request that determine its target.
 pub(super) struct Address {
@@ -53,8 +55,8 @@ pub(crate) struct Target {
     pub(crate) application: Arc<Application>,
     name: Arc<PrimitiveName>,
     existing: bool,
-    /// The fencing token with which the caller writes.
-    guard: Option<FenceGuard>,
+    /// The fencing token with which the caller writes, and the name of its lock.
+    guard: Option<(FenceGuard, Arc<PrimitiveName>)>,
     /// The version that the write of the caller expects.
     if_version: Option<u64>,
 }
@@ -120,7 +122,10 @@ impl Target {
         let guard = match if_fence {
             Some(Fence { lock, fence }) => {
                 let lock = PrimitiveName::new(lock)?;
-                Some(FenceGuard { lock: id_of(PrimitiveKind::Lock, lock.as_str()).get(), fence })
+                Some((
+                    FenceGuard { lock: id_of(PrimitiveKind::Lock, lock.as_str()).get(), fence },
+                    Arc::new(lock),
+                ))
             }
             None => None,
         };
@@ -235,8 +240,8 @@ impl Target {
     }
 
     async fn create_on(&self, partition: u32) -> Result<Reply, WireError> {
-        let body = self.command(RequestId::default(), command::Operation::Create(self.description()));
-        self.client.call(partition, body, Retry::Always).await
+        let create = self.command(command::Operation::Create(self.description()));
+        self.send(&self.client, partition, RequestId::default(), create, Retry::Always).await
     }
 
     /// Whether the keys of the primitive are distributed over all partitions.
@@ -293,11 +298,72 @@ impl Target {
     ) -> Result<Reply, WireError> {
         let retry = if id.has_session() { Retry::Always } else { Retry::IfNotExecuted };
         let patient = can_take_long(&operation).then(|| self.client.for_long_request());
-        patient
-            .as_ref()
-            .unwrap_or(&self.client)
-            .call(self.partition, self.command(id, operation), retry)
-            .await
+        self.send(
+            patient.as_ref().unwrap_or(&self.client),
+            self.partition,
+            id,
+            self.command(operation),
+            retry,
+        )
+        .await
+    }
+
+    /// Sends a command, and confirms its fencing token if the primitive requires that.
+    async fn send(
+        &self,
+        client: &GroupClient,
+        partition: u32,
+        id: RequestId,
+        command: Bytes,
+        retry: Retry,
+    ) -> Result<Reply, WireError> {
+        let mut is_uncertain = false;
+        loop {
+            let mut error = match client.call(partition, id.propose(command.clone()), retry).await {
+                Ok(reply) => return Ok(reply),
+                Err(error) => error,
+            };
+            // Without a session, the result says nothing about earlier attempts.
+            error.is_final &= !is_uncertain || id.has_session();
+            error = after_attempts(error, is_uncertain);
+            if !is_unconfirmed(&error) {
+                return Err(error);
+            }
+            is_uncertain = error.may_have_happened;
+            match Box::pin(self.confirm(partition, &command)).await {
+                Ok(true) if id.is_for_one_partition() => {
+                    let message =
+                        "the fencing token is confirmed now: repeat the write with the next sequence number";
+                    return Err(WireError {
+                        code: ErrorCode::Locked.number(),
+                        message: message.into(),
+                        ..error
+                    });
+                }
+                Ok(true) => {}
+                Ok(false) => return Err(error),
+                // This error is not the result of the write.
+                Err(other) => {
+                    return Err(WireError { may_have_happened: is_uncertain, is_final: false, ..other });
+                }
+            }
+        }
+    }
+
+    /// Returns whether the lock has confirmed the token.
+    async fn confirm(&self, partition: u32, rejected: &Bytes) -> Result<bool, WireError> {
+        let Some((guard, lock)) = &self.guard else { return Ok(false) };
+        let index = self.at(partition).reach_leader().await?.index;
+        let issuer = self.at_key(lock.as_str())?.partition;
+        for (kind, query) in fences::questions(self.application.as_str(), lock.as_str(), guard.fence) {
+            let body = self.send_query(issuer, query).await?.body;
+            let Some(reply::Body::Result(response)) = body else { continue };
+            if fences::is_latest(kind, response, guard.fence) {
+                let body = RequestId::default().propose(fences::confirmation(rejected, index));
+                return self.client.call(partition, body, Retry::Always).await.map(|_| true);
+            }
+        }
+        Ok(false)
     }
 
     /// The same target with a new deadline, for a request after a long wait or after the caller is gone.
@@ -334,8 +400,8 @@ impl Target {
 
     /// Proposes an idempotent command.
     pub(super) async fn propose_idempotent(&self, operation: command::Operation) -> Result<Reply, WireError> {
-        let body = self.command(RequestId::default(), operation);
-        self.client.call(self.partition, body, Retry::Always).await
+        self.send(&self.client, self.partition, RequestId::default(), self.command(operation), Retry::Always)
+            .await
     }
 
     pub(super) fn description(&self) -> Create {
@@ -347,12 +413,12 @@ impl Target {
         }
     }
 
-    fn command(&self, id: RequestId, operation: command::Operation) -> request::Body {
+    fn command(&self, operation: command::Operation) -> Bytes {
         let first_use = (!self.existing && !self.is_keyed()).then(|| self.description());
-        let (primitive, guard) = (self.primitive.get(), self.guard);
+        let (primitive, guard) = (self.primitive.get(), self.guard.as_ref().map(|(guard, _)| *guard));
         let expected_version = self.if_version.filter(|_| operation.kind().is_some());
         let command = Command { primitive, first_use, guard, expected_version, operation: Some(operation) };
-        id.propose(command.encode_to_vec().into())
+        command.encode_to_vec().into()
     }
 
     /// Executes a linearizable read. Reads a missing primitive as an empty one, unless it must exist.
@@ -373,10 +439,14 @@ impl Target {
         must_exist: bool,
     ) -> Result<Reply, WireError> {
         let query = Query { primitive: self.primitive.get(), must_exist, operation: Some(operation) };
+        self.send_query(partition, query.encode_to_vec().into()).await
+    }
+
+    async fn send_query(&self, partition: u32, query: Bytes) -> Result<Reply, WireError> {
         let body = request::Body::Query(SessionQuery {
             consistency: Consistency::Linearizable.into(),
             seen_index: 0,
-            query: query.encode_to_vec().into(),
+            query,
         });
         self.client.call(partition, body, Retry::Always).await
     }

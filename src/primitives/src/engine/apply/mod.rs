@@ -96,6 +96,9 @@ fn dispatch(
     changes: &mut Vec<Change>,
 ) -> Outcome<Bytes> {
     let primitive = PrimitiveId(primitive);
+    if let Some(Operation::ConfirmFence(request)) = &operation {
+        return fences::confirm(store, &environment, primitive, guard, request).map(|()| Bytes::new());
+    }
     if let Some(guard) = &guard {
         fences::check(&*store, &environment, primitive, guard)?;
     }

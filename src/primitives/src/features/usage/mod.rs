@@ -12,8 +12,7 @@ use crate::records::keys::{self, Record};
 /// The usage of the primitive of a view on this partition.
 pub(crate) fn of(view: &View<'_>, kind: PrimitiveKind) -> Outcome<Usage> {
     let usage = state_machine(kind).usage(view)?;
-    let tokens =
-        fences::overflow(view.store, view.primitive)?.map_or(0, |contents| bytes(view, contents.get()));
+    let tokens = fences::overflow(view)?.map_or(0, |contents| bytes(view, contents));
     Ok(Usage { bytes: usage.bytes + tokens + bytes(view, view.primitive.get()), ..usage })
 }
 
