@@ -54,7 +54,7 @@ pub(crate) struct Leading {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct NextEntry {
     pub(crate) time: LogTime,
-    /// Whether it announces the leader change, or skips a pause. Both restart all leases.
+    /// Whether it announces the leader change, or skips a pause. Both give all leases a grace.
     pub(crate) announces: bool,
     /// Whether it fires a timer.
     pub(crate) ticks: bool,

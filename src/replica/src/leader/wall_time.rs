@@ -5,7 +5,7 @@
 //!
 //! | cause of a difference | log time | offset |
 //! |---|---|---|
-//! | no replica ran, or the process of the leader was paused | skips this time; all leases restart | gets the rest |
+//! | no replica ran, or the process of the leader was paused | skips this time; leases do not count it | gets the rest |
 //! | the wall clocks were set while the leader ran | continues, so nothing expires early | changes |
 //! | the offset was never measured | continues: deadlines were set with the time that it has lost so far | is set |
 //!

@@ -50,6 +50,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
         to: 2,
         body: Some(message::Body::Raft(raft)),
         volume_full: false,
+        fitness: None,
     };
     let frames = [
         Frame { hello: Some(hello), messages: vec![] },
