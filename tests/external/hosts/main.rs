@@ -6,6 +6,7 @@ mod disks;
 mod host_cluster;
 mod links;
 mod network;
+mod space;
 mod versions;
 
 use synod_tests::workload::{agreement, history_checker, holders, load, view, watchers};

@@ -6,7 +6,7 @@ use std::path::Path;
 use futures::future::{join_all, try_join_all};
 use synod_client::controller::Group;
 use synod_client::{ErrorCode, Map};
-use synod_harness::{check, eventually};
+use synod_harness::{check, eventually, http};
 use synod_tests::running::Dev;
 use synod_types::{PartitionId, SlotTable};
 
@@ -86,6 +86,35 @@ async fn full_set_names_the_sets_that_fit_and_refuses_fewer() {
     let (dev, map) = start(dir.path(), &spec(1)).await;
     dev.wait_for_stderr("the data does not fit into 1, so no partition moves").await;
     assert_eq!((sets(&described(&dev).await), map.len().await.unwrap()), (vec![0, 1, 1, 0], keys));
+}
+
+#[tokio::test]
+async fn full_set_looks_full_in_the_status_the_warnings_and_the_metrics() {
+    let dir = tempfile::tempdir().unwrap();
+    let (dev, map) =
+        start(dir.path(), "partitions: 4, replicas: 1, sets: 1, limits: {stateBytes: 16Mi}").await;
+    let mut keys = 0;
+    while map.put(keys.to_string(), vec![7; 64 << 10]).await.is_ok() {
+        keys += 1;
+    }
+    let full = "the state has reached the limit of 16777216 bytes";
+    eventually("each partition reports the limit", async || {
+        check(described(&dev).await.partitions, |all| {
+            all.iter().all(|it| it.members[0].message.contains(full))
+        })
+    })
+    .await;
+    dev.wait_for_stderr(full).await;
+    let address = format!("127.0.0.1:{}", dev.state().groups[0].nodes[0].ports.metrics);
+    eventually("the metrics show the use of the set", async || {
+        let page = http::get(&address, "/metrics").await.unwrap().body;
+        let values = ["bytes", "limit_bytes"].map(|name| {
+            let line = page.lines().find(|it| it.starts_with(&format!("synod_replica_shared_state_{name}")));
+            line.unwrap().rsplit(' ').next().unwrap().parse::<u64>().unwrap()
+        });
+        check(values, |[used, limit]| *limit == 16 << 20 && *used >= limit / 100 * 99)
+    })
+    .await;
 }
 
 #[tokio::test]
