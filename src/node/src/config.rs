@@ -87,7 +87,7 @@ impl Config {
             protocol: ProtocolKind::default(),
             raft: raft::Options::default(),
             replica: replica::Options::default(),
-            wal_segment_bytes: 64 << 20,
+            wal_segment_bytes: synod_types::internal::space::SEGMENT_BYTES,
             file_thresholds: FileThresholds::default(),
             check_interval: Duration::from_secs(3_600),
             backup: None,

@@ -515,9 +515,10 @@ fn peer_routes(host: &Arc<Host>, stopping: watch::Receiver<bool>) -> Routes {
     Routes::new(peer)
 }
 
-/// Starts the tasks that restart, check and repair replicas, and balance their leaders.
+/// Starts the tasks that restart, check and repair replicas, watch their volume, and balance their leaders.
 fn maintain_replicas(tasks: &mut JoinSet<()>, host: &Arc<Host>, shutdown: &watch::Sender<bool>) {
     tasks.spawn(until_shutdown(host.clone().restart_stalled(), shutdown.subscribe()));
+    tasks.spawn(until_shutdown(host.clone().watch_volume(), shutdown.subscribe()));
     tasks.spawn(until_shutdown(host.clone().repair(), shutdown.subscribe()));
     tasks.spawn(until_shutdown(host.clone().check_files(), shutdown.subscribe()));
     if host.hosting().balances_leaders {

@@ -11,6 +11,7 @@ use synod_proto::types::v1::Member;
 use synod_protocol::{Configuration, Message, Persist, Role, SnapshotMetadata, Token};
 use synod_storage::internal::{Piece, PieceId};
 use synod_storage::state::{StateSnapshot, StateStore};
+use synod_types::internal::space::Space;
 use synod_types::{Error, FeatureLevel, Index, Limits, LogIndex, MemberId, Position, Term};
 
 use crate::Features;
@@ -169,9 +170,11 @@ pub enum Input {
     Damaged(DamagedFile),
     /// The wall clock, in milliseconds since 1970. Without wall clocks, log time stops while no replica runs.
     WallClock(u64),
-    /// The free space of the volume, beyond the next segments of the log. If the log and a snapshot could need all of it, a leader
+    /// The free space of the volume, beyond what the rest of the node needs. If the log and a snapshot could need all of it, a leader
     /// rejects writes that add data. So the partition can still be emptied.
     FreeBytes(u64),
+    /// The space of the whole node, and the size of the log segments that snapshots of this replica can remove.
+    NodeSpace(Space, u64),
     /// The other replicas of a node in a set.
     Neighbors(Neighbors),
     /// The fitness of another member, according to its latest message.

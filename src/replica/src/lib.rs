@@ -20,7 +20,7 @@
 //!
 //! Only `handle`, `flush_writes` and `flush` change a replica. In each step, a driver does the following:
 //!
-//! 1. It reports its measurements to `handle`: `WallClock`, `FreeBytes` and `Neighbors`. Each is optional, and holds until the next
+//! 1. It reports its measurements to `handle`: `WallClock`, `FreeBytes`, `NodeSpace` and `Neighbors`. Each is optional, and holds until the next
 //!    report.
 //! 2. It calls `handle` for each input that has arrived.
 //! 3. It can call `flush_writes` and carry out those effects, so that the disk of a follower starts early.

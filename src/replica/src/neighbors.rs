@@ -1,14 +1,11 @@
 //! The other replicas on a node of a set. They divide the buffers, and can share the limit of the state.
 
+use synod_types::internal::space::{guaranteed_bytes, shared_snapshot_log_bytes};
+
 use crate::Options;
 use crate::machine::Machine;
 
-/// One part in this number of the limit of the state is divided evenly. So a full partition does not stop a small one, and the
-/// states together can exceed the limit by this part.
-const GUARANTEED_SHARE: u64 = 8;
-
-/// The least that remains of the log between two snapshots, and of its tail in memory.
-const SNAPSHOT_LOG_BYTES_MIN: u64 = 8 << 20;
+/// The least that remains of the tail of the log in memory.
 const LOG_TAIL_BYTES_MIN: u64 = 256 << 10;
 
 /// The other replicas of a node.
@@ -26,15 +23,15 @@ impl Neighbors {
         (bytes / (self.replicas + 1)).max(min.min(bytes))
     }
 
-    /// How much of the limit of the state this replica must leave to the others.
+    /// How much of the limit of the state this replica must leave to the others. Together, they can exceed it by the guaranteed shares.
     pub(crate) fn claim(self, limit: u64) -> u64 {
-        self.state_bytes.min(limit - self.share(limit / GUARANTEED_SHARE, 0))
+        self.state_bytes.min(limit - guaranteed_bytes(limit, self.replicas + 1))
     }
 
     /// The options of one replica, from those of the node.
     pub(crate) fn divide(self, options: &Options) -> Options {
         Options {
-            snapshot_log_bytes: self.share(options.snapshot_log_bytes, SNAPSHOT_LOG_BYTES_MIN),
+            snapshot_log_bytes: shared_snapshot_log_bytes(options.snapshot_log_bytes, self.replicas + 1),
             log_tail_bytes: self.share(options.log_tail_bytes, LOG_TAIL_BYTES_MIN),
             ..options.clone()
         }

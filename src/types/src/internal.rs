@@ -4,3 +4,8 @@ pub use crate::feature::Feature;
 pub use crate::invalid_field::{InvalidField, OutOfRange};
 pub use crate::reason::Reason;
 pub use crate::time::next_multiple;
+
+/// The account of the space of a node.
+pub mod space {
+    pub use crate::space::*;
+}

@@ -24,6 +24,7 @@ mod purpose;
 mod quorums;
 mod reason;
 mod slots;
+mod space;
 mod state_pressure;
 mod time;
 

@@ -1,7 +1,8 @@
 //! Disk errors, full disks and slow disks under load.
 
 use std::io::Write as _;
-use std::path::PathBuf;
+use std::os::unix::fs::DirEntryExt as _;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use synod_client::ErrorCode;
@@ -109,7 +110,7 @@ fn f02_node_with_full_disk_recovers_without_data_loss() {
         use_up_log_segments(cluster, node).await;
         wait_until_stopped(cluster, node, Phase::Stalled, "the disk is full").await;
         run.load.record.progress(PROGRESS).await;
-        std::fs::remove_file(filler).unwrap();
+        std::fs::remove_dir_all(filler).unwrap();
         cluster.view.wait_until_healthy().await;
         run.check(cluster).await;
     });
@@ -225,7 +226,7 @@ fn f02_snapshot_that_does_not_fit_is_reported_and_saved_later() {
         let (partition, problem, before) = seen.await;
         assert!(problem.contains("snapshot") && problem.contains(DISK_FULL), "{problem}");
         run.load.record.progress(PROGRESS).await;
-        std::fs::remove_file(filler).unwrap();
+        std::fs::remove_dir_all(filler).unwrap();
         wait_until_running(cluster, &name).await;
         let replicas = replicas(cluster, node).await;
         let after = replicas.iter().find(|replica| replica.partition == partition).unwrap();
@@ -302,7 +303,7 @@ fn f02_received_snapshot_that_does_not_fit_is_reported_and_retried() {
         let problem = seen.await;
         assert!(problem.contains("cannot receive a snapshot") && problem.contains(DISK_FULL), "{problem}");
         run.load.record.progress(PROGRESS).await;
-        std::fs::remove_file(filler).unwrap();
+        std::fs::remove_dir_all(filler).unwrap();
         wait_until_running(cluster, &name).await;
         cluster.view.wait_until_healthy().await;
         run.check(cluster).await;
@@ -335,11 +336,25 @@ async fn request_failing_snapshot(cluster: &HostCluster, node: usize) -> String 
     .await
 }
 
-/// Fills the volume of a node completely.
+/// Links the segments below `dir` into `to`, so that their removal frees no space.
+fn pin_segments(dir: &Path, to: &Path) {
+    for entry in std::fs::read_dir(dir).into_iter().flatten().flatten() {
+        if dir.ends_with("log") {
+            // The node can have removed the file, and an earlier call can have linked it.
+            let _ = std::fs::hard_link(entry.path(), to.join(entry.ino().to_string()));
+        } else {
+            pin_segments(&entry.path(), to);
+        }
+    }
+}
+
+/// Fills the volume of a node completely, with files in the returned directory.
 fn fill(cluster: &HostCluster, node: usize) -> PathBuf {
     let host = &cluster.hosts[node];
     let path = host.path(&host.data_dir().join("filler"));
-    let mut file = std::fs::File::options().create(true).append(true).open(&path).unwrap();
+    std::fs::create_dir_all(&path).unwrap();
+    pin_segments(&host.path(&host.data_dir().join("replicas")), &path);
+    let mut file = std::fs::File::options().create(true).append(true).open(path.join("zeros")).unwrap();
     let mut bytes = vec![0; 1 << 20];
     while !bytes.is_empty() {
         if file.write_all(&bytes).is_err() {

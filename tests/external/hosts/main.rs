@@ -1,6 +1,6 @@
 //! Groups under load on isolated hosts, while their network and disks fail and their version changes.
 //!
-//! These tests need Linux, root, `/dev/net/tun` and util-linux. The variables of `tests/system/processes` apply.
+//! These tests need Linux, root, `/dev/net/tun`, iproute2 and util-linux. The variables of `tests/system/processes` apply.
 
 mod disks;
 mod host_cluster;

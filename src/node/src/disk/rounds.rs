@@ -20,13 +20,14 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
 use crate::clock::SystemRandom;
-use crate::disk::writer::{IDLE, Log, State, Volume, Wake};
+use crate::disk::gauge::Gauge;
+use crate::disk::writer::{IDLE, Log, State, Wake};
 
 /// The directory of the journal in the data directory.
 const JOURNAL: &str = "journal";
 
 /// With less free space, each log syncs itself. So the journal, of at most 40 MiB, never takes the reserve of a replica.
-pub(super) const FREE_BYTES_MIN: u64 = 256 << 20;
+const FREE_BYTES_MIN: u64 = 256 << 20;
 
 /// Number of bytes of the journal's next segment that are prepared after a round.
 const SPARE_STEP_BYTES: u64 = 128 << 10;
@@ -34,7 +35,7 @@ const SPARE_STEP_BYTES: u64 = 128 << 10;
 /// The rounds of a node.
 pub(crate) struct Rounds {
     disk: Arc<dyn Disk>,
-    volume: Volume,
+    pub(super) gauge: Arc<Gauge>,
     /// That of the replicas.
     runtime: Handle,
     journal: Mutex<Journal>,
@@ -46,11 +47,10 @@ pub(crate) struct Rounds {
 }
 
 impl Rounds {
-    pub(crate) fn new(disk: Arc<dyn Disk>, data_dir: &Path, runtime: Handle) -> Self {
+    pub(crate) fn new(disk: Arc<dyn Disk>, data_dir: &Path, gauge: Arc<Gauge>, runtime: Handle) -> Self {
         let journal = Mutex::new(Journal::new(disk.clone(), data_dir.join(JOURNAL), JournalSizes::default()));
-        let volume = Volume { dir: data_dir.to_owned(), reserved_bytes: 0 };
         let (requests, logs, has_failed, held_bytes) = Default::default();
-        Self { disk, volume, runtime, journal, requests, logs, has_failed, held_bytes }
+        Self { disk, gauge, runtime, journal, requests, logs, has_failed, held_bytes }
     }
 
     /// Completes the logs in these directories, which are all of the node, from the journal of an earlier process.
@@ -77,14 +77,9 @@ impl Rounds {
         }
     }
 
-    /// The size of the journal. Does not wait for the disk.
-    pub(crate) fn held_bytes(&self) -> u64 {
-        self.held_bytes.load(Ordering::Relaxed)
-    }
-
     /// Removes the journal if no log uses it.
     pub(super) fn free_space(&self) {
-        if self.held_bytes() > 0
+        if self.held_bytes.load(Ordering::Relaxed) > 0
             && let Some(mut journal) = self.journal.try_lock()
         {
             self.close(&mut journal);
@@ -102,6 +97,7 @@ impl Rounds {
     pub(super) fn request(self: &Arc<Self>, log: &Arc<Log>) -> bool {
         self.logs.load(Ordering::Relaxed) > 1
             && !self.has_failed.load(Ordering::Relaxed)
+            && self.gauge.last().is_none_or(|it| it.free_bytes >= FREE_BYTES_MIN)
             && self
                 .requests
                 .get_or_init(|| self.start())
@@ -189,9 +185,9 @@ fn run(rounds: &Weak<Rounds>, queue: &mpsc::Receiver<Vec<Arc<Log>>>) {
         let logs: Vec<_> = first.into_iter().chain(queue.try_iter()).flatten().collect();
         if !logs.is_empty() {
             rounds.write(&logs);
-            let (space, now) = (rounds.volume.measure(), Instant::now());
+            rounds.gauge.measure();
+            let now = Instant::now();
             for log in logs {
-                log.measured.set(space);
                 busy.insert(Arc::as_ptr(&log), (log, now));
             }
         }

@@ -27,13 +27,13 @@ const CHUNK_BYTES: u32 = 512 << 10;
 const OFFER_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Saves a snapshot on its own thread and reports the result to the replica.
-pub(crate) fn save(context: Arc<DriverContext>, inbox: Arc<Inbox<Mail>>, job: SnapshotJob) {
-    if let Ok(turn) = context.saving.clone().try_acquire_owned() {
+pub(crate) fn save(context: Arc<DriverContext>, inbox: Arc<Inbox<Mail>>, job: SnapshotJob, turns: u32) {
+    if let Ok(turn) = context.saving.clone().try_acquire_many_owned(turns) {
         return start_saving(context, inbox, job, turn);
     }
     context.runtime.clone().spawn(async move {
         // The directory of a replica that has stopped meanwhile can have another use.
-        if let Ok(turn) = context.saving.clone().acquire_owned().await
+        if let Ok(turn) = context.saving.clone().acquire_many_owned(turns).await
             && !inbox.is_closed()
         {
             start_saving(context, inbox, job, turn);

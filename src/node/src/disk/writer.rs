@@ -1,17 +1,13 @@
 //! The thread of a write-ahead log. It takes all queued writes and makes them durable with one sync, unless a
 //! [round](crate::disk::rounds) does. The queue is taken only under the lock of the log, so writes keep their order.
-//!
-//! It also measures the free space of the volume, because a disk that hangs must not block the replica.
 
-use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, MutexGuard};
-use synod_proto::admin::v1::VolumeStatus;
 use synod_protocol::Token;
 use synod_replica::internal::Input;
 use synod_storage::internal::{Invitation, LogSpace};
@@ -19,7 +15,7 @@ use synod_storage::wal::{Wal, WalError};
 
 use crate::disk::log::{LogWriter, Write};
 use crate::disk::replica_dir::ReplicaDirError;
-use crate::disk::rounds::{FREE_BYTES_MIN, Rounds};
+use crate::disk::rounds::Rounds;
 use crate::disk::spares::Spares;
 use crate::host::driver::Mail;
 use crate::host::inbox::Inbox;
@@ -37,49 +33,12 @@ const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
 /// A sync that takes longer than this is logged.
 const SLOW_SYNC: Duration = Duration::from_secs(1);
 
-/// The volume of a log.
-pub(crate) struct Volume {
-    pub(crate) dir: PathBuf,
-    /// The space for the next segments.
-    pub(crate) reserved_bytes: u64,
-}
-
-impl Volume {
-    /// The size and the free space, if they are known.
-    pub(super) fn measure(&self) -> Option<(u64, u64)> {
-        // Some file systems report no size.
-        let disk = rustix::fs::statvfs(&self.dir).ok().filter(|disk| disk.f_blocks > 0)?;
-        Some((disk.f_blocks.saturating_mul(disk.f_frsize), disk.f_bavail.saturating_mul(disk.f_frsize)))
-    }
-
-    /// The free space beyond the reserved one, or the largest number if it is unknown.
-    pub(crate) fn free_bytes(&self) -> u64 {
-        self.measure().map_or(u64::MAX, |(_, free)| free.saturating_sub(self.reserved_bytes))
-    }
-}
-
-/// The size and the free space of a volume, as last measured. The size is 0 if they are unknown.
-#[derive(Default)]
-pub(super) struct Measured {
-    total_bytes: AtomicU64,
-    free_bytes: AtomicU64,
-}
-
-impl Measured {
-    pub(super) fn set(&self, space: Option<(u64, u64)>) {
-        let (total, free) = space.unwrap_or((0, u64::MAX));
-        self.total_bytes.store(total, Ordering::Relaxed);
-        self.free_bytes.store(free, Ordering::Relaxed);
-    }
-}
-
 /// The replica's end of a log.
 pub(crate) struct Writer {
     log: Arc<Log>,
     rounds: Arc<Rounds>,
     thread: Option<JoinHandle<()>>,
     is_closed: bool,
-    reserved_bytes: u64,
 }
 
 impl Writer {
@@ -87,12 +46,11 @@ impl Writer {
     pub(crate) fn start(
         name: &str,
         wal: Wal,
-        volume: Volume,
         rounds: Arc<Rounds>,
         driver: Arc<Inbox<Mail>>,
         metrics: Arc<ReplicaMetrics>,
     ) -> std::io::Result<Self> {
-        let ((wakes, woken), reserved_bytes) = (mpsc::channel(), volume.reserved_bytes);
+        let (wakes, woken) = mpsc::channel();
         let space = Mutex::new(wal.space());
         let state = State {
             spares: Spares::default(),
@@ -101,7 +59,7 @@ impl Writer {
             is_in_rounds: false,
             failure: None,
         };
-        let (queue, reported, measured) = Default::default();
+        let (queue, reported) = Default::default();
         let log = Arc::new(Log {
             queue,
             state: Mutex::new(Some(state)),
@@ -109,36 +67,14 @@ impl Writer {
             reported,
             driver,
             metrics,
-            measured,
             space,
             is_space_short: AtomicBool::new(false),
         });
-        log.measured.set(volume.measure());
-        let worker = Worker { log: log.clone(), woken, volume, rounds: rounds.clone() };
+        rounds.gauge.measure();
+        let worker = Worker { log: log.clone(), woken, rounds: rounds.clone() };
         let thread = thread::Builder::new().name(format!("wal {name}")).spawn(move || worker.run())?;
         rounds.add_log();
-        Ok(Self { log, rounds, thread: Some(thread), is_closed: false, reserved_bytes })
-    }
-
-    /// The free space of the volume beyond its reserve, as last measured.
-    pub(crate) fn free_bytes(&self) -> u64 {
-        self.log.measured.free_bytes.load(Ordering::Relaxed).saturating_sub(self.reserved_bytes)
-    }
-
-    /// The space for the next segments, and the size of the volume. That is 0 if it is unknown.
-    pub(crate) fn reserved_and_total_bytes(&self) -> (u64, u64) {
-        (self.reserved_bytes, self.log.measured.total_bytes.load(Ordering::Relaxed))
-    }
-
-    /// The volume of a replica that needs a reserve in addition to that of the log, if its size is known.
-    pub(crate) fn volume(&self, reserve_bytes: u64) -> Option<VolumeStatus> {
-        let [total_bytes, free_bytes] = [&self.log.measured.total_bytes, &self.log.measured.free_bytes]
-            .map(|it| it.load(Ordering::Relaxed));
-        (total_bytes > 0).then(|| VolumeStatus {
-            total_bytes,
-            free_bytes,
-            reserve_bytes: reserve_bytes.saturating_add(self.reserved_bytes),
-        })
+        Ok(Self { log, rounds, thread: Some(thread), is_closed: false })
     }
 
     /// The space of the log, as last measured. Does not wait for the disk.
@@ -164,7 +100,7 @@ impl Writer {
         let is_first = queue.len() == 1;
         drop(queue);
         let can_share = can_share && !self.log.is_space_short.load(Ordering::Relaxed);
-        if is_first && !(can_share && self.free_bytes() >= FREE_BYTES_MIN && self.rounds.request(&self.log)) {
+        if is_first && !(can_share && self.rounds.request(&self.log)) {
             self.log.wake(Wake::Write);
         }
     }
@@ -203,7 +139,6 @@ pub(super) struct Log {
     reported: Mutex<Token>,
     driver: Arc<Inbox<Mail>>,
     metrics: Arc<ReplicaMetrics>,
-    pub(super) measured: Measured,
     space: Mutex<LogSpace>,
     is_space_short: AtomicBool,
 }
@@ -284,7 +219,6 @@ impl Log {
 struct Worker {
     log: Arc<Log>,
     woken: Receiver<Wake>,
-    volume: Volume,
     rounds: Arc<Rounds>,
 }
 
@@ -342,7 +276,7 @@ impl Worker {
             if is_space_short {
                 self.rounds.free_space();
             }
-            self.log.measured.set(self.volume.measure());
+            self.rounds.gauge.measure();
         }
     }
 

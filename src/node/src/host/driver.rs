@@ -9,7 +9,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use synod_primitives::UnfinishedTransaction;
-use synod_proto::admin::v1::VolumeStatus;
 use synod_proto::log::v1::proposal;
 use synod_proto::session::v1::{Delivery, Reply, Request, reply};
 use synod_proto::types::v1::{Member, MemberRole};
@@ -18,6 +17,7 @@ use synod_replica::internal::{Effect, FitnessReport, Input, Replica, Unfit, memo
 use synod_replica::{ClientId, DamagedFile, Status, Tag, wire};
 use synod_storage::internal::Piece;
 use synod_types::internal::Feature;
+use synod_types::internal::space::{Space, Volume};
 use synod_types::{
     Clock as _, Error, ErrorCode, Index, LogIndex, MemberId, Monotonic, REDUCE_STATE, StatePressure, Term,
 };
@@ -29,8 +29,8 @@ use crate::disk::replica_dir::{ReplicaDir, set_space_short};
 use crate::disk::snapshots;
 use crate::disk::writer::Writer;
 use crate::host::backup::{self, BackupMail, Backups};
-use crate::host::budget::Share;
 use crate::host::inbox::Inbox;
+use crate::host::space::Share;
 use crate::memory::buffers::Buffers;
 use crate::memory::outbox::{Outbox, Outgoing};
 use crate::net::peers::{Address, Peers};
@@ -125,7 +125,7 @@ impl Driver {
         inbox: Arc<Inbox<Mail>>,
         replica: Replica,
         writer: Writer,
-        (backups, health, share): (Backups, Health, Option<Share>),
+        (backups, health, share): (Backups, Health, Share),
         context: DriverContext,
         runtime: &tokio::runtime::Handle,
     ) -> Self {
@@ -246,8 +246,8 @@ struct Worker {
     writer: Writer,
     backups: Backups,
     health: Health,
-    /// This replica's part of the memory and the disk of a node in a set.
-    share: Option<Share>,
+    /// This replica's part of the memory and the disk of the node.
+    share: Share,
     /// The requests since the last count.
     requests: usize,
     slow: SlowRequests,
@@ -276,13 +276,11 @@ impl Worker {
     fn step(&mut self, mail: &mut Vec<Mail>) {
         let begin = SystemClock.now();
         self.replica.handle(begin, Input::WallClock(SystemClock.wall_ms()));
-        if let Some(share) = &mut self.share {
-            let (segment_bytes, total_bytes) = self.writer.reserved_and_total_bytes();
-            share.report(&self.replica, segment_bytes, total_bytes);
-            self.replica.handle(begin, Input::Neighbors(share.neighbors()));
+        let allowance = self.share.report(self.replica.claim(self.writer.space()));
+        self.writer.set_space_short(allowance.space > Space::Ample);
+        for input in Input::of_allowance(&allowance) {
+            self.replica.handle(begin, input);
         }
-        let free_bytes = self.writer.free_bytes().saturating_sub(self.claimed_bytes());
-        self.replica.handle(begin, Input::FreeBytes(free_bytes));
         self.context.metrics.step_started(mail.len());
         self.slow.step_started(begin);
         mail.drain(..).for_each(|item| self.process(item));
@@ -293,7 +291,7 @@ impl Worker {
         self.is_executing.store(false, Ordering::Relaxed);
         self.publish_fitness();
         self.carry_out(effects);
-        self.measure(begin);
+        self.measure(begin, allowance.volume);
     }
 
     fn publish_fitness(&self) {
@@ -315,11 +313,6 @@ impl Worker {
             (Some(cause), None) => tracing::info!(replica, cause = cause.name(), "replica has recovered"),
             _ => {}
         }
-    }
-
-    /// The free space that other replicas need.
-    fn claimed_bytes(&self) -> u64 {
-        self.share.as_ref().map_or(0, Share::claimed_bytes)
     }
 
     fn process(&mut self, mail: Mail) {
@@ -491,7 +484,12 @@ impl Worker {
             }
             Effect::SaveSnapshot { job, saves_space } => {
                 set_space_short(&self.context.dir, saves_space);
-                snapshots::save(self.context.clone(), self.inbox.clone(), job);
+                snapshots::save(
+                    self.context.clone(),
+                    self.inbox.clone(),
+                    job,
+                    self.share.snapshot_turns(saves_space),
+                );
             }
             Effect::Scan { client, tag, index, chunks } => {
                 self.log_access((client, tag), index, None);
@@ -577,7 +575,7 @@ impl Worker {
     }
 
     /// Updates the metrics after a step.
-    fn measure(&mut self, begin: Monotonic) {
+    fn measure(&mut self, begin: Monotonic, volume: Option<Volume>) {
         let (metrics, now) = (&self.context.metrics, SystemClock.now());
         metrics.step_finished(now.since(begin));
         if let Some(request) = self.slow.step_finished(now) {
@@ -592,10 +590,10 @@ impl Worker {
             self.next_count = now + COUNT_INTERVAL;
             let status = self.replica.status();
             let message_limit = synod_primitives::internal::message_limit(self.replica.machine().store());
-            metrics.observe_counts(&status, message_limit.ok().flatten());
-            let reserve_bytes = self.replica.reserve_bytes() + self.claimed_bytes();
-            self.backups.measure(&mut self.replica, self.writer.free_bytes().saturating_sub(reserve_bytes));
-            let volume = self.writer.volume(reserve_bytes);
+            let shared_bytes = status.state_bytes + self.replica.neighbor_state_bytes();
+            metrics.observe_counts(&status, shared_bytes, message_limit.ok().flatten());
+            let spare_bytes = volume.map_or(u64::MAX, |it| it.free_bytes.saturating_sub(it.reserve_bytes));
+            self.backups.measure(&mut self.replica, spare_bytes);
             let requests = std::mem::take(&mut self.requests) as f64;
             self.summary.send_if_modified(|summary| {
                 summary.volume = volume;
@@ -603,19 +601,24 @@ impl Worker {
                 false
             });
             if !self.has_failed {
-                self.health.observe(&status, &self.replica, volume, self.context.dir.path());
+                self.health.observe(&status, &self.replica, volume);
             }
             self.context.buffers.set_state_bytes(&self.context.name, memory_share(self.replica.machine()));
-            self.warn_of_pressure(&status);
+            self.warn_of_pressure(&status, shared_bytes);
         }
     }
 
     /// Logs a warning each time the state comes closer to its limit.
-    fn warn_of_pressure(&mut self, Status { limits, state_bytes, .. }: &Status) {
-        let pressure = StatePressure::of(*state_bytes, limits);
+    fn warn_of_pressure(&mut self, Status { limits, state_bytes, .. }: &Status, shared_bytes: u64) {
+        let pressure = StatePressure::of(shared_bytes, limits);
         let before = std::mem::replace(&mut self.state_pressure, pressure);
         if let Some(warning) = pressure.warning(limits).filter(|_| pressure > before) {
-            tracing::warn!(replica = self.context.name, state_bytes, "{warning}: {REDUCE_STATE}");
+            tracing::warn!(
+                replica = self.context.name,
+                state_bytes,
+                shared_bytes,
+                "{warning}: {REDUCE_STATE}"
+            );
         }
     }
 
@@ -650,7 +653,7 @@ pub(crate) struct Summary {
     pub(crate) unfit: Option<Unfit>,
     pub(crate) needs_repair: bool,
     /// The space of the volume. Updated each second, without a notification.
-    pub(crate) volume: Option<VolumeStatus>,
+    pub(crate) volume: Option<Volume>,
     /// The average rate of requests. Updated each second, without a notification.
     pub(crate) requests_per_second: f64,
     /// The reason why the replica has stopped, if it has.

@@ -9,7 +9,6 @@
 
 pub(crate) mod backup;
 mod balance;
-pub(crate) mod budget;
 mod check;
 mod delivery;
 pub(crate) mod driver;
@@ -22,6 +21,7 @@ mod rebuild;
 mod recovery;
 mod repair;
 mod restore;
+mod space;
 mod start;
 mod volume;
 
@@ -37,6 +37,7 @@ use synod_replica::internal::Replica;
 use synod_replica::{BootstrapConfiguration, ClientId};
 use synod_storage::disk::Disk;
 use synod_storage::identity::{Identity, Stage};
+use synod_types::internal::space::SET_SEGMENT_BYTES;
 use synod_types::{
     Clock as _, Error, ErrorCode, Limits, MemberId, REQUEST_BYTES_MAX, SlotTable, check_label, shortened,
 };
@@ -50,10 +51,10 @@ use crate::disk::rounds::Rounds;
 use crate::disk::writer::Writer;
 use crate::drain::Drain;
 use crate::host::backup::Backups;
-use crate::host::budget::{Budget, Share};
 use crate::host::driver::{Driver, DriverContext, Mail};
 use crate::host::handle::{ReplicaHandle, ReplicaStatus, Running, State};
 use crate::host::inbox::Inbox;
+use crate::host::space::{NodeSpace, Share};
 use crate::memory::buffers::Buffers;
 use crate::memory::responses::Responses;
 use crate::net::peers::{Address, Peers};
@@ -63,19 +64,15 @@ use crate::telemetry::metrics::Metrics;
 /// Upper bound of a log entry's overhead in addition to its largest request.
 const ENTRY_OVERHEAD_BYTES: u64 = 64 << 10;
 
-/// The size of the segments of a log in a set, and of its first one.
-const SET_SEGMENT_BYTES: u64 = 8 << 20;
+/// The size of the first segment of a log in a set.
 const SET_FIRST_SEGMENT_BYTES: u64 = 1 << 20;
-
-/// How many snapshots a node in a set saves at a time, and how many it receives.
-const SET_SNAPSHOTS_MAX: usize = 2;
 
 /// The replicas of a node.
 pub(crate) struct Host {
     config: Config,
     hosting: Hosting,
     partition_addresses: RwLock<Arc<[String]>>,
-    budget: Arc<Budget>,
+    space: Arc<NodeSpace>,
     rounds: Arc<Rounds>,
     saving: Arc<Semaphore>,
     pub(crate) receiving: Semaphore,
@@ -110,18 +107,18 @@ impl Host {
         runtime: tokio::runtime::Handle,
     ) -> Self {
         let (forwarder, buffers) = (Forwarder::new(peers.dialer.clone()), Buffers::default());
-        let mut snapshots_max = Semaphore::MAX_PERMITS;
         if hosting.is_in_set {
             config.wal_segment_bytes = config.wal_segment_bytes.min(SET_SEGMENT_BYTES);
-            snapshots_max = SET_SNAPSHOTS_MAX;
         }
+        let space = Arc::new(NodeSpace::new(&config, &hosting));
+        let snapshots_max = space.snapshots_max();
         let of_replicas = hosting.replicas.as_ref().unwrap_or(&runtime).clone();
         Self {
-            rounds: Arc::new(Rounds::new(disk.clone(), &config.data_dir, of_replicas)),
+            rounds: Arc::new(Rounds::new(disk.clone(), &config.data_dir, space.gauge.clone(), of_replicas)),
             partition_addresses: RwLock::new(config.partition_addresses.as_slice().into()),
             config,
             hosting,
-            budget: Arc::default(),
+            space,
             saving: Arc::new(Semaphore::new(snapshots_max)),
             receiving: Semaphore::new(snapshots_max),
             disk,
@@ -281,15 +278,8 @@ impl Host {
         let no_thread = |error: std::io::Error| {
             Error::new(ErrorCode::ResourceExhausted, format!("cannot start a thread: {error}"))
         };
-        let writer = Writer::start(
-            &handle.name(),
-            opened.wal,
-            self.volume(),
-            self.rounds.clone(),
-            inbox.clone(),
-            metrics,
-        )
-        .map_err(no_thread)?;
+        let writer = Writer::start(&handle.name(), opened.wal, self.rounds.clone(), inbox.clone(), metrics)
+            .map_err(no_thread)?;
         let backup_metrics = || self.metrics.backups.of(handle.group(), handle.partition());
         let backup = self.config.backup.clone().map(|mut settings| {
             settings.replica_dir = Some(handle.dir().path().to_owned());
@@ -297,7 +287,7 @@ impl Host {
         });
         let backups = Backups::start(backup, &mut replica, inbox.clone())?;
         let health = self.metrics.health.of(handle.group(), handle.partition());
-        let share = self.hosting.is_in_set.then(|| Share::new(&self.budget, self.hosting.shares_state_limit));
+        let share = Share::new(&self.space);
         let runtime = self.hosting.replicas.as_ref().unwrap_or(&self.runtime);
         let driver = Driver::start(inbox, replica, writer, (backups, health, share), context, runtime);
         handle.set(State::Running(Arc::new(Running::new(identity.member, slots, driver))));
@@ -451,6 +441,7 @@ impl Host {
         }
         handle.stop();
         if is_damaged { self.set_aside(&handle) } else { handle.dir().discard() }?;
+        self.space.gauge.measure();
         handle.set(State::Uninitialized);
         self.buffers.set_state_bytes(&handle.name(), 0);
         self.metrics.forget(group, partition);

@@ -10,24 +10,16 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use rustix::fs::statvfs;
 use synod_storage::disk::DiskError;
 use synod_types::{Error, ErrorCode, check_label};
 
 use super::Host;
 use crate::disk::replica_dir::LOG;
-use crate::disk::writer::Volume;
 use crate::host::handle::{ReplicaHandle, ReplicaStatus};
 use crate::host::rebuild::SET_ASIDE;
 
 /// Interval for checking the free disk space.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
-
-/// Number of log segments that must fit on the disk: the next one, and the one that is prepared in the meantime.
-const SEGMENTS_FREE: u64 = 2;
-
-/// Number of files that the disk must be able to create.
-const INODES_FREE: u64 = 16;
 
 /// Maximum number of replicas that are loaded at a time. Each needs memory for its log.
 const LOADERS_MAX: usize = 4;
@@ -49,6 +41,7 @@ impl Host {
     fn start_all(self: &Arc<Self>) -> Result<(), Error> {
         // The first call reads the volume, which must not block the network thread.
         self.stored_replicas();
+        self.space.gauge.measure();
         let unreadable = |error: DiskError| Error::new(ErrorCode::Corrupt, error.to_string());
         let (root, mut found) = (self.replicas_dir(), Vec::new());
         for namespace in self.named_dirs(&root).map_err(unreadable)? {
@@ -143,39 +136,15 @@ impl Host {
 
     fn reopen(self: &Arc<Self>, handle: &Arc<ReplicaHandle>) {
         let Ok(_lifecycle) = self.lock_lifecycle(handle) else { return };
-        if handle.is_stalled() && !self.has_space_beyond(0) {
+        if handle.is_stalled() && !self.space.can_run_a_log() {
             handle.dir().free_space();
         }
-        if !handle.is_stalled() || !self.has_space_beyond(0) {
+        if !handle.is_stalled() || !self.space.can_run_a_log() {
             return;
         }
         tracing::info!(replica = handle.name(), "disk space is available again, restarting replica");
         handle.stop();
         self.open(handle);
-    }
-
-    pub(super) fn volume(&self) -> Volume {
-        Volume { dir: self.config.data_dir.clone(), reserved_bytes: self.next_segments_bytes() }
-    }
-
-    /// The free space of the volume beyond the next segments of a log. Accesses the disk.
-    pub(crate) fn free_bytes(&self) -> u64 {
-        self.volume().free_bytes()
-    }
-
-    /// The space that a log needs to continue.
-    pub(super) fn next_segments_bytes(&self) -> u64 {
-        SEGMENTS_FREE * self.config.wal_segment_bytes
-    }
-
-    /// Whether the disk has enough free space and inodes for a replica to run, and this many more bytes. True if that is unknown.
-    pub(crate) fn has_space_beyond(&self, bytes: u64) -> bool {
-        let bytes = bytes + self.next_segments_bytes();
-        statvfs(&self.config.data_dir).map_or(true, |disk| {
-            // Some file systems report no number of inodes.
-            let has_inodes = disk.f_files == 0 || disk.f_favail >= INODES_FREE;
-            has_inodes && disk.f_bavail.saturating_mul(disk.f_frsize) >= bytes
-        })
     }
 }
 

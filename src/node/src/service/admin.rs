@@ -16,7 +16,7 @@ use synod_proto::admin::v1::{
     RaiseFeatureLevelRequest, RaiseFeatureLevelResponse, RecoverRequest, RecoverResponse, RemoveRequest,
     RemoveResponse, Replica, RestoreRequest, RestoreResponse, Role, SetLimitsRequest, SetLimitsResponse,
     SnapshotRequest, SnapshotResponse, StatusRequest, StatusResponse, SwapRequest, SwapResponse,
-    TransferLeadershipRequest, TransferLeadershipResponse,
+    TransferLeadershipRequest, TransferLeadershipResponse, VolumeStatus,
 };
 use synod_proto::log::v1::proposal::Body;
 use synod_proto::types::v1::{Limits as WireLimits, MemberRole};
@@ -27,6 +27,7 @@ use synod_replica::machine::check_member;
 use synod_replica::{
     Admin as Command, BootstrapConfiguration, Configuration, FIRST_LEVEL, Status as CoreStatus,
 };
+use synod_types::internal::space::Volume;
 use synod_types::{
     Error, ErrorCode, FeatureLevel, Limits, LogIndex, LogTime, MemberId, PartitionId, SlotTable, Term,
 };
@@ -78,6 +79,7 @@ impl Admin for AdminService {
         let expires = self.tls.as_ref().and_then(|tls| u64::try_from(tls.current().expires_at()?).ok());
         let certificate_expires_ms = expires.unwrap_or_default().saturating_mul(1_000);
         let is_in_set = self.host.hosting().is_in_set;
+        let (volume, room_bytes) = self.host.volume_and_room().unzip();
         Ok(Response::new(StatusResponse {
             node,
             version,
@@ -85,6 +87,8 @@ impl Admin for AdminService {
             stored_replicas,
             certificate_expires_ms,
             is_in_set,
+            volume: volume.map(volume_status),
+            room_bytes: room_bytes.unwrap_or(0),
         }))
     }
 
@@ -379,6 +383,7 @@ async fn describe(handle: &ReplicaHandle) -> Replica {
                     }
                     let Summary { volume, requests_per_second, .. } = *running.summary().borrow();
                     let requests_per_second = requests_per_second.round() as u64;
+                    let volume = volume.map(volume_status);
                     Replica { volume, requests_per_second, backup: backup::status(&running).await, ..replica }
                 }
                 Err(error) => failed(handle, base, Some(running.member), &error),
@@ -398,6 +403,7 @@ fn inspect(core: &synod_replica::internal::Replica, base: Replica) -> Replica {
             .map(|it| MemberSwap { learner_id: it.learner.get(), voter_id: it.voter.get() }),
         unfit_cause: core.unfit().map_or(0, |it| it.to_wire() as i32),
         unfit_message: core.unfit().map(|it| it.to_string()).unwrap_or_default(),
+        neighbor_state_bytes: core.neighbor_state_bytes(),
         is_blocked: Some(core.blocked().is_some()),
         problem: problem_text(core.blocked().as_ref().or(status.snapshot_problem.as_ref())),
         limits: Some(WireLimits { message_bytes, ..(&status.limits).into() }),
@@ -405,6 +411,10 @@ fn inspect(core: &synod_replica::internal::Replica, base: Replica) -> Replica {
         lost: core.lost_pieces().take(LOST_NAMES_MAX).map(|(_, name)| name.clone()).collect(),
         ..running_replica(base, &status)
     }
+}
+
+const fn volume_status(Volume { total_bytes, free_bytes, reserve_bytes }: Volume) -> VolumeStatus {
+    VolumeStatus { total_bytes, free_bytes, reserve_bytes }
 }
 
 fn problem_text(problem: Option<&Error>) -> String {

@@ -4,24 +4,23 @@
 //! outdated value.
 
 use std::collections::HashSet;
-use std::path::Path;
 use std::sync::mpsc::{self, Receiver, TryRecvError};
 use std::time::{Duration, Instant};
 
 use prometheus_client::metrics::family::Family;
 use prometheus_client::registry::Registry;
 use rustix::time::{ClockId, clock_gettime};
-use synod_proto::admin::v1::VolumeStatus;
 use synod_protocol::Role;
 use synod_replica::Status;
 use synod_replica::internal::{Replica, Unfit};
 use synod_replica::machine::Machine;
+use synod_types::internal::space::Volume;
 use synod_types::{MemberId, Quorums};
 
 use super::backlogs::{self, Backlogs, Named};
 use super::metrics::IntGauge;
 
-/// Minimum time between two samples of disk space and backlogs.
+/// Minimum time between two samples of backlogs.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The pause after a sample is this many times its CPU time, so sampling takes at most 1 % of a core.
@@ -38,6 +37,8 @@ enum Metric {
     DiskBytes,
     DiskAvailableBytes,
     DiskReserveBytes,
+    VolumeLimitBytes,
+    VolumeUsedBytes,
     DamagedPieces,
     LostPieces,
     BacklogMessages,
@@ -48,7 +49,7 @@ enum Metric {
     NamedDeadLetters,
 }
 
-const METRICS: [(Metric, &str, &str); 15] = [
+const METRICS: [(Metric, &str, &str); 17] = [
     (
         Metric::Unfit,
         "replica_unfit",
@@ -67,6 +68,16 @@ const METRICS: [(Metric, &str, &str); 15] = [
         Metric::DiskReserveBytes,
         "replica_volume_reserve_bytes",
         "Free space that the next snapshot and the log need; below it, writes that add data fail",
+    ),
+    (
+        Metric::VolumeLimitBytes,
+        "replica_volume_limit_bytes",
+        "Space of the volume above the reserve; of a larger one, only the last 10 GiB",
+    ),
+    (
+        Metric::VolumeUsedBytes,
+        "replica_volume_used_bytes",
+        "Used part of the space above the reserve; at the limit, writes that add data fail",
     ),
     (Metric::DamagedPieces, "replica_damaged_pieces", "Damaged values that no other replica has sent yet"),
     (Metric::LostPieces, "replica_lost_pieces", "Damaged values of which no replica has an intact copy"),
@@ -132,8 +143,6 @@ impl Families {
 /// The values that are too slow for the thread of the replica.
 #[derive(Debug, Default)]
 struct Sample {
-    /// The size and the free space.
-    disk: Option<(u64, u64)>,
     backlogs: Option<Backlogs>,
     took: Duration,
 }
@@ -155,41 +164,34 @@ pub(crate) struct Health {
     of_status: Series,
     of_disk: Series,
     of_backlogs: Series,
-    /// The sample in progress. A disk that hangs blocks only this one.
+    /// The sample in progress.
     sampling: Option<Receiver<Sample>>,
     next_sample: Instant,
 }
 
 impl Health {
-    /// Updates the series, and starts the next sample if it is due. `dir` is the directory of the replica.
-    pub(crate) fn observe(
-        &mut self,
-        status: &Status,
-        replica: &Replica,
-        volume: Option<VolumeStatus>,
-        dir: &Path,
-    ) {
+    /// Updates the series, and starts the next sample if it is due.
+    pub(crate) fn observe(&mut self, status: &Status, replica: &Replica, volume: Option<Volume>) {
         let is_leader = status.protocol.leadership.role == Role::Leader;
         match self.sampling.as_ref().map(Receiver::try_recv) {
             Some(Err(TryRecvError::Empty)) => {}
             Some(finished) => {
-                let Sample { disk, backlogs, took } = finished.unwrap_or_default();
-                self.of_disk.show(disk.map(of_disk).unwrap_or_default());
+                let Sample { backlogs, took } = finished.unwrap_or_default();
                 self.of_backlogs.show(backlogs.map(of_backlogs).unwrap_or_default());
                 self.sampling = None;
                 self.next_sample = Instant::now() + SAMPLE_INTERVAL.max(took * PAUSE_FACTOR);
             }
             None if Instant::now() < self.next_sample => {}
-            None => self.sampling = Some(start_sample(is_leader.then(|| replica.machine()), dir)),
+            None => self.sampling = Some(start_sample(is_leader.then(|| replica.machine()))),
         }
         if !is_leader {
             self.of_backlogs.show(Vec::new());
         }
-        let mut of_files = vec![
+        let of_files = vec![
             (Metric::DamagedPieces, vec![], replica.damaged_pieces() as u64),
             (Metric::LostPieces, vec![], replica.lost_pieces().count() as u64),
         ];
-        of_files.extend(volume.map(|volume| (Metric::DiskReserveBytes, vec![], volume.reserve_bytes)));
+        self.of_disk.show(volume.map(of_disk).unwrap_or_default());
         self.of_status.show([of_status(status, replica), of_fitness(replica.unfit()), of_files].concat());
     }
 
@@ -204,17 +206,11 @@ impl Health {
     /// Shows one series of each metric, for the reference.
     pub(super) fn show_examples(&mut self) {
         let member = (Metric::MemberReady, vec![("member", "node".to_owned())], 0);
-        let others = [
-            Metric::HasLeader,
-            Metric::ElectionQuorum,
-            Metric::DiskReserveBytes,
-            Metric::DamagedPieces,
-            Metric::LostPieces,
-        ];
+        let others = [Metric::HasLeader, Metric::ElectionQuorum, Metric::DamagedPieces, Metric::LostPieces];
         self.of_status.show(
             [others.map(|metric| (metric, vec![], 0)).to_vec(), vec![member], of_fitness(None)].concat(),
         );
-        self.of_disk.show(of_disk((0, 0)));
+        self.of_disk.show(of_disk(Volume::default()));
         self.of_backlogs.show(of_backlogs(Backlogs { named: vec![Named::default()], ..Backlogs::default() }));
     }
 }
@@ -249,18 +245,15 @@ fn cpu_time() -> Duration {
     clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default()
 }
 
-fn start_sample(leader: Option<&Machine>, dir: &Path) -> Receiver<Sample> {
-    let (count, dir) = (leader.map(backlogs::count_later), dir.to_owned());
+fn start_sample(leader: Option<&Machine>) -> Receiver<Sample> {
+    let count = leader.map(backlogs::count_later);
     let (sender, receiver) = mpsc::channel();
     tokio::task::spawn_blocking(move || {
         let begin = cpu_time();
         let backlogs = count.map(|count| count());
         let took = cpu_time().saturating_sub(begin);
-        let disk = rustix::fs::statvfs(&dir).ok().map(|disk| {
-            (disk.f_blocks.saturating_mul(disk.f_frsize), disk.f_bavail.saturating_mul(disk.f_frsize))
-        });
         // The replica might have stopped.
-        let _ = sender.send(Sample { disk, backlogs, took });
+        let _ = sender.send(Sample { backlogs, took });
     });
     receiver
 }
@@ -292,8 +285,14 @@ fn of_fitness(unfit: Option<Unfit>) -> Vec<Value> {
     Unfit::ALL.map(value).to_vec()
 }
 
-fn of_disk((size, available): (u64, u64)) -> Vec<Value> {
-    vec![(Metric::DiskBytes, vec![], size), (Metric::DiskAvailableBytes, vec![], available)]
+fn of_disk(volume: Volume) -> Vec<Value> {
+    vec![
+        (Metric::DiskBytes, vec![], volume.total_bytes),
+        (Metric::DiskAvailableBytes, vec![], volume.free_bytes),
+        (Metric::DiskReserveBytes, vec![], volume.reserve_bytes),
+        (Metric::VolumeLimitBytes, vec![], volume.limit_bytes()),
+        (Metric::VolumeUsedBytes, vec![], volume.used_bytes()),
+    ]
 }
 
 fn of_backlogs(Backlogs { queues, streams, named, omitted }: Backlogs) -> Vec<Value> {

@@ -155,6 +155,8 @@ of_each_replica! {
     keys: IntGauge = IntGauge::default, "replica_keys", "Keys in the state of the partition, of all primitive types";
     state_bytes: IntGauge = IntGauge::default, "replica_state" (Bytes), "Size of the state of the partition";
     state_limit_bytes: IntGauge = IntGauge::default, "replica_state_limit" (Bytes), "Maximum size of the state of the partition; beyond it, writes that add data are rejected";
+    shared_state_bytes: IntGauge = IntGauge::default, "replica_shared_state" (Bytes), "Size of the state of the partition, and of what the others of its set take of the same limit";
+    shared_state_limit_bytes: IntGauge = IntGauge::default, "replica_shared_state_limit" (Bytes), "Maximum of that size; beyond it, writes that add data are rejected";
     object_bytes: IntGauge = IntGauge::default, "replica_object" (Bytes), "Size of the objects of the partition, which are on disk";
     object_limit_bytes: IntGauge = IntGauge::default, "replica_object_limit" (Bytes), "Maximum size of these objects; beyond it, uploads are rejected";
     message_bytes: IntGauge = IntGauge::default, "replica_message" (Bytes), "Size of the messages of the streams and queues of the partition, which are on disk";
@@ -383,10 +385,12 @@ impl ReplicaMetrics {
     }
 
     /// Updates the counts that are expensive to compute.
-    pub(crate) fn observe_counts(&self, status: &Status, message_limit: Option<u64>) {
+    pub(crate) fn observe_counts(&self, status: &Status, shared_bytes: u64, message_limit: Option<u64>) {
         self.keys.set(number(status.keys));
         self.state_bytes.set(number(status.state_bytes));
         self.state_limit_bytes.set(number(status.limits.state_bytes));
+        self.shared_state_bytes.set(number(shared_bytes));
+        self.shared_state_limit_bytes.set(number(status.limits.state_bytes));
         self.object_bytes.set(number(status.object_bytes));
         self.message_bytes.set(number(status.message_bytes));
         self.object_limit_bytes.set(number(status.limits.object_bytes));

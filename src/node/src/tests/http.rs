@@ -10,7 +10,7 @@ use synod_proto::admin::v1::{AddLearnerRequest, DiscardRequest, PromoteRequest, 
 use super::*;
 
 /// Documented metric families. On the page, counters and histograms have suffixes.
-const NAMES: [&str; 59] = [
+const NAMES: [&str; 64] = [
     "synod_backlog_messages",
     "synod_dead_letters",
     "synod_node_build",
@@ -57,6 +57,8 @@ const NAMES: [&str; 59] = [
     "synod_replica_request_bytes",
     "synod_replica_requests",
     "synod_replica_sessions",
+    "synod_replica_shared_state_bytes",
+    "synod_replica_shared_state_limit_bytes",
     "synod_replica_snapshot_seconds",
     "synod_replica_snapshots_failed",
     "synod_replica_state_bytes",
@@ -64,10 +66,13 @@ const NAMES: [&str; 59] = [
     "synod_replica_states_differ",
     "synod_replica_step_seconds",
     "synod_replica_store_writes",
+    "synod_replica_swapping",
     "synod_replica_term",
     "synod_replica_turn_seconds",
     "synod_replica_unfit",
+    "synod_replica_volume_limit_bytes",
     "synod_replica_volume_reserve_bytes",
+    "synod_replica_volume_used_bytes",
     "synod_replica_watches",
     "synod_unacknowledged_messages",
 ];

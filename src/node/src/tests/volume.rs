@@ -17,6 +17,7 @@ async fn status_lists_the_replicas_with_data_in_other_directories_of_the_volume(
     cluster.start(0).await;
     let status = cluster.admin(0).await.status(StatusRequest {}).await.unwrap().into_inner();
     assert_eq!(status.replicas, []);
+    assert!((1..status.volume.unwrap().free_bytes).contains(&status.room_bytes), "{status:?}");
     let bootstrapped = StoredReplica { directory: "0".into(), group: GROUP.into(), partition: 0 };
     assert_eq!(status.stored_replicas, [bootstrapped]);
 }

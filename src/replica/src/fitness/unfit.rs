@@ -86,7 +86,9 @@ impl fmt::Display for Unfit {
             Self::Replaying => "it replays its log after a start: wait until it has finished",
             Self::Lagging => "it lags behind the leader: if that lasts, check its network, CPU and disk",
             Self::CatchingUp => "it is catching up",
-            Self::FullVolume => "its volume is full: free disk space on the volume, or enlarge it",
+            Self::FullVolume => {
+                "its volume is full: raise spec.storage.size, or free disk space on the volume"
+            }
             Self::SlowDisk => {
                 "its disk is much slower than the others: check the volume for throttling, or replace it"
             }

@@ -15,6 +15,7 @@ use synod_protocol::{
     Entry, Leadership, Message, MessageKind, Output, Protocol, Rejected, Role, SnapshotMetadata,
 };
 use synod_storage::state::{Fault, StateHash};
+use synod_types::internal::space::Space;
 use synod_types::{
     Error, ErrorCode, FeatureLevel, Index, Limits, LogIndex, LogTime, MemberId, Monotonic, PrimitiveId,
 };
@@ -37,7 +38,6 @@ use crate::reads::watches::{Delivery, Watches};
 use crate::replica::committed::ReceivedSnapshot;
 use crate::replica::damage::Repairs;
 use crate::snapshots::Snapshots;
-use crate::snapshots::volume::Space;
 use crate::writes::answers::Answers;
 use crate::writes::proposals::{Proposals, Waiter};
 
@@ -191,6 +191,7 @@ impl Replica {
         match input {
             Input::WallClock(wall_ms) => self.wall_clocks.set_own(Reading { wall_ms, at: now }),
             Input::FreeBytes(bytes) => self.set_free_bytes(bytes),
+            Input::NodeSpace(space, bytes) => self.snapshots.volume.set_node_space(space, bytes),
             Input::Neighbors(neighbors) => self.set_neighbors(neighbors),
             // The node sizes its buffers and reserves by all of its replicas, so a stopped one still takes the reports above.
             input if self.failed => self.reject(input),

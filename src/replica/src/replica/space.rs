@@ -5,15 +5,16 @@ use synod_primitives::internal::VolumeUse;
 use synod_proto::log::v1::Proposal;
 use synod_proto::log::v1::proposal::Body;
 use synod_proto::primitive::v1::Command;
+use synod_storage::internal::LogSpace;
 use synod_storage::state::{Fault, FileTables};
+use synod_types::internal::space::{Allowance, Claim, Space};
 use synod_types::internal::{Feature, Reason};
 use synod_types::{Error, MemberId};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::internal::Neighbors;
+use crate::internal::{Input, Neighbors};
 use crate::machine::Machine;
 use crate::replica::Replica;
-use crate::snapshots::volume::Space;
 
 /// On a full volume, commands up to this size are still logged, so that their effect decides.
 const SMALL_COMMAND_BYTES: usize = 256;
@@ -47,7 +48,32 @@ pub(super) fn neighbor_bytes(machine: &Machine) -> u64 {
     if is_shared { machine.neighbors.claim(configuration.limits.state_bytes) } else { 0 }
 }
 
+impl Input {
+    /// The inputs for what the account of the node has returned for a [claim](Replica::claim).
+    pub const fn of_allowance(allowance: &Allowance) -> [Self; 3] {
+        [
+            Self::Neighbors(Neighbors {
+                replicas: allowance.neighbors,
+                state_bytes: allowance.neighbor_state_bytes,
+            }),
+            Self::FreeBytes(allowance.free_bytes),
+            Self::NodeSpace(allowance.space, allowance.removable_bytes),
+        ]
+    }
+}
+
 impl Replica {
+    /// What this replica and its log use and need.
+    pub fn claim(&self, log: LogSpace) -> Claim {
+        let LogSpace { spare_bytes, removable_bytes, needed_bytes, .. } = log;
+        Claim { spare_bytes, removable_bytes, needed_bytes, ..self.snapshots.claim(&self.machine) }
+    }
+
+    /// How much of the limit of the state the other partitions of the set take.
+    pub fn neighbor_state_bytes(&self) -> u64 {
+        neighbor_bytes(&self.machine)
+    }
+
     pub(crate) const fn set_free_bytes(&mut self, bytes: u64) {
         self.snapshots.volume.set_free_bytes(bytes);
     }
@@ -67,7 +93,7 @@ impl Replica {
         self.snapshots.space(&self.options, &self.machine) >= Space::Full
     }
 
-    /// The part of the [free space](crate::internal::Input::FreeBytes) that the next snapshot and the log need. It is smaller while
+    /// The part of the [free space](Input::FreeBytes) that the next snapshot and the log need. It is smaller while
     /// that snapshot is written.
     pub fn reserve_bytes(&self) -> u64 {
         self.snapshots.reserve_bytes(&self.options, &self.machine)
@@ -117,7 +143,7 @@ impl Replica {
         if self.now < self.snapshots.volume.next_reclaim() {
             return Ok(());
         }
-        let is_short = self.snapshots.space(&self.options, &self.machine) >= Space::Short;
+        let is_short = self.snapshots.shortage(&self.options, &self.machine) >= Space::Short;
         let can_write = self.snapshots.can_reclaim(&self.options, &self.machine);
         let files = self.machine.files_mut().filter(|_| can_write);
         let has_moved = files.map_or(Ok(false), |files: &mut FileTables| files.reclaim(is_short))?;

@@ -9,15 +9,19 @@ use std::time::Duration;
 use synod_protocol::{Protocol, SnapshotMetadata};
 use synod_storage::state::FileTables;
 use synod_types::internal::Feature;
+use synod_types::internal::space::{Claim, Space, log_reserve_bytes};
 use synod_types::{Error, ErrorCode, LogIndex, Monotonic};
 
-use self::volume::{Space, Volume};
+use self::volume::Volume;
 use crate::event::{DamagedFile, Options, SnapshotJob};
 use crate::internal::Effect;
 use crate::machine::Machine;
 
 /// Delay after a failed snapshot. The usual cause, a full disk, is rarely fixed immediately.
 const RETRY: Duration = Duration::from_secs(5);
+
+/// The time after a snapshot in which the log removes its segments.
+const FREEING_PAUSE: Duration = Duration::from_secs(1);
 
 /// While the volume has room, the log between two snapshots is this many times as large as a snapshot, but at most as many times
 /// [`Options::snapshot_log_bytes`]. So snapshots add little to the bytes that the log writes, and a restart replays a bounded log.
@@ -52,6 +56,11 @@ pub(crate) struct Snapshots {
     bytes_included: u64,
     /// The size of the newest snapshot in bytes.
     newest_bytes: u64,
+    /// The size of the one before, if it is kept and known.
+    older_bytes: u64,
+    /// The [counted size](volume::snapshot_bytes) of the newest snapshot, and of the one in progress.
+    newest_counted: u64,
+    next_counted: u64,
     newest: SnapshotMetadata,
     /// The largest size of the files since each of the last two snapshots, which can keep that space on the disk.
     kept_bytes: [u64; 2],
@@ -66,19 +75,49 @@ pub(crate) struct Snapshots {
     waiting: Vec<u64>,
     /// Earliest time for the next snapshot.
     not_before: Monotonic,
+    /// Earliest time for one that only frees space for the node.
+    next_freeing: Monotonic,
     /// Why the last snapshot could not be saved.
     problem: Option<Error>,
 }
 
 impl Snapshots {
     pub(crate) fn new(now: Monotonic, newest: SnapshotMetadata, newest_bytes: u64) -> Self {
-        Self { newest, newest_bytes, volume: Volume::new(now), ..Self::default() }
+        Self {
+            newest,
+            newest_bytes,
+            newest_counted: newest_bytes,
+            volume: Volume::new(now),
+            ..Self::default()
+        }
+    }
+
+    /// The size of the next snapshot. It can be up to twice its counted size, for example because of the subjects of messages.
+    fn next_bytes(&self, machine: &Machine) -> u64 {
+        let counted = volume::snapshot_bytes(machine);
+        counted + self.newest_bytes.saturating_sub(self.newest_counted).min(counted)
+    }
+
+    fn written_bytes(&self) -> u64 {
+        self.volume.written_bytes(self.bytes_since.saturating_sub(self.bytes_included))
+    }
+
+    /// The claim of the replica, without its log.
+    pub(crate) fn claim(&self, machine: &Machine) -> Claim {
+        Claim {
+            state_bytes: machine.store().bytes(),
+            file_bytes: bytes_on_disk(machine),
+            snapshot_bytes: self.next_bytes(machine),
+            written_bytes: self.written_bytes(),
+            saved_bytes: self.newest_bytes + self.older_bytes,
+            ..Claim::default()
+        }
     }
 
     /// The space for the rest of the next snapshot, and for the log.
     pub(crate) fn reserve_bytes(&self, options: &Options, machine: &Machine) -> u64 {
-        let written = self.volume.written_bytes(self.bytes_since.saturating_sub(self.bytes_included));
-        volume::snapshot_bytes(machine).saturating_sub(written).saturating_add(volume::log_bytes(options))
+        self.next_bytes(machine).saturating_sub(self.written_bytes())
+            + log_reserve_bytes(options.snapshot_log_bytes)
     }
 
     /// The free space and the reserve. `None` if the former is unknown, and at the first feature level.
@@ -93,6 +132,30 @@ impl Snapshots {
     /// The space of the volume of this replica.
     pub(crate) fn space(&self, options: &Options, machine: &Machine) -> Space {
         self.space_after(options, machine, 0)
+    }
+
+    /// How urgently this replica must free space, for itself or for another one of its node.
+    pub(crate) fn shortage(&self, options: &Options, machine: &Machine) -> Space {
+        self.space(options, machine).max(self.node_space(machine))
+    }
+
+    fn node_space(&self, machine: &Machine) -> Space {
+        let has_guard = machine.configuration().feature_level.has(Feature::VolumeReserve);
+        if has_guard { self.volume.node_space } else { Space::Ample }
+    }
+
+    /// Whether a node needs what a snapshot would free: segments of the log, or the space of a state that has shrunk.
+    fn helps_node(&self, now: Monotonic, machine: &Machine, least_bytes: u64) -> bool {
+        // Until the volume is full, only waste is worth a snapshot.
+        let (log_bytes, state_bytes) = match self.node_space(machine) {
+            Space::Ample => return false,
+            Space::Short => (2 * self.bytes_since, 2 * volume::snapshot_bytes(machine)),
+            Space::Full | Space::Exhausted => (0, volume::snapshot_bytes(machine)),
+        };
+        let freed = self.volume.removable_bytes.saturating_sub(log_bytes)
+            + self.newest_counted.saturating_sub(state_bytes);
+        let would_repeat = self.is_saving_space && self.bytes_since == 0;
+        freed > least_bytes && !would_repeat && now >= self.next_freeing
     }
 
     /// The space for the next entry of a leader. Entries of `proposed_bytes` might not be on the volume yet.
@@ -117,18 +180,14 @@ impl Snapshots {
 
     fn space_after(&self, options: &Options, machine: &Machine, added_bytes: u64) -> Space {
         let Some((free, reserve)) = self.free_and_reserve(options, machine) else { return Space::Ample };
-        match free.saturating_sub(added_bytes) {
-            free if free < reserve - volume::log_bytes(options) / 2 => Space::Exhausted,
-            free if free < reserve => Space::Full,
-            free if free < reserve.saturating_mul(2) => Space::Short,
-            _ => Space::Ample,
-        }
+        Space::of(free.saturating_sub(added_bytes), reserve, options.snapshot_log_bytes)
     }
 
     /// Whether the next snapshot still fits after values were moved out of sparse files. It follows soon, and removes these.
     pub(crate) fn can_reclaim(&self, options: &Options, machine: &Machine) -> bool {
-        self.free_and_reserve(options, machine)
-            .is_none_or(|(free, reserve)| free > reserve - volume::log_bytes(options) / 8 * 7)
+        self.free_and_reserve(options, machine).is_none_or(|(free, reserve)| {
+            free > reserve - log_reserve_bytes(options.snapshot_log_bytes) / 8 * 7
+        })
     }
 
     /// Requests a snapshot that refers to repaired values, without a delay after one that has failed because of the damage.
@@ -200,7 +259,8 @@ impl Snapshots {
         self.sizes.retain(|(index, _)| *index >= keep_from);
         self.bytes_in_memory = self.sizes.iter().map(|(_, bytes)| bytes).sum();
         self.newest = metadata;
-        self.newest_bytes = bytes;
+        self.older_bytes = if self.is_saving_space { 0 } else { self.newest_bytes };
+        (self.newest_bytes, self.newest_counted) = (bytes, self.next_counted);
         keep_from
     }
 
@@ -228,7 +288,7 @@ impl Snapshots {
         machine: &Machine,
         effects: &mut Vec<Effect>,
     ) {
-        let (space, early) = (self.space(options, machine), options.snapshot_log_bytes / 8);
+        let (space, early) = (self.shortage(options, machine), options.snapshot_log_bytes / 8);
         let mut threshold = options.snapshot_log_bytes.max(self.newest_bytes / 2);
         if let Some((free, reserve)) = self.free_and_reserve(options, machine) {
             let room = free.saturating_sub(reserve);
@@ -245,7 +305,8 @@ impl Snapshots {
             Space::Full | Space::Exhausted => early,
         };
         let frees_space = older.max(newer) - on_disk > removed_bytes_max;
-        let keeps_too_much = space >= Space::Full && !self.is_saving_space;
+        let keeps_too_much =
+            (space >= Space::Full && !self.is_saving_space) || self.helps_node(now, machine, early);
         let due = self.requested || self.bytes_since >= threshold || frees_space || keeps_too_much;
         if !due || self.in_progress || now < self.not_before {
             return;
@@ -255,7 +316,9 @@ impl Snapshots {
         // Without a new entry, the snapshot would not displace the older one.
         self.is_saving_space = space >= Space::Short || (frees_space && self.bytes_since == 0);
         self.kept_bytes = [if self.is_saving_space { on_disk } else { newer }, on_disk];
-        self.volume.begin_snapshot(machine);
+        self.next_counted = volume::snapshot_bytes(machine);
+        let bytes = self.next_bytes(machine);
+        self.volume.begin_snapshot(bytes);
         self.bytes_included = self.bytes_since;
         let applied = machine.applied();
         let metadata = SnapshotMetadata {
@@ -281,6 +344,7 @@ impl Snapshots {
         effects: &mut Vec<Effect>,
     ) {
         self.in_progress = false;
+        self.next_freeing = now + FREEING_PAUSE;
         self.volume.end_snapshot();
         self.problem = None;
         let index = metadata.index;
@@ -318,7 +382,7 @@ impl Snapshots {
         self.bytes_in_memory = 0;
         self.bytes_since = 0;
         self.newest = metadata;
-        self.newest_bytes = bytes;
+        (self.newest_bytes, self.newest_counted, self.older_bytes) = (bytes, bytes, 0);
         self.problem = None;
         let outcome = Err(Error::new(
             ErrorCode::Unavailable,

@@ -1,15 +1,12 @@
-//! The free space of the volume, compared with what the replica needs to go on.
-//!
-//! The log shrinks only after a snapshot, and files are removed only after one. So there must always be space for the next
-//! snapshot, and for the log until it is complete. That is the *reserve*.
+//! What a replica knows about the space of its volume, and of those of the other members.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use synod_storage::state::FileTables;
+use synod_types::internal::space::Space;
 use synod_types::{MemberId, Monotonic};
 
-use crate::event::Options;
 use crate::machine::Machine;
 
 /// How long writes wait for space before they fail. If the log has only outrun a snapshot, on any member or of any partition of
@@ -20,19 +17,7 @@ const GRACE: Duration = Duration::from_secs(6);
 const RECLAIM_PAUSE: Duration = Duration::from_millis(10);
 const RECLAIM_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How much space a volume has.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Space {
-    Ample,
-    /// A second snapshot and its log would not fit beside the reserve. The replica keeps only one.
-    Short,
-    /// Less than the reserve is free. Writes that add data are rejected.
-    Full,
-    /// Half of the reserve for the log is used.
-    Exhausted,
-}
-
-/// The size of a snapshot that saves space, at most.
+/// The size of a snapshot that saves space, according to the counted size of the state.
 pub(super) fn snapshot_bytes(machine: &Machine) -> u64 {
     let usage = machine.store().files().map(FileTables::usage).unwrap_or_default();
     machine.store().bytes().saturating_sub(usage.archived_bytes)
@@ -40,15 +25,13 @@ pub(super) fn snapshot_bytes(machine: &Machine) -> u64 {
         + machine.bytes_beside_state()
 }
 
-/// The reserve for the log.
-pub(super) const fn log_bytes(options: &Options) -> u64 {
-    options.snapshot_log_bytes.saturating_mul(2)
-}
-
 #[derive(Debug, Default)]
 pub(crate) struct Volume {
     /// The free space, if it is known.
     free_bytes: Option<u64>,
+    pub(super) node_space: Space,
+    /// The segments of the log that snapshots can remove.
+    pub(super) removable_bytes: u64,
     /// While a snapshot is written: the free space at its start, and its size.
     writing: Option<(u64, u64)>,
     /// The other members whose volumes are full.
@@ -77,6 +60,11 @@ impl Volume {
         self.free_bytes = Some(bytes);
     }
 
+    pub(crate) const fn set_node_space(&mut self, space: Space, removable_bytes: u64) {
+        self.node_space = space;
+        self.removable_bytes = removable_bytes;
+    }
+
     pub(crate) fn set_full(&mut self, member: MemberId, is_full: bool) {
         if is_full {
             self.full.insert(member)
@@ -102,8 +90,8 @@ impl Volume {
             && 2 * voters.iter().filter(|voter| self.full.contains(voter)).count() >= voters.len()
     }
 
-    pub(super) fn begin_snapshot(&mut self, machine: &Machine) {
-        self.writing = self.free_bytes.map(|free| (free, snapshot_bytes(machine)));
+    pub(super) fn begin_snapshot(&mut self, bytes: u64) {
+        self.writing = self.free_bytes.map(|free| (free, bytes));
     }
 
     pub(super) const fn end_snapshot(&mut self) {

@@ -5,6 +5,7 @@ use synod_proto::keyspace::v1 as keyspace;
 use synod_proto::objects::v1 as objects;
 use synod_proto::queue::v1 as queue;
 use synod_proto::stream::v1 as stream;
+use synod_types::internal::space::Space;
 
 use super::*;
 
@@ -166,6 +167,56 @@ fn small_purge_starts_a_snapshot_only_on_a_full_volume() {
         partition.propose(0, 0, 0, orders, purge()).unwrap();
         assert_eq!(partition.snapshots.len(), snapshots);
     }
+}
+
+/// Completes the snapshots of the next seconds with this size. Returns their number.
+fn save_snapshots(partition: &mut Partition, bytes: u64) -> usize {
+    let mut saved = 0;
+    for _ in 0..4 {
+        partition.run(ms(1_500));
+        if let Some(job) = partition.snapshots.pop() {
+            partition.input(Input::SnapshotSaved(job.metadata, Ok(bytes)));
+            saved += 1;
+        }
+    }
+    saved
+}
+
+#[test]
+fn idle_replica_takes_one_snapshot_if_its_node_needs_the_space_of_its_log() {
+    for (space, removable_bytes, expected) in
+        [(Space::Ample, 8 << 20, 0), (Space::Short, 0, 0), (Space::Short, 8 << 20, 1), (Space::Full, 0, 1)]
+    {
+        let (mut partition, _) = partition();
+        partition.report(Input::NodeSpace(space, removable_bytes));
+        assert_eq!(save_snapshots(&mut partition, 1), expected, "{space:?} {removable_bytes}");
+    }
+}
+
+#[test]
+fn deletion_on_a_full_node_replaces_the_larger_snapshot() {
+    let options = Options { snapshot_log_bytes: SNAPSHOT_LOG_BYTES, ..Options::default() };
+    let mut partition = Partition::with(Limits { history_changes: 1, ..Limits::default() }, options);
+    let map = partition.create(PrimitiveKind::Map, "m");
+    partition.put(map, "large", &"x".repeat(500_000));
+    partition.put(map, "small", "1");
+    partition.report(Input::NodeSpace(Space::Full, 0));
+    assert_eq!(save_snapshots(&mut partition, 500_000), 1);
+    partition.put(map, "small", "2");
+    assert_eq!(save_snapshots(&mut partition, 500_000), 0);
+    partition.put(map, "large", "");
+    partition.put(map, "small", "3");
+    assert_eq!(save_snapshots(&mut partition, 1), 1);
+}
+
+#[test]
+fn reserve_follows_a_snapshot_that_is_larger_than_its_counted_size() {
+    let (mut partition, _) = partition();
+    let before = partition.replica.reserve_bytes();
+    partition.input(Input::Admin(1, Admin::Snapshot));
+    let job = partition.snapshots.pop().unwrap();
+    partition.input(Input::SnapshotSaved(job.metadata, Ok(before - 2 * SNAPSHOT_LOG_BYTES + 100)));
+    assert_eq!(partition.replica.reserve_bytes(), before + 100);
 }
 
 /// Release `2179b389` stops at an entry with a field that it does not know.

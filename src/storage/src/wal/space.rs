@@ -22,7 +22,7 @@ pub struct LogSpace {
 
 /// The size of new segments while space is short. A larger record gets a segment of its own size.
 pub fn small_segment_bytes(segment_bytes: u64) -> u64 {
-    (segment_bytes / 8).next_multiple_of(BLOCK_BYTES as u64).min(1 << 20)
+    synod_types::internal::space::small_segment_bytes(segment_bytes).next_multiple_of(BLOCK_BYTES as u64)
 }
 
 /// Internal methods.

@@ -361,8 +361,8 @@ impl Admin for Service {
             version,
             replicas,
             stored_replicas,
-            certificate_expires_ms: 0,
             is_in_set,
+            ..StatusResponse::default()
         }))
     }
 
