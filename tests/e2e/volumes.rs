@@ -127,26 +127,26 @@ fn full_volume_is_reported_and_the_member_recovers_after_its_expansion() {
 }
 
 #[test]
-fn bug_default_limits_follow_a_small_volume_and_rise_with_it() {
+fn bug_small_volume_rejects_data_until_it_is_expanded() {
     let namespace = Namespace::new("limits");
     let Some(volumes) = Volumes::create(&namespace, "e2e-small") else { return };
     namespace.apply(&format!("{SINGLE}  storage: {}\n", volumes.storage()));
     namespace.wait_ready("single");
     let image = namespace.get("pod/single-p0-0")["spec"]["containers"][0]["image"].clone();
     for seed in 1..=3 {
-        let load = "bench --fill --keys=3000 --value-bytes=100000 --clients=4 --duration-s=1 --rate=1";
+        let load = "bench --fill --keys=9000 --value-bytes=100000 --clients=4 --duration-s=1 --rate=1";
         let (pod, load) = (format!("load-{seed}"), format!("{load} --seed={seed}"));
         namespace.start_pod(&pod, image.as_str().unwrap(), &load.split(' ').collect::<Vec<_>>());
         namespace.wait(&format!("pod/{pod}"), |pod| pod["status"]["phase"] == "Failed");
         let log = namespace.kubectl(&["logs", &pod]);
-        assert!(log.contains("limit"), "{log}");
+        assert!(log.contains("volume"), "{log}");
     }
-    namespace.wait_for_message("single", "StatePressure", "True", "raise spec.storage.size");
+    namespace.wait_for_message("single", "StoragePressure", "True", "raise spec.storage.size");
     let entries = || namespace.synod(&["map", "len", "bench", "--application=synod-bench"]);
-    assert!(entries().trim().parse::<u64>().unwrap() > 1_000);
+    assert!(entries().trim().parse::<u64>().unwrap() > 3_000);
 
     volumes.expand(&namespace, "single");
-    namespace.wait("partitiongroup/single", |group| condition(group, "StatePressure").0 == "False");
+    namespace.wait("partitiongroup/single", |group| condition(group, "StoragePressure").0 == "False");
     namespace.synod(&["map", "put", "more", "key", &"x".repeat(100_000)]);
     namespace.synod(&["map", "clear", "bench", "--application=synod-bench"]);
     assert_eq!(entries().trim(), "0");

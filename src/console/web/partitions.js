@@ -5,7 +5,7 @@ import { count, size, words } from "./format.js";
 
 /** @typedef {{node: string, role: string, ready: boolean, lag?: number, message?: string}} Member */
 /** @typedef {{id: number, phase: string, term?: number, members?: Member[]}} Partition */
-/** @typedef {Record<string, {bytes: number, limit: number}>} Sizes */
+/** @typedef {Record<string, {bytes: number, shared: number, limit: number}>} Sizes */
 
 /** With more partitions, each has a small tile, and only the selected one has details. */
 const DETAILED_MAX = 6;
@@ -78,7 +78,8 @@ function memberRow(member) {
  */
 function details(partition, sizes) {
   const [health, state] = [healthOf(partition), sizes[partition.id]];
-  const meter = state && { value: state.bytes, max: state.limit, low: 0.7 * state.limit, high: 0.85 * state.limit };
+  const meter = state && { value: state.shared, max: state.limit, low: 0.7 * state.limit, high: 0.85 * state.limit };
+  const own = state && state.shared > state.bytes ? `${size(state.bytes)}, with its set ` : "";
   return h(
     "div",
     { class: `partition ${health}` },
@@ -88,7 +89,7 @@ function details(partition, sizes) {
     h(
       "p",
       { class: "spread quiet" },
-      h("span", {}, state && `${size(state.bytes)} of ${size(state.limit)}`),
+      h("span", {}, state && `${own}${size(state.shared)} of ${size(state.limit)}`),
       h("span", {}, partition.term ? `term ${count(partition.term)}` : ""),
     ),
   );

@@ -6,10 +6,12 @@ use futures::future::join_all;
 use synod_api::v1alpha1::PartitionGroupSpec;
 use synod_controller::internal::decide::limits;
 use synod_controller::internal::decide::limits::volume;
+use synod_controller::internal::decide::usage::Usage;
 use synod_controller::internal::membership::{
     BootstrapConfiguration, Observation, Step, carry_out, is_rejection, plan_up_to, with_limits,
 };
 use synod_controller::internal::sets::Obstacle;
+use synod_proto::types::v1::Limits as WireLimits;
 use synod_types::{Error, ErrorCode, FeatureLevel, Limits, PartitionId};
 use tokio::time::{Instant, sleep};
 
@@ -121,26 +123,17 @@ impl Machines {
                     step = placement.adapt(step, observation);
                     if step == Step::Nothing && matches!(self.spread, Spread::Sets { starts_moves: true, .. })
                     {
-                        is_blocked |=
-                            matches!(placement.obstacle, Some(Obstacle::Blocked(_) | Obstacle::Crowded(_)));
+                        is_blocked |= matches!(
+                            placement.obstacle,
+                            Some(Obstacle::Blocked(_) | Obstacle::Crowded(_) | Obstacle::NoSpace(_))
+                        );
                         let activity =
                             placement.activity(&step).or_else(|| survey.layout.as_ref()?.refusal.clone());
                         step = activity.map_or(step, Step::Wait);
                     }
                 }
                 if let Some(spec) = limits_of {
-                    // The partitions of a set share its disk, whatever their limits are.
-                    let volumes = if placement.is_some() {
-                        Vec::new()
-                    } else {
-                        volume::shared(spec, observation, usage)
-                    };
-                    let target = volume::target(
-                        spec,
-                        limits::of(spec, observation, &[]),
-                        (observation, usage),
-                        &volumes,
-                    );
+                    let target = target_limits(spec, observation, usage, placement.is_some());
                     step = with_limits(step, observation, &target);
                 }
                 steps.push(step);
@@ -148,6 +141,7 @@ impl Machines {
             let Some(pending) = (0..).zip(&steps).find_map(|(id, step)| message(id, step)) else {
                 return Ok((has_acted, survey));
             };
+            check_space(&survey, &steps)?;
             for ((id, step), last) in (0..).zip(&steps).zip(&mut reported) {
                 if let Some(message) = message(id, step).filter(|message| message != last) {
                     (pace.report)(&message);
@@ -198,6 +192,29 @@ impl Machines {
         }
         Ok((has_succeeded, failure))
     }
+}
+
+fn target_limits(
+    spec: &PartitionGroupSpec,
+    observation: &Observation,
+    usage: &Usage,
+    is_in_set: bool,
+) -> WireLimits {
+    // The partitions of a set share its disk, whatever their limits are.
+    let volumes = if is_in_set { Vec::new() } else { volume::shared(spec, observation, usage) };
+    volume::target(spec, limits::of(spec, observation, &[]), (observation, usage), &volumes)
+}
+
+/// Fails if a partition does not fit its target, and no other step can make room.
+fn check_space(survey: &Survey, steps: &[Step]) -> Result<(), Error> {
+    let placements = || survey.layout.iter().flat_map(|layout| &layout.placements);
+    if placements().any(|it| it.is_moving()) || steps.iter().any(|step| matches!(step, Step::Act { .. })) {
+        return Ok(());
+    }
+    placements().enumerate().try_for_each(|(id, placement)| match &placement.obstacle {
+        Some(Obstacle::NoSpace(why)) => Err(invalid(format!("sets: cannot move partition {id}: {why}"))),
+        _ => Ok(()),
+    })
 }
 
 /// What a partition does or waits for. `None` if it is done.

@@ -69,16 +69,14 @@ pub struct LimitsSpec {
 
     /// Maximum size of the state of each partition, in bytes: of all keys and values, with 64 bytes for each. Beyond it,
     /// writes that add data are rejected; reads and deletes continue. 16777216 (16 MiB) to 68719476736 (64 GiB). Defaults
-    /// to half of the pod's memory limit after `historyBytes` is subtracted, and at most 2147483648 (2 GiB). A `storage.size`
-    /// below 10Gi lowers the default.
+    /// to half of the pod's memory limit after `historyBytes` is subtracted, and at most 2147483648 (2 GiB).
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "crate::size::optional")]
     #[schemars(range(min = 16_777_216, max = 68_719_476_736_u64))]
     pub state_bytes: Option<u64>,
 
     /// Maximum size of the objects of each partition, in bytes. If it is set, the messages of its streams and queues can have
     /// the same size, or `stateBytes` if that is greater; otherwise, their limit follows `storage.size`. Both are on disk,
-    /// not in memory. 1048576 (1 MiB) to 1099511627776 (1 TiB). Defaults to 1342177280 (1.25 GiB). A `storage.size` below
-    /// 10Gi lowers the default.
+    /// not in memory. 1048576 (1 MiB) to 1099511627776 (1 TiB). Defaults to 1342177280 (1.25 GiB).
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "crate::size::optional")]
     #[schemars(range(min = 1_048_576, max = 1_099_511_627_776_u64))]
     pub object_bytes: Option<u64>,

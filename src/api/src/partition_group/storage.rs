@@ -18,7 +18,7 @@ use super::rules::{
 #[non_exhaustive]
 pub struct StorageSpec {
     /// Size of each replica's volume, for example `10Gi` or `20GB`. At least 1Gi. Defaults to 10Gi. Volumes grow if the storage
-    /// class allows it. They cannot shrink. New volumes have this size. The default limits follow the smallest volume.
+    /// class allows it. They cannot shrink. New volumes have this size. The default limit of messages grows with the volumes.
     #[serde(default = "default_size", deserialize_with = "crate::size::quantity")]
     #[schemars(length(min = 1, max = 32))]
     #[x_kube(validation = size_is_quantity(), validation = size_has_minimum())]

@@ -26,6 +26,8 @@ pub(super) struct Totals {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub(super) struct Size {
     bytes: f64,
+    /// With what the other partitions of its set take of the limit. Older nodes do not report that.
+    shared: f64,
     limit: f64,
 }
 
@@ -43,7 +45,7 @@ impl Totals {
     fn add(&mut self, line: &str, group: &str) -> Option<()> {
         let (name, rest) = line.strip_prefix("synod_replica_")?.split_once('{')?;
         let counter = [REQUESTS, ERRORS, EVENTS, COMMIT, SYNC].into_iter().find(|known| *known == name);
-        if counter.is_none() && !name.starts_with("state_") {
+        if counter.is_none() && !name.contains("state_") {
             return None;
         }
         let (labels, value) = rest.split_once("} ")?;
@@ -59,6 +61,7 @@ impl Totals {
         let size = self.sizes.entry(label("partition")?.parse().ok()?).or_default();
         match name {
             "state_bytes" => size.bytes = value,
+            "shared_state_bytes" => size.shared = value,
             "state_limit_bytes" => size.limit = value,
             _ => return None,
         }
@@ -101,7 +104,11 @@ impl Sample {
         let mut sizes = BTreeMap::<u32, Size>::new();
         for (partition, size) in self.nodes.values().flat_map(|totals| &totals.sizes) {
             let largest = sizes.entry(*partition).or_default();
-            *largest = Size { bytes: largest.bytes.max(size.bytes), limit: largest.limit.max(size.limit) };
+            *largest = Size {
+                bytes: largest.bytes.max(size.bytes),
+                shared: largest.shared.max(size.shared).max(size.bytes),
+                limit: largest.limit.max(size.limit),
+            };
         }
         sizes
     }
@@ -184,6 +191,18 @@ mod tests {
         assert_eq!((found.commit_median, found.sync_median), (Some(1.5), None));
         let slow = point([("a", node(0, [0, 0, 0]))], [("a", node(0, [0, 0, 5]))]);
         assert_eq!(slow.commit_tail, Some(2.0));
+    }
+
+    #[test]
+    fn size_includes_the_other_partitions_of_a_set_if_the_node_reports_them() {
+        let line = |name: &str, value: u32| {
+            format!("synod_replica_{name}_bytes{{group=\"a/b\",partition=\"0\"}} {value}\n")
+        };
+        for (more, shared) in [(String::new(), 8.0), (line("shared_state", 32), 32.0)] {
+            let page = [line("state", 8), line("state_limit", 32), more].concat();
+            let sample = Sample::new([("a".to_owned(), Totals::parse(&page, "a/b"))].into());
+            assert_eq!(sample.sizes()[&0], Size { bytes: 8.0, shared, limit: 32.0 });
+        }
     }
 
     #[test]

@@ -516,7 +516,7 @@ spec:
                     - message: 'the size is out of range: use 1Mi to 1Ti'
                       rule: self != string(self) || [quantity(self.replace(' ', '').replace('KB', 'k').replace('B', '')).asApproximateFloat()].all(n, n >= 1048576.0 && n <= 1099511627776.0)
                   objectBytes:
-                    description: Maximum size of the objects of each partition, in bytes. If it is set, the messages of its streams and queues can have the same size, or `stateBytes` if that is greater; otherwise, their limit follows `storage.size`. Both are on disk, not in memory. 1048576 (1 MiB) to 1099511627776 (1 TiB). Defaults to 1342177280 (1.25 GiB). A `storage.size` below 10Gi lowers the default. Can have a unit, for example `64Ki` or `100MB`.
+                    description: Maximum size of the objects of each partition, in bytes. If it is set, the messages of its streams and queues can have the same size, or `stateBytes` if that is greater; otherwise, their limit follows `storage.size`. Both are on disk, not in memory. 1048576 (1 MiB) to 1099511627776 (1 TiB). Defaults to 1342177280 (1.25 GiB). Can have a unit, for example `64Ki` or `100MB`.
                     maximum: 1099511627776
                     minimum: 1048576
                     pattern: ^[0-9]{1,13}([.][0-9]{1,3})?( ?([KMGT]iB?|[kMGT]B?|KB|B))?$
@@ -553,7 +553,7 @@ spec:
                     minimum: 2
                     type: integer
                   stateBytes:
-                    description: 'Maximum size of the state of each partition, in bytes: of all keys and values, with 64 bytes for each. Beyond it, writes that add data are rejected; reads and deletes continue. 16777216 (16 MiB) to 68719476736 (64 GiB). Defaults to half of the pod''s memory limit after `historyBytes` is subtracted, and at most 2147483648 (2 GiB). A `storage.size` below 10Gi lowers the default. Can have a unit, for example `64Ki` or `100MB`.'
+                    description: 'Maximum size of the state of each partition, in bytes: of all keys and values, with 64 bytes for each. Beyond it, writes that add data are rejected; reads and deletes continue. 16777216 (16 MiB) to 68719476736 (64 GiB). Defaults to half of the pod''s memory limit after `historyBytes` is subtracted, and at most 2147483648 (2 GiB). Can have a unit, for example `64Ki` or `100MB`.'
                     maximum: 68719476736
                     minimum: 16777216
                     pattern: ^[0-9]{1,13}([.][0-9]{1,3})?( ?([KMGT]iB?|[kMGT]B?|KB|B))?$
@@ -2002,7 +2002,7 @@ spec:
                       rule: self.matches('^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$')
                   size:
                     default: 10Gi
-                    description: Size of each replica's volume, for example `10Gi` or `20GB`. At least 1Gi. Defaults to 10Gi. Volumes grow if the storage class allows it. They cannot shrink. New volumes have this size. The default limits follow the smallest volume.
+                    description: Size of each replica's volume, for example `10Gi` or `20GB`. At least 1Gi. Defaults to 10Gi. Volumes grow if the storage class allows it. They cannot shrink. New volumes have this size. The default limit of messages grows with the volumes.
                     maxLength: 32
                     minLength: 1
                     type: string

@@ -4,27 +4,52 @@ use std::collections::BTreeMap;
 
 use synod_proto::admin::v1::{self as admin, StatusResponse};
 use synod_proto::controller::v1 as wire;
+use synod_types::internal::space::{FREE_VOLUME, Volume, pressure};
 use synod_types::{Limits, PartitionId, StatePressure};
 
 use super::status::append;
 use crate::internal::membership::Observation;
 use crate::message::{Problem, join_names, truncated};
 
-/// A volume gets no warning while more than 30 % of this is left. A large disk can be mostly full of other data.
-const WARNED_BYTES_MAX: u64 = 10 << 30;
-
 /// Maximum length of the names of lost data or of a cause in a message, in bytes.
 const LOST_BYTES_MAX: usize = 400;
 
-const FREE_VOLUME: &str = "delete data, or raise spec.storage.size";
+const REDUCE_OWN_STATE: &str = "delete data, or raise the memory of the nodes or spec.limits.stateBytes";
+const REDUCE_SHARED_STATE: &str = "delete data of any partition of the set, or raise spec.sets, the memory of the nodes or spec.limits.stateBytes";
 const REDUCE_OBJECTS: &str = "delete objects, or raise spec.limits.objectBytes";
-const REDUCE_MESSAGES: &str = "consume or purge messages, or raise spec.limits.objectBytes";
+const REDUCE_MESSAGES: &str = "consume or purge messages, or raise spec.limits.messageBytes (spec.limits.objectBytes below feature level 3)";
 const REDUCE_LIMITED_MESSAGES: &str =
     "consume or purge messages, or raise spec.storage.size, or spec.limits.messageBytes if it is set";
 
 /// The reports of the running replicas of one partition, by node.
 #[derive(Clone, Debug, Default)]
-pub struct Usage(BTreeMap<String, admin::Replica>);
+pub struct Usage {
+    replicas: BTreeMap<String, admin::Replica>,
+    /// Also those of the nodes without a replica.
+    volumes: BTreeMap<String, NodeVolume>,
+}
+
+/// The volume of a node, for the planner of sets.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct NodeVolume {
+    pub(crate) total_bytes: u64,
+    /// The space for the data of one more replica.
+    pub(crate) room_bytes: u64,
+}
+
+impl NodeVolume {
+    fn of(status: &StatusResponse) -> Option<Self> {
+        if let Some(volume) = status.volume {
+            return Some(Self { total_bytes: volume.total_bytes, room_bytes: status.room_bytes });
+        }
+        // An older node reports its volume only with a running replica.
+        let volume = status.replicas.iter().find_map(|replica| replica.volume)?;
+        Some(Self {
+            total_bytes: volume.total_bytes,
+            room_bytes: volume.free_bytes.saturating_sub(volume.reserve_bytes),
+        })
+    }
+}
 
 /// Something on the volumes that is near its limit. Its text does not change with every write.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,6 +67,7 @@ pub struct Warning {
 impl Usage {
     /// Adds what a node reports about a partition.
     pub fn add(&mut self, node: &str, status: &StatusResponse, group: &str, partition: PartitionId) {
+        self.volumes.extend(NodeVolume::of(status).map(|volume| (node.to_owned(), volume)));
         let fits = |it: &&admin::Replica| it.group == group && it.partition == partition.get();
         if let Some(replica) = status.replicas.iter().find(fits) {
             self.insert(node, replica.clone());
@@ -51,31 +77,35 @@ impl Usage {
     /// Adds the report of a replica, if it is running.
     pub fn insert(&mut self, node: &str, replica: admin::Replica) {
         if replica.phase() == admin::Phase::Running {
-            self.0.insert(node.to_owned(), replica);
+            self.replicas.insert(node.to_owned(), replica);
         }
     }
 
     pub(crate) fn replicas(&self) -> impl Iterator<Item = &admin::Replica> {
-        self.0.values()
+        self.replicas.values()
     }
 
     pub(super) fn of(&self, node: &str) -> Option<&admin::Replica> {
-        self.0.get(node)
+        self.replicas.get(node)
     }
 
-    /// The size of the volume of a node, if it reports one.
+    pub(crate) fn node_volume(&self, node: &str) -> Option<NodeVolume> {
+        self.volumes.get(node).copied()
+    }
+
+    /// The size of the volume of a node, if its replica reports one.
     pub fn volume_bytes(&self, node: &str) -> Option<u64> {
         Some(self.of(node)?.volume?.total_bytes)
     }
 
     /// Whether no running replica needs data from another one.
     pub fn is_intact(&self) -> bool {
-        self.0.values().all(|replica| replica.damaged_pieces == 0)
+        self.replicas.values().all(|replica| replica.damaged_pieces == 0)
     }
 
     /// The data of which no member has an intact copy, if there is any.
     pub fn lost(&self, partition: u32) -> Option<Problem> {
-        let lost = self.0.values().map(|replica| &replica.lost).find(|lost| !lost.is_empty())?;
+        let lost = self.replicas.values().map(|replica| &replica.lost).find(|lost| !lost.is_empty())?;
         Some(Problem {
             partition,
             problem: format!(
@@ -95,10 +125,20 @@ impl Usage {
     }
 
     fn warnings(&self, observation: &Observation) -> impl Iterator<Item = Warning> {
-        let leader = observation.leader().and_then(|(node, _)| self.0.get_key_value(&node.name));
+        let leader = observation.leader().and_then(|(node, _)| self.replicas.get_key_value(&node.name));
         let of_limits = leader.into_iter().flat_map(|(node, replica)| limit_warnings(node, replica));
-        of_limits
-            .chain(self.0.iter().rev().filter_map(|(node, replica)| volume_warning(node, replica.volume?)))
+        of_limits.chain(
+            self.replicas.iter().rev().filter_map(|(node, replica)| volume_warning(node, replica.volume?)),
+        )
+    }
+
+    /// The warning about the state, if this node leads.
+    fn state_warning(&self, node: &str, observation: &Observation) -> Option<String> {
+        let (_, leader) = observation.leader().filter(|(it, _)| it.name == node)?;
+        let warning = leader.state_pressure.warning(&Limits::from(leader.limits.as_deref()?))?;
+        let next =
+            if self.of(node)?.neighbor_state_bytes > 0 { REDUCE_SHARED_STATE } else { REDUCE_OWN_STATE };
+        Some(format!("{warning}: {next}"))
     }
 
     /// Adds the problems of each ready member to its message. Lost data concerns all of them.
@@ -116,7 +156,8 @@ impl Usage {
                 let repair = is_damaged.then(|| "repairing damaged data from the other members".to_owned());
                 let backup =
                     self.of(&member.node).and_then(|replica| backup_warning(replica.backup.as_ref()?));
-                append(&mut member.message, [warning, repair, backup].into_iter().flatten());
+                let state = self.state_warning(&member.node, observation);
+                append(&mut member.message, [state, warning, repair, backup].into_iter().flatten());
             }
         }
     }
@@ -147,10 +188,6 @@ pub(super) fn shared_message_limit(limits: &Limits) -> u64 {
     limits.object_bytes.max(limits.state_bytes)
 }
 
-fn pressure(bytes: u64, limit: u64) -> StatePressure {
-    StatePressure::of(bytes, &Limits { state_bytes: limit, ..Limits::default() })
-}
-
 fn limit_warnings(node: &str, replica: &admin::Replica) -> impl Iterator<Item = Warning> {
     let limits = replica.limits.unwrap_or_default();
     let reduce_messages = if limits.message_bytes > 0 { REDUCE_LIMITED_MESSAGES } else { REDUCE_MESSAGES };
@@ -172,18 +209,14 @@ fn limit_warnings(node: &str, replica: &admin::Replica) -> impl Iterator<Item = 
 }
 
 fn volume_warning(node: &str, volume: admin::VolumeStatus) -> Option<Warning> {
-    let usable = volume.total_bytes.saturating_sub(volume.reserve_bytes).min(WARNED_BYTES_MAX);
-    let pressure = volume.free_bytes.checked_sub(volume.reserve_bytes).map_or(StatePressure::Full, |left| {
-        pressure(usable.saturating_sub(left), usable).min(StatePressure::Above85Percent)
-    });
-    let used = match pressure {
-        StatePressure::Low => return None,
-        StatePressure::Above70Percent => "more than 70 % full",
-        StatePressure::Above85Percent => "more than 85 % full",
-        StatePressure::Full => "too full for more data",
-    };
-    let problem = format!("the volume of {node} is {used}");
-    Some(Warning { node: node.to_owned(), pressure, problem, next: FREE_VOLUME })
+    let admin::VolumeStatus { total_bytes, free_bytes, reserve_bytes } = volume;
+    let volume = Volume { total_bytes, free_bytes, reserve_bytes };
+    Some(Warning {
+        node: node.to_owned(),
+        pressure: volume.pressure(),
+        problem: volume.warning(node)?,
+        next: FREE_VOLUME,
+    })
 }
 
 #[cfg(test)]

@@ -401,9 +401,9 @@ impl Running {
             unfit_cause: replica.unfit_cause(),
             unfit_message: replica.unfit_message.clone(),
             state_difference: replica.state_difference.clone(),
-            state_pressure: limits
-                .as_ref()
-                .map_or_else(StatePressure::default, |limits| StatePressure::of(replica.state_bytes, limits)),
+            state_pressure: limits.as_ref().map_or_else(StatePressure::default, |limits| {
+                StatePressure::of(replica.state_bytes.saturating_add(replica.neighbor_state_bytes), limits)
+            }),
             // Older nodes lack some limits, which then have their defaults.
             limits: replica.limits.zip(limits).map(|(reported, known)| {
                 Box::new(WireLimits { message_bytes: reported.message_bytes, ..(&known).into() })

@@ -2,15 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use synod_proto::admin::v1 as admin;
-use synod_types::{Limits, StatePressure};
+use synod_types::StatePressure;
+use synod_types::internal::space::{self, arrival_bytes, data_bytes, usable_bytes};
 
-use super::{Placement, Sets};
-use crate::internal::decide::limits::volume::{USABLE_PERCENT, space};
+use super::{Obstacle, Placement, SetNode, Sets};
 use crate::internal::decide::usage::Usage;
-
-/// The space of the log of a replica in a set: its segments, and the reserve for the next ones.
-const LOG_BYTES: u64 = 48 << 20;
+use crate::internal::membership::Observation;
 
 /// What a partition needs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -35,6 +32,27 @@ impl Size {
             disk_bytes: replica.object_bytes + replica.message_bytes,
             requests_per_second: usage.replicas().map(|replica| replica.requests_per_second).sum(),
         })
+    }
+}
+
+impl Placement {
+    /// Why the partition does not fit into the room that the nodes of its target report now.
+    pub(super) fn lacks_space(
+        &self,
+        nodes: &BTreeMap<String, SetNode>,
+        observation: &Observation,
+        usage: &Usage,
+    ) -> Option<Obstacle> {
+        let is_in_target = |name: &str| nodes.get(name).is_some_and(|it| it.set == self.target);
+        let targets = observation.nodes.iter().filter(|it| it.desired && is_in_target(&it.name));
+        let mut rooms = targets.filter_map(|it| Some((&it.name, usage.node_volume(&it.name)?.room_bytes)));
+        let needed = arrival_bytes(self.size.state_bytes, self.size.disk_bytes);
+        let (node, room) = rooms.find(|(_, room)| *room < needed)?;
+        let [needed, room] = [needed, room].map(|bytes| super::status::rounded(bytes >> 20, 2));
+        Some(Obstacle::NoSpace(format!(
+            "the partition does not fit on the volume of {node}: it needs about {needed} MiB, and about {room} MiB are free beyond the \
+             reserve; enlarge that volume, delete data, or undo the change of the sets"
+        )))
     }
 }
 
@@ -71,7 +89,9 @@ struct Fill {
 
 impl Fill {
     fn pressure(self) -> StatePressure {
-        StatePressure::of(self.bytes, &Limits { state_bytes: self.limit, ..Limits::default() })
+        let pressure = space::pressure(self.bytes, self.limit);
+        // The need for a volume is an estimate. Only its node can tell that it is full.
+        if self.resource == Resource::Volume { pressure.min(StatePressure::Above85Percent) } else { pressure }
     }
 
     fn millionths(self) -> u128 {
@@ -93,43 +113,58 @@ pub(super) struct Capacity<'a> {
     sizes: Vec<Size>,
     /// The set of each partition when the moves that have started are complete.
     current: Vec<u32>,
-    /// The smallest ones that a replica reports.
+    /// The smallest one that a replica reports.
     state_limit: Option<u64>,
-    volume_bytes: Option<u64>,
+    /// The usable size of the smallest volume of each current set. A refusal stops the nodes of a new set, so it must not depend on them.
+    volumes: BTreeMap<u32, u64>,
 }
 
 impl<'a> Capacity<'a> {
-    pub(super) fn of<'b>(
+    pub(super) fn of(
         sets: &'a Sets,
-        usages: impl Iterator<Item = &'b Usage>,
+        nodes: &BTreeMap<String, SetNode>,
+        partitions: &[(&mut Observation, &Usage)],
         placements: &[Placement],
     ) -> Self {
-        let replicas: Vec<_> = usages.flat_map(Usage::replicas).collect();
-        let smallest = |of: fn(&admin::Replica) -> Option<u64>| {
-            replicas.iter().filter_map(|it| of(it)).filter(|it| *it > 0).min()
-        };
+        let mut volumes = BTreeMap::<u32, u64>::new();
+        for ((observation, usage), placement) in partitions.iter().zip(placements) {
+            let set = placement.destination;
+            let own = observation
+                .nodes
+                .iter()
+                .filter(|it| it.desired && nodes.get(&it.name).is_some_and(|it| it.set == set));
+            let sizes = own.filter_map(|it| Some(usable_bytes(usage.node_volume(&it.name)?.total_bytes)));
+            volumes.extend(sizes.filter(|it| *it > 0).min().map(|bytes| (set, bytes)));
+        }
+        let replicas = partitions.iter().flat_map(|(_, usage)| usage.replicas());
         Self {
             sets,
             sizes: placements.iter().map(|placement| placement.size).collect(),
             current: placements.iter().map(|placement| placement.destination).collect(),
-            state_limit: smallest(|replica| Some(replica.limits?.state_bytes)),
-            volume_bytes: smallest(|replica| Some(replica.volume?.total_bytes / 100 * USABLE_PERCENT)),
+            state_limit: replicas.filter_map(|it| Some(it.limits?.state_bytes)).filter(|it| *it > 0).min(),
+            volumes,
         }
     }
 
-    /// The use of each resource by each set, if the partitions are on these sets.
-    fn fills(&self, sets: &[u32]) -> Vec<Fill> {
-        let mut sums = BTreeMap::<u32, (u64, u64)>::new();
+    /// The use of each resource by each set, if the partitions are on these sets. `new_volume` is assumed for a new set.
+    fn fills(&self, sets: &[u32], new_volume: Option<u64>) -> Vec<Fill> {
+        let mut sums = BTreeMap::<u32, (u64, u64, u64)>::new();
         for (set, size) in sets.iter().zip(&self.sizes) {
-            let (state, disk) = sums.entry(*set).or_default();
+            let (state, data, replicas) = sums.entry(*set).or_default();
             *state += size.state_bytes;
-            *disk += space(size.state_bytes, size.disk_bytes) + LOG_BYTES;
+            *data += data_bytes(size.state_bytes, size.disk_bytes);
+            *replicas += 1;
         }
-        let of_set = |(set, (state, disk)): (u32, (u64, u64))| {
+        let of_set = |(set, (state, data, replicas)): (u32, (u64, u64, u64))| {
+            let disk = data + self.sets.logs.least_bytes(replicas);
             let memory =
                 self.state_limit.map(|limit| Fill { set, resource: Resource::Memory, bytes: state, limit });
-            let volume =
-                self.volume_bytes.map(|limit| Fill { set, resource: Resource::Volume, bytes: disk, limit });
+            let volume = self.volumes.get(&set).copied().or(new_volume).map(|limit| Fill {
+                set,
+                resource: Resource::Volume,
+                bytes: disk,
+                limit,
+            });
             memory.into_iter().chain(volume)
         };
         sums.into_iter().flat_map(of_set).collect()
@@ -137,8 +172,9 @@ impl<'a> Capacity<'a> {
 
     /// The smallest number of sets of which none has more than this pressure, and the advice that names it.
     fn remedy(&self, fill: Fill, pressure: StatePressure) -> (Option<u32>, String) {
+        let new_volume = self.volumes.values().copied().min();
         let fits = |count: &u32| {
-            self.fills(&self.sets.targets_with(*count)).iter().all(|it| it.pressure() <= pressure)
+            self.fills(&self.sets.targets_with(*count), new_volume).iter().all(|it| it.pressure() <= pressure)
         };
         let count = (1..).take(self.sizes.len()).find(fits);
         let raise = format!("raise {}", fill.names().1);
@@ -153,13 +189,16 @@ impl<'a> Capacity<'a> {
 
     /// Why no further move can start: a set would be nearly full, and fuller than each set from which its partitions come.
     pub(super) fn refusal(&self) -> Option<String> {
-        let (now, targets) = (self.fills(&self.current), self.sets.targets());
+        let (now, targets) = (self.fills(&self.current, None), self.sets.targets());
         let fullest_source = |fill: &Fill| {
             let is_source = |set| self.current.iter().zip(&targets).any(|moved| moved == (&set, &fill.set));
-            now.iter().filter(|it| it.resource == fill.resource && is_source(it.set)).map(|it| it.bytes).max()
+            now.iter()
+                .filter(|it| it.resource == fill.resource && is_source(it.set))
+                .map(|it| it.millionths())
+                .max()
         };
-        let too_full = self.fills(&targets).into_iter().filter(|it| {
-            it.pressure() >= StatePressure::Above85Percent && Some(it.bytes) > fullest_source(it)
+        let too_full = self.fills(&targets, None).into_iter().filter(|it| {
+            it.pressure() >= StatePressure::Above85Percent && Some(it.millionths()) > fullest_source(it)
         });
         let fill = too_full.max_by_key(|it| it.millionths())?;
         Some(format!(
@@ -181,7 +220,7 @@ impl<'a> Capacity<'a> {
     }
 
     pub(super) fn advice(&self) -> Option<Advice> {
-        let fill = self.fills(&self.current).into_iter().max_by_key(|it| it.millionths())?;
+        let fill = self.fills(&self.current, None).into_iter().max_by_key(|it| it.millionths())?;
         let pressure = fill.pressure();
         let used = match pressure {
             StatePressure::Low => return None,

@@ -18,9 +18,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use synod_api::v1alpha1::PartitionGroupSpec;
 use synod_types::PartitionId;
+use synod_types::internal::space::Logs;
 
 pub use self::capacity::{Advice, Resource, Size};
 pub use self::status::add_to_wire;
+use crate::internal::decide::limits::volume;
 use crate::internal::decide::usage::Usage;
 use crate::internal::membership::{
     Intent, Observation, Replica, Step, during_move, keeps_spread, with_intent,
@@ -35,6 +37,7 @@ pub struct Sets {
     count: u32,
     /// Whether a set has the number of its first partition. Otherwise, the sets are numbered from 0.
     is_named_after_partition: bool,
+    logs: Logs,
 }
 
 /// What the host knows about a node.
@@ -91,6 +94,8 @@ pub enum Obstacle {
     Blocked(String),
     /// The nodes of its target share hosts or zones, so it would tolerate fewer failures. This names them, for users.
     Crowded(String),
+    /// A volume of its target is too small or too full. This has the figures, for users.
+    NoSpace(String),
 }
 
 impl Sets {
@@ -98,7 +103,12 @@ impl Sets {
     pub fn numbered(spec: &PartitionGroupSpec, count: u32) -> Self {
         let mut order: Vec<_> = (0..spec.partitions).collect();
         order.sort_by_key(|id| spec.etcd_of(PartitionId(*id)).is_none());
-        Self { order, count: count.clamp(1, spec.partitions.max(1)), is_named_after_partition: false }
+        Self {
+            order,
+            count: count.clamp(1, spec.partitions.max(1)),
+            is_named_after_partition: false,
+            logs: volume::logs(spec, true),
+        }
     }
 
     /// Sets of which each is named after a partition that it always hosts. With one for each partition, that is a group without sets.
@@ -146,7 +156,7 @@ impl Sets {
                 ..Placement::observed(nodes, observation, target, last(id))
             })
             .collect();
-        let capacity = capacity::Capacity::of(self, partitions.iter().map(|(_, usage)| *usage), &placements);
+        let capacity = capacity::Capacity::of(self, nodes, partitions, &placements);
         let (refusal, advice) = (capacity.refusal(), capacity.advice());
         if refusal.is_some() {
             placements.iter_mut().for_each(|it| it.target = it.destination);
@@ -186,18 +196,21 @@ fn start_arrival(
         (it.destination != target, observation.leader().is_none(), !is_prepared(observation))
     });
     let mut first = None;
-    for ((id, placement), (observation, _)) in waiting {
+    for ((id, placement), (observation, usage)) in waiting {
         if placement.destination != target {
             placement.obstacle = first.map(Obstacle::Queued).or_else(|| {
                 let blocked = placement.blocked(nodes, observation).or_else(|| obstacle.map(str::to_owned));
-                blocked.map(Obstacle::Blocked).or_else(|| placement.crowded(nodes, observation))
+                blocked
+                    .map(Obstacle::Blocked)
+                    .or_else(|| placement.crowded(nodes, observation))
+                    .or_else(|| placement.lacks_space(nodes, observation, usage))
             });
         }
         if placement.obstacle.is_none() {
             placement.destination = target;
         }
-        // Another partition can come from a set that is no better than the target.
-        if !matches!(placement.obstacle, Some(Obstacle::Crowded(_))) {
+        // Another partition can be smaller, or come from a set that is no better than the target.
+        if !matches!(placement.obstacle, Some(Obstacle::Crowded(_) | Obstacle::NoSpace(_))) {
             first.get_or_insert(id);
         }
     }

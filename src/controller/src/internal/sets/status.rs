@@ -58,7 +58,7 @@ impl Placement {
         let text = match (&self.obstacle, step) {
             _ if self.has_arrived() => return None,
             (Some(Obstacle::Queued(other)), _) => format!("waiting until partition {other} has arrived"),
-            (Some(Obstacle::Blocked(reason) | Obstacle::Crowded(reason)), _)
+            (Some(Obstacle::Blocked(reason) | Obstacle::Crowded(reason) | Obstacle::NoSpace(reason)), _)
             | (None, Step::Act { reason, .. } | Step::Wait(reason)) => reason.clone(),
             (None, Step::Stuck { problem, next }) => format!("{problem}: {next}"),
             (None, Step::Restore(progress)) => progress.to_string(),
@@ -88,7 +88,7 @@ impl Placement {
             let since = same.and_then(|it| it.progressed_at.as_ref()?.parse().ok()).unwrap_or(now);
             status.progressed_at = Some(Timestamp::to_string(&since));
             status.stuck = step.is_stuck()
-                || matches!(self.obstacle, Some(Obstacle::Crowded(_)))
+                || matches!(self.obstacle, Some(Obstacle::Crowded(_) | Obstacle::NoSpace(_)))
                 || now.duration_since(since) >= PATIENCE;
         }
         status

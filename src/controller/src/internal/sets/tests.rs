@@ -51,6 +51,18 @@ impl Group {
         Self { nodes, partitions: partitions.iter().map(partition).collect() }
     }
 
+    /// Gives the first nodes volumes of these sizes and with this room, in MiB.
+    fn with_volumes(mut self, volumes: &[(u64, u64)]) -> Self {
+        for (node, (total, room)) in volumes.iter().enumerate() {
+            let volume = Some(admin::VolumeStatus { total_bytes: total * MIB, ..Default::default() });
+            let status = admin::StatusResponse { volume, room_bytes: room * MIB, ..Default::default() };
+            for (_, usage) in &mut self.partitions {
+                usage.add(&node.to_string(), &status, "", PartitionId(0));
+            }
+        }
+        self
+    }
+
     fn plan(&mut self, sets: u32) -> Layout {
         let sets = Sets::numbered(&spec(&format!("partitions: {}", self.partitions.len())), sets);
         let mut partitions: Vec<_> =
@@ -150,4 +162,33 @@ fn move_to_a_set_that_shares_a_zone_does_not_start() {
         let shown = layout.status([Step::Nothing].iter(), None, 0).partitions.remove(0);
         assert_eq!([shown.stuck, shown.message.starts_with("e, f share zone")], [destination == 1; 2]);
     }
+}
+
+#[test]
+fn move_waits_for_room_on_its_target_and_lets_a_smaller_partition_pass() {
+    for (room, expected) in [(200, [0, 1, 0, 0]), (100, [0, 0, 1, 0]), (10, [0; 4])] {
+        let layout =
+            Group::new(&[(0, 1), (0, 50), (0, 1), (0, 1)]).with_volumes(&[(4_096, 0), (400, room)]).plan(2);
+        assert_eq!(destinations(&layout), expected);
+        assert!(layout.needs(1), "its nodes must keep reporting their volumes");
+        let steps = vec![Step::Nothing; 4];
+        let shown = layout.status(steps.iter(), None, 0).partitions.remove(1);
+        assert_eq!([shown.stuck, shown.message.contains("needs about 160 MiB")], [room < 200; 2]);
+    }
+}
+
+#[test]
+fn each_set_is_judged_by_its_own_volumes() {
+    let (large, small) = ((4_096, 3_000), (250, 0));
+    let back = Group::new(&[(0, 1), (1, 50)]).with_volumes(&[large, small]).plan(1);
+    assert_eq!((&back.refusal, destinations(&back)), (&None, vec![0, 0]));
+    let refused = Group::new(&[(0, 1), (1, 50)]).with_volumes(&[small, large]).plan(1);
+    assert!(refused.refusal.unwrap().contains("of the volume (237 MiB)"));
+}
+
+#[test]
+fn planner_counts_the_reserve_of_the_guard() {
+    let reserve = Logs::new(64 * MIB, true).reserve_bytes(2) / MIB;
+    let layout = Group::new(&[(0, 0), (1, 0)]).with_volumes(&[(reserve, 0), (4_096, 3_000)]).plan(1);
+    assert!(layout.refusal.unwrap().contains("set 0 would need 150 MiB"));
 }

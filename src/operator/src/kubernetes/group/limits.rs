@@ -137,24 +137,10 @@ fn raise_memory(spec: &PartitionGroupSpec, state_bytes: u64) -> String {
     )
 }
 
-/// What to do about a full partition, if the memory or the volumes of its pods limit its state.
-pub(super) fn advice(
-    spec: &PartitionGroupSpec,
-    objects: &PartitionObjects,
-    observation: &Observation,
-) -> Option<String> {
+/// What to do about a full partition, if the memory of its pods limits its state.
+pub(super) fn advice(spec: &PartitionGroupSpec, objects: &PartitionObjects) -> Option<String> {
     let memory = objects.replicas.iter().filter_map(|replica| resources_of(replica)?.memory).min();
     let for_memory = memory.and_then(|memory| limits::for_memory(spec, memory));
-    let limit = for_memory.unwrap_or_else(|| spec.limits().state_bytes);
-    if let Some(volume) = objects.replicas.iter().filter_map(volume_of).min()
-        && volume::limits_state(spec, volume, limit)
-        && limits::current(observation) < Some(limit)
-    {
-        let volume = mebibytes(volume);
-        return Some(format!(
-            "delete data, or raise spec.storage.size: this limit follows the {volume} of the volumes"
-        ));
-    }
     let memory = for_memory.and(memory).map(mebibytes)?;
     Some(format!(
         "delete data, or raise spec.pod.resources.limits.memory: this limit follows the {memory} that the pods have"

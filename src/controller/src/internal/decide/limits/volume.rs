@@ -1,76 +1,36 @@
-//! The limits that follow the volumes, from the feature level on at which messages have a limit of their own.
+//! The limit of the messages, which grows with the volumes.
 //!
-//! A partition starts without them, so a backup of any size can be restored. They then fall only as far as its data allows.
+//! A small volume lowers no limit: any kind of data can use all of its space, until the guard of the node rejects more.
 
 use synod_api::v1alpha1::PartitionGroupSpec;
 use synod_proto::types::v1::Limits as WireLimits;
 use synod_types::Limits;
 use synod_types::internal::Feature;
+use synod_types::internal::space::{Logs, data_bytes, files_that_fit, usable_bytes};
 
-use super::{STATE_BYTES_MIN, is_state_limited};
+use super::STATE_BYTES_MIN;
 use crate::internal::decide::usage::{Usage, message_limit, shared_message_limit};
 use crate::internal::membership::Observation;
-
-/// The percentage of a volume that its file system leaves for data.
-pub(crate) const USABLE_PERCENT: u64 = 95;
-
-/// The next two segments of the log.
-const SEGMENTS_BYTES: u64 = 128 << 20;
-
-/// The log, as a multiple of `snapshotLogBytes`.
-const LOG_INTERVALS: u64 = 3;
-
-/// The space of the state as a percentage of its size: two snapshots, with the event history and the longer log of a large state.
-const STATE_PERCENT: u64 = 250;
-
-/// The space of objects and messages as a percentage of their size.
-const FILES_PERCENT: u64 = 125;
 
 /// The maximum of `messageBytes`.
 const MESSAGE_BYTES_MAX: u64 = 1 << 40;
 
-/// The limits that fit into a volume together.
-#[derive(Clone, Copy, Debug)]
-struct Shares {
-    state: u64,
-    objects: u64,
-    messages: u64,
+/// The logs of the nodes of a group.
+pub(crate) fn logs(spec: &PartitionGroupSpec, is_in_set: bool) -> Logs {
+    Logs::new(spec.protocol.options().cloned().unwrap_or_default().snapshot_log_bytes, is_in_set)
 }
 
-impl Shares {
-    /// A small volume lowers the defaults in proportion. The messages get the rest of a large one.
-    fn of(spec: &PartitionGroupSpec, volume: u64) -> Self {
-        let (default, usable) = (Limits::default(), usable(spec, volume));
-        let share = |limit: u64| {
-            let scaled = u128::from(limit) * u128::from(usable) / u128::from(needed_for_defaults());
-            rounded(u64::try_from(scaled).unwrap_or(limit).min(limit))
-        };
-        let (state, objects) = (share(default.state_bytes), share(default.object_bytes));
-        let largest_state = if is_state_limited(spec) { state.max(spec.limits().state_bytes) } else { state };
-        let rest = usable.saturating_sub(space(largest_state, objects)) / FILES_PERCENT * 100;
-        Self { state, objects, messages: rounded(rest).max(state).min(MESSAGE_BYTES_MAX) }
-    }
-}
-
-fn usable(spec: &PartitionGroupSpec, volume: u64) -> u64 {
-    let interval = spec.protocol.options().cloned().unwrap_or_default().snapshot_log_bytes;
-    (volume / 100 * USABLE_PERCENT)
-        .saturating_sub(SEGMENTS_BYTES)
-        .saturating_sub(interval.saturating_mul(LOG_INTERVALS))
-}
-
-/// The space that a state needs, with objects and messages.
-pub(crate) const fn space(state: u64, files: u64) -> u64 {
-    state.saturating_mul(STATE_PERCENT).saturating_add(files.saturating_mul(FILES_PERCENT)) / 100
-}
-
-fn needed_for_defaults() -> u64 {
+/// The messages that fit into a volume in addition to a full state and the default of the objects.
+fn messages_that_fit(spec: &PartitionGroupSpec, volume: u64, state_bytes: u64) -> u64 {
     let default = Limits::default();
-    space(default.state_bytes, default.object_bytes + shared_message_limit(&default))
+    let others = data_bytes(state_bytes.max(default.state_bytes), default.object_bytes);
+    let rest = usable_bytes(volume).saturating_sub(logs(spec, false).ample_bytes()).saturating_sub(others);
+    (files_that_fit(rest) >> 20 << 20).min(MESSAGE_BYTES_MAX)
 }
 
-fn rounded(bytes: u64) -> u64 {
-    (bytes >> 20 << 20).max(STATE_BYTES_MIN)
+/// The limit on a small volume.
+fn messages_min() -> u64 {
+    shared_message_limit(&Limits::default())
 }
 
 /// The lowest limit for data of this size: it then stays below the first warning.
@@ -78,22 +38,18 @@ const fn with_headroom(stored: u64) -> u64 {
     (stored.saturating_add(stored / 2) / STATE_BYTES_MIN).saturating_add(1).saturating_mul(STATE_BYTES_MIN)
 }
 
-/// Whether this volume lowers the limit of the state below `limit`.
-pub fn limits_state(spec: &PartitionGroupSpec, volume: u64, limit: u64) -> bool {
-    !is_state_limited(spec) && Shares::of(spec, volume).state < limit
-}
-
 /// The `volumes` of [`target`] for nodes on which all partitions share a disk. Empty if the defaults fit, because the rest of
 /// such a disk is not for messages.
 pub fn shared(spec: &PartitionGroupSpec, observation: &Observation, usage: &Usage) -> Vec<Option<u64>> {
     let share = |name| usage.volume_bytes(name)?.checked_div(spec.partitions.into());
     let volumes: Vec<_> = observation.nodes.iter().map(|node| share(&node.name)).collect();
-    let is_small = volumes.iter().flatten().any(|volume| usable(spec, *volume) < needed_for_defaults());
+    let is_small =
+        volumes.iter().flatten().any(|volume| messages_that_fit(spec, *volume, 0) < messages_min());
     if is_small { volumes } else { Vec::new() }
 }
 
-/// The limits that a running partition should have: the result of [`super::of`], adapted to the smallest volume, and the limit of
-/// the messages, which is 0 if they need none of their own. A limit rises only when all volumes are known.
+/// The limits that a running partition should have: the result of [`super::of`], and the limit of the messages, which is 0 if they
+/// need none of their own. It follows the smallest volume upward only when all are known, and downward only as far as the data allows.
 ///
 /// `volumes` has the size for each node, or `None` if it is unknown. It is empty if the limits do not follow the volumes.
 pub fn target(
@@ -102,7 +58,7 @@ pub fn target(
     (observation, usage): (&Observation, &Usage),
     volumes: &[Option<u64>],
 ) -> WireLimits {
-    let (given, mut limits) = (spec.limits.clone().unwrap_or_default(), limits);
+    let given = spec.limits.clone().unwrap_or_default();
     let leader = observation.leader().filter(|(_, leader)| leader.feature_level.has(Feature::MessageLimit));
     let Some(stored) = leader.and_then(|(node, _)| usage.of(&node.name)).filter(|_| !volumes.is_empty())
     else {
@@ -111,24 +67,17 @@ pub fn target(
             ..(&limits).into()
         };
     };
-    let current = Limits::from(&stored.limits.unwrap_or_default());
-    let shares = volumes.iter().flatten().min().map(|volume| Shares::of(spec, *volume));
-    let follow = |share: Option<u64>, current: u64, stored| {
-        let highest = if volumes.contains(&None) { current } else { u64::MAX };
-        share.unwrap_or(current).min(highest).max(with_headroom(stored).min(current))
-    };
-    let state = follow(shares.map(|it| it.state), current.state_bytes, stored.state_bytes);
-    let objects = follow(shares.map(|it| it.objects), current.object_bytes, stored.object_bytes);
-    limits.state_bytes = given.state_bytes.unwrap_or(state.min(limits.state_bytes));
-    limits.object_bytes = given.object_bytes.unwrap_or(objects.min(limits.object_bytes));
-    let shared = shared_message_limit(&limits);
+    let (current, shared) = (message_limit(stored), shared_message_limit(&limits));
+    let kept = with_headroom(stored.message_bytes).min(current);
     let messages = if given.object_bytes.is_some() {
         // The lower limit of the state must not lower that of stored messages.
-        let kept = with_headroom(stored.message_bytes).min(message_limit(stored));
         kept.min(shared_message_limit(&spec.limits())).max(shared)
     } else {
-        let messages = follow(shares.map(|it| it.messages), message_limit(stored), stored.message_bytes);
-        messages.max(given.state_bytes.unwrap_or(0))
+        let state_bytes = given.state_bytes.unwrap_or(0);
+        let fitting =
+            volumes.iter().flatten().min().map_or(current, |it| messages_that_fit(spec, *it, state_bytes));
+        let highest = if volumes.contains(&None) { current } else { u64::MAX };
+        fitting.min(highest).max(kept).max(shared).max(messages_min())
     };
     // Without `objectBytes`, the limit is always set: errors and warnings then name the volume as its cause.
     let default = if given.object_bytes.is_some() && messages == shared { 0 } else { messages };
@@ -184,13 +133,14 @@ mod tests {
     }
 
     #[test]
-    fn defaults_follow_the_smallest_volume_and_rise_when_all_are_known() {
-        let small = [144, 90, 144];
+    fn messages_follow_the_smallest_volume_and_rise_when_all_are_known() {
+        let small = [2_048, 1_280, 2_048];
         for (volumes, current, expected) in [
             (&[10_240][..], DEFAULTS, [2_048, 1_280, 2_150]),
             (&[102_400], DEFAULTS, [2_048, 1_280, 72_191]),
             (&[1_024, 10_240], DEFAULTS, small),
             (&[1_024, 0], DEFAULTS, small),
+            (&[1_024], [144, 90, 144], small),
             (&[10_240, 0], small, small),
             (&[0], small, small),
             (&[10_240, 10_240], small, [2_048, 1_280, 2_150]),
@@ -205,10 +155,10 @@ mod tests {
     #[test]
     fn limits_in_the_spec_keep_their_meaning() {
         for (given, messages, expected) in [
-            (json!({"objectBytes": "11Gi"}), 0, [144, 11_264, 0]),
-            (json!({"stateBytes": "4Gi"}), 0, [4_096, 90, 4_096]),
+            (json!({"objectBytes": "11Gi"}), 0, [2_048, 11_264, 0]),
+            (json!({"stateBytes": "4Gi"}), 0, [4_096, 1_280, 4_096]),
             (json!({"stateBytes": "16Mi", "objectBytes": "1Mi"}), 500, [16, 1, 0]),
-            (json!({"objectBytes": "1Mi"}), 500, [144, 1, 752]),
+            (json!({"objectBytes": "1Mi"}), 500, [2_048, 1, 0]),
         ] {
             assert_eq!(
                 next(&given, &partition(3, DEFAULTS, [0, 0, messages]), &[1_024]).0,
@@ -242,15 +192,15 @@ mod tests {
 
     proptest! {
         #[test]
-        fn defaults_fit_the_volume_unless_stored_data_needs_more(
+        fn volume_lowers_no_default_and_raises_only_what_fits(
             volume in 1_024..20_000_u64,
             stored in [0..2_048_u64, 0..1_280, 0..2_048],
         ) {
             let ([state, objects, messages], _) = next(&json!({}), &partition(3, DEFAULTS, [0; 3]), &[volume]);
-            prop_assert!(2 * state + (objects + messages) * 5 / 4 + 328 <= volume * 95 / 100);
+            prop_assert!(messages == 2_048 || 2 * state + (objects + messages) * 5 / 4 + 328 <= volume * 95 / 100);
             let (limits, _) = next(&json!({}), &partition(3, DEFAULTS, stored), &[volume]);
-            for ((limit, stored), before) in limits.into_iter().zip(stored).zip([2_048, 1_280, 2_048]) {
-                prop_assert!(limit >= before.min(stored * 3 / 2), "{limits:?}");
+            for (limit, before) in limits.into_iter().zip([2_048, 1_280, 2_048]) {
+                prop_assert!(limit >= before, "{limits:?}");
             }
             // The limits do not grow with the data.
             prop_assert_eq!(next(&json!({}), &partition(3, limits, limits), &[volume]), (limits, false));

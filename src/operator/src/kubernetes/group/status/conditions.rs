@@ -59,9 +59,10 @@ impl Report<'_> {
         let certificates_ready = self.certificates_ready();
         let access = access_controlled(&self.group.spec.security, self.group.spec.atomix_2019.is_some());
         let partitions_observed = self.objects.iter().zip(self.observed);
-        let (pressure, advice) = state_pressure(partitions_observed.map(|(objects, it)| {
-            (&it.observation, limits::advice(&self.group.spec, objects, &it.observation))
-        }));
+        let (pressure, advice) = state_pressure(
+            partitions_observed
+                .map(|(objects, it)| (&it.observation, limits::advice(&self.group.spec, objects))),
+        );
         let (storage, warning) =
             storage_pressure(self.observed.iter().map(|it| (&it.observation, &it.usage)));
         let (pressure, advice) = self.with_advice(Resource::Memory, pressure, advice);

@@ -38,6 +38,7 @@ impl Report<'_> {
             _ if let Some(crowding) = self.crowding() => {
                 (reasons::NO_ROOM, format!("{crowding}: {RESCHEDULE}"))
             }
+            _ if let Some(problem) = self.lack_of_space() => (reasons::NO_ROOM, problem),
             (None, Some(pending)) => (reasons::APPLYING, pending.clone()),
         };
         Some((reason, truncated(&message)))
@@ -58,6 +59,14 @@ impl Report<'_> {
                     it.warning.clone().or_else(|| unschedulable(it.pod.as_deref()?).map(str::to_owned))
                 })
             })
+        })
+    }
+
+    /// Why a partition does not move to the volumes of its new set.
+    fn lack_of_space(&self) -> Option<String> {
+        self.layout?.placements.iter().enumerate().find_map(|(id, placement)| match &placement.obstacle {
+            Some(Obstacle::NoSpace(why)) => Some(format!("cannot move partition {id}: {why}")),
+            _ => None,
         })
     }
 
