@@ -519,7 +519,7 @@ mod tests {
         let difference = Error::new(ErrorCode::Corrupt, "members 1 and 2 have different states");
         for (difference, value) in [(Some(difference), " 1"), (None, " 0")] {
             status.state_difference = difference;
-            replica.observe_counts(&status, None);
+            replica.observe_counts(&status, status.state_bytes, None);
             let page = metrics.page();
             let line = page.lines().find(|line| line.starts_with("synod_replica_states_differ{")).unwrap();
             assert!(line.ends_with(value), "{line}");
