@@ -67,6 +67,7 @@ reasons! {
     WriteInProgress = 30, Unavailable, None;
     DataLost = 31, Corrupt, None;
     VolumeFull = 32, ResourceExhausted, None;
+    UnconfirmedFence = 33, NotHeld, None;
 }
 
 impl Reason {
