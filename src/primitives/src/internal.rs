@@ -6,3 +6,4 @@ pub use crate::engine::quota::{VolumeUse, message_limit, set_message_limit, volu
 pub use crate::engine::references::{References, piece_from_wire, piece_to_wire};
 pub use crate::engine::split::{end_transaction, keep_share};
 pub use crate::features::leases::leader_changed;
+pub use crate::records::contents::{free_unused_chunks, has_unused_chunks};

@@ -124,6 +124,8 @@ features! {
         UncountedEnvelopes,
         /// On a full volume, a compaction frees as much as in a full partition.
         CompactionOnFullVolume,
+        /// On a full volume, each entry removes some content of replaced and deleted objects.
+        ChunksOnFullVolume,
         /// The error of a rejected message names `messageBytes`.
         NamedMessageLimit,
     }

@@ -115,6 +115,14 @@ fn full_group_accepts_data_again_after_it_was_emptied() {
 }
 
 #[test]
+fn replaced_objects_give_way_on_a_full_volume() {
+    let machines = Machines::new("partitions: 1");
+    for round in 0..25 {
+        machines.upload("nightly", 40).unwrap_or_else(|error| panic!("round {round}: {error}"));
+    }
+}
+
+#[test]
 fn move_starts_only_if_it_fits_its_target_and_can_be_reversed() {
     let mut machines = Machines::new("partitions: 2, sets: [[a]]");
     machines.upload("large", 120).unwrap();

@@ -90,6 +90,19 @@ pub(crate) fn free_chunks(
     Ok(())
 }
 
+/// Whether [`free_unused_chunks`] has work.
+pub fn has_unused_chunks(store: &dyn synod_storage::state::StateRead) -> bool {
+    store.keys(Table::Data, KeyRange::prefix(unused(b""))).next().is_some()
+}
+
+/// Removes as many unused chunks as four uploads to a full partition would.
+///
+/// # Errors
+/// [`Fault`] if the store fails.
+pub fn free_unused_chunks(store: &mut dyn StateStore) -> Result<(), Fault> {
+    (0..4).try_for_each(|_| free_chunks(store, &Limits { object_bytes: 0, ..Limits::default() }, 1))
+}
+
 /// Removes the records of the table `Data` whose keys start with `prefix`. Sets a timer if there are more than one step can
 /// remove.
 pub(crate) fn discard(

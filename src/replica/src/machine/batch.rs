@@ -76,6 +76,9 @@ impl Machine {
         self.is_volume_full = batch.volume_full;
         self.context.meter.set_volume_full(batch.volume_full);
         self.context.meter.set_neighbor_bytes(batch.neighbor_bytes);
+        if batch.volume_full && self.query_environment().level.has(Feature::ChunksOnFullVolume) {
+            primitives::internal::free_unused_chunks(&mut *self.store)?;
+        }
         self.fire_timers(time, batch.timers_max, effects)?;
         self.context.applied.time = time;
         for (proposal, command) in batch.proposals.into_iter().zip(commands) {

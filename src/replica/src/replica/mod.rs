@@ -567,10 +567,11 @@ impl Replica {
     fn propose(&mut self) {
         while self.can_propose() {
             let space = self.admit_to_volume();
+            let frees_chunks = space >= Space::Full && self.is_time_to_free_chunks();
             let Some(leading) = &mut self.leading else { return };
             let wall = self.wall_clocks.agreed(self.now, self.machine.members());
             let entry = leading.next_entry(&self.clock, wall, &self.machine);
-            if !entry.is_due() && !self.proposals.has_queued() {
+            if !entry.is_due() && !self.proposals.has_queued() && !frees_chunks {
                 return;
             }
             let neighbor_bytes = space::neighbor_bytes(&self.machine);

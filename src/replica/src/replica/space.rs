@@ -19,6 +19,9 @@ use crate::replica::Replica;
 /// On a full volume, commands up to this size are still logged, so that their effect decides.
 const SMALL_COMMAND_BYTES: usize = 256;
 
+/// The time between two entries that only remove unused chunks.
+const CHUNKS_PAUSE: std::time::Duration = std::time::Duration::from_millis(50);
+
 fn volume_use(proposal: &Proposal, machine: &Machine) -> VolumeUse {
     let command = match &proposal.body {
         Some(Body::Command(encoded)) if machine.configuration().feature_level.has(Feature::VolumeGuard) => {
@@ -136,6 +139,16 @@ impl Replica {
             }
         }
         space
+    }
+
+    /// Whether a full volume needs an entry that removes the content of deleted objects. Waiting writes cause none.
+    pub(super) fn is_time_to_free_chunks(&mut self) -> bool {
+        if self.now < self.snapshots.volume.next_chunks {
+            return false;
+        }
+        self.snapshots.volume.next_chunks = self.now + CHUNKS_PAUSE;
+        self.machine.configuration().feature_level.has(Feature::ChunksOnFullVolume)
+            && primitives::internal::has_unused_chunks(self.machine.store())
     }
 
     /// Moves the values out of one sparse file, if that is due. Later snapshots then remove the file.

@@ -40,6 +40,8 @@ pub(crate) struct Volume {
     full_since: Option<Monotonic>,
     /// When to look for unused space in the files.
     next_reclaim: Monotonic,
+    /// When a leader can propose the next entry that only removes unused chunks.
+    pub(crate) next_chunks: Monotonic,
 }
 
 impl Volume {
