@@ -8,5 +8,6 @@ mod links;
 mod network;
 mod space;
 mod versions;
+mod views;
 
 use synod_tests::workload::{agreement, history_checker, holders, load, view, watchers};

@@ -35,10 +35,12 @@ tests:
   - expr: 'ALERTS{alertstate="firing"}'
     eval_time: 6m
     exp_samples:
+    - {value: 1, labels: 'ALERTS{alertname="SynodNoQuorum", alertstate="firing", severity="critical", group="shop/a"}'}
     - {value: 1, labels: 'ALERTS{alertname="SynodNoLeader", alertstate="firing", severity="critical", group="shop/a", partition="0"}'}
   - expr: 'ALERTS{alertstate="firing"}'
     eval_time: 3h
     exp_samples:
+    - {value: 1, labels: 'ALERTS{alertname="SynodNoQuorum", alertstate="firing", severity="critical", group="shop/a"}'}
     - {value: 1, labels: 'ALERTS{alertname="SynodNoLeader", alertstate="firing", severity="critical", group="shop/a", partition="0"}'}
   - {expr: 'ALERTS{alertstate="firing"}', eval_time: 187m, exp_samples: []}
 
@@ -576,3 +578,120 @@ tests:
     values: 0x22 1380+60x40
   promql_expr_test:
   - {expr: 'last_over_time(ALERTS{alertstate="firing"}[1d])', eval_time: 1h, exp_samples: []}
+
+# One disk hangs, and then a second one. The third node has an earlier version.
+- interval: 1m
+  input_series:
+  - series: 'synod_replica_election_quorum{group="shop/a", partition="0", job="synod", instance="n0"}'
+    values: 2x20
+  - series: 'synod_replica_election_quorum{group="shop/a", partition="0", job="synod", instance="n1"}'
+    values: 2x20
+  - series: 'synod_replica_election_quorum{group="shop/a", partition="0", job="synod", instance="n2"}'
+    values: 2x20
+  - series: 'synod_replica_unfit{group="shop/a", partition="0", job="synod", instance="n0", cause="hanging_disk"}'
+    values: 1x12 0x7
+  - series: 'synod_replica_unfit{group="shop/a", partition="0", job="synod", instance="n1", cause="hanging_disk"}'
+    values: 0x9 1x2 0x7
+  promql_expr_test:
+  - {expr: 'ALERTS{alertstate="firing"}', eval_time: 4m, exp_samples: []}
+  - expr: 'ALERTS{alertstate="firing"}'
+    eval_time: 9m
+    exp_samples:
+    - {value: 1, labels: 'ALERTS{alertname="SynodReplicaUnfit", alertstate="firing", severity="warning", group="shop/a", instance="n0", cause="hanging_disk"}'}
+  - expr: 'ALERTS{alertstate="firing"}'
+    eval_time: 11m
+    exp_samples:
+    - {value: 1, labels: 'ALERTS{alertname="SynodReplicaUnfit", alertstate="firing", severity="warning", group="shop/a", instance="n0", cause="hanging_disk"}'}
+    - {value: 1, labels: 'ALERTS{alertname="SynodDisksHang", alertstate="firing", severity="critical", group="shop/a"}'}
+  - {expr: 'ALERTS{alertstate="firing"}', eval_time: 13m, exp_samples: []}
+  alert_rule_test:
+  - eval_time: 9m
+    alertname: SynodReplicaUnfit
+    exp_alerts:
+    - exp_labels: {severity: warning, group: shop/a, instance: n0, cause: hanging_disk}
+      exp_annotations:
+        summary: A replica on n0 in shop/a is unfit (hanging_disk).
+        description: Its disk hangs. Check the volume and its host, or replace the volume.
+        runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodreplicaunfit
+
+# One replica is cut off from its leader. Others lag after a restart, or belong to a partition without a leader.
+- interval: 1m
+  input_series:
+  - series: 'synod_replica_unfit{group="shop/a", partition="0", job="synod", instance="n0", cause="cut_off"}'
+    values: 1x9
+  - series: 'synod_replica_has_leader{group="shop/a", partition="0", job="synod", instance="n1"}'
+    values: 1x9
+  - series: 'synod_replica_unfit{group="shop/a", partition="0", job="synod", instance="n2", cause="lagging"}'
+    values: 1x9
+  - series: 'synod_replica_unfit{group="shop/a", partition="1", job="synod", instance="n3", cause="cut_off"}'
+    values: 1x9
+  promql_expr_test:
+  - expr: 'ALERTS{alertstate="firing"}'
+    eval_time: 9m
+    exp_samples:
+    - {value: 1, labels: 'ALERTS{alertname="SynodReplicaUnfit", alertstate="firing", severity="warning", group="shop/a", instance="n0", cause="cut_off"}'}
+
+# A set of four partitions fills up, without an operator.
+- interval: 1m
+  input_series:
+  - series: 'synod_replica_state_bytes{group="shop/a", partition="0", job="synod", instance="n0"}'
+    values: 25x20
+  - series: 'synod_replica_state_limit_bytes{group="shop/a", partition="0", job="synod", instance="n0"}'
+    values: 100x20
+  - series: 'synod_replica_shared_state_bytes{group="shop/a", partition="0", job="synod", instance="n0"}'
+    values: 100x9 25x10
+  - series: 'synod_replica_shared_state_limit_bytes{group="shop/a", partition="0", job="synod", instance="n0"}'
+    values: 100x20
+  promql_expr_test:
+  - expr: 'ALERTS{alertstate="firing"}'
+    eval_time: 1m
+    exp_samples:
+    - {value: 1, labels: 'ALERTS{alertname="SynodStateFull", alertstate="firing", severity="critical", group="shop/a"}'}
+  - expr: 'ALERTS{alertstate="firing"}'
+    eval_time: 5m
+    exp_samples:
+    - {value: 1, labels: 'ALERTS{alertname="SynodStateFull", alertstate="firing", severity="critical", group="shop/a"}'}
+    - {value: 1, labels: 'ALERTS{alertname="SynodSetNearLimit", alertstate="firing", severity="warning", group="shop/a"}'}
+    - {value: 1, labels: 'ALERTS{alertname="SynodStateNearLimit", alertstate="firing", severity="warning", group="shop/a", partition="0"}'}
+  - {expr: 'ALERTS{alertstate="firing"}', eval_time: 10m, exp_samples: []}
+
+# A node reports the use of its volume.
+- interval: 1m
+  input_series:
+  - series: 'synod_replica_volume_used_bytes{group="shop/a", partition="0", job="synod", instance="n0"}'
+    values: 90x9
+  - series: 'synod_replica_volume_limit_bytes{group="shop/a", partition="0", job="synod", instance="n0"}'
+    values: 100x9
+  promql_expr_test:
+  - expr: 'ALERTS{alertstate="firing"}'
+    eval_time: 5m
+    exp_samples:
+    - {value: 1, labels: 'ALERTS{alertname="SynodDiskNearLimit", alertstate="firing", severity="warning", group="shop/a", instance="n0"}'}
+
+# Of three queues, one has old dead letters, one gets more, and one has some in its first sample.
+- interval: 1m
+  input_series:
+  - series: 'synod_replica_dead_letters{group="shop/a", partition="0", job="synod", instance="n0", kind="queue"}'
+    values: 7x9 8x9 10x9
+  - series: 'synod_dead_letters{group="shop/a", partition="0", job="synod", instance="n0", kind="queue", application="mail", name="old"}'
+    values: 7x29
+  - series: 'synod_dead_letters{group="shop/a", partition="0", job="synod", instance="n0", kind="queue", application="mail", name="jobs"}'
+    values: 0x9 1x19
+  - series: 'synod_dead_letters{group="shop/a", partition="0", job="synod", instance="n0", kind="queue", application="mail", name="new"}'
+    values: _x20 2x9
+  promql_expr_test:
+  - {expr: 'ALERTS{alertstate="firing"}', eval_time: 14m, exp_samples: []}
+  - expr: 'ALERTS{alertstate="firing"}'
+    eval_time: 25m
+    exp_samples:
+    - {value: 1, labels: 'ALERTS{alertname="SynodDeadLettersGrowing", alertstate="firing", severity="warning", group="shop/a", partition="0", kind="queue", application="mail", name="jobs"}'}
+    - {value: 1, labels: 'ALERTS{alertname="SynodDeadLettersGrowing", alertstate="firing", severity="warning", group="shop/a", partition="0", kind="queue", application="mail", name="new"}'}
+  alert_rule_test:
+  - eval_time: 15m
+    alertname: SynodDeadLettersGrowing
+    exp_alerts:
+    - exp_labels: {severity: warning, group: shop/a, partition: "0", kind: queue, application: mail, name: jobs}
+      exp_annotations:
+        summary: The queue jobs of the application mail in shop/a has new dead letters.
+        description: Fix the worker, and then redrive the messages.
+        runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synoddeadlettersgrowing

@@ -14,7 +14,7 @@ use tokio::process::{Child, Command};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::{binary, command};
+use super::{Host, binary, command};
 
 /// A running `synod dev`. Dropping it kills the process, and its nodes end with it.
 pub struct Dev {
@@ -112,6 +112,15 @@ impl Dev {
     pub fn start_with_variable(variable: &str, dir: &Path, arguments: &[&str]) -> Self {
         let mut command = command("env");
         command.arg(variable).arg(binary());
+        Self::spawn(command, dir, arguments)
+    }
+
+    /// As [`Dev::start_with_arguments`], on an isolated host.
+    pub fn start_on(host: &Host, dir: &Path, arguments: &[&str]) -> Self {
+        let on_host = host.command(binary());
+        let mut command = command(on_host.get_program());
+        command.args(on_host.get_args());
+        command.envs(on_host.get_envs().filter_map(|(name, value)| Some((name, value?))));
         Self::spawn(command, dir, arguments)
     }
 

@@ -5,6 +5,7 @@
 //   sync-error   syncs fail with EIO
 //   sync-ms      syncs are delayed by the number of milliseconds in the file
 //   sync-hang    syncs wait until the file is removed
+// With the suffix .PID, a file applies only to that process.
 
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -20,6 +21,10 @@ static int open_fault(const char *name) {
     char path[4096];
     if (dir == NULL || snprintf(path, sizeof path, "%s/%s", dir, name) >= (int)sizeof path) {
         return -1;
+    }
+    int fault = open(path, O_RDONLY | O_CLOEXEC);
+    if (fault >= 0 || snprintf(path, sizeof path, "%s/%s.%d", dir, name, getpid()) >= (int)sizeof path) {
+        return fault;
     }
     return open(path, O_RDONLY | O_CLOEXEC);
 }
