@@ -16,11 +16,16 @@ groups:
           count by (group, partition) (synod_replica_election_quorum) < max by (group, partition) (synod_replica_election_quorum)
           unless on (group, partition) synod_replica_has_leader == 1
         )
+        or (
+          (synod:replica_down or synod_replica_failed == 1)
+          unless on (group, partition) (synod_replica_failed == 0 or synod_replica_has_leader or synod_operator_partition_has_leader == 1)
+        )
       )
     for: 1m
     labels: {severity: critical}
     annotations:
       summary: A partition of {{ $labels.group }} has too few replicas, and serves no requests.
+      description: Start the missing replicas again with their data. Do not delete any volume.
       runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodnoquorum
   - alert: SynodNoLeader
     expr: |
@@ -30,7 +35,39 @@ groups:
     labels: {severity: critical}
     annotations:
       summary: Partition {{ $labels.partition }} of {{ $labels.group }} has no leader, and serves no requests.
+      description: Start its replicas. If they run, check the network between them, and their disks.
       runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodnoleader
+  # The leader stays if no other replica would do better, so SynodNoLeader does not fire.
+  - alert: SynodDisksHang
+    expr: |
+      group by (group) (
+        sum by (group, partition) (1 - synod_replica_unfit{cause="hanging_disk"} or ignoring (cause) synod_replica_election_quorum * 0 + 1)
+          < max by (group, partition) (synod_replica_election_quorum)
+        and on (group, partition) synod_replica_unfit{cause="hanging_disk"} == 1
+      )
+    for: 1m
+    labels: {severity: critical}
+    annotations:
+      summary: Too many disks of a partition of {{ $labels.group }} hang, so its writes fail.
+      description: Check the storage system and the hosts of these volumes. Do not delete any volume.
+      runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synoddiskshang
+  # The other causes are normal after a restart. If they last, SynodMemberDown fires.
+  - alert: SynodReplicaUnfit
+    expr: |
+      group by (group, instance, pod, cause) (
+        synod_replica_unfit{cause=~"hanging_disk|slow_disk|full_volume"} == 1
+        or synod_replica_unfit{cause="cut_off"} == 1 and on (group, partition) synod_replica_has_leader == 1
+      )
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: A replica on {{ or $labels.pod $labels.instance }} in {{ $labels.group }} is unfit ({{ $labels.cause }}).
+      description: >-
+        {{ if eq $labels.cause "hanging_disk" }}Its disk hangs. Check the volume and its host, or replace the volume.
+        {{- else if eq $labels.cause "slow_disk" }}Its disk is much slower than the others. Check the volume for throttling, or replace it.
+        {{- else if eq $labels.cause "full_volume" }}Its volume is full. Raise spec.storage.size, or free disk space on the volume.
+        {{- else }}It cannot reach the leader. Check the network between the replicas.{{ end }}
+      runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodreplicaunfit
   - alert: SynodStatesDiffer
     expr: |
       group by (group) (
@@ -64,7 +101,8 @@ groups:
     for: 10m
     labels: {severity: warning}
     annotations:
-      summary: The member {{ $labels.member }} of partition {{ $labels.partition }} of {{ $labels.group }} is down or lags.
+      summary: The member {{ $labels.member }} of partition {{ $labels.partition }} of {{ $labels.group }} is down, unfit or lags.
+      description: Run `synod status` for the cause and its remedy. Do not restart another replica of the partition.
       runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodmemberdown
   # Earlier operators publish no condition Stalled. Only their groups need a list of reasons, here and in SynodGroupNotReady.
   - alert: SynodDegraded
@@ -85,29 +123,50 @@ groups:
       runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synoddegraded
 - name: synod-capacity
   rules:
+  # Earlier versions do not report the state that the partitions of a set share.
+  - alert: SynodStateFull
+    expr: |
+      group by (group) (
+        synod_replica_shared_state_bytes / (synod_replica_shared_state_limit_bytes > 0) >= 0.99
+        or synod_replica_state_bytes / (synod_replica_state_limit_bytes > 0) >= 0.99
+        or synod_replica_message_bytes / (synod_replica_message_limit_bytes > 0) >= 0.99
+      )
+    for: 1m
+    labels: {severity: critical}
+    annotations:
+      summary: A partition of {{ $labels.group }} has reached the limit of its state or messages, and rejects writes that add data.
+      description: Delete data, or give the nodes more memory or disk space and raise the limit that `synod status` names.
+      runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodstatefull
   - alert: SynodStateNearLimit
     expr: |
-      max by (group, partition) (synod_replica_state_bytes / (synod_replica_state_limit_bytes > 0)) > 0.85
+      max by (group, partition) (synod_replica_shared_state_bytes / (synod_replica_shared_state_limit_bytes > 0)) > 0.85
+      or max by (group, partition) (synod_replica_state_bytes / (synod_replica_state_limit_bytes > 0)) > 0.85
       or max by (group, partition) (synod_replica_object_bytes / (synod_replica_object_limit_bytes > 0)) > 0.85
       or max by (group, partition) (synod_replica_message_bytes / (synod_replica_message_limit_bytes > 0)) > 0.85
     for: 5m
     labels: {severity: warning}
     annotations:
       summary: Partition {{ $labels.partition }} of {{ $labels.group }} uses {{ $value | humanizePercentage }} of its limit.
+      description: Delete data, or give the nodes more memory or disk space and raise the limit that `synod status` names.
       runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodstatenearlimit
   - alert: SynodSetNearLimit
     expr: |
-      group by (group) (synod_operator_group_condition{condition="StatePressure", status="True", reason=~"Above85Percent|Full"})
+      group by (group) (
+        synod_operator_group_condition{condition="StatePressure", status="True", reason=~"Above85Percent|Full"}
+        or synod_replica_shared_state_bytes / (synod_replica_shared_state_limit_bytes > 0) > 0.85
+      )
       unless on (group) synod_replica_state_bytes / (synod_replica_state_limit_bytes > 0) > 0.85
     for: 5m
     labels: {severity: warning}
     annotations:
       summary: The partitions of a set of {{ $labels.group }} together use more than 85 % of its memory.
+      description: Delete data, raise spec.sets, or give the nodes more memory.
       runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodsetnearlimit
-  # The reserve is not available for data. A stopped replica and earlier versions report none.
+  # The first part is the share that `synod status` warns of. On a large volume, the others warn earlier. Earlier versions report no reserve.
   - alert: SynodDiskNearLimit
     expr: |
-      max by (group, instance, pod) (
+      max by (group, instance, pod) (synod_replica_volume_used_bytes / synod_replica_volume_limit_bytes) > 0.85
+      or max by (group, instance, pod) (
         (synod_replica_disk_bytes - synod_replica_disk_available_bytes)
           / (synod_replica_disk_bytes - synod_replica_volume_reserve_bytes > 0)
         or 1 - synod_replica_disk_available_bytes / (synod_replica_disk_bytes > 0)
@@ -116,6 +175,7 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: The disk of {{ or $labels.pod $labels.instance }} in {{ $labels.group }} is {{ $value | humanizePercentage }} full.
+      description: Delete data, or raise spec.storage.size.
       runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synoddisknearlimit
   - alert: SynodVolumeFull
     expr: |
@@ -124,6 +184,7 @@ groups:
     labels: {severity: critical}
     annotations:
       summary: A volume of partition {{ $labels.partition }} of {{ $labels.group }} is too full for more data.
+      description: Delete data, or raise spec.storage.size.
       runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodvolumefull
   - alert: SynodSlowDisk
     expr: |
@@ -132,6 +193,7 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: The disk of {{ or $labels.pod $labels.instance }} in {{ $labels.group }} needs more than 250 ms for 1 % of its syncs.
+      description: Check the volume for throttling, or replace it.
       runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodslowdisk
   - alert: SynodBacklogGrowing
     expr: |
@@ -143,14 +205,30 @@ groups:
     annotations:
       summary: The backlog of the {{ $labels.kind }}s in partition {{ $labels.partition }} of {{ $labels.group }} keeps growing.
       runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodbackloggrowing
-  - alert: SynodDeadLettersGrowing
+  - record: synod:dead_letters_growing
     expr: |
       max by (group, partition, kind) (last_over_time(synod_replica_dead_letters[2m]))
       > min by (group, partition, kind) (min_over_time(synod_replica_dead_letters[1h]))
+  # A new queue can have dead letters in its first sample. A queue without series of its own is reported by its partition.
+  - alert: SynodDeadLettersGrowing
+    expr: |
+      max by (group, partition, kind, application, name, consumer) (last_over_time(synod_dead_letters[2m]))
+        > min by (group, partition, kind, application, name, consumer) (min_over_time(synod_dead_letters[1h]))
+      or (
+        max by (group, partition, kind, application, name, consumer) (last_over_time(synod_dead_letters[2m])) > 0
+        and sum by (group, partition, kind, application, name, consumer) (count_over_time(synod_dead_letters[1h]))
+          < on (group, partition, kind) group_left () sum by (group, partition, kind) (count_over_time(synod_replica_dead_letters[1h]))
+        and on (group, partition, kind) synod:dead_letters_growing
+      )
+      or on (group, partition, kind) synod:dead_letters_growing
     for: 5m
     labels: {severity: warning}
     annotations:
-      summary: The {{ $labels.kind }}s in partition {{ $labels.partition }} of {{ $labels.group }} have new dead letters.
+      summary: >-
+        {{ if $labels.name }}The {{ with $labels.consumer }}consumer {{ . }} of the {{ end }}{{ $labels.kind }} {{ $labels.name }} of the
+        application {{ $labels.application }} in {{ $labels.group }} has
+        {{- else }}The {{ $labels.kind }}s in partition {{ $labels.partition }} of {{ $labels.group }} have{{ end }} new dead letters.
+      description: Fix the worker, and then redrive the messages.
       runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synoddeadlettersgrowing
   - alert: SynodCertificateExpiring
     expr: |
