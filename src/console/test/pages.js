@@ -371,6 +371,24 @@ inTab("backup window shows its gap and a failed verification", async (page) => {
   await page.unrouteAll({ behavior: "wait" });
 });
 
+inTab("full state and full volume each have their remedy, and their partition is not green", async (page) => {
+  const types = ["StatePressure", "StoragePressure"];
+  const problems = types.map((condition) => ({ health: "warning", condition, reason: "Full" }));
+  const members = [{ node: "node-0", role: "Leader", ready: true, message: "the state has reached the limit" }];
+  await page.route("**/api/group?*", async (route) => {
+    /** @type {unknown} */
+    const real = await (await route.fetch()).json();
+    const group = /** @type {{summary: object}} */ (real);
+    const status = { partitions: [{ id: 0, phase: "Serving", members }] };
+    await route.fulfill({ json: { summary: { ...group.summary, problems }, status } });
+  });
+  await page.goto("/#/default/sample");
+  await shows(page, "Full", "spec.limits.stateBytes");
+  await shows(page, "Full", "spec.storage.size");
+  await page.locator(".partition.warning").waitFor();
+  await page.unrouteAll({ behavior: "wait" });
+});
+
 inTab("group without a quorum shows the remedy and recovers", async (page) => {
   await page.goto("/#/default/sample");
   const nodes = ["node-1", "node-2"];

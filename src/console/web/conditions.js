@@ -9,9 +9,10 @@ import { ago } from "./format.js";
 const WAIT =
   "This usually ends by itself. If it lasts for minutes, check the logs of the replicas that the message names.";
 const SPACE = "Delete data, or give the replicas enough memory and raise spec.limits.stateBytes.";
+const STORAGE = "Delete data, or raise spec.storage.size or the limit that the message names.";
 
 /**
- * By reason. docs/troubleshooting.md has the details.
+ * By reason, or by condition and reason. docs/troubleshooting.md has the details.
  * @type {Record<string, string>}
  */
 const REMEDIES = {
@@ -45,21 +46,35 @@ const REMEDIES = {
   VolumesDeleted: "Keep the pod until the data is safe, and follow the message.",
   VolumesNotMoved: "Replace the members one at a time, as the message says.",
   VolumesNotExpanded: "Set spec.storage.size back to the current size, or fix the cause in the message.",
-  MembersMissing: WAIT,
-  NoLeader: WAIT,
+  MembersMissing:
+    "If the message names a disk, a volume or the network, follow it. After a restart, this ends by itself.",
+  NoLeader: "Calls to these partitions fail. If that lasts, check the network between the replicas, and their disks.",
+  "StoragePressure/Above70Percent": STORAGE,
+  "StoragePressure/Above85Percent": STORAGE,
+  "StoragePressure/Full": `Writes that add data can be rejected. ${STORAGE}`,
 };
 
 /**
- * One notice for each reason.
+ * @param {Problem} problem
+ * @returns {string} Its key in `REMEDIES`.
+ */
+function keyOf({ condition, reason }) {
+  return `${condition}/${reason}` in REMEDIES ? `${condition}/${reason}` : reason;
+}
+
+/**
+ * One notice for each cause.
  * @param {Problem[]} problems
  * @param {Condition[]} conditions
  * @returns {HTMLElement}
  */
 export function remedies(problems, conditions) {
-  const distinct = problems.filter((problem, at) => problems.findIndex((it) => it.reason === problem.reason) === at);
-  const notices = distinct.map(({ health, condition, reason }) => {
+  const distinct = problems.filter((problem, at) => problems.findIndex((it) => keyOf(it) === keyOf(problem)) === at);
+  const notices = distinct.map((problem) => {
+    const { health, condition, reason } = problem;
     const { message = "" } = conditions.find(({ type }) => type === condition) ?? {};
-    const remedy = REMEDIES[reason] ?? (health === "changing" ? WAIT : "Follow the instructions in the message.");
+    const remedy =
+      REMEDIES[keyOf(problem)] ?? (health === "changing" ? WAIT : "Follow the instructions in the message.");
     return h(
       "section",
       { class: `notice ${health}`, "aria-label": reason },

@@ -12,14 +12,14 @@ const DETAILED_MAX = 6;
 
 const BY_NAME = new Intl.Collator("en", { numeric: true });
 
-const MARKS = { leader: "leader", follower: "follower", behind: "behind or not voting", down: "not running" };
+const MARKS = { leader: "leader", follower: "follower", behind: "behind, unfit or not voting", down: "not running" };
 
 /**
  * @param {Member} member
  * @returns {keyof MARKS}
  */
 function markOf({ role, ready }) {
-  if (role === "Leader") return "leader";
+  if (role === "Leader" && ready) return "leader";
   if (role === "Unknown") return "down";
   return ready ? "follower" : "behind";
 }
@@ -47,7 +47,8 @@ function mark(name) {
 function healthOf({ phase, members = [] }) {
   if (phase === "QuorumLost") return "unavailable";
   if (phase !== "Serving") return "changing";
-  return members.every((member) => member.ready) ? "ready" : "warning";
+  // The members of a full partition are ready, and have a warning.
+  return members.every((member) => member.ready && !member.message) ? "ready" : "warning";
 }
 
 /**

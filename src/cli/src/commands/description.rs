@@ -211,6 +211,10 @@ impl Row for Group {
         &["NAMESPACE", "NAME", "PROTOCOL", "PARTITIONS", "REPLICAS", "READY", "MESSAGE"];
 
     fn cells(&self) -> Vec<String> {
+        // A group that is full is ready.
+        let members = self.partitions.iter().flat_map(|it| &it.members);
+        let warning = members.filter(|it| !it.message.is_empty()).min_by_key(|it| it.role != "leader");
+        let warning = warning.filter(|_| self.message.is_empty());
         vec![
             self.namespace.clone(),
             self.name.clone(),
@@ -218,7 +222,7 @@ impl Row for Group {
             self.partitions.len().to_string(),
             self.replicas.to_string(),
             yes_or_no(self.ready),
-            self.message.clone(),
+            warning.map_or_else(|| self.message.clone(), |it| format!("{}: {}", it.node, it.message)),
         ]
     }
 }
@@ -300,8 +304,9 @@ impl Row for PlacementRow<'_> {
         let mut set = placement.set.to_string();
         if let Some(Move { to, moved_members, stuck, message: activity }) = &placement.moving {
             let (state, replicas) = (if *stuck { "stuck" } else { "moving" }, self.0.group.replicas);
-            (set, message) =
-                (format!("{set}->{to}"), format!("{state}, {moved_members}/{replicas} members: {activity}"));
+            let separator = if message.is_empty() { "" } else { "; " };
+            set = format!("{set}->{to}");
+            message = format!("{state}, {moved_members}/{replicas} members: {activity}{separator}{message}");
         }
         let [state, disk] = [placement.state_bytes, placement.disk_bytes]
             .map(|bytes| indicatif::HumanBytes(bytes).to_string());
@@ -403,6 +408,17 @@ mod tests {
         (members[0].ready, members[2].message) = (true, "the backup fails".to_owned());
         let row = PartitionRow::all(&group).next().unwrap().cells();
         assert_eq!(row[6], "sample-3: not reachable; sample-1: the backup fails");
+    }
+
+    #[test]
+    fn warning_is_in_the_row_of_the_group_and_in_that_of_a_move() {
+        let mut group = group();
+        let moving = controller::Placement { moving_to: Some(1), ..Default::default() };
+        group.partitions[0].placement = Some(moving.into());
+        group.partitions[0].members[0].message = "full".to_owned();
+        assert_eq!(group.cells()[6], "sample-1: full");
+        let row = PlacementRow(PartitionRow::all(&group).next().unwrap()).cells();
+        assert!(row[10].starts_with("moving") && row[10].ends_with("sample-1: full"), "{row:?}");
     }
 
     #[test]

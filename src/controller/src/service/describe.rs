@@ -121,7 +121,7 @@ impl PartitionView<'_> {
             Some(Replica::Failed { problem, .. } | Replica::Stalled { problem, .. }) => problem.clone(),
             _ if running.is_none() => not_running_message(node, member.id),
             Some(replica) if replica.blocked().is_some() => replica.blocked().unwrap_or_default().to_owned(),
-            _ if running.is_some_and(Running::has_unfit_disk) => {
+            _ if running.is_some_and(|it| it.has_unfit_disk() || (leader.is_some() && it.is_cut_off())) => {
                 let mut message = unfit();
                 append(&mut message, snapshot_problem());
                 message
@@ -287,6 +287,16 @@ mod tests {
             assert_eq!(Vec::from_iter(partition.members.iter().map(|it| it.ready)), [true, true, false]);
             assert_eq!(view.problem(&partition, 3).unwrap().problem, "c: cause: remedy");
         }
+    }
+
+    #[test]
+    fn candidate_that_is_cut_off_from_the_leader_has_the_message_of_its_replica() {
+        let mut seen = scenario::observation("a=leader:1 b=follower:2 c=follower:3", "a1 b2 c3");
+        let Replica::Running(running) = &mut seen.nodes[2].replica else { panic!("not running") };
+        running.role = Role::Candidate;
+        (running.unfit_cause, running.unfit_message) = (UnfitCause::CutOff, "cause: remedy".to_owned());
+        let view = PartitionView { observation: &seen, step: &Step::Nothing };
+        assert_eq!(view.describe(0).members[2].message, "cause: remedy");
     }
 
     #[test]

@@ -345,6 +345,11 @@ impl From<&wire::Replica> for Replica {
 }
 
 impl Running {
+    /// Whether the replica has had no leader for longer than an election takes.
+    pub(crate) const fn is_cut_off(&self) -> bool {
+        matches!(self.unfit_cause, wire::UnfitCause::CutOff)
+    }
+
     /// Whether the replica is unfit because its disk hangs, is slow or is full.
     pub const fn has_unfit_disk(&self) -> bool {
         use wire::UnfitCause::{FullVolume, HangingDisk, SlowDisk};

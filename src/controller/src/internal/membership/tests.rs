@@ -738,3 +738,17 @@ fn protocol_determines_whether_a_recovery_is_needed() {
         assert!(step.starts_with(expected), "{nodes}: {step}");
     }
 }
+
+#[test]
+fn wait_names_the_cause_and_the_remedy() {
+    for (nodes, members, expected) in [
+        ("a=leader:1 b=follower:2 c=follower:3", "a1 b2 c3~", "wait: c: cause: remedy"),
+        ("a=follower:1 b=follower:2 c=follower:3", "a1 b2 c3", "wait: electing a leader; c: cause: remedy"),
+    ] {
+        let mut seen = observation(nodes, members);
+        let Replica::Running(running) = &mut seen.nodes[2].replica else { panic!("not running") };
+        running.unfit_cause = synod_proto::admin::v1::UnfitCause::CutOff;
+        running.unfit_message = "cause: remedy".to_owned();
+        assert_eq!(summary(plan(&seen, bootstrap_configuration("a1 b2 c3").as_ref())), expected);
+    }
+}

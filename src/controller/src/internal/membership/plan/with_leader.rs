@@ -143,7 +143,7 @@ impl WithLeader<'_> {
             Some(Replica::Uninitialized | Replica::Waiting { .. }) => {
                 format!("{name} is waiting for its first snapshot")
             }
-            Some(Replica::Running(running)) if running.has_unfit_disk() => {
+            Some(Replica::Running(running)) if running.has_unfit_disk() || running.is_cut_off() => {
                 format!("{name}: {}", running.unfit_message)
             }
             Some(Replica::Running(_)) if lag(self.leader, member) > CAUGHT_UP_ENTRIES => {

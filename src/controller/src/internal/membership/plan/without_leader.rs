@@ -13,6 +13,9 @@ use crate::message::join_names;
 const RECOVER: &str = "make the original data directories of enough members available again, and keep the data of the \
                        others, which can be the only copy";
 
+/// What to do when no node responds.
+const START: &str = "; start these nodes with their data, or check the network";
+
 /// A partition without a leader.
 pub(super) struct WithoutLeader<'a> {
     pub(super) observation: &'a Observation,
@@ -145,7 +148,9 @@ impl WithoutLeader<'_> {
         }
         let unreachable = self.nodes(can_return);
         if !unreachable.is_empty() {
-            return wait(format!("no member responds: {}", self.waiting_for(&unreachable)));
+            let is_any_stalled = all_stalled(self.observation.nodes.iter()).is_some();
+            let next = if is_any_stalled { "" } else { START };
+            return wait(format!("no member responds: {}{next}", self.waiting_for(&unreachable)));
         }
         let problem = match all_failed(self.observation.nodes.iter()) {
             None => "all nodes respond, but none has the data of the partition".to_owned(),
@@ -174,7 +179,7 @@ impl WithoutLeader<'_> {
             None => {}
         }
         if has_quorum(self.observation) {
-            return wait("electing a leader");
+            return Some(self.electing());
         }
         let problem = "no available replica is known to have all acknowledged writes";
         let mut missing = self.nodes(can_return);
@@ -211,10 +216,18 @@ impl WithoutLeader<'_> {
         Step::Stuck { problem, next: RECOVER.to_owned() }
     }
 
+    /// An election, with the cause if it takes too long. A bad disk leaves the other replicas without a leader, too.
+    fn electing(&self) -> Step {
+        let unfit = self.observation.running().filter(|(_, it)| it.has_unfit_disk() || it.is_cut_off());
+        let cause = unfit.min_by_key(|(_, it)| it.is_cut_off());
+        let cause = cause.map(|(node, it)| format!("; {}: {}", node.name, it.unfit_message));
+        Step::Wait(format!("electing a leader{}", cause.unwrap_or_default()))
+    }
+
     /// Enough of the applied voters are available.
     fn election(&self) -> Step {
         if !change_might_block(self.observation) {
-            return Step::Wait("electing a leader".to_owned());
+            return self.electing();
         }
         let problem = "no leader yet: an unfinished membership change might require more voters";
         let missing = self.nodes(can_return);

@@ -32,14 +32,13 @@ impl Report<'_> {
         let message = summarize(&lead, &[differences.as_slice(), &snapshot_problems, problems].concat());
         let only_raises_level = self.only_raises_level(problems);
         let reason = if only_raises_level { reasons::ROLLING } else { self.reason(partitions) };
-        let ready = self.ready(is_ready, reason, message.clone());
         // A move adds a member before it removes one.
         let only_moves = reason == reasons::MOVING
             && partitions.iter().all(|it| {
                 it.members.iter().filter(|it| it.ready).count() >= self.group.spec.replicas as usize
             });
         let degraded =
-            self.degraded(is_ready || only_raises_level || only_moves, partitions, reason, message);
+            self.degraded(is_ready || only_raises_level || only_moves, partitions, reason, message.clone());
         let quorum_lost = self.quorum_lost(reason, problems, partitions);
         let rejected = match &self.rejected {
             Some(problem) => {
@@ -67,6 +66,11 @@ impl Report<'_> {
             storage_pressure(self.observed.iter().map(|it| (&it.observation, &it.usage)));
         let (pressure, advice) = self.with_advice(Resource::Memory, pressure, advice);
         let (storage, warning) = self.with_advice(Resource::Volume, storage, warning);
+        // `kubectl get` shows only the message of this condition.
+        let full = [(pressure, &advice), (storage, &warning)].into_iter().filter(|it| it.0 == reasons::FULL);
+        let mut if_ready = "all members are ready".to_owned();
+        status::append(&mut if_ready, full.map(|(_, text)| text.clone()));
+        let ready = self.ready(is_ready, reason, if is_ready { truncated(&if_ready) } else { message });
         let progressing = self.progressing(partitions);
         vec![
             ready,
@@ -129,7 +133,7 @@ impl Report<'_> {
             }
             _ if !is_ready => NewCondition::new(conditions::READY, false, reason, message),
             Some((reason, message)) => NewCondition::new(conditions::READY, false, reason, message),
-            None => NewCondition::new(conditions::READY, true, reasons::RECONCILED, "all members are ready"),
+            None => NewCondition::new(conditions::READY, true, reasons::RECONCILED, message),
         };
         match &self.certificates.problem {
             _ if let Some(problem) = &self.kept_volumes => {

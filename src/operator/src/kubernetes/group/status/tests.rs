@@ -236,6 +236,7 @@ fn condition_warns_before_a_partition_is_full() {
     let expected = "partition 0: the state has reached the limit of 2147483648 bytes: delete data, or raise \
                     spec.limits.stateBytes";
     assert_eq!(message(&status, "StatePressure"), expected);
+    assert_eq!(message(&status, "Ready"), format!("all members are ready; {expected}"));
 }
 
 #[test]
