@@ -194,6 +194,29 @@ fn replica_with_full_volume_hands_over_and_gets_no_leadership() {
 }
 
 #[test]
+fn writes_wait_for_space_under_a_leader_that_was_full_in_an_earlier_term() {
+    let mut group = Group::new(ProtocolKind::Raft);
+    (0..10).for_each(|_| group.step());
+    group.input(0, Input::FreeBytes(0));
+    group.run(1);
+    group.input(0, Input::FreeBytes(u64::MAX));
+    group.run(7);
+    assert_ne!(group.leader(), Some(0));
+    for number in 0..3 {
+        group.input(number, Input::FreeBytes(0));
+        group.run(1);
+    }
+    group.transfer(0);
+    assert_eq!(group.leader(), Some(0));
+    group.write(Operation::MapPut(map::PutRequest { key: "k".into(), ..Default::default() }));
+    let reason = group.nodes[0].replica.flush(group.now).into_iter().find_map(|effect| match effect {
+        Effect::Reply { body: reply::Body::Error(error), .. } => synod_types::Error::from(error).reason(),
+        _ => None,
+    });
+    assert_eq!(reason, Some(synod_types::internal::Reason::WriteInProgress));
+}
+
+#[test]
 fn restarted_replica_serves_no_read_before_it_has_applied_its_log() {
     let mut group = Group::new(ProtocolKind::Raft);
     group.run(2);
