@@ -523,6 +523,7 @@ impl Replica {
         let has_unnoticed_writes = leadership.role != Role::Leader && self.proposals.in_flight() > 0;
         if lost || has_unnoticed_writes {
             self.leading = None;
+            self.snapshots.volume.observe(Space::Ample, self.now);
             self.fail_pending();
         }
         if leadership == self.leadership {
