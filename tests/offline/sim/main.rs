@@ -11,7 +11,9 @@
     reason = "test code: prints results and panics on failures"
 )]
 
+mod cluster;
 mod focused;
+mod inputs;
 mod runner;
 
 use std::collections::BTreeMap;

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use rustix::time::{ClockId, clock_gettime};
 use synod_protocol::ProtocolKind;
+use synod_testkit::internal::Inputs;
 use synod_testkit::sim::{Fault, Report, run_with};
 
 use crate::number;
@@ -19,6 +20,7 @@ const FAILURES_MAX: u64 = 10;
 #[derive(Default)]
 pub(crate) struct Summary {
     pub(crate) injected: BTreeMap<Fault, u64>,
+    pub(crate) inputs: Inputs,
     /// How to repeat the seed N.
     replay: String,
     runs: u64,
@@ -34,7 +36,8 @@ pub(crate) struct Summary {
 }
 
 impl Summary {
-    fn add(&mut self, report: Report, spent: Duration) {
+    fn add(&mut self, report: Report, inputs: Inputs, spent: Duration) {
+        self.inputs.include(inputs);
         self.runs += 1;
         self.spent += spent;
         self.simulated += report.simulated;
@@ -113,8 +116,8 @@ pub(crate) fn run_each(
             scope.spawn(|| {
                 while let Some(seed) = take(&seeds, &summary) {
                     let begin = processor_time();
-                    let report = run_one(&run, seed);
-                    summary.lock().unwrap().add(report, processor_time() - begin);
+                    let (report, inputs) = Inputs::during(|| run_one(&run, seed));
+                    summary.lock().unwrap().add(report, inputs, processor_time() - begin);
                 }
             });
         }

@@ -67,12 +67,6 @@ impl LogWriter {
         Ok(self.take_durable())
     }
 
-    /// All appended writes are durable, in the log or in a journal. Returns the last token, which is to be reported.
-    pub(super) const fn take_durable(&mut self) -> Option<Token> {
-        self.unsealed = true;
-        self.token.take()
-    }
-
     /// Whether an appended write was not reported yet.
     pub(super) const fn has_unreported(&self) -> bool {
         self.token.is_some()
@@ -128,6 +122,17 @@ impl LogWriter {
 /// Internal methods.
 #[doc(hidden)]
 impl LogWriter {
+    /// The log, for a journal.
+    pub const fn wal_mut(&mut self) -> &mut Wal {
+        &mut self.wal
+    }
+
+    /// All appended writes are durable, in the log or in a journal. Returns the last token, which is to be reported.
+    pub const fn take_durable(&mut self) -> Option<Token> {
+        self.unsealed = true;
+        self.token.take()
+    }
+
     /// The space that the log holds and needs.
     pub fn space(&self) -> LogSpace {
         self.wal.space()

@@ -27,6 +27,7 @@ pub(super) struct Committed<'a> {
     pub(super) at: Monotonic,
     pub(super) proposals: &'a [Proposal],
     pub(super) effects: &'a Effects,
+    pub(super) is_volume_full: bool,
     /// The changes that the entry made; `None` if any change was not recorded so far.
     pub(super) changes: Option<&'a [(Position, Change)]>,
     /// The membership before and after the entry.
@@ -127,16 +128,16 @@ impl CommittedLog {
     ) -> Result<(), E> {
         let before = self.machine.members().membership().clone();
         let known = self.machine.history().last();
-        let (proposals, effects) = match entry.kind {
+        let (Batch { proposals, volume_full: is_volume_full, .. }, effects) = match entry.kind {
             EntryKind::Membership => {
                 let (after, about) = changed(&before, &entry.data)?;
                 self.machine.apply_membership(&entry, after, &about)?;
                 self.last_change = entry.index;
-                (Vec::new(), Effects::default())
+                (Batch::default(), Effects::default())
             }
             EntryKind::Normal => {
                 let batch = Batch::decode(entry.data.clone()).map_err(|error| Fault(error.to_string()))?;
-                (batch.proposals, self.machine.apply(&entry).map_err(|error| Fault(error.to_string()))?)
+                (batch, self.machine.apply(&entry).map_err(|error| Fault(error.to_string()))?)
             }
         };
         self.has_unseen_changes |= !self.machine.history().reaches_back_to(known);
@@ -149,12 +150,14 @@ impl CommittedLog {
         let after = self.machine.members().membership();
         let membership = (&before, after);
         let changes = self.changes().and_then(|changes| changes.get(first_change..));
-        show(self, Committed { at, proposals: &proposals, effects: &effects, changes, membership })?;
+        show(
+            self,
+            Committed { at, proposals: &proposals, effects: &effects, is_volume_full, changes, membership },
+        )?;
         let position = self.machine.applied().position;
         for (proposal, outcome) in proposals.iter().zip(effects.outcomes) {
-            let is_command = matches!(proposal.body, Some(Body::Command(_))) && proposal.session_id != 0;
             // An outcome with an earlier index is a replay. A rejection executes nothing.
-            if is_command && outcome.is_final {
+            if is_command(proposal) && proposal.session_id != 0 && outcome.is_final {
                 let request_id = (SessionId(proposal.session_id), proposal.sequence);
                 self.outcomes.entry(request_id).or_insert((outcome, position));
             }
@@ -162,6 +165,11 @@ impl CommittedLog {
         self.entries.push(entry);
         Ok(())
     }
+}
+
+/// Whether a proposal is a command. On a full volume, the log can have only its hash.
+pub(super) const fn is_command(proposal: &Proposal) -> bool {
+    matches!(proposal.body, Some(Body::Command(_) | Body::RejectedCommand(_)))
 }
 
 /// The change in a record of the history.

@@ -9,6 +9,7 @@ use synod_proto::primitive::v1::query::Operation as Read;
 use synod_proto::primitive::v1::{Command, Create, Options, Query};
 use synod_proto::session::v1::{self as session, Consistency, Request, reply, request};
 use synod_replica::ClientId;
+use synod_replica::internal::Input;
 use synod_types::{Error, PrimitiveId, PrimitiveKind};
 
 use super::invariants::Violation;
@@ -22,6 +23,9 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Interval at which a reply is looked for.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
+
+/// Far above the numbers of the operator's requests.
+const FIRST_ADMIN_REQUEST: u64 = 1 << 60;
 
 /// A primitive that no client uses. No model covers it: the module that uses it checks it.
 #[derive(Clone, Copy, Debug)]
@@ -51,7 +55,7 @@ impl Target {
             .any(|purpose| Self { kind, purpose }.id() == id)
     }
 
-    fn name(self) -> String {
+    pub(super) fn name(self) -> String {
         format!("{}-{:?}", self.kind.as_str(), self.purpose)
     }
 
@@ -101,6 +105,18 @@ impl World {
         let at = self.now + self.network.delay();
         self.schedule.at(at, Event::Arrival { node, incarnation: None, mail });
         client
+    }
+
+    /// Sends an administrative request to a node. [`World::take_admin_reply`] returns its reply.
+    pub(super) fn send_direct_admin(&mut self, node: usize, input: impl FnOnce(u64) -> Input) -> u64 {
+        let request = FIRST_ADMIN_REQUEST + self.admin_replies.len() as u64;
+        self.admin_replies.insert(request, None);
+        self.arrive(node, None, Mail::Input(input(request)));
+        request
+    }
+
+    pub(super) fn take_admin_reply(&mut self, request: u64) -> Option<Result<u64, Error>> {
+        self.admin_replies.get_mut(&request)?.take()
     }
 
     /// Keeps a reply if it belongs to a direct request.

@@ -17,14 +17,14 @@ use synod_types::{Error, ErrorCode, LogIndex, MemberId};
 
 use super::invariants::{Check, Violation, failed_sync};
 use super::network::Endpoint;
-use super::node::{Mail, Stage};
+use super::node::{Appended, Mail, Stage};
 use super::world::{Event, GROUP, World};
 
 /// After this time without writes, the log is sealed and a spare segment is prepared.
 const IDLE: Duration = Duration::from_millis(20);
 
 /// How much of a spare segment is filled in one step, in bytes.
-const SPARE_STEP_BYTES: u64 = 128 << 10;
+pub(super) const SPARE_STEP_BYTES: u64 = 128 << 10;
 
 const CHUNK_BYTES: u32 = 4 << 10;
 
@@ -72,6 +72,8 @@ impl World {
         let Some((process, random)) = self.running_process(node, incarnation) else { return Ok(()) };
         let Some(log) = &mut process.log else { return Ok(()) };
         let writes = std::mem::take(&mut process.writes);
+        let is_plain = writes.iter().all(|write| matches!(write, Write::Persist(_)));
+        process.appended = if is_plain { Appended::Plain } else { Appended::ForLog };
         let written = writes.into_iter().try_for_each(|write| log.append(write));
         let took = Duration::from_micros(random.between(from, to));
         match written {
@@ -93,7 +95,8 @@ impl World {
         let (syncs, waiting) = (process.syncs, !process.writes.is_empty());
         process.is_writing = waiting;
         let failures = disk.failures(Operation::SyncData);
-        let synced = log.sync();
+        let is_copied = std::mem::replace(&mut process.appended, Appended::ForLog) == Appended::Copied;
+        let synced = if is_copied { Ok(log.take_durable()) } else { log.sync() };
         let failures = (failures, disk.failures(Operation::SyncData));
         failed_sync::check(process.member, failures, synced.is_ok())?;
         let (token, failed) = match synced {
@@ -137,7 +140,7 @@ impl World {
     }
 
     /// Stops the log writer after a disk failure, and reports the failure to the replica.
-    fn disk_failed(&mut self, node: usize, why: &str) -> Check {
+    pub(super) fn disk_failed(&mut self, node: usize, why: &str) -> Check {
         let error = Error::new(ErrorCode::Corrupt, format!("the disk failed: {why}"));
         self.check_failure(node, &error)?;
         let state = &mut self.nodes[node];

@@ -106,6 +106,7 @@ impl World {
             }
             process.handle_mail(local, mail);
         }
+        process.handle(local, Input::Tick);
         let mut effects = process.replica.flush_writes(local);
         effects.extend(process.replica.flush(local));
         if effects.iter().any(|effect| matches!(effect, Effect::Failed(_))) {
@@ -192,7 +193,7 @@ impl World {
                 self.schedule
                     .at(self.now + self.random.ms(0, 20), Event::Arrival { node, incarnation, mail });
             }
-            // No simulated node has a backup.
+            // The invariant checker takes the place of a backup.
             Effect::Applied(_) => {}
             Effect::Reply { client, tag, index, body } => {
                 self.keep_direct_reply(client, &body);
@@ -225,6 +226,7 @@ impl World {
             Effect::AdminReply(request, answer) => {
                 self.note(node, format_args!("answers the operator's request {request}: {answer:?}"));
                 self.operator.answered(request, &answer);
+                self.admin_replies.entry(request).and_modify(|reply| *reply = Some(answer));
             }
             Effect::Members(members) => {
                 let Some(process) = self.nodes[node].process_mut() else { return };
@@ -337,27 +339,27 @@ impl Process {
     /// Passes a message to the core.
     fn handle_mail(&mut self, local: Monotonic, mail: Mail) {
         match mail {
-            Mail::Input(input) => self.replica.handle(local, input),
+            Mail::Input(input) => self.handle(local, input),
             Mail::Message(message, from, fitness) => {
-                self.replica.handle(local, Input::PeerFitness(message.from, fitness));
+                self.handle(local, Input::PeerFitness(message.from, fitness));
                 self.remember_address(message.from, from);
-                self.replica.handle(local, Input::Message(message));
+                self.handle(local, Input::Message(message));
             }
             Mail::Request(client, request) => {
                 self.streams.insert(client);
-                self.replica.handle(local, Input::Request(client, request));
+                self.handle(local, Input::Request(client, request));
             }
             Mail::PeerLost(node) => {
                 let lost = self.addresses.iter().filter(|(_, at)| **at == node);
                 for member in lost.map(|(member, _)| *member).collect::<Vec<_>>() {
-                    self.replica.handle(local, Input::PeerLost(member));
+                    self.handle(local, Input::PeerLost(member));
                 }
             }
-            Mail::Admin(request, admin) => self.replica.handle(local, Input::Admin(request, admin)),
-            Mail::Swap(request, swap) => self.replica.handle(local, Input::Swap(request, swap)),
+            Mail::Admin(request, admin) => self.handle(local, Input::Admin(request, admin)),
+            Mail::Swap(request, swap) => self.handle(local, Input::Swap(request, swap)),
             Mail::Payloads(pieces) => {
                 Piece::load_all(&pieces);
-                self.replica.handle(local, Input::PayloadsLoaded);
+                self.handle(local, Input::PayloadsLoaded);
             }
         }
     }

@@ -44,7 +44,7 @@ pub(super) struct InvariantChecker {
     election_safety: ElectionSafety,
     log_matching: LogMatching,
     leader_completeness: LeaderCompleteness,
-    fresh_reads: FreshReads,
+    pub(super) fresh_reads: FreshReads,
     writes: Writes,
     leases: Leases,
     timers: Timers,
@@ -166,6 +166,7 @@ impl InvariantChecker {
         let time = machine.applied().time;
         let progress = self.progress.entry(member).or_default();
         progress.advance(member, Progress { term, commit, applied, last, time })?;
+        state_hash::check_recorded(member, step.effects, &self.committed_log)?;
         state_hash::check(member, machine, &self.committed_log)
     }
 

@@ -1,4 +1,4 @@
-//! Starts and endpoints processes.
+//! Starts and ends processes.
 
 use std::time::Duration;
 
@@ -99,6 +99,7 @@ impl World {
             opened.snapshot,
             opened.snapshot_bytes,
         );
+        self.checker.fresh_reads.started(member, replica.commit());
         let process = Process::new(member, replica, LogWriter::new(opened.wal));
         self.nodes[node].data_of = Some(member);
         if self.register.is_some() {
@@ -137,7 +138,10 @@ impl World {
     pub(super) fn kill_for(&mut self, node: usize, how: &str, wait: Duration) {
         self.note(node, format_args!("is killed {how}"));
         self.end(node);
-        self.nodes[node].disk.kill();
+        // A cluster first ends the other replicas of the process.
+        if self.nodes[node].share.is_none() {
+            self.nodes[node].disk.kill();
+        }
         // The operating system resets the connections to other nodes, unless that message is lost as well.
         for other in 0..self.nodes.len() {
             let endpoints = (super::network::Endpoint::Node(node), super::network::Endpoint::Node(other));
@@ -151,11 +155,14 @@ impl World {
         self.plan_start(node, wait);
     }
 
-    /// Cuts the power of a node: the process endpoints, and everything that was not synced is lost.
+    /// Cuts the power of a node: the process ends, and everything that was not synced is lost.
     pub(super) fn cut_power(&mut self, node: usize) {
         self.note(node, format_args!("loses its power"));
         self.end(node);
-        self.nodes[node].disk.crash();
+        match self.nodes[node].share {
+            Some(_) => self.nodes[node].disk.power_off_after(0),
+            None => self.nodes[node].disk.crash(),
+        }
         let wait = self.random.ms(100, 5_000);
         self.plan_start(node, wait);
     }

@@ -10,7 +10,7 @@
 //!
 //! The core of the replica, the protocol, the log and the replica directory are those of the product. This module
 //! replaces the surrounding parts of the server (threads, tokio, tonic) and uses simulated time: `drive` is the driver,
-//! `disk_work` the log writer, `streams` the session service.
+//! `disk_work` the log writer, `streams` the session service. `cluster` puts several partitions on the same nodes.
 //!
 //! Invariants:
 //! - A run is fully determined by its seed: the same seed gives the same events, byte for byte.
@@ -35,6 +35,7 @@
 mod caches;
 mod client;
 mod clock;
+pub(crate) mod cluster;
 mod committed_log;
 mod damage;
 mod direct;
@@ -44,6 +45,7 @@ mod expensive;
 mod focus;
 mod history;
 mod history_checker;
+pub(crate) mod inputs;
 mod invariant_checker;
 mod invariants;
 pub mod kinds;

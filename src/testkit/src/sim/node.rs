@@ -15,8 +15,8 @@ use synod_types::{MemberId, Monotonic};
 
 use super::clock::NodeClock;
 
-/// The replica directory on every node.
-const DIRECTORY: &str = "/data/replicas/default/simulated/0";
+/// The parent of the replica directories on every node.
+const DIRECTORY: &str = "/data/replicas/default/simulated";
 
 /// The current speed of a host, as ranges in microseconds.
 #[derive(Clone, Copy, Debug)]
@@ -34,6 +34,8 @@ impl Pace {
 /// A host with a disk and a clock.
 pub(super) struct Node {
     pub(super) disk: SimDisk,
+    /// Set if the disk belongs to a [cluster](super::cluster): the number of the directory on it.
+    pub(super) share: Option<usize>,
     pub(super) replica_dir: Arc<ReplicaDir>,
     segment_bytes: u64,
     /// Whether the next process keeps large values and past versions in files.
@@ -90,6 +92,17 @@ pub(super) enum Mail {
     Payloads(Vec<Piece>),
 }
 
+/// The writes that the log has appended since its last sync.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Appended {
+    /// There are none, or the log must sync them itself.
+    ForLog,
+    /// A journal can take a copy.
+    Plain,
+    /// They are durable in a journal.
+    Copied,
+}
+
 /// A running replica.
 pub(super) struct Process {
     pub(super) member: MemberId,
@@ -98,6 +111,7 @@ pub(super) struct Process {
     pub(super) log: Option<LogWriter>,
     pub(super) writes: Vec<Write>,
     pub(super) is_writing: bool,
+    pub(super) appended: Appended,
     /// Counts syncs, to detect idle periods.
     pub(super) syncs: u64,
     /// Whether the log is sealed, so that damage to any record is detected.
@@ -126,6 +140,7 @@ impl Process {
             log: Some(log),
             writes: Vec::new(),
             is_writing: false,
+            appended: Appended::ForLog,
             syncs: 0,
             is_sealed: false,
             inbox: Vec::new(),
@@ -140,14 +155,21 @@ impl Process {
             idle_turns: (Monotonic::default(), 0),
         }
     }
+
+    /// Passes an input to the core.
+    pub(super) fn handle(&mut self, local: Monotonic, input: Input) {
+        super::inputs::record(&input);
+        self.replica.handle(local, input);
+    }
 }
 
 impl Node {
     pub(super) fn new(seed: u64, clock: NodeClock, segment_bytes: u64) -> Self {
         let (disk, features) = (SimDisk::new(seed), Features::simulated(true));
         Self {
-            replica_dir: Arc::new(replica_dir(&disk, segment_bytes, features)),
+            replica_dir: Arc::new(replica_dir(&disk, 0, segment_bytes, features)),
             disk,
+            share: None,
             segment_bytes,
             file_thresholds: FileThresholds::default(),
             features,
@@ -169,7 +191,7 @@ impl Node {
 
     /// Opens the replica directory again for a new process.
     pub(super) fn reopen_replica_dir(&mut self) {
-        let dir = replica_dir(&self.disk, self.segment_bytes, self.features);
+        let dir = replica_dir(&self.disk, self.share.unwrap_or(0), self.segment_bytes, self.features);
         self.replica_dir = Arc::new(dir.with_file_thresholds(self.file_thresholds));
     }
 
@@ -218,6 +240,11 @@ impl Node {
     }
 }
 
-fn replica_dir(disk: &SimDisk, segment_bytes: u64, features: Features) -> ReplicaDir {
-    ReplicaDir::new(Arc::new(disk.clone()), PathBuf::from(DIRECTORY), segment_bytes, features)
+fn replica_dir(disk: &SimDisk, number: usize, segment_bytes: u64, features: Features) -> ReplicaDir {
+    ReplicaDir::new(
+        Arc::new(disk.clone()),
+        PathBuf::from(format!("{DIRECTORY}/{number}")),
+        segment_bytes,
+        features,
+    )
 }

@@ -29,11 +29,11 @@ impl RepairHost for Round<'_> {
 
 impl World {
     /// Passes an input to a replica between two of its turns. `None` if it does not run.
-    fn handle_now(&mut self, node: usize, input: Input) -> Option<&Replica> {
+    pub(super) fn handle_now(&mut self, node: usize, input: Input) -> Option<&Replica> {
         let local = self.nodes[node].clock.read(self.now);
-        let replica = &mut self.nodes[node].process_mut()?.replica;
-        replica.handle(local, input);
-        Some(replica)
+        let process = self.nodes[node].process_mut()?;
+        process.handle(local, input);
+        Some(&process.replica)
     }
 
     /// Begins a round, or runs the one that began at the last call. The state has changed in between.

@@ -31,6 +31,11 @@ impl<E> Schedule<E> {
         self.queue.push(Reverse((at, self.planned, place)));
     }
 
+    /// The time of the next event.
+    pub(super) fn next_time(&self) -> Option<Monotonic> {
+        self.queue.peek().map(|Reverse((at, _, _))| *at)
+    }
+
     /// Takes the next event if it is due no later than `end`.
     pub(super) fn next_until(&mut self, end: Monotonic) -> Option<(Monotonic, E)> {
         let Reverse((at, _, place)) = *self.queue.peek()?;

@@ -10,7 +10,10 @@ use synod_proto::types::v1::Member;
 use synod_protocol::{Configuration as ReplicationConfiguration, Message, ProtocolKind};
 use synod_replica::internal::FitnessReport;
 use synod_replica::{BootstrapConfiguration, ClientId, Configuration, Features, Tag};
-use synod_types::{Index, LogTime, MemberId, Monotonic, PartitionId, Position, Random as _, SlotTable};
+use synod_storage::disk::SimDisk;
+use synod_types::{
+    Error, Index, LogTime, MemberId, Monotonic, PartitionId, Position, Random as _, SlotTable,
+};
 
 use super::client::Client;
 use super::clock::NodeClock;
@@ -115,6 +118,8 @@ pub(super) struct World {
     pub(super) last_stream: ClientId,
     /// The direct requests, and their replies until they are taken.
     pub(super) direct_replies: BTreeMap<ClientId, Option<reply::Body>>,
+    /// The same for direct administrative requests.
+    pub(super) admin_replies: BTreeMap<u64, Option<Result<u64, Error>>>,
     /// The transactions that leaders have asked to end.
     pub(super) unfinished: Vec<UnfinishedTransaction>,
     /// When the last late duplicate of a request arrives.
@@ -154,13 +159,28 @@ impl World {
     }
 
     /// Creates a simulation from a plan. The initial nodes have an identity and know the bootstrap configuration.
-    pub(super) fn of(plan: Plan, mut random: SeededRandom, trace: bool) -> Result<Self, Violation> {
+    pub(super) fn of(plan: Plan, random: SeededRandom, trace: bool) -> Result<Self, Violation> {
+        Self::on_disks(plan, random, trace, &[], 0)
+    }
+
+    /// As [`World::of`], in the directory with this number on the disks of a cluster.
+    pub(super) fn on_disks(
+        plan: Plan,
+        mut random: SeededRandom,
+        trace: bool,
+        disks: &[SimDisk],
+        number: usize,
+    ) -> Result<Self, Violation> {
         let mut nodes: Vec<_> = (0..plan.replicas + plan.spares)
             .map(|_| {
                 let clock = NodeClock::starting_at(Monotonic::from_nanos(random.below(1 << 40)));
                 Node::new(random.next_u64(), clock, plan.segment_bytes)
             })
             .collect();
+        for (node, disk) in nodes.iter_mut().zip(disks) {
+            (node.disk, node.share) = (disk.clone(), Some(number));
+            node.reopen_replica_dir();
+        }
         let mut members = Vec::new();
         for (node, new_member) in nodes.iter_mut().enumerate().take(plan.replicas) {
             let prepared = new_member.replica_dir.prepare(&address(node), GROUP, plan.partition, &mut random);
@@ -198,6 +218,7 @@ impl World {
             streams: BTreeMap::new(),
             last_stream: 0,
             direct_replies: BTreeMap::new(),
+            admin_replies: BTreeMap::new(),
             unfinished: Vec::new(),
             last_duplicate_at: Monotonic::default(),
             reads_sent: 0,
@@ -225,7 +246,7 @@ impl World {
         Ok(())
     }
 
-    fn handle(&mut self, event: Event) -> Result<(), Violation> {
+    pub(super) fn handle(&mut self, event: Event) -> Result<(), Violation> {
         match event {
             Event::Turn { node, incarnation } => self.turn(node, incarnation),
             Event::Arrival { node, incarnation, mail } => {

@@ -232,7 +232,20 @@ impl SimDisk {
     }
 }
 
+/// Internal methods.
+#[doc(hidden)]
+impl SimDisk {
+    /// The part of the capacity that files take.
+    pub fn used_bytes(&self) -> u64 {
+        lock(&self.state).used_bytes() as u64
+    }
+}
+
 impl State {
+    fn used_bytes(&self) -> usize {
+        self.names.named().filter_map(|id| self.files.get(&id)).map(Content::len).sum()
+    }
+
     fn begin(&mut self, operation: Operation, path: &Path) -> Result<()> {
         if self.faults.is_off(operation) {
             return Err(fault(operation, path, DiskErrorKind::Io, "the power is off"));
@@ -267,8 +280,7 @@ impl State {
             return true;
         };
         let now = self.files.get(&id).map_or(0, Content::len);
-        let used: usize = self.names.named().filter_map(|id| self.files.get(&id)).map(Content::len).sum();
-        size <= now || (used + (size - now)) as u64 <= capacity
+        size <= now || (self.used_bytes() + (size - now)) as u64 <= capacity
     }
 }
 

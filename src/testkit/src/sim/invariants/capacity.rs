@@ -10,9 +10,10 @@ use synod_proto::session::v1::{Request, reply, request};
 use synod_replica::internal::{Effect, Input};
 use synod_replica::machine::Outcome;
 use synod_replica::{ClientId, Options, Tag, payload_bytes};
-use synod_types::{ErrorCode, Index, MemberId, SessionId};
+use synod_types::internal::Reason;
+use synod_types::{Error, ErrorCode, Index, MemberId, SessionId};
 
-use super::super::committed_log::{Committed, CommittedLog};
+use super::super::committed_log::{Committed, CommittedLog, is_command};
 use super::{Check, Violation, state_limit};
 
 /// Maximum size of a stored result, in addition to the result itself.
@@ -81,8 +82,8 @@ pub(in crate::sim) fn check_committed(log: &CommittedLog, committed: &Committed<
                 (machine.sessions_open() + committed.effects.closed.len() as u64, limits.sessions)
             }
             // In a full partition, a session can have only one result.
-            Some(ProposalBody::Command(_)) if sets_limits || state_limit::is_low(limits) => continue,
-            Some(ProposalBody::Command(_)) => {
+            _ if is_command(proposal) && (sets_limits || state_limit::is_low(limits)) => continue,
+            _ if is_command(proposal) => {
                 let earlier = log.results_after(SessionId(proposal.session_id), proposal.acknowledged);
                 let of_session = committed.proposals.iter().zip(outcomes);
                 let of_session = of_session.filter(|(other, _)| other.session_id == proposal.session_id);
@@ -161,7 +162,8 @@ impl Capacity {
                 Effect::Reply { client, tag, index, body } => {
                     let kind = usage.in_flight.remove(&(*client, *tag));
                     let is_rejected = matches!(body, reply::Body::Error(error)
-                        if ErrorCode::from_number(error.code) == ErrorCode::ResourceExhausted);
+                        if ErrorCode::from_number(error.code) == ErrorCode::ResourceExhausted
+                            && Error::from(error.clone()).reason() != Some(Reason::VolumeFull));
                     // The other rejections come from the log: see `check_committed`.
                     if is_rejected && *index == Index(0) && usage.has_capacity(&self.options, *client, kind) {
                         return violation(format!(

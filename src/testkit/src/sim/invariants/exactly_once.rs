@@ -4,13 +4,12 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use synod_proto::log::v1::proposal::Body;
 use synod_proto::session::v1::{Request, reply, request};
 use synod_replica::internal::Effect;
 use synod_replica::{ClientId, Tag};
 use synod_types::{Error, ErrorCode, MemberId, SessionId};
 
-use super::super::committed_log::{Committed, CommittedLog};
+use super::super::committed_log::{Committed, CommittedLog, is_command};
 use super::{Check, Violation};
 
 fn violation(session: SessionId, sequence: u64, what: String) -> Violation {
@@ -21,8 +20,9 @@ fn violation(session: SessionId, sequence: u64, what: String) -> Violation {
 pub(in crate::sim) fn check(committed_log: &CommittedLog, committed: &Committed<'_>) -> Check {
     for (proposal, outcome) in committed.proposals.iter().zip(&committed.effects.outcomes) {
         let (session, sequence) = (SessionId(proposal.session_id), proposal.sequence);
-        let is_command = matches!(proposal.body, Some(Body::Command(_)));
-        let Some(first) = committed_log.outcome(session, sequence).filter(|_| is_command) else { continue };
+        let Some(first) = committed_log.outcome(session, sequence).filter(|_| is_command(proposal)) else {
+            continue;
+        };
         // Only the first reply has the message of an error.
         let is_same = match (&outcome.result, &first.result) {
             (Ok(result), Ok(first)) => result == first,
@@ -117,7 +117,7 @@ impl Writes {
     /// Checks a committed entry: it must not execute a request if all attempts were reported as not executed.
     pub(in crate::sim) fn check_committed(&self, committed: &Committed<'_>) -> Check {
         for (proposal, outcome) in committed.proposals.iter().zip(&committed.effects.outcomes) {
-            let is_executed = matches!(proposal.body, Some(Body::Command(_))) && outcome.is_final;
+            let is_executed = is_command(proposal) && outcome.is_final;
             self.check_not_executed(SessionId(proposal.session_id), proposal.sequence, is_executed)?;
         }
         Ok(())

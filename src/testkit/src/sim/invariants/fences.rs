@@ -21,6 +21,9 @@ use super::{Check, Violation};
 use crate::sim::committed_log::Committed;
 use crate::sim::workload::APPLICATION;
 
+/// With fewer locks that have written once, a primitive forgets no token.
+pub(in crate::sim) const LOCKS_REMEMBERED: usize = 5_000;
+
 /// Whether a fence guard has rejected a write. Locks, elections and queues use the same code for errors of their own.
 pub(in crate::sim) fn is_outdated(error: &Error) -> bool {
     error.reason() == Some(Reason::OutdatedFence)
@@ -44,12 +47,12 @@ impl Fences {
     pub(in crate::sim) fn check(&mut self, committed: &Committed<'_>) -> Check {
         let violation = |what: String| Violation::new("fence guards", what);
         for (proposal, outcome) in committed.proposals.iter().zip(&committed.effects.outcomes) {
-            let Some(Body::Command(command)) = &proposal.body else { continue };
             // The session has rejected the command, or returned an earlier result.
             if !outcome.is_final || outcome.index <= self.last_executed {
                 continue;
             }
             self.last_executed = outcome.index;
+            let Some(Body::Command(command)) = &proposal.body else { continue };
             let command = Command::decode(command.clone()).map_err(|error| violation(error.to_string()))?;
             self.follow(&command, &outcome.result)
                 .map_err(|problem| violation(format!("{problem}: {command:?} returned {outcome:?}")))?;
@@ -65,6 +68,14 @@ impl Fences {
             })
         };
         let response = match result {
+            // It writes nothing. The next write shows whether it has admitted an outdated token.
+            _ if matches!(command.operation, Some(Operation::ConfirmFence(_))) => return Ok(()),
+            Err(error) if error.reason() == Some(Reason::UnconfirmedFence) => {
+                let tokens = self.tokens.range((source, 0)..=(source, u64::MAX));
+                let is_right = tokens.clone().count() >= LOCKS_REMEMBERED
+                    && tokens.map(|(_, seen)| *seen).max() > command.guard.map(|guard| guard.fence);
+                return if is_right { Ok(()) } else { Err("no greater token can be forgotten") };
+            }
             Ok(response) => response,
             Err(error) if is_outdated(error) => {
                 let is_right = has_greater(source) || destination.is_some_and(has_greater);

@@ -1,7 +1,7 @@
 //! A linearizable read reflects everything that any member considered committed before the read reached the replica
 //! that serves it. This includes everything that was acknowledged to any client before the read was sent. A sequential
 //! read reflects at least what its client has seen (Raft thesis §6.4; F6 in the list of faults: a deposed leader
-//! that does not know it).
+//! that does not know it). After a start, a replica serves no read before it has replayed its log.
 
 use std::collections::BTreeMap;
 
@@ -20,9 +20,15 @@ type InFlight = BTreeMap<(ClientId, Tag), (Index, LogIndex)>;
 #[derive(Debug, Default)]
 pub(in crate::sim) struct FreshReads {
     in_flight: BTreeMap<MemberId, InFlight>,
+    /// The commit index with which each member has started.
+    replayed: BTreeMap<MemberId, LogIndex>,
 }
 
 impl FreshReads {
+    pub(in crate::sim) fn started(&mut self, member: MemberId, commit: LogIndex) {
+        self.replayed.insert(member, commit);
+    }
+
     /// Records that a member received a read, when everything in `committed` was committed.
     pub(in crate::sim) fn request_received(
         &mut self,
@@ -32,15 +38,16 @@ impl FreshReads {
         committed: Applied,
     ) {
         let committed = (committed.index, committed.log_index);
+        let replayed = self.replayed.get(&member).copied().unwrap_or_default();
         let least = |consistency: i32, seen_index: u64| {
             let is_sequential = consistency == Consistency::Sequential as i32;
-            if is_sequential { (Index(seen_index), LogIndex(0)) } else { committed }
+            if is_sequential { (Index(seen_index), replayed) } else { committed }
         };
         let least = match &request.body {
             Some(request::Body::Query(query)) => least(query.consistency, query.seen_index),
             Some(request::Body::Scan(scan)) => least(scan.consistency, scan.seen_index),
             Some(request::Body::KeepAlive(_)) => committed,
-            Some(request::Body::Watch(watch)) => (Index(watch.seen_index), LogIndex(0)),
+            Some(request::Body::Watch(watch)) => (Index(watch.seen_index), replayed),
             _ => return,
         };
         self.in_flight.entry(member).or_default().insert((client, request.tag), least);

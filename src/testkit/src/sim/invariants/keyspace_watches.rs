@@ -65,7 +65,8 @@ impl KeyspaceWatcher {
 
     /// Checks the state after an entry.
     pub(in crate::sim) fn check(&mut self, machine: &Machine, committed: &Committed<'_>) -> Check {
-        self.was_full |= committed.proposals.iter().any(|it| matches!(it.body, Some(Body::SetLimits(_))));
+        self.was_full |= committed.is_volume_full
+            || committed.proposals.iter().any(|it| matches!(it.body, Some(Body::SetLimits(_))));
         let ChangesResponse { revision, compacted_revision: compacted, .. } =
             self.page(machine, i64::MAX, "", "")?;
         if (revision, compacted) == (self.revision, self.compacted) {

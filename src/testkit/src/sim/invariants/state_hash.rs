@@ -2,6 +2,7 @@
 //! must always equal that of the reference state machine, which applies every entry once and in order (Raft §5.4.3;
 //! determinism rules of the engine).
 
+use synod_replica::internal::Effect;
 use synod_replica::machine::Machine;
 use synod_types::MemberId;
 
@@ -21,7 +22,25 @@ pub(in crate::sim) fn check_index(committed_log: &CommittedLog) -> Check {
 }
 
 pub(in crate::sim) fn check(member: MemberId, machine: &Machine, committed_log: &CommittedLog) -> Check {
-    let found = Checkpoint { applied: machine.applied(), hash: machine.state_hash() };
+    compare(member, Checkpoint { applied: machine.applied(), hash: machine.state_hash() }, committed_log)
+}
+
+/// Checks the states that a replica has recorded for a backup.
+pub(in crate::sim) fn check_recorded(
+    member: MemberId,
+    effects: &[Effect],
+    committed_log: &CommittedLog,
+) -> Check {
+    for effect in effects {
+        let Effect::Applied(entries) = effect else { continue };
+        for entry in entries {
+            compare(member, Checkpoint { applied: entry.applied, hash: entry.state_hash }, committed_log)?;
+        }
+    }
+    Ok(())
+}
+
+fn compare(member: MemberId, found: Checkpoint, committed_log: &CommittedLog) -> Check {
     let index = found.applied.log_index;
     match committed_log.checkpoint(index) {
         Some(expected) if *expected == found => Ok(()),

@@ -20,9 +20,9 @@ use super::{Check, Violation};
 /// A longer response counts as added data, because its session stores it.
 const RESPONSE_BYTES_MAX: usize = 1_024;
 
-/// Whether a command was rejected because the state has no space for it.
+/// Whether a command was rejected because the state or the volume has no space for it.
 pub(in crate::sim) fn is_full(error: &Error) -> bool {
-    error.reason() == Some(Reason::PartitionFull)
+    matches!(error.reason(), Some(Reason::PartitionFull | Reason::VolumeFull))
 }
 
 /// Whether the state can reach its limit during a run.

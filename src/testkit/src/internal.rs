@@ -1,0 +1,4 @@
+//! Items for the tests of Synod. They can change in any release.
+
+pub use crate::sim::cluster::{Subject, run_cluster};
+pub use crate::sim::inputs::Inputs;

@@ -1,0 +1,49 @@
+//! A reader cannot write, an ID of the first release finds its primitive, and an administrator cannot discard intact data.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use synod_proto::primitive::v1::Command;
+use synod_proto::primitive::v1::command::Operation;
+use synod_proto::value::v1::SetRequest;
+use synod_replica::Caller;
+use synod_replica::internal::Input;
+use synod_types::{AccessLevel, ErrorCode, PrimitiveId, PrimitiveKind};
+
+use super::Cluster;
+use crate::sim::direct::{Purpose, Target};
+use crate::sim::invariants::Check;
+use crate::sim::operations::creation;
+use crate::sim::workload::APPLICATION;
+
+const INVARIANT: &str = "requests";
+
+const VALUE: Target = Target { kind: PrimitiveKind::Value, purpose: Purpose::Work };
+
+impl Cluster {
+    pub(super) fn check_requests(&mut self) -> Check {
+        self.execute(INVARIANT, 0, &VALUE.command(Operation::Create(creation(VALUE.kind, VALUE.name()))))?;
+        let set = VALUE.command(Operation::ValueSet(SetRequest { value: "v".into(), ..Default::default() }));
+        let empty = self.records();
+
+        let level = Some(AccessLevel::Read);
+        let reader =
+            Arc::new(Caller { id: 1, name: "reader".to_owned(), level, applications: BTreeMap::new() });
+        let result = self.call_as(0, &set, |client| Some(Input::Caller(client, reader.clone())))?;
+        let is_denied =
+            result.as_ref().is_err_and(|it| it.code() == ErrorCode::Forbidden) && self.records() == empty;
+        self.require(INVARIANT, (!is_denied).then(|| format!("the write of a reader returns {result:?}")))?;
+
+        let primitive = PrimitiveId::legacy(APPLICATION, VALUE.kind, &VALUE.name()).get();
+        let result =
+            self.call_as(0, &Command { primitive, ..set }, |client| Some(Input::LegacyClient(client)))?;
+        let written = self.records();
+        self.require(
+            INVARIANT,
+            (written == empty).then(|| format!("a legacy ID writes nothing: {result:?}")),
+        )?;
+
+        self.administer(0, Input::DiscardLost)?;
+        self.require(INVARIANT, (self.records() != written).then(|| "intact data was discarded".to_owned()))
+    }
+}
