@@ -57,7 +57,7 @@ table! {
         exit_code: 5,
         console: "warning",
         text: ["its disk is much slower", "check the volume for throttling"],
-        probes: Probes::Unready("its disk is much slower"),
+        probes: Probes::Unhealthy("its disk is much slower"),
         alerts: &[("SynodReplicaUnfit", "throttling")],
         panel: (UNFIT, 3.0),
     };
@@ -85,7 +85,7 @@ table! {
         exit_code: 5,
         console: "warning",
         text: ["its volume is full", "raise spec.storage.size"],
-        probes: Probes::Unready("its volume is full"),
+        probes: Probes::Unhealthy("its volume is full"),
         alerts: &[("SynodReplicaUnfit", "volume is full"), ("SynodVolumeFull", "spec.storage.size")],
         panel: (DISK, 1.0),
     };

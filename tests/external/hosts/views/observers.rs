@@ -35,6 +35,8 @@ pub(super) struct Expected {
 pub(super) enum Probes {
     Ready,
     Unready(&'static str),
+    /// Only `/health` fails. A pod that is not ready would block updates, drains and a change of the storage class.
+    Unhealthy(&'static str),
     Silent,
 }
 
@@ -110,7 +112,8 @@ async fn probe(site: &Site, node: usize, expected: Probes) -> Result<(), String>
         let response = tokio::time::timeout(patience, http::get(format!("127.0.0.1:{port}"), path)).await;
         require(&format!("{path} of node {node}"), response, |response| match (expected, response) {
             (Probes::Ready, Ok(Ok(it))) => it.status == 200,
-            (Probes::Unready(cause), Ok(Ok(it))) => {
+            (Probes::Unhealthy(_), Ok(Ok(it))) if path == "/readyz" => it.status == 200,
+            (Probes::Unready(cause) | Probes::Unhealthy(cause), Ok(Ok(it))) => {
                 it.status == 503 && it.body.replace("RAFT NO LEADER", "has no leader").contains(cause)
             }
             (Probes::Silent, Err(_)) => true,

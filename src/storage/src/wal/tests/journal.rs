@@ -290,6 +290,52 @@ fn opening(disk: &SimDisk, node: &Node) -> Vec<bool> {
     dirs().into_iter().zip(node.models()).map(opens).collect()
 }
 
+fn remove_marker(disk: &SimDisk, dir: &Path) {
+    let marker = disk.list(dir).unwrap().into_iter().find(|name| name.starts_with("journal-"));
+    disk.remove(&dir.join(marker.unwrap())).unwrap();
+    disk.sync_dir(dir).unwrap();
+}
+
+/// The journal has copies of two epochs of the log, and the second fault hits each step of the replay.
+#[test]
+fn log_that_has_lost_its_marker_keeps_its_last_writes() {
+    for changes in 0.. {
+        let disk = SimDisk::new(changes);
+        let mut node = Node::create(&disk);
+        node.round_with(100);
+        node.act(&Action::Reopen(0)).unwrap();
+        node.act(&Action::Join(0)).unwrap();
+        (0..3).for_each(|_| node.round_with(100));
+        disk.crash();
+        remove_marker(&disk, &dirs()[0]);
+        disk.power_off_after(changes);
+        let recovered = journal(&disk).recover(&dirs());
+        disk.crash();
+        assert_eq!(opening(&disk, &node), [true; LOGS], "{changes}");
+        if !matches!(recovered, Err(WalError::Disk(_))) {
+            return recovered.unwrap();
+        }
+    }
+}
+
+#[test]
+fn crash_at_any_step_of_leaving_and_joining_loses_no_write() {
+    for changes in 0.. {
+        let disk = SimDisk::new(changes);
+        let mut node = Node::create(&disk);
+        node.round_with(100);
+        disk.power_off_after(changes);
+        let write = Action::Step(0, Step::Entries { back: 0, sizes: vec![70], new_term: false });
+        let actions = [Action::Leave(0), write.clone(), Action::Round, Action::Join(0), write, Action::Round];
+        let is_done = actions.iter().all(|action| node.act(action).is_ok());
+        disk.crash();
+        assert_eq!(opening(&disk, &node), [true; LOGS], "{changes}");
+        if is_done {
+            return;
+        }
+    }
+}
+
 #[test]
 fn journal_that_returns_changes_no_log_that_has_continued_without_it() {
     let disk = SimDisk::new(1);
@@ -297,8 +343,7 @@ fn journal_that_returns_changes_no_log_that_has_continued_without_it() {
     (0..3).for_each(|_| node.round_with(100));
     disk.kill();
     let dir = dirs().swap_remove(0);
-    let marker = disk.list(&dir).unwrap().into_iter().find(|name| name.starts_with("journal-"));
-    disk.remove(&dir.join(marker.unwrap())).unwrap();
+    remove_marker(&disk, &dir);
     node.logs[0] = open_run(&disk, &dir, Model::new(State::default()), 2).unwrap();
     node.act(&Action::Step(0, Step::Entries { back: 0, sizes: vec![70], new_term: false })).unwrap();
     node.act(&Action::Step(0, Step::Sync)).unwrap();
