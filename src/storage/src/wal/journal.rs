@@ -7,7 +7,7 @@
 //! Invariants:
 //! - The journal keeps a copy until its log has synced the records itself.
 //! - A copy names its log by the salt, and has only the new bytes. To replay it again changes nothing.
-//! - Only a log with the marker gets copies. Any other can have continued without them.
+//! - A log without the marker gets only the copies of its newest epoch. It might have given up earlier ones, and reused their place.
 //! - While a log is a member, its directory has a marker that names the journal. Only a replay removes the marker after a crash.
 //!   So a log whose journal is damaged or missing does not open, instead of being shorter. As with any log, a journal whose end
 //!   was cut off or zeroed after its sync looks like one that a crash has interrupted.
@@ -25,7 +25,9 @@ use synod_types::{LogIndex, MemberId, Term};
 
 use super::error::{Result, WalError};
 use super::salvage::{self, Remains};
-use super::{Batch, Entry, EntryKind, HardState, SnapshotMark, Wal, WalOptions, check, recovery, segment};
+use super::{
+    Batch, Entry, EntryKind, HardState, SnapshotMark, Wal, WalOptions, check, record, recovery, segment,
+};
 use crate::disk::{Disk, DiskFile, remove_if_exists};
 use crate::fields::Fields;
 
@@ -236,14 +238,29 @@ impl Journal {
     /// `gap` is the number of copies before the last one that is lost.
     fn replay_into(&self, log: &Path, journal: u64, copies: &[Copied<'_>], gap: Option<usize>) -> Result<()> {
         let disk = &*self.disk;
-        if !disk.exists(&marker(log, journal))? {
+        let has_marker = disk.exists(&marker(log, journal))?;
+        // To delete the marker is the way out of a damaged journal.
+        if !has_marker && (gap.is_some() || !disk.exists(log)?) {
             return Ok(());
         }
         let _lock = disk.lock_dir(log)?;
         segment::check_versions(disk, log)?;
         let Some(header) = check::first_header(disk, log)? else { return check_replayed(disk, log) };
+        let mut own: Vec<_> =
+            copies.iter().filter(|it| it.salt == header.salt && it.sequence >= header.sequence).collect();
+        if !has_marker && !own.is_empty() {
+            let epoch = match read_log(disk, log, header.member) {
+                // It does not open anyway.
+                Err(WalError::Corrupt { .. }) => return Ok(()),
+                found => found?.epoch_max,
+            };
+            let seed = header.seed();
+            own.retain(|copy| {
+                record::decode_header(copy.bytes, seed).is_some_and(|it| it.place.epoch == epoch)
+            });
+        }
         let mut segments: BTreeMap<u64, Vec<&Copied<'_>>> = BTreeMap::new();
-        for copy in copies.iter().filter(|it| it.salt == header.salt && it.sequence >= header.sequence) {
+        for copy in own {
             segments.entry(copy.sequence).or_default().push(copy);
         }
         for (sequence, copies) in segments {
@@ -436,10 +453,14 @@ fn write_copies(file: &dyn DiskFile, copies: &[&Copied<'_>]) -> Result<bool> {
     Ok(true)
 }
 
+/// Reads a log without its payloads.
+fn read_log(disk: &dyn Disk, log: &Path, member: MemberId) -> Result<recovery::Found> {
+    recovery::read(disk, log, &WalOptions { payloads_after: LogIndex(u64::MAX), ..WalOptions::new(member) })
+}
+
 /// Returns false if the log has a hole before the end of a copy.
 fn make_durable_up_to(disk: &dyn Disk, log: &Path, member: MemberId, last: &Copied<'_>) -> Result<bool> {
-    let options = WalOptions { payloads_after: LogIndex(u64::MAX), ..WalOptions::new(member) };
-    let recovery::Found { header, written, unproven_from, .. } = recovery::read(disk, log, &options)?;
+    let recovery::Found { header, written, unproven_from, .. } = read_log(disk, log, member)?;
     // After a failed sync, records can be readable without being on the disk.
     let file = disk.open(&segment::path(log, header.sequence))?;
     file.write_at(unproven_from as u64, written.get(unproven_from..).unwrap_or_default())?;
