@@ -193,9 +193,9 @@ impl ReplicaHandle {
         matches!(self.status(), ReplicaStatus::Failed(_, error) if error.code() == ErrorCode::ResourceExhausted)
     }
 
-    /// The reason why this replica is not ready, or `None` if it is ready: a voter that has a leader and is fit.
+    /// The reason why this replica is not ready, or `None` if it is ready: a voter that has a leader and keeps up.
     /// Kubernetes evicts a pod if enough others are ready. So a replica that does not count for the majority yet must not
-    /// be ready.
+    /// be ready. One with a slow or full disk counts, and must not block the update or the new volume that would cure it.
     pub(crate) fn problem(&self) -> Option<String> {
         let problem = match self.status() {
             ReplicaStatus::Running(running) => {
@@ -207,7 +207,7 @@ impl ReplicaHandle {
                     }
                     (Leadership { role: Role::Learner, .. }, _) => "is not a voter yet".to_owned(),
                     (_, Some(Unfit::CatchingUp)) => "is catching up".to_owned(),
-                    (_, Some(cause)) => format!("is unfit, because {cause}"),
+                    (_, Some(cause)) if !cause.keeps_up() => format!("is unfit, because {cause}"),
                     _ => return None,
                 }
             }

@@ -9,9 +9,9 @@ use super::Host;
 use super::handle::{ReplicaHandle, ReplicaStatus};
 
 /// All replicas of the node have this disk, although the idle ones do not notice its fault.
-fn has_bad_disk(handle: &ReplicaHandle) -> bool {
+fn has_hanging_disk(handle: &ReplicaHandle) -> bool {
     let ReplicaStatus::Running(running) = handle.status() else { return false };
-    matches!(running.unfit(), Some(Unfit::HangingDisk | Unfit::SlowDisk))
+    running.unfit() == Some(Unfit::HangingDisk)
 }
 
 impl Host {
@@ -27,7 +27,7 @@ impl Host {
         // In a set, a replica that arrives, has failed or has no leader must not take its neighbors out of their Services.
         if self.hosting.is_in_set
             && of_replicas.len() < handles.len()
-            && !handles.iter().any(|it| has_bad_disk(it))
+            && !handles.iter().any(|it| has_hanging_disk(it))
             && (self.has_been_ready.load(Ordering::Relaxed)
                 || !handles.iter().any(|it| self.delays_start(it)))
         {

@@ -98,8 +98,8 @@ async fn live(State(host): State<Arc<Host>>) -> (StatusCode, String) {
     answer(hangs.collect())
 }
 
-/// Readiness: the node is not shutting down, and every replica is a voter that has a leader and is fit. In a set, one is
-/// enough after the start, unless the disk is slow or hangs. The response lists the replicas that are not ready.
+/// Readiness: the node is not shutting down, and every replica is a voter that has a leader and keeps up. In a set, one is
+/// enough after the start, unless the disk hangs. The response lists the replicas that are not ready.
 async fn ready(State(host): State<Arc<Host>>) -> (StatusCode, String) {
     answer(host.problems())
 }

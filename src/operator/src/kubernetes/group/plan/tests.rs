@@ -106,7 +106,7 @@ fn plan_rollout_replaces_a_pod_with_an_unfit_disk_if_the_others_can_spare_it() {
     let next = |lags: &[Option<u64>], letters| {
         let mut seen = observation(lags, 0);
         let Replica::Running(running) = &mut seen.nodes[1].replica else { panic!("not running") };
-        running.unfit_cause = synod_proto::admin::v1::UnfitCause::SlowDisk;
+        running.unfit_cause = synod_proto::admin::v1::UnfitCause::HangingDisk;
         replaced(&plan_rollout(&seen, &Step::Nothing, &pods(letters)))
     };
     assert_eq!(next(&CAUGHT_UP, "oOo"), Some(1));
