@@ -1,5 +1,7 @@
 //! The account of a node. Before each step, a replica reports what it uses, and learns what remains for it.
 
+use std::collections::BTreeMap;
+
 use super::{Logs, Space, Volume, guaranteed_bytes};
 use crate::StatePressure;
 
@@ -67,7 +69,7 @@ pub struct Allowance {
 }
 
 /// All claims together.
-#[derive(Default)]
+#[derive(Clone, Copy, Debug, Default)]
 struct Sums {
     state: u64,
     /// What the next snapshots still need.
@@ -80,10 +82,32 @@ struct Sums {
     /// The guaranteed share of each replica, and what all of them do not use of it.
     guaranteed: u64,
     unused: u64,
-    is_any_beyond_its_share: bool,
+    /// The number of replicas that are beyond that share.
+    beyond: u64,
+    /// The largest snapshot, and the most that one has written. They count only outside of a set.
+    largest: u64,
+    written: u64,
 }
 
 impl Sums {
+    /// Adds or subtracts a claim. The maxima never fall.
+    fn change(&mut self, claim: &Claim, by: impl Fn(u64, u64) -> u64) {
+        let unused = claim.unused_bytes(self.guaranteed);
+        self.state = by(self.state, claim.state_bytes);
+        self.snapshots = by(self.snapshots, claim.unwritten_bytes());
+        self.logs = by(self.logs, claim.spare_bytes + claim.removable_bytes);
+        self.needed = by(self.needed, claim.needed_bytes);
+        self.unused = by(self.unused, unused);
+        self.beyond = by(self.beyond, u64::from(unused == 0));
+        self.largest = self.largest.max(claim.snapshot_bytes);
+        self.written = self.written.max(claim.written_bytes);
+    }
+
+    const fn might_lose_a_maximum(&self, earlier: &Claim, claim: &Claim) -> bool {
+        (earlier.snapshot_bytes == self.largest && claim.snapshot_bytes < self.largest)
+            || (earlier.written_bytes == self.written && claim.written_bytes < self.written)
+    }
+
     /// A replica that is beyond its guaranteed share must leave those of the others.
     const fn volume(&self, measured: Measurement, is_beyond_its_share: bool) -> Volume {
         let reserve_bytes = self.reserve + if is_beyond_its_share { self.unused } else { 0 };
@@ -96,7 +120,9 @@ impl Sums {
 pub struct Account {
     logs: Logs,
     shares_state_limit: bool,
-    claims: Vec<(u64, Claim)>,
+    claims: BTreeMap<u64, Claim>,
+    /// The sums of the last report, so that a step does not visit all replicas.
+    known: Option<Sums>,
     space: Space,
 }
 
@@ -104,16 +130,22 @@ impl Account {
     /// An account without replicas. Only those in a set can share the limit of the state.
     pub const fn new(logs: Logs, shares_state_limit: bool) -> Self {
         let shares_state_limit = shares_state_limit && logs.is_in_set;
-        Self { logs, shares_state_limit, claims: Vec::new(), space: Space::Ample }
+        Self { logs, shares_state_limit, claims: BTreeMap::new(), known: None, space: Space::Ample }
     }
 
     /// Replaces the claim of a replica. `id` is any number that no other replica of the node has.
     pub fn report(&mut self, id: u64, claim: Claim, measured: Option<Measurement>) -> Allowance {
-        match self.claims.iter_mut().find(|(other, _)| *other == id) {
-            Some((_, earlier)) => *earlier = claim,
-            None => self.claims.push((id, claim)),
+        match (self.claims.insert(id, claim), self.known.as_mut()) {
+            (Some(earlier), Some(sums))
+                if self.logs.is_in_set || !sums.might_lose_a_maximum(&earlier, &claim) =>
+            {
+                sums.change(&earlier, u64::wrapping_sub);
+                sums.change(&claim, u64::wrapping_add);
+            }
+            _ => self.known = None,
         }
         let sums = self.sums(measured.map_or(0, |it| it.total_bytes));
+        self.known = Some(sums);
         self.space = measured.map_or(Space::Ample, |it| self.judge(&sums, it));
         let volume = measured.map(|it| sums.volume(it, claim.unused_bytes(sums.guaranteed) == 0));
         let own = claim.unwritten_bytes() + self.logs.own_reserve_bytes(self.replicas());
@@ -130,24 +162,25 @@ impl Account {
 
     /// Removes the claim of a replica that has stopped.
     pub fn remove(&mut self, id: u64) {
-        self.claims.retain(|(other, _)| *other != id);
+        self.claims.remove(&id);
+        self.known = None;
     }
 
     /// The volume, with the largest reserve that a replica must leave.
     pub fn volume(&self, measured: Measurement) -> Volume {
         let sums = self.sums(measured.total_bytes);
-        sums.volume(measured, sums.is_any_beyond_its_share)
+        sums.volume(measured, sums.beyond > 0)
     }
 
     /// The space for the data of one more replica, after the node has freed all it can.
     pub fn room_bytes(&self, measured: Measurement) -> u64 {
         let (sums, replicas) = (self.sums(measured.total_bytes), self.replicas());
-        let freed = self.claims.iter().map(|(_, it)| {
+        let freed = self.claims.values().map(|it| {
             (it.saved_bytes + it.spare_bytes + it.removable_bytes).saturating_sub(it.snapshot_bytes)
         });
         // The new replica gets a guaranteed share, too.
         let guaranteed = if replicas == 0 { 0 } else { self.guaranteed(measured.total_bytes, replicas + 1) };
-        let shares = guaranteed + self.claims.iter().map(|(_, it)| it.unused_bytes(guaranteed)).sum::<u64>();
+        let shares = guaranteed + self.claims.values().map(|it| it.unused_bytes(guaranteed)).sum::<u64>();
         let needed = sums.snapshots + shares + self.logs.least_bytes(replicas + 1);
         measured.free_bytes.saturating_add(freed.sum()).saturating_sub(needed)
     }
@@ -166,25 +199,21 @@ impl Account {
 
     fn sums(&self, total_bytes: u64) -> Sums {
         let guaranteed = self.guaranteed(total_bytes, self.replicas());
-        let (mut sums, mut largest, mut written) = (Sums { guaranteed, ..Sums::default() }, 0_u64, 0_u64);
-        for (_, claim) in &self.claims {
-            sums.state += claim.state_bytes;
-            sums.snapshots += claim.unwritten_bytes();
-            sums.logs += claim.spare_bytes + claim.removable_bytes;
-            sums.needed += claim.needed_bytes;
-            sums.unused += claim.unused_bytes(guaranteed);
-            sums.is_any_beyond_its_share |= claim.unused_bytes(guaranteed) == 0;
-            (largest, written) = (largest.max(claim.snapshot_bytes), written.max(claim.written_bytes));
-        }
+        let sums = self.known.filter(|it| it.guaranteed == guaranteed).unwrap_or_else(|| {
+            let mut sums = Sums { guaranteed, ..Sums::default() };
+            self.claims.values().for_each(|claim| sums.change(claim, u64::wrapping_add));
+            sums
+        });
         // Outside of a set, a node that is short of space saves one snapshot at a time.
-        let snapshots = if self.logs.is_in_set { sums.snapshots } else { largest.saturating_sub(written) };
+        let snapshots =
+            if self.logs.is_in_set { sums.snapshots } else { sums.largest.saturating_sub(sums.written) };
         Sums { reserve: snapshots + self.logs.reserve_bytes(self.replicas()), ..sums }
     }
 
     /// A shortage starts before the reserve is reached, and before the logs cause a warning. It ends only if all that it has freed
     /// fits again.
     fn judge(&self, sums: &Sums, measured: Measurement) -> Space {
-        let (volume, replicas) = (sums.volume(measured, sums.is_any_beyond_its_share), self.replicas());
+        let (volume, replicas) = (sums.volume(measured, sums.beyond > 0), self.replicas());
         if volume.free_bytes < volume.reserve_bytes {
             return Space::Full;
         }

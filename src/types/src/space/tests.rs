@@ -66,6 +66,22 @@ fn logs_that_cause_a_warning_are_freed_and_count_as_room() {
 
 proptest! {
     #[test]
+    fn report_does_not_depend_on_the_earlier_claim(
+        reports in prop::collection::vec((0..4_u64, any::<[u8; 4]>(), 0..3_000_u64), 1..60),
+        is_in_set in any::<bool>(),
+    ) {
+        let mut account = account_of(is_in_set, &[]);
+        for (id, sizes, free) in reports {
+            let [state, files, written, log] = sizes.map(u64::from);
+            let [written_bytes, spare_bytes] = [written * MIB, log * MIB];
+            let next = Claim { written_bytes, spare_bytes, needed_bytes: spare_bytes, ..claim(state, files) };
+            let (mut without, measured) = (account.clone(), (free > 300).then_some(with_free(free)));
+            without.remove(id);
+            prop_assert_eq!(account.report(id, next, measured), without.report(id, next, measured));
+        }
+    }
+
+    #[test]
     fn views_are_full_exactly_if_the_guard_rejects(
         claims in any_claims(),
         is_in_set in any::<bool>(),
