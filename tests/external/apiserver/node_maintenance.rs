@@ -132,11 +132,18 @@ fn drain_passes_a_blocked_budget_only_while_the_partition_can_spare_the_pod() {
     wait_for_exemptions(&cluster, &Value::Null);
     assert!(!can_evict(&cluster, 1));
 
-    cluster.plane.kubectl(&["cordon", "worker-1", "worker-2"]);
+    cluster.plane.kubectl(&["cordon", "worker-1"]);
     wait_for_exemptions(&cluster, &json!(["sample-p0-1"]));
     assert_eq!([0, 1, 2].map(|ordinal| can_evict(&cluster, ordinal)), [false, true, false]);
     cluster.plane.kubectl(&["drain", "worker-1", "--timeout=120s"]);
+    cluster.plane.kubectl(&["uncordon", "worker-1"]);
+    cluster.plane.kubectl(&["cordon", "worker-2"]);
     wait_for_exemptions(&cluster, &json!(["sample-p0-2"]));
+    for (paused, exempt) in [(true, Value::Null), (false, json!(["sample-p0-2"]))] {
+        let patch = json!({"spec": {"paused": paused}}).to_string();
+        cluster.plane.kubectl(&["patch", "partitiongroup/sample", "--type=merge", "--patch", &patch]);
+        wait_for_exemptions(&cluster, &exempt);
+    }
 
     fail("sample-p0-3");
     wait_for_exemptions(&cluster, &Value::Null);

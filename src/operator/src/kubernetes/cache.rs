@@ -7,7 +7,6 @@ use std::any::Any;
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures::{Stream, StreamExt as _};
 use k8s_openapi::api::apps::v1::StatefulSet;
@@ -37,9 +36,6 @@ use super::work_queue::WorkQueue;
 
 /// Label of a Kubernetes node with its zone.
 pub(super) const ZONE: &str = "topology.kubernetes.io/zone";
-
-/// How long the start waits for the zones, which moves need. The operator also works without access to nodes.
-const NODES_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Groups to reconcile.
 pub(super) type GroupQueue = Arc<WorkQueue<ObjectRef<PartitionGroup>>>;
@@ -163,7 +159,7 @@ impl Cache {
             pods.wait_until_ready(),
             claims.wait_until_ready(),
             limit_ranges.wait_until_ready(),
-            tokio::time::timeout(NODES_TIMEOUT, nodes.wait_until_ready()),
+            nodes.wait_until_ready(),
         );
     }
 }
@@ -285,12 +281,17 @@ impl Watches<'_> {
         self.run(reader, writer, events, listen)
     }
 
-    /// Watches all objects of a kind. A change takes effect at the next periodic reconciliation.
+    /// Watches all objects of a kind. A change takes effect at the next periodic reconciliation. Without the permission, there
+    /// are none.
     fn all<K>(&mut self, api: Api<K>) -> Store<K>
     where
         K: Resource<DynamicType = ()> + Clone + Debug + DeserializeOwned + Send + Sync + 'static,
     {
         let events = kube::runtime::watcher(api, watcher::Config::default()).default_backoff();
+        let events = events.flat_map(|event| {
+            let is_denied = matches!(&event, Err(watcher::Error::InitialListFailed(kube::Error::Api(status))) if status.code == 403);
+            futures::stream::iter([event].into_iter().chain(is_denied.then_some(Ok(Event::InitDone))))
+        });
         let (reader, writer) = reflector::store();
         self.run(reader, writer, events, |_, _| {})
     }

@@ -2364,6 +2364,10 @@ spec:
                   replacesInPlace:
                     description: Whether volumes change their storage class without spare pods, because the cluster had no room for them.
                     type: boolean
+                  sparePods:
+                    description: The number of spare pods that a set has, or had, for a change of the storage class.
+                    minimum: 0
+                    type: integer
                 type: object
               readyMembers:
                 default: 0

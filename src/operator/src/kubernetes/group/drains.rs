@@ -5,10 +5,11 @@
 //!
 //! Invariants:
 //! - Only a budget that allows no eviction has exemptions, so the two never add up.
-//! - The exempt pods of a group are on one Kubernetes node, and it keeps that turn as long as it has any.
+//! - The exempt pods of a group are on one Kubernetes node. Cordoned nodes take turns, because nothing shows which one is drained.
 
 use std::collections::BTreeMap;
 
+use k8s_openapi::jiff::Timestamp;
 use synod_controller::internal::membership::{Observation, copies, tolerated_failures};
 use synod_controller::internal::sets::Placement;
 use synod_types::PartitionId;
@@ -18,6 +19,12 @@ use super::lookup::ReplicaObjects;
 use super::observe::ObservedPartition;
 use super::pod_state::pod_state;
 use super::sets;
+
+/// The length of a turn.
+const TURN_SECONDS: u64 = 45;
+
+/// A turn begins without exemptions, so that the evictions of the last one are known.
+const PAUSE_SECONDS: u64 = 15;
 
 /// Whether the budget of a set allows one unavailable pod. In a shared set, the readiness of a pod does not show that each of
 /// its partitions can spare another one.
@@ -41,16 +48,25 @@ pub(super) fn allows_one(set: Partition<'_>) -> bool {
 }
 
 /// The sets and ordinals of the pods that no budget must cover.
-pub(super) fn exempt_pods<'a>(sets: impl Iterator<Item = Partition<'a>>) -> Vec<(PartitionId, u32)> {
+pub(super) fn exempt_pods<'a>(
+    sets: impl Iterator<Item = Partition<'a>>,
+    now: Timestamp,
+) -> Vec<(PartitionId, u32)> {
     let mut cordoned = BTreeMap::<&str, Vec<_>>::new();
     for set in sets.filter(|set| set.objects.replicas.iter().any(|it| it.is_cordoned) && is_blocked(*set)) {
         for replica in set.objects.replicas.iter().filter(|it| it.is_cordoned && !it.is_pod_going()) {
             cordoned.entry(replica.host().unwrap_or_default()).or_default().push((set, replica));
         }
     }
-    let mut nodes: Vec<_> = cordoned.into_values().collect();
-    nodes.sort_by_key(|pods| !pods.iter().any(|(_, replica)| replica.is_exempt));
-    nodes.iter().map(|pods| spare_pods(pods)).find(|pods| !pods.is_empty()).unwrap_or_default()
+    let mut nodes: Vec<_> = cordoned.iter().map(|(node, pods)| (node, spare_pods(pods))).collect();
+    nodes.retain(|(_, pods)| !pods.is_empty());
+    let second = now.as_second().unsigned_abs();
+    if nodes.is_empty() || nodes.len() > 1 && second % TURN_SECONDS < PAUSE_SECONDS {
+        return Vec::new();
+    }
+    let (node, pods) = nodes.swap_remove((second / TURN_SECONDS) as usize % nodes.len());
+    let mut others = cordoned.iter().filter(|(other, _)| *other != node).flat_map(|(_, pods)| pods);
+    if others.any(|(_, replica)| replica.is_exempt) { Vec::new() } else { pods }
 }
 
 fn is_blocked(set: Partition<'_>) -> bool {

@@ -10,7 +10,7 @@ use synod_api::{UpdateType, conditions};
 use super::act::Task;
 use super::lookup::replica_count;
 use super::pod_state::pod_state;
-use super::{Scope, sets, storage_class};
+use super::{Scope, sets, storage_class, volumes};
 use synod_controller::internal::membership::Step;
 
 /// Whether the status says that the current generation was applied. Earlier releases say so only with `Ready`.
@@ -61,6 +61,10 @@ pub(super) fn pending(scope: &Scope, group: &PartitionGroup, tasks: &[Task<'_>])
                 "{} does not have a volume of the new storage class yet",
                 scope.node(objects.id, replica.ordinal)
             ));
+        }
+        let mut claims = desired.clone().filter_map(|replica| replica.claim.as_deref());
+        if let Some(claim) = claims.find(|claim| volumes::is_growing(claim, &group.spec.storage.size)) {
+            return Some(format!("Kubernetes has not expanded the volume of {} yet", claim.name_any()));
         }
         if objects.spares.is_some() || replica_count(set) as usize > desired.clone().count() {
             return Some(format!("StatefulSet {} has more pods than the spec needs", set.name_any()));

@@ -70,7 +70,7 @@ async fn update<K: ManagedObject + 'static>(
     merge(writer, &*object, patch).await
 }
 
-async fn merge<K: ManagedObject>(
+pub(super) async fn merge<K: ManagedObject>(
     writer: &mut Writer<'_>,
     object: &K,
     patch: Option<Value>,

@@ -46,17 +46,20 @@ pub(super) fn plan(
         set.replicas.extend(missing);
         set.replicas.iter_mut().for_each(|replica| replica.desired = replica.ordinal < 2 * count);
         if spares.are_used {
-            vacate(scope, set, observed, count);
+            send_to_spares(set, observed, count);
+            if is_outdated {
+                give_up_vacated(scope, set, observed, count);
+            }
         }
         set.spares = Some(spares);
     }
 }
 
-/// The number of spare pods of a set, until the group is ready or has another number of replicas.
+/// The number of spare pods of a set, until the group is ready or is scaled down.
 pub(super) fn count(group: &PartitionGroup, objects: &[PartitionObjects]) -> Option<u32> {
     let recorded = group.status.as_ref().and_then(|status| status.progress.as_ref()?.spare_pods);
-    Some(group.spec.replicas)
-        .filter(|count| recorded == Some(*count) || objects.iter().any(|set| set.spares.is_some()))
+    let current = objects.iter().any(|set| set.spares.is_some()).then_some(group.spec.replicas);
+    current.or(recorded.filter(|count| *count <= group.spec.replicas))
 }
 
 /// Whether a volume with data must move, and the StatefulSet creates the right claims.
@@ -105,12 +108,15 @@ fn decide(
     (to_spares || has_members(true)).then_some(Spares { are_used: !to_spares, crowding })
 }
 
-/// Sends the members to the spare pods, and gives up the outdated volumes that they have left.
-fn vacate(scope: &Scope, set: &mut PartitionObjects, observed: &mut [ObservedPartition], count: u32) {
+fn send_to_spares(set: &PartitionObjects, observed: &mut [ObservedPartition], count: u32) {
     for node in observed.iter_mut().flat_map(|it| &mut it.observation.nodes) {
         node.desired = is_among(set, count, true, &node.name)
             || node.desired && !is_among(set, count, false, &node.name);
     }
+}
+
+/// Gives up the outdated volumes that all members have left.
+fn give_up_vacated(scope: &Scope, set: &mut PartitionObjects, observed: &[ObservedPartition], count: u32) {
     let is_vacated = |replica: &ReplicaObjects| {
         let node = scope.node(set.id, replica.ordinal);
         let mut concerned = observed.iter().map(|it| &it.observation).filter(|it| it.node(&node).is_some());

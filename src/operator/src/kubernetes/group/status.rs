@@ -19,7 +19,7 @@ use super::lookup::{PartitionObjects, ReplicaObjects};
 use super::observe::ObservedPartition;
 use super::plan::Plan;
 use super::pod_problem::{deleted_claim, pod_problem};
-use super::{Scope, fault_tolerance, from_backup, generation, neighbors, registers, replacement, sets};
+use super::{Scope, fault_tolerance, from_backup, neighbors, registers, replacement, sets};
 use synod_controller::internal::membership::{
     Action, CAUGHT_UP_ENTRIES, Observation, Replica, Step, has_quorum, snapshot_problems, state_difference,
 };
@@ -79,7 +79,7 @@ impl Report<'_> {
             .map(|(position, partition)| self.partition(position, partition, before.partitions.get(position)))
             .collect();
         let versions = self.observed.iter().flat_map(|observed| observed.versions.values());
-        let is_applied = generation::was_applied(self.group) || (view.ready && self.unapplied().is_none());
+        let is_applied = self.was_applied() || (view.ready && self.unapplied().is_none());
         let is_adopted = spec.storage.restore_from.is_none() && self.scope.data_of != self.scope.uid;
         let mut status = PartitionGroupStatus::default();
         status.observed_generation = self.group.metadata.generation;

@@ -125,6 +125,12 @@ fn needs_request(claim: &PersistentVolumeClaim, size: &str) -> bool {
     size > requested || (size < requested && capacity.is_some_and(|capacity| size > capacity))
 }
 
+/// Whether a volume is still smaller than both its request and `size`.
+pub(super) fn is_growing(claim: &PersistentVolumeClaim, size: &str) -> bool {
+    let target = requested(claim).and_then(thousandths).min(thousandths(size));
+    capacity(claim).and_then(thousandths).is_some_and(|capacity| Some(capacity) < target)
+}
+
 /// Why Kubernetes cannot expand a volume that is smaller than `size`.
 fn expansion_failure(claim: &PersistentVolumeClaim, size: &str) -> Option<String> {
     let is_smaller = capacity(claim).and_then(thousandths) < thousandths(size);
@@ -215,5 +221,14 @@ mod tests {
             "cannot expand the volume of data-sample-p0-0 to 20Gi: set spec.storage.size back to 10Gi, or fix the \
              cause: no space in the pool"
         );
+    }
+
+    #[test]
+    fn volume_grows_until_it_has_the_size_of_its_request_or_of_the_spec() {
+        let cases =
+            [("2Gi", "1Gi", "2Gi"), ("2Gi", "2Gi", "2Gi"), ("2Gi", "1Gi", "1Gi"), ("1Gi", "1Gi", "2Gi")];
+        let growing =
+            cases.map(|(requested, capacity, size)| is_growing(&claim(requested, capacity, ""), size));
+        assert_eq!(growing, [true, false, false, false]);
     }
 }

@@ -1,7 +1,10 @@
 //! Writes the objects of a group, in an order that loses no volume and no pod.
 
+use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use kube::runtime::reflector::ObjectRef;
+use serde_json::json;
+use synod_api::names;
 use synod_api::v1alpha1::PartitionGroup;
 use synod_types::PartitionId;
 
@@ -63,6 +66,24 @@ impl Writes<'_> {
         Ok(can_shrink)
     }
 
+    /// Lets the budgets cover all pods again. An exemption is safe only while the operator follows the members.
+    pub(super) async fn end_exemptions(&self) -> Result<(), ApplyError> {
+        let Self { context, scope, group, tasks, .. } = *self;
+        for set in tasks
+            .iter()
+            .map(|task| task.partition)
+            .filter(|set| set.objects.replicas.iter().any(|it| it.is_exempt))
+        {
+            let name =
+                ObjectRef::new(&names::partition(&scope.name, set.objects.id)).within(&scope.namespace);
+            let Some(budget) = context.cache.budgets.get(&name) else { continue };
+            let spec = json!({"selector": {"matchExpressions": null}, "maxUnavailable": u8::from(drains::allows_one(set))});
+            metadata::merge(&mut context.writer(scope, group, false), &*budget, Some(json!({"spec": spec})))
+                .await?;
+        }
+        Ok(())
+    }
+
     /// Returns the first object that differs from the spec.
     pub(super) async fn compare(&self) -> Result<Option<String>, GroupError> {
         Ok(self.apply(true, true).await?)
@@ -82,7 +103,7 @@ impl Writes<'_> {
         build::exempt(
             &mut desired.budgets,
             &scope.name,
-            &drains::exempt_pods(tasks.iter().map(|task| task.partition)),
+            &drains::exempt_pods(tasks.iter().map(|task| task.partition), Timestamp::now()),
         );
         // Pods without a certificate Secret could not start, and the kubelet would retry them with increasing delays.
         let is_startable = |task: &Task<'_>| {

@@ -2,7 +2,7 @@
 
 use k8s_openapi::api::core::v1::{LocalObjectReference, PodSecurityContext};
 use synod_api::labels;
-use synod_api::v1alpha1::PartitionGroupSpec;
+use synod_api::v1alpha1::{PartitionGroupSpec, PodSpec};
 
 use super::super::super::ClusterSettings;
 use super::pods::security;
@@ -23,9 +23,25 @@ pub(in super::super) fn with_operator_defaults(
         pod.image_pull_secrets = names.map(|name| LocalObjectReference { name: name.clone() }).collect();
     }
     if cluster.assigns_user_ids {
+        // Such a cluster also fills in the other defaults, and some of its constraints forbid a seccomp profile.
         let without_ids =
             PodSecurityContext { run_as_user: None, run_as_group: None, fs_group: None, ..security() };
         pod.security_context.get_or_insert(without_ids);
+    } else {
+        pod.security_context = Some(merged_security(pod));
     }
     spec
+}
+
+/// The security context of the spec, with the defaults that cannot keep its pods from starting. A context without IDs can be meant for
+/// a cluster that assigns them, and the image of a user can run as root.
+fn merged_security(pod: &PodSpec) -> PodSecurityContext {
+    let (Some(own), default) = (pod.security_context.clone(), security()) else { return security() };
+    let is_not_root = own.run_as_user.map_or(pod.image.is_none(), |user| user != 0);
+    PodSecurityContext {
+        run_as_non_root: own.run_as_non_root.or(is_not_root.then_some(true)),
+        seccomp_profile: own.seccomp_profile.or(default.seccomp_profile),
+        fs_group_change_policy: own.fs_group_change_policy.or(default.fs_group_change_policy),
+        ..own
+    }
 }

@@ -43,7 +43,7 @@ pub(super) fn template(
     let container = container(scope, spec, &pod, image, partition);
     let volumes = encrypts(spec).then(|| vec![tls_volume(&scope.name, partition)]);
     let account = pod.service_account_name.clone().unwrap_or_else(|| scope.account().to_owned());
-    let security_context = Some(merged_security(&pod));
+    let security_context = Some(pod.security_context.clone().unwrap_or_else(security));
     let mut pod_spec = k8s_openapi::api::core::v1::PodSpec {
         containers: vec![container],
         volumes,
@@ -237,19 +237,6 @@ fn partition_addresses(Scope { name, namespace, .. }: &Scope) -> String {
     format!(
         "{service}.{namespace}.svc:{CLIENT_PORT},{service}-0.{service}-peers.{namespace}.svc:{CLIENT_PORT}"
     )
-}
-
-/// The security context of the spec, with the defaults that cannot keep its pods from starting. A context without IDs can be meant for
-/// a cluster that assigns them, and the image of a user can run as root.
-fn merged_security(pod: &PodSpec) -> PodSecurityContext {
-    let (Some(own), default) = (pod.security_context.clone(), security()) else { return security() };
-    let is_not_root = own.run_as_user.map_or(pod.image.is_none(), |user| user != 0);
-    PodSecurityContext {
-        run_as_non_root: own.run_as_non_root.or(is_not_root.then_some(true)),
-        seccomp_profile: own.seccomp_profile.or(default.seccomp_profile),
-        fs_group_change_policy: own.fs_group_change_policy.or(default.fs_group_change_policy),
-        ..own
-    }
 }
 
 pub(super) fn security() -> PodSecurityContext {

@@ -102,7 +102,7 @@ fn pods_inherit_from_the_operator_what_their_group_does_not_set() {
     );
     assert_eq!(own["imagePullSecrets"], json!([{"name": "own"}]));
     assert_eq!(own["containers"][0]["imagePullPolicy"], Value::Null);
-    assert_eq!(own["securityContext"]["runAsUser"], 7);
+    assert_eq!(own["securityContext"], json!({"runAsUser": 7}));
 }
 
 #[test]
@@ -119,8 +119,12 @@ fn bug_security_context_is_merged_with_the_defaults_that_let_its_pods_start() {
     for (pod, mut expected) in cases {
         expected["seccompProfile"] = json!({"type": "RuntimeDefault"});
         expected["fsGroupChangePolicy"] = json!("OnRootMismatch");
-        let set = json_of(&built(&format!("{{partitions: 2, pod: {{{pod}}}}}")).sets[0]);
-        assert_eq!(set["spec"]["template"]["spec"]["securityContext"], expected, "{pod}");
+        let spec = with_operator_defaults(
+            spec(&format!("{{partitions: 2, pod: {{{pod}}}}}")),
+            "image",
+            &Default::default(),
+        );
+        assert_eq!(json!(spec.pod)["securityContext"], expected, "{pod}");
     }
 }
 
@@ -427,7 +431,7 @@ fn pod_template_contains_all_other_pod_settings_of_the_spec() {
         },
         "imagePullSecrets": [{"name": "registry"}],
         "priorityClassName": "important",
-        "securityContext": {"runAsUser": 1000, "runAsNonRoot": false, "fsGroupChangePolicy": "Always", "seccompProfile": {"type": "Unconfined"}},
+        "securityContext": {"runAsUser": 1000},
         "tolerations": [{"key": "dedicated", "operator": "Exists"}],
     });
     let (annotations, resources) = (json!({"team": "shop"}), json!({"requests": {"memory": "1Gi"}}));

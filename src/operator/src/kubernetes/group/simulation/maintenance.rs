@@ -234,6 +234,48 @@ fn bug_drain_is_not_blocked_at_any_step() {
 }
 
 #[test]
+fn cordoned_hosts_take_turns() {
+    let mut run = Run::in_zones(0);
+    run.world.hosts.iter_mut().for_each(|host| host.state = State::Cordoned);
+    // The spare pods cannot start, which blocks the budget.
+    run.world.set_class("b");
+    let mut turns = Vec::new();
+    for _ in 0..30 {
+        run.world.now += 5;
+        run.turn().unwrap();
+        turns.push(run.world.sets[0].budget.exempt.clone());
+    }
+    turns.dedup();
+    assert!((0..3).all(|pod| turns.iter().any(|exempt| exempt.contains(&pod))), "{turns:?}");
+    assert!(turns.windows(2).all(|pair| pair[0].len() + pair[1].len() == 1), "{turns:?}");
+}
+
+#[test]
+fn change_of_the_spec_at_any_step_keeps_three_voters_and_retained_volumes() {
+    at_each_step(|mut run, choice| {
+        if choice == 0 {
+            run.world.edit().storage.when_scaled = VolumePolicy::Retain;
+        } else {
+            run.world.edit().replicas = 5;
+        }
+        let claims = |run: &Run| {
+            run.world.sets[0].slots.iter().flat_map(|it| &it.claim).filter(|it| !it.is_deleted).count()
+        };
+        for _ in 0..10 {
+            run.cached = run.world.clone();
+            let before = claims(&run);
+            run.reconcile().unwrap();
+            assert!(choice > 0 || claims(&run) >= before, "{}", run.describe("a claim is deleted"));
+            assert!(
+                (0..PARTITIONS as usize).all(|id| run.world.serving(id).count() >= 3),
+                "{}",
+                run.describe("a voter is missing")
+            );
+        }
+    });
+}
+
+#[test]
 fn lost_host_needs_the_setting_or_the_command_and_a_majority() {
     let mut run = Run::in_zones(0);
     run.world.replace_host(0);

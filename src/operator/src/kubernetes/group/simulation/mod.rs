@@ -200,7 +200,10 @@ impl Run {
             world.revisions.push(*world.revisions.last().unwrap());
             differed = Some("the pod template".to_owned());
         }
-        let exempt = drains::exempt_pods(tasks.iter().map(|task| task.partition));
+        let exempt = drains::exempt_pods(
+            tasks.iter().map(|task| task.partition),
+            Timestamp::from_second(world.now).unwrap(),
+        );
         for (id, Task { partition, plan }) in tasks.iter().enumerate() {
             let (now, replicas, set) = (world.next_id(), self.cached.replicas(), &mut world.sets[id]);
             let exempt =

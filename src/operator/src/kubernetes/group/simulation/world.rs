@@ -443,7 +443,7 @@ impl World {
                 "startTime": time(pod.uid), "containerStatuses": pod.is_scheduled.then_some([container]),
                 "conditions": [
                     {"type": "Ready", "status": status(self.is_ready(id, ordinal)), "lastTransitionTime": time(pod.uid + i64::from(pod.was_ready))},
-                    {"type": "PodScheduled", "status": status(pod.is_scheduled), "message": "no node fits"},
+                    {"type": "PodScheduled", "status": status(pod.is_scheduled), "message": "3 Insufficient memory"},
                 ],
             },
         })))

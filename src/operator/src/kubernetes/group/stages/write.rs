@@ -77,7 +77,8 @@ impl Observed<'_> {
         let (differed, acted) = if self.is_read_only() {
             // An object that cannot be compared does not match.
             let compared = if generation::was_applied(group) { Ok(None) } else { writes.compare().await };
-            (Ok(compared.unwrap_or_else(|_| unknown())), Ok(false))
+            let ended = writes.end_exemptions().await.map_err(GroupError::from);
+            (ended.map(|()| compared.unwrap_or_else(|_| unknown())), Ok(false))
         } else {
             // Execute the plans even if an object could not be written.
             (writes.write().await, act::act(writes.destroyer(), tasks).await)

@@ -4,17 +4,41 @@ use synod_api::conditions::reasons;
 use synod_controller::internal::sets::Obstacle;
 
 use super::super::super::condition::PROGRESS_DEADLINE;
-use super::super::generation;
 use super::super::pod_problem::unschedulable;
+use super::super::{generation, spares};
 use super::{Report, truncated};
 
 /// What to do about a pod that must run elsewhere.
 const RESCHEDULE: &str = "make room for it, then delete its pod and its volume claim";
 
+/// Whether a message of the scheduler or of a quota says that a pod would fit in the place of another one. After any other
+/// failure, a member that gave up its volume would not return.
+fn lacks_room(message: &str) -> bool {
+    let says = |causes: &[&str]| causes.iter().any(|cause| message.contains(cause));
+    says(&[
+        "exceeded quota",
+        " Insufficient ",
+        "Too many pods",
+        "max volume count",
+        "anti-affinity",
+        "topology spread",
+    ]) && !says(&[
+        ".storageclass.storage.k8s.io/",
+        "persistent volumes to bind",
+        "enough free storage",
+        "to provision",
+    ])
+}
+
 impl Report<'_> {
+    /// Release `6506583c` reports a generation as applied while its volumes still change their class.
+    pub(super) fn was_applied(&self) -> bool {
+        generation::was_applied(self.group) && spares::count(self.group, self.objects).is_none()
+    }
+
     /// The reason and the message if the current generation of the spec is not applied.
     pub(super) fn unapplied(&self) -> Option<(&'static str, String)> {
-        if generation::was_applied(self.group) {
+        if self.was_applied() {
             return None;
         }
         let refusal = self.layout.map_or(&None, |layout| &layout.refusal);
@@ -47,17 +71,14 @@ impl Report<'_> {
     pub(in super::super) fn no_room_for_spares(&self) -> Option<String> {
         self.objects.iter().find_map(|set| {
             let spares = set.spares.as_ref().filter(|spares| !spares.are_used)?;
-            let mut pods = set.replicas.iter().skip(self.group.spec.replicas as usize);
-            // The warning of a pod that exists is about its claim, and so is that of a missing claim.
-            if pods.clone().any(|it| it.warning.is_some() && (it.pod.is_some() || it.claim.is_none())) {
+            let pods = set.replicas.iter().skip(self.group.spec.replicas as usize);
+            let mut obstacles =
+                pods.filter_map(|it| it.warning.as_deref().or_else(|| unschedulable(it.pod.as_deref()?)));
+            if !obstacles.clone().all(lacks_room) {
                 return None;
             }
             let crowding = spares.crowding.as_ref().map(|crowding| format!("{crowding}: {RESCHEDULE}"));
-            crowding.or_else(|| {
-                pods.find_map(|it| {
-                    it.warning.clone().or_else(|| unschedulable(it.pod.as_deref()?).map(str::to_owned))
-                })
-            })
+            crowding.or_else(|| obstacles.next().map(str::to_owned))
         })
     }
 
@@ -69,5 +90,32 @@ impl Report<'_> {
             _ => None,
         });
         of_move.or_else(|| self.objects.iter().find_map(|set| set.spares.as_ref()?.crowding.as_ref()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_lack_of_room_lets_members_give_up_their_volumes() {
+        for (message, expected) in [
+            ("0/3 nodes are available: 3 Insufficient memory.", true),
+            ("0/3 nodes are available: 3 node(s) didn't match pod anti-affinity rules.", true),
+            ("is forbidden: exceeded quota: team, requested: requests.storage=10Gi", true),
+            (
+                "is forbidden: exceeded quota: team, requested: fast.storageclass.storage.k8s.io/requests.storage=10Gi",
+                false,
+            ),
+            ("is forbidden: ValidatingAdmissionPolicy 'team' with binding 'team' denied request", false),
+            ("0/3 nodes are available: pod has unbound immediate PersistentVolumeClaims.", false),
+            (
+                "0/3 nodes are available: 1 Insufficient cpu, 2 node(s) didn't find available persistent volumes to bind.",
+                false,
+            ),
+            ("failed to provision volume: InsufficientVolumeCapacity", false),
+        ] {
+            assert_eq!(lacks_room(message), expected, "{message}");
+        }
     }
 }
