@@ -4,6 +4,7 @@ use axum::http::StatusCode;
 use serde_json::{Value, json};
 use synod_harness::eventually_blocking;
 
+use crate::control_plane::ControlPlane;
 use crate::proxy::Decision;
 use crate::test_cluster::TestCluster;
 
@@ -148,4 +149,15 @@ fn drain_passes_a_blocked_budget_only_while_the_partition_can_spare_the_pod() {
     fail("sample-p0-3");
     wait_for_exemptions(&cluster, &Value::Null);
     assert!(!can_evict(&cluster, 2), "only a majority is left");
+}
+
+#[test]
+fn operator_works_without_permission_to_read_nodes() {
+    let plane = ControlPlane::from_pool();
+    let mut role = plane.find("clusterrole/synod-operator-installations").unwrap();
+    role["rules"].as_array_mut().unwrap().retain(|rule| rule["resources"][0] == "leases");
+    plane.apply(&role.to_string());
+    let _operator = plane.start_operator("only");
+    plane.apply(include_str!("../../../config/samples/partitiongroup.yaml"));
+    plane.wait("statefulset/sample-p0", |set| set["spec"]["replicas"] == 3);
 }

@@ -42,6 +42,11 @@ pub(super) fn pending(scope: &Scope, group: &PartitionGroup, tasks: &[Task<'_>])
         {
             return Some(format!("partition {} moves to set {}: {activity}", objects.id, placement.target));
         }
+        // The leader hears from a new pod at once, but a DNS cache can delay the other direction.
+        let mut running = partition.observed.observation.running();
+        if let Some((node, _)) = running.find(|(node, replica)| node.desired && replica.leader.is_none()) {
+            return Some(format!("partition {}: no leader has reached {} yet", objects.id, node.name));
+        }
         let Some(set) = objects.set.as_deref() else {
             objects.replicas.iter().find(|replica| replica.desired)?;
             return Some(format!("partition {} has no StatefulSet yet", objects.id));
