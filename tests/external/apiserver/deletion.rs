@@ -102,6 +102,12 @@ fn bug_deleted_claim_is_reported_at_once_and_an_update_keeps_its_pod() {
     cluster.wait_for("Progressing", "Rolling", "its volume would be deleted");
     cluster.assert_no_writes();
     assert_eq!(cluster.each("pods", "/metadata/uid"), pods);
+
+    cluster.wait_for("Degraded", "VolumesDeleted", "raise spec.replicas");
+    cluster.patch_group(json!({"spec": {"replicas": 3}}));
+    cluster.wait_until_healthy(3);
+    assert_eq!(owners_of_claims(&cluster).len(), 3);
+    assert_eq!(cluster.simulation.members.bootstrap_variants("default/sample", 0), 1);
 }
 
 #[test]
