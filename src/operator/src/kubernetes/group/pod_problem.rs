@@ -53,7 +53,8 @@ pub(super) fn deleted_claim(replica: &ReplicaObjects, pod: &Pod, replace: Option
     }
     let fix = match replace {
         Some(command) => format!("to replace the member, run {command}"),
-        None => "the partition might need this data, so keep the pod, and set the reclaim policy of the volume to Retain"
+        None => "the partition might need this data, so keep the pod, and set the reclaim policy of the volume to Retain; \
+                 before the member can be replaced, start the other replicas, or raise spec.replicas"
             .to_owned(),
     };
     Some(format!(
