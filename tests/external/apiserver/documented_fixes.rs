@@ -8,7 +8,7 @@ use crate::test_cluster::TestCluster;
 const PAGE: &str = include_str!("../../../docs/troubleshooting.md");
 
 /// The text between two markers.
-fn between<'a>(text: &'a str, before: &str, after: &str) -> &'a str {
+pub(crate) fn between<'a>(text: &'a str, before: &str, after: &str) -> &'a str {
     let (_, rest) = text.split_once(before).unwrap_or_else(|| panic!("no {before:?} in {text:?}"));
     rest.split_once(after).map_or(rest, |(between, _)| between)
 }

@@ -40,7 +40,7 @@ fn create_group(cluster: &TestCluster, storage: &Value) {
     cluster.create_group_with(json!({"storage": storage}));
 }
 
-fn members(cluster: &TestCluster) -> BTreeSet<String> {
+pub(crate) fn members(cluster: &TestCluster) -> BTreeSet<String> {
     let group = cluster.plane.find("partitiongroup/sample").unwrap();
     let members = group["status"]["partitions"][0]["members"].as_array().unwrap().clone();
     members.iter().map(|member| member["id"].as_str().unwrap().to_owned()).collect()
@@ -170,7 +170,14 @@ fn bug_group_does_not_start_empty_on_volumes_with_other_data() {
     delete_group(&cluster);
     members.store_other_data("default/sample-p0-1", UID, "earlier/sample");
     create_group(&cluster, &json!({"restoreFrom": UID, "whenDeleted": "Delete"}));
-    cluster.wait_for("Ready", "VolumesKept", "has the data of group \"sample\" in namespace \"earlier\"");
+    let message = cluster
+        .wait_for("Ready", "VolumesKept", "has the data of group \"sample\" in namespace \"earlier\"")
+        .message;
     delete_group(&cluster);
     assert_eq!(deletion_times(&cluster), vec![Value::Null; 3]);
+
+    assert!(message.ends_with("to start empty, use other volumes"), "{message}");
+    members.exchange_volumes("default/sample-p0-1", "unused");
+    cluster.create_group();
+    cluster.wait_until_healthy(3);
 }

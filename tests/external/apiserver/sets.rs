@@ -25,6 +25,10 @@ fn bug_group_reconciles_during_a_move_and_is_ready_only_after_its_pods_have_left
     cluster.simulation.members.set_feature_level(4);
     cluster.create_group_with(json!({"partitions": 2, "sets": 1}));
     cluster.wait_until_healthy(6);
+    cluster.patch_group(json!({"spec": {"sets": null, "atomix2019": {}}}));
+    cluster.wait_for("Stalled", "InvalidSpec", "remove this field until status.sets is gone");
+    cluster.patch_group(json!({"spec": {"sets": 1, "atomix2019": null}}));
+    cluster.wait_until_healthy(6);
     cluster.simulation.members.set_state_bytes(900 * MIB);
     cluster.wait_for_text("StatePressure", "set spec.sets to 2");
     change(&cluster, &json!({"sets": 2}));

@@ -21,7 +21,7 @@ const NODE: &str = "default/sample-p0-0";
 
 pub(crate) struct TestCluster {
     // Fields are dropped in this order, dependents first.
-    _operator: Operator,
+    pub(crate) operator: Operator,
     pub(crate) proxy: Proxy,
     pub(crate) simulation: Simulation,
     pub(crate) plane: Pooled,
@@ -35,7 +35,7 @@ impl TestCluster {
         let proxy = simulation.runtime.block_on(Proxy::start(&plane, "first"));
         let arguments = ["--namespace=synod-system", "--controller-tls=none"];
         let operator = plane.start_operator_at(&proxy.kubeconfig, "first", &arguments);
-        Self { _operator: operator, proxy, simulation, plane }
+        Self { operator, proxy, simulation, plane }
     }
 
     pub(crate) fn groups(&self) -> Api<PartitionGroup> {

@@ -5,7 +5,7 @@ use synod_harness::eventually_blocking;
 
 use crate::test_cluster::TestCluster;
 
-const CLASS: &str = r#"{
+pub(crate) const CLASS: &str = r#"{
     "apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "provisioner": "none", "allowVolumeExpansion": true,
     "metadata": {"name": "growing", "annotations": {"storageclass.kubernetes.io/is-default-class": "true"}}
 }"#;

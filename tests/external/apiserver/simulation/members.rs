@@ -69,6 +69,10 @@ struct State {
     swaps: usize,
     /// The replica in another directory on the volume of each node.
     other_data: HashMap<String, StoredReplica>,
+    /// By member ID.
+    faults: HashMap<u64, (Fault, Until)>,
+    /// The node that stops when the next learner is added.
+    stops_at_learner: Option<String>,
     /// The size of the state of every replica.
     state_bytes: u64,
     /// The feature level that all replicas have and support.
@@ -81,6 +85,18 @@ struct State {
     /// The distinct bootstrap requests for each partition. There must be only one.
     bootstraps: HashMap<Partition, Vec<BootstrapRequest>>,
     store: BackupStore,
+}
+
+/// A change of what a replica reports.
+pub(crate) type Fault = fn(&mut Replica);
+
+/// What ends a fault.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Until {
+    Restart,
+    /// A new member, or [`Members::end_faults`].
+    Replacement,
+    DiscardLost,
 }
 
 /// What all replicas find in the store of their backups.
@@ -152,6 +168,7 @@ impl Members {
         state.in_set.insert(node.to_owned(), is_in_set);
         for (partition, id) in state.replicas(node) {
             state.partitions.entry(partition).and_modify(|membership| membership.restart(id));
+            state.faults.retain(|member, (_, until)| (*member, *until) != (id, Until::Restart));
         }
         address
     }
@@ -159,6 +176,43 @@ impl Members {
     /// Stops a node and keeps its volume.
     pub(crate) fn stop(&self, node: &str) {
         self.state().stop(node);
+    }
+
+    /// Stops a node as soon as a move has begun.
+    pub(crate) fn stop_at_next_learner(&self, node: &str) {
+        self.state().stops_at_learner = Some(node.to_owned());
+    }
+
+    /// Makes the members on a node the leaders of their partitions.
+    pub(crate) fn elect(&self, node: &str) {
+        let mut state = self.state();
+        for (partition, id) in state.replicas(node) {
+            state.partitions.entry(partition).and_modify(|membership| membership.take_over(id));
+        }
+    }
+
+    /// Gives the members on a node a fault.
+    pub(crate) fn inject(&self, node: &str, until: Until, fault: Fault) {
+        let mut state = self.state();
+        for id in state.replicas(node).into_values() {
+            state.faults.insert(id, (fault, until));
+        }
+    }
+
+    pub(crate) fn end_faults(&self) {
+        self.state().faults.clear();
+    }
+
+    /// Exchanges the volumes of two nodes. Any other name stands for an unused volume, which is empty at first.
+    pub(crate) fn exchange_volumes(&self, a: &str, b: &str) {
+        fn exchange<T>(all: &mut HashMap<String, T>, a: &str, b: &str) {
+            for (node, value) in [(a, all.remove(b)), (b, all.remove(a))] {
+                all.extend(value.map(|value| (node.to_owned(), value)));
+            }
+        }
+        let mut state = self.state();
+        exchange(&mut state.volumes, a, b);
+        exchange(&mut state.other_data, a, b);
     }
 
     /// Deletes the volumes of nodes at the same time.
@@ -351,8 +405,13 @@ impl Admin for Service {
         let mut state = self.0.state();
         let node = state.target(&request)?;
         *state.status_requests.entry(node.clone()).or_default() += 1;
-        let replicas =
+        let mut replicas: Vec<Replica> =
             state.replicas(&node).iter().map(|(partition, id)| state.describe(partition, *id)).collect();
+        for replica in &mut replicas {
+            if let Some((fault, _)) = state.faults.get(&replica.member_id) {
+                fault(replica);
+            }
+        }
         let is_in_set = state.in_set[&node];
         let version = if node.ends_with("-1") { "0.9.0" } else { "0.10.0" }.to_owned();
         let stored_replicas = state.other_data.get(&node).cloned().into_iter().collect();
@@ -410,6 +469,9 @@ impl Admin for Service {
             membership.members.retain(|member| member.id != learner.id);
             membership.started.insert(learner.id);
             membership.members.push(learner);
+            if let Some(node) = state.stops_at_learner.take() {
+                state.stop(&node);
+            }
             Ok(AddLearnerResponse {})
         })
     }
@@ -536,9 +598,12 @@ impl Admin for Service {
 
     async fn discard_lost(
         &self,
-        _: Request<DiscardLostRequest>,
+        request: Request<DiscardLostRequest>,
     ) -> Result<Response<DiscardLostResponse>, Status> {
-        Err(Status::unimplemented("not implemented by simulated replicas"))
+        self.0.handle(request, "discard lost", |state, _, DiscardLostRequest { dry_run, .. }| {
+            state.faults.retain(|_, (_, until)| dry_run || *until != Until::DiscardLost);
+            Ok(DiscardLostResponse::default())
+        })
     }
 
     async fn create_backup(

@@ -16,7 +16,7 @@ use kube::config::Kubeconfig;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::runtime::Runtime;
 
-pub(crate) use self::members::Members;
+pub(crate) use self::members::{Fault, Members, Until};
 
 /// A simulated cluster that runs until this is dropped.
 pub(crate) struct Simulation {

@@ -2,7 +2,7 @@
 //! except that an image with the tag `broken` never starts, and a claim of the class `missing` gets no volume.
 //!
 //! Pod N runs on the Kubernetes node `worker-N`, or on `reserve` if that is cordoned. It gets no node if its claim has selected
-//! one that does not exist.
+//! one that does not exist, or if it must be spread and `worker-N` has the label `crowded`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -154,18 +154,27 @@ impl Reconciler<'_> {
             Some(selected) => nodes.get_opt(selected).await?.is_none(),
             None => false,
         };
-        let host = &mut pod.spec.as_mut().unwrap().node_name;
+        let spec = pod.spec.as_mut().unwrap();
+        let must_spread = spec
+            .topology_spread_constraints
+            .iter()
+            .flatten()
+            .any(|it| it.when_unsatisfiable == "DoNotSchedule");
+        let host = &mut spec.node_name;
         let node = nodes.get_opt(host.as_deref().unwrap()).await?;
-        if is_stranded || claim.spec.is_none_or(|spec| spec.volume_name.is_none()) {
+        let is_crowded =
+            must_spread && node.as_ref().is_some_and(|node| node.labels().contains_key("crowded"));
+        let mismatch = is_stranded
+            .then_some("PersistentVolume's node affinity")
+            .or(is_crowded.then_some("pod topology spread constraints"));
+        if mismatch.is_some() || claim.spec.is_none_or(|spec| spec.volume_name.is_none()) {
             *host = None;
         } else if node.and_then(|node| node.spec?.unschedulable) == Some(true) {
             *host = Some("reserve".to_owned());
         }
         let pod = self.pods().create(&PostParams::default(), &pod).await?;
-        if !is_stranded {
-            return Ok(pod);
-        }
-        let message = "0/2 nodes are available: 2 node(s) didn't match PersistentVolume's node affinity.";
+        let Some(mismatch) = mismatch else { return Ok(pod) };
+        let message = format!("0/2 nodes are available: 2 node(s) didn't match {mismatch}.");
         let condition = json!({"type": "PodScheduled", "status": "False", "message": message});
         let patch = Patch::Merge(json!({"status": {"conditions": [condition]}}));
         self.pods().patch_status(&pod.name_any(), &PatchParams::default(), &patch).await

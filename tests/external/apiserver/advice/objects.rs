@@ -48,3 +48,20 @@ fn group_is_ready_after_a_foreign_or_unreadable_config_map_is_deleted() {
     cluster.wait_until_healthy(3);
     assert_eq!(cluster.simulation.members.bootstrap_variants("default/sample", 0), 1);
 }
+
+/// The group does not become ready, because simulated replicas have no TLS.
+#[test]
+fn corrupt_secret_is_created_again_after_its_deletion() {
+    const SECRET: &str = "secret/sample-ca";
+    let cluster = TestCluster::start();
+    cluster.create_group_with_tls();
+    cluster.wait_for("CertificatesReady", "Reconciled", "");
+    // With the labels, the operator would find the Secret and replace it.
+    let patch = json!({"metadata": {"labels": null}, "data": {"ca.crt": "YWJj"}}).to_string();
+    cluster.plane.kubectl(&["patch", SECRET, "--type=merge", "--patch", &patch]);
+    cluster.wait_for_text("Ready", "Secret \"sample-ca\" is corrupt: delete it");
+    cluster.plane.kubectl(&["delete", SECRET, "--wait=false"]);
+    cluster.wait_for_text("Ready", "waiting for");
+    cluster.wait_for("Degraded", "Reconciled", "");
+    assert_ne!(cluster.plane.find(SECRET).unwrap()["data"]["ca.crt"], "YWJj");
+}
