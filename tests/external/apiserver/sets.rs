@@ -92,7 +92,8 @@ fn bug_group_without_the_claims_of_one_set_is_stalled_until_it_is_restored() {
 
 #[test]
 fn bug_backup_that_does_not_fit_is_restored_only_after_a_fix() {
-    let fixes: [(fn(&TestCluster), usize); 3] = [
+    type Fix = fn(&TestCluster);
+    let fixes: [(Fix, usize); 3] = [
         (|cluster| cluster.patch_group(json!({"spec": {"sets": 4}})), 4),
         (|cluster| cluster.patch_group(json!({"spec": {"maxSets": 4}})), 4),
         (set_advised_memory, 1),

@@ -115,7 +115,7 @@ fn backup_that_is_down_delays_a_move_but_no_scale_down() {
 
 #[test]
 fn wait_for_a_node_without_room_names_the_member_to_remove() {
-    let advice = "wait: cannot add a member on c: the node does not respond; start c, or, if it needs the resources of d, run \
+    let advice = "wait: cannot add a member on c: the node does not respond; start c, or, if it can start only after d is gone, run \
                   `synod member remove` for member 4";
     let nodes = "a=leader:1 b=follower:2 c=down d-=follower:4";
     check(4, nodes, &[("", "a1 b2 d4", advice)]);

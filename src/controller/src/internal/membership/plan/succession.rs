@@ -141,7 +141,7 @@ impl WithLeader<'_> {
         };
         let voter = self.voters().filter(can_leave).min_by_key(|voter| self.rank(None, Some(voter)))?;
         Some(format!(
-            "start {node}, or, if it needs the resources of {}, run `synod member remove` for member {}, which lowers the \
+            "start {node}, or, if it can start only after {} is gone, run `synod member remove` for member {}, which lowers the \
              fault tolerance until {node} runs",
             voter.node, voter.id
         ))

@@ -194,7 +194,7 @@ fn at_each_step(test: impl Fn(Run, usize)) {
                 assert!(step > 5);
                 break;
             }
-            for host in (0..ZONES).filter(|host| (step * ZONES + host) % by_effort(16, 1) == 0) {
+            for host in (0..ZONES).filter(|host| (step * ZONES + host).is_multiple_of(by_effort(16, 1))) {
                 test(
                     Run {
                         world: run.world.clone(),
@@ -320,6 +320,17 @@ fn bug_majority_in_one_zone_is_degraded_until_the_advice_is_followed() {
     let mut run = Run::in_zones(1);
     run.world.sets[0].slots[1].claim.as_mut().unwrap().host = Some(ZONES);
     run.expect_advice(&[reasons::SHARED_ZONE]);
+}
+
+#[test]
+fn class_changes_through_spare_pods_when_they_get_room() {
+    let mut run = Run::in_zones(0);
+    let room = std::mem::replace(&mut run.world.room, 3);
+    run.world.set_class("b");
+    assert_eq!(run.until_stalled(), (reasons::NO_ROOM.to_owned(), 4));
+    run.world.room = room;
+    run.follow_advice().unwrap();
+    assert!(run.trace.iter().any(|it| it.contains("replacing the voter")), "{}", run.describe(""));
 }
 
 #[test]
