@@ -1192,6 +1192,7 @@ type Member struct {
 	Lag           uint64                 `protobuf:"varint,6,opt,name=lag,proto3" json:"lag,omitempty"`
 	Message       string                 `protobuf:"bytes,7,opt,name=message,proto3" json:"message,omitempty"`
 	AdminEndpoint string                 `protobuf:"bytes,8,opt,name=admin_endpoint,json=adminEndpoint,proto3" json:"admin_endpoint,omitempty"`
+	Zone          string                 `protobuf:"bytes,9,opt,name=zone,proto3" json:"zone,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1278,6 +1279,13 @@ func (x *Member) GetMessage() string {
 func (x *Member) GetAdminEndpoint() string {
 	if x != nil {
 		return x.AdminEndpoint
+	}
+	return ""
+}
+
+func (x *Member) GetZone() string {
+	if x != nil {
+		return x.Zone
 	}
 	return ""
 }
@@ -1806,7 +1814,7 @@ const file_synod_controller_v1_controller_proto_rawDesc = "" +
 	"disk_bytes\x18\a \x01(\x04R\tdiskBytes\x12.\n" +
 	"\x13requests_per_second\x18\b \x01(\x04R\x11requestsPerSecondB\f\n" +
 	"\n" +
-	"_moving_to\"\xe0\x01\n" +
+	"_moving_to\"\xf4\x01\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12-\n" +
@@ -1815,7 +1823,8 @@ const file_synod_controller_v1_controller_proto_rawDesc = "" +
 	"\x05ready\x18\x05 \x01(\bR\x05ready\x12\x10\n" +
 	"\x03lag\x18\x06 \x01(\x04R\x03lag\x12\x18\n" +
 	"\amessage\x18\a \x01(\tR\amessage\x12%\n" +
-	"\x0eadmin_endpoint\x18\b \x01(\tR\radminEndpoint\"m\n" +
+	"\x0eadmin_endpoint\x18\b \x01(\tR\radminEndpoint\x12\x12\n" +
+	"\x04zone\x18\t \x01(\tR\x04zone\"m\n" +
 	"\x15ListPrimitivesRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12 \n" +
