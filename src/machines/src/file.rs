@@ -30,7 +30,7 @@ const NO_CLAIM: &str =
 const NO_IDENTITY: &str = "only pods have a workload identity: use secretName";
 
 /// The paths in the spec of a PartitionGroup that have no effect here, each with the reason.
-const REJECTED: [(&str, &str); 14] = [
+const REJECTED: [(&str, &str); 16] = [
     ("replicas", "each node has a replica: list the nodes in `nodes`"),
     ("durability", "the field is deprecated and has no effect: remove it"),
     ("storage", "only Kubernetes has volumes: start each node with --data-dir"),
@@ -40,6 +40,8 @@ const REJECTED: [(&str, &str); 14] = [
     ("service", "only Kubernetes has Services: clients use the addresses in `nodes`"),
     ("updatePolicy", "no controller restarts the nodes: restart them one at a time"),
     ("recovery", "no controller recovers the group: run `synod member recover`"),
+    ("commonMetadata", "only Kubernetes objects have labels and annotations: remove this field"),
+    ("maxSets", "no controller adds machines: list them in `sets`"),
     ("paused", "there is no controller to pause: remove this field"),
     ("backup.verifyInterval", "no controller starts verifications: run `synod backup verify` from a timer"),
     (

@@ -41,11 +41,13 @@ pub(super) fn plan(
             continue;
         }
         let Some(spares) = decide(scope, set, observed, count, is_outdated) else { continue };
+        // Until all spare pods are observed, the planner would take the others for a smaller set.
+        let are_observed = set.replicas.len() as u32 >= 2 * count;
         let missing = (set.replicas.len() as u32..2 * count)
             .map(|ordinal| ReplicaObjects { ordinal, ..Default::default() });
         set.replicas.extend(missing);
         set.replicas.iter_mut().for_each(|replica| replica.desired = replica.ordinal < 2 * count);
-        if spares.are_used {
+        if spares.are_used && are_observed {
             send_to_spares(set, observed, count);
             if is_outdated {
                 give_up_vacated(scope, set, observed, count);

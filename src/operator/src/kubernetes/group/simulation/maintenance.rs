@@ -329,8 +329,9 @@ fn class_changes_through_spare_pods_when_they_get_room() {
     run.world.set_class("b");
     assert_eq!(run.until_stalled(), (reasons::NO_ROOM.to_owned(), 4));
     run.world.room = room;
+    run.trace.clear();
     run.follow_advice().unwrap();
-    assert!(run.trace.iter().any(|it| it.contains("replacing the voter")), "{}", run.describe(""));
+    assert!(run.trace.iter().any(|it| it.contains("Swap")), "{}", run.describe(""));
 }
 
 #[test]
