@@ -701,13 +701,13 @@
   rejects:
     - spec: {partitions: 4, maxSets: 2}
       path: spec.maxSets
-      message: "maxSets requires sets: use a number from sets to the 4 partitions"
+      message: "use maxSets together with sets, and with a number from sets to the 4 partitions"
     - spec: {partitions: 4, sets: 3, maxSets: 2}
       path: spec.maxSets
-      message: "maxSets requires sets: use a number from sets to the 4 partitions"
+      message: "use maxSets together with sets, and with a number from sets to the 4 partitions"
     - spec: {partitions: 4, sets: 1, maxSets: 5}
       path: spec.maxSets
-      message: "maxSets requires sets: use a number from sets to the 4 partitions"
+      message: "use maxSets together with sets, and with a number from sets to the 4 partitions"
 
 - rule: the name of the Service is valid, and not that of a partition
   accepts:

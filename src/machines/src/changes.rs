@@ -97,6 +97,11 @@ pub(crate) fn step(
                     member.client_address
                 )));
             }
+            None if member.votes && lacks_zone(observation, name) => {
+                return Err(invalid(format!(
+                    "zones: node {name} still has a voter: keep it in its zone until it has left"
+                )));
+            }
             Some(node)
                 if node.running_as(member.id).is_some() && node.client_address != member.client_address =>
             {
@@ -113,6 +118,12 @@ pub(crate) fn step(
         Step::Wait(_) if waits_only_for_stopped_nodes(observation) => Step::Nothing,
         step => step,
     })
+}
+
+/// Whether the file has zones, but none for this running node. The planner could not keep the fault tolerance then.
+fn lacks_zone(observation: &Observation, node: &str) -> bool {
+    observation.nodes.iter().any(|it| it.location.zone.is_some())
+        && observation.node(node).is_some_and(|it| it.running().is_some() && it.location.zone.is_none())
 }
 
 /// Whether the voters are those of the file, and some of them are down. No command can change that.

@@ -146,6 +146,9 @@ impl Machines {
                 steps.push(step);
             }
             let Some(pending) = (0..).zip(&steps).find_map(|(id, step)| message(id, step)) else {
+                if let Some(warning) = survey.partitions.iter().find_map(|it| self.zones.warning(it)) {
+                    (pace.report)(&format!("warning: {warning}"));
+                }
                 return Ok((has_acted, survey));
             };
             for ((id, step), last) in (0..).zip(&steps).zip(&mut reported) {

@@ -399,6 +399,15 @@ mod tests {
     }
 
     #[test]
+    fn voter_that_leaves_needs_its_zone() {
+        let (_, mut survey) = last_step("{u: [b, e], v: [d], w: [f]}", &["d", "e", "f"]);
+        let step = |survey: &Survey| crate::changes::step(&survey.partitions[0], &["b".to_owned()], None);
+        assert!(matches!(step(&survey), Ok(Step::Act { .. })));
+        survey.partitions[0].nodes[0].location.zone = None;
+        assert!(step(&survey).unwrap_err().message().starts_with("zones: node b still has a voter"));
+    }
+
+    #[test]
     fn move_to_crowded_nodes_ends_only_if_the_old_ones_were_no_better() {
         let [old, new] = [["a", "b", "c"], ["d", "e", "f"]];
         let owned = |names: [&str; 3]| names.map(str::to_owned).to_vec();

@@ -45,6 +45,9 @@ fn bug_service_that_is_applied_over_that_of_the_group_is_reported_and_can_be_sep
     change(&cluster, &json!({"service": {"name": "state"}}));
     cluster.plane.shell(message.split('`').nth(1).unwrap()).unwrap();
     cluster.plane.apply(SERVICE);
+    cluster.patch_group(json!({"spec": {"service": {"name": "sample"}}}));
+    cluster.wait_for("Ready", "NotApplied", "this group: set spec.service.name to another name");
+    change(&cluster, &json!({"service": {"name": "state"}}));
     cluster.wait_until_healthy(3);
     cluster.assert_no_writes();
     let selectors = ["service/sample", "service/state"]

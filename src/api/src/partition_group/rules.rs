@@ -82,7 +82,7 @@ pub(super) fn sets_fit_partitions() -> Rule {
 pub(super) fn max_sets_is_in_range() -> Rule {
     rule_with(
         "!has(self.maxSets) || (has(self.sets) && self.sets <= self.maxSets && self.maxSets <= self.partitions)",
-        "maxSets requires sets: use a number from sets to the %d partitions",
+        "use maxSets together with sets, and with a number from sets to the %d partitions",
         &["self.partitions"],
     )
     .field_path(".maxSets")

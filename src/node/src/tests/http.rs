@@ -10,7 +10,7 @@ use synod_proto::admin::v1::{AddLearnerRequest, DiscardRequest, PromoteRequest, 
 use super::*;
 
 /// Documented metric families. On the page, counters and histograms have suffixes.
-const NAMES: [&str; 58] = [
+const NAMES: [&str; 59] = [
     "synod_backlog_messages",
     "synod_dead_letters",
     "synod_node_build",
@@ -64,6 +64,7 @@ const NAMES: [&str; 58] = [
     "synod_replica_states_differ",
     "synod_replica_step_seconds",
     "synod_replica_store_writes",
+    "synod_replica_swapping",
     "synod_replica_term",
     "synod_replica_turn_seconds",
     "synod_replica_volume_reserve_bytes",

@@ -28,6 +28,11 @@ pub(super) const APPLIED: &str = "synod.dev/applied";
 /// An object could not be read, written or created.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ApplyError {
+    /// As [`Self::NotOwned`], for the Service whose name the spec can choose.
+    #[error(
+        "Service \"{0}\" exists and does not belong to this group: set spec.service.name to another name"
+    )]
+    ServiceTaken(String),
     /// An object of that name exists and has another owner.
     #[error(
         "{kind} \"{name}\" exists and does not belong to this group: delete it, or create the group under another name"

@@ -158,21 +158,6 @@ impl ScriptedRun {
         self.world.checker.membership().voters.iter().map(|voter| voter.get()).collect()
     }
 
-    /// The last committed membership entry, and whether a log has a later one.
-    pub fn membership_step(&self) -> (u64, bool) {
-        (self.world.checker.committed_log.last_change().get(), self.world.checker.is_membership_changing())
-    }
-
-    /// Whether the partition has the latest feature level.
-    pub fn is_upgraded(&self) -> bool {
-        self.world.is_upgraded()
-    }
-
-    /// Sets the zone of each node.
-    pub fn set_zones(&mut self, zones: &[usize]) {
-        self.world.operator.zones = zones.to_vec();
-    }
-
     /// Cuts the link from one node to another.
     pub fn cut(&mut self, from: usize, to: usize) {
         self.world.network.cut(Endpoint::Node(from), Endpoint::Node(to));
@@ -303,6 +288,24 @@ impl ScriptedRun {
         self.world.answers = self.world.recorder.answers() as u64;
         let undecided = self.world.check_history()? as u64;
         Ok(Report { undecided, ..self.world.report() })
+    }
+}
+
+#[doc(hidden)]
+impl ScriptedRun {
+    /// The last committed membership entry, and whether a log has a later one.
+    pub fn membership_step(&self) -> (u64, bool) {
+        (self.world.checker.committed_log.last_change().get(), self.world.checker.is_membership_changing())
+    }
+
+    /// Whether the partition has the latest feature level.
+    pub fn is_upgraded(&self) -> bool {
+        self.world.is_upgraded()
+    }
+
+    /// Sets the zone of each node.
+    pub fn set_zones(&mut self, zones: &[usize]) {
+        self.world.operator.zones = zones.to_vec();
     }
 }
 

@@ -2024,7 +2024,7 @@ spec:
                     - Delete
                     type: string
                   whenNodeLost:
-                    description: Whether to keep a volume that is no longer used.
+                    description: 'Whether to keep the claim of a local volume whose Kubernetes node was deleted. `Retain`: keep it, so its pod cannot start. `Delete`: replace the member, if the other members have the data. Defaults to Retain.'
                     enum:
                     - Retain
                     - Delete
@@ -2092,7 +2092,7 @@ spec:
               message: 'Atomix clients of 2019 need pods for each partition: remove sets or atomix2019'
               rule: '!has(self.sets) || !has(self.atomix2019)'
             - fieldPath: .maxSets
-              messageExpression: '''maxSets requires sets: use a number from sets to the %d partitions''.format([self.partitions])'
+              messageExpression: '''use maxSets together with sets, and with a number from sets to the %d partitions''.format([self.partitions])'
               rule: '!has(self.maxSets) || (has(self.sets) && self.sets <= self.maxSets && self.maxSets <= self.partitions)'
           status:
             default:

@@ -118,7 +118,14 @@ impl Writes<'_> {
             .filter_map(|(set, task)| is_startable(task).then_some(set))
             .collect();
         let mut writer = context.writer(scope, group, is_dry_run);
-        act::apply(&mut writer, cache, desired).await?;
+        act::apply(&mut writer, cache, desired).await.map_err(|error| match error {
+            ApplyError::NotOwned { kind, name }
+                if kind == "Service" && Some(&name) == scope.service.as_ref() =>
+            {
+                ApplyError::ServiceTaken(name)
+            }
+            error => error,
+        })?;
         metadata::apply(&mut writer, cache, group, tasks).await?;
         for objects in tasks.iter().map(|task| task.partition.objects) {
             let Some(set) = objects.set.as_deref() else { continue };
