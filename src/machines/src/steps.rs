@@ -139,6 +139,9 @@ impl Machines {
                 steps.push(step);
             }
             let Some(pending) = (0..).zip(&steps).find_map(|(id, step)| message(id, step)) else {
+                if let Some(warning) = survey.partitions.iter().find_map(|it| self.zones.warning(it)) {
+                    (pace.report)(&format!("warning: {warning}"));
+                }
                 return Ok((has_acted, survey));
             };
             check_space(&survey, &steps)?;

@@ -4,6 +4,7 @@ use axum::http::StatusCode;
 use serde_json::{Value, json};
 use synod_harness::eventually_blocking;
 
+use crate::control_plane::ControlPlane;
 use crate::proxy::Decision;
 use crate::test_cluster::TestCluster;
 
@@ -132,13 +133,31 @@ fn drain_passes_a_blocked_budget_only_while_the_partition_can_spare_the_pod() {
     wait_for_exemptions(&cluster, &Value::Null);
     assert!(!can_evict(&cluster, 1));
 
-    cluster.plane.kubectl(&["cordon", "worker-1", "worker-2"]);
+    cluster.plane.kubectl(&["cordon", "worker-1"]);
     wait_for_exemptions(&cluster, &json!(["sample-p0-1"]));
     assert_eq!([0, 1, 2].map(|ordinal| can_evict(&cluster, ordinal)), [false, true, false]);
     cluster.plane.kubectl(&["drain", "worker-1", "--timeout=120s"]);
+    cluster.plane.kubectl(&["uncordon", "worker-1"]);
+    cluster.plane.kubectl(&["cordon", "worker-2"]);
     wait_for_exemptions(&cluster, &json!(["sample-p0-2"]));
+    for (paused, exempt) in [(true, Value::Null), (false, json!(["sample-p0-2"]))] {
+        let patch = json!({"spec": {"paused": paused}}).to_string();
+        cluster.plane.kubectl(&["patch", "partitiongroup/sample", "--type=merge", "--patch", &patch]);
+        wait_for_exemptions(&cluster, &exempt);
+    }
 
     fail("sample-p0-3");
     wait_for_exemptions(&cluster, &Value::Null);
     assert!(!can_evict(&cluster, 2), "only a majority is left");
+}
+
+#[test]
+fn operator_works_without_permission_to_read_nodes() {
+    let plane = ControlPlane::from_pool();
+    let mut role = plane.find("clusterrole/synod-operator-installations").unwrap();
+    role["rules"].as_array_mut().unwrap().retain(|rule| rule["resources"][0] == "leases");
+    plane.apply(&role.to_string());
+    let _operator = plane.start_operator("only");
+    plane.apply(include_str!("../../../config/samples/partitiongroup.yaml"));
+    plane.wait("statefulset/sample-p0", |set| set["spec"]["replicas"] == 3);
 }

@@ -25,6 +25,10 @@ fn bug_group_reconciles_during_a_move_and_is_ready_only_after_its_pods_have_left
     cluster.simulation.members.set_feature_level(4);
     cluster.create_group_with(json!({"partitions": 2, "sets": 1}));
     cluster.wait_until_healthy(6);
+    cluster.patch_group(json!({"spec": {"sets": null, "atomix2019": {}}}));
+    cluster.wait_for("Stalled", "InvalidSpec", "remove this field until status.sets is gone");
+    cluster.patch_group(json!({"spec": {"sets": 1, "atomix2019": null}}));
+    cluster.wait_until_healthy(6);
     cluster.simulation.members.set_state_bytes(900 * MIB);
     cluster.wait_for_text("StatePressure", "set spec.sets to 2");
     change(&cluster, &json!({"sets": 2}));
@@ -88,7 +92,8 @@ fn bug_group_without_the_claims_of_one_set_is_stalled_until_it_is_restored() {
 
 #[test]
 fn bug_backup_that_does_not_fit_is_restored_only_after_a_fix() {
-    let fixes: [(fn(&TestCluster), usize); 3] = [
+    type Fix = fn(&TestCluster);
+    let fixes: [(Fix, usize); 3] = [
         (|cluster| cluster.patch_group(json!({"spec": {"sets": 4}})), 4),
         (|cluster| cluster.patch_group(json!({"spec": {"maxSets": 4}})), 4),
         (set_advised_memory, 1),

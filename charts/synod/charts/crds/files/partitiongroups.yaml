@@ -2024,7 +2024,7 @@ spec:
                     - Delete
                     type: string
                   whenNodeLost:
-                    description: Whether to keep a volume that is no longer used.
+                    description: 'Whether to keep the claim of a local volume whose Kubernetes node was deleted. `Retain`: keep it, so its pod cannot start. `Delete`: replace the member, if the other members have the data. Defaults to Retain.'
                     enum:
                     - Retain
                     - Delete
@@ -2092,7 +2092,7 @@ spec:
               message: 'Atomix clients of 2019 need pods for each partition: remove sets or atomix2019'
               rule: '!has(self.sets) || !has(self.atomix2019)'
             - fieldPath: .maxSets
-              messageExpression: '''maxSets requires sets: use a number from sets to the %d partitions''.format([self.partitions])'
+              messageExpression: '''use maxSets together with sets, and with a number from sets to the %d partitions''.format([self.partitions])'
               rule: '!has(self.maxSets) || (has(self.sets) && self.sets <= self.maxSets && self.maxSets <= self.partitions)'
           status:
             default:
@@ -2364,6 +2364,10 @@ spec:
                   replacesInPlace:
                     description: Whether volumes change their storage class without spare pods, because the cluster had no room for them.
                     type: boolean
+                  sparePods:
+                    description: The number of spare pods that a set has, or had, for a change of the storage class.
+                    minimum: 0
+                    type: integer
                 type: object
               readyMembers:
                 default: 0

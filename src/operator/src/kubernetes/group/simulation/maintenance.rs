@@ -194,7 +194,7 @@ fn at_each_step(test: impl Fn(Run, usize)) {
                 assert!(step > 5);
                 break;
             }
-            for host in (0..ZONES).filter(|host| (step * ZONES + host) % by_effort(16, 1) == 0) {
+            for host in (0..ZONES).filter(|host| (step * ZONES + host).is_multiple_of(by_effort(16, 1))) {
                 test(
                     Run {
                         world: run.world.clone(),
@@ -230,6 +230,48 @@ fn bug_drain_is_not_blocked_at_any_step() {
         );
         run.world.hosts[host].state = State::Up;
         run.expect_advice(&[]);
+    });
+}
+
+#[test]
+fn cordoned_hosts_take_turns() {
+    let mut run = Run::in_zones(0);
+    run.world.hosts.iter_mut().for_each(|host| host.state = State::Cordoned);
+    // The spare pods cannot start, which blocks the budget.
+    run.world.set_class("b");
+    let mut turns = Vec::new();
+    for _ in 0..30 {
+        run.world.now += 5;
+        run.turn().unwrap();
+        turns.push(run.world.sets[0].budget.exempt.clone());
+    }
+    turns.dedup();
+    assert!((0..3).all(|pod| turns.iter().any(|exempt| exempt.contains(&pod))), "{turns:?}");
+    assert!(turns.windows(2).all(|pair| pair[0].len() + pair[1].len() == 1), "{turns:?}");
+}
+
+#[test]
+fn change_of_the_spec_at_any_step_keeps_three_voters_and_retained_volumes() {
+    at_each_step(|mut run, choice| {
+        if choice == 0 {
+            run.world.edit().storage.when_scaled = VolumePolicy::Retain;
+        } else {
+            run.world.edit().replicas = 5;
+        }
+        let claims = |run: &Run| {
+            run.world.sets[0].slots.iter().flat_map(|it| &it.claim).filter(|it| !it.is_deleted).count()
+        };
+        for _ in 0..10 {
+            run.cached = run.world.clone();
+            let before = claims(&run);
+            run.reconcile().unwrap();
+            assert!(choice > 0 || claims(&run) >= before, "{}", run.describe("a claim is deleted"));
+            assert!(
+                (0..PARTITIONS as usize).all(|id| run.world.serving(id).count() >= 3),
+                "{}",
+                run.describe("a voter is missing")
+            );
+        }
     });
 }
 
@@ -278,6 +320,18 @@ fn bug_majority_in_one_zone_is_degraded_until_the_advice_is_followed() {
     let mut run = Run::in_zones(1);
     run.world.sets[0].slots[1].claim.as_mut().unwrap().host = Some(ZONES);
     run.expect_advice(&[reasons::SHARED_ZONE]);
+}
+
+#[test]
+fn class_changes_through_spare_pods_when_they_get_room() {
+    let mut run = Run::in_zones(0);
+    let room = std::mem::replace(&mut run.world.room, 3);
+    run.world.set_class("b");
+    assert_eq!(run.until_stalled(), (reasons::NO_ROOM.to_owned(), 4));
+    run.world.room = room;
+    run.trace.clear();
+    run.follow_advice().unwrap();
+    assert!(run.trace.iter().any(|it| it.contains("Swap")), "{}", run.describe(""));
 }
 
 #[test]
