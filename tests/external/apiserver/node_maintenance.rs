@@ -154,7 +154,8 @@ fn drain_passes_a_blocked_budget_only_while_the_partition_can_spare_the_pod() {
 #[test]
 fn operator_works_without_permission_to_read_nodes() {
     let plane = ControlPlane::from_pool();
-    let mut role = plane.find("clusterrole/synod-operator-installations").unwrap();
+    let role = plane.kubectl(&["get", "clusterrole/synod-operator-installations", "--output=json"]);
+    let mut role: Value = serde_json::from_str(&role).unwrap();
     role["rules"].as_array_mut().unwrap().retain(|rule| rule["resources"][0] == "leases");
     plane.apply(&role.to_string());
     let _operator = plane.start_operator("only");

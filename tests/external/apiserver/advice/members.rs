@@ -166,7 +166,7 @@ fn removal_of_the_last_member_of_a_set_makes_room_for_its_successor() {
         let message = cluster.group().status.unwrap().sets.unwrap().partitions.remove(1).message;
         if message.contains("`synod member remove`") { Ok(message) } else { Err(message) }
     });
-    let predecessor = pod_of(between(&message, "the resources of ", ","));
+    let predecessor = pod_of(between(&message, "only after ", " is gone"));
     assert!(cluster.plane.find(&predecessor).is_some(), "{message}");
 
     run(&cluster, &message, &format!("--partition=1 {}", between(&message, "` for member ", ",")));
