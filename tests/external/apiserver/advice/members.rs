@@ -106,7 +106,8 @@ fn failed_replicas_return_or_are_replaced() {
     let cluster = start();
     cluster.create_group();
     cluster.wait_until_healthy(3);
-    let cases: [(fn(&TestCluster), usize); 6] = [
+    type Case = (fn(&TestCluster), usize);
+    let cases: [Case; 6] = [
         (failed_replica_is_restarted, 0),
         (lost_data_is_given_up, 0),
         (outdated_replica_gets_a_newer_version, 0),
