@@ -106,7 +106,8 @@ fn failed_replicas_return_or_are_replaced() {
     let cluster = start();
     cluster.create_group();
     cluster.wait_until_healthy(3);
-    let cases: [(fn(&TestCluster), usize); 6] = [
+    type Case = (fn(&TestCluster), usize);
+    let cases: [Case; 6] = [
         (failed_replica_is_restarted, 0),
         (lost_data_is_given_up, 0),
         (outdated_replica_gets_a_newer_version, 0),
@@ -166,7 +167,7 @@ fn removal_of_the_last_member_of_a_set_makes_room_for_its_successor() {
         let message = cluster.group().status.unwrap().sets.unwrap().partitions.remove(1).message;
         if message.contains("`synod member remove`") { Ok(message) } else { Err(message) }
     });
-    let predecessor = pod_of(between(&message, "the resources of ", ","));
+    let predecessor = pod_of(between(&message, "only after ", " is gone"));
     assert!(cluster.plane.find(&predecessor).is_some(), "{message}");
 
     run(&cluster, &message, &format!("--partition=1 {}", between(&message, "` for member ", ",")));
