@@ -27,6 +27,7 @@ fn lacks_room(message: &str) -> bool {
         "persistent volumes to bind",
         "enough free storage",
         "to provision",
+        "denied",
     ])
 }
 
@@ -113,6 +114,7 @@ mod tests {
                 "0/3 nodes are available: 1 Insufficient cpu, 2 node(s) didn't find available persistent volumes to bind.",
                 false,
             ),
+            ("admission webhook \"policy\" denied the request: pods need anti-affinity", false),
             ("failed to provision volume: InsufficientVolumeCapacity", false),
         ] {
             assert_eq!(lacks_room(message), expected, "{message}");
