@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use synod_harness::soon;
 use synod_proto::atomix_2019::counter::counter_service_client::CounterServiceClient;
 use synod_proto::atomix_2019::counter::{CreateRequest, IncrementRequest};
 use synod_proto::atomix_2019::headers::StreamHeader;
@@ -56,4 +57,36 @@ async fn commands_without_a_name_are_rejected() {
     let mut client = CounterServiceClient::new(synod.partitions().await.remove(0));
     let rejected = client.increment(IncrementRequest { header: None, delta: 1 }).await.unwrap_err();
     assert_eq!(rejected.code(), Code::InvalidArgument);
+}
+
+#[tokio::test]
+async fn close_ends_the_listeners_of_its_session_without_an_error() {
+    let synod = Synod::start(1, 1).await;
+    let channel = synod.partitions().await.remove(0);
+    macro_rules! check {
+        ($package:ident, $module:ident::$Client:ident, $listen:ident) => {
+            for delete in [false, true] {
+                use synod_proto::atomix_2019::$package::{CloseRequest, CreateRequest, EventRequest, $module};
+                let (name, client) = (stringify!($package), $module::$Client::new(channel.clone()));
+                let mut primitive = Primitive { session: Session::new("", name), client };
+                call!(primitive, same create CreateRequest { timeout: None });
+                let mut streams = Vec::new();
+                // The Go client does not wait for the start of a stream, so `Close` can overtake it.
+                for is_overtaken in [false, false, true] {
+                    let header = primitive.session.next_header();
+                    if is_overtaken {
+                        call!(primitive, same close CloseRequest { delete });
+                    }
+                    streams.push(primitive.client.$listen(EventRequest { header }).await.unwrap().into_inner());
+                }
+                for mut stream in streams {
+                    assert_eq!(soon(name, stream.message()).await.unwrap(), None, "{name}");
+                }
+            }
+        };
+    }
+    check!(map, map_service_client::MapServiceClient, events);
+    check!(set, set_service_client::SetServiceClient, listen);
+    check!(value, value_service_client::ValueServiceClient, event);
+    check!(election, leader_election_service_client::LeaderElectionServiceClient, events);
 }
