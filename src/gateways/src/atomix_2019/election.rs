@@ -18,7 +18,7 @@ use synod_proto::primitive::v1::PrimitiveReference;
 use synod_types::ErrorCode;
 use tonic::{Request, Response, Status};
 
-use super::events::{Events, Watch, until_available};
+use super::events::{Events, Watch, until_available, until_closed};
 use super::headers::unless;
 use super::service::service;
 use super::session::Call;
@@ -131,6 +131,13 @@ async fn next_event(
     Ok(EventResponse { header: call.header(index), r#type, term, timestamp: 0, leader, candidates })
 }
 
+fn into_events(watch: Watch<synod::WatchRequest, synod::WatchResponse>) -> Events<EventResponse> {
+    let events = stream::try_unfold((watch, LastTerm::default()), |(mut watch, mut last)| async move {
+        Ok(Some((next_event(&mut watch, &mut last).await?, (watch, last))))
+    });
+    events.boxed()
+}
+
 service! { LeaderElectionService for Election;
     async fn enter(&self, request: Request<EnterRequest>) -> Result<Response<EnterResponse>, Status> {
         let (mut call, EnterRequest { candidate_id, .. }) = self.command(request).await?;
@@ -218,11 +225,9 @@ service! { LeaderElectionService for Election;
         let after = |call: &Call, after_position| {
             synod::WatchRequest { primitive: Some(call.reference()), after_position }
         };
-        let watch = Watch::start(call, after, |services, request| Election::watch(services, request)).await?;
-        let events = stream::try_unfold((watch, LastTerm::default()), |(mut watch, mut last)| async move {
-            Ok(Some((next_event(&mut watch, &mut last).await?, (watch, last))))
-        });
-        Ok(Response::new(events.boxed()))
+        let closed = call.closed();
+        let start = Watch::start(call, after, |services, request| Election::watch(services, request));
+        until_closed(closed, async { start.await.map(into_events) }).await
     }
 }
 

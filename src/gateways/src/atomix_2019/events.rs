@@ -89,6 +89,21 @@ pub(super) async fn until_available<T, F: Future<Output = Result<T, Status>>>(
     }
 }
 
+/// Starts a listener that ends without an error at [`Call::closed`].
+///
+/// Not for listings: they end by themselves, and a client would take a part for the whole.
+pub(super) async fn until_closed<B: Send + 'static>(
+    mut closed: BoxFuture<'static, ()>,
+    start: impl Future<Output = Result<Events<B>, Status>>,
+) -> Result<Response<Events<B>>, Status> {
+    let events = tokio::select! {
+        biased;
+        () = &mut closed => return Ok(Response::new(stream::empty().boxed())),
+        events = start => events?,
+    };
+    Ok(Response::new(events.take_until(closed).boxed()))
+}
+
 /// A watch for a client.
 pub(super) struct Watch<R, W> {
     call: Call,
@@ -143,7 +158,7 @@ impl<R: Send + 'static, W: Change> Watch<R, W> {
     pub(super) fn into_events<B: Send + 'static>(
         self,
         convert: fn(Option<ResponseHeader>, W::Event) -> Option<B>,
-    ) -> Response<Events<B>> {
+    ) -> Events<B> {
         let events = stream::try_unfold(self, move |mut watch| async move {
             loop {
                 let (index, event) = watch.next().await?;
@@ -152,7 +167,7 @@ impl<R: Send + 'static, W: Change> Watch<R, W> {
                 }
             }
         });
-        Response::new(events.boxed())
+        events.boxed()
     }
 }
 

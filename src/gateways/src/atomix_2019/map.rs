@@ -12,7 +12,7 @@ use synod_proto::map::v1::map_server::Map;
 use synod_types::ErrorCode;
 use tonic::{Request, Response, Status};
 
-use super::events::{Events, Watch, open};
+use super::events::{Events, Watch, open, until_closed};
 use super::headers::{code, signed, unless};
 use super::service::service;
 use super::session::Call;
@@ -223,8 +223,9 @@ service! { MapService for Map;
             let (primitive, partition) = (Some(call.reference()), call.partition);
             synod::WatchRequest { primitive, partition, after_position, ..Default::default() }
         };
-        let watch = Watch::start(call, after, |services, request| Map::watch(services, request)).await?;
-        Ok(watch.into_events(event))
+        let closed = call.closed();
+        let start = Watch::start(call, after, |services, request| Map::watch(services, request));
+        until_closed(closed, async { Ok(start.await?.into_events(event)) }).await
     }
 
     type EntriesStream = Events<EntriesResponse>;

@@ -3,7 +3,7 @@
 //! Each session of a client is a session of the partition. What a node remembers about it only saves work: any node can
 //! continue the session.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,6 +17,7 @@ use synod_proto::session::v1::session_server::Session as _;
 use synod_proto::session::v1::{CloseRequest, KeepAliveRequest, OpenRequest};
 use synod_proto::types::v1::Error as WireError;
 use synod_types::{Error, ErrorCode, PrimitiveKind};
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tonic::metadata::MetadataMap;
 use tonic::{Extensions, Request, Response, Status};
@@ -31,8 +32,11 @@ use crate::atomix::names::{Catalog as _, Names, existing_alias};
 /// Maximum time between two keep-alives that reach the partition.
 const KEEP_ALIVE_PAUSE_MAX: Duration = Duration::from_secs(10);
 
-/// Maximum number of sessions that a node remembers.
+/// Maximum number of sessions that a node remembers, in addition to those with calls in flight.
 const SESSIONS_MAX: usize = 65_536;
+
+/// Number of closed sessions that a node remembers. `Close` can overtake the start of a listener.
+const CLOSED_KEPT: usize = 1_024;
 
 /// A command of a client can consist of this many commands of the partition. Each has a sequence number of its own.
 const ATTEMPTS_MAX: u64 = 1 << 16;
@@ -52,6 +56,7 @@ pub(super) struct Gateway {
     partition: u32,
     services: UnaryService,
     sessions: Mutex<BTreeMap<u64, Arc<Session>>>,
+    recently_closed: Mutex<VecDeque<u64>>,
     names: Arc<Names>,
 }
 
@@ -60,6 +65,8 @@ pub(super) struct Session {
     pub(super) id: u64,
     turns: Turns,
     life: Mutex<Life>,
+    /// Whether the client has called `Close` on this node. After an expiry, it still uses the primitive.
+    is_closed: watch::Sender<bool>,
     pub(super) earlier_grant: Mutex<EarlierGrant>,
 }
 
@@ -82,14 +89,27 @@ impl Session {
     fn new(id: u64, timeout: Option<Duration>, turns: Turns, confirmed: Option<Instant>) -> Arc<Self> {
         let earlier_grant = if confirmed.is_some() { EarlierGrant::None } else { EarlierGrant::Unknown };
         let life = Mutex::new(Life { confirmed, timeout, has_ended: false });
-        Arc::new(Self { id, turns, life, earlier_grant: Mutex::new(earlier_grant) })
+        Arc::new(Self {
+            id,
+            turns,
+            life,
+            is_closed: watch::Sender::new(false),
+            earlier_grant: Mutex::new(earlier_grant),
+        })
     }
 }
 
 impl Gateway {
     pub(super) fn new(primitives: Primitives, partition: u32) -> Self {
         let services = primitives.services();
-        Self { primitives, partition, services, sessions: Mutex::default(), names: Arc::default() }
+        Self {
+            primitives,
+            partition,
+            services,
+            sessions: Mutex::default(),
+            recently_closed: Mutex::default(),
+            names: Arc::default(),
+        }
     }
 
     pub(super) const fn primitives(&self) -> &Primitives {
@@ -100,12 +120,20 @@ impl Gateway {
         self.partition
     }
 
-    fn remember(&self, session: Arc<Session>) {
+    /// Returns the instance that all calls of the session share.
+    fn remember(&self, session: Arc<Session>) -> Arc<Session> {
         let mut sessions = self.sessions.lock();
-        if sessions.len() >= SESSIONS_MAX {
-            sessions.clear();
+        if sessions.len().is_multiple_of(SESSIONS_MAX) {
+            sessions.retain(|_, known| Arc::strong_count(known) > 1);
         }
-        sessions.insert(session.id, session);
+        sessions.entry(session.id).or_insert(session).clone()
+    }
+
+    fn end_listeners(&self, session: &Session) {
+        let mut closed = self.recently_closed.lock();
+        closed.push_front(session.id);
+        closed.truncate(CLOSED_KEPT);
+        session.is_closed.send_replace(true);
     }
 
     /// The session of a request. `None` if the client has none.
@@ -116,8 +144,10 @@ impl Gateway {
         if let Some(known) = self.sessions.lock().get(&id) {
             return Some(known.clone());
         }
-        let session = Session::new(id, None, Turns::default(), None);
-        self.remember(session.clone());
+        let session = self.remember(Session::new(id, None, Turns::default(), None));
+        if self.recently_closed.lock().contains(&id) {
+            session.is_closed.send_replace(true);
+        }
         Some(session)
     }
 
@@ -244,6 +274,10 @@ impl Gateway {
         kind: PrimitiveKind,
         delete: bool,
     ) -> Result<Option<ResponseHeader>, Status> {
+        // First, because the client does not call again if the partition is not available.
+        if let Some(session) = &call.session {
+            self.end_listeners(session);
+        }
         if delete {
             call.delete(kind).await?;
         }
@@ -368,6 +402,15 @@ impl Call {
     /// The ID of the session. 0 if there is none.
     pub(super) fn session_id(&self) -> u64 {
         self.session.as_ref().map_or(0, |session| session.id)
+    }
+
+    /// Completes when the client closes its session. Never, if it has none.
+    pub(super) fn closed(&self) -> BoxFuture<'static, ()> {
+        let Some(session) = self.session.clone() else { return Box::pin(std::future::pending::<()>()) };
+        Box::pin(async move {
+            let mut is_closed = session.is_closed.subscribe();
+            let _ = is_closed.wait_for(|is_closed| *is_closed).await;
+        })
     }
 
     /// The number of the command in its session.

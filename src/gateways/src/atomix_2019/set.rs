@@ -10,7 +10,7 @@ use synod_proto::set::v1::event::Event as Change;
 use synod_proto::set::v1::set_server::Set;
 use tonic::{Request, Response, Status};
 
-use super::events::{Events, Watch, open};
+use super::events::{Events, Watch, open, until_closed};
 use super::service::service;
 use super::session::Call;
 
@@ -86,8 +86,9 @@ service! { SetService for Set;
             let (primitive, partition) = (Some(call.reference()), call.partition);
             synod::WatchRequest { primitive, partition, after_position, ..Default::default() }
         };
-        let watch = Watch::start(call, after, |services, request| Set::watch(services, request)).await?;
-        Ok(watch.into_events(event))
+        let closed = call.closed();
+        let start = Watch::start(call, after, |services, request| Set::watch(services, request));
+        until_closed(closed, async { Ok(start.await?.into_events(event)) }).await
     }
 
     type IterateStream = Events<IterateResponse>;

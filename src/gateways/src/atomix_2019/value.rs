@@ -10,7 +10,7 @@ use synod_proto::value::v1::value_server::Value;
 use synod_types::ErrorCode;
 use tonic::{Request, Response, Status};
 
-use super::events::{Events, Watch};
+use super::events::{Events, Watch, until_closed};
 use super::headers::{signed, unless};
 use super::service::service;
 use super::session::Call;
@@ -107,7 +107,8 @@ service! { ValueService for Value;
         let after = |call: &Call, after_position| {
             synod::WatchRequest { primitive: Some(call.reference()), after_position }
         };
-        let watch = Watch::start(call, after, |services, request| Value::watch(services, request)).await?;
-        Ok(watch.into_events(event))
+        let closed = call.closed();
+        let start = Watch::start(call, after, |services, request| Value::watch(services, request));
+        until_closed(closed, async { Ok(start.await?.into_events(event)) }).await
     }
 }
