@@ -1,6 +1,8 @@
 //! Scenarios for all parts of the library.
 
 mod cancellation;
+mod data_loss;
+mod hosts;
 mod participants;
 mod prefixes;
 mod reconfiguration;
