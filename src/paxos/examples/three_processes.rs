@@ -17,13 +17,15 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn main() -> Result<()> {
     match &std::env::args().collect::<Vec<_>>()[..] {
-        [_, role, server, directory] if role == "--participant" => participate(server.parse()?, directory),
+        [_, role, server, directory, is_new] if role == "--participant" => {
+            participate(server.parse()?, directory, is_new.parse()?)
+        }
         _ => demonstrate(),
     }
 }
 
 /// Prints its address, and runs until its input ends. Each line lists the members: the first one the initial members.
-fn participate(server: u64, directory: &str) -> Result<()> {
+fn participate(server: u64, directory: &str, is_new: bool) -> Result<()> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
     writeln!(stdout(), "{}", listener.local_addr()?)?;
     let members =
@@ -31,7 +33,11 @@ fn participate(server: u64, directory: &str) -> Result<()> {
     let mut lines = stdin().lines();
     let initial = members(&lines.next().ok_or("no members")??);
     let config = Config::new(server, initial, Security::plain_text())?;
-    let mut participant = Participant::start(config, listener, FileLog::open(directory)?)?;
+    let log = FileLog::open(directory)?;
+    if is_new {
+        Participant::create(&config, &log)?;
+    }
+    let mut participant = Participant::open(config, listener, log)?;
     let (feed, changes) = mpsc::channel();
     participant.follow(changes)?;
     for (version, line) in (1..).zip(lines) {
@@ -47,9 +53,10 @@ struct Process {
 }
 
 impl Process {
-    fn start(server: u64, data: &Path) -> Result<Self> {
+    fn start(server: u64, data: &Path, is_new: bool) -> Result<Self> {
         let mut command = Command::new(std::env::current_exe()?);
         command.args(["--participant", &server.to_string()]).arg(data.join(server.to_string()));
+        command.arg(is_new.to_string());
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
         let output = BufReader::new(child.stdout.take().ok_or("no output")?);
         Ok(Self { child, address: output.lines().next().ok_or("no address")?? })
@@ -69,7 +76,7 @@ impl Drop for Process {
 
 fn demonstrate() -> Result<()> {
     let data = tempfile::tempdir()?;
-    let start = |server| Process::start(server, data.path());
+    let start = |server| Process::start(server, data.path(), true);
     let (mut first, mut second, mut third) = (start(0)?, start(1)?, start(2)?);
     let initial = [&first, &second, &third].map(|process| process.address.clone());
     [&mut first, &mut second, &mut third].into_iter().try_for_each(|process| process.tell(&initial))?;
@@ -87,7 +94,7 @@ fn demonstrate() -> Result<()> {
     drop(first);
     append("the first one was killed")?;
 
-    let mut first = start(0)?;
+    let mut first = Process::start(0, data.path(), false)?;
     first.tell(&initial)?;
     first.tell(&[&first, &second, &third].map(|process| process.address.clone()))?;
     append("the first one has restarted")?;

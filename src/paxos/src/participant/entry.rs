@@ -1,9 +1,7 @@
 //! What participants store in a slot.
 
-use std::hash::{BuildHasher as _, RandomState};
-use std::time::SystemTime;
-
 use super::config::Members;
+use super::random;
 use crate::{Error, RPC_VALUE_BYTES_MAX};
 
 /// The largest value, and the other fields of its entry.
@@ -45,8 +43,6 @@ impl Submission {
         if value.len() > RPC_VALUE_BYTES_MAX {
             return Err(Error::TooLarge(value.len()));
         }
-        // Each state has other keys, which start at random in each thread.
-        let random = || RandomState::new().hash_one((std::process::id(), SystemTime::now()));
         Ok(Self(Entry { id: EntryId { high: random(), low: random() }, value, members: None }))
     }
 }

@@ -76,13 +76,16 @@ impl Shared {
 
     fn copy_from(&self, peer: &mut Peer) -> Result<(), Error> {
         while self.learned.pause(Instant::now()) {
-            let read = Call::new(Method::Read, self.learned.state().end, Vec::new());
+            // Reaches the members that were missing at the admission, or have joined since.
+            let from = self.is_voter().unwrap_or(false).then(|| self.incarnation());
+            let read = Call { from, ..Call::new(Method::Read, self.learned.state().end, Vec::new()) };
             // The peer notes its own failures.
-            let records = peer.call(read, Instant::now() + MESSAGE_TIMEOUT).unwrap_or_default().records;
-            if records.is_empty() {
+            let reply = peer.call(read, Instant::now() + MESSAGE_TIMEOUT).unwrap_or_default();
+            self.check_objection(&reply)?;
+            if reply.records.is_empty() {
                 break;
             }
-            records.iter().try_for_each(|record| self.learned.record(record.slot, &record.data))?;
+            reply.records.iter().try_for_each(|record| self.learned.record(record.slot, &record.data))?;
         }
         Ok(())
     }

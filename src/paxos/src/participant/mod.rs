@@ -10,8 +10,10 @@
 //! - Each list of members has acceptors of its own, as [`Successor`](crate::Successor) requires.
 //! - Every participant stores all chosen entries. So all skip the same repeated submissions, and former members can stop.
 
+mod admission;
 mod config;
 mod entry;
+mod identity;
 mod learned;
 mod learning;
 mod observation;
@@ -25,25 +27,24 @@ pub use entry::Submission;
 pub use observation::Observation;
 pub use remote::Remote;
 
+use std::hash::{BuildHasher as _, RandomState};
 use std::io;
 use std::net::TcpListener;
 use std::sync::mpsc::Receiver;
 use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
-use std::time::{Duration, Instant};
-
-use prost::Message as _;
+use std::time::{Duration, Instant, SystemTime};
 
 use self::entry::ENTRY_BYTES_MAX;
+use self::identity::Identity;
 use self::learned::{Epoch, Learned};
 use self::observation::Source;
 use self::proposing::{Proposing, Turns};
 use self::service::Acceptors;
-use crate::message::decode;
 use crate::rpc::wire::{Call, Recipient};
 use crate::rpc::{Connection, Peer};
 use crate::{
-    Acceptor, Canceller, Cluster, Error, IdGenerator, Log, PrefixedLog, Problems, Proposer, Rpc, RpcServer,
+    Acceptor, Canceller, Cluster, Error, IdGenerator, PrefixedLog, Problems, Proposer, Rpc, RpcServer,
 };
 
 /// An acceptor, a proposer and an observer of one log, with a server for the other participants and for [`Remote`] clients.
@@ -59,7 +60,9 @@ use crate::{
 /// let listener = TcpListener::bind("127.0.0.1:0")?;
 /// let members = [Member::new(1, listener.local_addr()?.to_string())];
 /// let config = Config::new(1, members, Security::plain_text())?;
-/// let participant = Participant::start(config, listener, MemoryLog::default())?;
+/// let log = MemoryLog::default();
+/// Participant::create(&config, &log)?;
+/// let participant = Participant::open(config, listener, log)?;
 ///
 /// let timeout = Duration::from_secs(60);
 /// let slot = participant.append(&Submission::new("blue")?, timeout)?;
@@ -75,6 +78,9 @@ pub struct Participant {
 
 struct Shared {
     config: Config,
+    identity: Mutex<Identity>,
+    /// Held during an attempt to be admitted.
+    admission: Mutex<()>,
     acceptors: Mutex<Acceptors>,
     turns: Turns,
     learned: Arc<Learned>,
@@ -91,23 +97,47 @@ impl Shared {
     }
 
     fn cluster(&self, epoch: &Epoch) -> io::Result<Cluster> {
-        let peers = epoch.members.list.iter().map(|member| self.peer(member)).collect();
+        let peers =
+            epoch.members.list.iter().map(|member| self.peer(member).among(&epoch.members.list)).collect();
         let transport = Rpc::to_peers(peers, epoch.start.first_slot, ENTRY_BYTES_MAX, self.problems.clone())?;
         Ok(Cluster::new(transport).succeeding(&epoch.start).with_canceller(self.canceller.clone()))
     }
 }
 
 impl Participant {
-    /// Starts a participant, or continues with the data of its last run. It does not wait for the other members.
+    /// Prepares an empty log for [`Participant::open`]. Changes nothing if the log already has a participant.
+    ///
+    /// Call it once for each server number, in a setup step that a restart does not repeat.
+    ///
+    /// # Errors
+    /// If the log fails.
+    pub fn create(config: &Config, log: &impl PrefixedLog) -> io::Result<()> {
+        Identity::create(config, log.with_prefix("identity")?)
+    }
+
+    /// Deprecated: calls [`Participant::create`] and [`Participant::open`]. Use these separately instead.
+    ///
+    /// After the loss of its data, the participant does not vote if it reaches a member that has met it before. If it reaches a
+    /// majority without such a member, the loss looks like a first start, and a slot can get two values.
+    ///
+    /// # Errors
+    /// As for these calls.
+    pub fn start(config: Config, listener: TcpListener, log: impl PrefixedLog + 'static) -> io::Result<Self> {
+        Self::create(&config, &log)?;
+        Self::open(config, listener, log)
+    }
+
+    /// Starts the participant that the log belongs to. It does not wait for the other members.
     ///
     /// It uses the prefixes `identity`, `ids`, `chosen` and `acceptor-*` of the log.
     ///
     /// # Errors
-    /// [`io::ErrorKind::InvalidInput`] if the log has the data of another server number or of other initial members. Otherwise,
-    /// if the log or the listener fails.
-    pub fn start(config: Config, listener: TcpListener, log: impl PrefixedLog + 'static) -> io::Result<Self> {
-        check_identity(&config, log.with_prefix("identity")?)?;
-        let ids = IdGenerator::open(config.server, log.with_prefix("ids")?)?;
+    /// [`io::ErrorKind::NotFound`] if the log is empty. [`io::ErrorKind::InvalidInput`] if it has the data of another server
+    /// number or of other initial members. Otherwise, if the log or the listener fails.
+    pub fn open(config: Config, listener: TcpListener, log: impl PrefixedLog + 'static) -> io::Result<Self> {
+        let identity = Identity::open(&config, log.with_prefix("identity")?)?;
+        // With the server number, a participant could repeat a ballot after the loss of its data.
+        let ids = IdGenerator::open(identity.register.incarnation, log.with_prefix("ids")?)?;
         let learned = Arc::new(Learned::open(log.with_prefix("chosen")?, config.initial.clone())?);
         let epoch = learned.state().epoch.clone();
         let mut acceptors = Acceptors::new(move |first_slot| {
@@ -116,6 +146,8 @@ impl Participant {
         acceptors.get(epoch.start.first_slot)?;
         let shared = Arc::new(Shared {
             config,
+            identity: Mutex::new(identity),
+            admission: Mutex::default(),
             acceptors: Mutex::new(acceptors),
             turns: Turns::default(),
             learned,
@@ -123,6 +155,7 @@ impl Participant {
             canceller: Canceller::default(),
             problems: Problems::default(),
         });
+        shared.problems.note("voting", &shared.is_voter());
         shared.turns.put(Proposing { proposer: Proposer::new(shared.cluster(&epoch)?, ids), epoch });
         let (serving, security) = (shared.clone(), shared.config.security.clone());
         let serve = move |call: Call, connection: &mut Connection| serving.serve(&call, connection);
@@ -184,6 +217,12 @@ impl Participant {
     pub fn problems(&self) -> Problems {
         self.shared.problems.clone()
     }
+
+    /// The number of other servers whose incarnation this participant has stored.
+    #[cfg(test)]
+    pub(crate) fn servers_met(&self) -> usize {
+        crate::lock(&self.shared.identity).register.others.len()
+    }
 }
 
 impl Drop for Participant {
@@ -196,21 +235,9 @@ impl Drop for Participant {
     }
 }
 
-/// Prevents that votes count for another server, or in another log.
-fn check_identity(config: &Config, mut log: impl Log) -> io::Result<()> {
-    let own = Recipient { server: config.server, log: config.checksum() };
-    let Some(record) = log.get(0)? else { return log.record(0, &own.encode_to_vec()) };
-    let stored: Recipient = decode(&record)?;
-    if stored.server != own.server {
-        let problem =
-            format!("the log belongs to server {}: use that number, or an empty log", stored.server);
-        return Err(ConfigError::new("server", problem).into());
-    }
-    if stored.log != own.log {
-        let problem = "the log has started with other members: use those, and change them with `reconfigure`";
-        return Err(ConfigError::new("initial_members", problem).into());
-    }
-    Ok(())
+fn random() -> u64 {
+    // Each state has other keys, which start at random in each thread.
+    RandomState::new().hash_one((std::process::id(), SystemTime::now()))
 }
 
 /// The end of a timeout. `Duration::MAX` would overflow.

@@ -126,7 +126,11 @@ impl Shared {
         let (mut missing, mut failures) = (members.list.len() / 2 + 1, Vec::new());
         for member in &members.list {
             let probe = Call::new(Method::Read, u64::MAX, Vec::new());
-            match self.peer(member).call(probe, deadline.min(Instant::now() + PROBE_TIMEOUT)) {
+            match self
+                .peer(member)
+                .among(&members.list)
+                .call(probe, deadline.min(Instant::now() + PROBE_TIMEOUT))
+            {
                 Ok(_) if missing == 1 => return Ok(()),
                 Ok(_) => missing -= 1,
                 Err(error) => failures.push(error.to_string()),

@@ -48,6 +48,7 @@ impl Shared {
         let served = match call.method() {
             Method::Acceptor => {
                 self.check_recipient(call)?;
+                self.check_voter(call)?;
                 return Reply::of_acceptor(
                     lock(&self.acceptors).get(call.slot)?,
                     &call.data,
@@ -56,7 +57,7 @@ impl Shared {
             }
             Method::Read => {
                 self.check_recipient(call)?;
-                self.learned.state().entries(call.slot).map(|records| Reply { records, ..Reply::default() })
+                return self.serve_read(call).map_err(io::Error::other);
             }
             Method::Append => self.serve_append(call),
             Method::Observe => self.stream(call.slot, connection),
@@ -81,6 +82,19 @@ impl Shared {
             }
             Some(_) => return Ok(()),
         }))
+    }
+
+    /// Every failure must reach the sender, which takes an empty reply for the agreement of an earlier release.
+    fn serve_read(&self, call: &Call) -> Result<Reply, Error> {
+        if !call.members.is_empty() {
+            self.check_candidate(&call.members)?;
+        }
+        let mut reply = Reply { abstains: self.is_voter().is_err(), ..Reply::default() };
+        if let Some(sender) = call.from {
+            reply.objects = !lock(&self.identity).recognize(sender)?;
+        }
+        reply.records = self.learned.state().entries(call.slot)?;
+        Ok(reply)
     }
 
     fn serve_append(&self, call: &Call) -> Result<Reply, Error> {

@@ -5,11 +5,13 @@ use std::time::Instant;
 
 use super::wire::{Call, Recipient, Reply};
 use super::{Connection, Problems, Security};
+use crate::Member;
 
 /// A server. A call connects to it if necessary.
 pub(crate) struct Peer {
     address: String,
     to: Option<Recipient>,
+    members: Vec<Member>,
     security: Security,
     problems: Problems,
     connection: Option<Connection>,
@@ -23,12 +25,17 @@ impl Peer {
         problems: &Problems,
     ) -> Self {
         let (security, problems) = (security.clone(), problems.clone());
-        Self { address: address.to_owned(), to, security, problems, connection: None }
+        Self { address: address.to_owned(), to, members: Vec::new(), security, problems, connection: None }
+    }
+
+    /// Sends these members with each call.
+    pub(crate) fn among(self, members: &[Member]) -> Self {
+        Self { members: members.to_vec(), ..self }
     }
 
     /// Sends a call and returns its first reply. The error is `InvalidData` if TLS or the server has rejected the call.
     pub(crate) fn call(&mut self, call: Call, deadline: Instant) -> io::Result<Reply> {
-        self.exchange(Some(Call { to: self.to, ..call }), deadline)
+        self.exchange(Some(Call { to: self.to, members: self.members.clone(), ..call }), deadline)
     }
 
     /// The next reply of a stream.

@@ -1,5 +1,7 @@
 //! The messages on a connection, as protocol buffers. The field numbers never change.
 
+use crate::Member;
+
 /// A request. It has one [`Reply`], except for [`Method::Observe`].
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct Call {
@@ -14,6 +16,12 @@ pub(crate) struct Call {
     pub(crate) data: Vec<u8>,
     #[prost(uint64, tag = "5")]
     pub(crate) timeout_ms: u64,
+    /// In a read, the sender, if it votes or is about to.
+    #[prost(message, optional, tag = "6")]
+    pub(crate) from: Option<Incarnation>,
+    /// The members among which the recipient is asked to vote. In a read, those of a planned reconfiguration.
+    #[prost(message, repeated, tag = "7")]
+    pub(crate) members: Vec<Member>,
 }
 
 impl Call {
@@ -45,6 +53,15 @@ pub(crate) struct Recipient {
     pub(crate) log: u32,
 }
 
+/// A server from the creation of its log until the loss of that log.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub(crate) struct Incarnation {
+    #[prost(uint64, tag = "1")]
+    pub(crate) server: u64,
+    #[prost(fixed64, tag = "2")]
+    pub(crate) id: u64,
+}
+
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct Reply {
     /// Why the call has failed. Repeating it does not help.
@@ -56,6 +73,12 @@ pub(crate) struct Reply {
     pub(crate) data: Vec<u8>,
     #[prost(message, repeated, tag = "4")]
     pub(crate) records: Vec<Record>,
+    /// The recipient knows another incarnation of the sender.
+    #[prost(bool, tag = "5")]
+    pub(crate) objects: bool,
+    /// The recipient has lost its data, and so the incarnations that it knew.
+    #[prost(bool, tag = "6")]
+    pub(crate) abstains: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, prost::Message)]
