@@ -7,9 +7,11 @@ mod participants;
 mod prefixes;
 mod reconfiguration;
 mod rpc;
+mod trimming;
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::net::UdpSocket;
 use std::time::Duration;
 
@@ -22,6 +24,15 @@ const LONG: Duration = Duration::from_secs(60);
 
 /// Too short for a retransmission.
 const SHORT: Duration = Duration::from_millis(15);
+
+/// Returns numbers below its argument, which depend only on the seed.
+pub(crate) fn dice(seed: u64) -> impl FnMut(usize) -> usize {
+    let mut state = seed;
+    move |limit| {
+        state = BuildHasherDefault::<DefaultHasher>::new().hash_one(state);
+        state as usize % limit
+    }
+}
 
 struct Setup {
     logs: Vec<MemoryLog>,

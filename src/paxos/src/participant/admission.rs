@@ -26,7 +26,7 @@ impl Shared {
             return Ok(());
         }
         // Earlier releases send no members.
-        let known = self.learned.state().epoch.members.list.clone();
+        let known = self.learned.state().history.epoch.members.list.clone();
         let members = if call.members.is_empty() { &known } else { &call.members };
         if !members.iter().any(|member| member.server == self.config.server) {
             return Ok(());
@@ -77,7 +77,7 @@ impl Shared {
 
     /// Presents the incarnation to these members and to the known ones. Returns whether a majority of the former has stored it.
     fn introduce(&self, members: &[Member]) -> io::Result<bool> {
-        let known = self.learned.state().epoch.members.list.clone();
+        let known = self.learned.state().history.epoch.members.list.clone();
         let others: BTreeSet<&Member> =
             members.iter().chain(&known).filter(|member| member.server != self.config.server).collect();
         let (sender, replies) = mpsc::channel::<(bool, Reply)>();

@@ -7,7 +7,7 @@ use crate::{Error, RPC_VALUE_BYTES_MAX};
 /// The largest value, and the other fields of its entry.
 pub(super) const ENTRY_BYTES_MAX: usize = RPC_VALUE_BYTES_MAX + 64;
 
-/// A value or a reconfiguration. The field numbers are PERSISTED.
+/// A value, a reconfiguration or a trim. The field numbers are PERSISTED.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(super) struct Entry {
     /// Of the entries with the same ID, only the first one counts.
@@ -18,6 +18,18 @@ pub(super) struct Entry {
     /// The members that choose the later slots.
     #[prost(message, optional, tag = "3")]
     pub(super) members: Option<Members>,
+    #[prost(message, optional, tag = "4")]
+    pub(super) trim: Option<Trim>,
+}
+
+/// Removes the slots before `first`. The field numbers are PERSISTED.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub(super) struct Trim {
+    #[prost(uint64, tag = "1")]
+    pub(super) first: u64,
+    /// The number of removed slots whose submissions stay known.
+    #[prost(uint64, tag = "2")]
+    pub(super) ids_kept: u64,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
@@ -29,6 +41,8 @@ pub(super) struct EntryId {
 }
 
 /// A value with a random ID. However often it is appended, through any participants, observers receive it at most once.
+///
+/// A [trim](crate::Participant::trim) of its slot and of 65,536 later ones ends this guarantee.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Submission(pub(super) Entry);
@@ -43,6 +57,6 @@ impl Submission {
         if value.len() > RPC_VALUE_BYTES_MAX {
             return Err(Error::TooLarge(value.len()));
         }
-        Ok(Self(Entry { id: EntryId { high: random(), low: random() }, value, members: None }))
+        Ok(Self(Entry { id: EntryId { high: random(), low: random() }, value, members: None, trim: None }))
     }
 }

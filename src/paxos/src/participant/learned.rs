@@ -1,55 +1,40 @@
 //! A participant's copy of the chosen entries. Record `n` of its log is the entry in slot `n`.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
+use prost::Message as _;
+
 use super::config::Members;
-use super::entry::{Entry, EntryId};
+use super::entry::Entry;
+use super::history::{Checkpoint, History};
 use crate::message::decode;
 use crate::rpc::wire::Record;
-use crate::{Error, Log, Successor, lock};
+use crate::{Error, Log, lock};
 
 /// A batch ends when it has this size, or covers this many slots.
 const BATCH_BYTES: usize = 1 << 20;
 const BATCH_SLOTS: u64 = 1_000;
 
-/// Members, and the slot from which they choose.
-#[derive(Clone)]
-pub(super) struct Epoch {
-    pub(super) start: Successor,
-    pub(super) members: Members,
-}
+/// The number of the record with the checkpoint, above all slots. Earlier releases find a gap, and reject the log. PERSISTED.
+const CHECKPOINT: u64 = (1 << 62) + 1;
 
 pub(super) struct State {
     /// `None` after the participant has stopped.
     log: Option<Box<dyn Log>>,
-    /// All earlier slots are in the log.
-    pub(super) end: u64,
-    /// The first slot of each value.
-    pub(super) slots: BTreeMap<EntryId, u64>,
-    /// That of the slot `end`.
-    pub(super) epoch: Epoch,
+    pub(super) history: History,
 }
 
 impl State {
-    fn apply(&mut self, entry: Entry, data: &[u8]) {
-        let slot = self.end;
-        self.end += 1;
-        if let Some(members) = entry.members {
-            let start = Successor { first_slot: self.end, description: data.to_vec() };
-            self.epoch = Epoch { start, members };
-        } else {
-            self.slots.entry(entry.id).or_insert(slot);
-        }
-    }
-
     /// A batch of the entries from a slot on.
     pub(super) fn entries(&self, from: u64) -> Result<Vec<Record>, Error> {
         let log = self.log.as_ref().ok_or(Error::Cancelled)?;
+        if from < self.history.first {
+            return Err(Error::Compacted { first: self.history.first });
+        }
         let (mut records, mut bytes) = (Vec::new(), 0);
-        for slot in from..self.end.min(from.saturating_add(BATCH_SLOTS)) {
+        for slot in from..self.history.end.min(from.saturating_add(BATCH_SLOTS)) {
             if bytes >= BATCH_BYTES {
                 break;
             }
@@ -62,8 +47,17 @@ impl State {
 }
 
 fn get(log: &dyn Log, slot: u64) -> io::Result<Vec<u8>> {
-    let missing = || io::Error::new(io::ErrorKind::InvalidData, format!("the log has lost slot {slot}"));
-    log.get(slot)?.ok_or_else(missing)
+    log.get(slot)?.ok_or_else(|| lost(slot))
+}
+
+fn lost(slot: u64) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, format!("the log has lost slot {slot}"))
+}
+
+/// Replaces the trimmed entries by a checkpoint.
+fn compact(log: &mut dyn Log, history: &History) -> io::Result<()> {
+    log.record(CHECKPOINT, &history.checkpoint().encode_to_vec())?;
+    log.remove(0..history.first)
 }
 
 pub(super) struct Learned {
@@ -72,14 +66,19 @@ pub(super) struct Learned {
 }
 
 impl Learned {
-    pub(super) fn open(log: impl Log + 'static, initial: Members) -> io::Result<Self> {
-        let epoch = Epoch { start: Successor { first_slot: 0, description: Vec::new() }, members: initial };
-        let mut state = State { log: None, end: 0, slots: BTreeMap::new(), epoch };
-        for slot in 0..log.last()?.map_or(0, |last| last.saturating_add(1)) {
-            let data = get(&log, slot)?;
-            state.apply(decode(&data)?, &data);
+    pub(super) fn open(mut log: impl Log + 'static, initial: Members) -> io::Result<Self> {
+        let mut history = History::new(decode(&log.get(CHECKPOINT)?.unwrap_or_default())?, initial)?;
+        while let Some(data) = log.get(history.end)? {
+            history.apply(decode(&data)?, &data);
         }
-        state.log = Some(Box::new(log));
+        if !log.range(history.end..CHECKPOINT)?.is_empty() {
+            return Err(lost(history.end));
+        }
+        if history.first > 0 {
+            // A crash might have interrupted it.
+            compact(&mut log, &history)?;
+        }
+        let state = State { log: Some(Box::new(log)), history };
         Ok(Self { state: Mutex::new(state), changed: Condvar::new() })
     }
 
@@ -90,21 +89,42 @@ impl Learned {
     /// Stores a chosen entry, if it is the next one.
     pub(super) fn record(&self, slot: u64, data: &[u8]) -> Result<(), Error> {
         let mut state = self.state();
-        if slot == state.end {
-            let entry = decode(data)?;
-            state.log.as_mut().ok_or(Error::Cancelled)?.record(slot, data)?;
-            state.apply(entry, data);
+        let State { log, history } = &mut *state;
+        if slot == history.end {
+            let (entry, first) = (decode(data)?, history.first);
+            let log = log.as_deref_mut().ok_or(Error::Cancelled)?;
+            log.record(slot, data)?;
+            history.apply(entry, data);
+            self.changed.notify_all();
+            if history.first > first {
+                compact(log, history)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Skips to the checkpoint of another participant, if that is ahead.
+    pub(super) fn install(&self, checkpoint: Checkpoint) -> Result<(), Error> {
+        let mut state = self.state();
+        if checkpoint.first > state.history.end {
+            let history = History::new(checkpoint, state.history.epoch.members.clone())?;
+            compact(state.log.as_deref_mut().ok_or(Error::Cancelled)?, &history)?;
+            state.history = history;
             self.changed.notify_all();
         }
         Ok(())
     }
 
     /// Waits until `find` has a result.
-    pub(super) fn wait<T>(&self, deadline: Instant, find: impl Fn(&State) -> Option<T>) -> Result<T, Error> {
+    pub(super) fn wait<T>(
+        &self,
+        deadline: Instant,
+        find: impl Fn(&History) -> Option<T>,
+    ) -> Result<T, Error> {
         let mut state = self.state();
         loop {
             state.log.as_ref().ok_or(Error::Cancelled)?;
-            if let Some(found) = find(&state) {
+            if let Some(found) = find(&state.history) {
                 return Ok(found);
             }
             let left = deadline.checked_duration_since(Instant::now()).ok_or(Error::Timeout)?;
@@ -119,12 +139,12 @@ impl Learned {
 
     /// Waits for a slot. Returns a batch of the values from there on, and the slot after it.
     pub(super) fn values(&self, from: u64, deadline: Instant) -> Result<(Vec<Record>, u64), Error> {
-        self.wait(deadline, |state| (from < state.end).then_some(()))?;
+        self.wait(deadline, |history| (from < history.end).then_some(()))?;
         let state = self.state();
         let (mut values, mut next) = (Vec::new(), from);
         for Record { slot, data } in state.entries(from)? {
             let entry: Entry = decode(&data)?;
-            if state.slots.get(&entry.id) == Some(&slot) {
+            if state.history.slot_of(entry.id) == Some(slot) {
                 values.push(Record { slot, data: entry.value });
             }
             next = slot + 1;

@@ -8,11 +8,13 @@
 //!
 //! Invariants:
 //! - Each list of members has acceptors of its own, as [`Successor`](crate::Successor) requires.
-//! - Every participant stores all chosen entries. So all skip the same repeated submissions, and former members can stop.
+//! - Every participant stores all chosen entries, or a checkpoint for the trimmed ones. So all skip the same repeated
+//!   submissions, and former members can stop.
 
 mod admission;
 mod config;
 mod entry;
+mod history;
 mod identity;
 mod learned;
 mod learning;
@@ -20,6 +22,9 @@ mod observation;
 mod proposing;
 mod remote;
 mod service;
+#[cfg(test)]
+mod tests;
+mod trimming;
 
 pub(crate) use config::check_addresses;
 pub use config::{Config, ConfigError, Member, Membership};
@@ -36,8 +41,9 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant, SystemTime};
 
 use self::entry::ENTRY_BYTES_MAX;
+use self::history::Epoch;
 use self::identity::Identity;
-use self::learned::{Epoch, Learned};
+use self::learned::Learned;
 use self::observation::Source;
 use self::proposing::{Proposing, Turns};
 use self::service::Acceptors;
@@ -49,7 +55,7 @@ use crate::{
 
 /// An acceptor, a proposer and an observer of one log, with a server for the other participants and for [`Remote`] clients.
 ///
-/// The log is available while a majority of its members runs. Each participant stores the whole log, which is never trimmed.
+/// The log is available while a majority of its members runs. Each participant stores all slots that are not trimmed.
 /// Dropping a participant stops it, and waits up to 10 seconds for servers that do not respond.
 ///
 /// ```
@@ -82,6 +88,8 @@ struct Shared {
     /// Held during an attempt to be admitted.
     admission: Mutex<()>,
     acceptors: Mutex<Acceptors>,
+    /// The acceptors have been trimmed up to this slot.
+    acceptors_trimmed: Mutex<u64>,
     turns: Turns,
     learned: Arc<Learned>,
     /// The members of the last requested reconfiguration. A new participant might know no others that still run.
@@ -139,7 +147,7 @@ impl Participant {
         // With the server number, a participant could repeat a ballot after the loss of its data.
         let ids = IdGenerator::open(identity.register.incarnation, log.with_prefix("ids")?)?;
         let learned = Arc::new(Learned::open(log.with_prefix("chosen")?, config.initial.clone())?);
-        let epoch = learned.state().epoch.clone();
+        let epoch = learned.state().history.epoch.clone();
         let mut acceptors = Acceptors::new(move |first_slot| {
             Acceptor::open(log.with_prefix(&format!("acceptor-{first_slot}"))?)
         });
@@ -149,6 +157,7 @@ impl Participant {
             identity: Mutex::new(identity),
             admission: Mutex::default(),
             acceptors: Mutex::new(acceptors),
+            acceptors_trimmed: Mutex::default(),
             turns: Turns::default(),
             learned,
             announced: Mutex::default(),
@@ -163,6 +172,7 @@ impl Participant {
         let mut participant = Self { shared, tasks: Vec::new(), _server: server };
         participant.spawn(Shared::learn)?;
         participant.spawn(Shared::catch_up)?;
+        participant.spawn(Shared::follow_trims)?;
         Ok(participant)
     }
 
@@ -186,9 +196,21 @@ impl Participant {
         Observation::new(Source::Local(self.shared.learned.clone(), first_slot))
     }
 
+    /// Removes the slots before `first_slot` on all participants. It returns when this one has freed their space.
+    ///
+    /// Observers of these slots receive [`Error::Compacted`], also on a participant that lags. So first store a snapshot of their
+    /// effects that all observers can read. Releases without this call cannot open a trimmed log, or catch up across a trim.
+    ///
+    /// # Errors
+    /// [`Error::Timeout`] if the outcome is unknown: repeat the call. [`Error::Io`] if the log fails, or with
+    /// [`io::ErrorKind::InvalidInput`] if this participant has not learned all these slots.
+    pub fn trim(&self, first_slot: u64, timeout: Duration) -> Result<(), Error> {
+        self.shared.trim(first_slot, deadline_after(timeout))
+    }
+
     /// The latest members that this participant knows.
     pub fn membership(&self) -> Membership {
-        Membership(self.shared.learned.state().epoch.members.clone())
+        Membership(self.shared.learned.state().history.epoch.members.clone())
     }
 
     /// Replaces the members, unless the current ones have this version or a later one.

@@ -1,7 +1,6 @@
 //! The streaming observer.
 
 use std::collections::VecDeque;
-use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
@@ -13,7 +12,7 @@ use crate::rpc::wire::Record;
 
 /// The chosen values, in the order of their slots. A participant sends them as soon as it has stored them.
 ///
-/// Slots can be missing: those of reconfigurations, and of submissions that an earlier slot already has. An observation that is
+/// Slots can be missing: those of reconfigurations, of trims, and of submissions that an earlier slot already has. An observation that is
 /// not read keeps at most three batches of values in memory, and delays nothing.
 #[non_exhaustive]
 pub struct Observation {
@@ -24,7 +23,7 @@ pub struct Observation {
 pub(super) enum Source {
     /// With the slot after the last batch.
     Local(Arc<Learned>, u64),
-    Remote(Receiver<io::Result<Vec<Record>>>),
+    Remote(Receiver<Result<Vec<Record>, Error>>),
 }
 
 impl Observation {
@@ -36,7 +35,7 @@ impl Observation {
     ///
     /// # Errors
     /// [`Error::Timeout`]. [`Error::Cancelled`] if the participant in this process has stopped. [`Error::Io`] if its log fails, or
-    /// if all remote participants have rejected the call. No error skips a value.
+    /// if all remote participants have rejected the call. [`Error::Compacted`] if the next slot is trimmed. No error skips a value.
     pub fn receive(&mut self, timeout: Duration) -> Result<(u64, Vec<u8>), Error> {
         let deadline = deadline_after(timeout);
         loop {

@@ -9,7 +9,7 @@ use prost::Message as _;
 use super::Shared;
 use super::config::Members;
 use super::entry::Entry;
-use super::learned::Epoch;
+use super::history::Epoch;
 use crate::message::decode;
 use crate::rpc::wire::{Call, Method};
 use crate::{Error, Proposer, lock};
@@ -59,7 +59,7 @@ impl Shared {
         work: impl FnOnce(&mut Proposing) -> Result<T, Error>,
     ) -> Result<T, Error> {
         let mut proposing = self.turns.take(deadline).ok_or(Error::Timeout)?;
-        let epoch = self.learned.state().epoch.clone();
+        let epoch = self.learned.state().history.epoch.clone();
         let result = self.advance(&mut proposing, epoch).and_then(|()| work(&mut proposing));
         self.turns.put(proposing);
         result
@@ -74,10 +74,10 @@ impl Shared {
     }
 
     /// Has an entry chosen, unless it has members that are outdated.
-    fn choose(&self, entry: &Entry, deadline: Instant) -> Result<(), Error> {
+    pub(super) fn choose(&self, entry: &Entry, deadline: Instant) -> Result<(), Error> {
         let data = entry.encode_to_vec();
         self.in_turn(deadline, |proposing| {
-            loop {
+            'proposal: loop {
                 let Proposing { proposer, epoch } = &mut *proposing;
                 let mut proposal = match &entry.members {
                     Some(members) if members.version <= epoch.members.version => return Ok(()),
@@ -89,10 +89,12 @@ impl Shared {
                     match proposer.append(&mut proposal, patience.min(left(deadline))) {
                         Err(Error::Reconfigured(start)) => break start,
                         Err(Error::Timeout) if !left(deadline).is_zero() => patience *= 2,
+                        // The trimmed slot might have the entry, but a repetition has no effect.
+                        Err(Error::Compacted { .. }) => continue 'proposal,
                         appended => return self.learned.record(appended?, &data),
                     }
                     // These members might be gone, and the copied entries name their successors.
-                    let known = self.learned.state().epoch.start.clone();
+                    let known = self.learned.state().history.epoch.start.clone();
                     if known.first_slot > epoch.start.first_slot {
                         break known;
                     }
@@ -106,19 +108,20 @@ impl Shared {
 
     /// Appends a value, and returns the first slot that has it.
     pub(super) fn append(&self, entry: &Entry, deadline: Instant) -> Result<u64, Error> {
-        if !self.learned.state().slots.contains_key(&entry.id) {
+        if self.learned.state().history.slot_of(entry.id).is_none() {
             self.choose(entry, deadline)?;
         }
-        self.learned.wait(deadline, |state| state.slots.get(&entry.id).copied())
+        self.learned.wait(deadline, |history| history.slot_of(entry.id))
     }
 
     pub(super) fn reconfigure(&self, members: &Members, deadline: Instant) -> Result<(), Error> {
-        if self.learned.state().epoch.members.version < members.version {
+        if self.learned.state().history.epoch.members.version < members.version {
             lock(&self.announced).clone_from(&members.list);
             self.check_majority(members, deadline)?;
             self.choose(&Entry { members: Some(members.clone()), ..Entry::default() }, deadline)?;
         }
-        self.learned.wait(deadline, |state| (state.epoch.members.version >= members.version).then_some(()))
+        self.learned
+            .wait(deadline, |history| (history.epoch.members.version >= members.version).then_some(()))
     }
 
     /// Only a majority of the new members could undo a reconfiguration, so a wrong address could end the log permanently.

@@ -10,7 +10,7 @@ use prost::Message as _;
 use super::observation::Source;
 use super::service::APPEND_TIMEOUT_MAX;
 use super::{Observation, Submission, check_addresses, deadline_after};
-use crate::rpc::wire::{Call, Method, Record};
+use crate::rpc::wire::{Call, Method, Record, Reply};
 use crate::rpc::{MESSAGE_TIMEOUT, Peer, RETRY_DELAY};
 use crate::{ConfigError, Error, Problems, Security};
 
@@ -110,14 +110,22 @@ impl Remote {
 }
 
 /// Passes on batches until the observation is dropped.
-fn stream(mut peers: Rotation, mut next: u64, batches: &SyncSender<io::Result<Vec<Record>>>) -> Option<()> {
+fn stream(
+    mut peers: Rotation,
+    mut next: u64,
+    batches: &SyncSender<Result<Vec<Record>, Error>>,
+) -> Option<()> {
     loop {
         let peer = peers.current().ok()?;
         let mut reply =
             peer.call(Call::new(Method::Observe, next, Vec::new()), Instant::now() + MESSAGE_TIMEOUT);
         let failure = loop {
-            match reply.map(|reply| (reply.slot, reply.records)) {
-                Ok((Some(slot), records)) => {
+            match reply {
+                Ok(Reply { first: Some(first), .. }) => {
+                    batches.send(Err(Error::Compacted { first })).ok()?;
+                    break None;
+                }
+                Ok(Reply { slot: Some(slot), records, .. }) => {
                     batches.send(Ok(records)).ok()?;
                     next = slot;
                 }
@@ -126,7 +134,7 @@ fn stream(mut peers: Rotation, mut next: u64, batches: &SyncSender<io::Result<Ve
             reply = peer.next(Instant::now() + MESSAGE_TIMEOUT);
         };
         // An empty batch shows whether the observation still exists.
-        batches.send(peers.advance(failure).map(|()| Vec::new())).ok()?;
+        batches.send(peers.advance(failure).map(|()| Vec::new()).map_err(Error::Io)).ok()?;
         thread::sleep(RETRY_DELAY);
     }
 }

@@ -5,6 +5,8 @@ use std::collections::btree_map::Entry as Place;
 use std::io;
 use std::time::{Duration, Instant};
 
+use prost::Message as _;
+
 use super::Shared;
 use super::entry::{ENTRY_BYTES_MAX, Entry};
 use crate::message::decode;
@@ -66,6 +68,9 @@ impl Shared {
         match served {
             // Another participant might succeed.
             Err(Error::Timeout | Error::Cancelled) => Ok(Reply::default()),
+            Err(error @ Error::Compacted { first }) => {
+                Ok(Reply { rejection: Some(error.to_string()), first: Some(first), ..Reply::default() })
+            }
             served => served.map_err(io::Error::other),
         }
     }
@@ -93,12 +98,16 @@ impl Shared {
         if let Some(sender) = call.from {
             reply.objects = !lock(&self.identity).recognize(sender)?;
         }
-        reply.records = self.learned.state().entries(call.slot)?;
+        let state = self.learned.state();
+        match state.entries(call.slot) {
+            Err(Error::Compacted { .. }) => reply.data = state.history.checkpoint().encode_to_vec(),
+            records => reply.records = records?,
+        }
         Ok(reply)
     }
 
     fn serve_append(&self, call: &Call) -> Result<Reply, Error> {
-        let entry = Entry { members: None, ..decode(&call.data)? };
+        let entry = Entry { members: None, trim: None, ..decode(&call.data)? };
         let timeout = Duration::from_millis(call.timeout_ms).min(APPEND_TIMEOUT_MAX);
         Ok(Reply { slot: Some(self.append(&entry, Instant::now() + timeout)?), ..Reply::default() })
     }

@@ -60,8 +60,10 @@ impl Peer {
         let reply: Reply = connection.receive(deadline)?;
         self.connection = Some(connection);
         match reply.rejection {
-            Some(rejection) => Err(io::Error::new(io::ErrorKind::InvalidData, rejection)),
-            None => Ok(reply),
+            Some(rejection) if reply.first.is_none() => {
+                Err(io::Error::new(io::ErrorKind::InvalidData, rejection))
+            }
+            _ => Ok(reply),
         }
     }
 }

@@ -37,7 +37,7 @@ pub(crate) enum Method {
     Acceptor = 1,
     /// Appends the entry in `data`. Returns its `slot`, unless `timeout_ms` passes first.
     Append = 2,
-    /// Returns chosen entries from `slot` on.
+    /// Returns chosen entries from `slot` on, or a checkpoint in `data` if that slot is trimmed.
     Read = 3,
     /// Streams the values from `slot` on. Each reply has the `slot` at which to resume. The last one has none.
     Observe = 4,
@@ -79,6 +79,9 @@ pub(crate) struct Reply {
     /// The recipient has lost its data, and so the incarnations that it knew.
     #[prost(bool, tag = "6")]
     pub(crate) abstains: bool,
+    /// The first slot that is left, if that of a stream is trimmed. The rejection is then only for earlier releases.
+    #[prost(uint64, optional, tag = "7")]
+    pub(crate) first: Option<u64>,
 }
 
 #[derive(Clone, PartialEq, Eq, prost::Message)]
