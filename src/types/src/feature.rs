@@ -128,6 +128,8 @@ features! {
         ChunksOnFullVolume,
         /// The error of a rejected message names `messageBytes`.
         NamedMessageLimit,
+        /// A message of a queue has an ID, headers and times. Queues and streams store errors, workers and excused deliveries.
+        MessageRecords,
     }
 }
 

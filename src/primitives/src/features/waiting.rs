@@ -42,6 +42,9 @@ pub(crate) struct Waiter {
     /// The fencing token of the request.
     #[prost(message, optional, tag = "9")]
     pub(crate) guard: Option<FenceGuard>,
+    /// The name of the receiver.
+    #[prost(string, tag = "10")]
+    pub(crate) worker: String,
 }
 
 /// The request at a place.
