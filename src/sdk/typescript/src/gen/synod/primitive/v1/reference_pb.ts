@@ -10,7 +10,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file synod/primitive/v1/reference.proto.
  */
 export const file_synod_primitive_v1_reference: GenFile = /*@__PURE__*/
-  fileDesc("CiJzeW5vZC9wcmltaXRpdmUvdjEvcmVmZXJlbmNlLnByb3RvEhJzeW5vZC5wcmltaXRpdmUudjEirQEKElByaW1pdGl2ZVJlZmVyZW5jZRINCgVncm91cBgBIAEoCRITCgthcHBsaWNhdGlvbhgCIAEoCRIMCgRuYW1lGAMgASgJEhAKCGV4aXN0aW5nGAQgASgIEisKCGlmX2ZlbmNlGAUgASgLMhkuc3lub2QucHJpbWl0aXZlLnYxLkZlbmNlEhcKCmlmX3ZlcnNpb24YBiABKARIAIgBAUINCgtfaWZfdmVyc2lvbiIkCgVGZW5jZRIMCgRsb2NrGAEgASgJEg0KBWZlbmNlGAIgASgEImoKDUV4cGlyZVJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRITCgZ0dGxfbXMYAiABKARIAIgBAUIJCgdfdHRsX21zIhAKDkV4cGlyZVJlc3BvbnNlIjoKClR0bFJlcXVlc3QSDAoEa2V5cxgBIAMoCRITCgZvZl9rZXkYAiABKAlIAIgBAUIJCgdfb2Zfa2V5ImUKC1R0bFJlc3BvbnNlEjEKBHR0bHMYASADKAsyIy5zeW5vZC5wcmltaXRpdmUudjEuVHRsUmVzcG9uc2UuVHRsGiMKA1R0bBILCgNrZXkYASABKAkSDwoHbGVmdF9tcxgCIAEoBCLUAQoPRGVsaXZlcnlGYWlsdXJlEg8KB3RpbWVfbXMYASABKAQSOAoFY2F1c2UYAiABKA4yKS5zeW5vZC5wcmltaXRpdmUudjEuRGVsaXZlcnlGYWlsdXJlLkNhdXNlInYKBUNhdXNlEhUKEUNBVVNFX1VOU1BFQ0lGSUVEEAASEgoOQ0FVU0VfUkVKRUNURUQQARITCg9DQVVTRV9USU1FRF9PVVQQAhIUChBDQVVTRV9URVJNSU5BVEVEEAMSFwoTQ0FVU0VfTElNSVRfTE9XRVJFRBAEIqIBCgtLZXlzUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEhEKCXBhcnRpdGlvbhgCIAEoDRINCgVhZnRlchgDIAEoCRINCgVsaW1pdBgEIAEoDRINCgVzdGFydBgFIAEoCRIQCgNlbmQYBiABKAlIAIgBAUIGCgRfZW5kIioKDEtleXNSZXNwb25zZRIMCgRrZXlzGAEgAygJEgwKBG1vcmUYAiABKAgiWgoKTGVuUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEhEKCXBhcnRpdGlvbhgCIAEoDSIbCgtMZW5SZXNwb25zZRIMCgRrZXlzGAEgASgEIlgKDlZlcnNpb25SZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USCwoDa2V5GAIgASgJIiIKD1ZlcnNpb25SZXNwb25zZRIPCgd2ZXJzaW9uGAEgASgEIoIBCgtNb3ZlUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEhMKC2Rlc3RpbmF0aW9uGAIgASgJEhEKCWZyb21fYmFjaxgDIAEoCBIQCgh0b19mcm9udBgEIAEoCCIsCgxNb3ZlUmVzcG9uc2USEgoFdmFsdWUYASABKAxIAIgBAUIICgZfdmFsdWUiPAoRQ29sbGVjdGlvbk9wdGlvbnMSDwoHbWF4X2xlbhgBIAEoBBIWCg5kZWZhdWx0X3R0bF9tcxgCIAEoBCIkCgpUdGxPcHRpb25zEhYKDmRlZmF1bHRfdHRsX21zGAEgASgEYgZwcm90bzM");
+  fileDesc("CiJzeW5vZC9wcmltaXRpdmUvdjEvcmVmZXJlbmNlLnByb3RvEhJzeW5vZC5wcmltaXRpdmUudjEirQEKElByaW1pdGl2ZVJlZmVyZW5jZRINCgVncm91cBgBIAEoCRITCgthcHBsaWNhdGlvbhgCIAEoCRIMCgRuYW1lGAMgASgJEhAKCGV4aXN0aW5nGAQgASgIEisKCGlmX2ZlbmNlGAUgASgLMhkuc3lub2QucHJpbWl0aXZlLnYxLkZlbmNlEhcKCmlmX3ZlcnNpb24YBiABKARIAIgBAUINCgtfaWZfdmVyc2lvbiIkCgVGZW5jZRIMCgRsb2NrGAEgASgJEg0KBWZlbmNlGAIgASgEImoKDUV4cGlyZVJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRITCgZ0dGxfbXMYAiABKARIAIgBAUIJCgdfdHRsX21zIhAKDkV4cGlyZVJlc3BvbnNlIjoKClR0bFJlcXVlc3QSDAoEa2V5cxgBIAMoCRITCgZvZl9rZXkYAiABKAlIAIgBAUIJCgdfb2Zfa2V5ImUKC1R0bFJlc3BvbnNlEjEKBHR0bHMYASADKAsyIy5zeW5vZC5wcmltaXRpdmUudjEuVHRsUmVzcG9uc2UuVHRsGiMKA1R0bBILCgNrZXkYASABKAkSDwoHbGVmdF9tcxgCIAEoBCLUAQoPRGVsaXZlcnlGYWlsdXJlEg8KB3RpbWVfbXMYASABKAQSOAoFY2F1c2UYAiABKA4yKS5zeW5vZC5wcmltaXRpdmUudjEuRGVsaXZlcnlGYWlsdXJlLkNhdXNlInYKBUNhdXNlEhUKEUNBVVNFX1VOU1BFQ0lGSUVEEAASEgoOQ0FVU0VfUkVKRUNURUQQARITCg9DQVVTRV9USU1FRF9PVVQQAhIUChBDQVVTRV9URVJNSU5BVEVEEAMSFwoTQ0FVU0VfTElNSVRfTE9XRVJFRBAEIqIBCgtLZXlzUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEhEKCXBhcnRpdGlvbhgCIAEoDRINCgVhZnRlchgDIAEoCRINCgVsaW1pdBgEIAEoDRINCgVzdGFydBgFIAEoCRIQCgNlbmQYBiABKAlIAIgBAUIGCgRfZW5kIioKDEtleXNSZXNwb25zZRIMCgRrZXlzGAEgAygJEgwKBG1vcmUYAiABKAgiWgoKTGVuUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEhEKCXBhcnRpdGlvbhgCIAEoDSIbCgtMZW5SZXNwb25zZRIMCgRrZXlzGAEgASgEIlgKDlZlcnNpb25SZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USCwoDa2V5GAIgASgJIiIKD1ZlcnNpb25SZXNwb25zZRIPCgd2ZXJzaW9uGAEgASgEIoIBCgtNb3ZlUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEhMKC2Rlc3RpbmF0aW9uGAIgASgJEhEKCWZyb21fYmFjaxgDIAEoCBIQCgh0b19mcm9udBgEIAEoCCIsCgxNb3ZlUmVzcG9uc2USEgoFdmFsdWUYASABKAxIAIgBAUIICgZfdmFsdWUiPAoRQ29sbGVjdGlvbk9wdGlvbnMSDwoHbWF4X2xlbhgBIAEoBBIWCg5kZWZhdWx0X3R0bF9tcxgCIAEoBCIkCgpUdGxPcHRpb25zEhYKDmRlZmF1bHRfdHRsX21zGAEgASgEKrABCgxNZXNzYWdlU3RhdGUSHQoZTUVTU0FHRV9TVEFURV9VTlNQRUNJRklFRBAAEhcKE01FU1NBR0VfU1RBVEVfUkVBRFkQARIZChVNRVNTQUdFX1NUQVRFX0RFTEFZRUQQAhIZChVNRVNTQUdFX1NUQVRFX1JVTk5JTkcQAxIaChZNRVNTQUdFX1NUQVRFX1JFVFJZSU5HEAQSFgoSTUVTU0FHRV9TVEFURV9ERUFEEAViBnByb3RvMw");
 
 /**
  * Identifies a primitive in a unary call. Not set on session streams and in the log: there, the enclosing Command or
@@ -552,4 +552,57 @@ export type TtlOptions = Message<"synod.primitive.v1.TtlOptions"> & {
  */
 export const TtlOptionsSchema: GenMessage<TtlOptions> = /*@__PURE__*/
   messageDesc(file_synod_primitive_v1_reference, 16);
+
+/**
+ * Where a message of a queue or a consumer is.
+ *
+ * @generated from enum synod.primitive.v1.MessageState
+ */
+export enum MessageState {
+  /**
+   * @generated from enum value: MESSAGE_STATE_UNSPECIFIED = 0;
+   */
+  UNSPECIFIED = 0,
+
+  /**
+   * It can be delivered now.
+   *
+   * @generated from enum value: MESSAGE_STATE_READY = 1;
+   */
+  READY = 1,
+
+  /**
+   * Its producer or a worker has postponed it.
+   *
+   * @generated from enum value: MESSAGE_STATE_DELAYED = 2;
+   */
+  DELAYED = 2,
+
+  /**
+   * It was delivered and not acknowledged.
+   *
+   * @generated from enum value: MESSAGE_STATE_RUNNING = 3;
+   */
+  RUNNING = 3,
+
+  /**
+   * Its last delivery has failed, and it waits for the next one.
+   *
+   * @generated from enum value: MESSAGE_STATE_RETRYING = 4;
+   */
+  RETRYING = 4,
+
+  /**
+   * It is not delivered again.
+   *
+   * @generated from enum value: MESSAGE_STATE_DEAD = 5;
+   */
+  DEAD = 5,
+}
+
+/**
+ * Describes the enum synod.primitive.v1.MessageState.
+ */
+export const MessageStateSchema: GenEnum<MessageState> = /*@__PURE__*/
+  enumDesc(file_synod_primitive_v1_reference, 0);
 

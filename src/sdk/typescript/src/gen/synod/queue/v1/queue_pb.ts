@@ -4,7 +4,7 @@
 
 import type { GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
 import { fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
-import type { DeliveryFailure, MoveRequestSchema, MoveResponseSchema, PrimitiveReference, VersionRequestSchema, VersionResponseSchema } from "../../primitive/v1/reference_pb.js";
+import type { DeliveryFailure, MessageState, MoveRequestSchema, MoveResponseSchema, PrimitiveReference, VersionRequestSchema, VersionResponseSchema } from "../../primitive/v1/reference_pb.js";
 import { file_synod_primitive_v1_reference } from "../../primitive/v1/reference_pb.js";
 import type { Message as Message$1 } from "@bufbuild/protobuf";
 
@@ -12,7 +12,7 @@ import type { Message as Message$1 } from "@bufbuild/protobuf";
  * Describes the file synod/queue/v1/queue.proto.
  */
 export const file_synod_queue_v1_queue: GenFile = /*@__PURE__*/
-  fileDesc("ChpzeW5vZC9xdWV1ZS92MS9xdWV1ZS5wcm90bxIOc3lub2QucXVldWUudjEiSgoHT3B0aW9ucxIPCgdtYXhfbGVuGAEgASgEEhYKDmRlZmF1bHRfdHRsX21zGAIgASgEEhYKDm1heF9kZWxpdmVyaWVzGAMgASgNIr0BCgtQdXNoUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEg4KBnZhbHVlcxgCIAMoDBINCgVmcm9udBgDIAEoCBIQCghwcmlvcml0eRgEIAEoDRIVCghkZWxheV9tcxgFIAEoBEgAiAEBEhMKBnR0bF9tcxgGIAEoBEgBiAEBQgsKCV9kZWxheV9tc0IJCgdfdHRsX21zIh0KDFB1c2hSZXNwb25zZRINCgVyZWFkeRgBIAEoBCJkCgpQb3BSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USDQoFY291bnQYAiABKAQSDAoEYmFjaxgDIAEoCCIdCgtQb3BSZXNwb25zZRIOCgZ2YWx1ZXMYASADKAwi1QEKDlJlY2VpdmVSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USEgoKcmVxdWVzdF9pZBgCIAEoCRINCgVjb3VudBgDIAEoBBIVCg12aXNpYmlsaXR5X21zGAQgASgEEhgKC21heF93YWl0X21zGAUgASgESACIAQESFgoObWF4X2RlbGl2ZXJpZXMYBiABKA0SDAoEYmFjaxgHIAEoCEIOCgxfbWF4X3dhaXRfbXMiXwoPUmVjZWl2ZVJlc3BvbnNlEikKCG1lc3NhZ2VzGAEgAygLMhcuc3lub2QucXVldWUudjEuTWVzc2FnZRIPCgd3YWl0aW5nGAIgASgIEhAKCHBvc2l0aW9uGAMgASgEIscBCgdNZXNzYWdlEg8KB3JlY2VpcHQYASABKAQSDQoFdmFsdWUYAiABKAwSEgoKZGVsaXZlcmllcxgDIAEoDRIQCghwcmlvcml0eRgEIAEoDRIWCg5kZWFkX2xldHRlcl9pZBgFIAEoBBI0CgdmYWlsdXJlGAYgASgLMiMuc3lub2QucHJpbWl0aXZlLnYxLkRlbGl2ZXJ5RmFpbHVyZRIYCgt0dGxfbGVmdF9tcxgHIAEoBEgAiAEBQg4KDF90dGxfbGVmdF9tcyJ0Cg9XaXRoZHJhd1JlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRISCgpyZXF1ZXN0X2lkGAIgASgJEhIKCnNlc3Npb25faWQYAyABKAQiJwoQV2l0aGRyYXdSZXNwb25zZRITCgt3YXNfd2FpdGluZxgBIAEoCCJhChJBY2tub3dsZWRnZVJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRIQCghyZWNlaXB0cxgCIAMoBCIrChNBY2tub3dsZWRnZVJlc3BvbnNlEhQKDGFja25vd2xlZGdlZBgBIAEoBCKTAQoNUmVqZWN0UmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEhAKCHJlY2VpcHRzGAIgAygEEhUKCGRlbGF5X21zGAMgASgESACIAQESEQoJdW5zdGFydGVkGAQgASgIQgsKCV9kZWxheV9tcyIiCg5SZWplY3RSZXNwb25zZRIQCghyZWplY3RlZBgBIAEoBCJyCg1FeHRlbmRSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USDwoHcmVjZWlwdBgCIAEoBBIVCg12aXNpYmlsaXR5X21zGAMgASgEIhAKDkV4dGVuZFJlc3BvbnNlInQKC0xpc3RSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USDAoEZGVhZBgCIAEoCBINCgVhZnRlchgDIAEoDBINCgVsaW1pdBgEIAEoDSJHCgxMaXN0UmVzcG9uc2USKQoIbWVzc2FnZXMYASADKAsyFy5zeW5vZC5xdWV1ZS52MS5NZXNzYWdlEgwKBG5leHQYAiABKAwiRwoKTGVuUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlIl4KC0xlblJlc3BvbnNlEg0KBXJlYWR5GAEgASgEEg8KB2RlbGF5ZWQYAiABKAQSEAoIcmVjZWl2ZWQYAyABKAQSDAoEZGVhZBgEIAEoBBIPCgd3YWl0aW5nGAUgASgEImsKDlJlZHJpdmVSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USDwoHZGlzY2FyZBgCIAEoCBINCgVjb3VudBgDIAEoBCJ3ChFSZWRyaXZlT25lUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEg8KB2Rpc2NhcmQYAiABKAgSFgoOZGVhZF9sZXR0ZXJfaWQYAyABKAQiLgoPUmVkcml2ZVJlc3BvbnNlEg0KBW1vdmVkGAEgASgEEgwKBGxlZnQYAiABKAQiSQoMQ2xlYXJSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2UiIAoNQ2xlYXJSZXNwb25zZRIPCgdyZW1vdmVkGAEgASgEIokBCgxXYXRjaFJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRIWCg5hZnRlcl9wb3NpdGlvbhgDIAEoBBIXCgpyZXF1ZXN0X2lkGAQgASgJSACIAQFCDQoLX3JlcXVlc3RfaWQiVgoNV2F0Y2hSZXNwb25zZRIQCghwb3NpdGlvbhgBIAEoBBINCgVpbmRleBgCIAEoBBIkCgVldmVudBgDIAEoCzIVLnN5bm9kLnF1ZXVlLnYxLkV2ZW50IqoICgVFdmVudBIuCgZwdXNoZWQYASABKAsyHC5zeW5vZC5xdWV1ZS52MS5FdmVudC5QdXNoZWRIABI0CglkZWxpdmVyZWQYAiABKAsyHy5zeW5vZC5xdWV1ZS52MS5FdmVudC5EZWxpdmVyZWRIABIvCgdnYXZlX3VwGAMgASgLMhwuc3lub2QucXVldWUudjEuRXZlbnQuR2F2ZVVwSAASMAoHY2xlYXJlZBgEIAEoCzIdLnN5bm9kLnF1ZXVlLnYxLkV2ZW50LkNsZWFyZWRIABIwCgdleHBpcmVkGAUgASgLMh0uc3lub2QucXVldWUudjEuRXZlbnQuRXhwaXJlZEgAEi4KBnBvcHBlZBgGIAEoCzIcLnN5bm9kLnF1ZXVlLnYxLkV2ZW50LlBvcHBlZEgAEjIKCHJlY2VpdmVkGAcgASgLMh4uc3lub2QucXVldWUudjEuRXZlbnQuUmVjZWl2ZWRIABI6CgxhY2tub3dsZWRnZWQYCCABKAsyIi5zeW5vZC5xdWV1ZS52MS5FdmVudC5BY2tub3dsZWRnZWRIABIyCghyZXR1cm5lZBgJIAEoCzIeLnN5bm9kLnF1ZXVlLnYxLkV2ZW50LlJldHVybmVkSAASNwoLZGVsYXlfZW5kZWQYCiABKAsyIC5zeW5vZC5xdWV1ZS52MS5FdmVudC5EZWxheUVuZGVkSAASOwoNZGVhZF9sZXR0ZXJlZBgLIAEoCzIiLnN5bm9kLnF1ZXVlLnYxLkV2ZW50LkRlYWRMZXR0ZXJlZEgAEjIKCHJlZHJpdmVuGAwgASgLMh4uc3lub2QucXVldWUudjEuRXZlbnQuUmVkcml2ZW5IABI0CglkaXNjYXJkZWQYDSABKAsyHy5zeW5vZC5xdWV1ZS52MS5FdmVudC5EaXNjYXJkZWRIABoXCgZQdXNoZWQSDQoFY291bnQYASABKAQaSgoJRGVsaXZlcmVkEhIKCnJlcXVlc3RfaWQYASABKAkSKQoIbWVzc2FnZXMYAiADKAsyFy5zeW5vZC5xdWV1ZS52MS5NZXNzYWdlGhwKBkdhdmVVcBISCgpyZXF1ZXN0X2lkGAEgASgJGgkKB0NsZWFyZWQaCQoHRXhwaXJlZBoXCgZQb3BwZWQSDQoFY291bnQYASABKAQaGQoIUmVjZWl2ZWQSDQoFY291bnQYASABKAQaHQoMQWNrbm93bGVkZ2VkEg0KBWNvdW50GAEgASgEGhkKCFJldHVybmVkEg0KBWNvdW50GAEgASgEGgwKCkRlbGF5RW5kZWQaHQoMRGVhZExldHRlcmVkEg0KBWNvdW50GAEgASgEGhkKCFJlZHJpdmVuEg0KBWNvdW50GAEgASgEGhoKCURpc2NhcmRlZBINCgVjb3VudBgBIAEoBEIHCgVldmVudDLdCAoFUXVldWUSQQoEUHVzaBIbLnN5bm9kLnF1ZXVlLnYxLlB1c2hSZXF1ZXN0Ghwuc3lub2QucXVldWUudjEuUHVzaFJlc3BvbnNlEj4KA1BvcBIaLnN5bm9kLnF1ZXVlLnYxLlBvcFJlcXVlc3QaGy5zeW5vZC5xdWV1ZS52MS5Qb3BSZXNwb25zZRJKCgdSZWNlaXZlEh4uc3lub2QucXVldWUudjEuUmVjZWl2ZVJlcXVlc3QaHy5zeW5vZC5xdWV1ZS52MS5SZWNlaXZlUmVzcG9uc2USTQoIV2l0aGRyYXcSHy5zeW5vZC5xdWV1ZS52MS5XaXRoZHJhd1JlcXVlc3QaIC5zeW5vZC5xdWV1ZS52MS5XaXRoZHJhd1Jlc3BvbnNlElYKC0Fja25vd2xlZGdlEiIuc3lub2QucXVldWUudjEuQWNrbm93bGVkZ2VSZXF1ZXN0GiMuc3lub2QucXVldWUudjEuQWNrbm93bGVkZ2VSZXNwb25zZRJHCgZSZWplY3QSHS5zeW5vZC5xdWV1ZS52MS5SZWplY3RSZXF1ZXN0Gh4uc3lub2QucXVldWUudjEuUmVqZWN0UmVzcG9uc2USRwoGRXh0ZW5kEh0uc3lub2QucXVldWUudjEuRXh0ZW5kUmVxdWVzdBoeLnN5bm9kLnF1ZXVlLnYxLkV4dGVuZFJlc3BvbnNlEkEKBExpc3QSGy5zeW5vZC5xdWV1ZS52MS5MaXN0UmVxdWVzdBocLnN5bm9kLnF1ZXVlLnYxLkxpc3RSZXNwb25zZRI+CgNMZW4SGi5zeW5vZC5xdWV1ZS52MS5MZW5SZXF1ZXN0Ghsuc3lub2QucXVldWUudjEuTGVuUmVzcG9uc2USSgoHUmVkcml2ZRIeLnN5bm9kLnF1ZXVlLnYxLlJlZHJpdmVSZXF1ZXN0Gh8uc3lub2QucXVldWUudjEuUmVkcml2ZVJlc3BvbnNlElAKClJlZHJpdmVPbmUSIS5zeW5vZC5xdWV1ZS52MS5SZWRyaXZlT25lUmVxdWVzdBofLnN5bm9kLnF1ZXVlLnYxLlJlZHJpdmVSZXNwb25zZRJECgVDbGVhchIcLnN5bm9kLnF1ZXVlLnYxLkNsZWFyUmVxdWVzdBodLnN5bm9kLnF1ZXVlLnYxLkNsZWFyUmVzcG9uc2USSQoETW92ZRIfLnN5bm9kLnByaW1pdGl2ZS52MS5Nb3ZlUmVxdWVzdBogLnN5bm9kLnByaW1pdGl2ZS52MS5Nb3ZlUmVzcG9uc2USUgoHVmVyc2lvbhIiLnN5bm9kLnByaW1pdGl2ZS52MS5WZXJzaW9uUmVxdWVzdBojLnN5bm9kLnByaW1pdGl2ZS52MS5WZXJzaW9uUmVzcG9uc2USRgoFV2F0Y2gSHC5zeW5vZC5xdWV1ZS52MS5XYXRjaFJlcXVlc3QaHS5zeW5vZC5xdWV1ZS52MS5XYXRjaFJlc3BvbnNlMAFiBnByb3RvMw", [file_synod_primitive_v1_reference]);
+  fileDesc("ChpzeW5vZC9xdWV1ZS92MS9xdWV1ZS5wcm90bxIOc3lub2QucXVldWUudjEiSgoHT3B0aW9ucxIPCgdtYXhfbGVuGAEgASgEEhYKDmRlZmF1bHRfdHRsX21zGAIgASgEEhYKDm1heF9kZWxpdmVyaWVzGAMgASgNIiwKDU1lc3NhZ2VIZWFkZXISDAoEbmFtZRgBIAEoCRINCgV2YWx1ZRgCIAEoCSLSAQoNTWVzc2FnZVJlY29yZBIKCgJpZBgBIAEoCRIuCgdoZWFkZXJzGAIgAygLMh0uc3lub2QucXVldWUudjEuTWVzc2FnZUhlYWRlchIRCglwdXNoZWRfbXMYAyABKAQSEgoKZGVsaXZlcmllcxgEIAEoDRIPCgdleGN1c2VkGAUgASgNEhIKCmxhc3RfZXJyb3IYBiABKAkSOQoMbGFzdF9mYWlsdXJlGAcgASgLMiMuc3lub2QucHJpbWl0aXZlLnYxLkRlbGl2ZXJ5RmFpbHVyZSK1AgoLUHVzaFJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRIOCgZ2YWx1ZXMYAiADKAwSDQoFZnJvbnQYAyABKAgSEAoIcHJpb3JpdHkYBCABKA0SFQoIZGVsYXlfbXMYBSABKARIAIgBARITCgZ0dGxfbXMYBiABKARIAYgBARIuCgdyZWNvcmRzGAcgAygLMh0uc3lub2QucXVldWUudjEuTWVzc2FnZVJlY29yZBIgChNkdXBsaWNhdGVfd2luZG93X21zGAggASgESAKIAQESDAoEZGVhZBgJIAEoCEILCglfZGVsYXlfbXNCCQoHX3R0bF9tc0IWChRfZHVwbGljYXRlX3dpbmRvd19tcyJKCgxQdXNoUmVzcG9uc2USDQoFcmVhZHkYASABKAQSKwoHcmVzdWx0cxgCIAMoCzIaLnN5bm9kLnF1ZXVlLnYxLlB1c2hSZXN1bHQiKwoKUHVzaFJlc3VsdBIKCgJpZBgBIAEoCRIRCglkdXBsaWNhdGUYAiABKAgiZAoKUG9wUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEg0KBWNvdW50GAIgASgEEgwKBGJhY2sYAyABKAgiHQoLUG9wUmVzcG9uc2USDgoGdmFsdWVzGAEgAygMIuUBCg5SZWNlaXZlUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEhIKCnJlcXVlc3RfaWQYAiABKAkSDQoFY291bnQYAyABKAQSFQoNdmlzaWJpbGl0eV9tcxgEIAEoBBIYCgttYXhfd2FpdF9tcxgFIAEoBEgAiAEBEhYKDm1heF9kZWxpdmVyaWVzGAYgASgNEgwKBGJhY2sYByABKAgSDgoGd29ya2VyGAggASgJQg4KDF9tYXhfd2FpdF9tcyJfCg9SZWNlaXZlUmVzcG9uc2USKQoIbWVzc2FnZXMYASADKAsyFy5zeW5vZC5xdWV1ZS52MS5NZXNzYWdlEg8KB3dhaXRpbmcYAiABKAgSEAoIcG9zaXRpb24YAyABKAQi/QIKB01lc3NhZ2USDwoHcmVjZWlwdBgBIAEoBBINCgV2YWx1ZRgCIAEoDBISCgpkZWxpdmVyaWVzGAMgASgNEhAKCHByaW9yaXR5GAQgASgNEhYKDmRlYWRfbGV0dGVyX2lkGAUgASgEEjQKB2ZhaWx1cmUYBiABKAsyIy5zeW5vZC5wcmltaXRpdmUudjEuRGVsaXZlcnlGYWlsdXJlEhgKC3R0bF9sZWZ0X21zGAcgASgESACIAQESLQoGcmVjb3JkGAggASgLMh0uc3lub2QucXVldWUudjEuTWVzc2FnZVJlY29yZBIvCgVzdGF0ZRgJIAEoDjIgLnN5bm9kLnByaW1pdGl2ZS52MS5NZXNzYWdlU3RhdGUSEwoGYWdlX21zGAogASgESAGIAQESFgoJZHVlX2luX21zGAsgASgESAKIAQESDgoGd29ya2VyGAwgASgJQg4KDF90dGxfbGVmdF9tc0IJCgdfYWdlX21zQgwKCl9kdWVfaW5fbXMioAEKD1dpdGhkcmF3UmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEhIKCnJlcXVlc3RfaWQYAiABKAkSEgoKc2Vzc2lvbl9pZBgDIAEoBBIZCgx1bnNlZW5fYWZ0ZXIYBCABKARIAIgBAUIPCg1fdW5zZWVuX2FmdGVyIjkKEFdpdGhkcmF3UmVzcG9uc2USEwoLd2FzX3dhaXRpbmcYASABKAgSEAoIcmV0dXJuZWQYAiABKAQiYQoSQWNrbm93bGVkZ2VSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USEAoIcmVjZWlwdHMYAiADKAQiKwoTQWNrbm93bGVkZ2VSZXNwb25zZRIUCgxhY2tub3dsZWRnZWQYASABKAQiwQEKDVJlamVjdFJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRIQCghyZWNlaXB0cxgCIAMoBBIVCghkZWxheV9tcxgDIAEoBEgAiAEBEhEKCXVuc3RhcnRlZBgEIAEoCBIPCgdleGN1c2VkGAUgASgIEg0KBWVycm9yGAYgASgJEgwKBGRlYWQYByABKAhCCwoJX2RlbGF5X21zIiIKDlJlamVjdFJlc3BvbnNlEhAKCHJlamVjdGVkGAEgASgEInIKDUV4dGVuZFJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRIPCgdyZWNlaXB0GAIgASgEEhUKDXZpc2liaWxpdHlfbXMYAyABKAQiEAoORXh0ZW5kUmVzcG9uc2UipQEKC0xpc3RSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USDAoEZGVhZBgCIAEoCBINCgVhZnRlchgDIAEoDBINCgVsaW1pdBgEIAEoDRIvCgVzdGF0ZRgFIAEoDjIgLnN5bm9kLnByaW1pdGl2ZS52MS5NZXNzYWdlU3RhdGUiRwoMTGlzdFJlc3BvbnNlEikKCG1lc3NhZ2VzGAEgAygLMhcuc3lub2QucXVldWUudjEuTWVzc2FnZRIMCgRuZXh0GAIgASgMIlMKCkdldFJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRIKCgJpZBgCIAEoCSI3CgtHZXRSZXNwb25zZRIoCgdtZXNzYWdlGAEgASgLMhcuc3lub2QucXVldWUudjEuTWVzc2FnZSJWCg1DYW5jZWxSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USCgoCaWQYAiABKAkiRAoOQ2FuY2VsUmVzcG9uc2USMgoIcHJldmlvdXMYASABKA4yIC5zeW5vZC5wcmltaXRpdmUudjEuTWVzc2FnZVN0YXRlIlUKDFJldHJ5UmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEgoKAmlkGAIgASgJIkMKDVJldHJ5UmVzcG9uc2USMgoIcHJldmlvdXMYASABKA4yIC5zeW5vZC5wcmltaXRpdmUudjEuTWVzc2FnZVN0YXRlIkcKCkxlblJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZSKqAQoLTGVuUmVzcG9uc2USDQoFcmVhZHkYASABKAQSDwoHZGVsYXllZBgCIAEoBBIQCghyZWNlaXZlZBgDIAEoBBIMCgRkZWFkGAQgASgEEg8KB3dhaXRpbmcYBSABKAQSEAoIcmV0cnlpbmcYBiABKAQSIAoTb2xkZXN0X3JlYWR5X2FnZV9tcxgHIAEoBEgAiAEBQhYKFF9vbGRlc3RfcmVhZHlfYWdlX21zImsKDlJlZHJpdmVSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USDwoHZGlzY2FyZBgCIAEoCBINCgVjb3VudBgDIAEoBCJ3ChFSZWRyaXZlT25lUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEg8KB2Rpc2NhcmQYAiABKAgSFgoOZGVhZF9sZXR0ZXJfaWQYAyABKAQiLgoPUmVkcml2ZVJlc3BvbnNlEg0KBW1vdmVkGAEgASgEEgwKBGxlZnQYAiABKAQiSQoMQ2xlYXJSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2UiIAoNQ2xlYXJSZXNwb25zZRIPCgdyZW1vdmVkGAEgASgEIokBCgxXYXRjaFJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRIWCg5hZnRlcl9wb3NpdGlvbhgDIAEoBBIXCgpyZXF1ZXN0X2lkGAQgASgJSACIAQFCDQoLX3JlcXVlc3RfaWQiVgoNV2F0Y2hSZXNwb25zZRIQCghwb3NpdGlvbhgBIAEoBBINCgVpbmRleBgCIAEoBBIkCgVldmVudBgDIAEoCzIVLnN5bm9kLnF1ZXVlLnYxLkV2ZW50IqoICgVFdmVudBIuCgZwdXNoZWQYASABKAsyHC5zeW5vZC5xdWV1ZS52MS5FdmVudC5QdXNoZWRIABI0CglkZWxpdmVyZWQYAiABKAsyHy5zeW5vZC5xdWV1ZS52MS5FdmVudC5EZWxpdmVyZWRIABIvCgdnYXZlX3VwGAMgASgLMhwuc3lub2QucXVldWUudjEuRXZlbnQuR2F2ZVVwSAASMAoHY2xlYXJlZBgEIAEoCzIdLnN5bm9kLnF1ZXVlLnYxLkV2ZW50LkNsZWFyZWRIABIwCgdleHBpcmVkGAUgASgLMh0uc3lub2QucXVldWUudjEuRXZlbnQuRXhwaXJlZEgAEi4KBnBvcHBlZBgGIAEoCzIcLnN5bm9kLnF1ZXVlLnYxLkV2ZW50LlBvcHBlZEgAEjIKCHJlY2VpdmVkGAcgASgLMh4uc3lub2QucXVldWUudjEuRXZlbnQuUmVjZWl2ZWRIABI6CgxhY2tub3dsZWRnZWQYCCABKAsyIi5zeW5vZC5xdWV1ZS52MS5FdmVudC5BY2tub3dsZWRnZWRIABIyCghyZXR1cm5lZBgJIAEoCzIeLnN5bm9kLnF1ZXVlLnYxLkV2ZW50LlJldHVybmVkSAASNwoLZGVsYXlfZW5kZWQYCiABKAsyIC5zeW5vZC5xdWV1ZS52MS5FdmVudC5EZWxheUVuZGVkSAASOwoNZGVhZF9sZXR0ZXJlZBgLIAEoCzIiLnN5bm9kLnF1ZXVlLnYxLkV2ZW50LkRlYWRMZXR0ZXJlZEgAEjIKCHJlZHJpdmVuGAwgASgLMh4uc3lub2QucXVldWUudjEuRXZlbnQuUmVkcml2ZW5IABI0CglkaXNjYXJkZWQYDSABKAsyHy5zeW5vZC5xdWV1ZS52MS5FdmVudC5EaXNjYXJkZWRIABoXCgZQdXNoZWQSDQoFY291bnQYASABKAQaSgoJRGVsaXZlcmVkEhIKCnJlcXVlc3RfaWQYASABKAkSKQoIbWVzc2FnZXMYAiADKAsyFy5zeW5vZC5xdWV1ZS52MS5NZXNzYWdlGhwKBkdhdmVVcBISCgpyZXF1ZXN0X2lkGAEgASgJGgkKB0NsZWFyZWQaCQoHRXhwaXJlZBoXCgZQb3BwZWQSDQoFY291bnQYASABKAQaGQoIUmVjZWl2ZWQSDQoFY291bnQYASABKAQaHQoMQWNrbm93bGVkZ2VkEg0KBWNvdW50GAEgASgEGhkKCFJldHVybmVkEg0KBWNvdW50GAEgASgEGgwKCkRlbGF5RW5kZWQaHQoMRGVhZExldHRlcmVkEg0KBWNvdW50GAEgASgEGhkKCFJlZHJpdmVuEg0KBWNvdW50GAEgASgEGhoKCURpc2NhcmRlZBINCgVjb3VudBgBIAEoBEIHCgVldmVudDKsCgoFUXVldWUSQQoEUHVzaBIbLnN5bm9kLnF1ZXVlLnYxLlB1c2hSZXF1ZXN0Ghwuc3lub2QucXVldWUudjEuUHVzaFJlc3BvbnNlEj4KA1BvcBIaLnN5bm9kLnF1ZXVlLnYxLlBvcFJlcXVlc3QaGy5zeW5vZC5xdWV1ZS52MS5Qb3BSZXNwb25zZRJKCgdSZWNlaXZlEh4uc3lub2QucXVldWUudjEuUmVjZWl2ZVJlcXVlc3QaHy5zeW5vZC5xdWV1ZS52MS5SZWNlaXZlUmVzcG9uc2USTQoIV2l0aGRyYXcSHy5zeW5vZC5xdWV1ZS52MS5XaXRoZHJhd1JlcXVlc3QaIC5zeW5vZC5xdWV1ZS52MS5XaXRoZHJhd1Jlc3BvbnNlElYKC0Fja25vd2xlZGdlEiIuc3lub2QucXVldWUudjEuQWNrbm93bGVkZ2VSZXF1ZXN0GiMuc3lub2QucXVldWUudjEuQWNrbm93bGVkZ2VSZXNwb25zZRJHCgZSZWplY3QSHS5zeW5vZC5xdWV1ZS52MS5SZWplY3RSZXF1ZXN0Gh4uc3lub2QucXVldWUudjEuUmVqZWN0UmVzcG9uc2USRwoGRXh0ZW5kEh0uc3lub2QucXVldWUudjEuRXh0ZW5kUmVxdWVzdBoeLnN5bm9kLnF1ZXVlLnYxLkV4dGVuZFJlc3BvbnNlEkEKBExpc3QSGy5zeW5vZC5xdWV1ZS52MS5MaXN0UmVxdWVzdBocLnN5bm9kLnF1ZXVlLnYxLkxpc3RSZXNwb25zZRI+CgNHZXQSGi5zeW5vZC5xdWV1ZS52MS5HZXRSZXF1ZXN0Ghsuc3lub2QucXVldWUudjEuR2V0UmVzcG9uc2USRwoGQ2FuY2VsEh0uc3lub2QucXVldWUudjEuQ2FuY2VsUmVxdWVzdBoeLnN5bm9kLnF1ZXVlLnYxLkNhbmNlbFJlc3BvbnNlEkQKBVJldHJ5Ehwuc3lub2QucXVldWUudjEuUmV0cnlSZXF1ZXN0Gh0uc3lub2QucXVldWUudjEuUmV0cnlSZXNwb25zZRI+CgNMZW4SGi5zeW5vZC5xdWV1ZS52MS5MZW5SZXF1ZXN0Ghsuc3lub2QucXVldWUudjEuTGVuUmVzcG9uc2USSgoHUmVkcml2ZRIeLnN5bm9kLnF1ZXVlLnYxLlJlZHJpdmVSZXF1ZXN0Gh8uc3lub2QucXVldWUudjEuUmVkcml2ZVJlc3BvbnNlElAKClJlZHJpdmVPbmUSIS5zeW5vZC5xdWV1ZS52MS5SZWRyaXZlT25lUmVxdWVzdBofLnN5bm9kLnF1ZXVlLnYxLlJlZHJpdmVSZXNwb25zZRJECgVDbGVhchIcLnN5bm9kLnF1ZXVlLnYxLkNsZWFyUmVxdWVzdBodLnN5bm9kLnF1ZXVlLnYxLkNsZWFyUmVzcG9uc2USSQoETW92ZRIfLnN5bm9kLnByaW1pdGl2ZS52MS5Nb3ZlUmVxdWVzdBogLnN5bm9kLnByaW1pdGl2ZS52MS5Nb3ZlUmVzcG9uc2USUgoHVmVyc2lvbhIiLnN5bm9kLnByaW1pdGl2ZS52MS5WZXJzaW9uUmVxdWVzdBojLnN5bm9kLnByaW1pdGl2ZS52MS5WZXJzaW9uUmVzcG9uc2USRgoFV2F0Y2gSHC5zeW5vZC5xdWV1ZS52MS5XYXRjaFJlcXVlc3QaHS5zeW5vZC5xdWV1ZS52MS5XYXRjaFJlc3BvbnNlMAFiBnByb3RvMw", [file_synod_primitive_v1_reference]);
 
 /**
  * Changes apply to later requests. A lower `max_deliveries` also applies to the messages in the queue.
@@ -54,6 +54,98 @@ export const OptionsSchema: GenMessage<Options> = /*@__PURE__*/
   messageDesc(file_synod_queue_v1_queue, 0);
 
 /**
+ * PERSISTED.
+ *
+ * @generated from message synod.queue.v1.MessageHeader
+ */
+export type MessageHeader = Message$1<"synod.queue.v1.MessageHeader"> & {
+  /**
+   * 1 to 255 bytes, without control characters.
+   *
+   * @generated from field: string name = 1;
+   */
+  name: string;
+
+  /**
+   * @generated from field: string value = 2;
+   */
+  value: string;
+};
+
+/**
+ * Describes the message synod.queue.v1.MessageHeader.
+ * Use `create(MessageHeaderSchema)` to create a new message.
+ */
+export const MessageHeaderSchema: GenMessage<MessageHeader> = /*@__PURE__*/
+  messageDesc(file_synod_queue_v1_queue, 1);
+
+/**
+ * The identity and the history of a message. A producer sets the ID and the headers. An import also sets the other fields.
+ *
+ * PERSISTED.
+ *
+ * @generated from message synod.queue.v1.MessageRecord
+ */
+export type MessageRecord = Message$1<"synod.queue.v1.MessageRecord"> & {
+  /**
+   * Up to 255 bytes, without control characters. Empty in a push: the queue assigns an ID, which starts with `@`. Empty in a
+   * response: the message is not ready, and has not changed its state at feature level 4.
+   *
+   * @generated from field: string id = 1;
+   */
+  id: string;
+
+  /**
+   * At most 64, with different names, and 8 KiB in total. `traceparent` has the trace context of the producer.
+   *
+   * @generated from field: repeated synod.queue.v1.MessageHeader headers = 2;
+   */
+  headers: MessageHeader[];
+
+  /**
+   * When the message was pushed, in milliseconds since 1970. 0 in a push: now. 0 in a response: before feature level 4.
+   *
+   * @generated from field: uint64 pushed_ms = 3;
+   */
+  pushedMs: bigint;
+
+  /**
+   * How often the message was delivered.
+   *
+   * @generated from field: uint32 deliveries = 4;
+   */
+  deliveries: number;
+
+  /**
+   * How many of these deliveries do not count toward the maximum.
+   *
+   * @generated from field: uint32 excused = 5;
+   */
+  excused: number;
+
+  /**
+   * Why a delivery has last failed, up to 1,024 bytes.
+   *
+   * @generated from field: string last_error = 6;
+   */
+  lastError: string;
+
+  /**
+   * When and how a delivery has last failed.
+   *
+   * @generated from field: synod.primitive.v1.DeliveryFailure last_failure = 7;
+   */
+  lastFailure?: DeliveryFailure;
+};
+
+/**
+ * Describes the message synod.queue.v1.MessageRecord.
+ * Use `create(MessageRecordSchema)` to create a new message.
+ */
+export const MessageRecordSchema: GenMessage<MessageRecord> = /*@__PURE__*/
+  messageDesc(file_synod_queue_v1_queue, 2);
+
+/**
  * @generated from message synod.queue.v1.PushRequest
  */
 export type PushRequest = Message$1<"synod.queue.v1.PushRequest"> & {
@@ -82,7 +174,7 @@ export type PushRequest = Message$1<"synod.queue.v1.PushRequest"> & {
   priority: number;
 
   /**
-   * Time until the messages can be delivered. Not set: at once.
+   * Time until the messages can be delivered. Not set: at once. From feature level 4 on, it must be shorter than the TTL.
    *
    * @generated from field: optional uint64 delay_ms = 5;
    */
@@ -95,6 +187,29 @@ export type PushRequest = Message$1<"synod.queue.v1.PushRequest"> & {
    * @generated from field: optional uint64 ttl_ms = 6;
    */
   ttlMs?: bigint;
+
+  /**
+   * None, or one for each value. A message is a duplicate, and is not stored, while a message with its ID is in the queue or within
+   * its duplicate window. Requires feature level 4.
+   *
+   * @generated from field: repeated synod.queue.v1.MessageRecord records = 7;
+   */
+  records: MessageRecord[];
+
+  /**
+   * How long from now the IDs in `records` prevent duplicates, even after their messages have left the queue. Up to 10 years.
+   * Not set: 120,000. Requires feature level 4.
+   *
+   * @generated from field: optional uint64 duplicate_window_ms = 8;
+   */
+  duplicateWindowMs?: bigint;
+
+  /**
+   * Add the messages to the dead letters, for an import. Requires feature level 4.
+   *
+   * @generated from field: bool dead = 9;
+   */
+  dead: boolean;
 };
 
 /**
@@ -102,7 +217,7 @@ export type PushRequest = Message$1<"synod.queue.v1.PushRequest"> & {
  * Use `create(PushRequestSchema)` to create a new message.
  */
 export const PushRequestSchema: GenMessage<PushRequest> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 1);
+  messageDesc(file_synod_queue_v1_queue, 3);
 
 /**
  * @generated from message synod.queue.v1.PushResponse
@@ -114,6 +229,13 @@ export type PushResponse = Message$1<"synod.queue.v1.PushResponse"> & {
    * @generated from field: uint64 ready = 1;
    */
   ready: bigint;
+
+  /**
+   * One for each of `records`, in the same order.
+   *
+   * @generated from field: repeated synod.queue.v1.PushResult results = 2;
+   */
+  results: PushResult[];
 };
 
 /**
@@ -121,7 +243,31 @@ export type PushResponse = Message$1<"synod.queue.v1.PushResponse"> & {
  * Use `create(PushResponseSchema)` to create a new message.
  */
 export const PushResponseSchema: GenMessage<PushResponse> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 2);
+  messageDesc(file_synod_queue_v1_queue, 4);
+
+/**
+ * @generated from message synod.queue.v1.PushResult
+ */
+export type PushResult = Message$1<"synod.queue.v1.PushResult"> & {
+  /**
+   * @generated from field: string id = 1;
+   */
+  id: string;
+
+  /**
+   * The ID was in use, so nothing was stored.
+   *
+   * @generated from field: bool duplicate = 2;
+   */
+  duplicate: boolean;
+};
+
+/**
+ * Describes the message synod.queue.v1.PushResult.
+ * Use `create(PushResultSchema)` to create a new message.
+ */
+export const PushResultSchema: GenMessage<PushResult> = /*@__PURE__*/
+  messageDesc(file_synod_queue_v1_queue, 5);
 
 /**
  * @generated from message synod.queue.v1.PopRequest
@@ -152,7 +298,7 @@ export type PopRequest = Message$1<"synod.queue.v1.PopRequest"> & {
  * Use `create(PopRequestSchema)` to create a new message.
  */
 export const PopRequestSchema: GenMessage<PopRequest> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 3);
+  messageDesc(file_synod_queue_v1_queue, 6);
 
 /**
  * @generated from message synod.queue.v1.PopResponse
@@ -171,7 +317,7 @@ export type PopResponse = Message$1<"synod.queue.v1.PopResponse"> & {
  * Use `create(PopResponseSchema)` to create a new message.
  */
 export const PopResponseSchema: GenMessage<PopResponse> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 4);
+  messageDesc(file_synod_queue_v1_queue, 7);
 
 /**
  * @generated from message synod.queue.v1.ReceiveRequest
@@ -224,6 +370,13 @@ export type ReceiveRequest = Message$1<"synod.queue.v1.ReceiveRequest"> & {
    * @generated from field: bool back = 7;
    */
   back: boolean;
+
+  /**
+   * Names the receiver in listings, up to 128 bytes. Requires feature level 4.
+   *
+   * @generated from field: string worker = 8;
+   */
+  worker: string;
 };
 
 /**
@@ -231,7 +384,7 @@ export type ReceiveRequest = Message$1<"synod.queue.v1.ReceiveRequest"> & {
  * Use `create(ReceiveRequestSchema)` to create a new message.
  */
 export const ReceiveRequestSchema: GenMessage<ReceiveRequest> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 5);
+  messageDesc(file_synod_queue_v1_queue, 8);
 
 /**
  * @generated from message synod.queue.v1.ReceiveResponse
@@ -262,7 +415,7 @@ export type ReceiveResponse = Message$1<"synod.queue.v1.ReceiveResponse"> & {
  * Use `create(ReceiveResponseSchema)` to create a new message.
  */
 export const ReceiveResponseSchema: GenMessage<ReceiveResponse> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 6);
+  messageDesc(file_synod_queue_v1_queue, 9);
 
 /**
  * @generated from message synod.queue.v1.Message
@@ -293,25 +446,60 @@ export type Message = Message$1<"synod.queue.v1.Message"> & {
   priority: number;
 
   /**
-   * Only in the list of dead letters: the ID for RedriveOne.
+   * Only for a dead letter: the ID for RedriveOne.
    *
    * @generated from field: uint64 dead_letter_id = 5;
    */
   deadLetterId: bigint;
 
   /**
-   * Only in the list of dead letters.
+   * Only for a dead letter.
    *
    * @generated from field: synod.primitive.v1.DeliveryFailure failure = 6;
    */
   failure?: DeliveryFailure;
 
   /**
-   * Only in the list of ready messages. Not set: the message does not expire.
+   * Only in List and Get. Not set: the message does not expire.
    *
    * @generated from field: optional uint64 ttl_left_ms = 7;
    */
   ttlLeftMs?: bigint;
+
+  /**
+   * In a delivery, only from feature level 4 on.
+   *
+   * @generated from field: synod.queue.v1.MessageRecord record = 8;
+   */
+  record?: MessageRecord;
+
+  /**
+   * Only in List and Get, like the fields below.
+   *
+   * @generated from field: synod.primitive.v1.MessageState state = 9;
+   */
+  state: MessageState;
+
+  /**
+   * Time since the message has entered its state. Not set: unknown.
+   *
+   * @generated from field: optional uint64 age_ms = 10;
+   */
+  ageMs?: bigint;
+
+  /**
+   * Time until a delayed or retrying message is ready, or until the visibility timeout of a running one ends.
+   *
+   * @generated from field: optional uint64 due_in_ms = 11;
+   */
+  dueInMs?: bigint;
+
+  /**
+   * The receiver of a running message, or the last one of a retrying or dead one. Empty: unknown.
+   *
+   * @generated from field: string worker = 12;
+   */
+  worker: string;
 };
 
 /**
@@ -319,7 +507,7 @@ export type Message = Message$1<"synod.queue.v1.Message"> & {
  * Use `create(MessageSchema)` to create a new message.
  */
 export const MessageSchema: GenMessage<Message> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 7);
+  messageDesc(file_synod_queue_v1_queue, 10);
 
 /**
  * @generated from message synod.queue.v1.WithdrawRequest
@@ -341,6 +529,14 @@ export type WithdrawRequest = Message$1<"synod.queue.v1.WithdrawRequest"> & {
    * @generated from field: uint64 session_id = 3;
    */
   sessionId: bigint;
+
+  /**
+   * Also return the messages of this request ID whose receipts are greater, as `unstarted`: their response was lost. Pass the
+   * greatest receipt that has arrived, or 0. Set it only after the call has failed. Requires feature level 4.
+   *
+   * @generated from field: optional uint64 unseen_after = 4;
+   */
+  unseenAfter?: bigint;
 };
 
 /**
@@ -348,7 +544,7 @@ export type WithdrawRequest = Message$1<"synod.queue.v1.WithdrawRequest"> & {
  * Use `create(WithdrawRequestSchema)` to create a new message.
  */
 export const WithdrawRequestSchema: GenMessage<WithdrawRequest> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 8);
+  messageDesc(file_synod_queue_v1_queue, 11);
 
 /**
  * @generated from message synod.queue.v1.WithdrawResponse
@@ -358,6 +554,13 @@ export type WithdrawResponse = Message$1<"synod.queue.v1.WithdrawResponse"> & {
    * @generated from field: bool was_waiting = 1;
    */
   wasWaiting: boolean;
+
+  /**
+   * Number of messages that `unseen_after` has returned.
+   *
+   * @generated from field: uint64 returned = 2;
+   */
+  returned: bigint;
 };
 
 /**
@@ -365,7 +568,7 @@ export type WithdrawResponse = Message$1<"synod.queue.v1.WithdrawResponse"> & {
  * Use `create(WithdrawResponseSchema)` to create a new message.
  */
 export const WithdrawResponseSchema: GenMessage<WithdrawResponse> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 9);
+  messageDesc(file_synod_queue_v1_queue, 12);
 
 /**
  * @generated from message synod.queue.v1.AcknowledgeRequest
@@ -387,7 +590,7 @@ export type AcknowledgeRequest = Message$1<"synod.queue.v1.AcknowledgeRequest"> 
  * Use `create(AcknowledgeRequestSchema)` to create a new message.
  */
 export const AcknowledgeRequestSchema: GenMessage<AcknowledgeRequest> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 10);
+  messageDesc(file_synod_queue_v1_queue, 13);
 
 /**
  * @generated from message synod.queue.v1.AcknowledgeResponse
@@ -406,7 +609,7 @@ export type AcknowledgeResponse = Message$1<"synod.queue.v1.AcknowledgeResponse"
  * Use `create(AcknowledgeResponseSchema)` to create a new message.
  */
 export const AcknowledgeResponseSchema: GenMessage<AcknowledgeResponse> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 11);
+  messageDesc(file_synod_queue_v1_queue, 14);
 
 /**
  * @generated from message synod.queue.v1.RejectRequest
@@ -435,6 +638,28 @@ export type RejectRequest = Message$1<"synod.queue.v1.RejectRequest"> & {
    * @generated from field: bool unstarted = 4;
    */
   unstarted: boolean;
+
+  /**
+   * The work was interrupted or postponed, and has not failed. These deliveries do not count toward the maximum.
+   * Requires feature level 4.
+   *
+   * @generated from field: bool excused = 5;
+   */
+  excused: boolean;
+
+  /**
+   * Why the work has failed. The first 1,024 bytes are stored. Empty: the last error stays. Requires feature level 4.
+   *
+   * @generated from field: string error = 6;
+   */
+  error: string;
+
+  /**
+   * The messages cannot be processed, and become dead letters at once. Requires feature level 4.
+   *
+   * @generated from field: bool dead = 7;
+   */
+  dead: boolean;
 };
 
 /**
@@ -442,7 +667,7 @@ export type RejectRequest = Message$1<"synod.queue.v1.RejectRequest"> & {
  * Use `create(RejectRequestSchema)` to create a new message.
  */
 export const RejectRequestSchema: GenMessage<RejectRequest> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 12);
+  messageDesc(file_synod_queue_v1_queue, 15);
 
 /**
  * @generated from message synod.queue.v1.RejectResponse
@@ -461,7 +686,7 @@ export type RejectResponse = Message$1<"synod.queue.v1.RejectResponse"> & {
  * Use `create(RejectResponseSchema)` to create a new message.
  */
 export const RejectResponseSchema: GenMessage<RejectResponse> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 13);
+  messageDesc(file_synod_queue_v1_queue, 16);
 
 /**
  * @generated from message synod.queue.v1.ExtendRequest
@@ -490,7 +715,7 @@ export type ExtendRequest = Message$1<"synod.queue.v1.ExtendRequest"> & {
  * Use `create(ExtendRequestSchema)` to create a new message.
  */
 export const ExtendRequestSchema: GenMessage<ExtendRequest> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 14);
+  messageDesc(file_synod_queue_v1_queue, 17);
 
 /**
  * @generated from message synod.queue.v1.ExtendResponse
@@ -503,7 +728,7 @@ export type ExtendResponse = Message$1<"synod.queue.v1.ExtendResponse"> & {
  * Use `create(ExtendResponseSchema)` to create a new message.
  */
 export const ExtendResponseSchema: GenMessage<ExtendResponse> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 15);
+  messageDesc(file_synod_queue_v1_queue, 18);
 
 /**
  * @generated from message synod.queue.v1.ListRequest
@@ -534,6 +759,13 @@ export type ListRequest = Message$1<"synod.queue.v1.ListRequest"> & {
    * @generated from field: uint32 limit = 4;
    */
   limit: number;
+
+  /**
+   * List the messages in this state. Not set: as `dead` selects.
+   *
+   * @generated from field: synod.primitive.v1.MessageState state = 5;
+   */
+  state: MessageState;
 };
 
 /**
@@ -541,21 +773,21 @@ export type ListRequest = Message$1<"synod.queue.v1.ListRequest"> & {
  * Use `create(ListRequestSchema)` to create a new message.
  */
 export const ListRequestSchema: GenMessage<ListRequest> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 16);
+  messageDesc(file_synod_queue_v1_queue, 19);
 
 /**
  * @generated from message synod.queue.v1.ListResponse
  */
 export type ListResponse = Message$1<"synod.queue.v1.ListResponse"> & {
   /**
-   * The messages in the order in which they will be delivered, without receipts.
+   * The messages, without receipts. Ready ones are in the order in which they will be delivered.
    *
    * @generated from field: repeated synod.queue.v1.Message messages = 1;
    */
   messages: Message[];
 
   /**
-   * Where the next page starts. Empty after the last page. A page ends after 1 MiB.
+   * Where the next page starts. Empty after the last page. A page ends after 1 MiB. With `state`, it can be empty.
    *
    * @generated from field: bytes next = 2;
    */
@@ -567,7 +799,130 @@ export type ListResponse = Message$1<"synod.queue.v1.ListResponse"> & {
  * Use `create(ListResponseSchema)` to create a new message.
  */
 export const ListResponseSchema: GenMessage<ListResponse> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 17);
+  messageDesc(file_synod_queue_v1_queue, 20);
+
+/**
+ * @generated from message synod.queue.v1.GetRequest
+ */
+export type GetRequest = Message$1<"synod.queue.v1.GetRequest"> & {
+  /**
+   * @generated from field: synod.primitive.v1.PrimitiveReference primitive = 1;
+   */
+  primitive?: PrimitiveReference;
+
+  /**
+   * @generated from field: string id = 2;
+   */
+  id: string;
+};
+
+/**
+ * Describes the message synod.queue.v1.GetRequest.
+ * Use `create(GetRequestSchema)` to create a new message.
+ */
+export const GetRequestSchema: GenMessage<GetRequest> = /*@__PURE__*/
+  messageDesc(file_synod_queue_v1_queue, 21);
+
+/**
+ * @generated from message synod.queue.v1.GetResponse
+ */
+export type GetResponse = Message$1<"synod.queue.v1.GetResponse"> & {
+  /**
+   * Without a receipt. Not set: no message in the queue has the ID.
+   *
+   * @generated from field: synod.queue.v1.Message message = 1;
+   */
+  message?: Message;
+};
+
+/**
+ * Describes the message synod.queue.v1.GetResponse.
+ * Use `create(GetResponseSchema)` to create a new message.
+ */
+export const GetResponseSchema: GenMessage<GetResponse> = /*@__PURE__*/
+  messageDesc(file_synod_queue_v1_queue, 22);
+
+/**
+ * @generated from message synod.queue.v1.CancelRequest
+ */
+export type CancelRequest = Message$1<"synod.queue.v1.CancelRequest"> & {
+  /**
+   * @generated from field: synod.primitive.v1.PrimitiveReference primitive = 1;
+   */
+  primitive?: PrimitiveReference;
+
+  /**
+   * @generated from field: string id = 2;
+   */
+  id: string;
+};
+
+/**
+ * Describes the message synod.queue.v1.CancelRequest.
+ * Use `create(CancelRequestSchema)` to create a new message.
+ */
+export const CancelRequestSchema: GenMessage<CancelRequest> = /*@__PURE__*/
+  messageDesc(file_synod_queue_v1_queue, 23);
+
+/**
+ * @generated from message synod.queue.v1.CancelResponse
+ */
+export type CancelResponse = Message$1<"synod.queue.v1.CancelResponse"> & {
+  /**
+   * The state that the message had. Not set: no message in the queue has the ID.
+   *
+   * @generated from field: synod.primitive.v1.MessageState previous = 1;
+   */
+  previous: MessageState;
+};
+
+/**
+ * Describes the message synod.queue.v1.CancelResponse.
+ * Use `create(CancelResponseSchema)` to create a new message.
+ */
+export const CancelResponseSchema: GenMessage<CancelResponse> = /*@__PURE__*/
+  messageDesc(file_synod_queue_v1_queue, 24);
+
+/**
+ * @generated from message synod.queue.v1.RetryRequest
+ */
+export type RetryRequest = Message$1<"synod.queue.v1.RetryRequest"> & {
+  /**
+   * @generated from field: synod.primitive.v1.PrimitiveReference primitive = 1;
+   */
+  primitive?: PrimitiveReference;
+
+  /**
+   * @generated from field: string id = 2;
+   */
+  id: string;
+};
+
+/**
+ * Describes the message synod.queue.v1.RetryRequest.
+ * Use `create(RetryRequestSchema)` to create a new message.
+ */
+export const RetryRequestSchema: GenMessage<RetryRequest> = /*@__PURE__*/
+  messageDesc(file_synod_queue_v1_queue, 25);
+
+/**
+ * @generated from message synod.queue.v1.RetryResponse
+ */
+export type RetryResponse = Message$1<"synod.queue.v1.RetryResponse"> & {
+  /**
+   * The state that the message had. Not set: no message in the queue has the ID.
+   *
+   * @generated from field: synod.primitive.v1.MessageState previous = 1;
+   */
+  previous: MessageState;
+};
+
+/**
+ * Describes the message synod.queue.v1.RetryResponse.
+ * Use `create(RetryResponseSchema)` to create a new message.
+ */
+export const RetryResponseSchema: GenMessage<RetryResponse> = /*@__PURE__*/
+  messageDesc(file_synod_queue_v1_queue, 26);
 
 /**
  * @generated from message synod.queue.v1.LenRequest
@@ -584,7 +939,7 @@ export type LenRequest = Message$1<"synod.queue.v1.LenRequest"> & {
  * Use `create(LenRequestSchema)` to create a new message.
  */
 export const LenRequestSchema: GenMessage<LenRequest> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 18);
+  messageDesc(file_synod_queue_v1_queue, 27);
 
 /**
  * @generated from message synod.queue.v1.LenResponse
@@ -624,6 +979,21 @@ export type LenResponse = Message$1<"synod.queue.v1.LenResponse"> & {
    * @generated from field: uint64 waiting = 5;
    */
   waiting: bigint;
+
+  /**
+   * The part of `delayed` whose last delivery has failed, from feature level 4 on.
+   *
+   * @generated from field: uint64 retrying = 6;
+   */
+  retrying: bigint;
+
+  /**
+   * How long the oldest ready message has been ready. It can be too low while many messages have just returned to the front of the
+   * queue. Not set: no message is ready, or the time is unknown.
+   *
+   * @generated from field: optional uint64 oldest_ready_age_ms = 7;
+   */
+  oldestReadyAgeMs?: bigint;
 };
 
 /**
@@ -631,7 +1001,7 @@ export type LenResponse = Message$1<"synod.queue.v1.LenResponse"> & {
  * Use `create(LenResponseSchema)` to create a new message.
  */
 export const LenResponseSchema: GenMessage<LenResponse> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 19);
+  messageDesc(file_synod_queue_v1_queue, 28);
 
 /**
  * @generated from message synod.queue.v1.RedriveRequest
@@ -662,7 +1032,7 @@ export type RedriveRequest = Message$1<"synod.queue.v1.RedriveRequest"> & {
  * Use `create(RedriveRequestSchema)` to create a new message.
  */
 export const RedriveRequestSchema: GenMessage<RedriveRequest> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 20);
+  messageDesc(file_synod_queue_v1_queue, 29);
 
 /**
  * @generated from message synod.queue.v1.RedriveOneRequest
@@ -693,7 +1063,7 @@ export type RedriveOneRequest = Message$1<"synod.queue.v1.RedriveOneRequest"> & 
  * Use `create(RedriveOneRequestSchema)` to create a new message.
  */
 export const RedriveOneRequestSchema: GenMessage<RedriveOneRequest> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 21);
+  messageDesc(file_synod_queue_v1_queue, 30);
 
 /**
  * @generated from message synod.queue.v1.RedriveResponse
@@ -719,7 +1089,7 @@ export type RedriveResponse = Message$1<"synod.queue.v1.RedriveResponse"> & {
  * Use `create(RedriveResponseSchema)` to create a new message.
  */
 export const RedriveResponseSchema: GenMessage<RedriveResponse> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 22);
+  messageDesc(file_synod_queue_v1_queue, 31);
 
 /**
  * @generated from message synod.queue.v1.ClearRequest
@@ -736,7 +1106,7 @@ export type ClearRequest = Message$1<"synod.queue.v1.ClearRequest"> & {
  * Use `create(ClearRequestSchema)` to create a new message.
  */
 export const ClearRequestSchema: GenMessage<ClearRequest> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 23);
+  messageDesc(file_synod_queue_v1_queue, 32);
 
 /**
  * @generated from message synod.queue.v1.ClearResponse
@@ -755,7 +1125,7 @@ export type ClearResponse = Message$1<"synod.queue.v1.ClearResponse"> & {
  * Use `create(ClearResponseSchema)` to create a new message.
  */
 export const ClearResponseSchema: GenMessage<ClearResponse> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 24);
+  messageDesc(file_synod_queue_v1_queue, 33);
 
 /**
  * @generated from message synod.queue.v1.WatchRequest
@@ -786,7 +1156,7 @@ export type WatchRequest = Message$1<"synod.queue.v1.WatchRequest"> & {
  * Use `create(WatchRequestSchema)` to create a new message.
  */
 export const WatchRequestSchema: GenMessage<WatchRequest> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 25);
+  messageDesc(file_synod_queue_v1_queue, 34);
 
 /**
  * @generated from message synod.queue.v1.WatchResponse
@@ -819,7 +1189,7 @@ export type WatchResponse = Message$1<"synod.queue.v1.WatchResponse"> & {
  * Use `create(WatchResponseSchema)` to create a new message.
  */
 export const WatchResponseSchema: GenMessage<WatchResponse> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 26);
+  messageDesc(file_synod_queue_v1_queue, 35);
 
 /**
  * @generated from message synod.queue.v1.Event
@@ -914,7 +1284,7 @@ export type Event = Message$1<"synod.queue.v1.Event"> & {
  * Use `create(EventSchema)` to create a new message.
  */
 export const EventSchema: GenMessage<Event> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 27);
+  messageDesc(file_synod_queue_v1_queue, 36);
 
 /**
  * @generated from message synod.queue.v1.Event.Pushed
@@ -931,7 +1301,7 @@ export type Event_Pushed = Message$1<"synod.queue.v1.Event.Pushed"> & {
  * Use `create(Event_PushedSchema)` to create a new message.
  */
 export const Event_PushedSchema: GenMessage<Event_Pushed> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 27, 0);
+  messageDesc(file_synod_queue_v1_queue, 36, 0);
 
 /**
  * A waiting request got messages.
@@ -955,7 +1325,7 @@ export type Event_Delivered = Message$1<"synod.queue.v1.Event.Delivered"> & {
  * Use `create(Event_DeliveredSchema)` to create a new message.
  */
 export const Event_DeliveredSchema: GenMessage<Event_Delivered> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 27, 1);
+  messageDesc(file_synod_queue_v1_queue, 36, 1);
 
 /**
  * A waiting request ended without a message.
@@ -974,7 +1344,7 @@ export type Event_GaveUp = Message$1<"synod.queue.v1.Event.GaveUp"> & {
  * Use `create(Event_GaveUpSchema)` to create a new message.
  */
 export const Event_GaveUpSchema: GenMessage<Event_GaveUp> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 27, 2);
+  messageDesc(file_synod_queue_v1_queue, 36, 2);
 
 /**
  * All messages were removed.
@@ -989,7 +1359,7 @@ export type Event_Cleared = Message$1<"synod.queue.v1.Event.Cleared"> & {
  * Use `create(Event_ClearedSchema)` to create a new message.
  */
 export const Event_ClearedSchema: GenMessage<Event_Cleared> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 27, 3);
+  messageDesc(file_synod_queue_v1_queue, 36, 3);
 
 /**
  * A message was removed after its TTL.
@@ -1004,10 +1374,10 @@ export type Event_Expired = Message$1<"synod.queue.v1.Event.Expired"> & {
  * Use `create(Event_ExpiredSchema)` to create a new message.
  */
 export const Event_ExpiredSchema: GenMessage<Event_Expired> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 27, 4);
+  messageDesc(file_synod_queue_v1_queue, 36, 4);
 
 /**
- * Ready messages were removed by Pop or Move.
+ * Messages were removed by Pop, Move or Cancel.
  *
  * @generated from message synod.queue.v1.Event.Popped
  */
@@ -1023,7 +1393,7 @@ export type Event_Popped = Message$1<"synod.queue.v1.Event.Popped"> & {
  * Use `create(Event_PoppedSchema)` to create a new message.
  */
 export const Event_PoppedSchema: GenMessage<Event_Popped> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 27, 5);
+  messageDesc(file_synod_queue_v1_queue, 36, 5);
 
 /**
  * A request got messages without waiting.
@@ -1042,7 +1412,7 @@ export type Event_Received = Message$1<"synod.queue.v1.Event.Received"> & {
  * Use `create(Event_ReceivedSchema)` to create a new message.
  */
 export const Event_ReceivedSchema: GenMessage<Event_Received> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 27, 6);
+  messageDesc(file_synod_queue_v1_queue, 36, 6);
 
 /**
  * Received messages were acknowledged and removed.
@@ -1061,7 +1431,7 @@ export type Event_Acknowledged = Message$1<"synod.queue.v1.Event.Acknowledged"> 
  * Use `create(Event_AcknowledgedSchema)` to create a new message.
  */
 export const Event_AcknowledgedSchema: GenMessage<Event_Acknowledged> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 27, 7);
+  messageDesc(file_synod_queue_v1_queue, 36, 7);
 
 /**
  * Received messages were rejected, or their visibility timeout ended.
@@ -1080,7 +1450,7 @@ export type Event_Returned = Message$1<"synod.queue.v1.Event.Returned"> & {
  * Use `create(Event_ReturnedSchema)` to create a new message.
  */
 export const Event_ReturnedSchema: GenMessage<Event_Returned> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 27, 8);
+  messageDesc(file_synod_queue_v1_queue, 36, 8);
 
 /**
  * The delay of a message ended.
@@ -1095,7 +1465,7 @@ export type Event_DelayEnded = Message$1<"synod.queue.v1.Event.DelayEnded"> & {
  * Use `create(Event_DelayEndedSchema)` to create a new message.
  */
 export const Event_DelayEndedSchema: GenMessage<Event_DelayEnded> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 27, 9);
+  messageDesc(file_synod_queue_v1_queue, 36, 9);
 
 /**
  * Messages became dead letters.
@@ -1114,7 +1484,7 @@ export type Event_DeadLettered = Message$1<"synod.queue.v1.Event.DeadLettered"> 
  * Use `create(Event_DeadLetteredSchema)` to create a new message.
  */
 export const Event_DeadLetteredSchema: GenMessage<Event_DeadLettered> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 27, 10);
+  messageDesc(file_synod_queue_v1_queue, 36, 10);
 
 /**
  * Dead letters were returned to the queue.
@@ -1133,7 +1503,7 @@ export type Event_Redriven = Message$1<"synod.queue.v1.Event.Redriven"> & {
  * Use `create(Event_RedrivenSchema)` to create a new message.
  */
 export const Event_RedrivenSchema: GenMessage<Event_Redriven> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 27, 11);
+  messageDesc(file_synod_queue_v1_queue, 36, 11);
 
 /**
  * Dead letters were removed.
@@ -1152,7 +1522,7 @@ export type Event_Discarded = Message$1<"synod.queue.v1.Event.Discarded"> & {
  * Use `create(Event_DiscardedSchema)` to create a new message.
  */
 export const Event_DiscardedSchema: GenMessage<Event_Discarded> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 27, 12);
+  messageDesc(file_synod_queue_v1_queue, 36, 12);
 
 /**
  * A queue of byte strings. Its name determines the partition that stores it.
@@ -1195,7 +1565,7 @@ export const Queue: GenService<{
     output: typeof ReceiveResponseSchema;
   },
   /**
-   * Ends a waiting request, whose call then returns no messages. Does not affect the messages that it has already got.
+   * Ends a waiting request, whose call then returns no messages. By default, it keeps the messages that it has got.
    *
    * @generated from rpc synod.queue.v1.Queue.Withdraw
    */
@@ -1245,6 +1615,36 @@ export const Queue: GenService<{
     output: typeof ListResponseSchema;
   },
   /**
+   * Returns the message with an ID, in any state, without delivering it.
+   *
+   * @generated from rpc synod.queue.v1.Queue.Get
+   */
+  get: {
+    methodKind: "unary";
+    input: typeof GetRequestSchema;
+    output: typeof GetResponseSchema;
+  },
+  /**
+   * Removes the message with an ID, in any state. The ID can then be used again. Requires feature level 4.
+   *
+   * @generated from rpc synod.queue.v1.Queue.Cancel
+   */
+  cancel: {
+    methodKind: "unary";
+    input: typeof CancelRequestSchema;
+    output: typeof CancelResponseSchema;
+  },
+  /**
+   * Makes the message with an ID ready now, if it is delayed, retrying or dead. Requires feature level 4.
+   *
+   * @generated from rpc synod.queue.v1.Queue.Retry
+   */
+  retry: {
+    methodKind: "unary";
+    input: typeof RetryRequestSchema;
+    output: typeof RetryResponseSchema;
+  },
+  /**
    * Returns the number of messages.
    *
    * @generated from rpc synod.queue.v1.Queue.Len
@@ -1285,7 +1685,8 @@ export const Queue: GenService<{
     output: typeof ClearResponseSchema;
   },
   /**
-   * Moves a ready message to another queue. It keeps its priority and its TTL.
+   * Moves a ready message to another queue. It keeps its priority, its TTL and its record. Returns ALREADY_EXISTS if a message
+   * there has its ID.
    *
    * @generated from rpc synod.queue.v1.Queue.Move
    */

@@ -4,7 +4,7 @@
 
 import type { GenEnum, GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
 import { enumDesc, fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
-import type { DeliveryFailure, PrimitiveReference } from "../../primitive/v1/reference_pb.js";
+import type { DeliveryFailure, MessageState, PrimitiveReference } from "../../primitive/v1/reference_pb.js";
 import { file_synod_primitive_v1_reference } from "../../primitive/v1/reference_pb.js";
 import type { Message as Message$1 } from "@bufbuild/protobuf";
 
@@ -12,7 +12,7 @@ import type { Message as Message$1 } from "@bufbuild/protobuf";
  * Describes the file synod/stream/v1/stream.proto.
  */
 export const file_synod_stream_v1_stream: GenFile = /*@__PURE__*/
-  fileDesc("ChxzeW5vZC9zdHJlYW0vdjEvc3RyZWFtLnByb3RvEg9zeW5vZC5zdHJlYW0udjEijAIKB09wdGlvbnMSEAoIc3ViamVjdHMYASADKAkSLQoJcmV0ZW50aW9uGAIgASgOMhouc3lub2Quc3RyZWFtLnYxLlJldGVudGlvbhIUCgxtYXhfbWVzc2FnZXMYAyABKAQSEQoJbWF4X2J5dGVzGAQgASgEEiAKGG1heF9tZXNzYWdlc19wZXJfc3ViamVjdBgFIAEoBBISCgptYXhfYWdlX21zGAYgASgEEhkKEW1heF9tZXNzYWdlX2J5dGVzGAcgASgEEhUKDW1heF9jb25zdW1lcnMYCCABKAQSEgoKcmVqZWN0X25ldxgJIAEoCBIbChNkdXBsaWNhdGVfd2luZG93X21zGAogASgEIiUKBkhlYWRlchIMCgRuYW1lGAEgASgJEg0KBXZhbHVlGAIgASgJIngKB01lc3NhZ2USDwoHc3ViamVjdBgBIAEoCRIoCgdoZWFkZXJzGAIgAygLMhcuc3lub2Quc3RyZWFtLnYxLkhlYWRlchIPCgdwYXlsb2FkGAMgASgMEhAKCHNlcXVlbmNlGAQgASgEEg8KB3RpbWVfbXMYBSABKAQisAEKDlB1Ymxpc2hSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USLQoIbWVzc2FnZXMYAiADKAsyGy5zeW5vZC5zdHJlYW0udjEuTmV3TWVzc2FnZRIeChFleHBlY3RlZF9zZXF1ZW5jZRgDIAEoBEgAiAEBQhQKEl9leHBlY3RlZF9zZXF1ZW5jZSKyAQoKTmV3TWVzc2FnZRIPCgdzdWJqZWN0GAEgASgJEigKB2hlYWRlcnMYAiADKAsyFy5zeW5vZC5zdHJlYW0udjEuSGVhZGVyEg8KB3BheWxvYWQYAyABKAwSEgoKbWVzc2FnZV9pZBgEIAEoCRImChlleHBlY3RlZF9zdWJqZWN0X3NlcXVlbmNlGAUgASgESACIAQFCHAoaX2V4cGVjdGVkX3N1YmplY3Rfc2VxdWVuY2UiPwoPUHVibGlzaFJlc3BvbnNlEiwKCG1lc3NhZ2VzGAEgAygLMhouc3lub2Quc3RyZWFtLnYxLlB1Ymxpc2hlZCIwCglQdWJsaXNoZWQSEAoIc2VxdWVuY2UYASABKAQSEQoJZHVwbGljYXRlGAIgASgIImoKCkdldFJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRIQCghzZXF1ZW5jZRgCIAEoBBIPCgdzdWJqZWN0GAMgASgJIjgKC0dldFJlc3BvbnNlEikKB21lc3NhZ2UYASABKAsyGC5zeW5vZC5zdHJlYW0udjEuTWVzc2FnZSJ5CgtMaXN0UmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEhAKCHNlcXVlbmNlGAIgASgEEg4KBmZpbHRlchgDIAEoCRINCgVsaW1pdBgEIAEoDSJRCgxMaXN0UmVzcG9uc2USKgoIbWVzc2FnZXMYASADKAsyGC5zeW5vZC5zdHJlYW0udjEuTWVzc2FnZRIVCg1uZXh0X3NlcXVlbmNlGAIgASgEIkgKC0luZm9SZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2UigwEKDEluZm9SZXNwb25zZRIQCghtZXNzYWdlcxgBIAEoBBINCgVieXRlcxgCIAEoBBIWCg5maXJzdF9zZXF1ZW5jZRgDIAEoBBIVCg1sYXN0X3NlcXVlbmNlGAQgASgEEhAKCHN1YmplY3RzGAUgASgEEhEKCWNvbnN1bWVycxgGIAEoBCJcCg1SZW1vdmVSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USEAoIc2VxdWVuY2UYAiABKAQiIQoOUmVtb3ZlUmVzcG9uc2USDwoHcmVtb3ZlZBgBIAEoCCKXAQoMUHVyZ2VSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USDgoGZmlsdGVyGAIgASgJEhcKD2JlZm9yZV9zZXF1ZW5jZRgDIAEoBBIMCgRrZWVwGAQgASgEEhUKDWZyb21fc2VxdWVuY2UYBSABKAQiUAoNUHVyZ2VSZXNwb25zZRIPCgdyZW1vdmVkGAEgASgEEhUKDWZyb21fc2VxdWVuY2UYAiABKAQSFwoPYmVmb3JlX3NlcXVlbmNlGAMgASgEIs4CCg9Db25zdW1lck9wdGlvbnMSDwoHZmlsdGVycxgBIAMoCRI3Cg5hY2tub3dsZWRnbWVudBgCIAEoDjIfLnN5bm9kLnN0cmVhbS52MS5BY2tub3dsZWRnbWVudBIYCg5zdGFydF9zZXF1ZW5jZRgDIAEoBEgAEhcKDXN0YXJ0X3RpbWVfbXMYBCABKARIABIqCghzdGFydF9hdBgFIAEoDjIWLnN5bm9kLnN0cmVhbS52MS5TdGFydEgAEh4KFmFja25vd2xlZGdtZW50X3dhaXRfbXMYBiABKAQSEgoKYmFja29mZl9tcxgHIAMoBBIWCg5tYXhfZGVsaXZlcmllcxgIIAEoDRITCgttYXhfcGVuZGluZxgJIAEoDRIYCgtpbmFjdGl2ZV9tcxgKIAEoBEgBiAEBQgcKBXN0YXJ0Qg4KDF9pbmFjdGl2ZV9tcyKTAQoVQ3JlYXRlQ29uc3VtZXJSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USDAoEbmFtZRgCIAEoCRIxCgdvcHRpb25zGAMgASgLMiAuc3lub2Quc3RyZWFtLnYxLkNvbnN1bWVyT3B0aW9ucyIpChZDcmVhdGVDb25zdW1lclJlc3BvbnNlEg8KB2NyZWF0ZWQYASABKAgiYAoVRGVsZXRlQ29uc3VtZXJSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USDAoEbmFtZRgCIAEoCSIpChZEZWxldGVDb25zdW1lclJlc3BvbnNlEg8KB2RlbGV0ZWQYASABKAgiYAoUTGlzdENvbnN1bWVyc1JlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRINCgVhZnRlchgCIAEoCSJTChVMaXN0Q29uc3VtZXJzUmVzcG9uc2USLAoJY29uc3VtZXJzGAEgAygLMhkuc3lub2Quc3RyZWFtLnYxLkNvbnN1bWVyEgwKBG1vcmUYAiABKAgihAEKCENvbnN1bWVyEgwKBG5hbWUYASABKAkSMQoHb3B0aW9ucxgCIAEoCzIgLnN5bm9kLnN0cmVhbS52MS5Db25zdW1lck9wdGlvbnMSFQoNbmV4dF9zZXF1ZW5jZRgDIAEoBBIPCgdwZW5kaW5nGAQgASgEEg8KB3dhaXRpbmcYBSABKAQiqAEKDEZldGNoUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEhIKCnJlcXVlc3RfaWQYAiABKAkSEAoIY29uc3VtZXIYAyABKAkSDQoFY291bnQYBCABKAQSGAoLbWF4X3dhaXRfbXMYBSABKARIAIgBAUIOCgxfbWF4X3dhaXRfbXMiYQoNRmV0Y2hSZXNwb25zZRItCgpkZWxpdmVyaWVzGAEgAygLMhkuc3lub2Quc3RyZWFtLnYxLkRlbGl2ZXJ5Eg8KB3dhaXRpbmcYAiABKAgSEAoIcG9zaXRpb24YAyABKAQikAEKCERlbGl2ZXJ5Eg8KB3JlY2VpcHQYASABKAwSKQoHbWVzc2FnZRgCIAEoCzIYLnN5bm9kLnN0cmVhbS52MS5NZXNzYWdlEhIKCmRlbGl2ZXJpZXMYAyABKA0SNAoHZmFpbHVyZRgEIAEoCzIjLnN5bm9kLnByaW1pdGl2ZS52MS5EZWxpdmVyeUZhaWx1cmUidAoPV2l0aGRyYXdSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USEgoKcmVxdWVzdF9pZBgCIAEoCRISCgpzZXNzaW9uX2lkGAMgASgEIicKEFdpdGhkcmF3UmVzcG9uc2USEwoLd2FzX3dhaXRpbmcYASABKAgigwEKEkFja25vd2xlZGdlUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEhAKCGNvbnN1bWVyGAIgASgJEhAKCHJlY2VpcHRzGAMgAygMEg4KBmZhaWxlZBgEIAEoCCIrChNBY2tub3dsZWRnZVJlc3BvbnNlEhQKDGFja25vd2xlZGdlZBgBIAEoBCKlAQoNUmVqZWN0UmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEhAKCGNvbnN1bWVyGAIgASgJEhAKCHJlY2VpcHRzGAMgAygMEhUKCGRlbGF5X21zGAQgASgESACIAQESEQoJdW5zdGFydGVkGAUgASgIQgsKCV9kZWxheV9tcyIiCg5SZWplY3RSZXNwb25zZRIQCghyZWplY3RlZBgBIAEoBCJuCg1FeHRlbmRSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USEAoIY29uc3VtZXIYAiABKAkSEAoIcmVjZWlwdHMYAyADKAwiIgoORXh0ZW5kUmVzcG9uc2USEAoIcmVjZWlwdHMYASADKAwibwoOQmFja2xvZ1JlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRIQCghjb25zdW1lchgCIAEoCRIQCghzZXF1ZW5jZRgDIAEoBCI6Cg9CYWNrbG9nUmVzcG9uc2USEAoIbWVzc2FnZXMYASABKAQSFQoNbmV4dF9zZXF1ZW5jZRgCIAEoBCJyChFMaXN0RmFpbGVkUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEhAKCGNvbnN1bWVyGAIgASgJEhAKCHNlcXVlbmNlGAMgASgEIlgKEkxpc3RGYWlsZWRSZXNwb25zZRIrCghtZXNzYWdlcxgBIAMoCzIZLnN5bm9kLnN0cmVhbS52MS5EZWxpdmVyeRIVCg1uZXh0X3NlcXVlbmNlGAIgASgEIoABCg5SZWRyaXZlUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEhAKCGNvbnN1bWVyGAIgASgJEhAKCHNlcXVlbmNlGAMgASgEEg8KB2Rpc2NhcmQYBCABKAgiIAoPUmVkcml2ZVJlc3BvbnNlEg0KBWZvdW5kGAEgASgIIokBCgxXYXRjaFJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRIWCg5hZnRlcl9wb3NpdGlvbhgDIAEoBBIXCgpyZXF1ZXN0X2lkGAQgASgJSACIAQFCDQoLX3JlcXVlc3RfaWQiVwoNV2F0Y2hSZXNwb25zZRIQCghwb3NpdGlvbhgBIAEoBBINCgVpbmRleBgCIAEoBBIlCgVldmVudBgDIAEoCzIWLnN5bm9kLnN0cmVhbS52MS5FdmVudCLFBQoFRXZlbnQSMwoIYXBwZW5kZWQYASABKAsyHy5zeW5vZC5zdHJlYW0udjEuRXZlbnQuQXBwZW5kZWRIABI1CglkZWxpdmVyZWQYAiABKAsyIC5zeW5vZC5zdHJlYW0udjEuRXZlbnQuRGVsaXZlcmVkSAASMAoHZ2F2ZV91cBgDIAEoCzIdLnN5bm9kLnN0cmVhbS52MS5FdmVudC5HYXZlVXBIABIvCgZmYWlsZWQYBCABKAsyHS5zeW5vZC5zdHJlYW0udjEuRXZlbnQuRmFpbGVkSAASMQoHZGVsZXRlZBgFIAEoCzIeLnN5bm9kLnN0cmVhbS52MS5FdmVudC5EZWxldGVkSAASMQoHcmVtb3ZlZBgGIAEoCzIeLnN5bm9kLnN0cmVhbS52MS5FdmVudC5SZW1vdmVkSAASLwoGcHVyZ2VkGAcgASgLMh0uc3lub2Quc3RyZWFtLnYxLkV2ZW50LlB1cmdlZEgAGjAKCEFwcGVuZGVkEg0KBWNvdW50GAEgASgEEhUKDWxhc3Rfc2VxdWVuY2UYAiABKAQaTgoJRGVsaXZlcmVkEhIKCnJlcXVlc3RfaWQYASABKAkSLQoKZGVsaXZlcmllcxgCIAMoCzIZLnN5bm9kLnN0cmVhbS52MS5EZWxpdmVyeRocCgZHYXZlVXASEgoKcmVxdWVzdF9pZBgBIAEoCRosCgZGYWlsZWQSEAoIY29uc3VtZXIYASABKAkSEAoIc2VxdWVuY2UYAiABKAQaCQoHRGVsZXRlZBobCgdSZW1vdmVkEhAKCHNlcXVlbmNlGAEgASgEGlcKBlB1cmdlZBINCgVjb3VudBgBIAEoBBIOCgZmaWx0ZXIYAiABKAkSFQoNZnJvbV9zZXF1ZW5jZRgDIAEoBBIXCg9iZWZvcmVfc2VxdWVuY2UYBCABKARCBwoFZXZlbnQqUwoJUmV0ZW50aW9uEhQKEFJFVEVOVElPTl9MSU1JVFMQABIWChJSRVRFTlRJT05fSU5URVJFU1QQARIYChRSRVRFTlRJT05fV09SS19RVUVVRRACKl4KDkFja25vd2xlZGdtZW50EhsKF0FDS05PV0xFREdNRU5UX0VYUExJQ0lUEAASFgoSQUNLTk9XTEVER01FTlRfQUxMEAESFwoTQUNLTk9XTEVER01FTlRfTk9ORRACKlMKBVN0YXJ0Eg8KC1NUQVJUX0ZJUlNUEAASDQoJU1RBUlRfTkVXEAESGgoWU1RBUlRfTEFTVF9QRVJfU1VCSkVDVBACEg4KClNUQVJUX0xBU1QQAzKhCwoGU3RyZWFtEkwKB1B1Ymxpc2gSHy5zeW5vZC5zdHJlYW0udjEuUHVibGlzaFJlcXVlc3QaIC5zeW5vZC5zdHJlYW0udjEuUHVibGlzaFJlc3BvbnNlEkAKA0dldBIbLnN5bm9kLnN0cmVhbS52MS5HZXRSZXF1ZXN0Ghwuc3lub2Quc3RyZWFtLnYxLkdldFJlc3BvbnNlEkMKBExpc3QSHC5zeW5vZC5zdHJlYW0udjEuTGlzdFJlcXVlc3QaHS5zeW5vZC5zdHJlYW0udjEuTGlzdFJlc3BvbnNlEkMKBEluZm8SHC5zeW5vZC5zdHJlYW0udjEuSW5mb1JlcXVlc3QaHS5zeW5vZC5zdHJlYW0udjEuSW5mb1Jlc3BvbnNlEkkKBlJlbW92ZRIeLnN5bm9kLnN0cmVhbS52MS5SZW1vdmVSZXF1ZXN0Gh8uc3lub2Quc3RyZWFtLnYxLlJlbW92ZVJlc3BvbnNlEkYKBVB1cmdlEh0uc3lub2Quc3RyZWFtLnYxLlB1cmdlUmVxdWVzdBoeLnN5bm9kLnN0cmVhbS52MS5QdXJnZVJlc3BvbnNlEmEKDkNyZWF0ZUNvbnN1bWVyEiYuc3lub2Quc3RyZWFtLnYxLkNyZWF0ZUNvbnN1bWVyUmVxdWVzdBonLnN5bm9kLnN0cmVhbS52MS5DcmVhdGVDb25zdW1lclJlc3BvbnNlEmEKDkRlbGV0ZUNvbnN1bWVyEiYuc3lub2Quc3RyZWFtLnYxLkRlbGV0ZUNvbnN1bWVyUmVxdWVzdBonLnN5bm9kLnN0cmVhbS52MS5EZWxldGVDb25zdW1lclJlc3BvbnNlEl4KDUxpc3RDb25zdW1lcnMSJS5zeW5vZC5zdHJlYW0udjEuTGlzdENvbnN1bWVyc1JlcXVlc3QaJi5zeW5vZC5zdHJlYW0udjEuTGlzdENvbnN1bWVyc1Jlc3BvbnNlEkYKBUZldGNoEh0uc3lub2Quc3RyZWFtLnYxLkZldGNoUmVxdWVzdBoeLnN5bm9kLnN0cmVhbS52MS5GZXRjaFJlc3BvbnNlEk8KCFdpdGhkcmF3EiAuc3lub2Quc3RyZWFtLnYxLldpdGhkcmF3UmVxdWVzdBohLnN5bm9kLnN0cmVhbS52MS5XaXRoZHJhd1Jlc3BvbnNlElgKC0Fja25vd2xlZGdlEiMuc3lub2Quc3RyZWFtLnYxLkFja25vd2xlZGdlUmVxdWVzdBokLnN5bm9kLnN0cmVhbS52MS5BY2tub3dsZWRnZVJlc3BvbnNlEkkKBlJlamVjdBIeLnN5bm9kLnN0cmVhbS52MS5SZWplY3RSZXF1ZXN0Gh8uc3lub2Quc3RyZWFtLnYxLlJlamVjdFJlc3BvbnNlEkkKBkV4dGVuZBIeLnN5bm9kLnN0cmVhbS52MS5FeHRlbmRSZXF1ZXN0Gh8uc3lub2Quc3RyZWFtLnYxLkV4dGVuZFJlc3BvbnNlEkwKB0JhY2tsb2cSHy5zeW5vZC5zdHJlYW0udjEuQmFja2xvZ1JlcXVlc3QaIC5zeW5vZC5zdHJlYW0udjEuQmFja2xvZ1Jlc3BvbnNlElUKCkxpc3RGYWlsZWQSIi5zeW5vZC5zdHJlYW0udjEuTGlzdEZhaWxlZFJlcXVlc3QaIy5zeW5vZC5zdHJlYW0udjEuTGlzdEZhaWxlZFJlc3BvbnNlEkwKB1JlZHJpdmUSHy5zeW5vZC5zdHJlYW0udjEuUmVkcml2ZVJlcXVlc3QaIC5zeW5vZC5zdHJlYW0udjEuUmVkcml2ZVJlc3BvbnNlEkgKBVdhdGNoEh0uc3lub2Quc3RyZWFtLnYxLldhdGNoUmVxdWVzdBoeLnN5bm9kLnN0cmVhbS52MS5XYXRjaFJlc3BvbnNlMAFiBnByb3RvMw", [file_synod_primitive_v1_reference]);
+  fileDesc("ChxzeW5vZC9zdHJlYW0vdjEvc3RyZWFtLnByb3RvEg9zeW5vZC5zdHJlYW0udjEijAIKB09wdGlvbnMSEAoIc3ViamVjdHMYASADKAkSLQoJcmV0ZW50aW9uGAIgASgOMhouc3lub2Quc3RyZWFtLnYxLlJldGVudGlvbhIUCgxtYXhfbWVzc2FnZXMYAyABKAQSEQoJbWF4X2J5dGVzGAQgASgEEiAKGG1heF9tZXNzYWdlc19wZXJfc3ViamVjdBgFIAEoBBISCgptYXhfYWdlX21zGAYgASgEEhkKEW1heF9tZXNzYWdlX2J5dGVzGAcgASgEEhUKDW1heF9jb25zdW1lcnMYCCABKAQSEgoKcmVqZWN0X25ldxgJIAEoCBIbChNkdXBsaWNhdGVfd2luZG93X21zGAogASgEIiUKBkhlYWRlchIMCgRuYW1lGAEgASgJEg0KBXZhbHVlGAIgASgJIngKB01lc3NhZ2USDwoHc3ViamVjdBgBIAEoCRIoCgdoZWFkZXJzGAIgAygLMhcuc3lub2Quc3RyZWFtLnYxLkhlYWRlchIPCgdwYXlsb2FkGAMgASgMEhAKCHNlcXVlbmNlGAQgASgEEg8KB3RpbWVfbXMYBSABKAQisAEKDlB1Ymxpc2hSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USLQoIbWVzc2FnZXMYAiADKAsyGy5zeW5vZC5zdHJlYW0udjEuTmV3TWVzc2FnZRIeChFleHBlY3RlZF9zZXF1ZW5jZRgDIAEoBEgAiAEBQhQKEl9leHBlY3RlZF9zZXF1ZW5jZSKyAQoKTmV3TWVzc2FnZRIPCgdzdWJqZWN0GAEgASgJEigKB2hlYWRlcnMYAiADKAsyFy5zeW5vZC5zdHJlYW0udjEuSGVhZGVyEg8KB3BheWxvYWQYAyABKAwSEgoKbWVzc2FnZV9pZBgEIAEoCRImChlleHBlY3RlZF9zdWJqZWN0X3NlcXVlbmNlGAUgASgESACIAQFCHAoaX2V4cGVjdGVkX3N1YmplY3Rfc2VxdWVuY2UiPwoPUHVibGlzaFJlc3BvbnNlEiwKCG1lc3NhZ2VzGAEgAygLMhouc3lub2Quc3RyZWFtLnYxLlB1Ymxpc2hlZCIwCglQdWJsaXNoZWQSEAoIc2VxdWVuY2UYASABKAQSEQoJZHVwbGljYXRlGAIgASgIImoKCkdldFJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRIQCghzZXF1ZW5jZRgCIAEoBBIPCgdzdWJqZWN0GAMgASgJIjgKC0dldFJlc3BvbnNlEikKB21lc3NhZ2UYASABKAsyGC5zeW5vZC5zdHJlYW0udjEuTWVzc2FnZSKhAQoLTGlzdFJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRIQCghzZXF1ZW5jZRgCIAEoBBIOCgZmaWx0ZXIYAyABKAkSDQoFbGltaXQYBCABKA0SFAoMbmV3ZXN0X2ZpcnN0GAUgASgIEhAKCHNpbmNlX21zGAYgASgEIlEKDExpc3RSZXNwb25zZRIqCghtZXNzYWdlcxgBIAMoCzIYLnN5bm9kLnN0cmVhbS52MS5NZXNzYWdlEhUKDW5leHRfc2VxdWVuY2UYAiABKAQiSAoLSW5mb1JlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZSKDAQoMSW5mb1Jlc3BvbnNlEhAKCG1lc3NhZ2VzGAEgASgEEg0KBWJ5dGVzGAIgASgEEhYKDmZpcnN0X3NlcXVlbmNlGAMgASgEEhUKDWxhc3Rfc2VxdWVuY2UYBCABKAQSEAoIc3ViamVjdHMYBSABKAQSEQoJY29uc3VtZXJzGAYgASgEIlwKDVJlbW92ZVJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRIQCghzZXF1ZW5jZRgCIAEoBCIhCg5SZW1vdmVSZXNwb25zZRIPCgdyZW1vdmVkGAEgASgIIpcBCgxQdXJnZVJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRIOCgZmaWx0ZXIYAiABKAkSFwoPYmVmb3JlX3NlcXVlbmNlGAMgASgEEgwKBGtlZXAYBCABKAQSFQoNZnJvbV9zZXF1ZW5jZRgFIAEoBCJQCg1QdXJnZVJlc3BvbnNlEg8KB3JlbW92ZWQYASABKAQSFQoNZnJvbV9zZXF1ZW5jZRgCIAEoBBIXCg9iZWZvcmVfc2VxdWVuY2UYAyABKAQizgIKD0NvbnN1bWVyT3B0aW9ucxIPCgdmaWx0ZXJzGAEgAygJEjcKDmFja25vd2xlZGdtZW50GAIgASgOMh8uc3lub2Quc3RyZWFtLnYxLkFja25vd2xlZGdtZW50EhgKDnN0YXJ0X3NlcXVlbmNlGAMgASgESAASFwoNc3RhcnRfdGltZV9tcxgEIAEoBEgAEioKCHN0YXJ0X2F0GAUgASgOMhYuc3lub2Quc3RyZWFtLnYxLlN0YXJ0SAASHgoWYWNrbm93bGVkZ21lbnRfd2FpdF9tcxgGIAEoBBISCgpiYWNrb2ZmX21zGAcgAygEEhYKDm1heF9kZWxpdmVyaWVzGAggASgNEhMKC21heF9wZW5kaW5nGAkgASgNEhgKC2luYWN0aXZlX21zGAogASgESAGIAQFCBwoFc3RhcnRCDgoMX2luYWN0aXZlX21zIpMBChVDcmVhdGVDb25zdW1lclJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRIMCgRuYW1lGAIgASgJEjEKB29wdGlvbnMYAyABKAsyIC5zeW5vZC5zdHJlYW0udjEuQ29uc3VtZXJPcHRpb25zIikKFkNyZWF0ZUNvbnN1bWVyUmVzcG9uc2USDwoHY3JlYXRlZBgBIAEoCCJgChVEZWxldGVDb25zdW1lclJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRIMCgRuYW1lGAIgASgJIikKFkRlbGV0ZUNvbnN1bWVyUmVzcG9uc2USDwoHZGVsZXRlZBgBIAEoCCJgChRMaXN0Q29uc3VtZXJzUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEg0KBWFmdGVyGAIgASgJIlMKFUxpc3RDb25zdW1lcnNSZXNwb25zZRIsCgljb25zdW1lcnMYASADKAsyGS5zeW5vZC5zdHJlYW0udjEuQ29uc3VtZXISDAoEbW9yZRgCIAEoCCKEAQoIQ29uc3VtZXISDAoEbmFtZRgBIAEoCRIxCgdvcHRpb25zGAIgASgLMiAuc3lub2Quc3RyZWFtLnYxLkNvbnN1bWVyT3B0aW9ucxIVCg1uZXh0X3NlcXVlbmNlGAMgASgEEg8KB3BlbmRpbmcYBCABKAQSDwoHd2FpdGluZxgFIAEoBCK4AQoMRmV0Y2hSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USEgoKcmVxdWVzdF9pZBgCIAEoCRIQCghjb25zdW1lchgDIAEoCRINCgVjb3VudBgEIAEoBBIYCgttYXhfd2FpdF9tcxgFIAEoBEgAiAEBEg4KBndvcmtlchgGIAEoCUIOCgxfbWF4X3dhaXRfbXMiYQoNRmV0Y2hSZXNwb25zZRItCgpkZWxpdmVyaWVzGAEgAygLMhkuc3lub2Quc3RyZWFtLnYxLkRlbGl2ZXJ5Eg8KB3dhaXRpbmcYAiABKAgSEAoIcG9zaXRpb24YAyABKAQixAEKCERlbGl2ZXJ5Eg8KB3JlY2VpcHQYASABKAwSKQoHbWVzc2FnZRgCIAEoCzIYLnN5bm9kLnN0cmVhbS52MS5NZXNzYWdlEhIKCmRlbGl2ZXJpZXMYAyABKA0SNAoHZmFpbHVyZRgEIAEoCzIjLnN5bm9kLnByaW1pdGl2ZS52MS5EZWxpdmVyeUZhaWx1cmUSDwoHZXhjdXNlZBgFIAEoDRISCgpsYXN0X2Vycm9yGAYgASgJEg0KBWluZGV4GAcgASgEIrIBCg9XaXRoZHJhd1JlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRISCgpyZXF1ZXN0X2lkGAIgASgJEhIKCnNlc3Npb25faWQYAyABKAQSGQoMdW5zZWVuX2FmdGVyGAQgASgESACIAQESEAoIY29uc3VtZXIYBSABKAlCDwoNX3Vuc2Vlbl9hZnRlciI5ChBXaXRoZHJhd1Jlc3BvbnNlEhMKC3dhc193YWl0aW5nGAEgASgIEhAKCHJldHVybmVkGAIgASgEIpIBChJBY2tub3dsZWRnZVJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRIQCghjb25zdW1lchgCIAEoCRIQCghyZWNlaXB0cxgDIAMoDBIOCgZmYWlsZWQYBCABKAgSDQoFZXJyb3IYBSABKAkiKwoTQWNrbm93bGVkZ2VSZXNwb25zZRIUCgxhY2tub3dsZWRnZWQYASABKAQixQEKDVJlamVjdFJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRIQCghjb25zdW1lchgCIAEoCRIQCghyZWNlaXB0cxgDIAMoDBIVCghkZWxheV9tcxgEIAEoBEgAiAEBEhEKCXVuc3RhcnRlZBgFIAEoCBIPCgdleGN1c2VkGAYgASgIEg0KBWVycm9yGAcgASgJQgsKCV9kZWxheV9tcyIiCg5SZWplY3RSZXNwb25zZRIQCghyZWplY3RlZBgBIAEoBCJuCg1FeHRlbmRSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USEAoIY29uc3VtZXIYAiABKAkSEAoIcmVjZWlwdHMYAyADKAwiIgoORXh0ZW5kUmVzcG9uc2USEAoIcmVjZWlwdHMYASADKAwibwoOQmFja2xvZ1JlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRIQCghjb25zdW1lchgCIAEoCRIQCghzZXF1ZW5jZRgDIAEoBCJoCg9CYWNrbG9nUmVzcG9uc2USEAoIbWVzc2FnZXMYASABKAQSFQoNbmV4dF9zZXF1ZW5jZRgCIAEoBBIaCg1vbGRlc3RfYWdlX21zGAMgASgESACIAQFCEAoOX29sZGVzdF9hZ2VfbXMifwoSTGlzdFBlbmRpbmdSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USEAoIY29uc3VtZXIYAiABKAkSDQoFYWZ0ZXIYAyABKAwSDQoFbGltaXQYBCABKA0iVgoTTGlzdFBlbmRpbmdSZXNwb25zZRIxCghtZXNzYWdlcxgBIAMoCzIfLnN5bm9kLnN0cmVhbS52MS5QZW5kaW5nTWVzc2FnZRIMCgRuZXh0GAIgASgMIvMBCg5QZW5kaW5nTWVzc2FnZRIQCghzZXF1ZW5jZRgBIAEoBBIPCgdzdWJqZWN0GAIgASgJEi8KBXN0YXRlGAMgASgOMiAuc3lub2QucHJpbWl0aXZlLnYxLk1lc3NhZ2VTdGF0ZRISCgpkZWxpdmVyaWVzGAQgASgNEg8KB2V4Y3VzZWQYBSABKA0SEwoGYWdlX21zGAYgASgESACIAQESFgoJZHVlX2luX21zGAcgASgESAGIAQESDgoGd29ya2VyGAggASgJEhIKCmxhc3RfZXJyb3IYCSABKAlCCQoHX2FnZV9tc0IMCgpfZHVlX2luX21zInIKEUxpc3RGYWlsZWRSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USEAoIY29uc3VtZXIYAiABKAkSEAoIc2VxdWVuY2UYAyABKAQiWAoSTGlzdEZhaWxlZFJlc3BvbnNlEisKCG1lc3NhZ2VzGAEgAygLMhkuc3lub2Quc3RyZWFtLnYxLkRlbGl2ZXJ5EhUKDW5leHRfc2VxdWVuY2UYAiABKAQigAEKDlJlZHJpdmVSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USEAoIY29uc3VtZXIYAiABKAkSEAoIc2VxdWVuY2UYAyABKAQSDwoHZGlzY2FyZBgEIAEoCCIgCg9SZWRyaXZlUmVzcG9uc2USDQoFZm91bmQYASABKAgiiQEKDFdhdGNoUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEhYKDmFmdGVyX3Bvc2l0aW9uGAMgASgEEhcKCnJlcXVlc3RfaWQYBCABKAlIAIgBAUINCgtfcmVxdWVzdF9pZCJXCg1XYXRjaFJlc3BvbnNlEhAKCHBvc2l0aW9uGAEgASgEEg0KBWluZGV4GAIgASgEEiUKBWV2ZW50GAMgASgLMhYuc3lub2Quc3RyZWFtLnYxLkV2ZW50IsUFCgVFdmVudBIzCghhcHBlbmRlZBgBIAEoCzIfLnN5bm9kLnN0cmVhbS52MS5FdmVudC5BcHBlbmRlZEgAEjUKCWRlbGl2ZXJlZBgCIAEoCzIgLnN5bm9kLnN0cmVhbS52MS5FdmVudC5EZWxpdmVyZWRIABIwCgdnYXZlX3VwGAMgASgLMh0uc3lub2Quc3RyZWFtLnYxLkV2ZW50LkdhdmVVcEgAEi8KBmZhaWxlZBgEIAEoCzIdLnN5bm9kLnN0cmVhbS52MS5FdmVudC5GYWlsZWRIABIxCgdkZWxldGVkGAUgASgLMh4uc3lub2Quc3RyZWFtLnYxLkV2ZW50LkRlbGV0ZWRIABIxCgdyZW1vdmVkGAYgASgLMh4uc3lub2Quc3RyZWFtLnYxLkV2ZW50LlJlbW92ZWRIABIvCgZwdXJnZWQYByABKAsyHS5zeW5vZC5zdHJlYW0udjEuRXZlbnQuUHVyZ2VkSAAaMAoIQXBwZW5kZWQSDQoFY291bnQYASABKAQSFQoNbGFzdF9zZXF1ZW5jZRgCIAEoBBpOCglEZWxpdmVyZWQSEgoKcmVxdWVzdF9pZBgBIAEoCRItCgpkZWxpdmVyaWVzGAIgAygLMhkuc3lub2Quc3RyZWFtLnYxLkRlbGl2ZXJ5GhwKBkdhdmVVcBISCgpyZXF1ZXN0X2lkGAEgASgJGiwKBkZhaWxlZBIQCghjb25zdW1lchgBIAEoCRIQCghzZXF1ZW5jZRgCIAEoBBoJCgdEZWxldGVkGhsKB1JlbW92ZWQSEAoIc2VxdWVuY2UYASABKAQaVwoGUHVyZ2VkEg0KBWNvdW50GAEgASgEEg4KBmZpbHRlchgCIAEoCRIVCg1mcm9tX3NlcXVlbmNlGAMgASgEEhcKD2JlZm9yZV9zZXF1ZW5jZRgEIAEoBEIHCgVldmVudCpTCglSZXRlbnRpb24SFAoQUkVURU5USU9OX0xJTUlUUxAAEhYKElJFVEVOVElPTl9JTlRFUkVTVBABEhgKFFJFVEVOVElPTl9XT1JLX1FVRVVFEAIqXgoOQWNrbm93bGVkZ21lbnQSGwoXQUNLTk9XTEVER01FTlRfRVhQTElDSVQQABIWChJBQ0tOT1dMRURHTUVOVF9BTEwQARIXChNBQ0tOT1dMRURHTUVOVF9OT05FEAIqUwoFU3RhcnQSDwoLU1RBUlRfRklSU1QQABINCglTVEFSVF9ORVcQARIaChZTVEFSVF9MQVNUX1BFUl9TVUJKRUNUEAISDgoKU1RBUlRfTEFTVBADMvsLCgZTdHJlYW0STAoHUHVibGlzaBIfLnN5bm9kLnN0cmVhbS52MS5QdWJsaXNoUmVxdWVzdBogLnN5bm9kLnN0cmVhbS52MS5QdWJsaXNoUmVzcG9uc2USQAoDR2V0Ehsuc3lub2Quc3RyZWFtLnYxLkdldFJlcXVlc3QaHC5zeW5vZC5zdHJlYW0udjEuR2V0UmVzcG9uc2USQwoETGlzdBIcLnN5bm9kLnN0cmVhbS52MS5MaXN0UmVxdWVzdBodLnN5bm9kLnN0cmVhbS52MS5MaXN0UmVzcG9uc2USQwoESW5mbxIcLnN5bm9kLnN0cmVhbS52MS5JbmZvUmVxdWVzdBodLnN5bm9kLnN0cmVhbS52MS5JbmZvUmVzcG9uc2USSQoGUmVtb3ZlEh4uc3lub2Quc3RyZWFtLnYxLlJlbW92ZVJlcXVlc3QaHy5zeW5vZC5zdHJlYW0udjEuUmVtb3ZlUmVzcG9uc2USRgoFUHVyZ2USHS5zeW5vZC5zdHJlYW0udjEuUHVyZ2VSZXF1ZXN0Gh4uc3lub2Quc3RyZWFtLnYxLlB1cmdlUmVzcG9uc2USYQoOQ3JlYXRlQ29uc3VtZXISJi5zeW5vZC5zdHJlYW0udjEuQ3JlYXRlQ29uc3VtZXJSZXF1ZXN0Gicuc3lub2Quc3RyZWFtLnYxLkNyZWF0ZUNvbnN1bWVyUmVzcG9uc2USYQoORGVsZXRlQ29uc3VtZXISJi5zeW5vZC5zdHJlYW0udjEuRGVsZXRlQ29uc3VtZXJSZXF1ZXN0Gicuc3lub2Quc3RyZWFtLnYxLkRlbGV0ZUNvbnN1bWVyUmVzcG9uc2USXgoNTGlzdENvbnN1bWVycxIlLnN5bm9kLnN0cmVhbS52MS5MaXN0Q29uc3VtZXJzUmVxdWVzdBomLnN5bm9kLnN0cmVhbS52MS5MaXN0Q29uc3VtZXJzUmVzcG9uc2USRgoFRmV0Y2gSHS5zeW5vZC5zdHJlYW0udjEuRmV0Y2hSZXF1ZXN0Gh4uc3lub2Quc3RyZWFtLnYxLkZldGNoUmVzcG9uc2USTwoIV2l0aGRyYXcSIC5zeW5vZC5zdHJlYW0udjEuV2l0aGRyYXdSZXF1ZXN0GiEuc3lub2Quc3RyZWFtLnYxLldpdGhkcmF3UmVzcG9uc2USWAoLQWNrbm93bGVkZ2USIy5zeW5vZC5zdHJlYW0udjEuQWNrbm93bGVkZ2VSZXF1ZXN0GiQuc3lub2Quc3RyZWFtLnYxLkFja25vd2xlZGdlUmVzcG9uc2USSQoGUmVqZWN0Eh4uc3lub2Quc3RyZWFtLnYxLlJlamVjdFJlcXVlc3QaHy5zeW5vZC5zdHJlYW0udjEuUmVqZWN0UmVzcG9uc2USSQoGRXh0ZW5kEh4uc3lub2Quc3RyZWFtLnYxLkV4dGVuZFJlcXVlc3QaHy5zeW5vZC5zdHJlYW0udjEuRXh0ZW5kUmVzcG9uc2USTAoHQmFja2xvZxIfLnN5bm9kLnN0cmVhbS52MS5CYWNrbG9nUmVxdWVzdBogLnN5bm9kLnN0cmVhbS52MS5CYWNrbG9nUmVzcG9uc2USWAoLTGlzdFBlbmRpbmcSIy5zeW5vZC5zdHJlYW0udjEuTGlzdFBlbmRpbmdSZXF1ZXN0GiQuc3lub2Quc3RyZWFtLnYxLkxpc3RQZW5kaW5nUmVzcG9uc2USVQoKTGlzdEZhaWxlZBIiLnN5bm9kLnN0cmVhbS52MS5MaXN0RmFpbGVkUmVxdWVzdBojLnN5bm9kLnN0cmVhbS52MS5MaXN0RmFpbGVkUmVzcG9uc2USTAoHUmVkcml2ZRIfLnN5bm9kLnN0cmVhbS52MS5SZWRyaXZlUmVxdWVzdBogLnN5bm9kLnN0cmVhbS52MS5SZWRyaXZlUmVzcG9uc2USSAoFV2F0Y2gSHS5zeW5vZC5zdHJlYW0udjEuV2F0Y2hSZXF1ZXN0Gh4uc3lub2Quc3RyZWFtLnYxLldhdGNoUmVzcG9uc2UwAWIGcHJvdG8z", [file_synod_primitive_v1_reference]);
 
 /**
  * Limits of 0 mean: no limit.
@@ -359,6 +359,20 @@ export type ListRequest = Message$1<"synod.stream.v1.ListRequest"> & {
    * @generated from field: uint32 limit = 4;
    */
   limit: number;
+
+  /**
+   * Return the messages from `sequence` down to the first one. Then a `sequence` of 0 means the last message.
+   *
+   * @generated from field: bool newest_first = 5;
+   */
+  newestFirst: boolean;
+
+  /**
+   * Return only messages that were published at this time or later, in milliseconds since 1970.
+   *
+   * @generated from field: uint64 since_ms = 6;
+   */
+  sinceMs: bigint;
 };
 
 /**
@@ -880,6 +894,13 @@ export type FetchRequest = Message$1<"synod.stream.v1.FetchRequest"> & {
    * @generated from field: optional uint64 max_wait_ms = 5;
    */
   maxWaitMs?: bigint;
+
+  /**
+   * Names the receiver in listings, up to 128 bytes. Requires feature level 4.
+   *
+   * @generated from field: string worker = 6;
+   */
+  worker: string;
 };
 
 /**
@@ -949,6 +970,27 @@ export type Delivery = Message$1<"synod.stream.v1.Delivery"> & {
    * @generated from field: synod.primitive.v1.DeliveryFailure failure = 4;
    */
   failure?: DeliveryFailure;
+
+  /**
+   * How many of the deliveries do not count toward the maximum.
+   *
+   * @generated from field: uint32 excused = 5;
+   */
+  excused: number;
+
+  /**
+   * Why a delivery has last failed.
+   *
+   * @generated from field: string last_error = 6;
+   */
+  lastError: string;
+
+  /**
+   * Index of the command or timer that delivered the message, for Withdraw. 0 before feature level 4.
+   *
+   * @generated from field: uint64 index = 7;
+   */
+  index: bigint;
 };
 
 /**
@@ -978,6 +1020,21 @@ export type WithdrawRequest = Message$1<"synod.stream.v1.WithdrawRequest"> & {
    * @generated from field: uint64 session_id = 3;
    */
   sessionId: bigint;
+
+  /**
+   * Also return the deliveries of this request ID whose `index` is greater, as `unstarted`: their response was lost. Pass the
+   * greatest index that has arrived, or 0. Set it only after the call has failed. Requires feature level 4.
+   *
+   * @generated from field: optional uint64 unseen_after = 4;
+   */
+  unseenAfter?: bigint;
+
+  /**
+   * The consumer of the request. Only with `unseen_after`.
+   *
+   * @generated from field: string consumer = 5;
+   */
+  consumer: string;
 };
 
 /**
@@ -995,6 +1052,13 @@ export type WithdrawResponse = Message$1<"synod.stream.v1.WithdrawResponse"> & {
    * @generated from field: bool was_waiting = 1;
    */
   wasWaiting: boolean;
+
+  /**
+   * Number of messages that `unseen_after` has returned.
+   *
+   * @generated from field: uint64 returned = 2;
+   */
+  returned: bigint;
 };
 
 /**
@@ -1029,6 +1093,13 @@ export type AcknowledgeRequest = Message$1<"synod.stream.v1.AcknowledgeRequest">
    * @generated from field: bool failed = 4;
    */
   failed: boolean;
+
+  /**
+   * With `failed`: the reason, as in Reject. Requires feature level 4.
+   *
+   * @generated from field: string error = 5;
+   */
+  error: string;
 };
 
 /**
@@ -1089,6 +1160,21 @@ export type RejectRequest = Message$1<"synod.stream.v1.RejectRequest"> & {
    * @generated from field: bool unstarted = 5;
    */
   unstarted: boolean;
+
+  /**
+   * The work was interrupted or postponed, and has not failed. These deliveries do not count toward the maximum.
+   * Requires feature level 4.
+   *
+   * @generated from field: bool excused = 6;
+   */
+  excused: boolean;
+
+  /**
+   * Why the work has failed. The first 1,024 bytes are stored. Empty: the last error stays. Requires feature level 4.
+   *
+   * @generated from field: string error = 7;
+   */
+  error: string;
 };
 
 /**
@@ -1209,6 +1295,13 @@ export type BacklogResponse = Message$1<"synod.stream.v1.BacklogResponse"> & {
    * @generated from field: uint64 next_sequence = 2;
    */
   nextSequence: bigint;
+
+  /**
+   * Time since the first of these messages was published. Not set: this page has none.
+   *
+   * @generated from field: optional uint64 oldest_age_ms = 3;
+   */
+  oldestAgeMs?: bigint;
 };
 
 /**
@@ -1217,6 +1310,137 @@ export type BacklogResponse = Message$1<"synod.stream.v1.BacklogResponse"> & {
  */
 export const BacklogResponseSchema: GenMessage<BacklogResponse> = /*@__PURE__*/
   messageDesc(file_synod_stream_v1_stream, 37);
+
+/**
+ * @generated from message synod.stream.v1.ListPendingRequest
+ */
+export type ListPendingRequest = Message$1<"synod.stream.v1.ListPendingRequest"> & {
+  /**
+   * @generated from field: synod.primitive.v1.PrimitiveReference primitive = 1;
+   */
+  primitive?: PrimitiveReference;
+
+  /**
+   * @generated from field: string consumer = 2;
+   */
+  consumer: string;
+
+  /**
+   * Continue after the last page: the value of `next` there. Empty: start with the first.
+   *
+   * @generated from field: bytes after = 3;
+   */
+  after: Uint8Array;
+
+  /**
+   * Maximum number of messages, up to 1,000. 0: 1,000.
+   *
+   * @generated from field: uint32 limit = 4;
+   */
+  limit: number;
+};
+
+/**
+ * Describes the message synod.stream.v1.ListPendingRequest.
+ * Use `create(ListPendingRequestSchema)` to create a new message.
+ */
+export const ListPendingRequestSchema: GenMessage<ListPendingRequest> = /*@__PURE__*/
+  messageDesc(file_synod_stream_v1_stream, 38);
+
+/**
+ * @generated from message synod.stream.v1.ListPendingResponse
+ */
+export type ListPendingResponse = Message$1<"synod.stream.v1.ListPendingResponse"> & {
+  /**
+   * In the order in which they are due. A message that is extended between two pages can appear in both.
+   *
+   * @generated from field: repeated synod.stream.v1.PendingMessage messages = 1;
+   */
+  messages: PendingMessage[];
+
+  /**
+   * Where the next page starts. Empty after the last page. Pages can be empty, and end after 1 MiB.
+   *
+   * @generated from field: bytes next = 2;
+   */
+  next: Uint8Array;
+};
+
+/**
+ * Describes the message synod.stream.v1.ListPendingResponse.
+ * Use `create(ListPendingResponseSchema)` to create a new message.
+ */
+export const ListPendingResponseSchema: GenMessage<ListPendingResponse> = /*@__PURE__*/
+  messageDesc(file_synod_stream_v1_stream, 39);
+
+/**
+ * @generated from message synod.stream.v1.PendingMessage
+ */
+export type PendingMessage = Message$1<"synod.stream.v1.PendingMessage"> & {
+  /**
+   * @generated from field: uint64 sequence = 1;
+   */
+  sequence: bigint;
+
+  /**
+   * @generated from field: string subject = 2;
+   */
+  subject: string;
+
+  /**
+   * Ready if it is due for another delivery. Never dead.
+   *
+   * @generated from field: synod.primitive.v1.MessageState state = 3;
+   */
+  state: MessageState;
+
+  /**
+   * @generated from field: uint32 deliveries = 4;
+   */
+  deliveries: number;
+
+  /**
+   * How many of the deliveries do not count toward the maximum.
+   *
+   * @generated from field: uint32 excused = 5;
+   */
+  excused: number;
+
+  /**
+   * Time since the message has entered its state. Not set: unknown.
+   *
+   * @generated from field: optional uint64 age_ms = 6;
+   */
+  ageMs?: bigint;
+
+  /**
+   * Time until it can be delivered again. Not set: it is ready.
+   *
+   * @generated from field: optional uint64 due_in_ms = 7;
+   */
+  dueInMs?: bigint;
+
+  /**
+   * Its last receiver. Empty: unknown.
+   *
+   * @generated from field: string worker = 8;
+   */
+  worker: string;
+
+  /**
+   * Why a delivery has last failed.
+   *
+   * @generated from field: string last_error = 9;
+   */
+  lastError: string;
+};
+
+/**
+ * Describes the message synod.stream.v1.PendingMessage.
+ * Use `create(PendingMessageSchema)` to create a new message.
+ */
+export const PendingMessageSchema: GenMessage<PendingMessage> = /*@__PURE__*/
+  messageDesc(file_synod_stream_v1_stream, 40);
 
 /**
  * @generated from message synod.stream.v1.ListFailedRequest
@@ -1245,7 +1469,7 @@ export type ListFailedRequest = Message$1<"synod.stream.v1.ListFailedRequest"> &
  * Use `create(ListFailedRequestSchema)` to create a new message.
  */
 export const ListFailedRequestSchema: GenMessage<ListFailedRequest> = /*@__PURE__*/
-  messageDesc(file_synod_stream_v1_stream, 38);
+  messageDesc(file_synod_stream_v1_stream, 41);
 
 /**
  * @generated from message synod.stream.v1.ListFailedResponse
@@ -1271,7 +1495,7 @@ export type ListFailedResponse = Message$1<"synod.stream.v1.ListFailedResponse">
  * Use `create(ListFailedResponseSchema)` to create a new message.
  */
 export const ListFailedResponseSchema: GenMessage<ListFailedResponse> = /*@__PURE__*/
-  messageDesc(file_synod_stream_v1_stream, 39);
+  messageDesc(file_synod_stream_v1_stream, 42);
 
 /**
  * @generated from message synod.stream.v1.RedriveRequest
@@ -1307,7 +1531,7 @@ export type RedriveRequest = Message$1<"synod.stream.v1.RedriveRequest"> & {
  * Use `create(RedriveRequestSchema)` to create a new message.
  */
 export const RedriveRequestSchema: GenMessage<RedriveRequest> = /*@__PURE__*/
-  messageDesc(file_synod_stream_v1_stream, 40);
+  messageDesc(file_synod_stream_v1_stream, 43);
 
 /**
  * @generated from message synod.stream.v1.RedriveResponse
@@ -1326,7 +1550,7 @@ export type RedriveResponse = Message$1<"synod.stream.v1.RedriveResponse"> & {
  * Use `create(RedriveResponseSchema)` to create a new message.
  */
 export const RedriveResponseSchema: GenMessage<RedriveResponse> = /*@__PURE__*/
-  messageDesc(file_synod_stream_v1_stream, 41);
+  messageDesc(file_synod_stream_v1_stream, 44);
 
 /**
  * @generated from message synod.stream.v1.WatchRequest
@@ -1357,7 +1581,7 @@ export type WatchRequest = Message$1<"synod.stream.v1.WatchRequest"> & {
  * Use `create(WatchRequestSchema)` to create a new message.
  */
 export const WatchRequestSchema: GenMessage<WatchRequest> = /*@__PURE__*/
-  messageDesc(file_synod_stream_v1_stream, 42);
+  messageDesc(file_synod_stream_v1_stream, 45);
 
 /**
  * @generated from message synod.stream.v1.WatchResponse
@@ -1390,7 +1614,7 @@ export type WatchResponse = Message$1<"synod.stream.v1.WatchResponse"> & {
  * Use `create(WatchResponseSchema)` to create a new message.
  */
 export const WatchResponseSchema: GenMessage<WatchResponse> = /*@__PURE__*/
-  messageDesc(file_synod_stream_v1_stream, 43);
+  messageDesc(file_synod_stream_v1_stream, 46);
 
 /**
  * @generated from message synod.stream.v1.Event
@@ -1449,7 +1673,7 @@ export type Event = Message$1<"synod.stream.v1.Event"> & {
  * Use `create(EventSchema)` to create a new message.
  */
 export const EventSchema: GenMessage<Event> = /*@__PURE__*/
-  messageDesc(file_synod_stream_v1_stream, 44);
+  messageDesc(file_synod_stream_v1_stream, 47);
 
 /**
  * Messages were published.
@@ -1473,7 +1697,7 @@ export type Event_Appended = Message$1<"synod.stream.v1.Event.Appended"> & {
  * Use `create(Event_AppendedSchema)` to create a new message.
  */
 export const Event_AppendedSchema: GenMessage<Event_Appended> = /*@__PURE__*/
-  messageDesc(file_synod_stream_v1_stream, 44, 0);
+  messageDesc(file_synod_stream_v1_stream, 47, 0);
 
 /**
  * A waiting request got messages.
@@ -1497,7 +1721,7 @@ export type Event_Delivered = Message$1<"synod.stream.v1.Event.Delivered"> & {
  * Use `create(Event_DeliveredSchema)` to create a new message.
  */
 export const Event_DeliveredSchema: GenMessage<Event_Delivered> = /*@__PURE__*/
-  messageDesc(file_synod_stream_v1_stream, 44, 1);
+  messageDesc(file_synod_stream_v1_stream, 47, 1);
 
 /**
  * A waiting request ended without a message.
@@ -1516,7 +1740,7 @@ export type Event_GaveUp = Message$1<"synod.stream.v1.Event.GaveUp"> & {
  * Use `create(Event_GaveUpSchema)` to create a new message.
  */
 export const Event_GaveUpSchema: GenMessage<Event_GaveUp> = /*@__PURE__*/
-  messageDesc(file_synod_stream_v1_stream, 44, 2);
+  messageDesc(file_synod_stream_v1_stream, 47, 2);
 
 /**
  * A message is not delivered again: it was delivered too often, or a client could not process it.
@@ -1540,7 +1764,7 @@ export type Event_Failed = Message$1<"synod.stream.v1.Event.Failed"> & {
  * Use `create(Event_FailedSchema)` to create a new message.
  */
 export const Event_FailedSchema: GenMessage<Event_Failed> = /*@__PURE__*/
-  messageDesc(file_synod_stream_v1_stream, 44, 3);
+  messageDesc(file_synod_stream_v1_stream, 47, 3);
 
 /**
  * The stream was deleted.
@@ -1555,7 +1779,7 @@ export type Event_Deleted = Message$1<"synod.stream.v1.Event.Deleted"> & {
  * Use `create(Event_DeletedSchema)` to create a new message.
  */
 export const Event_DeletedSchema: GenMessage<Event_Deleted> = /*@__PURE__*/
-  messageDesc(file_synod_stream_v1_stream, 44, 4);
+  messageDesc(file_synod_stream_v1_stream, 47, 4);
 
 /**
  * Remove has removed a message. No event reports the messages that a limit or the retention removes.
@@ -1574,7 +1798,7 @@ export type Event_Removed = Message$1<"synod.stream.v1.Event.Removed"> & {
  * Use `create(Event_RemovedSchema)` to create a new message.
  */
 export const Event_RemovedSchema: GenMessage<Event_Removed> = /*@__PURE__*/
-  messageDesc(file_synod_stream_v1_stream, 44, 5);
+  messageDesc(file_synod_stream_v1_stream, 47, 5);
 
 /**
  * One Purge request has removed messages: all that match the filter, from `from_sequence` on and before `before_sequence`.
@@ -1610,7 +1834,7 @@ export type Event_Purged = Message$1<"synod.stream.v1.Event.Purged"> & {
  * Use `create(Event_PurgedSchema)` to create a new message.
  */
 export const Event_PurgedSchema: GenMessage<Event_Purged> = /*@__PURE__*/
-  messageDesc(file_synod_stream_v1_stream, 44, 6);
+  messageDesc(file_synod_stream_v1_stream, 47, 6);
 
 /**
  * When a message is removed before it exceeds a limit.
@@ -1834,7 +2058,7 @@ export const Stream: GenService<{
     output: typeof FetchResponseSchema;
   },
   /**
-   * Ends a waiting request, whose call then returns no messages. Does not affect the messages that it has already got.
+   * Ends a waiting request, whose call then returns no messages. By default, it keeps the messages that it has got.
    *
    * @generated from rpc synod.stream.v1.Stream.Withdraw
    */
@@ -1882,6 +2106,17 @@ export const Stream: GenService<{
     methodKind: "unary";
     input: typeof BacklogRequestSchema;
     output: typeof BacklogResponseSchema;
+  },
+  /**
+   * Returns the messages that a consumer has delivered and that are not acknowledged, page by page. Returns NOT_FOUND if the
+   * consumer does not exist.
+   *
+   * @generated from rpc synod.stream.v1.Stream.ListPending
+   */
+  listPending: {
+    methodKind: "unary";
+    input: typeof ListPendingRequestSchema;
+    output: typeof ListPendingResponseSchema;
   },
   /**
    * Returns the failed messages of a consumer page by page, if the stream still has them. A consumer remembers up to 10,000
