@@ -22,6 +22,64 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+type MessageState int32
+
+const (
+	MessageState_MESSAGE_STATE_UNSPECIFIED MessageState = 0
+	MessageState_MESSAGE_STATE_READY       MessageState = 1
+	MessageState_MESSAGE_STATE_DELAYED     MessageState = 2
+	MessageState_MESSAGE_STATE_RUNNING     MessageState = 3
+	MessageState_MESSAGE_STATE_RETRYING    MessageState = 4
+	MessageState_MESSAGE_STATE_DEAD        MessageState = 5
+)
+
+// Enum value maps for MessageState.
+var (
+	MessageState_name = map[int32]string{
+		0: "MESSAGE_STATE_UNSPECIFIED",
+		1: "MESSAGE_STATE_READY",
+		2: "MESSAGE_STATE_DELAYED",
+		3: "MESSAGE_STATE_RUNNING",
+		4: "MESSAGE_STATE_RETRYING",
+		5: "MESSAGE_STATE_DEAD",
+	}
+	MessageState_value = map[string]int32{
+		"MESSAGE_STATE_UNSPECIFIED": 0,
+		"MESSAGE_STATE_READY":       1,
+		"MESSAGE_STATE_DELAYED":     2,
+		"MESSAGE_STATE_RUNNING":     3,
+		"MESSAGE_STATE_RETRYING":    4,
+		"MESSAGE_STATE_DEAD":        5,
+	}
+)
+
+func (x MessageState) Enum() *MessageState {
+	p := new(MessageState)
+	*p = x
+	return p
+}
+
+func (x MessageState) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (MessageState) Descriptor() protoreflect.EnumDescriptor {
+	return file_synod_primitive_v1_reference_proto_enumTypes[0].Descriptor()
+}
+
+func (MessageState) Type() protoreflect.EnumType {
+	return &file_synod_primitive_v1_reference_proto_enumTypes[0]
+}
+
+func (x MessageState) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use MessageState.Descriptor instead.
+func (MessageState) EnumDescriptor() ([]byte, []int) {
+	return file_synod_primitive_v1_reference_proto_rawDescGZIP(), []int{0}
+}
+
 type DeliveryFailure_Cause int32
 
 const (
@@ -61,11 +119,11 @@ func (x DeliveryFailure_Cause) String() string {
 }
 
 func (DeliveryFailure_Cause) Descriptor() protoreflect.EnumDescriptor {
-	return file_synod_primitive_v1_reference_proto_enumTypes[0].Descriptor()
+	return file_synod_primitive_v1_reference_proto_enumTypes[1].Descriptor()
 }
 
 func (DeliveryFailure_Cause) Type() protoreflect.EnumType {
-	return &file_synod_primitive_v1_reference_proto_enumTypes[0]
+	return &file_synod_primitive_v1_reference_proto_enumTypes[1]
 }
 
 func (x DeliveryFailure_Cause) Number() protoreflect.EnumNumber {
@@ -1113,7 +1171,14 @@ const file_synod_primitive_v1_reference_proto_rawDesc = "" +
 	"\x0edefault_ttl_ms\x18\x02 \x01(\x04R\fdefaultTtlMs\"2\n" +
 	"\n" +
 	"TtlOptions\x12$\n" +
-	"\x0edefault_ttl_ms\x18\x01 \x01(\x04R\fdefaultTtlMsb\x06proto3"
+	"\x0edefault_ttl_ms\x18\x01 \x01(\x04R\fdefaultTtlMs*\xb0\x01\n" +
+	"\fMessageState\x12\x1d\n" +
+	"\x19MESSAGE_STATE_UNSPECIFIED\x10\x00\x12\x17\n" +
+	"\x13MESSAGE_STATE_READY\x10\x01\x12\x19\n" +
+	"\x15MESSAGE_STATE_DELAYED\x10\x02\x12\x19\n" +
+	"\x15MESSAGE_STATE_RUNNING\x10\x03\x12\x1a\n" +
+	"\x16MESSAGE_STATE_RETRYING\x10\x04\x12\x16\n" +
+	"\x12MESSAGE_STATE_DEAD\x10\x05b\x06proto3"
 
 var (
 	file_synod_primitive_v1_reference_proto_rawDescOnce sync.Once
@@ -1127,38 +1192,39 @@ func file_synod_primitive_v1_reference_proto_rawDescGZIP() []byte {
 	return file_synod_primitive_v1_reference_proto_rawDescData
 }
 
-var file_synod_primitive_v1_reference_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_synod_primitive_v1_reference_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
 var file_synod_primitive_v1_reference_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_synod_primitive_v1_reference_proto_goTypes = []any{
-	(DeliveryFailure_Cause)(0), // 0: synod.primitive.v1.DeliveryFailure.Cause
-	(*PrimitiveReference)(nil), // 1: synod.primitive.v1.PrimitiveReference
-	(*Fence)(nil),              // 2: synod.primitive.v1.Fence
-	(*ExpireRequest)(nil),      // 3: synod.primitive.v1.ExpireRequest
-	(*ExpireResponse)(nil),     // 4: synod.primitive.v1.ExpireResponse
-	(*TtlRequest)(nil),         // 5: synod.primitive.v1.TtlRequest
-	(*TtlResponse)(nil),        // 6: synod.primitive.v1.TtlResponse
-	(*DeliveryFailure)(nil),    // 7: synod.primitive.v1.DeliveryFailure
-	(*KeysRequest)(nil),        // 8: synod.primitive.v1.KeysRequest
-	(*KeysResponse)(nil),       // 9: synod.primitive.v1.KeysResponse
-	(*LenRequest)(nil),         // 10: synod.primitive.v1.LenRequest
-	(*LenResponse)(nil),        // 11: synod.primitive.v1.LenResponse
-	(*VersionRequest)(nil),     // 12: synod.primitive.v1.VersionRequest
-	(*VersionResponse)(nil),    // 13: synod.primitive.v1.VersionResponse
-	(*MoveRequest)(nil),        // 14: synod.primitive.v1.MoveRequest
-	(*MoveResponse)(nil),       // 15: synod.primitive.v1.MoveResponse
-	(*CollectionOptions)(nil),  // 16: synod.primitive.v1.CollectionOptions
-	(*TtlOptions)(nil),         // 17: synod.primitive.v1.TtlOptions
-	(*TtlResponse_Ttl)(nil),    // 18: synod.primitive.v1.TtlResponse.Ttl
+	(MessageState)(0),          // 0: synod.primitive.v1.MessageState
+	(DeliveryFailure_Cause)(0), // 1: synod.primitive.v1.DeliveryFailure.Cause
+	(*PrimitiveReference)(nil), // 2: synod.primitive.v1.PrimitiveReference
+	(*Fence)(nil),              // 3: synod.primitive.v1.Fence
+	(*ExpireRequest)(nil),      // 4: synod.primitive.v1.ExpireRequest
+	(*ExpireResponse)(nil),     // 5: synod.primitive.v1.ExpireResponse
+	(*TtlRequest)(nil),         // 6: synod.primitive.v1.TtlRequest
+	(*TtlResponse)(nil),        // 7: synod.primitive.v1.TtlResponse
+	(*DeliveryFailure)(nil),    // 8: synod.primitive.v1.DeliveryFailure
+	(*KeysRequest)(nil),        // 9: synod.primitive.v1.KeysRequest
+	(*KeysResponse)(nil),       // 10: synod.primitive.v1.KeysResponse
+	(*LenRequest)(nil),         // 11: synod.primitive.v1.LenRequest
+	(*LenResponse)(nil),        // 12: synod.primitive.v1.LenResponse
+	(*VersionRequest)(nil),     // 13: synod.primitive.v1.VersionRequest
+	(*VersionResponse)(nil),    // 14: synod.primitive.v1.VersionResponse
+	(*MoveRequest)(nil),        // 15: synod.primitive.v1.MoveRequest
+	(*MoveResponse)(nil),       // 16: synod.primitive.v1.MoveResponse
+	(*CollectionOptions)(nil),  // 17: synod.primitive.v1.CollectionOptions
+	(*TtlOptions)(nil),         // 18: synod.primitive.v1.TtlOptions
+	(*TtlResponse_Ttl)(nil),    // 19: synod.primitive.v1.TtlResponse.Ttl
 }
 var file_synod_primitive_v1_reference_proto_depIdxs = []int32{
-	2,  // 0: synod.primitive.v1.PrimitiveReference.if_fence:type_name -> synod.primitive.v1.Fence
-	1,  // 1: synod.primitive.v1.ExpireRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	18, // 2: synod.primitive.v1.TtlResponse.ttls:type_name -> synod.primitive.v1.TtlResponse.Ttl
-	0,  // 3: synod.primitive.v1.DeliveryFailure.cause:type_name -> synod.primitive.v1.DeliveryFailure.Cause
-	1,  // 4: synod.primitive.v1.KeysRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	1,  // 5: synod.primitive.v1.LenRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	1,  // 6: synod.primitive.v1.VersionRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	1,  // 7: synod.primitive.v1.MoveRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	3,  // 0: synod.primitive.v1.PrimitiveReference.if_fence:type_name -> synod.primitive.v1.Fence
+	2,  // 1: synod.primitive.v1.ExpireRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	19, // 2: synod.primitive.v1.TtlResponse.ttls:type_name -> synod.primitive.v1.TtlResponse.Ttl
+	1,  // 3: synod.primitive.v1.DeliveryFailure.cause:type_name -> synod.primitive.v1.DeliveryFailure.Cause
+	2,  // 4: synod.primitive.v1.KeysRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	2,  // 5: synod.primitive.v1.LenRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	2,  // 6: synod.primitive.v1.VersionRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	2,  // 7: synod.primitive.v1.MoveRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
 	8,  // [8:8] is the sub-list for method output_type
 	8,  // [8:8] is the sub-list for method input_type
 	8,  // [8:8] is the sub-list for extension type_name
@@ -1183,7 +1249,7 @@ func file_synod_primitive_v1_reference_proto_init() {
 			FileRegistry:  registry.Files,
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_synod_primitive_v1_reference_proto_rawDesc), len(file_synod_primitive_v1_reference_proto_rawDesc)),
-			NumEnums:      1,
+			NumEnums:      2,
 			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   0,

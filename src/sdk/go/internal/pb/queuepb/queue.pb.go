@@ -83,21 +83,168 @@ func (x *Options) GetMaxDeliveries() uint32 {
 	return 0
 }
 
-type PushRequest struct {
-	state         protoimpl.MessageState          `protogen:"open.v1"`
-	Primitive     *primitivepb.PrimitiveReference `protobuf:"bytes,1,opt,name=primitive,proto3" json:"primitive,omitempty"`
-	Values        [][]byte                        `protobuf:"bytes,2,rep,name=values,proto3" json:"values,omitempty"`
-	Front         bool                            `protobuf:"varint,3,opt,name=front,proto3" json:"front,omitempty"`
-	Priority      uint32                          `protobuf:"varint,4,opt,name=priority,proto3" json:"priority,omitempty"`
-	DelayMs       *uint64                         `protobuf:"varint,5,opt,name=delay_ms,json=delayMs,proto3,oneof" json:"delay_ms,omitempty"`
-	TtlMs         *uint64                         `protobuf:"varint,6,opt,name=ttl_ms,json=ttlMs,proto3,oneof" json:"ttl_ms,omitempty"`
+type MessageHeader struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Value         string                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
+func (x *MessageHeader) Reset() {
+	*x = MessageHeader{}
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MessageHeader) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MessageHeader) ProtoMessage() {}
+
+func (x *MessageHeader) ProtoReflect() protoreflect.Message {
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MessageHeader.ProtoReflect.Descriptor instead.
+func (*MessageHeader) Descriptor() ([]byte, []int) {
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *MessageHeader) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *MessageHeader) GetValue() string {
+	if x != nil {
+		return x.Value
+	}
+	return ""
+}
+
+type MessageRecord struct {
+	state         protoimpl.MessageState       `protogen:"open.v1"`
+	Id            string                       `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Headers       []*MessageHeader             `protobuf:"bytes,2,rep,name=headers,proto3" json:"headers,omitempty"`
+	PushedMs      uint64                       `protobuf:"varint,3,opt,name=pushed_ms,json=pushedMs,proto3" json:"pushed_ms,omitempty"`
+	Deliveries    uint32                       `protobuf:"varint,4,opt,name=deliveries,proto3" json:"deliveries,omitempty"`
+	Excused       uint32                       `protobuf:"varint,5,opt,name=excused,proto3" json:"excused,omitempty"`
+	LastError     string                       `protobuf:"bytes,6,opt,name=last_error,json=lastError,proto3" json:"last_error,omitempty"`
+	LastFailure   *primitivepb.DeliveryFailure `protobuf:"bytes,7,opt,name=last_failure,json=lastFailure,proto3" json:"last_failure,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MessageRecord) Reset() {
+	*x = MessageRecord{}
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MessageRecord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MessageRecord) ProtoMessage() {}
+
+func (x *MessageRecord) ProtoReflect() protoreflect.Message {
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MessageRecord.ProtoReflect.Descriptor instead.
+func (*MessageRecord) Descriptor() ([]byte, []int) {
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *MessageRecord) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *MessageRecord) GetHeaders() []*MessageHeader {
+	if x != nil {
+		return x.Headers
+	}
+	return nil
+}
+
+func (x *MessageRecord) GetPushedMs() uint64 {
+	if x != nil {
+		return x.PushedMs
+	}
+	return 0
+}
+
+func (x *MessageRecord) GetDeliveries() uint32 {
+	if x != nil {
+		return x.Deliveries
+	}
+	return 0
+}
+
+func (x *MessageRecord) GetExcused() uint32 {
+	if x != nil {
+		return x.Excused
+	}
+	return 0
+}
+
+func (x *MessageRecord) GetLastError() string {
+	if x != nil {
+		return x.LastError
+	}
+	return ""
+}
+
+func (x *MessageRecord) GetLastFailure() *primitivepb.DeliveryFailure {
+	if x != nil {
+		return x.LastFailure
+	}
+	return nil
+}
+
+type PushRequest struct {
+	state             protoimpl.MessageState          `protogen:"open.v1"`
+	Primitive         *primitivepb.PrimitiveReference `protobuf:"bytes,1,opt,name=primitive,proto3" json:"primitive,omitempty"`
+	Values            [][]byte                        `protobuf:"bytes,2,rep,name=values,proto3" json:"values,omitempty"`
+	Front             bool                            `protobuf:"varint,3,opt,name=front,proto3" json:"front,omitempty"`
+	Priority          uint32                          `protobuf:"varint,4,opt,name=priority,proto3" json:"priority,omitempty"`
+	DelayMs           *uint64                         `protobuf:"varint,5,opt,name=delay_ms,json=delayMs,proto3,oneof" json:"delay_ms,omitempty"`
+	TtlMs             *uint64                         `protobuf:"varint,6,opt,name=ttl_ms,json=ttlMs,proto3,oneof" json:"ttl_ms,omitempty"`
+	Records           []*MessageRecord                `protobuf:"bytes,7,rep,name=records,proto3" json:"records,omitempty"`
+	DuplicateWindowMs *uint64                         `protobuf:"varint,8,opt,name=duplicate_window_ms,json=duplicateWindowMs,proto3,oneof" json:"duplicate_window_ms,omitempty"`
+	Dead              bool                            `protobuf:"varint,9,opt,name=dead,proto3" json:"dead,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
+}
+
 func (x *PushRequest) Reset() {
 	*x = PushRequest{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[1]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -109,7 +256,7 @@ func (x *PushRequest) String() string {
 func (*PushRequest) ProtoMessage() {}
 
 func (x *PushRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[1]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -122,7 +269,7 @@ func (x *PushRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PushRequest.ProtoReflect.Descriptor instead.
 func (*PushRequest) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{1}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *PushRequest) GetPrimitive() *primitivepb.PrimitiveReference {
@@ -167,16 +314,38 @@ func (x *PushRequest) GetTtlMs() uint64 {
 	return 0
 }
 
+func (x *PushRequest) GetRecords() []*MessageRecord {
+	if x != nil {
+		return x.Records
+	}
+	return nil
+}
+
+func (x *PushRequest) GetDuplicateWindowMs() uint64 {
+	if x != nil && x.DuplicateWindowMs != nil {
+		return *x.DuplicateWindowMs
+	}
+	return 0
+}
+
+func (x *PushRequest) GetDead() bool {
+	if x != nil {
+		return x.Dead
+	}
+	return false
+}
+
 type PushResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Ready         uint64                 `protobuf:"varint,1,opt,name=ready,proto3" json:"ready,omitempty"`
+	Results       []*PushResult          `protobuf:"bytes,2,rep,name=results,proto3" json:"results,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PushResponse) Reset() {
 	*x = PushResponse{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[2]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -188,7 +357,7 @@ func (x *PushResponse) String() string {
 func (*PushResponse) ProtoMessage() {}
 
 func (x *PushResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[2]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -201,7 +370,7 @@ func (x *PushResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PushResponse.ProtoReflect.Descriptor instead.
 func (*PushResponse) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{2}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *PushResponse) GetReady() uint64 {
@@ -209,6 +378,65 @@ func (x *PushResponse) GetReady() uint64 {
 		return x.Ready
 	}
 	return 0
+}
+
+func (x *PushResponse) GetResults() []*PushResult {
+	if x != nil {
+		return x.Results
+	}
+	return nil
+}
+
+type PushResult struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Duplicate     bool                   `protobuf:"varint,2,opt,name=duplicate,proto3" json:"duplicate,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PushResult) Reset() {
+	*x = PushResult{}
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PushResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PushResult) ProtoMessage() {}
+
+func (x *PushResult) ProtoReflect() protoreflect.Message {
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PushResult.ProtoReflect.Descriptor instead.
+func (*PushResult) Descriptor() ([]byte, []int) {
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *PushResult) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *PushResult) GetDuplicate() bool {
+	if x != nil {
+		return x.Duplicate
+	}
+	return false
 }
 
 type PopRequest struct {
@@ -222,7 +450,7 @@ type PopRequest struct {
 
 func (x *PopRequest) Reset() {
 	*x = PopRequest{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[3]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -234,7 +462,7 @@ func (x *PopRequest) String() string {
 func (*PopRequest) ProtoMessage() {}
 
 func (x *PopRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[3]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -247,7 +475,7 @@ func (x *PopRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PopRequest.ProtoReflect.Descriptor instead.
 func (*PopRequest) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{3}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *PopRequest) GetPrimitive() *primitivepb.PrimitiveReference {
@@ -280,7 +508,7 @@ type PopResponse struct {
 
 func (x *PopResponse) Reset() {
 	*x = PopResponse{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[4]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -292,7 +520,7 @@ func (x *PopResponse) String() string {
 func (*PopResponse) ProtoMessage() {}
 
 func (x *PopResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[4]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -305,7 +533,7 @@ func (x *PopResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PopResponse.ProtoReflect.Descriptor instead.
 func (*PopResponse) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{4}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *PopResponse) GetValues() [][]byte {
@@ -324,13 +552,14 @@ type ReceiveRequest struct {
 	MaxWaitMs     *uint64                         `protobuf:"varint,5,opt,name=max_wait_ms,json=maxWaitMs,proto3,oneof" json:"max_wait_ms,omitempty"`
 	MaxDeliveries uint32                          `protobuf:"varint,6,opt,name=max_deliveries,json=maxDeliveries,proto3" json:"max_deliveries,omitempty"`
 	Back          bool                            `protobuf:"varint,7,opt,name=back,proto3" json:"back,omitempty"`
+	Worker        string                          `protobuf:"bytes,8,opt,name=worker,proto3" json:"worker,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReceiveRequest) Reset() {
 	*x = ReceiveRequest{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[5]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -342,7 +571,7 @@ func (x *ReceiveRequest) String() string {
 func (*ReceiveRequest) ProtoMessage() {}
 
 func (x *ReceiveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[5]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -355,7 +584,7 @@ func (x *ReceiveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiveRequest.ProtoReflect.Descriptor instead.
 func (*ReceiveRequest) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{5}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ReceiveRequest) GetPrimitive() *primitivepb.PrimitiveReference {
@@ -407,6 +636,13 @@ func (x *ReceiveRequest) GetBack() bool {
 	return false
 }
 
+func (x *ReceiveRequest) GetWorker() string {
+	if x != nil {
+		return x.Worker
+	}
+	return ""
+}
+
 type ReceiveResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Messages      []*Message             `protobuf:"bytes,1,rep,name=messages,proto3" json:"messages,omitempty"`
@@ -418,7 +654,7 @@ type ReceiveResponse struct {
 
 func (x *ReceiveResponse) Reset() {
 	*x = ReceiveResponse{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[6]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -430,7 +666,7 @@ func (x *ReceiveResponse) String() string {
 func (*ReceiveResponse) ProtoMessage() {}
 
 func (x *ReceiveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[6]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -443,7 +679,7 @@ func (x *ReceiveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiveResponse.ProtoReflect.Descriptor instead.
 func (*ReceiveResponse) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{6}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ReceiveResponse) GetMessages() []*Message {
@@ -476,13 +712,18 @@ type Message struct {
 	DeadLetterId  uint64                       `protobuf:"varint,5,opt,name=dead_letter_id,json=deadLetterId,proto3" json:"dead_letter_id,omitempty"`
 	Failure       *primitivepb.DeliveryFailure `protobuf:"bytes,6,opt,name=failure,proto3" json:"failure,omitempty"`
 	TtlLeftMs     *uint64                      `protobuf:"varint,7,opt,name=ttl_left_ms,json=ttlLeftMs,proto3,oneof" json:"ttl_left_ms,omitempty"`
+	Record        *MessageRecord               `protobuf:"bytes,8,opt,name=record,proto3" json:"record,omitempty"`
+	State         primitivepb.MessageState     `protobuf:"varint,9,opt,name=state,proto3,enum=synod.primitive.v1.MessageState" json:"state,omitempty"`
+	AgeMs         *uint64                      `protobuf:"varint,10,opt,name=age_ms,json=ageMs,proto3,oneof" json:"age_ms,omitempty"`
+	DueInMs       *uint64                      `protobuf:"varint,11,opt,name=due_in_ms,json=dueInMs,proto3,oneof" json:"due_in_ms,omitempty"`
+	Worker        string                       `protobuf:"bytes,12,opt,name=worker,proto3" json:"worker,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Message) Reset() {
 	*x = Message{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[7]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -494,7 +735,7 @@ func (x *Message) String() string {
 func (*Message) ProtoMessage() {}
 
 func (x *Message) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[7]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -507,7 +748,7 @@ func (x *Message) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Message.ProtoReflect.Descriptor instead.
 func (*Message) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{7}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Message) GetReceipt() uint64 {
@@ -559,18 +800,54 @@ func (x *Message) GetTtlLeftMs() uint64 {
 	return 0
 }
 
+func (x *Message) GetRecord() *MessageRecord {
+	if x != nil {
+		return x.Record
+	}
+	return nil
+}
+
+func (x *Message) GetState() primitivepb.MessageState {
+	if x != nil {
+		return x.State
+	}
+	return primitivepb.MessageState(0)
+}
+
+func (x *Message) GetAgeMs() uint64 {
+	if x != nil && x.AgeMs != nil {
+		return *x.AgeMs
+	}
+	return 0
+}
+
+func (x *Message) GetDueInMs() uint64 {
+	if x != nil && x.DueInMs != nil {
+		return *x.DueInMs
+	}
+	return 0
+}
+
+func (x *Message) GetWorker() string {
+	if x != nil {
+		return x.Worker
+	}
+	return ""
+}
+
 type WithdrawRequest struct {
 	state         protoimpl.MessageState          `protogen:"open.v1"`
 	Primitive     *primitivepb.PrimitiveReference `protobuf:"bytes,1,opt,name=primitive,proto3" json:"primitive,omitempty"`
 	RequestId     string                          `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	SessionId     uint64                          `protobuf:"varint,3,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
+	UnseenAfter   *uint64                         `protobuf:"varint,4,opt,name=unseen_after,json=unseenAfter,proto3,oneof" json:"unseen_after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WithdrawRequest) Reset() {
 	*x = WithdrawRequest{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[8]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -582,7 +859,7 @@ func (x *WithdrawRequest) String() string {
 func (*WithdrawRequest) ProtoMessage() {}
 
 func (x *WithdrawRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[8]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -595,7 +872,7 @@ func (x *WithdrawRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WithdrawRequest.ProtoReflect.Descriptor instead.
 func (*WithdrawRequest) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{8}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *WithdrawRequest) GetPrimitive() *primitivepb.PrimitiveReference {
@@ -619,16 +896,24 @@ func (x *WithdrawRequest) GetSessionId() uint64 {
 	return 0
 }
 
+func (x *WithdrawRequest) GetUnseenAfter() uint64 {
+	if x != nil && x.UnseenAfter != nil {
+		return *x.UnseenAfter
+	}
+	return 0
+}
+
 type WithdrawResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	WasWaiting    bool                   `protobuf:"varint,1,opt,name=was_waiting,json=wasWaiting,proto3" json:"was_waiting,omitempty"`
+	Returned      uint64                 `protobuf:"varint,2,opt,name=returned,proto3" json:"returned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WithdrawResponse) Reset() {
 	*x = WithdrawResponse{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[9]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -640,7 +925,7 @@ func (x *WithdrawResponse) String() string {
 func (*WithdrawResponse) ProtoMessage() {}
 
 func (x *WithdrawResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[9]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -653,7 +938,7 @@ func (x *WithdrawResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WithdrawResponse.ProtoReflect.Descriptor instead.
 func (*WithdrawResponse) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{9}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *WithdrawResponse) GetWasWaiting() bool {
@@ -661,6 +946,13 @@ func (x *WithdrawResponse) GetWasWaiting() bool {
 		return x.WasWaiting
 	}
 	return false
+}
+
+func (x *WithdrawResponse) GetReturned() uint64 {
+	if x != nil {
+		return x.Returned
+	}
+	return 0
 }
 
 type AcknowledgeRequest struct {
@@ -673,7 +965,7 @@ type AcknowledgeRequest struct {
 
 func (x *AcknowledgeRequest) Reset() {
 	*x = AcknowledgeRequest{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[10]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -685,7 +977,7 @@ func (x *AcknowledgeRequest) String() string {
 func (*AcknowledgeRequest) ProtoMessage() {}
 
 func (x *AcknowledgeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[10]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -698,7 +990,7 @@ func (x *AcknowledgeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcknowledgeRequest.ProtoReflect.Descriptor instead.
 func (*AcknowledgeRequest) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{10}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *AcknowledgeRequest) GetPrimitive() *primitivepb.PrimitiveReference {
@@ -724,7 +1016,7 @@ type AcknowledgeResponse struct {
 
 func (x *AcknowledgeResponse) Reset() {
 	*x = AcknowledgeResponse{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[11]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -736,7 +1028,7 @@ func (x *AcknowledgeResponse) String() string {
 func (*AcknowledgeResponse) ProtoMessage() {}
 
 func (x *AcknowledgeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[11]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -749,7 +1041,7 @@ func (x *AcknowledgeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcknowledgeResponse.ProtoReflect.Descriptor instead.
 func (*AcknowledgeResponse) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{11}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *AcknowledgeResponse) GetAcknowledged() uint64 {
@@ -765,13 +1057,16 @@ type RejectRequest struct {
 	Receipts      []uint64                        `protobuf:"varint,2,rep,packed,name=receipts,proto3" json:"receipts,omitempty"`
 	DelayMs       *uint64                         `protobuf:"varint,3,opt,name=delay_ms,json=delayMs,proto3,oneof" json:"delay_ms,omitempty"`
 	Unstarted     bool                            `protobuf:"varint,4,opt,name=unstarted,proto3" json:"unstarted,omitempty"`
+	Excused       bool                            `protobuf:"varint,5,opt,name=excused,proto3" json:"excused,omitempty"`
+	Error         string                          `protobuf:"bytes,6,opt,name=error,proto3" json:"error,omitempty"`
+	Dead          bool                            `protobuf:"varint,7,opt,name=dead,proto3" json:"dead,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RejectRequest) Reset() {
 	*x = RejectRequest{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[12]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -783,7 +1078,7 @@ func (x *RejectRequest) String() string {
 func (*RejectRequest) ProtoMessage() {}
 
 func (x *RejectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[12]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -796,7 +1091,7 @@ func (x *RejectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RejectRequest.ProtoReflect.Descriptor instead.
 func (*RejectRequest) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{12}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RejectRequest) GetPrimitive() *primitivepb.PrimitiveReference {
@@ -827,6 +1122,27 @@ func (x *RejectRequest) GetUnstarted() bool {
 	return false
 }
 
+func (x *RejectRequest) GetExcused() bool {
+	if x != nil {
+		return x.Excused
+	}
+	return false
+}
+
+func (x *RejectRequest) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+func (x *RejectRequest) GetDead() bool {
+	if x != nil {
+		return x.Dead
+	}
+	return false
+}
+
 type RejectResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Rejected      uint64                 `protobuf:"varint,1,opt,name=rejected,proto3" json:"rejected,omitempty"`
@@ -836,7 +1152,7 @@ type RejectResponse struct {
 
 func (x *RejectResponse) Reset() {
 	*x = RejectResponse{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[13]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -848,7 +1164,7 @@ func (x *RejectResponse) String() string {
 func (*RejectResponse) ProtoMessage() {}
 
 func (x *RejectResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[13]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -861,7 +1177,7 @@ func (x *RejectResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RejectResponse.ProtoReflect.Descriptor instead.
 func (*RejectResponse) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{13}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RejectResponse) GetRejected() uint64 {
@@ -882,7 +1198,7 @@ type ExtendRequest struct {
 
 func (x *ExtendRequest) Reset() {
 	*x = ExtendRequest{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[14]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -894,7 +1210,7 @@ func (x *ExtendRequest) String() string {
 func (*ExtendRequest) ProtoMessage() {}
 
 func (x *ExtendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[14]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -907,7 +1223,7 @@ func (x *ExtendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtendRequest.ProtoReflect.Descriptor instead.
 func (*ExtendRequest) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{14}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ExtendRequest) GetPrimitive() *primitivepb.PrimitiveReference {
@@ -939,7 +1255,7 @@ type ExtendResponse struct {
 
 func (x *ExtendResponse) Reset() {
 	*x = ExtendResponse{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[15]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -951,7 +1267,7 @@ func (x *ExtendResponse) String() string {
 func (*ExtendResponse) ProtoMessage() {}
 
 func (x *ExtendResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[15]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -964,7 +1280,7 @@ func (x *ExtendResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtendResponse.ProtoReflect.Descriptor instead.
 func (*ExtendResponse) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{15}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{18}
 }
 
 type ListRequest struct {
@@ -973,13 +1289,14 @@ type ListRequest struct {
 	Dead          bool                            `protobuf:"varint,2,opt,name=dead,proto3" json:"dead,omitempty"`
 	After         []byte                          `protobuf:"bytes,3,opt,name=after,proto3" json:"after,omitempty"`
 	Limit         uint32                          `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`
+	State         primitivepb.MessageState        `protobuf:"varint,5,opt,name=state,proto3,enum=synod.primitive.v1.MessageState" json:"state,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListRequest) Reset() {
 	*x = ListRequest{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[16]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -991,7 +1308,7 @@ func (x *ListRequest) String() string {
 func (*ListRequest) ProtoMessage() {}
 
 func (x *ListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[16]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1004,7 +1321,7 @@ func (x *ListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRequest.ProtoReflect.Descriptor instead.
 func (*ListRequest) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{16}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ListRequest) GetPrimitive() *primitivepb.PrimitiveReference {
@@ -1035,6 +1352,13 @@ func (x *ListRequest) GetLimit() uint32 {
 	return 0
 }
 
+func (x *ListRequest) GetState() primitivepb.MessageState {
+	if x != nil {
+		return x.State
+	}
+	return primitivepb.MessageState(0)
+}
+
 type ListResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Messages      []*Message             `protobuf:"bytes,1,rep,name=messages,proto3" json:"messages,omitempty"`
@@ -1045,7 +1369,7 @@ type ListResponse struct {
 
 func (x *ListResponse) Reset() {
 	*x = ListResponse{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[17]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1057,7 +1381,7 @@ func (x *ListResponse) String() string {
 func (*ListResponse) ProtoMessage() {}
 
 func (x *ListResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[17]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1070,7 +1394,7 @@ func (x *ListResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListResponse.ProtoReflect.Descriptor instead.
 func (*ListResponse) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{17}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ListResponse) GetMessages() []*Message {
@@ -1087,6 +1411,294 @@ func (x *ListResponse) GetNext() []byte {
 	return nil
 }
 
+type GetRequest struct {
+	state         protoimpl.MessageState          `protogen:"open.v1"`
+	Primitive     *primitivepb.PrimitiveReference `protobuf:"bytes,1,opt,name=primitive,proto3" json:"primitive,omitempty"`
+	Id            string                          `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetRequest) Reset() {
+	*x = GetRequest{}
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetRequest) ProtoMessage() {}
+
+func (x *GetRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetRequest.ProtoReflect.Descriptor instead.
+func (*GetRequest) Descriptor() ([]byte, []int) {
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *GetRequest) GetPrimitive() *primitivepb.PrimitiveReference {
+	if x != nil {
+		return x.Primitive
+	}
+	return nil
+}
+
+func (x *GetRequest) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+type GetResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Message       *Message               `protobuf:"bytes,1,opt,name=message,proto3" json:"message,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetResponse) Reset() {
+	*x = GetResponse{}
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetResponse) ProtoMessage() {}
+
+func (x *GetResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetResponse.ProtoReflect.Descriptor instead.
+func (*GetResponse) Descriptor() ([]byte, []int) {
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *GetResponse) GetMessage() *Message {
+	if x != nil {
+		return x.Message
+	}
+	return nil
+}
+
+type CancelRequest struct {
+	state         protoimpl.MessageState          `protogen:"open.v1"`
+	Primitive     *primitivepb.PrimitiveReference `protobuf:"bytes,1,opt,name=primitive,proto3" json:"primitive,omitempty"`
+	Id            string                          `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CancelRequest) Reset() {
+	*x = CancelRequest{}
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CancelRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CancelRequest) ProtoMessage() {}
+
+func (x *CancelRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CancelRequest.ProtoReflect.Descriptor instead.
+func (*CancelRequest) Descriptor() ([]byte, []int) {
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *CancelRequest) GetPrimitive() *primitivepb.PrimitiveReference {
+	if x != nil {
+		return x.Primitive
+	}
+	return nil
+}
+
+func (x *CancelRequest) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+type CancelResponse struct {
+	state         protoimpl.MessageState   `protogen:"open.v1"`
+	Previous      primitivepb.MessageState `protobuf:"varint,1,opt,name=previous,proto3,enum=synod.primitive.v1.MessageState" json:"previous,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CancelResponse) Reset() {
+	*x = CancelResponse{}
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CancelResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CancelResponse) ProtoMessage() {}
+
+func (x *CancelResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CancelResponse.ProtoReflect.Descriptor instead.
+func (*CancelResponse) Descriptor() ([]byte, []int) {
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *CancelResponse) GetPrevious() primitivepb.MessageState {
+	if x != nil {
+		return x.Previous
+	}
+	return primitivepb.MessageState(0)
+}
+
+type RetryRequest struct {
+	state         protoimpl.MessageState          `protogen:"open.v1"`
+	Primitive     *primitivepb.PrimitiveReference `protobuf:"bytes,1,opt,name=primitive,proto3" json:"primitive,omitempty"`
+	Id            string                          `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RetryRequest) Reset() {
+	*x = RetryRequest{}
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RetryRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RetryRequest) ProtoMessage() {}
+
+func (x *RetryRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RetryRequest.ProtoReflect.Descriptor instead.
+func (*RetryRequest) Descriptor() ([]byte, []int) {
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *RetryRequest) GetPrimitive() *primitivepb.PrimitiveReference {
+	if x != nil {
+		return x.Primitive
+	}
+	return nil
+}
+
+func (x *RetryRequest) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+type RetryResponse struct {
+	state         protoimpl.MessageState   `protogen:"open.v1"`
+	Previous      primitivepb.MessageState `protobuf:"varint,1,opt,name=previous,proto3,enum=synod.primitive.v1.MessageState" json:"previous,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RetryResponse) Reset() {
+	*x = RetryResponse{}
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RetryResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RetryResponse) ProtoMessage() {}
+
+func (x *RetryResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RetryResponse.ProtoReflect.Descriptor instead.
+func (*RetryResponse) Descriptor() ([]byte, []int) {
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *RetryResponse) GetPrevious() primitivepb.MessageState {
+	if x != nil {
+		return x.Previous
+	}
+	return primitivepb.MessageState(0)
+}
+
 type LenRequest struct {
 	state         protoimpl.MessageState          `protogen:"open.v1"`
 	Primitive     *primitivepb.PrimitiveReference `protobuf:"bytes,1,opt,name=primitive,proto3" json:"primitive,omitempty"`
@@ -1096,7 +1708,7 @@ type LenRequest struct {
 
 func (x *LenRequest) Reset() {
 	*x = LenRequest{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[18]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1108,7 +1720,7 @@ func (x *LenRequest) String() string {
 func (*LenRequest) ProtoMessage() {}
 
 func (x *LenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[18]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1121,7 +1733,7 @@ func (x *LenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LenRequest.ProtoReflect.Descriptor instead.
 func (*LenRequest) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{18}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *LenRequest) GetPrimitive() *primitivepb.PrimitiveReference {
@@ -1132,19 +1744,21 @@ func (x *LenRequest) GetPrimitive() *primitivepb.PrimitiveReference {
 }
 
 type LenResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Ready         uint64                 `protobuf:"varint,1,opt,name=ready,proto3" json:"ready,omitempty"`
-	Delayed       uint64                 `protobuf:"varint,2,opt,name=delayed,proto3" json:"delayed,omitempty"`
-	Received      uint64                 `protobuf:"varint,3,opt,name=received,proto3" json:"received,omitempty"`
-	Dead          uint64                 `protobuf:"varint,4,opt,name=dead,proto3" json:"dead,omitempty"`
-	Waiting       uint64                 `protobuf:"varint,5,opt,name=waiting,proto3" json:"waiting,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Ready            uint64                 `protobuf:"varint,1,opt,name=ready,proto3" json:"ready,omitempty"`
+	Delayed          uint64                 `protobuf:"varint,2,opt,name=delayed,proto3" json:"delayed,omitempty"`
+	Received         uint64                 `protobuf:"varint,3,opt,name=received,proto3" json:"received,omitempty"`
+	Dead             uint64                 `protobuf:"varint,4,opt,name=dead,proto3" json:"dead,omitempty"`
+	Waiting          uint64                 `protobuf:"varint,5,opt,name=waiting,proto3" json:"waiting,omitempty"`
+	Retrying         uint64                 `protobuf:"varint,6,opt,name=retrying,proto3" json:"retrying,omitempty"`
+	OldestReadyAgeMs *uint64                `protobuf:"varint,7,opt,name=oldest_ready_age_ms,json=oldestReadyAgeMs,proto3,oneof" json:"oldest_ready_age_ms,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *LenResponse) Reset() {
 	*x = LenResponse{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[19]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1156,7 +1770,7 @@ func (x *LenResponse) String() string {
 func (*LenResponse) ProtoMessage() {}
 
 func (x *LenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[19]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1169,7 +1783,7 @@ func (x *LenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LenResponse.ProtoReflect.Descriptor instead.
 func (*LenResponse) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{19}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *LenResponse) GetReady() uint64 {
@@ -1207,6 +1821,20 @@ func (x *LenResponse) GetWaiting() uint64 {
 	return 0
 }
 
+func (x *LenResponse) GetRetrying() uint64 {
+	if x != nil {
+		return x.Retrying
+	}
+	return 0
+}
+
+func (x *LenResponse) GetOldestReadyAgeMs() uint64 {
+	if x != nil && x.OldestReadyAgeMs != nil {
+		return *x.OldestReadyAgeMs
+	}
+	return 0
+}
+
 type RedriveRequest struct {
 	state         protoimpl.MessageState          `protogen:"open.v1"`
 	Primitive     *primitivepb.PrimitiveReference `protobuf:"bytes,1,opt,name=primitive,proto3" json:"primitive,omitempty"`
@@ -1218,7 +1846,7 @@ type RedriveRequest struct {
 
 func (x *RedriveRequest) Reset() {
 	*x = RedriveRequest{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[20]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1230,7 +1858,7 @@ func (x *RedriveRequest) String() string {
 func (*RedriveRequest) ProtoMessage() {}
 
 func (x *RedriveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[20]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1243,7 +1871,7 @@ func (x *RedriveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedriveRequest.ProtoReflect.Descriptor instead.
 func (*RedriveRequest) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{20}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *RedriveRequest) GetPrimitive() *primitivepb.PrimitiveReference {
@@ -1278,7 +1906,7 @@ type RedriveOneRequest struct {
 
 func (x *RedriveOneRequest) Reset() {
 	*x = RedriveOneRequest{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[21]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1290,7 +1918,7 @@ func (x *RedriveOneRequest) String() string {
 func (*RedriveOneRequest) ProtoMessage() {}
 
 func (x *RedriveOneRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[21]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1303,7 +1931,7 @@ func (x *RedriveOneRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedriveOneRequest.ProtoReflect.Descriptor instead.
 func (*RedriveOneRequest) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{21}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *RedriveOneRequest) GetPrimitive() *primitivepb.PrimitiveReference {
@@ -1337,7 +1965,7 @@ type RedriveResponse struct {
 
 func (x *RedriveResponse) Reset() {
 	*x = RedriveResponse{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[22]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1349,7 +1977,7 @@ func (x *RedriveResponse) String() string {
 func (*RedriveResponse) ProtoMessage() {}
 
 func (x *RedriveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[22]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1362,7 +1990,7 @@ func (x *RedriveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedriveResponse.ProtoReflect.Descriptor instead.
 func (*RedriveResponse) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{22}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *RedriveResponse) GetMoved() uint64 {
@@ -1388,7 +2016,7 @@ type ClearRequest struct {
 
 func (x *ClearRequest) Reset() {
 	*x = ClearRequest{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[23]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1400,7 +2028,7 @@ func (x *ClearRequest) String() string {
 func (*ClearRequest) ProtoMessage() {}
 
 func (x *ClearRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[23]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1413,7 +2041,7 @@ func (x *ClearRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClearRequest.ProtoReflect.Descriptor instead.
 func (*ClearRequest) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{23}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ClearRequest) GetPrimitive() *primitivepb.PrimitiveReference {
@@ -1432,7 +2060,7 @@ type ClearResponse struct {
 
 func (x *ClearResponse) Reset() {
 	*x = ClearResponse{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[24]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1444,7 +2072,7 @@ func (x *ClearResponse) String() string {
 func (*ClearResponse) ProtoMessage() {}
 
 func (x *ClearResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[24]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1457,7 +2085,7 @@ func (x *ClearResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClearResponse.ProtoReflect.Descriptor instead.
 func (*ClearResponse) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{24}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ClearResponse) GetRemoved() uint64 {
@@ -1478,7 +2106,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[25]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1490,7 +2118,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[25]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1503,7 +2131,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{25}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *WatchRequest) GetPrimitive() *primitivepb.PrimitiveReference {
@@ -1538,7 +2166,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[26]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1550,7 +2178,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[26]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1563,7 +2191,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{26}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *WatchResponse) GetPosition() uint64 {
@@ -1611,7 +2239,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[27]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1623,7 +2251,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[27]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1636,7 +2264,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{27}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Event) GetEvent() isEvent_Event {
@@ -1854,7 +2482,7 @@ type Event_Pushed struct {
 
 func (x *Event_Pushed) Reset() {
 	*x = Event_Pushed{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[28]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1866,7 +2494,7 @@ func (x *Event_Pushed) String() string {
 func (*Event_Pushed) ProtoMessage() {}
 
 func (x *Event_Pushed) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[28]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1879,7 +2507,7 @@ func (x *Event_Pushed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event_Pushed.ProtoReflect.Descriptor instead.
 func (*Event_Pushed) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{27, 0}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{36, 0}
 }
 
 func (x *Event_Pushed) GetCount() uint64 {
@@ -1899,7 +2527,7 @@ type Event_Delivered struct {
 
 func (x *Event_Delivered) Reset() {
 	*x = Event_Delivered{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[29]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1911,7 +2539,7 @@ func (x *Event_Delivered) String() string {
 func (*Event_Delivered) ProtoMessage() {}
 
 func (x *Event_Delivered) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[29]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1924,7 +2552,7 @@ func (x *Event_Delivered) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event_Delivered.ProtoReflect.Descriptor instead.
 func (*Event_Delivered) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{27, 1}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{36, 1}
 }
 
 func (x *Event_Delivered) GetRequestId() string {
@@ -1950,7 +2578,7 @@ type Event_GaveUp struct {
 
 func (x *Event_GaveUp) Reset() {
 	*x = Event_GaveUp{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[30]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1962,7 +2590,7 @@ func (x *Event_GaveUp) String() string {
 func (*Event_GaveUp) ProtoMessage() {}
 
 func (x *Event_GaveUp) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[30]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1975,7 +2603,7 @@ func (x *Event_GaveUp) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event_GaveUp.ProtoReflect.Descriptor instead.
 func (*Event_GaveUp) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{27, 2}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{36, 2}
 }
 
 func (x *Event_GaveUp) GetRequestId() string {
@@ -1993,7 +2621,7 @@ type Event_Cleared struct {
 
 func (x *Event_Cleared) Reset() {
 	*x = Event_Cleared{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[31]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2005,7 +2633,7 @@ func (x *Event_Cleared) String() string {
 func (*Event_Cleared) ProtoMessage() {}
 
 func (x *Event_Cleared) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[31]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2018,7 +2646,7 @@ func (x *Event_Cleared) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event_Cleared.ProtoReflect.Descriptor instead.
 func (*Event_Cleared) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{27, 3}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{36, 3}
 }
 
 type Event_Expired struct {
@@ -2029,7 +2657,7 @@ type Event_Expired struct {
 
 func (x *Event_Expired) Reset() {
 	*x = Event_Expired{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[32]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2041,7 +2669,7 @@ func (x *Event_Expired) String() string {
 func (*Event_Expired) ProtoMessage() {}
 
 func (x *Event_Expired) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[32]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2054,7 +2682,7 @@ func (x *Event_Expired) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event_Expired.ProtoReflect.Descriptor instead.
 func (*Event_Expired) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{27, 4}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{36, 4}
 }
 
 type Event_Popped struct {
@@ -2066,7 +2694,7 @@ type Event_Popped struct {
 
 func (x *Event_Popped) Reset() {
 	*x = Event_Popped{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[33]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2078,7 +2706,7 @@ func (x *Event_Popped) String() string {
 func (*Event_Popped) ProtoMessage() {}
 
 func (x *Event_Popped) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[33]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2091,7 +2719,7 @@ func (x *Event_Popped) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event_Popped.ProtoReflect.Descriptor instead.
 func (*Event_Popped) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{27, 5}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{36, 5}
 }
 
 func (x *Event_Popped) GetCount() uint64 {
@@ -2110,7 +2738,7 @@ type Event_Received struct {
 
 func (x *Event_Received) Reset() {
 	*x = Event_Received{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[34]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2122,7 +2750,7 @@ func (x *Event_Received) String() string {
 func (*Event_Received) ProtoMessage() {}
 
 func (x *Event_Received) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[34]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2135,7 +2763,7 @@ func (x *Event_Received) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event_Received.ProtoReflect.Descriptor instead.
 func (*Event_Received) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{27, 6}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{36, 6}
 }
 
 func (x *Event_Received) GetCount() uint64 {
@@ -2154,7 +2782,7 @@ type Event_Acknowledged struct {
 
 func (x *Event_Acknowledged) Reset() {
 	*x = Event_Acknowledged{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[35]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2166,7 +2794,7 @@ func (x *Event_Acknowledged) String() string {
 func (*Event_Acknowledged) ProtoMessage() {}
 
 func (x *Event_Acknowledged) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[35]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2179,7 +2807,7 @@ func (x *Event_Acknowledged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event_Acknowledged.ProtoReflect.Descriptor instead.
 func (*Event_Acknowledged) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{27, 7}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{36, 7}
 }
 
 func (x *Event_Acknowledged) GetCount() uint64 {
@@ -2198,7 +2826,7 @@ type Event_Returned struct {
 
 func (x *Event_Returned) Reset() {
 	*x = Event_Returned{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[36]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2210,7 +2838,7 @@ func (x *Event_Returned) String() string {
 func (*Event_Returned) ProtoMessage() {}
 
 func (x *Event_Returned) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[36]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2223,7 +2851,7 @@ func (x *Event_Returned) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event_Returned.ProtoReflect.Descriptor instead.
 func (*Event_Returned) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{27, 8}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{36, 8}
 }
 
 func (x *Event_Returned) GetCount() uint64 {
@@ -2241,7 +2869,7 @@ type Event_DelayEnded struct {
 
 func (x *Event_DelayEnded) Reset() {
 	*x = Event_DelayEnded{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[37]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2253,7 +2881,7 @@ func (x *Event_DelayEnded) String() string {
 func (*Event_DelayEnded) ProtoMessage() {}
 
 func (x *Event_DelayEnded) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[37]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2266,7 +2894,7 @@ func (x *Event_DelayEnded) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event_DelayEnded.ProtoReflect.Descriptor instead.
 func (*Event_DelayEnded) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{27, 9}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{36, 9}
 }
 
 type Event_DeadLettered struct {
@@ -2278,7 +2906,7 @@ type Event_DeadLettered struct {
 
 func (x *Event_DeadLettered) Reset() {
 	*x = Event_DeadLettered{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[38]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2290,7 +2918,7 @@ func (x *Event_DeadLettered) String() string {
 func (*Event_DeadLettered) ProtoMessage() {}
 
 func (x *Event_DeadLettered) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[38]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2303,7 +2931,7 @@ func (x *Event_DeadLettered) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event_DeadLettered.ProtoReflect.Descriptor instead.
 func (*Event_DeadLettered) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{27, 10}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{36, 10}
 }
 
 func (x *Event_DeadLettered) GetCount() uint64 {
@@ -2322,7 +2950,7 @@ type Event_Redriven struct {
 
 func (x *Event_Redriven) Reset() {
 	*x = Event_Redriven{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[39]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2334,7 +2962,7 @@ func (x *Event_Redriven) String() string {
 func (*Event_Redriven) ProtoMessage() {}
 
 func (x *Event_Redriven) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[39]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2347,7 +2975,7 @@ func (x *Event_Redriven) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event_Redriven.ProtoReflect.Descriptor instead.
 func (*Event_Redriven) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{27, 11}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{36, 11}
 }
 
 func (x *Event_Redriven) GetCount() uint64 {
@@ -2366,7 +2994,7 @@ type Event_Discarded struct {
 
 func (x *Event_Discarded) Reset() {
 	*x = Event_Discarded{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[40]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2378,7 +3006,7 @@ func (x *Event_Discarded) String() string {
 func (*Event_Discarded) ProtoMessage() {}
 
 func (x *Event_Discarded) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[40]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2391,7 +3019,7 @@ func (x *Event_Discarded) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event_Discarded.ProtoReflect.Descriptor instead.
 func (*Event_Discarded) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{27, 12}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{36, 12}
 }
 
 func (x *Event_Discarded) GetCount() uint64 {
@@ -2409,25 +3037,48 @@ const file_synod_queue_v1_queue_proto_rawDesc = "" +
 	"\aOptions\x12\x17\n" +
 	"\amax_len\x18\x01 \x01(\x04R\x06maxLen\x12$\n" +
 	"\x0edefault_ttl_ms\x18\x02 \x01(\x04R\fdefaultTtlMs\x12%\n" +
-	"\x0emax_deliveries\x18\x03 \x01(\rR\rmaxDeliveries\"\xf1\x01\n" +
+	"\x0emax_deliveries\x18\x03 \x01(\rR\rmaxDeliveries\"9\n" +
+	"\rMessageHeader\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value\"\x96\x02\n" +
+	"\rMessageRecord\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x127\n" +
+	"\aheaders\x18\x02 \x03(\v2\x1d.synod.queue.v1.MessageHeaderR\aheaders\x12\x1b\n" +
+	"\tpushed_ms\x18\x03 \x01(\x04R\bpushedMs\x12\x1e\n" +
+	"\n" +
+	"deliveries\x18\x04 \x01(\rR\n" +
+	"deliveries\x12\x18\n" +
+	"\aexcused\x18\x05 \x01(\rR\aexcused\x12\x1d\n" +
+	"\n" +
+	"last_error\x18\x06 \x01(\tR\tlastError\x12F\n" +
+	"\flast_failure\x18\a \x01(\v2#.synod.primitive.v1.DeliveryFailureR\vlastFailure\"\x8b\x03\n" +
 	"\vPushRequest\x12D\n" +
 	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x16\n" +
 	"\x06values\x18\x02 \x03(\fR\x06values\x12\x14\n" +
 	"\x05front\x18\x03 \x01(\bR\x05front\x12\x1a\n" +
 	"\bpriority\x18\x04 \x01(\rR\bpriority\x12\x1e\n" +
 	"\bdelay_ms\x18\x05 \x01(\x04H\x00R\adelayMs\x88\x01\x01\x12\x1a\n" +
-	"\x06ttl_ms\x18\x06 \x01(\x04H\x01R\x05ttlMs\x88\x01\x01B\v\n" +
+	"\x06ttl_ms\x18\x06 \x01(\x04H\x01R\x05ttlMs\x88\x01\x01\x127\n" +
+	"\arecords\x18\a \x03(\v2\x1d.synod.queue.v1.MessageRecordR\arecords\x123\n" +
+	"\x13duplicate_window_ms\x18\b \x01(\x04H\x02R\x11duplicateWindowMs\x88\x01\x01\x12\x12\n" +
+	"\x04dead\x18\t \x01(\bR\x04deadB\v\n" +
 	"\t_delay_msB\t\n" +
-	"\a_ttl_ms\"$\n" +
+	"\a_ttl_msB\x16\n" +
+	"\x14_duplicate_window_ms\"Z\n" +
 	"\fPushResponse\x12\x14\n" +
-	"\x05ready\x18\x01 \x01(\x04R\x05ready\"|\n" +
+	"\x05ready\x18\x01 \x01(\x04R\x05ready\x124\n" +
+	"\aresults\x18\x02 \x03(\v2\x1a.synod.queue.v1.PushResultR\aresults\":\n" +
+	"\n" +
+	"PushResult\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1c\n" +
+	"\tduplicate\x18\x02 \x01(\bR\tduplicate\"|\n" +
 	"\n" +
 	"PopRequest\x12D\n" +
 	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x04R\x05count\x12\x12\n" +
 	"\x04back\x18\x03 \x01(\bR\x04back\"%\n" +
 	"\vPopResponse\x12\x16\n" +
-	"\x06values\x18\x01 \x03(\fR\x06values\"\xa0\x02\n" +
+	"\x06values\x18\x01 \x03(\fR\x06values\"\xb8\x02\n" +
 	"\x0eReceiveRequest\x12D\n" +
 	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x1d\n" +
 	"\n" +
@@ -2436,12 +3087,13 @@ const file_synod_queue_v1_queue_proto_rawDesc = "" +
 	"\rvisibility_ms\x18\x04 \x01(\x04R\fvisibilityMs\x12#\n" +
 	"\vmax_wait_ms\x18\x05 \x01(\x04H\x00R\tmaxWaitMs\x88\x01\x01\x12%\n" +
 	"\x0emax_deliveries\x18\x06 \x01(\rR\rmaxDeliveries\x12\x12\n" +
-	"\x04back\x18\a \x01(\bR\x04backB\x0e\n" +
+	"\x04back\x18\a \x01(\bR\x04back\x12\x16\n" +
+	"\x06worker\x18\b \x01(\tR\x06workerB\x0e\n" +
 	"\f_max_wait_ms\"|\n" +
 	"\x0fReceiveResponse\x123\n" +
 	"\bmessages\x18\x01 \x03(\v2\x17.synod.queue.v1.MessageR\bmessages\x12\x18\n" +
 	"\awaiting\x18\x02 \x01(\bR\awaiting\x12\x1a\n" +
-	"\bposition\x18\x03 \x01(\x04R\bposition\"\x8f\x02\n" +
+	"\bposition\x18\x03 \x01(\x04R\bposition\"\xec\x03\n" +
 	"\aMessage\x12\x18\n" +
 	"\areceipt\x18\x01 \x01(\x04R\areceipt\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x1e\n" +
@@ -2451,27 +3103,42 @@ const file_synod_queue_v1_queue_proto_rawDesc = "" +
 	"\bpriority\x18\x04 \x01(\rR\bpriority\x12$\n" +
 	"\x0edead_letter_id\x18\x05 \x01(\x04R\fdeadLetterId\x12=\n" +
 	"\afailure\x18\x06 \x01(\v2#.synod.primitive.v1.DeliveryFailureR\afailure\x12#\n" +
-	"\vttl_left_ms\x18\a \x01(\x04H\x00R\tttlLeftMs\x88\x01\x01B\x0e\n" +
-	"\f_ttl_left_ms\"\x95\x01\n" +
+	"\vttl_left_ms\x18\a \x01(\x04H\x00R\tttlLeftMs\x88\x01\x01\x125\n" +
+	"\x06record\x18\b \x01(\v2\x1d.synod.queue.v1.MessageRecordR\x06record\x126\n" +
+	"\x05state\x18\t \x01(\x0e2 .synod.primitive.v1.MessageStateR\x05state\x12\x1a\n" +
+	"\x06age_ms\x18\n" +
+	" \x01(\x04H\x01R\x05ageMs\x88\x01\x01\x12\x1f\n" +
+	"\tdue_in_ms\x18\v \x01(\x04H\x02R\adueInMs\x88\x01\x01\x12\x16\n" +
+	"\x06worker\x18\f \x01(\tR\x06workerB\x0e\n" +
+	"\f_ttl_left_msB\t\n" +
+	"\a_age_msB\f\n" +
+	"\n" +
+	"_due_in_ms\"\xce\x01\n" +
 	"\x0fWithdrawRequest\x12D\n" +
 	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x02 \x01(\tR\trequestId\x12\x1d\n" +
 	"\n" +
-	"session_id\x18\x03 \x01(\x04R\tsessionId\"3\n" +
+	"session_id\x18\x03 \x01(\x04R\tsessionId\x12&\n" +
+	"\funseen_after\x18\x04 \x01(\x04H\x00R\vunseenAfter\x88\x01\x01B\x0f\n" +
+	"\r_unseen_after\"O\n" +
 	"\x10WithdrawResponse\x12\x1f\n" +
 	"\vwas_waiting\x18\x01 \x01(\bR\n" +
-	"wasWaiting\"v\n" +
+	"wasWaiting\x12\x1a\n" +
+	"\breturned\x18\x02 \x01(\x04R\breturned\"v\n" +
 	"\x12AcknowledgeRequest\x12D\n" +
 	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x1a\n" +
 	"\breceipts\x18\x02 \x03(\x04R\breceipts\"9\n" +
 	"\x13AcknowledgeResponse\x12\"\n" +
-	"\facknowledged\x18\x01 \x01(\x04R\facknowledged\"\xbc\x01\n" +
+	"\facknowledged\x18\x01 \x01(\x04R\facknowledged\"\x80\x02\n" +
 	"\rRejectRequest\x12D\n" +
 	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x1a\n" +
 	"\breceipts\x18\x02 \x03(\x04R\breceipts\x12\x1e\n" +
 	"\bdelay_ms\x18\x03 \x01(\x04H\x00R\adelayMs\x88\x01\x01\x12\x1c\n" +
-	"\tunstarted\x18\x04 \x01(\bR\tunstartedB\v\n" +
+	"\tunstarted\x18\x04 \x01(\bR\tunstarted\x12\x18\n" +
+	"\aexcused\x18\x05 \x01(\bR\aexcused\x12\x14\n" +
+	"\x05error\x18\x06 \x01(\tR\x05error\x12\x12\n" +
+	"\x04dead\x18\a \x01(\bR\x04deadB\v\n" +
 	"\t_delay_ms\",\n" +
 	"\x0eRejectResponse\x12\x1a\n" +
 	"\brejected\x18\x01 \x01(\x04R\brejected\"\x94\x01\n" +
@@ -2479,24 +3146,44 @@ const file_synod_queue_v1_queue_proto_rawDesc = "" +
 	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x18\n" +
 	"\areceipt\x18\x02 \x01(\x04R\areceipt\x12#\n" +
 	"\rvisibility_ms\x18\x03 \x01(\x04R\fvisibilityMs\"\x10\n" +
-	"\x0eExtendResponse\"\x93\x01\n" +
+	"\x0eExtendResponse\"\xcb\x01\n" +
 	"\vListRequest\x12D\n" +
 	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x12\n" +
 	"\x04dead\x18\x02 \x01(\bR\x04dead\x12\x14\n" +
 	"\x05after\x18\x03 \x01(\fR\x05after\x12\x14\n" +
-	"\x05limit\x18\x04 \x01(\rR\x05limit\"W\n" +
+	"\x05limit\x18\x04 \x01(\rR\x05limit\x126\n" +
+	"\x05state\x18\x05 \x01(\x0e2 .synod.primitive.v1.MessageStateR\x05state\"W\n" +
 	"\fListResponse\x123\n" +
 	"\bmessages\x18\x01 \x03(\v2\x17.synod.queue.v1.MessageR\bmessages\x12\x12\n" +
-	"\x04next\x18\x02 \x01(\fR\x04next\"R\n" +
+	"\x04next\x18\x02 \x01(\fR\x04next\"b\n" +
+	"\n" +
+	"GetRequest\x12D\n" +
+	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\"@\n" +
+	"\vGetResponse\x121\n" +
+	"\amessage\x18\x01 \x01(\v2\x17.synod.queue.v1.MessageR\amessage\"e\n" +
+	"\rCancelRequest\x12D\n" +
+	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\"N\n" +
+	"\x0eCancelResponse\x12<\n" +
+	"\bprevious\x18\x01 \x01(\x0e2 .synod.primitive.v1.MessageStateR\bprevious\"d\n" +
+	"\fRetryRequest\x12D\n" +
+	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\"M\n" +
+	"\rRetryResponse\x12<\n" +
+	"\bprevious\x18\x01 \x01(\x0e2 .synod.primitive.v1.MessageStateR\bprevious\"R\n" +
 	"\n" +
 	"LenRequest\x12D\n" +
-	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\"\x87\x01\n" +
+	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\"\xef\x01\n" +
 	"\vLenResponse\x12\x14\n" +
 	"\x05ready\x18\x01 \x01(\x04R\x05ready\x12\x18\n" +
 	"\adelayed\x18\x02 \x01(\x04R\adelayed\x12\x1a\n" +
 	"\breceived\x18\x03 \x01(\x04R\breceived\x12\x12\n" +
 	"\x04dead\x18\x04 \x01(\x04R\x04dead\x12\x18\n" +
-	"\awaiting\x18\x05 \x01(\x04R\awaiting\"\x86\x01\n" +
+	"\awaiting\x18\x05 \x01(\x04R\awaiting\x12\x1a\n" +
+	"\bretrying\x18\x06 \x01(\x04R\bretrying\x122\n" +
+	"\x13oldest_ready_age_ms\x18\a \x01(\x04H\x00R\x10oldestReadyAgeMs\x88\x01\x01B\x16\n" +
+	"\x14_oldest_ready_age_ms\"\x86\x01\n" +
 	"\x0eRedriveRequest\x12D\n" +
 	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x18\n" +
 	"\adiscard\x18\x02 \x01(\bR\adiscard\x12\x14\n" +
@@ -2566,7 +3253,8 @@ const file_synod_queue_v1_queue_proto_rawDesc = "" +
 	"\x05count\x18\x01 \x01(\x04R\x05count\x1a!\n" +
 	"\tDiscarded\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\x04R\x05countB\a\n" +
-	"\x05event2\xdd\b\n" +
+	"\x05event2\xac\n" +
+	"\n" +
 	"\x05Queue\x12A\n" +
 	"\x04Push\x12\x1b.synod.queue.v1.PushRequest\x1a\x1c.synod.queue.v1.PushResponse\x12>\n" +
 	"\x03Pop\x12\x1a.synod.queue.v1.PopRequest\x1a\x1b.synod.queue.v1.PopResponse\x12J\n" +
@@ -2576,6 +3264,9 @@ const file_synod_queue_v1_queue_proto_rawDesc = "" +
 	"\x06Reject\x12\x1d.synod.queue.v1.RejectRequest\x1a\x1e.synod.queue.v1.RejectResponse\x12G\n" +
 	"\x06Extend\x12\x1d.synod.queue.v1.ExtendRequest\x1a\x1e.synod.queue.v1.ExtendResponse\x12A\n" +
 	"\x04List\x12\x1b.synod.queue.v1.ListRequest\x1a\x1c.synod.queue.v1.ListResponse\x12>\n" +
+	"\x03Get\x12\x1a.synod.queue.v1.GetRequest\x1a\x1b.synod.queue.v1.GetResponse\x12G\n" +
+	"\x06Cancel\x12\x1d.synod.queue.v1.CancelRequest\x1a\x1e.synod.queue.v1.CancelResponse\x12D\n" +
+	"\x05Retry\x12\x1c.synod.queue.v1.RetryRequest\x1a\x1d.synod.queue.v1.RetryResponse\x12>\n" +
 	"\x03Len\x12\x1a.synod.queue.v1.LenRequest\x1a\x1b.synod.queue.v1.LenResponse\x12J\n" +
 	"\aRedrive\x12\x1e.synod.queue.v1.RedriveRequest\x1a\x1f.synod.queue.v1.RedriveResponse\x12P\n" +
 	"\n" +
@@ -2597,123 +3288,152 @@ func file_synod_queue_v1_queue_proto_rawDescGZIP() []byte {
 	return file_synod_queue_v1_queue_proto_rawDescData
 }
 
-var file_synod_queue_v1_queue_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
+var file_synod_queue_v1_queue_proto_msgTypes = make([]protoimpl.MessageInfo, 50)
 var file_synod_queue_v1_queue_proto_goTypes = []any{
 	(*Options)(nil),                        // 0: synod.queue.v1.Options
-	(*PushRequest)(nil),                    // 1: synod.queue.v1.PushRequest
-	(*PushResponse)(nil),                   // 2: synod.queue.v1.PushResponse
-	(*PopRequest)(nil),                     // 3: synod.queue.v1.PopRequest
-	(*PopResponse)(nil),                    // 4: synod.queue.v1.PopResponse
-	(*ReceiveRequest)(nil),                 // 5: synod.queue.v1.ReceiveRequest
-	(*ReceiveResponse)(nil),                // 6: synod.queue.v1.ReceiveResponse
-	(*Message)(nil),                        // 7: synod.queue.v1.Message
-	(*WithdrawRequest)(nil),                // 8: synod.queue.v1.WithdrawRequest
-	(*WithdrawResponse)(nil),               // 9: synod.queue.v1.WithdrawResponse
-	(*AcknowledgeRequest)(nil),             // 10: synod.queue.v1.AcknowledgeRequest
-	(*AcknowledgeResponse)(nil),            // 11: synod.queue.v1.AcknowledgeResponse
-	(*RejectRequest)(nil),                  // 12: synod.queue.v1.RejectRequest
-	(*RejectResponse)(nil),                 // 13: synod.queue.v1.RejectResponse
-	(*ExtendRequest)(nil),                  // 14: synod.queue.v1.ExtendRequest
-	(*ExtendResponse)(nil),                 // 15: synod.queue.v1.ExtendResponse
-	(*ListRequest)(nil),                    // 16: synod.queue.v1.ListRequest
-	(*ListResponse)(nil),                   // 17: synod.queue.v1.ListResponse
-	(*LenRequest)(nil),                     // 18: synod.queue.v1.LenRequest
-	(*LenResponse)(nil),                    // 19: synod.queue.v1.LenResponse
-	(*RedriveRequest)(nil),                 // 20: synod.queue.v1.RedriveRequest
-	(*RedriveOneRequest)(nil),              // 21: synod.queue.v1.RedriveOneRequest
-	(*RedriveResponse)(nil),                // 22: synod.queue.v1.RedriveResponse
-	(*ClearRequest)(nil),                   // 23: synod.queue.v1.ClearRequest
-	(*ClearResponse)(nil),                  // 24: synod.queue.v1.ClearResponse
-	(*WatchRequest)(nil),                   // 25: synod.queue.v1.WatchRequest
-	(*WatchResponse)(nil),                  // 26: synod.queue.v1.WatchResponse
-	(*Event)(nil),                          // 27: synod.queue.v1.Event
-	(*Event_Pushed)(nil),                   // 28: synod.queue.v1.Event.Pushed
-	(*Event_Delivered)(nil),                // 29: synod.queue.v1.Event.Delivered
-	(*Event_GaveUp)(nil),                   // 30: synod.queue.v1.Event.GaveUp
-	(*Event_Cleared)(nil),                  // 31: synod.queue.v1.Event.Cleared
-	(*Event_Expired)(nil),                  // 32: synod.queue.v1.Event.Expired
-	(*Event_Popped)(nil),                   // 33: synod.queue.v1.Event.Popped
-	(*Event_Received)(nil),                 // 34: synod.queue.v1.Event.Received
-	(*Event_Acknowledged)(nil),             // 35: synod.queue.v1.Event.Acknowledged
-	(*Event_Returned)(nil),                 // 36: synod.queue.v1.Event.Returned
-	(*Event_DelayEnded)(nil),               // 37: synod.queue.v1.Event.DelayEnded
-	(*Event_DeadLettered)(nil),             // 38: synod.queue.v1.Event.DeadLettered
-	(*Event_Redriven)(nil),                 // 39: synod.queue.v1.Event.Redriven
-	(*Event_Discarded)(nil),                // 40: synod.queue.v1.Event.Discarded
-	(*primitivepb.PrimitiveReference)(nil), // 41: synod.primitive.v1.PrimitiveReference
-	(*primitivepb.DeliveryFailure)(nil),    // 42: synod.primitive.v1.DeliveryFailure
-	(*primitivepb.MoveRequest)(nil),        // 43: synod.primitive.v1.MoveRequest
-	(*primitivepb.VersionRequest)(nil),     // 44: synod.primitive.v1.VersionRequest
-	(*primitivepb.MoveResponse)(nil),       // 45: synod.primitive.v1.MoveResponse
-	(*primitivepb.VersionResponse)(nil),    // 46: synod.primitive.v1.VersionResponse
+	(*MessageHeader)(nil),                  // 1: synod.queue.v1.MessageHeader
+	(*MessageRecord)(nil),                  // 2: synod.queue.v1.MessageRecord
+	(*PushRequest)(nil),                    // 3: synod.queue.v1.PushRequest
+	(*PushResponse)(nil),                   // 4: synod.queue.v1.PushResponse
+	(*PushResult)(nil),                     // 5: synod.queue.v1.PushResult
+	(*PopRequest)(nil),                     // 6: synod.queue.v1.PopRequest
+	(*PopResponse)(nil),                    // 7: synod.queue.v1.PopResponse
+	(*ReceiveRequest)(nil),                 // 8: synod.queue.v1.ReceiveRequest
+	(*ReceiveResponse)(nil),                // 9: synod.queue.v1.ReceiveResponse
+	(*Message)(nil),                        // 10: synod.queue.v1.Message
+	(*WithdrawRequest)(nil),                // 11: synod.queue.v1.WithdrawRequest
+	(*WithdrawResponse)(nil),               // 12: synod.queue.v1.WithdrawResponse
+	(*AcknowledgeRequest)(nil),             // 13: synod.queue.v1.AcknowledgeRequest
+	(*AcknowledgeResponse)(nil),            // 14: synod.queue.v1.AcknowledgeResponse
+	(*RejectRequest)(nil),                  // 15: synod.queue.v1.RejectRequest
+	(*RejectResponse)(nil),                 // 16: synod.queue.v1.RejectResponse
+	(*ExtendRequest)(nil),                  // 17: synod.queue.v1.ExtendRequest
+	(*ExtendResponse)(nil),                 // 18: synod.queue.v1.ExtendResponse
+	(*ListRequest)(nil),                    // 19: synod.queue.v1.ListRequest
+	(*ListResponse)(nil),                   // 20: synod.queue.v1.ListResponse
+	(*GetRequest)(nil),                     // 21: synod.queue.v1.GetRequest
+	(*GetResponse)(nil),                    // 22: synod.queue.v1.GetResponse
+	(*CancelRequest)(nil),                  // 23: synod.queue.v1.CancelRequest
+	(*CancelResponse)(nil),                 // 24: synod.queue.v1.CancelResponse
+	(*RetryRequest)(nil),                   // 25: synod.queue.v1.RetryRequest
+	(*RetryResponse)(nil),                  // 26: synod.queue.v1.RetryResponse
+	(*LenRequest)(nil),                     // 27: synod.queue.v1.LenRequest
+	(*LenResponse)(nil),                    // 28: synod.queue.v1.LenResponse
+	(*RedriveRequest)(nil),                 // 29: synod.queue.v1.RedriveRequest
+	(*RedriveOneRequest)(nil),              // 30: synod.queue.v1.RedriveOneRequest
+	(*RedriveResponse)(nil),                // 31: synod.queue.v1.RedriveResponse
+	(*ClearRequest)(nil),                   // 32: synod.queue.v1.ClearRequest
+	(*ClearResponse)(nil),                  // 33: synod.queue.v1.ClearResponse
+	(*WatchRequest)(nil),                   // 34: synod.queue.v1.WatchRequest
+	(*WatchResponse)(nil),                  // 35: synod.queue.v1.WatchResponse
+	(*Event)(nil),                          // 36: synod.queue.v1.Event
+	(*Event_Pushed)(nil),                   // 37: synod.queue.v1.Event.Pushed
+	(*Event_Delivered)(nil),                // 38: synod.queue.v1.Event.Delivered
+	(*Event_GaveUp)(nil),                   // 39: synod.queue.v1.Event.GaveUp
+	(*Event_Cleared)(nil),                  // 40: synod.queue.v1.Event.Cleared
+	(*Event_Expired)(nil),                  // 41: synod.queue.v1.Event.Expired
+	(*Event_Popped)(nil),                   // 42: synod.queue.v1.Event.Popped
+	(*Event_Received)(nil),                 // 43: synod.queue.v1.Event.Received
+	(*Event_Acknowledged)(nil),             // 44: synod.queue.v1.Event.Acknowledged
+	(*Event_Returned)(nil),                 // 45: synod.queue.v1.Event.Returned
+	(*Event_DelayEnded)(nil),               // 46: synod.queue.v1.Event.DelayEnded
+	(*Event_DeadLettered)(nil),             // 47: synod.queue.v1.Event.DeadLettered
+	(*Event_Redriven)(nil),                 // 48: synod.queue.v1.Event.Redriven
+	(*Event_Discarded)(nil),                // 49: synod.queue.v1.Event.Discarded
+	(*primitivepb.DeliveryFailure)(nil),    // 50: synod.primitive.v1.DeliveryFailure
+	(*primitivepb.PrimitiveReference)(nil), // 51: synod.primitive.v1.PrimitiveReference
+	(primitivepb.MessageState)(0),          // 52: synod.primitive.v1.MessageState
+	(*primitivepb.MoveRequest)(nil),        // 53: synod.primitive.v1.MoveRequest
+	(*primitivepb.VersionRequest)(nil),     // 54: synod.primitive.v1.VersionRequest
+	(*primitivepb.MoveResponse)(nil),       // 55: synod.primitive.v1.MoveResponse
+	(*primitivepb.VersionResponse)(nil),    // 56: synod.primitive.v1.VersionResponse
 }
 var file_synod_queue_v1_queue_proto_depIdxs = []int32{
-	41, // 0: synod.queue.v1.PushRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	41, // 1: synod.queue.v1.PopRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	41, // 2: synod.queue.v1.ReceiveRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	7,  // 3: synod.queue.v1.ReceiveResponse.messages:type_name -> synod.queue.v1.Message
-	42, // 4: synod.queue.v1.Message.failure:type_name -> synod.primitive.v1.DeliveryFailure
-	41, // 5: synod.queue.v1.WithdrawRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	41, // 6: synod.queue.v1.AcknowledgeRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	41, // 7: synod.queue.v1.RejectRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	41, // 8: synod.queue.v1.ExtendRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	41, // 9: synod.queue.v1.ListRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	7,  // 10: synod.queue.v1.ListResponse.messages:type_name -> synod.queue.v1.Message
-	41, // 11: synod.queue.v1.LenRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	41, // 12: synod.queue.v1.RedriveRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	41, // 13: synod.queue.v1.RedriveOneRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	41, // 14: synod.queue.v1.ClearRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	41, // 15: synod.queue.v1.WatchRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	27, // 16: synod.queue.v1.WatchResponse.event:type_name -> synod.queue.v1.Event
-	28, // 17: synod.queue.v1.Event.pushed:type_name -> synod.queue.v1.Event.Pushed
-	29, // 18: synod.queue.v1.Event.delivered:type_name -> synod.queue.v1.Event.Delivered
-	30, // 19: synod.queue.v1.Event.gave_up:type_name -> synod.queue.v1.Event.GaveUp
-	31, // 20: synod.queue.v1.Event.cleared:type_name -> synod.queue.v1.Event.Cleared
-	32, // 21: synod.queue.v1.Event.expired:type_name -> synod.queue.v1.Event.Expired
-	33, // 22: synod.queue.v1.Event.popped:type_name -> synod.queue.v1.Event.Popped
-	34, // 23: synod.queue.v1.Event.received:type_name -> synod.queue.v1.Event.Received
-	35, // 24: synod.queue.v1.Event.acknowledged:type_name -> synod.queue.v1.Event.Acknowledged
-	36, // 25: synod.queue.v1.Event.returned:type_name -> synod.queue.v1.Event.Returned
-	37, // 26: synod.queue.v1.Event.delay_ended:type_name -> synod.queue.v1.Event.DelayEnded
-	38, // 27: synod.queue.v1.Event.dead_lettered:type_name -> synod.queue.v1.Event.DeadLettered
-	39, // 28: synod.queue.v1.Event.redriven:type_name -> synod.queue.v1.Event.Redriven
-	40, // 29: synod.queue.v1.Event.discarded:type_name -> synod.queue.v1.Event.Discarded
-	7,  // 30: synod.queue.v1.Event.Delivered.messages:type_name -> synod.queue.v1.Message
-	1,  // 31: synod.queue.v1.Queue.Push:input_type -> synod.queue.v1.PushRequest
-	3,  // 32: synod.queue.v1.Queue.Pop:input_type -> synod.queue.v1.PopRequest
-	5,  // 33: synod.queue.v1.Queue.Receive:input_type -> synod.queue.v1.ReceiveRequest
-	8,  // 34: synod.queue.v1.Queue.Withdraw:input_type -> synod.queue.v1.WithdrawRequest
-	10, // 35: synod.queue.v1.Queue.Acknowledge:input_type -> synod.queue.v1.AcknowledgeRequest
-	12, // 36: synod.queue.v1.Queue.Reject:input_type -> synod.queue.v1.RejectRequest
-	14, // 37: synod.queue.v1.Queue.Extend:input_type -> synod.queue.v1.ExtendRequest
-	16, // 38: synod.queue.v1.Queue.List:input_type -> synod.queue.v1.ListRequest
-	18, // 39: synod.queue.v1.Queue.Len:input_type -> synod.queue.v1.LenRequest
-	20, // 40: synod.queue.v1.Queue.Redrive:input_type -> synod.queue.v1.RedriveRequest
-	21, // 41: synod.queue.v1.Queue.RedriveOne:input_type -> synod.queue.v1.RedriveOneRequest
-	23, // 42: synod.queue.v1.Queue.Clear:input_type -> synod.queue.v1.ClearRequest
-	43, // 43: synod.queue.v1.Queue.Move:input_type -> synod.primitive.v1.MoveRequest
-	44, // 44: synod.queue.v1.Queue.Version:input_type -> synod.primitive.v1.VersionRequest
-	25, // 45: synod.queue.v1.Queue.Watch:input_type -> synod.queue.v1.WatchRequest
-	2,  // 46: synod.queue.v1.Queue.Push:output_type -> synod.queue.v1.PushResponse
-	4,  // 47: synod.queue.v1.Queue.Pop:output_type -> synod.queue.v1.PopResponse
-	6,  // 48: synod.queue.v1.Queue.Receive:output_type -> synod.queue.v1.ReceiveResponse
-	9,  // 49: synod.queue.v1.Queue.Withdraw:output_type -> synod.queue.v1.WithdrawResponse
-	11, // 50: synod.queue.v1.Queue.Acknowledge:output_type -> synod.queue.v1.AcknowledgeResponse
-	13, // 51: synod.queue.v1.Queue.Reject:output_type -> synod.queue.v1.RejectResponse
-	15, // 52: synod.queue.v1.Queue.Extend:output_type -> synod.queue.v1.ExtendResponse
-	17, // 53: synod.queue.v1.Queue.List:output_type -> synod.queue.v1.ListResponse
-	19, // 54: synod.queue.v1.Queue.Len:output_type -> synod.queue.v1.LenResponse
-	22, // 55: synod.queue.v1.Queue.Redrive:output_type -> synod.queue.v1.RedriveResponse
-	22, // 56: synod.queue.v1.Queue.RedriveOne:output_type -> synod.queue.v1.RedriveResponse
-	24, // 57: synod.queue.v1.Queue.Clear:output_type -> synod.queue.v1.ClearResponse
-	45, // 58: synod.queue.v1.Queue.Move:output_type -> synod.primitive.v1.MoveResponse
-	46, // 59: synod.queue.v1.Queue.Version:output_type -> synod.primitive.v1.VersionResponse
-	26, // 60: synod.queue.v1.Queue.Watch:output_type -> synod.queue.v1.WatchResponse
-	46, // [46:61] is the sub-list for method output_type
-	31, // [31:46] is the sub-list for method input_type
-	31, // [31:31] is the sub-list for extension type_name
-	31, // [31:31] is the sub-list for extension extendee
-	0,  // [0:31] is the sub-list for field type_name
+	1,  // 0: synod.queue.v1.MessageRecord.headers:type_name -> synod.queue.v1.MessageHeader
+	50, // 1: synod.queue.v1.MessageRecord.last_failure:type_name -> synod.primitive.v1.DeliveryFailure
+	51, // 2: synod.queue.v1.PushRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	2,  // 3: synod.queue.v1.PushRequest.records:type_name -> synod.queue.v1.MessageRecord
+	5,  // 4: synod.queue.v1.PushResponse.results:type_name -> synod.queue.v1.PushResult
+	51, // 5: synod.queue.v1.PopRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	51, // 6: synod.queue.v1.ReceiveRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	10, // 7: synod.queue.v1.ReceiveResponse.messages:type_name -> synod.queue.v1.Message
+	50, // 8: synod.queue.v1.Message.failure:type_name -> synod.primitive.v1.DeliveryFailure
+	2,  // 9: synod.queue.v1.Message.record:type_name -> synod.queue.v1.MessageRecord
+	52, // 10: synod.queue.v1.Message.state:type_name -> synod.primitive.v1.MessageState
+	51, // 11: synod.queue.v1.WithdrawRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	51, // 12: synod.queue.v1.AcknowledgeRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	51, // 13: synod.queue.v1.RejectRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	51, // 14: synod.queue.v1.ExtendRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	51, // 15: synod.queue.v1.ListRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	52, // 16: synod.queue.v1.ListRequest.state:type_name -> synod.primitive.v1.MessageState
+	10, // 17: synod.queue.v1.ListResponse.messages:type_name -> synod.queue.v1.Message
+	51, // 18: synod.queue.v1.GetRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	10, // 19: synod.queue.v1.GetResponse.message:type_name -> synod.queue.v1.Message
+	51, // 20: synod.queue.v1.CancelRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	52, // 21: synod.queue.v1.CancelResponse.previous:type_name -> synod.primitive.v1.MessageState
+	51, // 22: synod.queue.v1.RetryRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	52, // 23: synod.queue.v1.RetryResponse.previous:type_name -> synod.primitive.v1.MessageState
+	51, // 24: synod.queue.v1.LenRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	51, // 25: synod.queue.v1.RedriveRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	51, // 26: synod.queue.v1.RedriveOneRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	51, // 27: synod.queue.v1.ClearRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	51, // 28: synod.queue.v1.WatchRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	36, // 29: synod.queue.v1.WatchResponse.event:type_name -> synod.queue.v1.Event
+	37, // 30: synod.queue.v1.Event.pushed:type_name -> synod.queue.v1.Event.Pushed
+	38, // 31: synod.queue.v1.Event.delivered:type_name -> synod.queue.v1.Event.Delivered
+	39, // 32: synod.queue.v1.Event.gave_up:type_name -> synod.queue.v1.Event.GaveUp
+	40, // 33: synod.queue.v1.Event.cleared:type_name -> synod.queue.v1.Event.Cleared
+	41, // 34: synod.queue.v1.Event.expired:type_name -> synod.queue.v1.Event.Expired
+	42, // 35: synod.queue.v1.Event.popped:type_name -> synod.queue.v1.Event.Popped
+	43, // 36: synod.queue.v1.Event.received:type_name -> synod.queue.v1.Event.Received
+	44, // 37: synod.queue.v1.Event.acknowledged:type_name -> synod.queue.v1.Event.Acknowledged
+	45, // 38: synod.queue.v1.Event.returned:type_name -> synod.queue.v1.Event.Returned
+	46, // 39: synod.queue.v1.Event.delay_ended:type_name -> synod.queue.v1.Event.DelayEnded
+	47, // 40: synod.queue.v1.Event.dead_lettered:type_name -> synod.queue.v1.Event.DeadLettered
+	48, // 41: synod.queue.v1.Event.redriven:type_name -> synod.queue.v1.Event.Redriven
+	49, // 42: synod.queue.v1.Event.discarded:type_name -> synod.queue.v1.Event.Discarded
+	10, // 43: synod.queue.v1.Event.Delivered.messages:type_name -> synod.queue.v1.Message
+	3,  // 44: synod.queue.v1.Queue.Push:input_type -> synod.queue.v1.PushRequest
+	6,  // 45: synod.queue.v1.Queue.Pop:input_type -> synod.queue.v1.PopRequest
+	8,  // 46: synod.queue.v1.Queue.Receive:input_type -> synod.queue.v1.ReceiveRequest
+	11, // 47: synod.queue.v1.Queue.Withdraw:input_type -> synod.queue.v1.WithdrawRequest
+	13, // 48: synod.queue.v1.Queue.Acknowledge:input_type -> synod.queue.v1.AcknowledgeRequest
+	15, // 49: synod.queue.v1.Queue.Reject:input_type -> synod.queue.v1.RejectRequest
+	17, // 50: synod.queue.v1.Queue.Extend:input_type -> synod.queue.v1.ExtendRequest
+	19, // 51: synod.queue.v1.Queue.List:input_type -> synod.queue.v1.ListRequest
+	21, // 52: synod.queue.v1.Queue.Get:input_type -> synod.queue.v1.GetRequest
+	23, // 53: synod.queue.v1.Queue.Cancel:input_type -> synod.queue.v1.CancelRequest
+	25, // 54: synod.queue.v1.Queue.Retry:input_type -> synod.queue.v1.RetryRequest
+	27, // 55: synod.queue.v1.Queue.Len:input_type -> synod.queue.v1.LenRequest
+	29, // 56: synod.queue.v1.Queue.Redrive:input_type -> synod.queue.v1.RedriveRequest
+	30, // 57: synod.queue.v1.Queue.RedriveOne:input_type -> synod.queue.v1.RedriveOneRequest
+	32, // 58: synod.queue.v1.Queue.Clear:input_type -> synod.queue.v1.ClearRequest
+	53, // 59: synod.queue.v1.Queue.Move:input_type -> synod.primitive.v1.MoveRequest
+	54, // 60: synod.queue.v1.Queue.Version:input_type -> synod.primitive.v1.VersionRequest
+	34, // 61: synod.queue.v1.Queue.Watch:input_type -> synod.queue.v1.WatchRequest
+	4,  // 62: synod.queue.v1.Queue.Push:output_type -> synod.queue.v1.PushResponse
+	7,  // 63: synod.queue.v1.Queue.Pop:output_type -> synod.queue.v1.PopResponse
+	9,  // 64: synod.queue.v1.Queue.Receive:output_type -> synod.queue.v1.ReceiveResponse
+	12, // 65: synod.queue.v1.Queue.Withdraw:output_type -> synod.queue.v1.WithdrawResponse
+	14, // 66: synod.queue.v1.Queue.Acknowledge:output_type -> synod.queue.v1.AcknowledgeResponse
+	16, // 67: synod.queue.v1.Queue.Reject:output_type -> synod.queue.v1.RejectResponse
+	18, // 68: synod.queue.v1.Queue.Extend:output_type -> synod.queue.v1.ExtendResponse
+	20, // 69: synod.queue.v1.Queue.List:output_type -> synod.queue.v1.ListResponse
+	22, // 70: synod.queue.v1.Queue.Get:output_type -> synod.queue.v1.GetResponse
+	24, // 71: synod.queue.v1.Queue.Cancel:output_type -> synod.queue.v1.CancelResponse
+	26, // 72: synod.queue.v1.Queue.Retry:output_type -> synod.queue.v1.RetryResponse
+	28, // 73: synod.queue.v1.Queue.Len:output_type -> synod.queue.v1.LenResponse
+	31, // 74: synod.queue.v1.Queue.Redrive:output_type -> synod.queue.v1.RedriveResponse
+	31, // 75: synod.queue.v1.Queue.RedriveOne:output_type -> synod.queue.v1.RedriveResponse
+	33, // 76: synod.queue.v1.Queue.Clear:output_type -> synod.queue.v1.ClearResponse
+	55, // 77: synod.queue.v1.Queue.Move:output_type -> synod.primitive.v1.MoveResponse
+	56, // 78: synod.queue.v1.Queue.Version:output_type -> synod.primitive.v1.VersionResponse
+	35, // 79: synod.queue.v1.Queue.Watch:output_type -> synod.queue.v1.WatchResponse
+	62, // [62:80] is the sub-list for method output_type
+	44, // [44:62] is the sub-list for method input_type
+	44, // [44:44] is the sub-list for extension type_name
+	44, // [44:44] is the sub-list for extension extendee
+	0,  // [0:44] is the sub-list for field type_name
 }
 
 func init() { file_synod_queue_v1_queue_proto_init() }
@@ -2721,12 +3441,14 @@ func file_synod_queue_v1_queue_proto_init() {
 	if File_synod_queue_v1_queue_proto != nil {
 		return
 	}
-	file_synod_queue_v1_queue_proto_msgTypes[1].OneofWrappers = []any{}
-	file_synod_queue_v1_queue_proto_msgTypes[5].OneofWrappers = []any{}
-	file_synod_queue_v1_queue_proto_msgTypes[7].OneofWrappers = []any{}
-	file_synod_queue_v1_queue_proto_msgTypes[12].OneofWrappers = []any{}
-	file_synod_queue_v1_queue_proto_msgTypes[25].OneofWrappers = []any{}
-	file_synod_queue_v1_queue_proto_msgTypes[27].OneofWrappers = []any{
+	file_synod_queue_v1_queue_proto_msgTypes[3].OneofWrappers = []any{}
+	file_synod_queue_v1_queue_proto_msgTypes[8].OneofWrappers = []any{}
+	file_synod_queue_v1_queue_proto_msgTypes[10].OneofWrappers = []any{}
+	file_synod_queue_v1_queue_proto_msgTypes[11].OneofWrappers = []any{}
+	file_synod_queue_v1_queue_proto_msgTypes[15].OneofWrappers = []any{}
+	file_synod_queue_v1_queue_proto_msgTypes[28].OneofWrappers = []any{}
+	file_synod_queue_v1_queue_proto_msgTypes[34].OneofWrappers = []any{}
+	file_synod_queue_v1_queue_proto_msgTypes[36].OneofWrappers = []any{
 		(*Event_Pushed_)(nil),
 		(*Event_Delivered_)(nil),
 		(*Event_GaveUp_)(nil),
@@ -2749,7 +3471,7 @@ func file_synod_queue_v1_queue_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_synod_queue_v1_queue_proto_rawDesc), len(file_synod_queue_v1_queue_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   41,
+			NumMessages:   50,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -759,6 +759,8 @@ type ListRequest struct {
 	Sequence      uint64                          `protobuf:"varint,2,opt,name=sequence,proto3" json:"sequence,omitempty"`
 	Filter        string                          `protobuf:"bytes,3,opt,name=filter,proto3" json:"filter,omitempty"`
 	Limit         uint32                          `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`
+	NewestFirst   bool                            `protobuf:"varint,5,opt,name=newest_first,json=newestFirst,proto3" json:"newest_first,omitempty"`
+	SinceMs       uint64                          `protobuf:"varint,6,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -817,6 +819,20 @@ func (x *ListRequest) GetFilter() string {
 func (x *ListRequest) GetLimit() uint32 {
 	if x != nil {
 		return x.Limit
+	}
+	return 0
+}
+
+func (x *ListRequest) GetNewestFirst() bool {
+	if x != nil {
+		return x.NewestFirst
+	}
+	return false
+}
+
+func (x *ListRequest) GetSinceMs() uint64 {
+	if x != nil {
+		return x.SinceMs
 	}
 	return 0
 }
@@ -1774,6 +1790,7 @@ type FetchRequest struct {
 	Consumer      string                          `protobuf:"bytes,3,opt,name=consumer,proto3" json:"consumer,omitempty"`
 	Count         uint64                          `protobuf:"varint,4,opt,name=count,proto3" json:"count,omitempty"`
 	MaxWaitMs     *uint64                         `protobuf:"varint,5,opt,name=max_wait_ms,json=maxWaitMs,proto3,oneof" json:"max_wait_ms,omitempty"`
+	Worker        string                          `protobuf:"bytes,6,opt,name=worker,proto3" json:"worker,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1843,6 +1860,13 @@ func (x *FetchRequest) GetMaxWaitMs() uint64 {
 	return 0
 }
 
+func (x *FetchRequest) GetWorker() string {
+	if x != nil {
+		return x.Worker
+	}
+	return ""
+}
+
 type FetchResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Deliveries    []*Delivery            `protobuf:"bytes,1,rep,name=deliveries,proto3" json:"deliveries,omitempty"`
@@ -1909,6 +1933,9 @@ type Delivery struct {
 	Message       *Message                     `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
 	Deliveries    uint32                       `protobuf:"varint,3,opt,name=deliveries,proto3" json:"deliveries,omitempty"`
 	Failure       *primitivepb.DeliveryFailure `protobuf:"bytes,4,opt,name=failure,proto3" json:"failure,omitempty"`
+	Excused       uint32                       `protobuf:"varint,5,opt,name=excused,proto3" json:"excused,omitempty"`
+	LastError     string                       `protobuf:"bytes,6,opt,name=last_error,json=lastError,proto3" json:"last_error,omitempty"`
+	Index         uint64                       `protobuf:"varint,7,opt,name=index,proto3" json:"index,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1971,11 +1998,34 @@ func (x *Delivery) GetFailure() *primitivepb.DeliveryFailure {
 	return nil
 }
 
+func (x *Delivery) GetExcused() uint32 {
+	if x != nil {
+		return x.Excused
+	}
+	return 0
+}
+
+func (x *Delivery) GetLastError() string {
+	if x != nil {
+		return x.LastError
+	}
+	return ""
+}
+
+func (x *Delivery) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
 type WithdrawRequest struct {
 	state         protoimpl.MessageState          `protogen:"open.v1"`
 	Primitive     *primitivepb.PrimitiveReference `protobuf:"bytes,1,opt,name=primitive,proto3" json:"primitive,omitempty"`
 	RequestId     string                          `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	SessionId     uint64                          `protobuf:"varint,3,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
+	UnseenAfter   *uint64                         `protobuf:"varint,4,opt,name=unseen_after,json=unseenAfter,proto3,oneof" json:"unseen_after,omitempty"`
+	Consumer      string                          `protobuf:"bytes,5,opt,name=consumer,proto3" json:"consumer,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2031,9 +2081,24 @@ func (x *WithdrawRequest) GetSessionId() uint64 {
 	return 0
 }
 
+func (x *WithdrawRequest) GetUnseenAfter() uint64 {
+	if x != nil && x.UnseenAfter != nil {
+		return *x.UnseenAfter
+	}
+	return 0
+}
+
+func (x *WithdrawRequest) GetConsumer() string {
+	if x != nil {
+		return x.Consumer
+	}
+	return ""
+}
+
 type WithdrawResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	WasWaiting    bool                   `protobuf:"varint,1,opt,name=was_waiting,json=wasWaiting,proto3" json:"was_waiting,omitempty"`
+	Returned      uint64                 `protobuf:"varint,2,opt,name=returned,proto3" json:"returned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2075,12 +2140,20 @@ func (x *WithdrawResponse) GetWasWaiting() bool {
 	return false
 }
 
+func (x *WithdrawResponse) GetReturned() uint64 {
+	if x != nil {
+		return x.Returned
+	}
+	return 0
+}
+
 type AcknowledgeRequest struct {
 	state         protoimpl.MessageState          `protogen:"open.v1"`
 	Primitive     *primitivepb.PrimitiveReference `protobuf:"bytes,1,opt,name=primitive,proto3" json:"primitive,omitempty"`
 	Consumer      string                          `protobuf:"bytes,2,opt,name=consumer,proto3" json:"consumer,omitempty"`
 	Receipts      [][]byte                        `protobuf:"bytes,3,rep,name=receipts,proto3" json:"receipts,omitempty"`
 	Failed        bool                            `protobuf:"varint,4,opt,name=failed,proto3" json:"failed,omitempty"`
+	Error         string                          `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2143,6 +2216,13 @@ func (x *AcknowledgeRequest) GetFailed() bool {
 	return false
 }
 
+func (x *AcknowledgeRequest) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
 type AcknowledgeResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Acknowledged  uint64                 `protobuf:"varint,1,opt,name=acknowledged,proto3" json:"acknowledged,omitempty"`
@@ -2194,6 +2274,8 @@ type RejectRequest struct {
 	Receipts      [][]byte                        `protobuf:"bytes,3,rep,name=receipts,proto3" json:"receipts,omitempty"`
 	DelayMs       *uint64                         `protobuf:"varint,4,opt,name=delay_ms,json=delayMs,proto3,oneof" json:"delay_ms,omitempty"`
 	Unstarted     bool                            `protobuf:"varint,5,opt,name=unstarted,proto3" json:"unstarted,omitempty"`
+	Excused       bool                            `protobuf:"varint,6,opt,name=excused,proto3" json:"excused,omitempty"`
+	Error         string                          `protobuf:"bytes,7,opt,name=error,proto3" json:"error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2261,6 +2343,20 @@ func (x *RejectRequest) GetUnstarted() bool {
 		return x.Unstarted
 	}
 	return false
+}
+
+func (x *RejectRequest) GetExcused() bool {
+	if x != nil {
+		return x.Excused
+	}
+	return false
+}
+
+func (x *RejectRequest) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
 }
 
 type RejectResponse struct {
@@ -2475,6 +2571,7 @@ type BacklogResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Messages      uint64                 `protobuf:"varint,1,opt,name=messages,proto3" json:"messages,omitempty"`
 	NextSequence  uint64                 `protobuf:"varint,2,opt,name=next_sequence,json=nextSequence,proto3" json:"next_sequence,omitempty"`
+	OldestAgeMs   *uint64                `protobuf:"varint,3,opt,name=oldest_age_ms,json=oldestAgeMs,proto3,oneof" json:"oldest_age_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2523,6 +2620,241 @@ func (x *BacklogResponse) GetNextSequence() uint64 {
 	return 0
 }
 
+func (x *BacklogResponse) GetOldestAgeMs() uint64 {
+	if x != nil && x.OldestAgeMs != nil {
+		return *x.OldestAgeMs
+	}
+	return 0
+}
+
+type ListPendingRequest struct {
+	state         protoimpl.MessageState          `protogen:"open.v1"`
+	Primitive     *primitivepb.PrimitiveReference `protobuf:"bytes,1,opt,name=primitive,proto3" json:"primitive,omitempty"`
+	Consumer      string                          `protobuf:"bytes,2,opt,name=consumer,proto3" json:"consumer,omitempty"`
+	After         []byte                          `protobuf:"bytes,3,opt,name=after,proto3" json:"after,omitempty"`
+	Limit         uint32                          `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListPendingRequest) Reset() {
+	*x = ListPendingRequest{}
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[38]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListPendingRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListPendingRequest) ProtoMessage() {}
+
+func (x *ListPendingRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[38]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListPendingRequest.ProtoReflect.Descriptor instead.
+func (*ListPendingRequest) Descriptor() ([]byte, []int) {
+	return file_synod_stream_v1_stream_proto_rawDescGZIP(), []int{38}
+}
+
+func (x *ListPendingRequest) GetPrimitive() *primitivepb.PrimitiveReference {
+	if x != nil {
+		return x.Primitive
+	}
+	return nil
+}
+
+func (x *ListPendingRequest) GetConsumer() string {
+	if x != nil {
+		return x.Consumer
+	}
+	return ""
+}
+
+func (x *ListPendingRequest) GetAfter() []byte {
+	if x != nil {
+		return x.After
+	}
+	return nil
+}
+
+func (x *ListPendingRequest) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+type ListPendingResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Messages      []*PendingMessage      `protobuf:"bytes,1,rep,name=messages,proto3" json:"messages,omitempty"`
+	Next          []byte                 `protobuf:"bytes,2,opt,name=next,proto3" json:"next,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListPendingResponse) Reset() {
+	*x = ListPendingResponse{}
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[39]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListPendingResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListPendingResponse) ProtoMessage() {}
+
+func (x *ListPendingResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[39]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListPendingResponse.ProtoReflect.Descriptor instead.
+func (*ListPendingResponse) Descriptor() ([]byte, []int) {
+	return file_synod_stream_v1_stream_proto_rawDescGZIP(), []int{39}
+}
+
+func (x *ListPendingResponse) GetMessages() []*PendingMessage {
+	if x != nil {
+		return x.Messages
+	}
+	return nil
+}
+
+func (x *ListPendingResponse) GetNext() []byte {
+	if x != nil {
+		return x.Next
+	}
+	return nil
+}
+
+type PendingMessage struct {
+	state         protoimpl.MessageState   `protogen:"open.v1"`
+	Sequence      uint64                   `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	Subject       string                   `protobuf:"bytes,2,opt,name=subject,proto3" json:"subject,omitempty"`
+	State         primitivepb.MessageState `protobuf:"varint,3,opt,name=state,proto3,enum=synod.primitive.v1.MessageState" json:"state,omitempty"`
+	Deliveries    uint32                   `protobuf:"varint,4,opt,name=deliveries,proto3" json:"deliveries,omitempty"`
+	Excused       uint32                   `protobuf:"varint,5,opt,name=excused,proto3" json:"excused,omitempty"`
+	AgeMs         *uint64                  `protobuf:"varint,6,opt,name=age_ms,json=ageMs,proto3,oneof" json:"age_ms,omitempty"`
+	DueInMs       *uint64                  `protobuf:"varint,7,opt,name=due_in_ms,json=dueInMs,proto3,oneof" json:"due_in_ms,omitempty"`
+	Worker        string                   `protobuf:"bytes,8,opt,name=worker,proto3" json:"worker,omitempty"`
+	LastError     string                   `protobuf:"bytes,9,opt,name=last_error,json=lastError,proto3" json:"last_error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PendingMessage) Reset() {
+	*x = PendingMessage{}
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[40]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PendingMessage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PendingMessage) ProtoMessage() {}
+
+func (x *PendingMessage) ProtoReflect() protoreflect.Message {
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[40]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PendingMessage.ProtoReflect.Descriptor instead.
+func (*PendingMessage) Descriptor() ([]byte, []int) {
+	return file_synod_stream_v1_stream_proto_rawDescGZIP(), []int{40}
+}
+
+func (x *PendingMessage) GetSequence() uint64 {
+	if x != nil {
+		return x.Sequence
+	}
+	return 0
+}
+
+func (x *PendingMessage) GetSubject() string {
+	if x != nil {
+		return x.Subject
+	}
+	return ""
+}
+
+func (x *PendingMessage) GetState() primitivepb.MessageState {
+	if x != nil {
+		return x.State
+	}
+	return primitivepb.MessageState(0)
+}
+
+func (x *PendingMessage) GetDeliveries() uint32 {
+	if x != nil {
+		return x.Deliveries
+	}
+	return 0
+}
+
+func (x *PendingMessage) GetExcused() uint32 {
+	if x != nil {
+		return x.Excused
+	}
+	return 0
+}
+
+func (x *PendingMessage) GetAgeMs() uint64 {
+	if x != nil && x.AgeMs != nil {
+		return *x.AgeMs
+	}
+	return 0
+}
+
+func (x *PendingMessage) GetDueInMs() uint64 {
+	if x != nil && x.DueInMs != nil {
+		return *x.DueInMs
+	}
+	return 0
+}
+
+func (x *PendingMessage) GetWorker() string {
+	if x != nil {
+		return x.Worker
+	}
+	return ""
+}
+
+func (x *PendingMessage) GetLastError() string {
+	if x != nil {
+		return x.LastError
+	}
+	return ""
+}
+
 type ListFailedRequest struct {
 	state         protoimpl.MessageState          `protogen:"open.v1"`
 	Primitive     *primitivepb.PrimitiveReference `protobuf:"bytes,1,opt,name=primitive,proto3" json:"primitive,omitempty"`
@@ -2534,7 +2866,7 @@ type ListFailedRequest struct {
 
 func (x *ListFailedRequest) Reset() {
 	*x = ListFailedRequest{}
-	mi := &file_synod_stream_v1_stream_proto_msgTypes[38]
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2546,7 +2878,7 @@ func (x *ListFailedRequest) String() string {
 func (*ListFailedRequest) ProtoMessage() {}
 
 func (x *ListFailedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_stream_v1_stream_proto_msgTypes[38]
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2559,7 +2891,7 @@ func (x *ListFailedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFailedRequest.ProtoReflect.Descriptor instead.
 func (*ListFailedRequest) Descriptor() ([]byte, []int) {
-	return file_synod_stream_v1_stream_proto_rawDescGZIP(), []int{38}
+	return file_synod_stream_v1_stream_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ListFailedRequest) GetPrimitive() *primitivepb.PrimitiveReference {
@@ -2593,7 +2925,7 @@ type ListFailedResponse struct {
 
 func (x *ListFailedResponse) Reset() {
 	*x = ListFailedResponse{}
-	mi := &file_synod_stream_v1_stream_proto_msgTypes[39]
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2605,7 +2937,7 @@ func (x *ListFailedResponse) String() string {
 func (*ListFailedResponse) ProtoMessage() {}
 
 func (x *ListFailedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_stream_v1_stream_proto_msgTypes[39]
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2618,7 +2950,7 @@ func (x *ListFailedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFailedResponse.ProtoReflect.Descriptor instead.
 func (*ListFailedResponse) Descriptor() ([]byte, []int) {
-	return file_synod_stream_v1_stream_proto_rawDescGZIP(), []int{39}
+	return file_synod_stream_v1_stream_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ListFailedResponse) GetMessages() []*Delivery {
@@ -2647,7 +2979,7 @@ type RedriveRequest struct {
 
 func (x *RedriveRequest) Reset() {
 	*x = RedriveRequest{}
-	mi := &file_synod_stream_v1_stream_proto_msgTypes[40]
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2659,7 +2991,7 @@ func (x *RedriveRequest) String() string {
 func (*RedriveRequest) ProtoMessage() {}
 
 func (x *RedriveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_stream_v1_stream_proto_msgTypes[40]
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2672,7 +3004,7 @@ func (x *RedriveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedriveRequest.ProtoReflect.Descriptor instead.
 func (*RedriveRequest) Descriptor() ([]byte, []int) {
-	return file_synod_stream_v1_stream_proto_rawDescGZIP(), []int{40}
+	return file_synod_stream_v1_stream_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *RedriveRequest) GetPrimitive() *primitivepb.PrimitiveReference {
@@ -2712,7 +3044,7 @@ type RedriveResponse struct {
 
 func (x *RedriveResponse) Reset() {
 	*x = RedriveResponse{}
-	mi := &file_synod_stream_v1_stream_proto_msgTypes[41]
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2724,7 +3056,7 @@ func (x *RedriveResponse) String() string {
 func (*RedriveResponse) ProtoMessage() {}
 
 func (x *RedriveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_stream_v1_stream_proto_msgTypes[41]
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2737,7 +3069,7 @@ func (x *RedriveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedriveResponse.ProtoReflect.Descriptor instead.
 func (*RedriveResponse) Descriptor() ([]byte, []int) {
-	return file_synod_stream_v1_stream_proto_rawDescGZIP(), []int{41}
+	return file_synod_stream_v1_stream_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *RedriveResponse) GetFound() bool {
@@ -2758,7 +3090,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_synod_stream_v1_stream_proto_msgTypes[42]
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2770,7 +3102,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_stream_v1_stream_proto_msgTypes[42]
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2783,7 +3115,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_synod_stream_v1_stream_proto_rawDescGZIP(), []int{42}
+	return file_synod_stream_v1_stream_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *WatchRequest) GetPrimitive() *primitivepb.PrimitiveReference {
@@ -2818,7 +3150,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_synod_stream_v1_stream_proto_msgTypes[43]
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2830,7 +3162,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_stream_v1_stream_proto_msgTypes[43]
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2843,7 +3175,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_synod_stream_v1_stream_proto_rawDescGZIP(), []int{43}
+	return file_synod_stream_v1_stream_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *WatchResponse) GetPosition() uint64 {
@@ -2885,7 +3217,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_synod_stream_v1_stream_proto_msgTypes[44]
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2897,7 +3229,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_stream_v1_stream_proto_msgTypes[44]
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2910,7 +3242,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_synod_stream_v1_stream_proto_rawDescGZIP(), []int{44}
+	return file_synod_stream_v1_stream_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Event) GetEvent() isEvent_Event {
@@ -3039,7 +3371,7 @@ type Event_Appended struct {
 
 func (x *Event_Appended) Reset() {
 	*x = Event_Appended{}
-	mi := &file_synod_stream_v1_stream_proto_msgTypes[45]
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3051,7 +3383,7 @@ func (x *Event_Appended) String() string {
 func (*Event_Appended) ProtoMessage() {}
 
 func (x *Event_Appended) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_stream_v1_stream_proto_msgTypes[45]
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3064,7 +3396,7 @@ func (x *Event_Appended) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event_Appended.ProtoReflect.Descriptor instead.
 func (*Event_Appended) Descriptor() ([]byte, []int) {
-	return file_synod_stream_v1_stream_proto_rawDescGZIP(), []int{44, 0}
+	return file_synod_stream_v1_stream_proto_rawDescGZIP(), []int{47, 0}
 }
 
 func (x *Event_Appended) GetCount() uint64 {
@@ -3091,7 +3423,7 @@ type Event_Delivered struct {
 
 func (x *Event_Delivered) Reset() {
 	*x = Event_Delivered{}
-	mi := &file_synod_stream_v1_stream_proto_msgTypes[46]
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3103,7 +3435,7 @@ func (x *Event_Delivered) String() string {
 func (*Event_Delivered) ProtoMessage() {}
 
 func (x *Event_Delivered) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_stream_v1_stream_proto_msgTypes[46]
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3116,7 +3448,7 @@ func (x *Event_Delivered) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event_Delivered.ProtoReflect.Descriptor instead.
 func (*Event_Delivered) Descriptor() ([]byte, []int) {
-	return file_synod_stream_v1_stream_proto_rawDescGZIP(), []int{44, 1}
+	return file_synod_stream_v1_stream_proto_rawDescGZIP(), []int{47, 1}
 }
 
 func (x *Event_Delivered) GetRequestId() string {
@@ -3142,7 +3474,7 @@ type Event_GaveUp struct {
 
 func (x *Event_GaveUp) Reset() {
 	*x = Event_GaveUp{}
-	mi := &file_synod_stream_v1_stream_proto_msgTypes[47]
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3154,7 +3486,7 @@ func (x *Event_GaveUp) String() string {
 func (*Event_GaveUp) ProtoMessage() {}
 
 func (x *Event_GaveUp) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_stream_v1_stream_proto_msgTypes[47]
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3167,7 +3499,7 @@ func (x *Event_GaveUp) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event_GaveUp.ProtoReflect.Descriptor instead.
 func (*Event_GaveUp) Descriptor() ([]byte, []int) {
-	return file_synod_stream_v1_stream_proto_rawDescGZIP(), []int{44, 2}
+	return file_synod_stream_v1_stream_proto_rawDescGZIP(), []int{47, 2}
 }
 
 func (x *Event_GaveUp) GetRequestId() string {
@@ -3187,7 +3519,7 @@ type Event_Failed struct {
 
 func (x *Event_Failed) Reset() {
 	*x = Event_Failed{}
-	mi := &file_synod_stream_v1_stream_proto_msgTypes[48]
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3199,7 +3531,7 @@ func (x *Event_Failed) String() string {
 func (*Event_Failed) ProtoMessage() {}
 
 func (x *Event_Failed) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_stream_v1_stream_proto_msgTypes[48]
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3212,7 +3544,7 @@ func (x *Event_Failed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event_Failed.ProtoReflect.Descriptor instead.
 func (*Event_Failed) Descriptor() ([]byte, []int) {
-	return file_synod_stream_v1_stream_proto_rawDescGZIP(), []int{44, 3}
+	return file_synod_stream_v1_stream_proto_rawDescGZIP(), []int{47, 3}
 }
 
 func (x *Event_Failed) GetConsumer() string {
@@ -3237,7 +3569,7 @@ type Event_Deleted struct {
 
 func (x *Event_Deleted) Reset() {
 	*x = Event_Deleted{}
-	mi := &file_synod_stream_v1_stream_proto_msgTypes[49]
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3249,7 +3581,7 @@ func (x *Event_Deleted) String() string {
 func (*Event_Deleted) ProtoMessage() {}
 
 func (x *Event_Deleted) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_stream_v1_stream_proto_msgTypes[49]
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3262,7 +3594,7 @@ func (x *Event_Deleted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event_Deleted.ProtoReflect.Descriptor instead.
 func (*Event_Deleted) Descriptor() ([]byte, []int) {
-	return file_synod_stream_v1_stream_proto_rawDescGZIP(), []int{44, 4}
+	return file_synod_stream_v1_stream_proto_rawDescGZIP(), []int{47, 4}
 }
 
 type Event_Removed struct {
@@ -3274,7 +3606,7 @@ type Event_Removed struct {
 
 func (x *Event_Removed) Reset() {
 	*x = Event_Removed{}
-	mi := &file_synod_stream_v1_stream_proto_msgTypes[50]
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3286,7 +3618,7 @@ func (x *Event_Removed) String() string {
 func (*Event_Removed) ProtoMessage() {}
 
 func (x *Event_Removed) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_stream_v1_stream_proto_msgTypes[50]
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3299,7 +3631,7 @@ func (x *Event_Removed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event_Removed.ProtoReflect.Descriptor instead.
 func (*Event_Removed) Descriptor() ([]byte, []int) {
-	return file_synod_stream_v1_stream_proto_rawDescGZIP(), []int{44, 5}
+	return file_synod_stream_v1_stream_proto_rawDescGZIP(), []int{47, 5}
 }
 
 func (x *Event_Removed) GetSequence() uint64 {
@@ -3321,7 +3653,7 @@ type Event_Purged struct {
 
 func (x *Event_Purged) Reset() {
 	*x = Event_Purged{}
-	mi := &file_synod_stream_v1_stream_proto_msgTypes[51]
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3333,7 +3665,7 @@ func (x *Event_Purged) String() string {
 func (*Event_Purged) ProtoMessage() {}
 
 func (x *Event_Purged) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_stream_v1_stream_proto_msgTypes[51]
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3346,7 +3678,7 @@ func (x *Event_Purged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event_Purged.ProtoReflect.Descriptor instead.
 func (*Event_Purged) Descriptor() ([]byte, []int) {
-	return file_synod_stream_v1_stream_proto_rawDescGZIP(), []int{44, 6}
+	return file_synod_stream_v1_stream_proto_rawDescGZIP(), []int{47, 6}
 }
 
 func (x *Event_Purged) GetCount() uint64 {
@@ -3430,12 +3762,14 @@ const file_synod_stream_v1_stream_proto_rawDesc = "" +
 	"\bsequence\x18\x02 \x01(\x04R\bsequence\x12\x18\n" +
 	"\asubject\x18\x03 \x01(\tR\asubject\"A\n" +
 	"\vGetResponse\x122\n" +
-	"\amessage\x18\x01 \x01(\v2\x18.synod.stream.v1.MessageR\amessage\"\x9d\x01\n" +
+	"\amessage\x18\x01 \x01(\v2\x18.synod.stream.v1.MessageR\amessage\"\xdb\x01\n" +
 	"\vListRequest\x12D\n" +
 	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\x04R\bsequence\x12\x16\n" +
 	"\x06filter\x18\x03 \x01(\tR\x06filter\x12\x14\n" +
-	"\x05limit\x18\x04 \x01(\rR\x05limit\"i\n" +
+	"\x05limit\x18\x04 \x01(\rR\x05limit\x12!\n" +
+	"\fnewest_first\x18\x05 \x01(\bR\vnewestFirst\x12\x19\n" +
+	"\bsince_ms\x18\x06 \x01(\x04R\asinceMs\"i\n" +
 	"\fListResponse\x124\n" +
 	"\bmessages\x18\x01 \x03(\v2\x18.synod.stream.v1.MessageR\bmessages\x12#\n" +
 	"\rnext_sequence\x18\x02 \x01(\x04R\fnextSequence\"S\n" +
@@ -3502,50 +3836,62 @@ const file_synod_stream_v1_stream_proto_rawDesc = "" +
 	"\aoptions\x18\x02 \x01(\v2 .synod.stream.v1.ConsumerOptionsR\aoptions\x12#\n" +
 	"\rnext_sequence\x18\x03 \x01(\x04R\fnextSequence\x12\x18\n" +
 	"\apending\x18\x04 \x01(\x04R\apending\x12\x18\n" +
-	"\awaiting\x18\x05 \x01(\x04R\awaiting\"\xda\x01\n" +
+	"\awaiting\x18\x05 \x01(\x04R\awaiting\"\xf2\x01\n" +
 	"\fFetchRequest\x12D\n" +
 	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x02 \x01(\tR\trequestId\x12\x1a\n" +
 	"\bconsumer\x18\x03 \x01(\tR\bconsumer\x12\x14\n" +
 	"\x05count\x18\x04 \x01(\x04R\x05count\x12#\n" +
-	"\vmax_wait_ms\x18\x05 \x01(\x04H\x00R\tmaxWaitMs\x88\x01\x01B\x0e\n" +
+	"\vmax_wait_ms\x18\x05 \x01(\x04H\x00R\tmaxWaitMs\x88\x01\x01\x12\x16\n" +
+	"\x06worker\x18\x06 \x01(\tR\x06workerB\x0e\n" +
 	"\f_max_wait_ms\"\x80\x01\n" +
 	"\rFetchResponse\x129\n" +
 	"\n" +
 	"deliveries\x18\x01 \x03(\v2\x19.synod.stream.v1.DeliveryR\n" +
 	"deliveries\x12\x18\n" +
 	"\awaiting\x18\x02 \x01(\bR\awaiting\x12\x1a\n" +
-	"\bposition\x18\x03 \x01(\x04R\bposition\"\xb7\x01\n" +
+	"\bposition\x18\x03 \x01(\x04R\bposition\"\x86\x02\n" +
 	"\bDelivery\x12\x18\n" +
 	"\areceipt\x18\x01 \x01(\fR\areceipt\x122\n" +
 	"\amessage\x18\x02 \x01(\v2\x18.synod.stream.v1.MessageR\amessage\x12\x1e\n" +
 	"\n" +
 	"deliveries\x18\x03 \x01(\rR\n" +
 	"deliveries\x12=\n" +
-	"\afailure\x18\x04 \x01(\v2#.synod.primitive.v1.DeliveryFailureR\afailure\"\x95\x01\n" +
+	"\afailure\x18\x04 \x01(\v2#.synod.primitive.v1.DeliveryFailureR\afailure\x12\x18\n" +
+	"\aexcused\x18\x05 \x01(\rR\aexcused\x12\x1d\n" +
+	"\n" +
+	"last_error\x18\x06 \x01(\tR\tlastError\x12\x14\n" +
+	"\x05index\x18\a \x01(\x04R\x05index\"\xea\x01\n" +
 	"\x0fWithdrawRequest\x12D\n" +
 	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x02 \x01(\tR\trequestId\x12\x1d\n" +
 	"\n" +
-	"session_id\x18\x03 \x01(\x04R\tsessionId\"3\n" +
+	"session_id\x18\x03 \x01(\x04R\tsessionId\x12&\n" +
+	"\funseen_after\x18\x04 \x01(\x04H\x00R\vunseenAfter\x88\x01\x01\x12\x1a\n" +
+	"\bconsumer\x18\x05 \x01(\tR\bconsumerB\x0f\n" +
+	"\r_unseen_after\"O\n" +
 	"\x10WithdrawResponse\x12\x1f\n" +
 	"\vwas_waiting\x18\x01 \x01(\bR\n" +
-	"wasWaiting\"\xaa\x01\n" +
+	"wasWaiting\x12\x1a\n" +
+	"\breturned\x18\x02 \x01(\x04R\breturned\"\xc0\x01\n" +
 	"\x12AcknowledgeRequest\x12D\n" +
 	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x1a\n" +
 	"\bconsumer\x18\x02 \x01(\tR\bconsumer\x12\x1a\n" +
 	"\breceipts\x18\x03 \x03(\fR\breceipts\x12\x16\n" +
-	"\x06failed\x18\x04 \x01(\bR\x06failed\"9\n" +
+	"\x06failed\x18\x04 \x01(\bR\x06failed\x12\x14\n" +
+	"\x05error\x18\x05 \x01(\tR\x05error\"9\n" +
 	"\x13AcknowledgeResponse\x12\"\n" +
-	"\facknowledged\x18\x01 \x01(\x04R\facknowledged\"\xd8\x01\n" +
+	"\facknowledged\x18\x01 \x01(\x04R\facknowledged\"\x88\x02\n" +
 	"\rRejectRequest\x12D\n" +
 	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x1a\n" +
 	"\bconsumer\x18\x02 \x01(\tR\bconsumer\x12\x1a\n" +
 	"\breceipts\x18\x03 \x03(\fR\breceipts\x12\x1e\n" +
 	"\bdelay_ms\x18\x04 \x01(\x04H\x00R\adelayMs\x88\x01\x01\x12\x1c\n" +
-	"\tunstarted\x18\x05 \x01(\bR\tunstartedB\v\n" +
+	"\tunstarted\x18\x05 \x01(\bR\tunstarted\x12\x18\n" +
+	"\aexcused\x18\x06 \x01(\bR\aexcused\x12\x14\n" +
+	"\x05error\x18\a \x01(\tR\x05errorB\v\n" +
 	"\t_delay_ms\",\n" +
 	"\x0eRejectResponse\x12\x1a\n" +
 	"\brejected\x18\x01 \x01(\x04R\brejected\"\x8d\x01\n" +
@@ -3558,10 +3904,36 @@ const file_synod_stream_v1_stream_proto_rawDesc = "" +
 	"\x0eBacklogRequest\x12D\n" +
 	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x1a\n" +
 	"\bconsumer\x18\x02 \x01(\tR\bconsumer\x12\x1a\n" +
-	"\bsequence\x18\x03 \x01(\x04R\bsequence\"R\n" +
+	"\bsequence\x18\x03 \x01(\x04R\bsequence\"\x8d\x01\n" +
 	"\x0fBacklogResponse\x12\x1a\n" +
 	"\bmessages\x18\x01 \x01(\x04R\bmessages\x12#\n" +
-	"\rnext_sequence\x18\x02 \x01(\x04R\fnextSequence\"\x91\x01\n" +
+	"\rnext_sequence\x18\x02 \x01(\x04R\fnextSequence\x12'\n" +
+	"\roldest_age_ms\x18\x03 \x01(\x04H\x00R\voldestAgeMs\x88\x01\x01B\x10\n" +
+	"\x0e_oldest_age_ms\"\xa2\x01\n" +
+	"\x12ListPendingRequest\x12D\n" +
+	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x1a\n" +
+	"\bconsumer\x18\x02 \x01(\tR\bconsumer\x12\x14\n" +
+	"\x05after\x18\x03 \x01(\fR\x05after\x12\x14\n" +
+	"\x05limit\x18\x04 \x01(\rR\x05limit\"f\n" +
+	"\x13ListPendingResponse\x12;\n" +
+	"\bmessages\x18\x01 \x03(\v2\x1f.synod.stream.v1.PendingMessageR\bmessages\x12\x12\n" +
+	"\x04next\x18\x02 \x01(\fR\x04next\"\xc5\x02\n" +
+	"\x0ePendingMessage\x12\x1a\n" +
+	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x18\n" +
+	"\asubject\x18\x02 \x01(\tR\asubject\x126\n" +
+	"\x05state\x18\x03 \x01(\x0e2 .synod.primitive.v1.MessageStateR\x05state\x12\x1e\n" +
+	"\n" +
+	"deliveries\x18\x04 \x01(\rR\n" +
+	"deliveries\x12\x18\n" +
+	"\aexcused\x18\x05 \x01(\rR\aexcused\x12\x1a\n" +
+	"\x06age_ms\x18\x06 \x01(\x04H\x00R\x05ageMs\x88\x01\x01\x12\x1f\n" +
+	"\tdue_in_ms\x18\a \x01(\x04H\x01R\adueInMs\x88\x01\x01\x12\x16\n" +
+	"\x06worker\x18\b \x01(\tR\x06worker\x12\x1d\n" +
+	"\n" +
+	"last_error\x18\t \x01(\tR\tlastErrorB\t\n" +
+	"\a_age_msB\f\n" +
+	"\n" +
+	"_due_in_ms\"\x91\x01\n" +
 	"\x11ListFailedRequest\x12D\n" +
 	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x1a\n" +
 	"\bconsumer\x18\x02 \x01(\tR\bconsumer\x12\x1a\n" +
@@ -3631,7 +4003,7 @@ const file_synod_stream_v1_stream_proto_rawDesc = "" +
 	"\tSTART_NEW\x10\x01\x12\x1a\n" +
 	"\x16START_LAST_PER_SUBJECT\x10\x02\x12\x0e\n" +
 	"\n" +
-	"START_LAST\x10\x032\xa1\v\n" +
+	"START_LAST\x10\x032\xfb\v\n" +
 	"\x06Stream\x12L\n" +
 	"\aPublish\x12\x1f.synod.stream.v1.PublishRequest\x1a .synod.stream.v1.PublishResponse\x12@\n" +
 	"\x03Get\x12\x1b.synod.stream.v1.GetRequest\x1a\x1c.synod.stream.v1.GetResponse\x12C\n" +
@@ -3647,7 +4019,8 @@ const file_synod_stream_v1_stream_proto_rawDesc = "" +
 	"\vAcknowledge\x12#.synod.stream.v1.AcknowledgeRequest\x1a$.synod.stream.v1.AcknowledgeResponse\x12I\n" +
 	"\x06Reject\x12\x1e.synod.stream.v1.RejectRequest\x1a\x1f.synod.stream.v1.RejectResponse\x12I\n" +
 	"\x06Extend\x12\x1e.synod.stream.v1.ExtendRequest\x1a\x1f.synod.stream.v1.ExtendResponse\x12L\n" +
-	"\aBacklog\x12\x1f.synod.stream.v1.BacklogRequest\x1a .synod.stream.v1.BacklogResponse\x12U\n" +
+	"\aBacklog\x12\x1f.synod.stream.v1.BacklogRequest\x1a .synod.stream.v1.BacklogResponse\x12X\n" +
+	"\vListPending\x12#.synod.stream.v1.ListPendingRequest\x1a$.synod.stream.v1.ListPendingResponse\x12U\n" +
 	"\n" +
 	"ListFailed\x12\".synod.stream.v1.ListFailedRequest\x1a#.synod.stream.v1.ListFailedResponse\x12L\n" +
 	"\aRedrive\x12\x1f.synod.stream.v1.RedriveRequest\x1a .synod.stream.v1.RedriveResponse\x12H\n" +
@@ -3666,7 +4039,7 @@ func file_synod_stream_v1_stream_proto_rawDescGZIP() []byte {
 }
 
 var file_synod_stream_v1_stream_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_synod_stream_v1_stream_proto_msgTypes = make([]protoimpl.MessageInfo, 52)
+var file_synod_stream_v1_stream_proto_msgTypes = make([]protoimpl.MessageInfo, 55)
 var file_synod_stream_v1_stream_proto_goTypes = []any{
 	(Retention)(0),                         // 0: synod.stream.v1.Retention
 	(Acknowledgment)(0),                    // 1: synod.stream.v1.Acknowledgment
@@ -3709,108 +4082,117 @@ var file_synod_stream_v1_stream_proto_goTypes = []any{
 	(*ExtendResponse)(nil),                 // 38: synod.stream.v1.ExtendResponse
 	(*BacklogRequest)(nil),                 // 39: synod.stream.v1.BacklogRequest
 	(*BacklogResponse)(nil),                // 40: synod.stream.v1.BacklogResponse
-	(*ListFailedRequest)(nil),              // 41: synod.stream.v1.ListFailedRequest
-	(*ListFailedResponse)(nil),             // 42: synod.stream.v1.ListFailedResponse
-	(*RedriveRequest)(nil),                 // 43: synod.stream.v1.RedriveRequest
-	(*RedriveResponse)(nil),                // 44: synod.stream.v1.RedriveResponse
-	(*WatchRequest)(nil),                   // 45: synod.stream.v1.WatchRequest
-	(*WatchResponse)(nil),                  // 46: synod.stream.v1.WatchResponse
-	(*Event)(nil),                          // 47: synod.stream.v1.Event
-	(*Event_Appended)(nil),                 // 48: synod.stream.v1.Event.Appended
-	(*Event_Delivered)(nil),                // 49: synod.stream.v1.Event.Delivered
-	(*Event_GaveUp)(nil),                   // 50: synod.stream.v1.Event.GaveUp
-	(*Event_Failed)(nil),                   // 51: synod.stream.v1.Event.Failed
-	(*Event_Deleted)(nil),                  // 52: synod.stream.v1.Event.Deleted
-	(*Event_Removed)(nil),                  // 53: synod.stream.v1.Event.Removed
-	(*Event_Purged)(nil),                   // 54: synod.stream.v1.Event.Purged
-	(*primitivepb.PrimitiveReference)(nil), // 55: synod.primitive.v1.PrimitiveReference
-	(*primitivepb.DeliveryFailure)(nil),    // 56: synod.primitive.v1.DeliveryFailure
+	(*ListPendingRequest)(nil),             // 41: synod.stream.v1.ListPendingRequest
+	(*ListPendingResponse)(nil),            // 42: synod.stream.v1.ListPendingResponse
+	(*PendingMessage)(nil),                 // 43: synod.stream.v1.PendingMessage
+	(*ListFailedRequest)(nil),              // 44: synod.stream.v1.ListFailedRequest
+	(*ListFailedResponse)(nil),             // 45: synod.stream.v1.ListFailedResponse
+	(*RedriveRequest)(nil),                 // 46: synod.stream.v1.RedriveRequest
+	(*RedriveResponse)(nil),                // 47: synod.stream.v1.RedriveResponse
+	(*WatchRequest)(nil),                   // 48: synod.stream.v1.WatchRequest
+	(*WatchResponse)(nil),                  // 49: synod.stream.v1.WatchResponse
+	(*Event)(nil),                          // 50: synod.stream.v1.Event
+	(*Event_Appended)(nil),                 // 51: synod.stream.v1.Event.Appended
+	(*Event_Delivered)(nil),                // 52: synod.stream.v1.Event.Delivered
+	(*Event_GaveUp)(nil),                   // 53: synod.stream.v1.Event.GaveUp
+	(*Event_Failed)(nil),                   // 54: synod.stream.v1.Event.Failed
+	(*Event_Deleted)(nil),                  // 55: synod.stream.v1.Event.Deleted
+	(*Event_Removed)(nil),                  // 56: synod.stream.v1.Event.Removed
+	(*Event_Purged)(nil),                   // 57: synod.stream.v1.Event.Purged
+	(*primitivepb.PrimitiveReference)(nil), // 58: synod.primitive.v1.PrimitiveReference
+	(*primitivepb.DeliveryFailure)(nil),    // 59: synod.primitive.v1.DeliveryFailure
+	(primitivepb.MessageState)(0),          // 60: synod.primitive.v1.MessageState
 }
 var file_synod_stream_v1_stream_proto_depIdxs = []int32{
 	0,  // 0: synod.stream.v1.Options.retention:type_name -> synod.stream.v1.Retention
 	4,  // 1: synod.stream.v1.Message.headers:type_name -> synod.stream.v1.Header
-	55, // 2: synod.stream.v1.PublishRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	58, // 2: synod.stream.v1.PublishRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
 	7,  // 3: synod.stream.v1.PublishRequest.messages:type_name -> synod.stream.v1.NewMessage
 	4,  // 4: synod.stream.v1.NewMessage.headers:type_name -> synod.stream.v1.Header
 	9,  // 5: synod.stream.v1.PublishResponse.messages:type_name -> synod.stream.v1.Published
-	55, // 6: synod.stream.v1.GetRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	58, // 6: synod.stream.v1.GetRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
 	5,  // 7: synod.stream.v1.GetResponse.message:type_name -> synod.stream.v1.Message
-	55, // 8: synod.stream.v1.ListRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	58, // 8: synod.stream.v1.ListRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
 	5,  // 9: synod.stream.v1.ListResponse.messages:type_name -> synod.stream.v1.Message
-	55, // 10: synod.stream.v1.InfoRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	55, // 11: synod.stream.v1.RemoveRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	55, // 12: synod.stream.v1.PurgeRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	58, // 10: synod.stream.v1.InfoRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	58, // 11: synod.stream.v1.RemoveRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	58, // 12: synod.stream.v1.PurgeRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
 	1,  // 13: synod.stream.v1.ConsumerOptions.acknowledgment:type_name -> synod.stream.v1.Acknowledgment
 	2,  // 14: synod.stream.v1.ConsumerOptions.start_at:type_name -> synod.stream.v1.Start
-	55, // 15: synod.stream.v1.CreateConsumerRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	58, // 15: synod.stream.v1.CreateConsumerRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
 	20, // 16: synod.stream.v1.CreateConsumerRequest.options:type_name -> synod.stream.v1.ConsumerOptions
-	55, // 17: synod.stream.v1.DeleteConsumerRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	55, // 18: synod.stream.v1.ListConsumersRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	58, // 17: synod.stream.v1.DeleteConsumerRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	58, // 18: synod.stream.v1.ListConsumersRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
 	27, // 19: synod.stream.v1.ListConsumersResponse.consumers:type_name -> synod.stream.v1.Consumer
 	20, // 20: synod.stream.v1.Consumer.options:type_name -> synod.stream.v1.ConsumerOptions
-	55, // 21: synod.stream.v1.FetchRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	58, // 21: synod.stream.v1.FetchRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
 	30, // 22: synod.stream.v1.FetchResponse.deliveries:type_name -> synod.stream.v1.Delivery
 	5,  // 23: synod.stream.v1.Delivery.message:type_name -> synod.stream.v1.Message
-	56, // 24: synod.stream.v1.Delivery.failure:type_name -> synod.primitive.v1.DeliveryFailure
-	55, // 25: synod.stream.v1.WithdrawRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	55, // 26: synod.stream.v1.AcknowledgeRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	55, // 27: synod.stream.v1.RejectRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	55, // 28: synod.stream.v1.ExtendRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	55, // 29: synod.stream.v1.BacklogRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	55, // 30: synod.stream.v1.ListFailedRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	30, // 31: synod.stream.v1.ListFailedResponse.messages:type_name -> synod.stream.v1.Delivery
-	55, // 32: synod.stream.v1.RedriveRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	55, // 33: synod.stream.v1.WatchRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	47, // 34: synod.stream.v1.WatchResponse.event:type_name -> synod.stream.v1.Event
-	48, // 35: synod.stream.v1.Event.appended:type_name -> synod.stream.v1.Event.Appended
-	49, // 36: synod.stream.v1.Event.delivered:type_name -> synod.stream.v1.Event.Delivered
-	50, // 37: synod.stream.v1.Event.gave_up:type_name -> synod.stream.v1.Event.GaveUp
-	51, // 38: synod.stream.v1.Event.failed:type_name -> synod.stream.v1.Event.Failed
-	52, // 39: synod.stream.v1.Event.deleted:type_name -> synod.stream.v1.Event.Deleted
-	53, // 40: synod.stream.v1.Event.removed:type_name -> synod.stream.v1.Event.Removed
-	54, // 41: synod.stream.v1.Event.purged:type_name -> synod.stream.v1.Event.Purged
-	30, // 42: synod.stream.v1.Event.Delivered.deliveries:type_name -> synod.stream.v1.Delivery
-	6,  // 43: synod.stream.v1.Stream.Publish:input_type -> synod.stream.v1.PublishRequest
-	10, // 44: synod.stream.v1.Stream.Get:input_type -> synod.stream.v1.GetRequest
-	12, // 45: synod.stream.v1.Stream.List:input_type -> synod.stream.v1.ListRequest
-	14, // 46: synod.stream.v1.Stream.Info:input_type -> synod.stream.v1.InfoRequest
-	16, // 47: synod.stream.v1.Stream.Remove:input_type -> synod.stream.v1.RemoveRequest
-	18, // 48: synod.stream.v1.Stream.Purge:input_type -> synod.stream.v1.PurgeRequest
-	21, // 49: synod.stream.v1.Stream.CreateConsumer:input_type -> synod.stream.v1.CreateConsumerRequest
-	23, // 50: synod.stream.v1.Stream.DeleteConsumer:input_type -> synod.stream.v1.DeleteConsumerRequest
-	25, // 51: synod.stream.v1.Stream.ListConsumers:input_type -> synod.stream.v1.ListConsumersRequest
-	28, // 52: synod.stream.v1.Stream.Fetch:input_type -> synod.stream.v1.FetchRequest
-	31, // 53: synod.stream.v1.Stream.Withdraw:input_type -> synod.stream.v1.WithdrawRequest
-	33, // 54: synod.stream.v1.Stream.Acknowledge:input_type -> synod.stream.v1.AcknowledgeRequest
-	35, // 55: synod.stream.v1.Stream.Reject:input_type -> synod.stream.v1.RejectRequest
-	37, // 56: synod.stream.v1.Stream.Extend:input_type -> synod.stream.v1.ExtendRequest
-	39, // 57: synod.stream.v1.Stream.Backlog:input_type -> synod.stream.v1.BacklogRequest
-	41, // 58: synod.stream.v1.Stream.ListFailed:input_type -> synod.stream.v1.ListFailedRequest
-	43, // 59: synod.stream.v1.Stream.Redrive:input_type -> synod.stream.v1.RedriveRequest
-	45, // 60: synod.stream.v1.Stream.Watch:input_type -> synod.stream.v1.WatchRequest
-	8,  // 61: synod.stream.v1.Stream.Publish:output_type -> synod.stream.v1.PublishResponse
-	11, // 62: synod.stream.v1.Stream.Get:output_type -> synod.stream.v1.GetResponse
-	13, // 63: synod.stream.v1.Stream.List:output_type -> synod.stream.v1.ListResponse
-	15, // 64: synod.stream.v1.Stream.Info:output_type -> synod.stream.v1.InfoResponse
-	17, // 65: synod.stream.v1.Stream.Remove:output_type -> synod.stream.v1.RemoveResponse
-	19, // 66: synod.stream.v1.Stream.Purge:output_type -> synod.stream.v1.PurgeResponse
-	22, // 67: synod.stream.v1.Stream.CreateConsumer:output_type -> synod.stream.v1.CreateConsumerResponse
-	24, // 68: synod.stream.v1.Stream.DeleteConsumer:output_type -> synod.stream.v1.DeleteConsumerResponse
-	26, // 69: synod.stream.v1.Stream.ListConsumers:output_type -> synod.stream.v1.ListConsumersResponse
-	29, // 70: synod.stream.v1.Stream.Fetch:output_type -> synod.stream.v1.FetchResponse
-	32, // 71: synod.stream.v1.Stream.Withdraw:output_type -> synod.stream.v1.WithdrawResponse
-	34, // 72: synod.stream.v1.Stream.Acknowledge:output_type -> synod.stream.v1.AcknowledgeResponse
-	36, // 73: synod.stream.v1.Stream.Reject:output_type -> synod.stream.v1.RejectResponse
-	38, // 74: synod.stream.v1.Stream.Extend:output_type -> synod.stream.v1.ExtendResponse
-	40, // 75: synod.stream.v1.Stream.Backlog:output_type -> synod.stream.v1.BacklogResponse
-	42, // 76: synod.stream.v1.Stream.ListFailed:output_type -> synod.stream.v1.ListFailedResponse
-	44, // 77: synod.stream.v1.Stream.Redrive:output_type -> synod.stream.v1.RedriveResponse
-	46, // 78: synod.stream.v1.Stream.Watch:output_type -> synod.stream.v1.WatchResponse
-	61, // [61:79] is the sub-list for method output_type
-	43, // [43:61] is the sub-list for method input_type
-	43, // [43:43] is the sub-list for extension type_name
-	43, // [43:43] is the sub-list for extension extendee
-	0,  // [0:43] is the sub-list for field type_name
+	59, // 24: synod.stream.v1.Delivery.failure:type_name -> synod.primitive.v1.DeliveryFailure
+	58, // 25: synod.stream.v1.WithdrawRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	58, // 26: synod.stream.v1.AcknowledgeRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	58, // 27: synod.stream.v1.RejectRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	58, // 28: synod.stream.v1.ExtendRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	58, // 29: synod.stream.v1.BacklogRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	58, // 30: synod.stream.v1.ListPendingRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	43, // 31: synod.stream.v1.ListPendingResponse.messages:type_name -> synod.stream.v1.PendingMessage
+	60, // 32: synod.stream.v1.PendingMessage.state:type_name -> synod.primitive.v1.MessageState
+	58, // 33: synod.stream.v1.ListFailedRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	30, // 34: synod.stream.v1.ListFailedResponse.messages:type_name -> synod.stream.v1.Delivery
+	58, // 35: synod.stream.v1.RedriveRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	58, // 36: synod.stream.v1.WatchRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	50, // 37: synod.stream.v1.WatchResponse.event:type_name -> synod.stream.v1.Event
+	51, // 38: synod.stream.v1.Event.appended:type_name -> synod.stream.v1.Event.Appended
+	52, // 39: synod.stream.v1.Event.delivered:type_name -> synod.stream.v1.Event.Delivered
+	53, // 40: synod.stream.v1.Event.gave_up:type_name -> synod.stream.v1.Event.GaveUp
+	54, // 41: synod.stream.v1.Event.failed:type_name -> synod.stream.v1.Event.Failed
+	55, // 42: synod.stream.v1.Event.deleted:type_name -> synod.stream.v1.Event.Deleted
+	56, // 43: synod.stream.v1.Event.removed:type_name -> synod.stream.v1.Event.Removed
+	57, // 44: synod.stream.v1.Event.purged:type_name -> synod.stream.v1.Event.Purged
+	30, // 45: synod.stream.v1.Event.Delivered.deliveries:type_name -> synod.stream.v1.Delivery
+	6,  // 46: synod.stream.v1.Stream.Publish:input_type -> synod.stream.v1.PublishRequest
+	10, // 47: synod.stream.v1.Stream.Get:input_type -> synod.stream.v1.GetRequest
+	12, // 48: synod.stream.v1.Stream.List:input_type -> synod.stream.v1.ListRequest
+	14, // 49: synod.stream.v1.Stream.Info:input_type -> synod.stream.v1.InfoRequest
+	16, // 50: synod.stream.v1.Stream.Remove:input_type -> synod.stream.v1.RemoveRequest
+	18, // 51: synod.stream.v1.Stream.Purge:input_type -> synod.stream.v1.PurgeRequest
+	21, // 52: synod.stream.v1.Stream.CreateConsumer:input_type -> synod.stream.v1.CreateConsumerRequest
+	23, // 53: synod.stream.v1.Stream.DeleteConsumer:input_type -> synod.stream.v1.DeleteConsumerRequest
+	25, // 54: synod.stream.v1.Stream.ListConsumers:input_type -> synod.stream.v1.ListConsumersRequest
+	28, // 55: synod.stream.v1.Stream.Fetch:input_type -> synod.stream.v1.FetchRequest
+	31, // 56: synod.stream.v1.Stream.Withdraw:input_type -> synod.stream.v1.WithdrawRequest
+	33, // 57: synod.stream.v1.Stream.Acknowledge:input_type -> synod.stream.v1.AcknowledgeRequest
+	35, // 58: synod.stream.v1.Stream.Reject:input_type -> synod.stream.v1.RejectRequest
+	37, // 59: synod.stream.v1.Stream.Extend:input_type -> synod.stream.v1.ExtendRequest
+	39, // 60: synod.stream.v1.Stream.Backlog:input_type -> synod.stream.v1.BacklogRequest
+	41, // 61: synod.stream.v1.Stream.ListPending:input_type -> synod.stream.v1.ListPendingRequest
+	44, // 62: synod.stream.v1.Stream.ListFailed:input_type -> synod.stream.v1.ListFailedRequest
+	46, // 63: synod.stream.v1.Stream.Redrive:input_type -> synod.stream.v1.RedriveRequest
+	48, // 64: synod.stream.v1.Stream.Watch:input_type -> synod.stream.v1.WatchRequest
+	8,  // 65: synod.stream.v1.Stream.Publish:output_type -> synod.stream.v1.PublishResponse
+	11, // 66: synod.stream.v1.Stream.Get:output_type -> synod.stream.v1.GetResponse
+	13, // 67: synod.stream.v1.Stream.List:output_type -> synod.stream.v1.ListResponse
+	15, // 68: synod.stream.v1.Stream.Info:output_type -> synod.stream.v1.InfoResponse
+	17, // 69: synod.stream.v1.Stream.Remove:output_type -> synod.stream.v1.RemoveResponse
+	19, // 70: synod.stream.v1.Stream.Purge:output_type -> synod.stream.v1.PurgeResponse
+	22, // 71: synod.stream.v1.Stream.CreateConsumer:output_type -> synod.stream.v1.CreateConsumerResponse
+	24, // 72: synod.stream.v1.Stream.DeleteConsumer:output_type -> synod.stream.v1.DeleteConsumerResponse
+	26, // 73: synod.stream.v1.Stream.ListConsumers:output_type -> synod.stream.v1.ListConsumersResponse
+	29, // 74: synod.stream.v1.Stream.Fetch:output_type -> synod.stream.v1.FetchResponse
+	32, // 75: synod.stream.v1.Stream.Withdraw:output_type -> synod.stream.v1.WithdrawResponse
+	34, // 76: synod.stream.v1.Stream.Acknowledge:output_type -> synod.stream.v1.AcknowledgeResponse
+	36, // 77: synod.stream.v1.Stream.Reject:output_type -> synod.stream.v1.RejectResponse
+	38, // 78: synod.stream.v1.Stream.Extend:output_type -> synod.stream.v1.ExtendResponse
+	40, // 79: synod.stream.v1.Stream.Backlog:output_type -> synod.stream.v1.BacklogResponse
+	42, // 80: synod.stream.v1.Stream.ListPending:output_type -> synod.stream.v1.ListPendingResponse
+	45, // 81: synod.stream.v1.Stream.ListFailed:output_type -> synod.stream.v1.ListFailedResponse
+	47, // 82: synod.stream.v1.Stream.Redrive:output_type -> synod.stream.v1.RedriveResponse
+	49, // 83: synod.stream.v1.Stream.Watch:output_type -> synod.stream.v1.WatchResponse
+	65, // [65:84] is the sub-list for method output_type
+	46, // [46:65] is the sub-list for method input_type
+	46, // [46:46] is the sub-list for extension type_name
+	46, // [46:46] is the sub-list for extension extendee
+	0,  // [0:46] is the sub-list for field type_name
 }
 
 func init() { file_synod_stream_v1_stream_proto_init() }
@@ -3826,9 +4208,12 @@ func file_synod_stream_v1_stream_proto_init() {
 		(*ConsumerOptions_StartAt)(nil),
 	}
 	file_synod_stream_v1_stream_proto_msgTypes[25].OneofWrappers = []any{}
+	file_synod_stream_v1_stream_proto_msgTypes[28].OneofWrappers = []any{}
 	file_synod_stream_v1_stream_proto_msgTypes[32].OneofWrappers = []any{}
-	file_synod_stream_v1_stream_proto_msgTypes[42].OneofWrappers = []any{}
-	file_synod_stream_v1_stream_proto_msgTypes[44].OneofWrappers = []any{
+	file_synod_stream_v1_stream_proto_msgTypes[37].OneofWrappers = []any{}
+	file_synod_stream_v1_stream_proto_msgTypes[40].OneofWrappers = []any{}
+	file_synod_stream_v1_stream_proto_msgTypes[45].OneofWrappers = []any{}
+	file_synod_stream_v1_stream_proto_msgTypes[47].OneofWrappers = []any{
 		(*Event_Appended_)(nil),
 		(*Event_Delivered_)(nil),
 		(*Event_GaveUp_)(nil),
@@ -3845,7 +4230,7 @@ func file_synod_stream_v1_stream_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_synod_stream_v1_stream_proto_rawDesc), len(file_synod_stream_v1_stream_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   52,
+			NumMessages:   55,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
