@@ -10,11 +10,11 @@ use synod_proto::stream::v1::{
 use synod_types::LogTime;
 use synod_types::internal::Feature;
 
-use super::record::{Consumer, Receipt};
+use super::record::{Consumer, Details, Pending, Receipt};
 use super::transition::Transition;
 use crate::engine::apply::Apply;
 use crate::engine::bounds;
-use crate::engine::context::{Context, Outcome};
+use crate::engine::context::{Context, Failure, Outcome};
 use crate::features::failures::Cause;
 
 impl Apply for AcknowledgeRequest {
@@ -29,8 +29,8 @@ impl Apply for AcknowledgeRequest {
                 Reverse(Receipt::decode(receipt).map(|receipt| receipt.sequence))
             });
         }
-        change(context, &self.consumer, &receipts, |transition, consumer, receipt| {
-            let Some(receipt) = receipt else { return Ok(0) };
+        change(context, &self.consumer, &receipts, |transition, consumer, found| {
+            let Some((receipt, pending)) = found else { return Ok(0) };
             let with_earlier = !self.failed && consumer.options.acknowledgment() == Acknowledgment::All;
             let receipts = if with_earlier { transition.earlier(consumer, receipt)? } else { vec![receipt] };
             for receipt in &receipts {
@@ -39,7 +39,13 @@ impl Apply for AcknowledgeRequest {
             }
             if self.failed {
                 transition.report_failure(consumer, receipt.sequence);
-                transition.remember_failure(consumer, &receipt, Cause::Terminated)?;
+                transition.remember_failure(
+                    consumer,
+                    receipt.sequence,
+                    &pending,
+                    Cause::Terminated,
+                    &self.error,
+                )?;
             }
             Ok(receipts.len() as u64)
         })
@@ -53,25 +59,12 @@ impl Apply for RejectRequest {
     /// Rejects with `NotFound` if the consumer does not exist.
     fn apply(self, context: &mut Context<'_>) -> Outcome<RejectResponse> {
         bounds::delay(self.delay_ms)?;
-        let now = context.now();
-        let deadline = now.plus_ms(self.delay_ms.unwrap_or(0));
-        change(context, &self.consumer, &self.receipts, |transition, consumer, receipt| {
-            let Some(receipt) = receipt else { return Ok(0) };
-            if self.unstarted {
-                // The next delivery has the same count, so it needs a later time for a receipt of its own.
-                let delivered = receipt.deadline.get().saturating_sub(consumer.wait_ms(receipt.deliveries));
-                let deadline = deadline.max(LogTime(delivered).min(now).plus_ms(1));
-                let deliveries = receipt.deliveries.saturating_sub(1);
-                transition.delete_pending(consumer, &receipt)?;
-                transition.put_pending(consumer, &Receipt { deadline, deliveries, ..receipt }, 0)?;
-            } else if consumer.is_last(receipt.deliveries)
-                && transition.context.environment.has(Feature::PromptDeadLetters)
-            {
-                transition.fail(consumer, &receipt, Cause::Rejected)?;
-            } else {
-                transition.delete_pending(consumer, &receipt)?;
-                transition.put_pending(consumer, &Receipt { deadline, ..receipt }, 0)?;
-            }
+        if self.unstarted && self.excused {
+            return Err(Failure::invalid_field("excused", "set only one of unstarted and excused"));
+        }
+        change(context, &self.consumer, &self.receipts, |transition, consumer, found| {
+            let Some((receipt, pending)) = found else { return Ok(0) };
+            transition.reject(consumer, &receipt, pending, &self)?;
             Ok(1)
         })
         .map(|rejected| RejectResponse { rejected: rejected.into_iter().sum() })
@@ -84,12 +77,13 @@ impl Apply for ExtendRequest {
     /// Rejects with `NotFound` if the consumer does not exist.
     fn apply(self, context: &mut Context<'_>) -> Outcome<ExtendResponse> {
         let now = context.now();
-        change(context, &self.consumer, &self.receipts, |transition, consumer, receipt| {
-            let Some(receipt) = receipt else { return Ok(Bytes::new()) };
-            let wait_ms = consumer.wait_ms(receipt.deliveries);
+        change(context, &self.consumer, &self.receipts, |transition, consumer, found| {
+            let Some((receipt, pending)) = found else { return Ok(Bytes::new()) };
+            let wait_ms = consumer.wait_ms(pending.counted());
             let extended = Receipt { deadline: now.plus_ms(wait_ms), ..receipt };
             transition.delete_pending(consumer, &receipt)?;
-            transition.put_pending(consumer, &extended, wait_ms)?;
+            let details = pending.details.map(|details| Details { taker: 0, index: 0, ..details });
+            transition.put_pending(consumer, &extended, Pending { wait_ms, details, ..pending })?;
             Ok(extended.encode())
         })
         .map(|receipts| ExtendResponse { receipts })
@@ -102,7 +96,7 @@ fn change<R>(
     context: &mut Context<'_>,
     consumer: &str,
     receipts: &[Bytes],
-    mut change: impl FnMut(&mut Transition<'_, '_>, &mut Consumer, Option<Receipt>) -> Outcome<R>,
+    mut change: impl FnMut(&mut Transition<'_, '_>, &mut Consumer, Option<(Receipt, Pending)>) -> Outcome<R>,
 ) -> Outcome<Vec<R>> {
     bounds::count("receipts", receipts.len(), context.limits().transaction_operations.min(1_000))?;
     let mut transition = Transition::start(context)?;
@@ -110,11 +104,11 @@ fn change<R>(
     transition.used(&mut consumer);
     let mut results = Vec::with_capacity(receipts.len());
     for receipt in receipts {
-        let receipt = match Receipt::decode(receipt) {
-            Some(receipt) if transition.pending(&consumer, &receipt)?.is_some() => Some(receipt),
-            _ => None,
+        let found = match Receipt::decode(receipt) {
+            Some(receipt) => transition.pending(&consumer, &receipt)?.map(|pending| (receipt, pending)),
+            None => None,
         };
-        results.push(change(&mut transition, &mut consumer, receipt)?);
+        results.push(change(&mut transition, &mut consumer, found)?);
     }
     transition.serve(&mut consumer)?;
     transition.save(consumer)?;
@@ -123,6 +117,33 @@ fn change<R>(
 }
 
 impl Transition<'_, '_> {
+    /// Returns one delivered message in the way of a request.
+    pub(super) fn reject(
+        &mut self,
+        consumer: &mut Consumer,
+        receipt: &Receipt,
+        pending: Pending,
+        how: &RejectRequest,
+    ) -> Outcome<()> {
+        let now = self.context.now();
+        let mut deadline = now.plus_ms(how.delay_ms.unwrap_or(0));
+        let mut pending = pending.returned(now, &how.error);
+        if how.unstarted {
+            // The next delivery has the same count, so it needs a later time for a receipt of its own.
+            let delivered = receipt.deadline.get().saturating_sub(consumer.wait_ms(pending.counted()));
+            deadline = deadline.max(LogTime(delivered).min(now).plus_ms(1));
+            pending.deliveries = pending.deliveries.saturating_sub(1);
+        } else if how.excused {
+            pending.excused = pending.excused.saturating_add(1);
+        } else if consumer.is_last(&pending) && self.context.environment.has(Feature::PromptDeadLetters) {
+            return self.fail(consumer, receipt, &pending, Cause::Rejected, &how.error);
+        } else if let Some(details) = &mut pending.details {
+            details.is_retrying = true;
+        }
+        self.delete_pending(consumer, receipt)?;
+        self.put_pending(consumer, &Receipt { deadline, ..*receipt }, pending)
+    }
+
     /// The pending messages up to the one of a receipt.
     fn earlier(&self, consumer: &Consumer, last: Receipt) -> Outcome<Vec<Receipt>> {
         let mut from = consumer.number.to_be_bytes().to_vec();

@@ -3,8 +3,9 @@
 use synod_proto::primitive::v1::Usage;
 use synod_proto::stream::v1::{BacklogRequest, BacklogResponse};
 
+use super::envelope::{self, Envelope};
 use super::record::{self, Consumer, Header};
-use super::{consumers, envelope, redrive, subject};
+use super::{consumers, redrive, subject};
 use crate::engine::context::{Outcome, View, decode};
 use crate::engine::query::Execute;
 use crate::features::usage;
@@ -68,10 +69,13 @@ impl Execute for BacklogRequest {
             return Ok(BacklogResponse::default());
         };
         let from = self.sequence.max(consumer.next_sequence).max(first);
+        let age_ms = |message: Envelope| view.environment.now.get().saturating_sub(message.published.get());
         if let (messages, true) = most(&header, first, &consumer, from) {
-            return Ok(BacklogResponse { messages, next_sequence: 0 });
+            // A damaged message still counts.
+            let oldest_age_ms = envelope::next(&log, from).ok().flatten().map(age_ms);
+            return Ok(BacklogResponse { messages, next_sequence: 0, oldest_age_ms });
         }
-        let mut messages = 0;
+        let (mut messages, mut oldest_age_ms) = (0, None);
         for (examined, message) in envelope::scan(&log, from).enumerate() {
             let message = message?;
             let next_sequence = message.sequence + 1;
@@ -79,11 +83,14 @@ impl Execute for BacklogRequest {
                 && record::next_of(&log, &message.subject, next_sequence)?
                     .is_some_and(|later| later <= consumer.only_last_until);
             let is_selected = subject::is_selected(view.environment.meter, filters, &message.subject);
-            messages += u64::from(is_selected && !is_replaced);
+            if is_selected && !is_replaced {
+                messages += 1;
+                oldest_age_ms = oldest_age_ms.or(Some(age_ms(message)));
+            }
             if examined == EXAMINED_MAX || view.is_exhausted() {
-                return Ok(BacklogResponse { messages, next_sequence });
+                return Ok(BacklogResponse { messages, next_sequence, oldest_age_ms });
             }
         }
-        Ok(BacklogResponse { messages, next_sequence: 0 })
+        Ok(BacklogResponse { messages, next_sequence: 0, oldest_age_ms })
     }
 }

@@ -139,7 +139,9 @@ impl Transition<'_, '_> {
         match options.start {
             None => {}
             Some(StartAt::StartSequence(start)) => next_sequence = start.max(1),
-            Some(StartAt::StartTimeMs(time_ms)) => next_sequence = self.first_at(time_ms)?,
+            Some(StartAt::StartTimeMs(time_ms)) => {
+                next_sequence = envelope::first_at(&self.log_view(), last, time_ms)?
+            }
             Some(StartAt::StartAt(start)) => match Start::try_from(start).unwrap_or_default() {
                 Start::First => {}
                 Start::New => next_sequence = last + 1,
@@ -173,19 +175,6 @@ impl Transition<'_, '_> {
             }
         }
         Ok(())
-    }
-
-    /// The first sequence number from which on all messages were published at a time or later.
-    fn first_at(&self, time_ms: u64) -> Outcome<u64> {
-        let (log, mut low, mut high) = (self.log_view(), 1, self.header.last_sequence + 1);
-        while low < high {
-            let middle = low + (high - low) / 2;
-            match envelope::next(&log, middle)? {
-                Some(message) if message.time_ms < time_ms => low = message.sequence + 1,
-                _ => high = middle,
-            }
-        }
-        Ok(low)
     }
 
     /// The sequence number of the last message that matches, or of the next one that is published. Rejects with
@@ -231,7 +220,7 @@ impl Transition<'_, '_> {
         }
         let last = self.view().last_before(Record::Holder, &(consumer.number + 1).to_be_bytes())?;
         let last = last.map_or(Ok(None), |(subkey, _)| self.pending_from(consumer, &subkey))?;
-        let due = last.map(|(_, receipt, pending)| self.due(&receipt, &pending)).transpose()?;
+        let due = last.map(|(_, receipt, pending)| pending.due(&self.view(), &receipt)).transpose()?;
         Ok(due.max(Some(unused)))
     }
 

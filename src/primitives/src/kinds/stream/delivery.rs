@@ -3,6 +3,7 @@
 //! The subkey of a pending message is the number of its consumer, the time when it can be delivered again, and its sequence
 //! number. So a message needs no timer of its own. A timer delivers only while requests wait.
 
+use prost::Message as _;
 use synod_proto::stream::v1::event::{Delivered, Event as EventKind, Failed, GaveUp};
 use synod_proto::stream::v1::{Acknowledgment, Delivery};
 use synod_types::LogTime;
@@ -10,14 +11,14 @@ use synod_types::internal::Feature;
 
 use super::envelope::{self, Envelope};
 use super::limits::or;
-use super::record::{self, Consumer, Pending, Receipt};
+use super::record::{self, Consumer, Details, Pending, Receipt};
 use super::transition::{REQUEST_COST, Transition};
 use super::{CHANGES, DELIVERY, FAILURE, SERVICE, subject, timer_of};
-use crate::engine::context::{Failure, Outcome, decode};
+use crate::engine::context::Outcome;
 use crate::engine::quota;
 use crate::engine::references::{Holder, Payloads};
 use crate::features::waiting::{self, Waiter};
-use crate::features::{fences, leases};
+use crate::features::{failures, fences};
 use crate::records::keys::{self, Record};
 use crate::records::page::Page;
 
@@ -49,7 +50,7 @@ impl Deliveries {
 }
 
 impl Consumer {
-    /// The acknowledgment wait after a delivery.
+    /// The acknowledgment wait after this many deliveries that count.
     pub(super) fn wait_ms(&self, deliveries: u32) -> u64 {
         let backoff = &self.options.backoff_ms;
         let at = usize::try_from(deliveries).unwrap_or(usize::MAX).saturating_sub(1);
@@ -84,11 +85,7 @@ impl Transition<'_, '_> {
         let Some((subkey, stored)) = self.view().scan_from(Record::Holder, from).next().transpose()? else {
             return Ok(None);
         };
-        let Some(place) = subkey.strip_prefix(&consumer.number.to_be_bytes()) else { return Ok(None) };
-        let receipt = Receipt::at(place).ok_or_else(|| Failure::unreadable("pending message"))?;
-        let pending: Pending = decode(stored, "pending message")?;
-        let receipt = Receipt { deliveries: pending.deliveries, ..receipt };
-        Ok(Some((subkey, receipt, pending)))
+        Ok(Pending::of(consumer, &subkey, stored)?.map(|(receipt, pending)| (subkey, receipt, pending)))
     }
 
     /// The pending message of a receipt, unless it was delivered again or acknowledged.
@@ -98,16 +95,18 @@ impl Transition<'_, '_> {
         Ok(pending.filter(|pending| pending.wait_ms > 0 && pending.deliveries == receipt.deliveries))
     }
 
-    /// Adds a pending message.
+    /// Adds a pending message at the place of a receipt.
     pub(super) fn put_pending(
         &mut self,
         consumer: &mut Consumer,
         receipt: &Receipt,
-        wait_ms: u64,
+        mut pending: Pending,
     ) -> Outcome<()> {
         consumer.pending += 1;
         self.track(consumer, receipt)?;
-        let pending = Pending { deliveries: receipt.deliveries, wait_ms };
+        if !self.has_space_for_details(pending.encoded_len()) {
+            pending.details = None;
+        }
         Ok(self.contents().write(Record::Holder, &consumer.place(receipt), &pending)?)
     }
 
@@ -117,30 +116,21 @@ impl Transition<'_, '_> {
         Ok(self.contents().delete(Record::Holder, &consumer.place(receipt))?)
     }
 
-    /// When a pending message can be delivered again.
-    pub(super) fn due(&self, receipt: &Receipt, pending: &Pending) -> Outcome<LogTime> {
-        if pending.wait_ms == 0 {
-            return Ok(receipt.deadline);
-        }
-        let delivered = LogTime(receipt.deadline.get().saturating_sub(pending.wait_ms));
-        leases::end(&self.view(), delivered, pending.wait_ms)
-    }
-
     /// Emits an event about a message that is not delivered again.
     pub(super) fn report_failure(&mut self, consumer: &Consumer, sequence: u64) {
         let event = Failed { consumer: consumer.name.clone(), sequence };
         super::emit(self.context, CHANGES, EventKind::Failed(event));
     }
 
-    /// Delivers up to `count` messages.
-    pub(super) fn deliver(&mut self, consumer: &mut Consumer, count: u64) -> Outcome<Deliveries> {
-        if consumer.removals != self.header.removals && consumer.capacity() <= count {
+    /// Delivers messages to a request, which need not wait.
+    pub(super) fn deliver(&mut self, consumer: &mut Consumer, request: &Waiter) -> Outcome<Deliveries> {
+        if consumer.removals != self.header.removals && consumer.capacity() <= request.count {
             self.forget_removed(consumer)?;
         }
-        let mut found = Deliveries::new(count);
-        self.deliver_again(consumer, &mut found)?;
+        let mut found = Deliveries::new(request.count);
+        self.deliver_again(consumer, request, &mut found)?;
         if !found.page.more {
-            self.deliver_new(consumer, &mut found)?;
+            self.deliver_new(consumer, request, &mut found)?;
         }
         Ok(found)
     }
@@ -175,7 +165,12 @@ impl Transition<'_, '_> {
         Ok(())
     }
 
-    fn deliver_again(&mut self, consumer: &mut Consumer, found: &mut Deliveries) -> Outcome<()> {
+    fn deliver_again(
+        &mut self,
+        consumer: &mut Consumer,
+        request: &Waiter,
+        found: &mut Deliveries,
+    ) -> Outcome<()> {
         let now = self.context.now();
         let mut from = consumer.number.to_be_bytes().to_vec();
         for _ in 0..EXAMINED_MAX {
@@ -187,51 +182,81 @@ impl Transition<'_, '_> {
                 break;
             }
             from = [&subkey[..], b"\0"].concat();
-            if self.due(&receipt, &pending)? > now {
+            if pending.due(&self.view(), &receipt)? > now {
                 continue;
             }
             let message = envelope::get(&self.log_view(), receipt.sequence)?;
-            let Some(message) = message.filter(|_| !consumer.is_last(pending.deliveries)) else {
-                self.fail(consumer, &receipt, pending.cause())?;
+            let Some(message) = message.filter(|_| !consumer.is_last(&pending)) else {
+                self.fail_due(consumer, &receipt, &pending)?;
                 continue;
             };
-            let deliveries = pending.deliveries.saturating_add(1);
-            let Some(receipt_now) = self.hand_out(consumer, message, deliveries, found)? else { break };
+            let running = self.running(consumer, request, &pending);
+            let Some(receipt_now) = self.hand_out(message, &running, found)? else { break };
             self.delete_pending(consumer, &receipt)?;
-            self.put_pending(consumer, &receipt_now, consumer.wait_ms(deliveries))?;
+            self.put_pending(consumer, &receipt_now, running)?;
         }
         Ok(())
+    }
+
+    /// The record of a message after another delivery.
+    fn running(&self, consumer: &Consumer, request: &Waiter, before: &Pending) -> Pending {
+        let environment = &self.context.environment;
+        Pending {
+            deliveries: before.deliveries.saturating_add(1),
+            wait_ms: consumer.wait_ms(before.counted().saturating_add(1)),
+            excused: before.excused,
+            details: environment.has(Feature::MessageRecords).then(|| Details {
+                since_ms: environment.now.get(),
+                taker: failures::request_tag(&request.request_id),
+                index: environment.index.get(),
+                worker: request.worker.clone(),
+                error: before.error_when_due(),
+                is_retrying: false,
+            }),
+        }
     }
 
     /// Adds a delivery that starts now, unless the page is full.
     fn hand_out(
         &self,
-        consumer: &Consumer,
         message: Envelope,
-        deliveries: u32,
+        running: &Pending,
         found: &mut Deliveries,
     ) -> Outcome<Option<Receipt>> {
-        let (sequence, bytes) = (message.sequence, message.size);
+        let Pending { deliveries, wait_ms, excused, .. } = *running;
+        let (index, last_error) =
+            running.details.as_ref().map(|it| (it.index, it.error.clone())).unwrap_or_default();
+        let (sequence, bytes) = (message.sequence, message.size + last_error.len());
         if found.page.is_full(bytes) {
             found.page.more = true;
             return Ok(None);
         }
-        let receipt = Receipt {
-            deadline: self.context.now().plus_ms(consumer.wait_ms(deliveries)),
-            sequence,
-            deliveries,
-        };
+        let receipt = Receipt { deadline: self.context.now().plus_ms(wait_ms), sequence, deliveries };
         let message = Some(message.deliver(&self.log_view(), found.page.items.len(), &mut found.payloads)?);
-        found.page.push(Delivery { receipt: receipt.encode(), message, deliveries, failure: None }, bytes);
+        let delivery = Delivery {
+            receipt: receipt.encode(),
+            message,
+            deliveries,
+            failure: None,
+            excused,
+            last_error,
+            index,
+        };
+        found.page.push(delivery, bytes);
         found.bytes += bytes;
         Ok(Some(receipt))
     }
 
-    fn deliver_new(&mut self, consumer: &mut Consumer, found: &mut Deliveries) -> Outcome<()> {
+    fn deliver_new(
+        &mut self,
+        consumer: &mut Consumer,
+        request: &Waiter,
+        found: &mut Deliveries,
+    ) -> Outcome<()> {
         let needs_acknowledgment = consumer.options.acknowledgment() != Acknowledgment::None;
         let (mut delivered, mut skipped, mut examined) = (Vec::new(), Vec::new(), 0);
         let (mut next, mut capacity, mut is_full) = (consumer.next_sequence, consumer.capacity(), false);
-        let view = self.log_view();
+        let (view, running) = (self.log_view(), self.running(consumer, request, &Pending::default()));
         if next <= self.header.last_sequence && capacity > 0 {
             // Envelopes are cheap, so the share of work is the only limit.
             let examined_max =
@@ -261,7 +286,7 @@ impl Transition<'_, '_> {
                     }
                     continue;
                 }
-                let receipt = if capacity == 0 { None } else { self.hand_out(consumer, message, 1, found)? };
+                let receipt = if capacity == 0 { None } else { self.hand_out(message, &running, found)? };
                 is_full = receipt.is_none();
                 let Some(receipt) = receipt else { break };
                 if let Some(delivery) = found.page.items.last_mut().filter(|_| !needs_acknowledgment) {
@@ -278,7 +303,7 @@ impl Transition<'_, '_> {
         consumer.next_sequence = next;
         for receipt in delivered {
             if needs_acknowledgment {
-                self.put_pending(consumer, &receipt, consumer.wait_ms(1))?;
+                self.put_pending(consumer, &receipt, running.clone())?;
                 self.retain(consumer, receipt.sequence)?;
             } else {
                 self.release(consumer, receipt.sequence)?;
@@ -299,7 +324,7 @@ impl Transition<'_, '_> {
                 continue;
             }
             let Deliveries { page: Page { items: deliveries, .. }, payloads, bytes } =
-                self.deliver(consumer, waiter.count)?;
+                self.deliver(consumer, &waiter)?;
             if deliveries.is_empty() {
                 break;
             }
@@ -373,7 +398,7 @@ impl Transition<'_, '_> {
             if self.context.is_exhausted() {
                 return Ok(Some(now));
             }
-            let due = self.due(&receipt, &pending)?.max(now);
+            let due = pending.due(&self.view(), &receipt)?.max(now);
             next = Some(next.map_or(due, |next| next.min(due)));
             from = [&subkey[..], b"\0"].concat();
         }

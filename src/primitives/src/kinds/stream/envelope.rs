@@ -196,3 +196,16 @@ pub(super) fn previous(contents: &View<'_>, before: u64) -> Outcome<Option<Envel
         last.map(|(subkey, stored)| Envelope::of_value(table.table, subkey, stored)).transpose()
     })
 }
+
+/// The first sequence number from which on all messages were published at a time or later.
+pub(super) fn first_at(contents: &View<'_>, last_sequence: u64, time_ms: u64) -> Outcome<u64> {
+    let (mut low, mut high) = (1, last_sequence + 1);
+    while low < high {
+        let middle = low + (high - low) / 2;
+        match next(contents, middle)? {
+            Some(message) if message.time_ms < time_ms => low = message.sequence + 1,
+            _ => high = middle,
+        }
+    }
+    Ok(low)
+}

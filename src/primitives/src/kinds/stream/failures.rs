@@ -17,28 +17,39 @@ use crate::records::keys::Timer;
 const AT_ONCE: usize = 100;
 
 impl Consumer {
-    /// Whether a message that was delivered this often is not delivered again.
-    pub(super) const fn is_last(&self, deliveries: u32) -> bool {
-        self.options.max_deliveries > 0 && deliveries >= self.options.max_deliveries
-    }
-}
-
-impl Pending {
-    /// Why the message fails when its wait ends. A rejection of the last delivery would have ended it at once.
-    pub(super) const fn cause(self) -> Cause {
-        if self.wait_ms == 0 { Cause::LimitLowered } else { Cause::TimedOut }
+    /// Whether a message is not delivered again.
+    pub(super) const fn is_last(&self, pending: &Pending) -> bool {
+        self.options.max_deliveries > 0 && pending.counted() >= self.options.max_deliveries
     }
 }
 
 impl Transition<'_, '_> {
     /// Ends a pending message that is not delivered again. An event names it, unless the stream has removed it.
-    pub(super) fn fail(&mut self, consumer: &mut Consumer, receipt: &Receipt, cause: Cause) -> Outcome<()> {
+    pub(super) fn fail(
+        &mut self,
+        consumer: &mut Consumer,
+        receipt: &Receipt,
+        pending: &Pending,
+        cause: Cause,
+        error: &str,
+    ) -> Outcome<()> {
         self.delete_pending(consumer, receipt)?;
         if envelope::contains(&self.log_view(), receipt.sequence) {
             self.report_failure(consumer, receipt.sequence);
-            self.remember_failure(consumer, receipt, cause)?;
+            self.remember_failure(consumer, receipt.sequence, pending, cause, error)?;
         }
         Ok(())
+    }
+
+    /// As [`Transition::fail`], for a message that is due. A rejection of the last delivery would have ended it at once.
+    pub(super) fn fail_due(
+        &mut self,
+        consumer: &mut Consumer,
+        receipt: &Receipt,
+        pending: &Pending,
+    ) -> Outcome<()> {
+        let cause = if pending.wait_ms == 0 { Cause::LimitLowered } else { Cause::TimedOut };
+        self.fail(consumer, receipt, pending, cause, &pending.error_when_due())
     }
 
     /// The next delivery that the timer examines, and when.
@@ -48,11 +59,8 @@ impl Transition<'_, '_> {
         }
         let from = [&consumer.number.to_be_bytes()[..], &consumer.unchecked].concat();
         let Some((_, receipt, pending)) = self.pending_from(consumer, &from)? else { return Ok(None) };
-        let end = if consumer.is_last(receipt.deliveries) {
-            self.due(&receipt, &pending)?
-        } else {
-            receipt.deadline
-        };
+        let end =
+            if consumer.is_last(&pending) { pending.due(&self.view(), &receipt)? } else { receipt.deadline };
         Ok(Some((end.max(self.context.now()), receipt, pending)))
     }
 }
@@ -68,8 +76,8 @@ pub(super) fn timer_fired(transition: &mut Transition<'_, '_>, name: &str, fired
     for _ in 0..AT_ONCE {
         let due = transition.next_check(&consumer)?.filter(|(end, ..)| *end <= transition.context.now());
         let Some((_, receipt, pending)) = due else { break };
-        if consumer.is_last(receipt.deliveries) {
-            transition.fail(&mut consumer, &receipt, pending.cause())?;
+        if consumer.is_last(&pending) {
+            transition.fail_due(&mut consumer, &receipt, &pending)?;
         } else {
             consumer.unchecked = [&receipt.place()[..], b"\0"].concat();
         }

@@ -27,6 +27,7 @@ mod fetch;
 mod files;
 mod interest;
 mod limits;
+mod pending;
 mod publish;
 mod purge;
 mod read;
@@ -115,6 +116,7 @@ impl StateMachine for Stream {
             Query::StreamList(request) => encode(request.execute(view)),
             Query::StreamInfo(request) => encode(request.execute(view)),
             Query::StreamListFailed(request) => encode(request.execute(view)),
+            Query::StreamListPending(request) => encode(request.execute(view)),
             Query::StreamBacklog(request) => encode(request.execute(view)),
             Query::StreamListConsumers(request) => encode(request.execute(view)),
             _ => Err(not_supported()),
@@ -157,6 +159,7 @@ impl StateMachine for Stream {
             Query::StreamGet(request) => &request.subject,
             Query::StreamList(request) => &request.filter,
             Query::StreamListFailed(request) => &request.consumer,
+            Query::StreamListPending(request) => &request.consumer,
             Query::StreamBacklog(request) => &request.consumer,
             _ => "",
         }

@@ -1,5 +1,7 @@
 //! Queries of a stream.
 
+use std::ops::Range;
+
 use synod_proto::stream::v1::{
     self as wire, GetRequest, GetResponse, InfoRequest, InfoResponse, ListConsumersRequest,
     ListConsumersResponse, ListRequest, ListResponse,
@@ -39,10 +41,20 @@ impl Execute for ListRequest {
 
     fn execute(&self, view: &View<'_>) -> Outcome<ListResponse> {
         let filters = super::filters(&self.filter)?;
-        let log = view.within(Header::read(view)?.log());
-        let mut page = Page::new(self.limit.into());
+        let header = Header::read(view)?;
+        let (log, mut page) = (view.within(header.log()), Page::new(self.limit.into()));
+        let first = match self.since_ms {
+            0 => 0,
+            since_ms => envelope::first_at(&log, header.last_sequence, since_ms)?,
+        };
+        if self.newest_first {
+            let end = if self.sequence == 0 { u64::MAX } else { self.sequence.saturating_add(1) };
+            let next_sequence = push_newest(&mut page, &log, &filters, first..end)?;
+            return Ok(ListResponse { messages: page.items, next_sequence });
+        }
+        let from = self.sequence.max(first);
         if let Some(exact) = filters.first().filter(|filter| subject::is_exact(filter)) {
-            let mut next = record::next_of(&log, exact, self.sequence)?;
+            let mut next = record::next_of(&log, exact, from)?;
             while let Some(sequence) = next
                 && let Some(message) = envelope::get(&log, sequence)?
                 && push(&mut page, &log, message)?
@@ -51,7 +63,7 @@ impl Execute for ListRequest {
             }
             return Ok(ListResponse { messages: page.items, next_sequence: next.unwrap_or(0) });
         }
-        for (examined, message) in envelope::scan(&log, self.sequence).enumerate() {
+        for (examined, message) in envelope::scan(&log, from).enumerate() {
             let message = message?;
             let sequence = message.sequence;
             let is_full = subject::is_selected(view.environment.meter, &filters, &message.subject)
@@ -65,6 +77,35 @@ impl Execute for ListRequest {
         }
         Ok(ListResponse { messages: page.items, next_sequence: 0 })
     }
+}
+
+/// Adds the last messages of a range that match. Returns where the next page starts, or 0.
+fn push_newest(
+    page: &mut Page<wire::Message>,
+    log: &View<'_>,
+    filters: &[String],
+    mut range: Range<u64>,
+) -> Outcome<u64> {
+    let exact = filters.first().filter(|filter| subject::is_exact(filter));
+    for _ in 0..EXAMINED_MAX {
+        let previous = match exact {
+            Some(exact) => {
+                record::previous_of(log, exact, range.end)?.map_or(Ok(None), |it| envelope::get(log, it))?
+            }
+            None => envelope::previous(log, range.end)?,
+        };
+        let Some(message) = previous.filter(|it| it.sequence >= range.start) else { return Ok(0) };
+        range.end = message.sequence;
+        if subject::is_selected(log.environment.meter, filters, &message.subject)
+            && !push(page, log, message)?
+        {
+            return Ok(range.end);
+        }
+        if log.is_exhausted() {
+            break;
+        }
+    }
+    Ok(range.end.saturating_sub(1))
 }
 
 /// Adds a message, unless the page is full. A page also ends before one that is damaged, so that only the next page fails.

@@ -133,13 +133,40 @@ pub(super) struct Consumer {
 }
 
 /// A message that a consumer has delivered, and that was not acknowledged.
-#[derive(Clone, Copy, PartialEq, prost::Message)]
+#[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Pending {
     #[prost(uint32, tag = "1")]
     pub(super) deliveries: u32,
     /// The acknowledgment wait. 0 if the message was rejected.
     #[prost(uint64, tag = "2")]
     pub(super) wait_ms: u64,
+    /// How many of the deliveries do not count.
+    #[prost(uint32, tag = "3")]
+    pub(super) excused: u32,
+    /// From feature level 4 on, unless the partition is full.
+    #[prost(message, optional, tag = "4")]
+    pub(super) details: Option<Details>,
+}
+
+/// The part of a pending message that its next delivery does not depend on.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct Details {
+    /// The log time of its last delivery or return.
+    #[prost(uint64, tag = "1")]
+    pub(super) since_ms: u64,
+    /// The tag of the request that has got the message. 0 after its receipt was used.
+    #[prost(fixed64, tag = "2")]
+    pub(super) taker: u64,
+    /// The index of that delivery.
+    #[prost(uint64, tag = "3")]
+    pub(super) index: u64,
+    #[prost(string, tag = "4")]
+    pub(super) worker: String,
+    #[prost(string, tag = "5")]
+    pub(super) error: String,
+    /// Whether it was returned because the work has failed.
+    #[prost(bool, tag = "6")]
+    pub(super) is_retrying: bool,
 }
 
 /// Identifies a delivery. Together with the number of its consumer, the first two fields are the subkey of the record.
@@ -289,6 +316,14 @@ pub(super) fn next_of(contents: &View<'_>, subject: &str, from: u64) -> Outcome<
     first(tables(contents), |table| {
         let next = table.scan_from(Record::Subject, &of_subject(subject, from)).next().transpose()?;
         Ok(next.and_then(|(subkey, _)| sequence_in(&subkey, subject)))
+    })
+}
+
+/// The sequence number of the last message of a subject before another one.
+pub(super) fn previous_of(contents: &View<'_>, subject: &str, before: u64) -> Outcome<Option<u64>> {
+    first(tables(contents).rev(), |table| {
+        let previous = table.last_before(Record::Subject, &of_subject(subject, before))?;
+        Ok(previous.and_then(|(subkey, _)| sequence_in(&subkey, subject)))
     })
 }
 

@@ -10,7 +10,7 @@ use synod_proto::stream::v1::{
 use synod_types::ErrorCode;
 use synod_types::internal::Feature;
 
-use super::record::{Consumer, Header, Receipt};
+use super::record::{Consumer, Details, Header, Pending, Receipt};
 use super::transition::Transition;
 use super::{consumers, envelope};
 use crate::engine::apply::Apply;
@@ -24,12 +24,16 @@ use crate::records::page::Page;
 const FAILED_MAX: u64 = 10_000;
 
 /// A failure. The tags are persisted: they and their meaning never change.
-#[derive(Clone, Copy, PartialEq, prost::Message)]
+#[derive(Clone, PartialEq, prost::Message)]
 struct Failed {
     #[prost(uint32, tag = "1")]
     deliveries: u32,
     #[prost(message, optional, tag = "2")]
     failure: Option<DeliveryFailure>,
+    #[prost(uint32, tag = "3")]
+    excused: u32,
+    #[prost(string, tag = "4")]
+    error: String,
 }
 
 fn subkey(consumer: &Consumer, sequence: u64) -> [u8; 16] {
@@ -48,8 +52,10 @@ impl Transition<'_, '_> {
     pub(super) fn remember_failure(
         &mut self,
         consumer: &mut Consumer,
-        receipt: &Receipt,
+        sequence: u64,
+        pending: &Pending,
         cause: Cause,
+        error: &str,
     ) -> Outcome<()> {
         if !self.context.environment.has(Feature::RedriveOne) {
             return Ok(());
@@ -62,11 +68,14 @@ impl Transition<'_, '_> {
                 self.contents().delete(Record::Dead, &first)?;
             }
         }
+        let error = pending.error_after(error);
         let failed = Failed {
-            deliveries: receipt.deliveries,
+            deliveries: pending.deliveries,
+            excused: pending.excused,
+            error: if self.has_space_for_details(error.len()) { error } else { String::new() },
             failure: failures::now(&self.context.environment, cause),
         };
-        Ok(self.contents().write(Record::Dead, &subkey(consumer, receipt.sequence), &failed)?)
+        Ok(self.contents().write(Record::Dead, &subkey(consumer, sequence), &failed)?)
     }
 }
 
@@ -91,7 +100,13 @@ impl Apply for RedriveRequest {
             return Err(Failure::rejected(ErrorCode::ResourceExhausted, message));
         } else {
             let receipt = Receipt { deadline: transition.context.now(), sequence, deliveries: 0 };
-            transition.put_pending(&mut consumer, &receipt, 0)?;
+            let mut pending = Pending::default();
+            if transition.context.environment.has(Feature::MessageRecords) {
+                let failed: Option<Failed> = transition.view().read(Record::Dead, &subkey, "failure")?;
+                let (error, since_ms) = (failed.unwrap_or_default().error, receipt.deadline.get());
+                pending.details = Some(Details { error, since_ms, ..Details::default() });
+            }
+            transition.put_pending(&mut consumer, &receipt, pending)?;
             transition.retain(&consumer, sequence)?;
         }
         transition.contents().delete(Record::Dead, &subkey)?;
@@ -118,10 +133,10 @@ impl Execute for ListFailedRequest {
             let of_consumer = subkey.strip_prefix(&consumer.number.to_be_bytes());
             let Some(sequence) = of_consumer.and_then(keys::subkey_number) else { break };
             if let Some(message) = envelope::get(&log, sequence)? {
-                let (bytes, Failed { deliveries, failure }) = (message.size, decode(stored, "failure")?);
-                let message = message.read(&log)?;
+                let Failed { deliveries, failure, excused, error: last_error } = decode(stored, "failure")?;
+                let (bytes, message) = (message.size + last_error.len(), Some(message.read(&log)?));
                 page.push(
-                    Delivery { message: Some(message), deliveries, failure, ..Delivery::default() },
+                    Delivery { message, deliveries, failure, excused, last_error, ..Delivery::default() },
                     bytes,
                 );
             }

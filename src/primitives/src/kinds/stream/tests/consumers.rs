@@ -26,7 +26,7 @@ fn sequences(deliveries: &[Delivery]) -> Vec<u64> {
 }
 
 impl Stream {
-    fn consumer(&mut self, name: &str, options: ConsumerOptions) -> Result<bool, ErrorCode> {
+    pub(super) fn consumer(&mut self, name: &str, options: ConsumerOptions) -> Result<bool, ErrorCode> {
         let request =
             CreateConsumerRequest { name: name.into(), options: Some(options), ..Default::default() };
         let done: Result<CreateConsumerResponse, _> =
@@ -53,7 +53,7 @@ impl Stream {
         self.machine.apply(self.id, Operation::StreamFetch(request))
     }
 
-    fn fetch(&mut self, consumer: &str, count: u64) -> Vec<Delivery> {
+    pub(super) fn fetch(&mut self, consumer: &str, count: u64) -> Vec<Delivery> {
         self.request(consumer, count, None).unwrap().deliveries
     }
 
@@ -81,7 +81,7 @@ impl Stream {
         done.rejected
     }
 
-    fn extend(&mut self, consumer: &str, delivery: &Delivery) -> Bytes {
+    pub(super) fn extend(&mut self, consumer: &str, delivery: &Delivery) -> Bytes {
         let (consumer, receipts) = (consumer.into(), vec![delivery.receipt.clone()]);
         let request = ExtendRequest { consumer, receipts, ..Default::default() };
         let done: ExtendResponse = self.machine.apply(self.id, Operation::StreamExtend(request)).unwrap();
@@ -95,7 +95,7 @@ impl Stream {
     }
 
     /// The outcomes of waiting requests since the last call, and the messages that failed.
-    fn events(&mut self) -> Vec<(String, Vec<u64>)> {
+    pub(super) fn events(&mut self) -> Vec<(String, Vec<u64>)> {
         let shown = |event| match event {
             AnyEvent::Stream(Event { event: Some(EventKind::Delivered(event)) }) => {
                 Some((event.request_id, sequences(&event.deliveries)))

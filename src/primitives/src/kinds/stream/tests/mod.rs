@@ -2,6 +2,7 @@
 
 mod consumers;
 mod payloads;
+mod records;
 
 use std::collections::BTreeMap;
 
@@ -68,9 +69,13 @@ impl Stream {
 
     /// The sequence numbers of all messages that match.
     fn list(&mut self, filter: &str) -> Vec<u64> {
+        self.list_with(&ListRequest { filter: filter.into(), ..Default::default() })
+    }
+
+    fn list_with(&mut self, request: &ListRequest) -> Vec<u64> {
         let (mut sequence, mut found) = (0, Vec::new());
         loop {
-            let request = ListRequest { filter: filter.into(), sequence, limit: 3, ..Default::default() };
+            let request = ListRequest { sequence, limit: 3, ..request.clone() };
             let page: ListResponse = self.machine.query(self.id, Query::StreamList(request)).unwrap();
             found.extend(page.messages.into_iter().map(|message| message.sequence));
             sequence = page.next_sequence;
