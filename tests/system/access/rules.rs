@@ -119,7 +119,7 @@ pub(crate) const RULES: &[(&str, Rule, &[&str])] = &[
     ("synod.list.v1.List", WRITE, &["Trim", "Expire", "Move", "Insert", "Set", "Remove", "Clear"]),
     ("synod.indexed_map.v1.IndexedMap", READ, &["Get", "List", "Watch"]),
     ("synod.indexed_map.v1.IndexedMap", WRITE, &["Append", "Update", "Remove", "Clear"]),
-    ("synod.queue.v1.Queue", READ, &["Version", "List", "Len", "Watch"]),
+    ("synod.queue.v1.Queue", READ, &["Version", "Get", "List", "Len", "Watch"]),
     (
         "synod.queue.v1.Queue",
         WRITE,
@@ -133,6 +133,8 @@ pub(crate) const RULES: &[(&str, Rule, &[&str])] = &[
             "Extend",
             "Redrive",
             "RedriveOne",
+            "Cancel",
+            "Retry",
             "Clear",
             "Withdraw",
         ],
@@ -149,7 +151,7 @@ pub(crate) const RULES: &[(&str, Rule, &[&str])] = &[
     (
         "synod.stream.v1.Stream",
         READ,
-        &["Get", "List", "Info", "ListConsumers", "ListFailed", "Backlog", "Watch"],
+        &["Get", "List", "Info", "ListConsumers", "ListPending", "ListFailed", "Backlog", "Watch"],
     ),
     (
         "synod.stream.v1.Stream",

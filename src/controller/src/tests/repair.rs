@@ -90,7 +90,7 @@ impl Cluster {
     async fn fetch(&self, request_id: &str) -> Result<Vec<u64>, Status> {
         let (request_id, consumer) = (request_id.to_owned(), "c".to_owned());
         let request =
-            FetchRequest { primitive: named("s"), request_id, consumer, count: 100, max_wait_ms: Some(0) };
+            FetchRequest { primitive: named("s"), request_id, consumer, count: 100, ..Default::default() };
         let messages = self
             .stream()
             .fetch(request)
@@ -197,7 +197,7 @@ async fn bug_partition_that_has_stopped_at_a_lost_message_is_not_ready() {
         request_id: "r".into(),
         consumer: "c".into(),
         count: 100,
-        max_wait_ms: Some(0),
+        ..Default::default()
     };
     let mut stream = cluster.stream();
     let fetch = tokio::spawn(async move { stream.fetch(request).await });

@@ -60,12 +60,12 @@ impl Wait {
             (MightWait::decode(&**command).ok()?, *session_id);
         let (request_id, max_wait_ms, withdrawal) = if let Some(receive) = receive {
             let request_id = receive.request_id.clone();
-            let withdraw = queue::v1::WithdrawRequest { primitive: None, request_id, session_id };
+            let withdraw = queue::v1::WithdrawRequest { request_id, session_id, ..Default::default() };
             (receive.request_id, receive.max_wait_ms?, Operation::QueueWithdraw(withdraw))
         } else {
             let fetch = fetch?;
             let request_id = fetch.request_id.clone();
-            let withdraw = stream::v1::WithdrawRequest { primitive: None, request_id, session_id };
+            let withdraw = stream::v1::WithdrawRequest { request_id, session_id, ..Default::default() };
             (fetch.request_id, fetch.max_wait_ms?, Operation::StreamWithdraw(withdraw))
         };
         let can_wait = max_wait_ms > 0 && request_id.len() <= ID_BYTES_MAX;

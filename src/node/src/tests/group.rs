@@ -434,7 +434,7 @@ async fn consumer_ends_after_its_stop_and_after_the_withdrawal_of_its_request() 
         let withdraw = queue::v1::WithdrawRequest {
             primitive: primitive.clone(),
             request_id: request_id.clone(),
-            session_id: 0,
+            ..Default::default()
         };
         let receive =
             queue::v1::ReceiveRequest { primitive, request_id, visibility_ms: 600_000, ..Default::default() };

@@ -25,6 +25,9 @@ primitive_requests!(
     ExtendRequest,
     WithdrawRequest,
     ListRequest,
+    GetRequest,
+    CancelRequest,
+    RetryRequest,
     LenRequest,
     RedriveRequest,
     RedriveOneRequest,
@@ -43,11 +46,14 @@ service! {
         extend: ExtendRequest -> ExtendResponse = QueueExtend,
         redrive: RedriveRequest -> RedriveResponse = QueueRedrive,
         redrive_one: RedriveOneRequest -> RedriveResponse = QueueRedriveOne,
+        cancel: CancelRequest -> CancelResponse = QueueCancel,
+        retry: RetryRequest -> RetryResponse = QueueRetry,
         clear: ClearRequest -> ClearResponse = QueueClear,
         withdraw: WithdrawRequest -> WithdrawResponse = QueueWithdraw,
     }
     read {
         list: ListRequest -> ListResponse = QueueList,
+        get: GetRequest -> GetResponse = QueueGet,
         len: LenRequest -> LenResponse = QueueLen,
         version: VersionRequest -> VersionResponse = QueueVersion,
     }

@@ -31,6 +31,7 @@ primitive_requests!(
     RejectRequest,
     ExtendRequest,
     BacklogRequest,
+    ListPendingRequest,
     ListFailedRequest,
     RedriveRequest,
     WatchRequest
@@ -56,6 +57,7 @@ service! {
         list: ListRequest -> ListResponse = StreamList,
         info: InfoRequest -> InfoResponse = StreamInfo,
         list_consumers: ListConsumersRequest -> ListConsumersResponse = StreamListConsumers,
+        list_pending: ListPendingRequest -> ListPendingResponse = StreamListPending,
         list_failed: ListFailedRequest -> ListFailedResponse = StreamListFailed,
         backlog: BacklogRequest -> BacklogResponse = StreamBacklog,
     }
