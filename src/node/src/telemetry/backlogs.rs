@@ -1,13 +1,13 @@
 //! Counts the waiting messages and the dead letters of a partition, in a snapshot of its state.
 //!
-//! The number of names is large, so only the queues and consumers with the most messages are reported one by one.
+//! The number of names is large, so only the queues and consumers with the most or the oldest messages are reported one by one.
 
-use std::cmp::Reverse;
+use std::time::Duration;
 
 use prost::Message;
 use synod_primitives::{Environment, Meter, descriptions, query};
 use synod_proto::primitive::v1::query::Operation;
-use synod_proto::primitive::v1::{Description, Query};
+use synod_proto::primitive::v1::{Description, MessageState, Query};
 use synod_proto::{queue, stream};
 use synod_replica::machine::Machine;
 use synod_storage::state::StateRead;
@@ -19,6 +19,9 @@ const WORK_MAX: u64 = 10 * Meter::BUDGET;
 /// How many queues and consumers of a partition are reported by name.
 const NAMED_MAX: usize = 100;
 
+/// How many others are reported because of the age of their messages.
+const OLDEST_MAX: usize = 20;
+
 /// The messages of a queue or a consumer, or of all primitives of one type.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Backlog {
@@ -27,6 +30,11 @@ pub(super) struct Backlog {
     /// Messages that are delivered and not acknowledged.
     pub(super) in_progress: u64,
     pub(super) dead_letters: u64,
+    /// Without the retrying messages.
+    pub(super) delayed: u64,
+    pub(super) retrying: u64,
+    pub(super) running: u64,
+    pub(super) oldest_ready_age_ms: u64,
 }
 
 /// A queue, or a consumer of a stream.
@@ -45,7 +53,9 @@ pub(super) struct Backlogs {
     pub(super) queues: Backlog,
     pub(super) streams: Backlog,
     pub(super) named: Vec<Named>,
-    /// The number of queues and consumers with messages that are not in `named`.
+    /// Of the others, those with the oldest ready messages.
+    pub(super) oldest: Vec<Named>,
+    /// The number of queues and consumers with messages that are in neither list.
     pub(super) omitted: u64,
 }
 
@@ -54,26 +64,39 @@ impl Backlogs {
         let sum = if consumer.is_some() { &mut self.streams } else { &mut self.queues };
         sum.messages += backlog.messages;
         sum.dead_letters += backlog.dead_letters;
-        // Work to do comes before dead letters. Among equals, the same ones stay in each sample.
-        let rank = |it: &Backlog| Reverse((it.messages + it.in_progress, it.dead_letters));
-        let place = self.named.partition_point(|other| rank(&other.backlog) <= rank(&backlog));
-        let (application, name) = (of.application.clone(), of.name.clone());
-        self.named.insert(place, Named { application, name, consumer, backlog });
-        if self.named.len() > NAMED_MAX {
-            self.omitted +=
-                u64::from(self.named.pop().is_some_and(|last| last.backlog != Backlog::default()));
+        let new = Named { application: of.application.clone(), name: of.name.clone(), consumer, backlog };
+        // Work to do comes before dead letters. For a consumer, `in_progress` includes the three states.
+        let size = |it: &Backlog| {
+            (it.messages + it.in_progress.max(it.delayed + it.retrying + it.running), it.dead_letters)
+        };
+        let mut omitted = insert(&mut self.named, NAMED_MAX, new, size);
+        if let Some(waiting) = omitted.take_if(|it| it.backlog.oldest_ready_age_ms > 0) {
+            omitted = insert(&mut self.oldest, OLDEST_MAX, waiting, |it| it.oldest_ready_age_ms);
         }
+        self.omitted += u64::from(omitted.is_some_and(|it| it.backlog != Backlog::default()));
     }
 }
 
-/// Takes a snapshot in constant time, and returns the count, which can run on any thread.
-pub(super) fn count_later(machine: &Machine) -> impl FnOnce() -> Backlogs + Send + use<> {
+/// Adds to a list of the highest ranks, and returns what no longer fits. Among equals, the same ones stay in each sample.
+fn insert<R: Ord>(
+    list: &mut Vec<Named>,
+    max: usize,
+    new: Named,
+    rank: impl Fn(&Backlog) -> R,
+) -> Option<Named> {
+    let place = list.partition_point(|other| rank(&other.backlog) >= rank(&new.backlog));
+    list.insert(place, new);
+    if list.len() > max { list.pop() } else { None }
+}
+
+/// Takes a snapshot in constant time, and returns the count, which can run on any thread. `idle` is the time since the last entry.
+pub(super) fn count_later(machine: &Machine, idle: Duration) -> impl FnOnce() -> Backlogs + Send + use<> {
     let (store, current) = (machine.store().snapshot(), machine.query_environment());
     let (limits, placement) = (current.limits.clone(), current.placement.clone());
     let Environment { level, index, position, now, leader_since, wall_offset_ms, .. } = current;
     let Environment { session, sequence, acknowledged, user, .. } = current;
     move || {
-        let meter = Meter::default();
+        let (meter, of_pending) = (Meter::default(), Meter::default());
         let environment = Environment {
             level,
             meter: &meter,
@@ -81,7 +104,7 @@ pub(super) fn count_later(machine: &Machine) -> impl FnOnce() -> Backlogs + Send
             placement: &placement,
             index,
             position,
-            now,
+            now: now.plus_ms(u64::try_from(idle.as_millis()).unwrap_or(0)),
             leader_since,
             wall_offset_ms,
             session,
@@ -89,13 +112,15 @@ pub(super) fn count_later(machine: &Machine) -> impl FnOnce() -> Backlogs + Send
             acknowledged,
             user,
         };
-        Reader { store: &*store, environment }.count()
+        Reader { store: &*store, environment, of_pending: &of_pending }.count()
     }
 }
 
 struct Reader<'a> {
     store: &'a dyn StateRead,
     environment: Environment<'a>,
+    /// Counts the work for the states of pending messages, so that it cannot end the other counts.
+    of_pending: &'a Meter,
 }
 
 impl Reader<'_> {
@@ -130,11 +155,16 @@ impl Reader<'_> {
         if !self.is_exhausted() {
             let len: queue::v1::LenResponse =
                 self.read(queue.primitive, Operation::QueueLen(Default::default()));
-            to.add(
-                queue,
-                None,
-                Backlog { messages: len.ready, in_progress: len.received, dead_letters: len.dead },
-            );
+            let backlog = Backlog {
+                messages: len.ready,
+                in_progress: len.received,
+                dead_letters: len.dead,
+                delayed: len.delayed.saturating_sub(len.retrying),
+                retrying: len.retrying,
+                running: len.received,
+                oldest_ready_age_ms: len.oldest_ready_age_ms.unwrap_or(0),
+            };
+            to.add(queue, None, backlog);
         }
     }
 
@@ -156,10 +186,12 @@ impl Reader<'_> {
     }
 
     fn of_consumer(&self, stream: u64, consumer: &str, in_progress: u64) -> Backlog {
+        let mut oldest_ready_age_ms = 0_u64;
         let messages = sum_of_pages(|sequence| {
             let request =
                 stream::v1::BacklogRequest { primitive: None, consumer: consumer.to_owned(), sequence };
             let page: stream::v1::BacklogResponse = self.read(stream, Operation::StreamBacklog(request));
+            oldest_ready_age_ms = oldest_ready_age_ms.max(page.oldest_age_ms.unwrap_or(0));
             (page.messages, page.next_sequence)
         });
         let dead_letters = sum_of_pages(|sequence| {
@@ -169,12 +201,39 @@ impl Reader<'_> {
                 self.read(stream, Operation::StreamListFailed(request));
             (page.messages.len() as u64, page.next_sequence)
         });
-        Backlog { messages, in_progress, dead_letters }
+        let mut backlog =
+            Backlog { messages, in_progress, dead_letters, oldest_ready_age_ms, ..Backlog::default() };
+        if in_progress > 0 {
+            let environment = Environment { meter: self.of_pending, ..self.environment };
+            Reader { environment, ..*self }.add_pending(stream, consumer, &mut backlog);
+        }
+        backlog
+    }
+
+    fn add_pending(&self, stream: u64, consumer: &str, to: &mut Backlog) {
+        let mut request =
+            stream::v1::ListPendingRequest { consumer: consumer.to_owned(), ..Default::default() };
+        loop {
+            let page: stream::v1::ListPendingResponse =
+                self.read(stream, Operation::StreamListPending(request.clone()));
+            for message in page.messages {
+                match message.state() {
+                    MessageState::Delayed => to.delayed += 1,
+                    MessageState::Retrying => to.retrying += 1,
+                    MessageState::Running => to.running += 1,
+                    _ => to.oldest_ready_age_ms = to.oldest_ready_age_ms.max(message.age_ms.unwrap_or(0)),
+                }
+            }
+            if page.next.is_empty() {
+                return;
+            }
+            request.after = page.next;
+        }
     }
 }
 
 /// `page` returns the count from a sequence number on, and where the next page starts: 0 after the last one.
-fn sum_of_pages(page: impl Fn(u64) -> (u64, u64)) -> u64 {
+fn sum_of_pages(mut page: impl FnMut(u64) -> (u64, u64)) -> u64 {
     let pages = std::iter::successors(Some(page(0)), |(_, next)| (*next != 0).then(|| page(*next)));
     pages.map(|(count, _)| count).sum()
 }
@@ -193,5 +252,21 @@ mod tests {
         let names = backlogs.named.iter().map(|it| it.name.parse::<u64>().unwrap());
         assert!(names.eq((50..150).rev()));
         assert_eq!((backlogs.queues.messages, backlogs.omitted), ((0..150).sum(), 49));
+    }
+
+    #[test]
+    fn small_backlogs_have_names_if_they_are_the_oldest() {
+        let mut backlogs = Backlogs::default();
+        for number in (0..150).map(|number| number * 7 % 150) {
+            let backlog = Backlog {
+                messages: 1,
+                retrying: number,
+                oldest_ready_age_ms: 1_000 - number,
+                ..Backlog::default()
+            };
+            backlogs.add(&Description::default(), None, backlog);
+        }
+        assert!(backlogs.oldest.iter().map(|it| it.backlog.retrying).eq(0..20));
+        assert_eq!((backlogs.named.len(), backlogs.omitted), (100, 30));
     }
 }

@@ -15,7 +15,7 @@ use synod_replica::Status;
 use synod_replica::internal::{Replica, Unfit};
 use synod_replica::machine::Machine;
 use synod_types::internal::space::Volume;
-use synod_types::{MemberId, Quorums};
+use synod_types::{LogTime, MemberId, Quorums};
 
 use super::backlogs::{self, Backlogs, Named};
 use super::metrics::IntGauge;
@@ -47,9 +47,13 @@ enum Metric {
     NamedBacklog,
     NamedInProgress,
     NamedDeadLetters,
+    NamedDelayed,
+    NamedRetrying,
+    NamedRunning,
+    NamedAge,
 }
 
-const METRICS: [(Metric, &str, &str); 17] = [
+const METRICS: [(Metric, &str, &str); 21] = [
     (
         Metric::Unfit,
         "replica_unfit",
@@ -107,6 +111,22 @@ const METRICS: [(Metric, &str, &str); 17] = [
         "Delivered messages of a queue or consumer that have not ended",
     ),
     (Metric::NamedDeadLetters, "dead_letters", "Dead letters of a queue, or failed messages of a consumer"),
+    (
+        Metric::NamedDelayed,
+        "delayed_messages",
+        "Messages of a queue or consumer that a producer or worker has postponed",
+    ),
+    (
+        Metric::NamedRetrying,
+        "retrying_messages",
+        "Messages of a queue or consumer that wait for their retry after a failure",
+    ),
+    (Metric::NamedRunning, "running_messages", "Messages of a queue or consumer that are with a worker"),
+    (
+        Metric::NamedAge,
+        "oldest_ready_message_age_seconds",
+        "How long the oldest ready message of a queue or consumer has waited; 0 if there is none, or its time is unknown",
+    ),
 ];
 
 /// One family for each metric, shared by all replicas of a node.
@@ -132,6 +152,7 @@ impl Families {
             of_backlogs: series(),
             sampling: None,
             next_sample: Instant::now(),
+            log_time: (LogTime(0), Instant::now()),
         }
     }
 
@@ -167,12 +188,18 @@ pub(crate) struct Health {
     /// The sample in progress.
     sampling: Option<Receiver<Sample>>,
     next_sample: Instant,
+    /// The time of the last entry, and when it was first seen. Messages also age while there are no entries.
+    log_time: (LogTime, Instant),
 }
 
 impl Health {
     /// Updates the series, and starts the next sample if it is due.
     pub(crate) fn observe(&mut self, status: &Status, replica: &Replica, volume: Option<Volume>) {
         let is_leader = status.protocol.leadership.role == Role::Leader;
+        let log_time = replica.machine().query_environment().now;
+        if log_time != self.log_time.0 {
+            self.log_time = (log_time, Instant::now());
+        }
         match self.sampling.as_ref().map(Receiver::try_recv) {
             Some(Err(TryRecvError::Empty)) => {}
             Some(finished) => {
@@ -182,7 +209,10 @@ impl Health {
                 self.next_sample = Instant::now() + SAMPLE_INTERVAL.max(took * PAUSE_FACTOR);
             }
             None if Instant::now() < self.next_sample => {}
-            None => self.sampling = Some(start_sample(is_leader.then(|| replica.machine()))),
+            None => {
+                let idle = self.log_time.1.elapsed();
+                self.sampling = Some(start_sample(is_leader.then(|| replica.machine()), idle));
+            }
         }
         if !is_leader {
             self.of_backlogs.show(Vec::new());
@@ -245,8 +275,8 @@ fn cpu_time() -> Duration {
     clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default()
 }
 
-fn start_sample(leader: Option<&Machine>) -> Receiver<Sample> {
-    let count = leader.map(backlogs::count_later);
+fn start_sample(leader: Option<&Machine>, idle: Duration) -> Receiver<Sample> {
+    let count = leader.map(|machine| backlogs::count_later(machine, idle));
     let (sender, receiver) = mpsc::channel();
     tokio::task::spawn_blocking(move || {
         let begin = cpu_time();
@@ -295,13 +325,13 @@ fn of_disk(volume: Volume) -> Vec<Value> {
     ]
 }
 
-fn of_backlogs(Backlogs { queues, streams, named, omitted }: Backlogs) -> Vec<Value> {
+fn of_backlogs(Backlogs { queues, streams, named, oldest, omitted }: Backlogs) -> Vec<Value> {
     let mut values = vec![(Metric::OmittedBacklogs, vec![], omitted)];
     for (kind, sum) in [("queue", queues), ("stream", streams)] {
         let sums = [(Metric::BacklogMessages, sum.messages), (Metric::DeadLetters, sum.dead_letters)];
         values.extend(sums.map(|(metric, value)| (metric, vec![("kind", kind.to_owned())], value)));
     }
-    for Named { application, name, consumer, backlog } in named {
+    for Named { application, name, consumer, backlog } in named.into_iter().chain(oldest) {
         let labels = vec![
             ("application", application),
             ("kind", if consumer.is_some() { "stream" } else { "queue" }.to_owned()),
@@ -311,6 +341,10 @@ fn of_backlogs(Backlogs { queues, streams, named, omitted }: Backlogs) -> Vec<Va
         values.extend([
             (Metric::NamedBacklog, labels.clone(), backlog.messages),
             (Metric::NamedInProgress, labels.clone(), backlog.in_progress),
+            (Metric::NamedDelayed, labels.clone(), backlog.delayed),
+            (Metric::NamedRetrying, labels.clone(), backlog.retrying),
+            (Metric::NamedRunning, labels.clone(), backlog.running),
+            (Metric::NamedAge, labels.clone(), backlog.oldest_ready_age_ms / 1_000),
             (Metric::NamedDeadLetters, labels, backlog.dead_letters),
         ]);
     }
