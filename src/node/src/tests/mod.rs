@@ -4,6 +4,7 @@ mod backlogs;
 mod backup;
 mod budgets;
 mod copies;
+mod deliveries;
 mod discard;
 mod drain;
 mod fitness;
