@@ -26,3 +26,4 @@ mod tls;
 mod tour;
 mod transactions;
 mod without_watches;
+mod workers;
