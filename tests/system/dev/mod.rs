@@ -8,6 +8,7 @@ mod lifecycle;
 mod limits;
 mod malformed_connections;
 mod manifests;
+mod parent;
 mod protocols;
 mod quorums;
 mod sets;
