@@ -31,6 +31,7 @@ mod ports;
 mod removed;
 mod settings;
 mod state;
+mod stop;
 mod supervisor;
 mod web_console;
 

@@ -59,6 +59,10 @@ pub struct Arguments {
     #[arg(long, value_name = "DIR")]
     restore: Option<PathBuf>,
 
+    /// Stop all groups when standard input closes. A test holds a pipe to it, so that the groups end even if the test is killed.
+    #[arg(long, env = "SYNOD_DEV_UNTIL_STDIN_CLOSES", value_parser = clap::builder::FalseyValueParser::new())]
+    until_stdin_closes: bool,
+
     /// Print the logs of the nodes.
     #[arg(long, short)]
     verbose: bool,
@@ -122,6 +126,7 @@ pub(crate) struct Settings {
     pub(crate) secrets_dir: PathBuf,
     /// The directory of a deleted group to bring back.
     pub(crate) restore: Option<PathBuf>,
+    pub(crate) until_stdin_closes: bool,
     pub(crate) verbose: bool,
     /// The path of this binary, which the nodes run as well.
     pub(crate) executable: PathBuf,
@@ -139,6 +144,7 @@ impl Settings {
             etcd_tls_dir,
             secrets_dir,
             restore,
+            until_stdin_closes,
             verbose,
         } = arguments;
         if let Some(dir) = &etcd_tls_dir {
@@ -162,6 +168,7 @@ impl Settings {
             etcd_tls_dir,
             secrets_dir,
             restore,
+            until_stdin_closes,
             verbose,
             executable,
         })

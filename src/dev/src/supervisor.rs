@@ -21,7 +21,6 @@ use synod_proto::controller::v1::{Group, Partition, controller_server};
 use synod_storage::disk::{Disk as _, RealDisk};
 use synod_types::Clock as _;
 use tokio::net::TcpListener;
-use tokio::signal::unix::SignalKind;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
@@ -34,9 +33,9 @@ use super::merge::{Merged, merge};
 use super::node::Order;
 use super::settings::Settings;
 use super::state::{GroupState, State, StateFile};
+use super::stop::Stop;
 use super::web_console::{self, Observed};
 use super::{StartError, console, ports};
-use synod_signals::SignalReceiver;
 
 /// Time to wait before the creation of a primitive is retried.
 const PRIMITIVE_RETRY: Duration = Duration::from_secs(1);
@@ -66,6 +65,11 @@ pub(crate) struct Supervisor {
 impl Supervisor {
     /// Reads the files, and checks the data directory and the ports. Starts no process.
     pub(crate) async fn prepare(settings: Settings) -> Result<Self, StartError> {
+        if settings.until_stdin_closes && settings.files.iter().any(|file| file.as_os_str() == "-") {
+            let problem =
+                "error: with --until-stdin-closes, standard input cannot have manifests: use a file";
+            return Err(StartError::Files(vec![problem.to_owned()]));
+        }
         let manifests = Manifests::read(&settings.files)?;
         let shown = settings.shown_data_dir();
         RealDisk
@@ -110,9 +114,9 @@ impl Supervisor {
         Ok(Self { directory, run, primitives, listener, _lock: lock })
     }
 
-    /// Runs all groups until SIGINT, SIGTERM or SIGHUP. A second signal kills the nodes.
+    /// Runs all groups until a stop is requested. A second signal kills the nodes.
     pub(crate) async fn run(self, started: Instant) -> anyhow::Result<ExitCode> {
-        let mut signals = Signals::new()?;
+        let mut stop = Stop::new(self.directory.shared().settings.until_stdin_closes)?;
         let Self { directory, run, primitives, listener, _lock } = self;
         for key in &run {
             directory.start(key).await?;
@@ -139,7 +143,7 @@ impl Supervisor {
         };
         tokio::select! {
             () = ready => {}
-            () = signals.next() => {}
+            () = stop.requested() => {}
         }
         console::info("stopping");
         let order = watch::Sender::new(Order::Stop);
@@ -149,7 +153,7 @@ impl Supervisor {
         loop {
             tokio::select! {
                 () = &mut stopped => return Ok(code),
-                () = signals.next() => {
+                () = stop.forced() => {
                     order.send_replace(Order::Kill);
                     code = ExitCode::from(INTERRUPTED);
                 }
@@ -272,30 +276,4 @@ fn banner(
 /// Returns a number with a noun, in the plural unless the number is 1.
 fn count(number: u32, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
-}
-
-/// The signals that stop the supervisor.
-struct Signals {
-    interrupt: SignalReceiver,
-    terminate: SignalReceiver,
-    hangup: SignalReceiver,
-}
-
-impl Signals {
-    fn new() -> anyhow::Result<Self> {
-        let listen = |kind| SignalReceiver::new(kind).context("cannot wait for signals");
-        Ok(Self {
-            interrupt: listen(SignalKind::interrupt())?,
-            terminate: listen(SignalKind::terminate())?,
-            hangup: listen(SignalKind::hangup())?,
-        })
-    }
-
-    async fn next(&mut self) {
-        tokio::select! {
-            () = self.interrupt.recv() => {}
-            () = self.terminate.recv() => {}
-            () = self.hangup.recv() => {}
-        }
-    }
 }
