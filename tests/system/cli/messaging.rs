@@ -85,7 +85,8 @@ async fn publishing(synod: &Synod) {
     assert_eq!(column(synod, "stream list orders", "value").await, json!(["a", "b", "c"]));
     assert_eq!(column(synod, "stream list orders --filter eu.*", "sequence").await, json!([1, 3]));
     let second = record(synod, "stream list orders --from 2 --limit 1").await;
-    assert_eq!(second, json!([{ "sequence": 2, "subject": "us.1", "value": "b" }]));
+    let time = second[0]["time"].as_str().unwrap();
+    assert_eq!(second, json!([{ "sequence": 2, "subject": "us.1", "value": "b", "time": time }]));
     let status = record(synod, "stream status orders").await;
     assert_eq!((&status["messages"], &status["lastSequence"]), (&json!(3), &json!(3)));
 }
@@ -115,7 +116,8 @@ async fn removal(synod: &Synod) {
     assert_eq!(record(synod, "stream purge orders --filter us.* --keep 1").await, json!({ "removed": 1 }));
     assert_eq!(column(synod, "stream list orders", "value").await, json!(["a", "c", "d"]));
     let first = record(synod, "stream get orders 1").await;
-    assert_eq!(first, json!({ "sequence": 1, "subject": "eu.1", "value": "a" }));
+    let time = first["time"].as_str().unwrap();
+    assert_eq!(first, json!({ "sequence": 1, "subject": "eu.1", "value": "a", "time": time }));
     let steps = [
         ("stream get orders --last eu.2", 0, "c\n"),
         ("stream remove orders 3", 0, ""),
@@ -158,7 +160,7 @@ async fn queue_receipts(synod: &Synod) {
     check_receipt(synod, "queue extend --visibility 100ms tasks", &first, 0).await;
     let second = receipt(synod, "queue receive tasks --wait 60s", "b").await;
     check_receipt(synod, "queue nack --delay 1h tasks", &second, 0).await;
-    let status = json!({ "ready": 0, "delayed": 1, "received": 0, "dead": 0, "waiting": 0 });
+    let status = json!({ "ready": 0, "delayed": 1, "received": 0, "dead": 0, "waiting": 0, "retrying": 1 });
     assert_eq!(record(synod, "queue status tasks").await, status);
 }
 

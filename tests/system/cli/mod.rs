@@ -11,6 +11,7 @@ mod jobs;
 mod kinds;
 mod machines;
 mod manifests;
+mod message_records;
 mod messaging;
 mod primitives;
 mod rules;

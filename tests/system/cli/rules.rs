@@ -148,9 +148,9 @@ async fn no_error_about_a_duration_names_a_field_of_the_protocol() {
         let help = synod.ok(&[example[0], example[1], "-h"]).await;
         let words = words(&help);
         let options = words.windows(2).filter(|pair| pair[1] == "<DURATION>").map(|pair| pair[0]);
-        for option in
-            options.filter(|option| !["--timeout", "--grace"].contains(option) && !option.contains("retry"))
-        {
+        for option in options.filter(|option| {
+            !["--timeout", "--grace", "--time-limit"].contains(option) && !option.contains("retry")
+        }) {
             let names = example.iter().copied().take_while(|word| !word.starts_with("--"));
             let command = if example[1] == "run" { &["--", "true"][..] } else { &[] };
             let arguments: Vec<_> = names.chain([option, "9999d"]).chain(command.iter().copied()).collect();

@@ -51,7 +51,9 @@ async fn workers_retry_until_a_message_has_failed_and_redrive_returns_one() {
     let script = r#"echo "$SYNOD_STREAM $SYNOD_CONSUMER $SYNOD_SUBJECT $SYNOD_SEQUENCE""#;
     assert_eq!(work(&synod, "stream run log c", script).await, ["log c b 5"]);
     let mut failed = synod.json(&words("stream failed log c")).await;
-    assert!(failed[0].as_object_mut().unwrap().remove("failed_at").unwrap().is_string());
+    for field in ["failed_at", "time", "last_error"] {
+        assert!(failed[0].as_object_mut().unwrap().remove(field).unwrap().is_string());
+    }
     assert_eq!(
         failed,
         json!([{ "sequence": 3, "subject": "b", "value": "bad", "deliveries": 2, "cause": "rejected" }])
@@ -169,5 +171,8 @@ async fn messages_that_no_command_has_started_do_not_count_as_delivered() {
     end_with(worker, Signal::TERM).await;
     assert_eq!(lines.next_line().await.unwrap(), None);
     let status = synod.json(&words("queue status jobs")).await;
-    assert_eq!([&status["ready"], &status["dead"]], [4, 1], "{status}");
+    assert_eq!([&status["ready"], &status["dead"]], [5, 0], "{status}");
+    let listed = synod.json(&words("queue list jobs")).await;
+    let deliveries = listed.as_array().unwrap().iter().map(|job| job["deliveries"].as_u64().unwrap());
+    assert_eq!(deliveries.sum::<u64>(), 1, "only the stopped command has started: {listed}");
 }
