@@ -6,8 +6,9 @@ use bytes::Bytes;
 use futures::TryStreamExt as _;
 use serde::Serialize;
 use synod_client::stream::{Consumer, ConsumerInfo};
-use synod_client::{DeliveryFailure, FailureCause, Queue, Result, Stream, queue, stream};
+use synod_client::{Queue, Result, Stream, queue, stream};
 
+use super::message_state::is_chosen;
 use super::show::{Show, Shown};
 use crate::exit::Failure;
 use crate::output::{Encoding, Printing, RecordValue};
@@ -50,26 +51,6 @@ pub(super) async fn find_consumer(stream: &Stream, name: &str) -> Result<Option<
     stream.consumers().try_filter(|info| std::future::ready(info.name == name)).try_next().await
 }
 
-/// When and why a message has failed, for output.
-#[derive(Serialize)]
-pub(super) struct Cause {
-    failed_at: String,
-    cause: &'static str,
-}
-
-impl From<DeliveryFailure> for Cause {
-    fn from(failure: DeliveryFailure) -> Self {
-        let cause = match failure.cause {
-            FailureCause::Rejected => "rejected",
-            FailureCause::TimedOut => "timed_out",
-            FailureCause::Terminated => "terminated",
-            FailureCause::LimitLowered => "limit_lowered",
-            _ => "unknown",
-        };
-        Self { failed_at: jiff::Timestamp::try_from(failure.time).unwrap_or_default().to_string(), cause }
-    }
-}
-
 /// A message, for output.
 #[derive(Serialize)]
 struct Record<'a> {
@@ -83,6 +64,10 @@ struct Record<'a> {
     subject: Option<&'a str>,
     #[serde(flatten)]
     value: RecordValue,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    message_id: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    headers: Option<&'a [(String, String)]>,
 }
 
 impl Received {
@@ -115,12 +100,20 @@ impl Received {
     }
 
     fn record<'a>(&'a self, receipt: Option<&'a str>, encoding: Encoding) -> Record<'a> {
+        let (id, headers) = match self {
+            Self::Queue(delivery) => (delivery.record().id.as_str(), &delivery.record().headers),
+            Self::Stream(delivery) => ("", &delivery.message.headers),
+        };
+        // An assigned ID finds nothing after the acknowledgment.
+        let shows_id = if receipt.is_some() { !id.is_empty() } else { is_chosen(id) };
         Record {
             receipt,
             deliveries: receipt.map(|_| self.deliveries()),
             sequence: self.of_stream().map(|message| message.sequence),
             subject: self.of_stream().map(|message| message.subject.as_str()),
             value: encoding.shown(self.payload()),
+            message_id: shows_id.then_some(id),
+            headers: (!headers.is_empty()).then_some(headers.as_slice()),
         }
     }
 

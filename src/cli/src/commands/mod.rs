@@ -3,6 +3,7 @@
 //! Each noun has its own module. The commands use only the public API of the client crate, so that every program can do
 //! the same.
 
+mod absence;
 mod backup;
 mod bloom;
 mod bulk;
@@ -26,6 +27,7 @@ mod lock;
 mod machines;
 mod map;
 mod member;
+mod message_state;
 mod messages;
 mod multimap;
 mod objects;
@@ -123,6 +125,13 @@ macro_rules! commands {
                     if access.existing { handle.existing() } else { handle }
                 }
             )+
+
+            /// Fails unless the primitive exists. Creates nothing.
+            async fn check_exists(self) -> synod_client::Result<()> {
+                match self.kind {
+                    $(PrimitiveKind::$Kind => self.$module().existing().ensure().await,)+
+                }
+            }
 
             async fn stored_options(self) -> synod_client::Result<Option<Options>> {
                 match self.kind {

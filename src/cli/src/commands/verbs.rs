@@ -5,6 +5,7 @@ use std::time::Duration;
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches, Id, Subcommand};
 use synod_client::{Group, PrimitiveKind};
 
+use super::absence;
 use super::versions::Expected;
 use crate::exit::{Exit, Failure};
 use crate::output::Printing;
@@ -31,6 +32,11 @@ pub(super) trait Verbs: Subcommand {
     /// The timeout of the session, if the verb has an option for it.
     fn session_timeout(&self) -> Option<Duration> {
         None
+    }
+
+    /// Whether a wrong name would look like a healthy primitive. The command then checks the name first.
+    fn hides_absence(&self) -> bool {
+        false
     }
 
     async fn run(self, call: Call<'_>) -> Result<Exit, Failure>;
@@ -70,7 +76,16 @@ impl<V: Verbs> Arguments<V> {
         verb.check(expected)?;
         let session_timeout = verb.session_timeout();
         let run = async |group: Group| {
-            verb.run(Call { group: &group, kind, name, access, expected, printing }).await
+            let call = Call { group: &group, kind, name, access, expected, printing };
+            let checks_first = verb.hides_absence();
+            if checks_first {
+                absence::note(call).await;
+            }
+            let result = verb.run(call).await;
+            if !checks_first && result.as_ref().is_err_and(|failure| failure.exit == Exit::NOT_FOUND) {
+                absence::note(call).await;
+            }
+            result
         };
         target.with_group(&access.owner, session_timeout, run).await
     }

@@ -3,6 +3,7 @@
 //! Each command leads its own process group, so Ctrl-C reaches only the worker, which lets the commands finish.
 
 use std::cell::{Cell, OnceCell};
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::future::pending;
 use std::pin::pin;
@@ -25,6 +26,12 @@ use crate::{input, output};
 /// Time from SIGTERM to SIGKILL for a command.
 const KILL_AFTER: Duration = Duration::from_secs(2);
 
+/// The default of `--retry-delay`.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// Maximum size of an environment variable. With much more, the command could not start. The headers of a queue always fit.
+const VARIABLE_BYTES_MAX: usize = 64 << 10;
+
 /// The options of a worker.
 #[derive(clap::Args)]
 #[group(skip)]
@@ -36,12 +43,25 @@ pub(super) struct Worker {
     /// messages from other workers.
     #[arg(long, value_name = "NUMBER", default_value_t = 0, value_parser = clap::value_parser!(u16).range(..=1_000))]
     prefetch: u16,
-    /// Time until a message is delivered again after its command has failed. It doubles with each delivery.
-    #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = input::duration)]
-    retry_delay: Duration,
-    /// Maximum of the delay that doubles.
-    #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = input::duration)]
-    max_retry_delay: Duration,
+    /// Time until a message is delivered again after its command has failed. It doubles with each failure, and varies by up to
+    /// 25% [default: 1s, or the --backoff of a consumer].
+    #[arg(long, value_name = "DURATION", value_parser = input::duration)]
+    retry_delay: Option<Duration>,
+    /// Maximum of the delay that doubles [default: 5m].
+    #[arg(long, value_name = "DURATION", value_parser = input::duration)]
+    max_retry_delay: Option<Duration>,
+    /// Time after which a command is stopped. Its delivery has then failed [default: no limit].
+    #[arg(long, value_name = "DURATION", value_parser = input::duration)]
+    time_limit: Option<Duration>,
+    /// Exit code with which a command postpones its message by --retry-delay, or 1s. This delivery does not count.
+    #[arg(long, value_name = "CODE", value_parser = clap::value_parser!(u8).range(1..))]
+    later_exit_code: Option<u8>,
+    /// Exit code with which a command reports that its message can never succeed. It is not delivered again.
+    #[arg(long, value_name = "CODE", value_parser = clap::value_parser!(u8).range(1..))]
+    never_exit_code: Option<u8>,
+    /// Name of this worker in listings, up to 128 bytes [default: HOSTNAME:PID].
+    #[arg(long, value_name = "NAME")]
+    worker_name: Option<String>,
     /// Time that the commands have to finish after Ctrl-C or SIGTERM. Then, or after a second signal, they are stopped and their
     /// messages are returned.
     #[arg(long, value_name = "DURATION", default_value = "20s", value_parser = input::duration)]
@@ -57,12 +77,7 @@ pub(super) struct Worker {
 impl Worker {
     /// Processes messages until a signal. The commands get `names` as environment variables.
     pub(super) async fn run(&self, worker: worker::Worker, names: &[(&str, &str)]) -> Result<(), Failure> {
-        let worker = (worker.concurrency(self.concurrency.into()).prefetch(self.prefetch.into()))
-            .retry_delay(self.retry_delay)
-            .max_retry_delay(self.max_retry_delay)
-            .grace(self.grace)
-            .cleanup_time(10 * KILL_AFTER);
-        let worker = if self.until_empty { worker.until_empty() } else { worker };
+        let worker = self.configure(worker)?;
         let signals = Mutex::new(Stop::new()?);
         let (failure, failed, running) = (OnceCell::new(), Notify::new(), Cell::new(0));
         let stop = async {
@@ -76,7 +91,7 @@ impl Worker {
             }
         };
         let abort = async { signals.lock().await.requested().await };
-        let [succeeded, unsuccessful, stopped] = [0_u64; 3].map(Cell::new);
+        let [succeeded, unsuccessful, stopped, postponed] = [0_u64; 4].map(Cell::new);
         let work = async |job: Job| {
             let exit = async {
                 let child = self.start(&job, names).inspect_err(|_| job.decline())?;
@@ -87,10 +102,20 @@ impl Worker {
             };
             match exit.await {
                 Ok(Some(Exit::SUCCESS)) => {
+                    // A cancellation at the same moment must not repeat the command.
+                    job.complete();
                     succeeded.update(|count| count + 1);
                     Ok(())
                 }
+                Ok(Some(Exit(code))) if self.later_exit_code == Some(code) => {
+                    job.later(self.retry_delay.unwrap_or(RETRY_DELAY));
+                    postponed.update(|count| count + 1);
+                    Ok(())
+                }
                 Ok(Some(Exit(code))) => {
+                    if self.never_exit_code == Some(code) {
+                        job.never();
+                    }
                     unsuccessful.update(|count| count + 1);
                     Err(format!("message {}: the command failed with exit code {code}", name_of(&job)))
                 }
@@ -105,18 +130,40 @@ impl Worker {
             }
         };
         let ended = worker.run_with_abort(stop, abort, work).await;
-        let [succeeded, unsuccessful, stopped] = [succeeded, unsuccessful, stopped].map(Cell::into_inner);
-        if ended.is_ok() || succeeded + unsuccessful + stopped > 0 {
-            notice(&format!("commands: {succeeded} succeeded, {unsuccessful} failed, {stopped} stopped"));
+        let counts = [succeeded, unsuccessful, stopped, postponed].map(Cell::into_inner);
+        if ended.is_ok() || counts != [0; 4] {
+            let [succeeded, unsuccessful, stopped, postponed] = counts;
+            let more = if postponed > 0 { format!(", {postponed} postponed") } else { String::new() };
+            notice(&format!(
+                "commands: {succeeded} succeeded, {unsuccessful} failed, {stopped} stopped{more}"
+            ));
         }
         ended?;
         failure.into_inner().map_or(Ok(()), Err)
+    }
+
+    fn configure(&self, worker: worker::Worker) -> Result<worker::Worker, Failure> {
+        if self.later_exit_code.is_some() && self.later_exit_code == self.never_exit_code {
+            return Err(Failure::usage("--later-exit-code and --never-exit-code are equal: use two codes"));
+        }
+        let worker = worker.concurrency(self.concurrency.into()).prefetch(self.prefetch.into());
+        let worker = worker.grace(self.grace).cleanup_time(10 * KILL_AFTER);
+        let worker = self.retry_delay.into_iter().fold(worker, worker::Worker::retry_delay);
+        let worker = self.max_retry_delay.into_iter().fold(worker, worker::Worker::max_retry_delay);
+        let worker = self.time_limit.into_iter().fold(worker, worker::Worker::time_limit);
+        let worker = self.worker_name.iter().fold(worker, |worker, name| worker.name(name.as_str()));
+        Ok(if self.until_empty { worker.until_empty() } else { worker })
     }
 
     fn start(&self, job: &Job, names: &[(&str, &str)]) -> Result<Child, Failure> {
         let mut command = command_of(&self.command)?;
         command.process_group(0).stdin(Stdio::piped());
         command.envs(names.iter().copied()).env("SYNOD_DELIVERIES", job.deliveries.to_string());
+        let headers = job.message.as_ref().map_or(&job.record.headers, |message| &message.headers);
+        command
+            .env("SYNOD_MESSAGE_ID", &job.record.id)
+            .env_remove("SYNOD_HEADERS")
+            .envs(variables_of(headers));
         if let Some(message) = &job.message {
             command
                 .env("SYNOD_SUBJECT", &message.subject)
@@ -124,6 +171,17 @@ impl Worker {
         }
         spawn(&mut command)
     }
+}
+
+/// Returns the environment variables for headers, except those with which no command could start.
+fn variables_of(headers: &[(String, String)]) -> Vec<(&'static str, String)> {
+    let headers: BTreeMap<String, String> = headers.iter().cloned().collect();
+    let variables = [
+        ("SYNOD_HEADERS", output::json_line(&headers).ok()),
+        ("TRACEPARENT", headers.get("traceparent").cloned()),
+    ];
+    let is_valid = |value: &String| value.len() <= VARIABLE_BYTES_MAX && !value.contains('\0');
+    variables.into_iter().filter_map(|(name, value)| Some((name, value.filter(is_valid)?))).collect()
 }
 
 /// Returns the sequence number of a message. In a queue, it has none, so this returns its start.
@@ -156,4 +214,17 @@ async fn finish(mut child: Child, job: &Job) -> Result<Option<Exit>, Failure> {
     }
     child.wait().await.map_err(unwaitable)?;
     Ok(None)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_header_prevents_the_start_of_a_command() {
+        let of = |value: &str| variables_of(&[("traceparent".to_owned(), value.to_owned())]);
+        assert_eq!(of("00-ab")[1], ("TRACEPARENT", "00-ab".to_owned()));
+        assert_eq!(of("\0"), [("SYNOD_HEADERS", r#"{"traceparent":"\u0000"}"#.to_owned())]);
+        assert!(of(&"a".repeat(200_000)).is_empty());
+    }
 }

@@ -7,7 +7,9 @@ mod table;
 mod text;
 
 pub(crate) use table::{Row, Rows};
-pub(crate) use text::{Encoding, RecordValue, Versioned, duration, excerpt, millis, printable_lines, quoted};
+pub(crate) use text::{
+    Encoding, RecordValue, Versioned, duration, excerpt, millis, printable_lines, quoted, time,
+};
 
 use std::io::{self, Write};
 

@@ -4,7 +4,7 @@
 use std::io::{IsTerminal as _, stdout};
 use std::sync::Once;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -148,6 +148,11 @@ pub(crate) fn excerpt(bytes: &[u8]) -> String {
 /// Returns a duration with units, in whole milliseconds.
 pub(crate) fn duration(duration: Duration) -> String {
     SpanPrinter::new().unsigned_duration_to_string(&Duration::from_millis(millis(duration)))
+}
+
+/// Returns a time in UTC, as in RFC 3339.
+pub(crate) fn time(time: SystemTime) -> String {
+    jiff::Timestamp::try_from(time).unwrap_or_default().to_string()
 }
 
 pub(crate) fn millis(duration: Duration) -> u64 {

@@ -7,10 +7,13 @@ use bytes::Bytes;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
 use synod_client::keyspace::{Keys, Step};
+use synod_client::queue::{JobInfo, JobState};
 use synod_client::stream::NewMessage;
 use synod_client::{Hash, IndexedMap, Keyspace, List, Map, MultiMap, Queue, Result, Set, Stream};
 
+use super::message_record::{self, Place, Scope};
 use super::{Cells, Column, Optional, Record};
+use crate::commands::message_state::all_jobs;
 
 /// Maximum size of the entries in one request, unless it has only one.
 const REQUEST_BYTES_MAX: usize = 512 << 10;
@@ -31,7 +34,7 @@ pub(in crate::commands) enum Collection {
     List(List),
     IndexedMap(IndexedMap),
     Keyspace(Keyspace),
-    Queue(Queue),
+    Queue(Queue, Scope),
     Stream(Stream),
 }
 
@@ -56,22 +59,25 @@ impl Collection {
             Self::Set(_) => &[("element", true)],
             Self::Hash(_) => &[("key", true), ("field", true), ("value", false)],
             Self::MultiMap(_) => &[("key", true), ("value", true)],
-            Self::List(_) | Self::Queue(_) => &[("value", false)],
+            Self::List(_) | Self::Queue(..) => &[("value", false)],
             Self::Keyspace(_) => &[("key", false), ("value", false)],
             Self::Stream(_) => &[("subject", true), ("value", false)],
         };
-        let optional = match self {
-            Self::Queue(_) => Some(("priority", true, Some(Optional::Priority))),
-            Self::Stream(_) => Some(("headers", true, Some(Optional::Headers))),
-            _ => None,
+        let optional: &[(&str, Optional)] = match self {
+            Self::Queue(..) => {
+                &[("priority", Optional::Priority), (message_record::COLUMN, Optional::Record)]
+            }
+            Self::Stream(_) => &[("headers", Optional::Headers)],
+            _ => &[],
         };
+        let optional = optional.iter().map(|&(name, optional)| (name, true, Some(optional)));
         let all = columns.iter().map(|&(name, is_text)| (name, is_text, None)).chain(optional);
         all.map(|(name, is_text, optional)| Column { name: name.to_owned(), is_text, optional }).collect()
     }
 
     /// Whether a second write of an entry adds it again, or fails.
     pub(super) const fn appends(&self) -> bool {
-        matches!(self, Self::List(_) | Self::Queue(_) | Self::Stream(_) | Self::IndexedMap(_))
+        matches!(self, Self::List(_) | Self::Queue(..) | Self::Stream(_) | Self::IndexedMap(_))
     }
 
     /// Returns the lane of an entry. Each lane is written in the order of the file, and lanes are written at the same time.
@@ -82,13 +88,13 @@ impl Collection {
                 u64::from(map.partition_of(&text(key)).get()) * LANES_OF_MAP + hash() % LANES_OF_MAP
             }
             Self::Set(_) | Self::Hash(_) | Self::MultiMap(_) => hash() % LANES,
-            Self::List(_) | Self::Queue(_) | Self::Stream(_) | Self::IndexedMap(_) | Self::Keyspace(_) => 0,
+            Self::List(_) | Self::Queue(..) | Self::Stream(_) | Self::IndexedMap(_) | Self::Keyspace(_) => 0,
         }
     }
 
     /// Returns how many of the next entries of a lane fit into one request: 1 to `most`.
     pub(super) fn request_len(&self, lane: &[Record], most: usize) -> usize {
-        let (mut seen, mut bytes) = (HashSet::new(), 0);
+        let (mut seen, mut bytes, mut shared) = (HashSet::new(), 0, None);
         let fitting = lane.iter().take(most).take_while(|Record { cells: [key, second, third], .. }| {
             bytes += key.len() + second.len() + third.len();
             let has_first_key = || lane.first().is_some_and(|Record { cells: [first, ..], .. }| first == key);
@@ -96,9 +102,10 @@ impl Collection {
                 && match self {
                     Self::Map(_) | Self::Keyspace(_) => seen.insert(key.clone()),
                     Self::Hash(_) | Self::MultiMap(_) => has_first_key() && seen.insert(second.clone()),
-                    // A request has one priority.
-                    Self::Queue(_) => {
-                        lane.first().is_some_and(|Record { cells: [_, first, _], .. }| first == second)
+                    // A request has one priority and one place.
+                    Self::Queue(..) => {
+                        let own = (second.clone(), message_record::read(third).unwrap_or_default().0);
+                        *shared.get_or_insert_with(|| own.clone()) == own
                     }
                     Self::List(_) | Self::Stream(_) => true,
                     Self::Set(_) | Self::IndexedMap(_) => false,
@@ -108,10 +115,11 @@ impl Collection {
     }
 
     /// Writes the entries of one request: all of them, or none. The reader has checked their optional cells.
-    pub(super) async fn write(&self, records: &[Record]) -> Result<()> {
-        let Some(Record { cells: [key, value, _], .. }) = records.first() else { return Ok(()) };
+    /// Returns how many of them were skipped as duplicates.
+    pub(super) async fn write(&self, records: &[Record]) -> Result<usize> {
+        let Some(Record { cells: [key, value, _], .. }) = records.first() else { return Ok(0) };
         let all = records.iter().map(|record| &record.cells);
-        match self {
+        let written = match self {
             Self::Map(map) if records.len() == 1 => map.put(text(key), value.clone()).await.map(drop),
             Self::Map(map) => {
                 let puts =
@@ -124,9 +132,8 @@ impl Collection {
             }
             Self::MultiMap(map) => map.add(text(key), all.map(|[_, value, _]| text(value))).await.map(drop),
             Self::List(list) => list.append(all.map(|[value, ..]| value.clone())).await.map(drop),
-            Self::Queue(queue) => {
-                let priority = Optional::priority(value).unwrap_or_default();
-                queue.push(all.map(|[value, ..]| value.clone())).priority(priority).await
+            Self::Queue(queue, _) => {
+                return push(queue, Optional::priority(value).unwrap_or_default(), records).await;
             }
             Self::Stream(stream) => {
                 let messages = all.map(|[subject, value, headers]| {
@@ -142,12 +149,13 @@ impl Collection {
                 let steps = all.map(|[key, value, _]| Step::put(key.clone(), value.clone()));
                 steps.fold(keyspace.transaction(), |puts, step| puts.then(step)).await.map(drop)
             }
-        }
+        };
+        written.map(|()| 0)
     }
 
     /// Whether the primitive disappears with its last entry, unless it was created explicitly.
     pub(super) const fn vanishes_when_empty(&self) -> bool {
-        matches!(self, Self::List(_) | Self::Queue(_))
+        matches!(self, Self::List(_) | Self::Queue(..))
     }
 
     /// Fails if the primitive does not exist. Its entries would look like those of an empty one.
@@ -160,7 +168,7 @@ impl Collection {
             Self::List(list) => list.clone().existing().ensure().await,
             Self::IndexedMap(map) => map.clone().existing().ensure().await,
             Self::Keyspace(keyspace) => keyspace.clone().existing().ensure().await,
-            Self::Queue(queue) => queue.clone().existing().ensure().await,
+            Self::Queue(queue, _) => queue.clone().existing().ensure().await,
             Self::Stream(stream) => stream.clone().existing().ensure().await,
         }
     }
@@ -179,8 +187,12 @@ impl Collection {
                 map.get(key.clone()).map_ok(move |value| cells(key.clone(), value)).boxed()
             }),
             Self::List(list) => list.values(0).map_ok(|value| cells(value, "")).boxed(),
-            Self::Queue(queue) => {
-                queue.messages().map_ok(|message| cells(message.value, optional(message.priority))).boxed()
+            Self::Queue(queue, scope) => {
+                let jobs = if scope == Scope::All { all_jobs(&queue) } else { queue.jobs(JobState::Ready) };
+                let entry = move |job: JobInfo| {
+                    [job.value.clone(), optional(job.priority), message_record::write(&job, scope)]
+                };
+                jobs.map_ok(entry).boxed()
             }
             Self::Stream(stream) => {
                 stream.messages(0).map_ok(|it| [it.subject.into(), it.payload, optional(it.headers)]).boxed()
@@ -191,6 +203,24 @@ impl Collection {
             }
         }
     }
+}
+
+/// Adds messages that have the same place. Returns the number of duplicates.
+async fn push(queue: &Queue, priority: u8, entries: &[Record]) -> Result<usize> {
+    let all = || entries.iter().map(|entry| &entry.cells);
+    let push = queue.push(all().map(|[value, ..]| value.clone())).priority(priority);
+    // Records require feature level 4.
+    if all().all(|[.., record]| record.is_empty()) {
+        return push.await.map(|()| 0);
+    }
+    let (places, records): (Vec<_>, Vec<_>) =
+        all().map(|[.., record]| message_record::read(record).unwrap_or_default()).unzip();
+    let push = match places.first() {
+        Some(Place::Delayed(delay)) => push.delay(*delay),
+        Some(Place::Dead) => push.dead(),
+        Some(Place::Ready) | None => push,
+    };
+    Ok(push.records(records).enqueue().await?.iter().filter(|result| result.duplicate).count())
 }
 
 /// Streams the entries of each key in turn. The first pages of the next keys are read meanwhile.

@@ -8,7 +8,7 @@ use indicatif::ProgressBar;
 use synod_client::ErrorCode;
 
 use super::lines::BYTE_ORDER_MARK;
-use super::{Cells, Collection, Column, Format, csv_format, delimiter, json_format};
+use super::{Cells, Collection, Column, Format, Scope, csv_format, delimiter, json_format};
 use crate::exit::Failure;
 use crate::files::Destination;
 use crate::progress;
@@ -46,7 +46,13 @@ impl Export {
             return Err(Failure::usage("--verbatim and --delimiter are only for CSV"));
         }
         let delimiter = self.delimiter.unwrap_or(if has_extension("tsv") { b'\t' } else { b',' });
-        let mut encoder = Encoder::new(collection.columns(), format, delimiter, !self.verbatim);
+        let mut columns = collection.columns();
+        // Programs rely on the positions of the columns.
+        let omits_records = format == Format::Csv && matches!(collection, Collection::Queue(_, Scope::Ready));
+        if omits_records {
+            columns.pop();
+        }
+        let mut encoder = Encoder::new(columns, format, delimiter, !self.verbatim);
         // With `--existing`, reading the entries fails instead.
         let is_absent = match collection.check_exists().await {
             Err(error) if error.code() == ErrorCode::NotFound && collection.vanishes_when_empty() => true,
@@ -59,10 +65,12 @@ impl Export {
             destination.write(BYTE_ORDER_MARK).await?;
         }
         let progress = if destination.is_terminal() { ProgressBar::hidden() } else { progress::entries() };
-        let mut entries = collection.entries();
+        let (mut entries, mut omitted) = (collection.entries(), 0_u64);
         let export = async {
             while let Some(cells) = entries.try_next().await? {
                 encoder.push(&cells)?;
+                let [.., record] = &cells;
+                omitted += u64::from(omits_records && !record.is_empty());
                 progress.inc(1);
                 if encoder.bytes >= BUFFER_BYTES {
                     destination.write(&encoder.take()?).await?;
@@ -72,6 +80,11 @@ impl Export {
             destination.finish().await
         };
         stop.or(export).await?;
+        if omitted > 0 {
+            progress::notice(&format!(
+                "warning: the CSV lacks the IDs, headers or errors of {omitted} messages: use --all or JSON lines"
+            ));
+        }
         if is_absent {
             progress::notice(&format!("warning: {:?} is empty or does not exist", self.name));
         }

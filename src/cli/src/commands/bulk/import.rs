@@ -3,6 +3,7 @@
 //! A thread reads batches. Each batch is complete before the next one starts, so after an error or a signal, there is one line
 //! before which everything was written.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::PathBuf;
@@ -73,6 +74,7 @@ impl Import {
         });
         let (mut stop, progress) = (Stop::new()?, progress::entries());
         let (mut imported, mut next_line, mut unit) = (0, from_line, "line");
+        let duplicates = Cell::new(0);
         let interruption = loop {
             let batch = tokio::select! {
                 biased;
@@ -88,7 +90,7 @@ impl Import {
                 Ok(records) => records,
             };
             next_line = records.last().map_or(next_line, |last| last.line + 1);
-            let (written, interruption) = write_batch(&collection, records).await;
+            let (written, interruption) = write_batch(&collection, records, &duplicates).await;
             imported += written;
             progress.set_position(imported);
             if interruption.is_some() {
@@ -99,8 +101,13 @@ impl Import {
         if interruption.is_none() && reading.join().is_err() {
             return Err(Failure::new(Exit::FAULT, format!("cannot read the file after {imported} entries")));
         }
+        let skipped = duplicates.get();
+        if skipped > 0 {
+            progress::notice(&format!("warning: skipped {skipped} messages whose IDs are in use"));
+        }
+        let stored = imported - skipped;
         let printed =
-            printing.printer().result(&Imported { imported }, &format!("imported {imported} entries"));
+            printing.printer().result(&Imported { imported: stored }, &format!("imported {stored} entries"));
         interruption
             .map_or(printed, |interruption| Err(interruption.explain(unit, imported, from_line, &collection)))
     }
@@ -146,24 +153,35 @@ fn read_batches(mut reader: Reader<File>, sender: &mpsc::Sender<Batch>) -> Resul
     }
 }
 
-/// Returns the number of written entries, and the first one that has failed.
-async fn write_batch(collection: &Collection, records: Vec<Record>) -> (u64, Option<Interruption>) {
+/// Returns the number of written entries including duplicates, and the first one that has failed.
+async fn write_batch(
+    collection: &Collection,
+    records: Vec<Record>,
+    duplicates: &Cell<u64>,
+) -> (u64, Option<Interruption>) {
     let mut lanes = BTreeMap::<u64, Vec<Record>>::new();
     for record in records {
         lanes.entry(collection.lane(&record.cells)).or_default().push(record);
     }
-    let results = join_all(lanes.values().map(|lane| write_lane(collection, lane))).await;
+    let results = join_all(lanes.values().map(|lane| write_lane(collection, lane, duplicates))).await;
     let written = results.iter().map(|(written, _)| *written as u64).sum();
     (written, results.into_iter().filter_map(|(_, failed)| failed).min_by_key(|failed| failed.line))
 }
 
 /// Writes entries in their order, up to the first one that fails.
-async fn write_lane(collection: &Collection, lane: &[Record]) -> (usize, Option<Interruption>) {
+async fn write_lane(
+    collection: &Collection,
+    lane: &[Record],
+    duplicates: &Cell<u64>,
+) -> (usize, Option<Interruption>) {
     let (mut left, mut most) = (lane, REQUEST_ENTRIES);
     while let Some(first) = left.first() {
         let (request, later) = left.split_at(collection.request_len(left, most));
         match collection.write(request).await {
-            Ok(()) => left = later,
+            Ok(skipped) => {
+                duplicates.update(|count| count + skipped as u64);
+                left = later;
+            }
             // Smaller requests find the entry that is rejected, and fit into lower limits of the group.
             Err(error) if request.len() > 1 && is_about_entries(&error) => most = request.len() / 2,
             Err(error) => {

@@ -6,6 +6,7 @@ mod export;
 mod import;
 mod json_format;
 mod lines;
+mod message_record;
 mod reader;
 mod yaml_format;
 
@@ -14,6 +15,7 @@ use bytes::Bytes;
 pub(super) use self::collection::Collection;
 pub(super) use self::export::Export;
 pub(super) use self::import::Import;
+pub(super) use self::message_record::Scope;
 use crate::{output, progress};
 
 /// The cells of an entry, in the order of its columns. The remaining ones are empty.
@@ -26,7 +28,7 @@ struct Column {
     name: String,
     /// Whether the collection accepts only UTF-8 in it.
     is_text: bool,
-    /// Only the last column can be optional. Its cell is then JSON, or empty.
+    /// Only the last columns can be optional. Their cells are JSON, or empty.
     optional: Option<Optional>,
 }
 
@@ -35,22 +37,19 @@ struct Column {
 enum Optional {
     Priority,
     Headers,
+    Record,
 }
 
 impl Optional {
     fn priority(cell: &[u8]) -> Result<u8, String> {
-        Self::Priority.parse(cell)
+        Self::parse(cell, "priority: use 0 to 255")
     }
 
     fn headers(cell: &[u8]) -> Result<Vec<(String, String)>, String> {
-        Self::Headers.parse(cell)
+        Self::parse(cell, r#"headers: use pairs such as [["name","value"]]"#)
     }
 
-    fn parse<T: serde::de::DeserializeOwned + Default>(self, cell: &[u8]) -> Result<T, String> {
-        let allowed = match self {
-            Self::Priority => "priority: use 0 to 255",
-            Self::Headers => r#"headers: use pairs such as [["name","value"]]"#,
-        };
+    fn parse<T: serde::de::DeserializeOwned + Default>(cell: &[u8], allowed: &str) -> Result<T, String> {
         let invalid =
             |_| format!("{} is no valid {allowed}, or leave the column out with --columns", excerpt(cell));
         if cell.is_empty() { Ok(T::default()) } else { serde_json::from_slice(cell).map_err(invalid) }
@@ -60,16 +59,14 @@ impl Optional {
         match self {
             Self::Priority => Self::priority(cell).map(drop),
             Self::Headers => Self::headers(cell).map(drop),
+            Self::Record => message_record::read(cell).map(drop),
         }
     }
 }
 
 /// The columns that each entry has.
 fn required(columns: &[Column]) -> &[Column] {
-    match columns {
-        [required @ .., Column { optional: Some(_), .. }] => required,
-        all => all,
-    }
+    columns.split_at(columns.partition_point(|column| column.optional.is_none())).0
 }
 
 /// An entry of a file.
@@ -97,7 +94,18 @@ enum Format {
 }
 
 /// The columns of listings that the group assigns. An import skips them without a warning.
-const ASSIGNED: [&str; 6] = ["version", "revision", "index", "sequence", "deliveries", "receipt"];
+const ASSIGNED: [&str; 10] = [
+    "version",
+    "revision",
+    "index",
+    "sequence",
+    "deliveries",
+    "receipt",
+    "excused",
+    "pushed_at",
+    "age_ms",
+    "due_in_ms",
+];
 
 /// Maximum number of warnings about skipped columns.
 const WARNINGS_MAX: usize = 16;

@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use futures::{StreamExt as _, TryStreamExt as _};
 use serde::Serialize;
-use synod_client::stream::{Consumer, ConsumerInfo, ConsumerOptions, FailedMessage};
+use synod_client::stream::{Consumer, ConsumerInfo, ConsumerOptions, FailedMessage, PendingMessage};
 use synod_client::{ErrorCode, Stream};
 
 use super::Message;
 use super::options::{ConsumerSettings, flags_of};
 use crate::commands::configure::Configure;
+use crate::commands::message_state::{Cause, State};
 use crate::commands::messages::{self, Source, Take, find_consumer};
 use crate::commands::records;
 use crate::commands::show::Show;
@@ -56,14 +57,22 @@ pub(in crate::commands) enum Verb {
     },
     /// Run a command for each message of a consumer, until Ctrl-C.
     ///
-    /// The command reads the message from standard input, and gets SYNOD_STREAM, SYNOD_CONSUMER, SYNOD_SUBJECT, SYNOD_SEQUENCE and
-    /// SYNOD_DELIVERIES. The message is acknowledged if the command exits with 0. Otherwise it is delivered again after a delay,
-    /// up to the --max-deliveries of the consumer.
+    /// The command reads the message from standard input, and gets SYNOD_STREAM, SYNOD_CONSUMER, SYNOD_SUBJECT, SYNOD_SEQUENCE,
+    /// SYNOD_HEADERS and SYNOD_DELIVERIES. The message is acknowledged if the command exits with 0. Otherwise it is delivered again
+    /// after a delay, up to the --max-deliveries of the consumer.
     Run {
         #[command(flatten)]
         of: Names,
         #[command(flatten)]
         worker: Worker,
+    },
+    /// List the messages that a consumer has delivered and that are not acknowledged, with their states, workers and errors.
+    Pending {
+        #[command(flatten)]
+        of: Names,
+        /// Maximum number of messages.
+        #[arg(long, value_name = "NUMBER")]
+        limit: Option<usize>,
     },
     /// List the messages that a consumer has delivered too often, or that were terminated.
     Failed {
@@ -137,6 +146,30 @@ impl Row for Listed {
     }
 }
 
+/// A message that is not acknowledged, for output.
+#[derive(Serialize)]
+struct Pending {
+    sequence: u64,
+    subject: String,
+    #[serde(flatten)]
+    state: State,
+}
+
+impl From<PendingMessage> for Pending {
+    fn from(message: PendingMessage) -> Self {
+        Self { state: State::from(&message), sequence: message.sequence, subject: message.subject }
+    }
+}
+
+impl Row for Pending {
+    const HEADERS: &'static [&'static str] =
+        &["SEQUENCE", "SUBJECT", "STATE", "AGE", "DUE", "DELIVERIES", "WORKER", "ERROR"];
+
+    fn cells(&self) -> Vec<String> {
+        [vec![self.sequence.to_string(), self.subject.clone()], self.state.cells()].concat()
+    }
+}
+
 /// A failed message, for output.
 #[derive(Serialize)]
 struct Failed {
@@ -144,12 +177,14 @@ struct Failed {
     message: Message,
     deliveries: u32,
     #[serde(flatten)]
-    failure: Option<messages::Cause>,
+    failure: Option<Cause>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    last_error: Option<String>,
 }
 
 impl From<FailedMessage> for Failed {
-    fn from(FailedMessage { message, deliveries, failure, .. }: FailedMessage) -> Self {
-        Self { message: message.into(), deliveries, failure: failure.map(Into::into) }
+    fn from(FailedMessage { message, deliveries, failure, last_error, .. }: FailedMessage) -> Self {
+        Self { message: message.into(), deliveries, failure: failure.map(Into::into), last_error }
     }
 }
 
@@ -189,6 +224,10 @@ impl Verb {
                 found.ok_or_else(|| of.missing().hint("create it with `synod stream create-consumer`"))?;
                 let names = [("SYNOD_STREAM", stream.name()), ("SYNOD_CONSUMER", &of.consumer)];
                 worker.run(of.consumer(&stream).worker(), &names).await
+            }
+            Self::Pending { of, limit } => {
+                let pending = records::limited(of.consumer(&stream).pending(), limit);
+                records::list(printing, pending, Pending::from).await
             }
             Self::Failed { of, limit } => {
                 records::list(printing, records::limited(of.consumer(&stream).failed(), limit), Failed::from)

@@ -2,6 +2,7 @@
 
 mod consumers;
 mod follow;
+mod list;
 mod options;
 mod receipts;
 
@@ -13,13 +14,13 @@ use self::options::StreamOptions;
 pub(super) use self::receipts::receipt_of;
 use super::bulk::{Collection, Export, Import};
 use super::configure::Configure;
-use super::records::{self, Cleared};
+use super::records::Cleared;
 use super::show::Show;
 use super::verbs::{Call, Verbs};
 use super::watching::{Report, Since};
 use crate::exit::{Exit, Failure};
 use crate::input::ValueArgument;
-use crate::output::{Encoding, RecordValue, Row};
+use crate::output::{self, Encoding, RecordValue, Row};
 
 /// Publish messages to streams, read them, and manage consumers.
 ///
@@ -55,17 +56,7 @@ pub(super) enum Verb {
         /// Sequence number of the message.
         sequence: u64,
     },
-    /// List messages.
-    List {
-        #[command(flatten)]
-        selection: Selection,
-        /// Start with this sequence number.
-        #[arg(long, value_name = "SEQUENCE", default_value_t = 0, hide_default_value = true)]
-        from: u64,
-        /// Maximum number of messages.
-        #[arg(long, value_name = "NUMBER")]
-        limit: Option<usize>,
-    },
+    List(list::Arguments),
     /// Print the size of the stream.
     Status,
     /// Create a stream with options, or replace them.
@@ -113,13 +104,14 @@ struct Message {
     value: RecordValue,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     headers: Vec<(String, String)>,
+    time: String,
     #[serde(skip)]
     text: String,
 }
 
 impl Message {
     fn new(
-        StreamMessage { sequence, subject, payload, headers, .. }: &StreamMessage,
+        StreamMessage { sequence, subject, payload, headers, time, .. }: &StreamMessage,
         encoding: Encoding,
     ) -> Self {
         Self {
@@ -127,6 +119,7 @@ impl Message {
             subject: subject.clone(),
             value: encoding.shown(payload),
             headers: headers.clone(),
+            time: output::time(*time),
             text: encoding.text(payload),
         }
     }
@@ -176,6 +169,17 @@ struct Published {
 impl Verbs for Verb {
     const NOUN: &str = "stream";
 
+    fn hides_absence(&self) -> bool {
+        use consumers::Verb::{Consumers, Failed, Pending, Redrive};
+        matches!(
+            self,
+            Self::List(_)
+                | Self::Status
+                | Self::Follow(_)
+                | Self::Consumer(Consumers | Pending { .. } | Failed { .. } | Redrive { .. })
+        )
+    }
+
     async fn run(self, call: Call<'_>) -> Result<Exit, Failure> {
         let (stream, printing) = (call.stream(), call.printing);
         let mut printer = printing.printer();
@@ -201,10 +205,7 @@ impl Verbs for Verb {
                     return Err(missing(&stream, &format!("message {sequence}")));
                 }
             }
-            Self::List { selection, from, limit } => {
-                let messages = stream.messages_of(selection.filter, from);
-                records::list(printing, records::limited(messages, limit), Message::from).await?;
-            }
+            Self::List(list) => list.run(&stream, printing).await?,
             Self::Status => {
                 let Info { messages, bytes, first_sequence, last_sequence, subjects, consumers, .. } =
                     stream.info().await?;

@@ -1,7 +1,5 @@
 //! `synod stream ack`, `nack`, `extend` and `terminate`.
 
-use std::time::Duration;
-
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
@@ -9,9 +7,8 @@ use serde::Serialize;
 use synod_client::Stream;
 use synod_client::stream::Delivery;
 
-use crate::commands::receipts;
+use crate::commands::receipts::{self, Rejection};
 use crate::exit::Failure;
-use crate::input;
 use crate::output::Printing;
 
 #[derive(clap::Subcommand)]
@@ -22,9 +19,8 @@ pub(in crate::commands) enum Verb {
     Nack {
         #[command(flatten)]
         fetched: Fetched,
-        /// Time until the message can be delivered again [default: at once].
-        #[arg(long, value_name = "DURATION", value_parser = input::duration)]
-        delay: Option<Duration>,
+        #[command(flatten)]
+        rejection: Rejection,
     },
     /// Restart the acknowledgment wait of a message in progress, and print its new receipt.
     ///
@@ -57,6 +53,14 @@ pub(in crate::commands) fn receipt_of(delivery: &Delivery) -> String {
     if delivery.receipt().is_empty() { "-".to_owned() } else { URL_SAFE_NO_PAD.encode(delivery.receipt()) }
 }
 
+async fn nack(delivery: &Delivery, rejection: Rejection) -> Result<(), Failure> {
+    receipts::check(match rejection {
+        Rejection { later: true, delay, .. } => delivery.postpone(delay.unwrap_or_default()).await?,
+        Rejection { never: true, error, .. } => delivery.terminate_with(&error).await?,
+        Rejection { delay, error, .. } => delivery.reject_with(delay, &error).await?,
+    })
+}
+
 #[derive(Serialize)]
 struct Extended<'a> {
     receipt: &'a str,
@@ -77,7 +81,7 @@ impl Verb {
         let mut delivery = stream.existing_consumer(consumer.as_str()).delivery(receipt.clone());
         match self {
             Self::Ack(_) => receipts::check(delivery.acknowledge().await?),
-            Self::Nack { delay, .. } => receipts::check(delivery.reject(delay).await?),
+            Self::Nack { rejection, .. } => nack(&delivery, rejection).await,
             Self::Terminate(_) => receipts::check(delivery.terminate().await?),
             Self::Extend(_) => {
                 delivery.extend().await?;

@@ -1,27 +1,29 @@
 //! `synod queue`.
 
+mod job;
+mod list;
+mod push;
+
 use std::time::Duration;
 
-use bytes::Bytes;
 use serde::Serialize;
 use synod_client::Queue;
-use synod_client::queue::{
-    Change, Counts, DeadLetter, Message as QueueMessage, Options, Push, ReadyMessage, Receive,
-};
+use synod_client::queue::{Change, Counts, Delivery, Options, Receive};
 
-use super::bulk::{Collection, Export, Import};
+use self::job::Job;
+use super::bulk::{Collection, Export, Import, Scope};
 use super::collections::{self, Limits, Route};
 use super::configure::Configure;
-use super::messages::{self, Cause, Source, Take};
-use super::receipts;
-use super::records::{self, Cleared};
+use super::messages::{self, Source, Take};
+use super::receipts::{self, Rejection};
+use super::records::Cleared;
 use super::show::{Show, Shown};
 use super::verbs::{Call, Verbs};
 use super::versions::{self, Expected};
 use super::watching::{Report, Since};
 use super::worker::Worker;
 use crate::exit::{Exit, Failure};
-use crate::output::{self, Encoding, Printing, RecordValue, Row};
+use crate::output::Printing;
 use crate::stop::Stop;
 use crate::{input, progress};
 
@@ -30,24 +32,7 @@ use crate::{input, progress};
 /// A received message is delivered again unless it is acknowledged in time. So each message is delivered at least once.
 #[derive(clap::Subcommand)]
 pub(super) enum Verb {
-    /// Add messages at the end.
-    Push {
-        /// The messages; - reads one from standard input.
-        #[arg(required = true, value_parser = input::data())]
-        messages: Vec<Bytes>,
-        /// Add the messages at the front.
-        #[arg(long)]
-        front: bool,
-        /// Priority, 0 to 255. Higher ones are delivered first.
-        #[arg(long, value_name = "NUMBER", default_value_t = 0)]
-        priority: u8,
-        /// Time until the messages can be delivered [default: at once].
-        #[arg(long, value_name = "DURATION", value_parser = input::duration)]
-        delay: Option<Duration>,
-        /// Time to live, for example 5m [default: as in the options].
-        #[arg(long, value_name = "DURATION", value_parser = input::duration)]
-        ttl: Option<Duration>,
-    },
+    Push(push::Arguments),
     /// Remove a message from the front and print it; exit code 3 if there is none.
     ///
     /// The message is acknowledged after it was printed. If that fails, it is delivered again.
@@ -69,8 +54,9 @@ pub(super) enum Verb {
     },
     /// Run a command for each message, until Ctrl-C.
     ///
-    /// The command reads the message from standard input, and gets SYNOD_QUEUE and SYNOD_DELIVERIES. The message is acknowledged
-    /// if the command exits with 0. Otherwise it is delivered again after a delay, until it becomes a dead letter.
+    /// The command reads the message from standard input, and gets SYNOD_QUEUE, SYNOD_MESSAGE_ID, SYNOD_HEADERS and
+    /// SYNOD_DELIVERIES. The message is acknowledged if the command exits with 0. Otherwise it is delivered again after a delay,
+    /// until it becomes a dead letter.
     Run {
         /// Time until a message is delivered again after this process dies, 100ms to 24h. It does not limit the command.
         #[arg(long, value_name = "DURATION", value_parser = input::duration, default_value = "30s")]
@@ -90,9 +76,8 @@ pub(super) enum Verb {
     Nack {
         /// Receipt that `receive --no-ack` has printed.
         receipt: u64,
-        /// Time until the message can be delivered again [default: at once].
-        #[arg(long, value_name = "DURATION", value_parser = input::duration)]
-        delay: Option<Duration>,
+        #[command(flatten)]
+        rejection: Rejection,
     },
     /// Restart the visibility timeout of a message; exit code 4 if the receipt is no longer valid.
     Extend {
@@ -115,15 +100,15 @@ pub(super) enum Verb {
         #[command(flatten)]
         show: Show,
     },
-    /// List the messages without removing them.
-    List {
-        /// List the dead letters: messages that were delivered too often.
-        #[arg(long)]
-        dead: bool,
-        /// Maximum number of messages.
-        #[arg(long, value_name = "NUMBER")]
-        limit: Option<usize>,
-    },
+    List(list::Arguments),
+    /// Print a message with its state, without delivering it; exit code 3 if it is not in the queue.
+    Get(Job),
+    /// Remove a message in any state; exit code 3 if it is not in the queue.
+    ///
+    /// The worker of a running message stops its job when it next extends the message.
+    Cancel(Job),
+    /// Make a delayed, retrying or dead message ready now; exit code 3 if it is not in the queue, 4 if it is running.
+    Retry(Job),
     /// List the dead letters, with their IDs for redrive.
     Failed {
         /// Maximum number of messages.
@@ -133,8 +118,16 @@ pub(super) enum Verb {
     /// Add messages at the end, from plain lines, or from JSON, YAML or CSV with the column value, and optionally priority.
     Import(Import),
     /// Write the messages that are ready as JSON lines or CSV, for import. They stay in the queue.
-    Export(Export),
+    Export {
+        #[command(flatten)]
+        arguments: Export,
+        /// Write the messages in all states, with their whole records. Stop the workers first.
+        #[arg(long)]
+        all: bool,
+    },
     /// Print the number of messages that are ready, delayed, received and dead.
+    ///
+    /// JSON and YAML also have the number of delayed messages that are retrying, and the age of the oldest ready one.
     Status,
     /// Return dead letters to the queue; exit code 3 if an ID does not exist.
     Redrive {
@@ -173,87 +166,6 @@ pub(super) struct Settings {
     max_deliveries: u32,
 }
 
-/// A message, for output.
-#[derive(Serialize)]
-struct Message {
-    #[serde(flatten)]
-    value: RecordValue,
-    priority: u8,
-    deliveries: u32,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    ttl_left_ms: Option<u64>,
-    #[serde(flatten)]
-    failure: Option<Cause>,
-    #[serde(skip)]
-    text: String,
-}
-
-impl Message {
-    fn new(QueueMessage { value, deliveries, priority }: QueueMessage) -> Self {
-        let (value, text) = (Encoding::default().shown(&value), Encoding::default().text(&value));
-        Self { value, priority, deliveries, ttl_left_ms: None, failure: None, text }
-    }
-
-    fn ready(ReadyMessage { message, ttl_left, .. }: ReadyMessage) -> Self {
-        Self { ttl_left_ms: ttl_left.map(output::millis), ..Self::new(message) }
-    }
-
-    fn dead(DeadLetter { message, failure, .. }: DeadLetter) -> Self {
-        Self { failure: failure.map(Cause::from), ..Self::new(message) }
-    }
-}
-
-impl Row for Message {
-    const HEADERS: &'static [&'static str] = &["PRIORITY", "DELIVERIES", "MESSAGE"];
-
-    fn cells(&self) -> Vec<String> {
-        vec![self.priority.to_string(), self.deliveries.to_string(), self.text.clone()]
-    }
-}
-
-/// The number of messages, for output.
-#[derive(Serialize)]
-struct Status {
-    ready: u64,
-    delayed: u64,
-    received: u64,
-    dead: u64,
-    waiting: u64,
-}
-
-impl Row for Status {
-    const HEADERS: &'static [&'static str] = &["READY", "DELAYED", "RECEIVED", "DEAD", "WAITING"];
-
-    fn cells(&self) -> Vec<String> {
-        [self.ready, self.delayed, self.received, self.dead, self.waiting]
-            .map(|count| count.to_string())
-            .into()
-    }
-}
-
-/// A dead letter, for output.
-#[derive(Serialize)]
-struct Dead {
-    /// A string like a receipt, because many programs round large numbers in JSON.
-    id: String,
-    #[serde(flatten)]
-    message: Message,
-}
-
-impl From<DeadLetter> for Dead {
-    fn from(letter: DeadLetter) -> Self {
-        Self { id: letter.id.to_string(), message: Message::dead(letter) }
-    }
-}
-
-impl Row for Dead {
-    const HEADERS: &'static [&'static str] = &["ID", "PRIORITY", "DELIVERIES", "MESSAGE"];
-
-    fn cells(&self) -> Vec<String> {
-        [vec![self.id.clone()], self.message.cells()].concat()
-    }
-}
-
 impl Verbs for Verb {
     const NOUN: &str = "queue";
     const HAS_VERSION: bool = true;
@@ -275,17 +187,25 @@ impl Verbs for Verb {
         })
     }
 
+    fn hides_absence(&self) -> bool {
+        matches!(
+            self,
+            Self::Run { .. }
+                | Self::List(_)
+                | Self::Failed { .. }
+                | Self::Export { .. }
+                | Self::Status
+                | Self::Redrive { .. }
+        )
+    }
+
     async fn run(self, call: Call<'_>) -> Result<Exit, Failure> {
         let Call { expected, printing, .. } = call;
         let unconditional = call.queue();
         let queue = expected.apply(unconditional.clone(), Queue::if_version);
         let mut printer = printing.printer();
         match self {
-            Self::Push { messages, front, priority, delay, ttl } => {
-                let push = queue.push(messages).priority(priority);
-                let push = delay.into_iter().fold(if front { push.front() } else { push }, Push::delay);
-                ttl.into_iter().fold(push, Push::ttl).await?;
-            }
+            Self::Push(push) => push.run(&queue, printing).await?,
             Self::Receive { max, wait, no_ack, visibility, show } => {
                 let request = visibility.into_iter().fold(queue.receive(), Receive::visibility);
                 Take { max, wait, no_ack, show }.run(&Source::Queue(queue, request.into()), printing).await?;
@@ -296,7 +216,7 @@ impl Verbs for Verb {
                 worker.run(request.worker(), &[("SYNOD_QUEUE", queue.name())]).await?;
             }
             Self::Ack { receipt } => receipts::check(queue.delivery(receipt).acknowledge().await?)?,
-            Self::Nack { receipt, delay } => receipts::check(queue.delivery(receipt).reject(delay).await?)?,
+            Self::Nack { receipt, rejection } => nack(&queue.delivery(receipt), rejection).await?,
             Self::Extend { receipt, visibility } => queue.delivery(receipt).extend(visibility).await?,
             Self::Pop { back, wait: wait @ Some(_), show } => {
                 let request = if back { queue.receive().back() } else { queue.receive() };
@@ -305,18 +225,17 @@ impl Verbs for Verb {
                     .await?;
             }
             Self::Pop { back, show, .. } => pop(&queue, &unconditional, back, show, printing).await?,
-            Self::Failed { limit } => {
-                records::list(printing, records::limited(queue.dead_letters_with_ids(), limit), Dead::from)
-                    .await?;
+            Self::List(list) => list.run(&queue, printing).await?,
+            Self::Get(job) => job.get(&queue, printing).await?,
+            Self::Cancel(job) => job.cancel(&queue, printing).await?,
+            Self::Retry(job) => job.retry(&queue, printing).await?,
+            Self::Failed { limit } => list::failed(&queue, limit, printing).await?,
+            Self::Import(import) => import.run(Collection::Queue(queue, Scope::All), printing).await?,
+            Self::Export { arguments, all: true } => {
+                arguments.run(Collection::Queue(queue, Scope::All)).await?
             }
-            Self::Import(import) => import.run(Collection::Queue(queue), printing).await?,
-            Self::Export(arguments) => export(queue, arguments).await?,
-            Self::List { dead, limit } => list(&queue, dead, limit, printing).await?,
-            Self::Status => {
-                let Counts { ready, delayed, received, dead, waiting } = queue.counts().await?;
-                let status = Status { ready, delayed, received, dead, waiting };
-                printer.table(&status, std::slice::from_ref(&status))?;
-            }
+            Self::Export { arguments, all: false } => export_ready(queue, arguments).await?,
+            Self::Status => list::status(&queue, printing).await?,
             Self::Redrive { ids, discard } => redrive(&queue, &ids, discard, printing).await?,
             Self::Clear => printer.result(&Cleared { removed: queue.clear().await? }, "")?,
             Self::Version(_) => versions::print(queue.version().await?, printing)?,
@@ -362,20 +281,20 @@ async fn pop(
     printed
 }
 
-async fn list(queue: &Queue, dead: bool, limit: Option<usize>, printing: Printing) -> Result<(), Failure> {
-    if dead {
-        records::list(printing, records::limited(queue.dead_letters_with_ids(), limit), Message::dead).await
-    } else {
-        records::list(printing, records::limited(queue.messages_with_ttls(), limit), Message::ready).await
-    }
+async fn nack(delivery: &Delivery, rejection: Rejection) -> Result<(), Failure> {
+    receipts::check(match rejection {
+        Rejection { later: true, delay, .. } => delivery.postpone(delay.unwrap_or_default()).await?,
+        Rejection { never: true, error, .. } => delivery.terminate_with(&error).await?,
+        Rejection { delay, error, .. } => delivery.reject_with(delay, &error).await?,
+    })
 }
 
-async fn export(queue: Queue, export: Export) -> Result<(), Failure> {
+async fn export_ready(queue: Queue, export: Export) -> Result<(), Failure> {
     let Counts { delayed, received, dead, .. } = queue.counts().await?;
-    export.run(Collection::Queue(queue)).await?;
+    export.run(Collection::Queue(queue, Scope::Ready)).await?;
     if delayed + received + dead > 0 {
         progress::notice(&format!(
-            "warning: exported only the messages that are ready, not {delayed} delayed, {received} received and {dead} dead ones"
+            "warning: exported only the messages that are ready, not {delayed} delayed, {received} received and {dead} dead ones: use --all"
         ));
     }
     Ok(())

@@ -1,0 +1,163 @@
+//! `synod queue list`, `failed` and `status`.
+
+use serde::Serialize;
+use synod_client::Queue;
+use synod_client::queue::{JobInfo, JobState, Summary};
+
+use crate::commands::message_state::{Cause, State, all_jobs, parse_state};
+use crate::commands::records;
+use crate::exit::Failure;
+use crate::output::{self, Encoding, Printing, RecordValue, Row};
+
+/// List the messages without removing them.
+///
+/// By default, the list has the messages that are ready. With --state or --all, the table has their IDs, ages, workers and errors.
+#[derive(clap::Args)]
+#[group(skip)]
+pub(in crate::commands) struct Arguments {
+    /// List the dead letters: messages that were delivered too often.
+    #[arg(long)]
+    dead: bool,
+    /// List the messages that are ready, delayed, running, retrying or dead.
+    #[arg(long, value_name = "STATE", value_parser = parse_state, conflicts_with = "dead")]
+    state: Option<JobState>,
+    /// List the messages in all states.
+    #[arg(long, conflicts_with_all = ["dead", "state"])]
+    all: bool,
+    /// Maximum number of messages.
+    #[arg(long, value_name = "NUMBER")]
+    limit: Option<usize>,
+}
+
+impl Arguments {
+    pub(super) async fn run(self, queue: &Queue, printing: Printing) -> Result<(), Failure> {
+        let Self { dead, state, all, limit } = self;
+        let selected = state.unwrap_or(if dead { JobState::Dead } else { JobState::Ready });
+        let jobs = records::limited(if all { all_jobs(queue) } else { queue.jobs(selected) }, limit);
+        if all || state.is_some() {
+            records::list(printing, jobs, Message::from).await
+        } else {
+            records::list(printing, jobs, |job| Brief(Message::from(job))).await
+        }
+    }
+}
+
+/// A message, for output.
+#[derive(Serialize)]
+pub(super) struct Message {
+    #[serde(flatten)]
+    value: RecordValue,
+    priority: u8,
+    #[serde(flatten)]
+    state: State,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ttl_left_ms: Option<u64>,
+    #[serde(flatten)]
+    failure: Option<Cause>,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    message_id: String,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    headers: Vec<(String, String)>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pushed_at: Option<String>,
+    #[serde(skip)]
+    text: String,
+}
+
+impl From<JobInfo> for Message {
+    fn from(job: JobInfo) -> Self {
+        Self {
+            value: Encoding::default().shown(&job.value),
+            priority: job.priority,
+            state: State::from(&job),
+            ttl_left_ms: job.ttl_left.map(output::millis),
+            failure: job.record.last_failure.map(Cause::from),
+            message_id: job.record.id,
+            headers: job.record.headers,
+            pushed_at: job.record.pushed.map(output::time),
+            text: Encoding::default().text(&job.value),
+        }
+    }
+}
+
+impl Row for Message {
+    const HEADERS: &'static [&'static str] =
+        &["ID", "STATE", "AGE", "DUE", "DELIVERIES", "WORKER", "ERROR", "MESSAGE"];
+
+    fn cells(&self) -> Vec<String> {
+        let id = if self.message_id.is_empty() { "-" } else { self.message_id.as_str() };
+        [vec![id.to_owned()], self.state.cells(), vec![self.text.clone()]].concat()
+    }
+}
+
+/// A message with fewer columns.
+#[derive(Serialize)]
+#[serde(transparent)]
+struct Brief(Message);
+
+impl Row for Brief {
+    const HEADERS: &'static [&'static str] = &["PRIORITY", "DELIVERIES", "MESSAGE"];
+
+    fn cells(&self) -> Vec<String> {
+        vec![self.0.priority.to_string(), self.0.state.deliveries.to_string(), self.0.text.clone()]
+    }
+}
+
+/// A dead letter, for output.
+#[derive(Serialize)]
+struct Dead {
+    /// A string like a receipt, because many programs round large numbers in JSON.
+    id: String,
+    #[serde(flatten)]
+    message: Brief,
+}
+
+impl From<JobInfo> for Dead {
+    fn from(job: JobInfo) -> Self {
+        Self { id: job.dead_letter_id.unwrap_or_default().to_string(), message: Brief(job.into()) }
+    }
+}
+
+impl Row for Dead {
+    const HEADERS: &'static [&'static str] = &["ID", "PRIORITY", "DELIVERIES", "MESSAGE"];
+
+    fn cells(&self) -> Vec<String> {
+        [vec![self.id.clone()], self.message.cells()].concat()
+    }
+}
+
+pub(super) async fn failed(queue: &Queue, limit: Option<usize>, printing: Printing) -> Result<(), Failure> {
+    records::list(printing, records::limited(queue.jobs(JobState::Dead), limit), Dead::from).await
+}
+
+/// The number of messages, for output.
+#[derive(Serialize)]
+struct Status {
+    ready: u64,
+    delayed: u64,
+    received: u64,
+    dead: u64,
+    waiting: u64,
+    /// A part of `delayed`.
+    retrying: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    oldest_ready_age_ms: Option<u64>,
+}
+
+impl Row for Status {
+    const HEADERS: &'static [&'static str] = &["READY", "DELAYED", "RECEIVED", "DEAD", "WAITING"];
+
+    fn cells(&self) -> Vec<String> {
+        [self.ready, self.delayed, self.received, self.dead, self.waiting]
+            .map(|count| count.to_string())
+            .into()
+    }
+}
+
+pub(super) async fn status(queue: &Queue, printing: Printing) -> Result<(), Failure> {
+    let Summary { ready, delayed, running: received, retrying, dead, waiting, oldest_ready_age, .. } =
+        queue.summary().await?;
+    let (delayed, oldest_ready_age_ms) = (delayed + retrying, oldest_ready_age.map(output::millis));
+    let status = Status { ready, delayed, received, dead, waiting, retrying, oldest_ready_age_ms };
+    printing.printer().table(&status, std::slice::from_ref(&status))
+}
