@@ -68,6 +68,12 @@ const PORTS: usize = 5;
 /// Maximum number of connections that wait until a port accepts them.
 const BACKLOG: u32 = 1_024;
 
+/// Maximum time for requests for messages to end at shutdown.
+const RECEIVES_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Maximum time for cleaning up after the calls that the shutdown has ended.
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// Maximum time for handing over leadership at shutdown.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -251,13 +257,16 @@ impl Node {
         self.metrics_address
     }
 
-    /// Shuts the node down gracefully: rejects new calls, hands over leadership, finishes requests in flight and closes
-    /// the logs. Takes a few seconds at most.
+    /// Shuts the node down gracefully: sends the messages that it has taken for callers, rejects new calls, hands over leadership,
+    /// finishes requests in flight and closes the logs. Takes a few seconds at most.
     pub async fn stop(mut self) {
+        self.host.drain.end_receives();
+        self.host.drain.finish_tasks(RECEIVES_TIMEOUT).await;
         // The next leader might be stopping, too.
         self.host.flush_backups().await;
         self.host.drain.hand_over();
         self.hand_over().await;
+        self.host.drain.finish_tasks(CLEANUP_TIMEOUT).await;
         self.host.drain.close();
         self.finish_requests().await;
         self.host.flush_backups().await;

@@ -26,6 +26,7 @@ mod moves;
 mod multimap;
 mod objects;
 mod queue;
+mod receiver;
 mod request_id;
 mod semaphore;
 mod set;

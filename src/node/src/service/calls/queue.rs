@@ -78,8 +78,13 @@ impl Waits for ReceiveRequest {
         Operation::QueueReceive(self)
     }
 
-    fn withdraw(request_id: String) -> Operation {
-        Operation::QueueWithdraw(WithdrawRequest { request_id, ..Default::default() })
+    fn withdraw(&self, unseen_after: Option<u64>) -> Operation {
+        let request_id = self.request_id.clone();
+        Operation::QueueWithdraw(WithdrawRequest { request_id, unseen_after, ..Default::default() })
+    }
+
+    fn last_delivery(answer: &ReceiveResponse) -> Option<u64> {
+        answer.messages.iter().map(|message| message.receipt).max()
     }
 
     fn reject(&self, answer: &ReceiveResponse, unstarted: bool) -> Option<Operation> {

@@ -79,8 +79,19 @@ impl Waits for FetchRequest {
         Operation::StreamFetch(self)
     }
 
-    fn withdraw(request_id: String) -> Operation {
-        Operation::StreamWithdraw(WithdrawRequest { request_id, ..Default::default() })
+    fn withdraw(&self, unseen_after: Option<u64>) -> Operation {
+        let request_id = self.request_id.clone();
+        let consumer = if unseen_after.is_some() { self.consumer.clone() } else { String::new() };
+        Operation::StreamWithdraw(WithdrawRequest {
+            request_id,
+            unseen_after,
+            consumer,
+            ..Default::default()
+        })
+    }
+
+    fn last_delivery(answer: &FetchResponse) -> Option<u64> {
+        answer.deliveries.iter().map(|delivery| delivery.index).max()
     }
 
     fn reject(&self, answer: &FetchResponse, unstarted: bool) -> Option<Operation> {

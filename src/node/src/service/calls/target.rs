@@ -373,26 +373,10 @@ impl Target {
 
     /// Proposes an idempotent command in the background, to clean up after a caller that is gone.
     pub(crate) fn propose_detached(&self, operation: command::Operation) {
-        self.propose_detached_or(operation, None);
-    }
-
-    /// As [`Target::propose_detached`], with a substitute for an earlier feature level.
-    pub(super) fn propose_detached_or(
-        &self,
-        operation: command::Operation,
-        older: Option<command::Operation>,
-    ) {
         // The fencing token of the caller might be outdated by now.
         let target = self.unguarded();
-        let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
-        runtime.spawn(async move {
-            let mut proposed = target.propose_idempotent(operation).await;
-            if let (Err(error), Some(older)) = (&proposed, older)
-                && ErrorCode::from_number(error.code) == ErrorCode::NotSupported
-            {
-                proposed = target.propose_idempotent(older).await;
-            }
-            if let Err(error) = proposed {
+        self.client.host().drain.spawn(async move {
+            if let Err(error) = target.propose_idempotent(operation).await {
                 tracing::warn!(error = error.message, "cannot clean up after a request");
             }
         });

@@ -1,17 +1,13 @@
 //! Calls that wait for messages of a queue or stream.
 //!
-//! The request of a caller without a session runs in a task of its own. If the caller disconnects, the task withdraws the request, and
-//! returns the messages that it has already got. A caller with a session gets them with its retry instead.
+//! A caller with a session gets the messages of a lost response with its retry. For others, a [task](super::receiver) receives them.
 
 use std::convert::identity;
-use std::future::pending;
-use std::pin::pin;
 
 use prost::Message;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::event::Event;
-use synod_types::{Error, ErrorCode, PrimitiveKind, Random as _};
-use tokio::sync::oneshot;
+use synod_types::{PrimitiveKind, Random as _};
 use tonic::{Request, Response, Status};
 
 use super::answers::outcome;
@@ -35,7 +31,10 @@ pub(super) trait Waits: PrimitiveRequest + Clone + Sync + 'static {
     fn command(self) -> Operation;
 
     /// The command that ends the wait.
-    fn withdraw(request_id: String) -> Operation;
+    fn withdraw(&self, unseen_after: Option<u64>) -> Operation;
+
+    /// The value of `unseen_after` after a response has arrived. `None` if it has no messages.
+    fn last_delivery(answer: &Self::Answer) -> Option<u64>;
 
     /// The command that returns the messages of a response, if it has any.
     fn reject(&self, answer: &Self::Answer, unstarted: bool) -> Option<Operation>;
@@ -56,80 +55,25 @@ impl UnaryService {
         let id = RequestId::of(&request).map_err(status)?;
         let (target, request) =
             Target::of_kind(&self.host, R::KIND, addressed(request, identity)).map_err(status)?;
-        if id.has_session() {
-            return self.receive_until(&target, id, request, pending()).await.map(Response::new);
+        if !id.has_session() {
+            let (_stop, answer) = self.start_receive(target, request, 0);
+            return answer.await.map(Response::new);
         }
-        let (_stop, answer) = self.start_receive(target, request);
-        answer.await.map(Response::new)
-    }
-
-    /// Starts a request without a session. Dropping the sender ends its wait. Dropping the future returns its messages.
-    pub(super) fn start_receive<R: Waits>(
-        &self,
-        target: Target,
-        request: R,
-    ) -> (oneshot::Sender<()>, impl Future<Output = Result<R::Answer, Status>> + use<R>) {
-        let (service, (stop, stopped)) = (self.clone(), oneshot::channel());
-        let task = tokio::spawn(async move {
-            let stopped = async { drop(stopped.await) };
-            let answer =
-                service.receive_until(&target, RequestId::default(), request.clone(), stopped).await?;
-            Ok::<_, Status>(Unsent { target, request, answer })
-        });
-        let stopped = |_| status(Error::ambiguous(ErrorCode::Unavailable, "the node is shutting down"));
-        (stop, async move { Ok(std::mem::take(&mut task.await.map_err(stopped)??.answer)) })
-    }
-
-    async fn receive_until<R: Waits>(
-        &self,
-        target: &Target,
-        id: RequestId,
-        request: R,
-        stopped: impl Future<Output = ()>,
-    ) -> Result<R::Answer, Status> {
-        let (request_id, operation) = (request.request_id().to_owned(), request.clone().command());
-        let reply = self.write_to(target, id, operation).await;
-        let withdraw = (!id.has_session()).then(|| R::withdraw(request_id.clone()));
-        // After an error with an unknown outcome, the request can still be committed, and then wait.
-        let is_uncertain = reply.as_ref().is_err_and(|error| error.may_have_happened);
-        let mut withdrawal =
-            Withdrawal { target: target.clone(), withdraw: withdraw.clone().filter(|_| is_uncertain) };
-        let reply = reply?;
+        let reply = self.write_to(&target, id, request.clone().command()).await?;
         let index = reply.index;
         let answer: R::Answer = decode(result(reply)?)?;
-        let Some(position) = R::position(&answer) else { return Ok(answer) };
-        withdrawal.withdraw = withdraw;
-        // Messages can arrive until the request is withdrawn.
-        let watcher =
-            if id.has_session() { target } else { &target.with_client(target.client.for_cleanup()) };
-        let mut outcome = pin!(outcome(watcher, &request_id, (position, index), |it| R::outcome(it).map(Ok)));
-        let expiry = tokio::select! {
-            answer = &mut outcome => return answer.inspect(|_| withdrawal.withdraw = None),
-            () = stopped => None,
-            error = target.client.expired(), if !id.has_session() => Some(error),
-        };
-        // One event follows: the messages that came first, or the end of the wait.
-        Box::pin(target.unguarded().propose_idempotent(R::withdraw(request_id.clone()))).await?;
-        let answer = outcome.await?;
-        withdrawal.withdraw = None;
-        let is_empty = request.reject(&answer, false).is_none();
-        expiry.filter(|_| is_empty).map_or(Ok(answer), |error| Err(status(error)))
+        let Some(position) = R::position(&answer) else { return Ok(Response::new(answer)) };
+        end_of_wait(&target, &request, (position, index)).await.map(Response::new)
     }
 }
 
-/// Returns its messages when dropped.
-struct Unsent<R: Waits> {
-    target: Target,
-    request: R,
-    answer: R::Answer,
-}
-
-impl<R: Waits> Drop for Unsent<R> {
-    fn drop(&mut self) {
-        let reject = |unstarted| self.request.reject(&self.answer, unstarted);
-        let Some(unstarted) = reject(true) else { return };
-        self.target.propose_detached_or(unstarted, reject(false));
-    }
+/// The response to a request that waits since a position and an index.
+pub(super) async fn end_of_wait<R: Waits>(
+    target: &Target,
+    request: &R,
+    since: (u64, u64),
+) -> Result<R::Answer, Status> {
+    outcome(target, request.request_id(), since, |event| R::outcome(event).map(Ok)).await
 }
 
 /// A unique ID for a request that the node makes for its caller.
@@ -137,7 +81,7 @@ pub(super) fn new_request_id() -> String {
     format!("{:016x}{:016x}", SystemRandom.next_u64(), SystemRandom.next_u64())
 }
 
-/// Withdraws a waiting request when dropped, because its caller is gone.
+/// Undoes an unfinished request when dropped, because its caller is gone.
 pub(super) struct Withdrawal {
     pub(super) target: Target,
     pub(super) withdraw: Option<Operation>,

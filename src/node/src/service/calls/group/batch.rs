@@ -15,6 +15,7 @@ use tonic::metadata::MetadataMap;
 use tonic::{Extensions, Request, Response, Status};
 
 use super::{Answers, invalid};
+use crate::drain::shutting_down;
 use crate::memory::responses::Unread;
 use crate::memory::streams::Requests;
 use crate::net::tls::Peer;
@@ -69,7 +70,7 @@ pub(crate) fn serve(
     let interruption = async move {
         tokio::select! {
             error = expired => error,
-            () = host.drain.started() => Error::new(ErrorCode::Unavailable, "the node is shutting down: try another node"),
+            () = host.drain.started() => shutting_down(),
         }
     };
     let batch = Batch {

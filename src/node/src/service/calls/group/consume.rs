@@ -12,7 +12,7 @@ use synod_types::{Error, ErrorCode, PrimitiveKind};
 use tokio::time::Instant;
 use tonic::{Request, Status, Streaming};
 
-use super::{Answers, Whole as _, invalid, until_interrupted};
+use super::{Answers, Whole as _, interruption, invalid};
 use crate::service::calls::waiting::{Waits, new_request_id};
 use crate::service::calls::{Target, UnaryService};
 use crate::service::status;
@@ -31,6 +31,8 @@ struct Consumer {
     requests: Option<Streaming<ConsumeRequest>>,
     credit: u64,
     is_stopped: bool,
+    /// The last delivery that was sent.
+    seen: u64,
 }
 
 pub(super) async fn consume(
@@ -46,15 +48,11 @@ pub(super) async fn consume(
     };
     let target = Request::from_parts(metadata, extensions, ()).target(service, kind, reference)?;
     target.check().await?;
-    let client = target.client.clone();
     let (service, requests) = (service.clone(), Some(requests));
-    let consumer = Consumer { service, target, source, requests, credit, is_stopped: stop };
+    let consumer = Consumer { service, target, source, requests, credit, is_stopped: stop, seen: 0 };
     let pushed = stream::try_unfold(consumer, |mut consumer| async {
-        Ok(consumer.next().await?.map(|it| (it, consumer)))
+        Ok::<_, Status>(consumer.next().await?.map(|it| (it, consumer)))
     });
-    // The mark at the end stops the stream, although it could still be interrupted.
-    let pushed = pushed.map(|it| it.map(Some)).chain(stream::iter([Ok(None)]));
-    let pushed = until_interrupted(&client, pushed).scan((), |(), it| std::future::ready(it.transpose()));
     Ok(stream::iter([Ok(ConsumeResponse::default())]).chain(pushed).boxed())
 }
 
@@ -62,7 +60,13 @@ impl Consumer {
     /// The next messages. `None` after the stop, or if there is no credit and the caller can give no more.
     async fn next(&mut self) -> Result<Option<ConsumeResponse>, Status> {
         loop {
-            self.collect_credit().await?;
+            // Only between two requests: one that is in flight ends by itself, and its messages must be sent.
+            let interrupted = interruption(&self.target.client);
+            tokio::select! {
+                biased;
+                error = interrupted => return Err(error),
+                collected = self.collect_credit() => collected?,
+            }
             if self.credit == 0 || self.is_stopped {
                 return Ok(None);
             }
@@ -98,17 +102,21 @@ impl Consumer {
 
     /// Waits for messages, until the caller stops the call.
     async fn receive<R: Waits>(&mut self, request: R) -> Result<R::Answer, Status> {
-        let (stop, answer) = self.service.start_receive(self.target.with_new_deadline(), request);
+        let (stop, answer) = self.service.start_receive(self.target.with_new_deadline(), request, self.seen);
         let mut answer = pin!(answer);
-        while let Some(requests) = &mut self.requests {
+        let answer = loop {
+            let Some(requests) = &mut self.requests else {
+                let _stop = Some(stop).filter(|_| !self.is_stopped);
+                break answer.await?;
+            };
             tokio::select! {
                 biased;
                 request = requests.message() => self.accept(request?)?,
-                answer = &mut answer => return answer,
+                answer = &mut answer => break answer?,
             }
-        }
-        let _stop = Some(stop).filter(|_| !self.is_stopped);
-        answer.await
+        };
+        self.seen = R::last_delivery(&answer).unwrap_or(self.seen);
+        Ok(answer)
     }
 
     /// Reads the requests that have arrived. Waits for one while there is no credit.

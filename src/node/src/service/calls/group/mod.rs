@@ -26,6 +26,7 @@ use tonic::{Request, Response, Status, Streaming};
 pub(crate) use self::batch::serve as serve_batch;
 use super::answers::Answers;
 use super::{Target, UnaryService, decode};
+use crate::drain::shutting_down;
 use crate::service::group_client::GroupClient;
 use crate::service::status;
 
@@ -208,12 +209,16 @@ fn until_interrupted<A: Send + 'static>(
     client: &GroupClient,
     answers: impl Stream<Item = Result<A, Status>> + Send + 'static,
 ) -> Answers<A> {
+    futures::stream::select(answers, futures::stream::once(interruption(client)).map(Err)).boxed()
+}
+
+/// Waits until the grant of the caller expires, or the node shuts down.
+fn interruption(client: &GroupClient) -> impl Future<Output = Status> + Send + use<> {
     let (host, expired) = (client.host().clone(), client.expired());
-    let interruption = async move {
+    async move {
         tokio::select! {
-            error = expired => Err(status(error)),
-            () = host.drain.started() => Err(status(Error::new(ErrorCode::Unavailable, "the node is shutting down: try another node"))),
+            error = expired => status(error),
+            () = host.drain.started() => status(shutting_down()),
         }
-    };
-    futures::stream::select(answers, futures::stream::once(interruption)).boxed()
+    }
 }
