@@ -18,27 +18,69 @@ class Options(_message.Message):
     max_deliveries: int
     def __init__(self, max_len: _Optional[int] = ..., default_ttl_ms: _Optional[int] = ..., max_deliveries: _Optional[int] = ...) -> None: ...
 
+class MessageHeader(_message.Message):
+    __slots__ = ("name", "value")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    VALUE_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    value: str
+    def __init__(self, name: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+
+class MessageRecord(_message.Message):
+    __slots__ = ("id", "headers", "pushed_ms", "deliveries", "excused", "last_error", "last_failure")
+    ID_FIELD_NUMBER: _ClassVar[int]
+    HEADERS_FIELD_NUMBER: _ClassVar[int]
+    PUSHED_MS_FIELD_NUMBER: _ClassVar[int]
+    DELIVERIES_FIELD_NUMBER: _ClassVar[int]
+    EXCUSED_FIELD_NUMBER: _ClassVar[int]
+    LAST_ERROR_FIELD_NUMBER: _ClassVar[int]
+    LAST_FAILURE_FIELD_NUMBER: _ClassVar[int]
+    id: str
+    headers: _containers.RepeatedCompositeFieldContainer[MessageHeader]
+    pushed_ms: int
+    deliveries: int
+    excused: int
+    last_error: str
+    last_failure: _reference_pb2.DeliveryFailure
+    def __init__(self, id: _Optional[str] = ..., headers: _Optional[_Iterable[_Union[MessageHeader, _Mapping]]] = ..., pushed_ms: _Optional[int] = ..., deliveries: _Optional[int] = ..., excused: _Optional[int] = ..., last_error: _Optional[str] = ..., last_failure: _Optional[_Union[_reference_pb2.DeliveryFailure, _Mapping]] = ...) -> None: ...
+
 class PushRequest(_message.Message):
-    __slots__ = ("primitive", "values", "front", "priority", "delay_ms", "ttl_ms")
+    __slots__ = ("primitive", "values", "front", "priority", "delay_ms", "ttl_ms", "records", "duplicate_window_ms", "dead")
     PRIMITIVE_FIELD_NUMBER: _ClassVar[int]
     VALUES_FIELD_NUMBER: _ClassVar[int]
     FRONT_FIELD_NUMBER: _ClassVar[int]
     PRIORITY_FIELD_NUMBER: _ClassVar[int]
     DELAY_MS_FIELD_NUMBER: _ClassVar[int]
     TTL_MS_FIELD_NUMBER: _ClassVar[int]
+    RECORDS_FIELD_NUMBER: _ClassVar[int]
+    DUPLICATE_WINDOW_MS_FIELD_NUMBER: _ClassVar[int]
+    DEAD_FIELD_NUMBER: _ClassVar[int]
     primitive: _reference_pb2.PrimitiveReference
     values: _containers.RepeatedScalarFieldContainer[bytes]
     front: bool
     priority: int
     delay_ms: int
     ttl_ms: int
-    def __init__(self, primitive: _Optional[_Union[_reference_pb2.PrimitiveReference, _Mapping]] = ..., values: _Optional[_Iterable[bytes]] = ..., front: _Optional[bool] = ..., priority: _Optional[int] = ..., delay_ms: _Optional[int] = ..., ttl_ms: _Optional[int] = ...) -> None: ...
+    records: _containers.RepeatedCompositeFieldContainer[MessageRecord]
+    duplicate_window_ms: int
+    dead: bool
+    def __init__(self, primitive: _Optional[_Union[_reference_pb2.PrimitiveReference, _Mapping]] = ..., values: _Optional[_Iterable[bytes]] = ..., front: _Optional[bool] = ..., priority: _Optional[int] = ..., delay_ms: _Optional[int] = ..., ttl_ms: _Optional[int] = ..., records: _Optional[_Iterable[_Union[MessageRecord, _Mapping]]] = ..., duplicate_window_ms: _Optional[int] = ..., dead: _Optional[bool] = ...) -> None: ...
 
 class PushResponse(_message.Message):
-    __slots__ = ("ready",)
+    __slots__ = ("ready", "results")
     READY_FIELD_NUMBER: _ClassVar[int]
+    RESULTS_FIELD_NUMBER: _ClassVar[int]
     ready: int
-    def __init__(self, ready: _Optional[int] = ...) -> None: ...
+    results: _containers.RepeatedCompositeFieldContainer[PushResult]
+    def __init__(self, ready: _Optional[int] = ..., results: _Optional[_Iterable[_Union[PushResult, _Mapping]]] = ...) -> None: ...
+
+class PushResult(_message.Message):
+    __slots__ = ("id", "duplicate")
+    ID_FIELD_NUMBER: _ClassVar[int]
+    DUPLICATE_FIELD_NUMBER: _ClassVar[int]
+    id: str
+    duplicate: bool
+    def __init__(self, id: _Optional[str] = ..., duplicate: _Optional[bool] = ...) -> None: ...
 
 class PopRequest(_message.Message):
     __slots__ = ("primitive", "count", "back")
@@ -57,7 +99,7 @@ class PopResponse(_message.Message):
     def __init__(self, values: _Optional[_Iterable[bytes]] = ...) -> None: ...
 
 class ReceiveRequest(_message.Message):
-    __slots__ = ("primitive", "request_id", "count", "visibility_ms", "max_wait_ms", "max_deliveries", "back")
+    __slots__ = ("primitive", "request_id", "count", "visibility_ms", "max_wait_ms", "max_deliveries", "back", "worker")
     PRIMITIVE_FIELD_NUMBER: _ClassVar[int]
     REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
     COUNT_FIELD_NUMBER: _ClassVar[int]
@@ -65,6 +107,7 @@ class ReceiveRequest(_message.Message):
     MAX_WAIT_MS_FIELD_NUMBER: _ClassVar[int]
     MAX_DELIVERIES_FIELD_NUMBER: _ClassVar[int]
     BACK_FIELD_NUMBER: _ClassVar[int]
+    WORKER_FIELD_NUMBER: _ClassVar[int]
     primitive: _reference_pb2.PrimitiveReference
     request_id: str
     count: int
@@ -72,7 +115,8 @@ class ReceiveRequest(_message.Message):
     max_wait_ms: int
     max_deliveries: int
     back: bool
-    def __init__(self, primitive: _Optional[_Union[_reference_pb2.PrimitiveReference, _Mapping]] = ..., request_id: _Optional[str] = ..., count: _Optional[int] = ..., visibility_ms: _Optional[int] = ..., max_wait_ms: _Optional[int] = ..., max_deliveries: _Optional[int] = ..., back: _Optional[bool] = ...) -> None: ...
+    worker: str
+    def __init__(self, primitive: _Optional[_Union[_reference_pb2.PrimitiveReference, _Mapping]] = ..., request_id: _Optional[str] = ..., count: _Optional[int] = ..., visibility_ms: _Optional[int] = ..., max_wait_ms: _Optional[int] = ..., max_deliveries: _Optional[int] = ..., back: _Optional[bool] = ..., worker: _Optional[str] = ...) -> None: ...
 
 class ReceiveResponse(_message.Message):
     __slots__ = ("messages", "waiting", "position")
@@ -85,7 +129,7 @@ class ReceiveResponse(_message.Message):
     def __init__(self, messages: _Optional[_Iterable[_Union[Message, _Mapping]]] = ..., waiting: _Optional[bool] = ..., position: _Optional[int] = ...) -> None: ...
 
 class Message(_message.Message):
-    __slots__ = ("receipt", "value", "deliveries", "priority", "dead_letter_id", "failure", "ttl_left_ms")
+    __slots__ = ("receipt", "value", "deliveries", "priority", "dead_letter_id", "failure", "ttl_left_ms", "record", "state", "age_ms", "due_in_ms", "worker")
     RECEIPT_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
     DELIVERIES_FIELD_NUMBER: _ClassVar[int]
@@ -93,6 +137,11 @@ class Message(_message.Message):
     DEAD_LETTER_ID_FIELD_NUMBER: _ClassVar[int]
     FAILURE_FIELD_NUMBER: _ClassVar[int]
     TTL_LEFT_MS_FIELD_NUMBER: _ClassVar[int]
+    RECORD_FIELD_NUMBER: _ClassVar[int]
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    AGE_MS_FIELD_NUMBER: _ClassVar[int]
+    DUE_IN_MS_FIELD_NUMBER: _ClassVar[int]
+    WORKER_FIELD_NUMBER: _ClassVar[int]
     receipt: int
     value: bytes
     deliveries: int
@@ -100,23 +149,32 @@ class Message(_message.Message):
     dead_letter_id: int
     failure: _reference_pb2.DeliveryFailure
     ttl_left_ms: int
-    def __init__(self, receipt: _Optional[int] = ..., value: _Optional[bytes] = ..., deliveries: _Optional[int] = ..., priority: _Optional[int] = ..., dead_letter_id: _Optional[int] = ..., failure: _Optional[_Union[_reference_pb2.DeliveryFailure, _Mapping]] = ..., ttl_left_ms: _Optional[int] = ...) -> None: ...
+    record: MessageRecord
+    state: _reference_pb2.MessageState
+    age_ms: int
+    due_in_ms: int
+    worker: str
+    def __init__(self, receipt: _Optional[int] = ..., value: _Optional[bytes] = ..., deliveries: _Optional[int] = ..., priority: _Optional[int] = ..., dead_letter_id: _Optional[int] = ..., failure: _Optional[_Union[_reference_pb2.DeliveryFailure, _Mapping]] = ..., ttl_left_ms: _Optional[int] = ..., record: _Optional[_Union[MessageRecord, _Mapping]] = ..., state: _Optional[_Union[_reference_pb2.MessageState, str]] = ..., age_ms: _Optional[int] = ..., due_in_ms: _Optional[int] = ..., worker: _Optional[str] = ...) -> None: ...
 
 class WithdrawRequest(_message.Message):
-    __slots__ = ("primitive", "request_id", "session_id")
+    __slots__ = ("primitive", "request_id", "session_id", "unseen_after")
     PRIMITIVE_FIELD_NUMBER: _ClassVar[int]
     REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]
+    UNSEEN_AFTER_FIELD_NUMBER: _ClassVar[int]
     primitive: _reference_pb2.PrimitiveReference
     request_id: str
     session_id: int
-    def __init__(self, primitive: _Optional[_Union[_reference_pb2.PrimitiveReference, _Mapping]] = ..., request_id: _Optional[str] = ..., session_id: _Optional[int] = ...) -> None: ...
+    unseen_after: int
+    def __init__(self, primitive: _Optional[_Union[_reference_pb2.PrimitiveReference, _Mapping]] = ..., request_id: _Optional[str] = ..., session_id: _Optional[int] = ..., unseen_after: _Optional[int] = ...) -> None: ...
 
 class WithdrawResponse(_message.Message):
-    __slots__ = ("was_waiting",)
+    __slots__ = ("was_waiting", "returned")
     WAS_WAITING_FIELD_NUMBER: _ClassVar[int]
+    RETURNED_FIELD_NUMBER: _ClassVar[int]
     was_waiting: bool
-    def __init__(self, was_waiting: _Optional[bool] = ...) -> None: ...
+    returned: int
+    def __init__(self, was_waiting: _Optional[bool] = ..., returned: _Optional[int] = ...) -> None: ...
 
 class AcknowledgeRequest(_message.Message):
     __slots__ = ("primitive", "receipts")
@@ -133,16 +191,22 @@ class AcknowledgeResponse(_message.Message):
     def __init__(self, acknowledged: _Optional[int] = ...) -> None: ...
 
 class RejectRequest(_message.Message):
-    __slots__ = ("primitive", "receipts", "delay_ms", "unstarted")
+    __slots__ = ("primitive", "receipts", "delay_ms", "unstarted", "excused", "error", "dead")
     PRIMITIVE_FIELD_NUMBER: _ClassVar[int]
     RECEIPTS_FIELD_NUMBER: _ClassVar[int]
     DELAY_MS_FIELD_NUMBER: _ClassVar[int]
     UNSTARTED_FIELD_NUMBER: _ClassVar[int]
+    EXCUSED_FIELD_NUMBER: _ClassVar[int]
+    ERROR_FIELD_NUMBER: _ClassVar[int]
+    DEAD_FIELD_NUMBER: _ClassVar[int]
     primitive: _reference_pb2.PrimitiveReference
     receipts: _containers.RepeatedScalarFieldContainer[int]
     delay_ms: int
     unstarted: bool
-    def __init__(self, primitive: _Optional[_Union[_reference_pb2.PrimitiveReference, _Mapping]] = ..., receipts: _Optional[_Iterable[int]] = ..., delay_ms: _Optional[int] = ..., unstarted: _Optional[bool] = ...) -> None: ...
+    excused: bool
+    error: str
+    dead: bool
+    def __init__(self, primitive: _Optional[_Union[_reference_pb2.PrimitiveReference, _Mapping]] = ..., receipts: _Optional[_Iterable[int]] = ..., delay_ms: _Optional[int] = ..., unstarted: _Optional[bool] = ..., excused: _Optional[bool] = ..., error: _Optional[str] = ..., dead: _Optional[bool] = ...) -> None: ...
 
 class RejectResponse(_message.Message):
     __slots__ = ("rejected",)
@@ -165,16 +229,18 @@ class ExtendResponse(_message.Message):
     def __init__(self) -> None: ...
 
 class ListRequest(_message.Message):
-    __slots__ = ("primitive", "dead", "after", "limit")
+    __slots__ = ("primitive", "dead", "after", "limit", "state")
     PRIMITIVE_FIELD_NUMBER: _ClassVar[int]
     DEAD_FIELD_NUMBER: _ClassVar[int]
     AFTER_FIELD_NUMBER: _ClassVar[int]
     LIMIT_FIELD_NUMBER: _ClassVar[int]
+    STATE_FIELD_NUMBER: _ClassVar[int]
     primitive: _reference_pb2.PrimitiveReference
     dead: bool
     after: bytes
     limit: int
-    def __init__(self, primitive: _Optional[_Union[_reference_pb2.PrimitiveReference, _Mapping]] = ..., dead: _Optional[bool] = ..., after: _Optional[bytes] = ..., limit: _Optional[int] = ...) -> None: ...
+    state: _reference_pb2.MessageState
+    def __init__(self, primitive: _Optional[_Union[_reference_pb2.PrimitiveReference, _Mapping]] = ..., dead: _Optional[bool] = ..., after: _Optional[bytes] = ..., limit: _Optional[int] = ..., state: _Optional[_Union[_reference_pb2.MessageState, str]] = ...) -> None: ...
 
 class ListResponse(_message.Message):
     __slots__ = ("messages", "next")
@@ -184,6 +250,48 @@ class ListResponse(_message.Message):
     next: bytes
     def __init__(self, messages: _Optional[_Iterable[_Union[Message, _Mapping]]] = ..., next: _Optional[bytes] = ...) -> None: ...
 
+class GetRequest(_message.Message):
+    __slots__ = ("primitive", "id")
+    PRIMITIVE_FIELD_NUMBER: _ClassVar[int]
+    ID_FIELD_NUMBER: _ClassVar[int]
+    primitive: _reference_pb2.PrimitiveReference
+    id: str
+    def __init__(self, primitive: _Optional[_Union[_reference_pb2.PrimitiveReference, _Mapping]] = ..., id: _Optional[str] = ...) -> None: ...
+
+class GetResponse(_message.Message):
+    __slots__ = ("message",)
+    MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    message: Message
+    def __init__(self, message: _Optional[_Union[Message, _Mapping]] = ...) -> None: ...
+
+class CancelRequest(_message.Message):
+    __slots__ = ("primitive", "id")
+    PRIMITIVE_FIELD_NUMBER: _ClassVar[int]
+    ID_FIELD_NUMBER: _ClassVar[int]
+    primitive: _reference_pb2.PrimitiveReference
+    id: str
+    def __init__(self, primitive: _Optional[_Union[_reference_pb2.PrimitiveReference, _Mapping]] = ..., id: _Optional[str] = ...) -> None: ...
+
+class CancelResponse(_message.Message):
+    __slots__ = ("previous",)
+    PREVIOUS_FIELD_NUMBER: _ClassVar[int]
+    previous: _reference_pb2.MessageState
+    def __init__(self, previous: _Optional[_Union[_reference_pb2.MessageState, str]] = ...) -> None: ...
+
+class RetryRequest(_message.Message):
+    __slots__ = ("primitive", "id")
+    PRIMITIVE_FIELD_NUMBER: _ClassVar[int]
+    ID_FIELD_NUMBER: _ClassVar[int]
+    primitive: _reference_pb2.PrimitiveReference
+    id: str
+    def __init__(self, primitive: _Optional[_Union[_reference_pb2.PrimitiveReference, _Mapping]] = ..., id: _Optional[str] = ...) -> None: ...
+
+class RetryResponse(_message.Message):
+    __slots__ = ("previous",)
+    PREVIOUS_FIELD_NUMBER: _ClassVar[int]
+    previous: _reference_pb2.MessageState
+    def __init__(self, previous: _Optional[_Union[_reference_pb2.MessageState, str]] = ...) -> None: ...
+
 class LenRequest(_message.Message):
     __slots__ = ("primitive",)
     PRIMITIVE_FIELD_NUMBER: _ClassVar[int]
@@ -191,18 +299,22 @@ class LenRequest(_message.Message):
     def __init__(self, primitive: _Optional[_Union[_reference_pb2.PrimitiveReference, _Mapping]] = ...) -> None: ...
 
 class LenResponse(_message.Message):
-    __slots__ = ("ready", "delayed", "received", "dead", "waiting")
+    __slots__ = ("ready", "delayed", "received", "dead", "waiting", "retrying", "oldest_ready_age_ms")
     READY_FIELD_NUMBER: _ClassVar[int]
     DELAYED_FIELD_NUMBER: _ClassVar[int]
     RECEIVED_FIELD_NUMBER: _ClassVar[int]
     DEAD_FIELD_NUMBER: _ClassVar[int]
     WAITING_FIELD_NUMBER: _ClassVar[int]
+    RETRYING_FIELD_NUMBER: _ClassVar[int]
+    OLDEST_READY_AGE_MS_FIELD_NUMBER: _ClassVar[int]
     ready: int
     delayed: int
     received: int
     dead: int
     waiting: int
-    def __init__(self, ready: _Optional[int] = ..., delayed: _Optional[int] = ..., received: _Optional[int] = ..., dead: _Optional[int] = ..., waiting: _Optional[int] = ...) -> None: ...
+    retrying: int
+    oldest_ready_age_ms: int
+    def __init__(self, ready: _Optional[int] = ..., delayed: _Optional[int] = ..., received: _Optional[int] = ..., dead: _Optional[int] = ..., waiting: _Optional[int] = ..., retrying: _Optional[int] = ..., oldest_ready_age_ms: _Optional[int] = ...) -> None: ...
 
 class RedriveRequest(_message.Message):
     __slots__ = ("primitive", "discard", "count")

@@ -8,6 +8,21 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
+class MessageState(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    MESSAGE_STATE_UNSPECIFIED: _ClassVar[MessageState]
+    MESSAGE_STATE_READY: _ClassVar[MessageState]
+    MESSAGE_STATE_DELAYED: _ClassVar[MessageState]
+    MESSAGE_STATE_RUNNING: _ClassVar[MessageState]
+    MESSAGE_STATE_RETRYING: _ClassVar[MessageState]
+    MESSAGE_STATE_DEAD: _ClassVar[MessageState]
+MESSAGE_STATE_UNSPECIFIED: MessageState
+MESSAGE_STATE_READY: MessageState
+MESSAGE_STATE_DELAYED: MessageState
+MESSAGE_STATE_RUNNING: MessageState
+MESSAGE_STATE_RETRYING: MessageState
+MESSAGE_STATE_DEAD: MessageState
+
 class PrimitiveReference(_message.Message):
     __slots__ = ("group", "application", "name", "existing", "if_fence", "if_version")
     GROUP_FIELD_NUMBER: _ClassVar[int]

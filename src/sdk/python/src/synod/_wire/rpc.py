@@ -243,6 +243,9 @@ class Queue:
     Reject = Method("/synod.queue.v1.Queue/Reject", queue_pb2.RejectRequest, queue_pb2.RejectResponse)
     Extend = Method("/synod.queue.v1.Queue/Extend", queue_pb2.ExtendRequest, queue_pb2.ExtendResponse)
     List = Method("/synod.queue.v1.Queue/List", queue_pb2.ListRequest, queue_pb2.ListResponse)
+    Get = Method("/synod.queue.v1.Queue/Get", queue_pb2.GetRequest, queue_pb2.GetResponse)
+    Cancel = Method("/synod.queue.v1.Queue/Cancel", queue_pb2.CancelRequest, queue_pb2.CancelResponse)
+    Retry = Method("/synod.queue.v1.Queue/Retry", queue_pb2.RetryRequest, queue_pb2.RetryResponse)
     Len = Method("/synod.queue.v1.Queue/Len", queue_pb2.LenRequest, queue_pb2.LenResponse)
     Redrive = Method("/synod.queue.v1.Queue/Redrive", queue_pb2.RedriveRequest, queue_pb2.RedriveResponse)
     RedriveOne = Method("/synod.queue.v1.Queue/RedriveOne", queue_pb2.RedriveOneRequest, queue_pb2.RedriveResponse)
@@ -301,6 +304,9 @@ class Stream:
     Reject = Method("/synod.stream.v1.Stream/Reject", stream_pb2.RejectRequest, stream_pb2.RejectResponse)
     Extend = Method("/synod.stream.v1.Stream/Extend", stream_pb2.ExtendRequest, stream_pb2.ExtendResponse)
     Backlog = Method("/synod.stream.v1.Stream/Backlog", stream_pb2.BacklogRequest, stream_pb2.BacklogResponse)
+    ListPending = Method(
+        "/synod.stream.v1.Stream/ListPending", stream_pb2.ListPendingRequest, stream_pb2.ListPendingResponse
+    )
     ListFailed = Method(
         "/synod.stream.v1.Stream/ListFailed", stream_pb2.ListFailedRequest, stream_pb2.ListFailedResponse
     )

@@ -139,16 +139,20 @@ class GetResponse(_message.Message):
     def __init__(self, message: _Optional[_Union[Message, _Mapping]] = ...) -> None: ...
 
 class ListRequest(_message.Message):
-    __slots__ = ("primitive", "sequence", "filter", "limit")
+    __slots__ = ("primitive", "sequence", "filter", "limit", "newest_first", "since_ms")
     PRIMITIVE_FIELD_NUMBER: _ClassVar[int]
     SEQUENCE_FIELD_NUMBER: _ClassVar[int]
     FILTER_FIELD_NUMBER: _ClassVar[int]
     LIMIT_FIELD_NUMBER: _ClassVar[int]
+    NEWEST_FIRST_FIELD_NUMBER: _ClassVar[int]
+    SINCE_MS_FIELD_NUMBER: _ClassVar[int]
     primitive: _reference_pb2.PrimitiveReference
     sequence: int
     filter: str
     limit: int
-    def __init__(self, primitive: _Optional[_Union[_reference_pb2.PrimitiveReference, _Mapping]] = ..., sequence: _Optional[int] = ..., filter: _Optional[str] = ..., limit: _Optional[int] = ...) -> None: ...
+    newest_first: bool
+    since_ms: int
+    def __init__(self, primitive: _Optional[_Union[_reference_pb2.PrimitiveReference, _Mapping]] = ..., sequence: _Optional[int] = ..., filter: _Optional[str] = ..., limit: _Optional[int] = ..., newest_first: _Optional[bool] = ..., since_ms: _Optional[int] = ...) -> None: ...
 
 class ListResponse(_message.Message):
     __slots__ = ("messages", "next_sequence")
@@ -303,18 +307,20 @@ class Consumer(_message.Message):
     def __init__(self, name: _Optional[str] = ..., options: _Optional[_Union[ConsumerOptions, _Mapping]] = ..., next_sequence: _Optional[int] = ..., pending: _Optional[int] = ..., waiting: _Optional[int] = ...) -> None: ...
 
 class FetchRequest(_message.Message):
-    __slots__ = ("primitive", "request_id", "consumer", "count", "max_wait_ms")
+    __slots__ = ("primitive", "request_id", "consumer", "count", "max_wait_ms", "worker")
     PRIMITIVE_FIELD_NUMBER: _ClassVar[int]
     REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
     CONSUMER_FIELD_NUMBER: _ClassVar[int]
     COUNT_FIELD_NUMBER: _ClassVar[int]
     MAX_WAIT_MS_FIELD_NUMBER: _ClassVar[int]
+    WORKER_FIELD_NUMBER: _ClassVar[int]
     primitive: _reference_pb2.PrimitiveReference
     request_id: str
     consumer: str
     count: int
     max_wait_ms: int
-    def __init__(self, primitive: _Optional[_Union[_reference_pb2.PrimitiveReference, _Mapping]] = ..., request_id: _Optional[str] = ..., consumer: _Optional[str] = ..., count: _Optional[int] = ..., max_wait_ms: _Optional[int] = ...) -> None: ...
+    worker: str
+    def __init__(self, primitive: _Optional[_Union[_reference_pb2.PrimitiveReference, _Mapping]] = ..., request_id: _Optional[str] = ..., consumer: _Optional[str] = ..., count: _Optional[int] = ..., max_wait_ms: _Optional[int] = ..., worker: _Optional[str] = ...) -> None: ...
 
 class FetchResponse(_message.Message):
     __slots__ = ("deliveries", "waiting", "position")
@@ -327,44 +333,58 @@ class FetchResponse(_message.Message):
     def __init__(self, deliveries: _Optional[_Iterable[_Union[Delivery, _Mapping]]] = ..., waiting: _Optional[bool] = ..., position: _Optional[int] = ...) -> None: ...
 
 class Delivery(_message.Message):
-    __slots__ = ("receipt", "message", "deliveries", "failure")
+    __slots__ = ("receipt", "message", "deliveries", "failure", "excused", "last_error", "index")
     RECEIPT_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     DELIVERIES_FIELD_NUMBER: _ClassVar[int]
     FAILURE_FIELD_NUMBER: _ClassVar[int]
+    EXCUSED_FIELD_NUMBER: _ClassVar[int]
+    LAST_ERROR_FIELD_NUMBER: _ClassVar[int]
+    INDEX_FIELD_NUMBER: _ClassVar[int]
     receipt: bytes
     message: Message
     deliveries: int
     failure: _reference_pb2.DeliveryFailure
-    def __init__(self, receipt: _Optional[bytes] = ..., message: _Optional[_Union[Message, _Mapping]] = ..., deliveries: _Optional[int] = ..., failure: _Optional[_Union[_reference_pb2.DeliveryFailure, _Mapping]] = ...) -> None: ...
+    excused: int
+    last_error: str
+    index: int
+    def __init__(self, receipt: _Optional[bytes] = ..., message: _Optional[_Union[Message, _Mapping]] = ..., deliveries: _Optional[int] = ..., failure: _Optional[_Union[_reference_pb2.DeliveryFailure, _Mapping]] = ..., excused: _Optional[int] = ..., last_error: _Optional[str] = ..., index: _Optional[int] = ...) -> None: ...
 
 class WithdrawRequest(_message.Message):
-    __slots__ = ("primitive", "request_id", "session_id")
+    __slots__ = ("primitive", "request_id", "session_id", "unseen_after", "consumer")
     PRIMITIVE_FIELD_NUMBER: _ClassVar[int]
     REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]
+    UNSEEN_AFTER_FIELD_NUMBER: _ClassVar[int]
+    CONSUMER_FIELD_NUMBER: _ClassVar[int]
     primitive: _reference_pb2.PrimitiveReference
     request_id: str
     session_id: int
-    def __init__(self, primitive: _Optional[_Union[_reference_pb2.PrimitiveReference, _Mapping]] = ..., request_id: _Optional[str] = ..., session_id: _Optional[int] = ...) -> None: ...
+    unseen_after: int
+    consumer: str
+    def __init__(self, primitive: _Optional[_Union[_reference_pb2.PrimitiveReference, _Mapping]] = ..., request_id: _Optional[str] = ..., session_id: _Optional[int] = ..., unseen_after: _Optional[int] = ..., consumer: _Optional[str] = ...) -> None: ...
 
 class WithdrawResponse(_message.Message):
-    __slots__ = ("was_waiting",)
+    __slots__ = ("was_waiting", "returned")
     WAS_WAITING_FIELD_NUMBER: _ClassVar[int]
+    RETURNED_FIELD_NUMBER: _ClassVar[int]
     was_waiting: bool
-    def __init__(self, was_waiting: _Optional[bool] = ...) -> None: ...
+    returned: int
+    def __init__(self, was_waiting: _Optional[bool] = ..., returned: _Optional[int] = ...) -> None: ...
 
 class AcknowledgeRequest(_message.Message):
-    __slots__ = ("primitive", "consumer", "receipts", "failed")
+    __slots__ = ("primitive", "consumer", "receipts", "failed", "error")
     PRIMITIVE_FIELD_NUMBER: _ClassVar[int]
     CONSUMER_FIELD_NUMBER: _ClassVar[int]
     RECEIPTS_FIELD_NUMBER: _ClassVar[int]
     FAILED_FIELD_NUMBER: _ClassVar[int]
+    ERROR_FIELD_NUMBER: _ClassVar[int]
     primitive: _reference_pb2.PrimitiveReference
     consumer: str
     receipts: _containers.RepeatedScalarFieldContainer[bytes]
     failed: bool
-    def __init__(self, primitive: _Optional[_Union[_reference_pb2.PrimitiveReference, _Mapping]] = ..., consumer: _Optional[str] = ..., receipts: _Optional[_Iterable[bytes]] = ..., failed: _Optional[bool] = ...) -> None: ...
+    error: str
+    def __init__(self, primitive: _Optional[_Union[_reference_pb2.PrimitiveReference, _Mapping]] = ..., consumer: _Optional[str] = ..., receipts: _Optional[_Iterable[bytes]] = ..., failed: _Optional[bool] = ..., error: _Optional[str] = ...) -> None: ...
 
 class AcknowledgeResponse(_message.Message):
     __slots__ = ("acknowledged",)
@@ -373,18 +393,22 @@ class AcknowledgeResponse(_message.Message):
     def __init__(self, acknowledged: _Optional[int] = ...) -> None: ...
 
 class RejectRequest(_message.Message):
-    __slots__ = ("primitive", "consumer", "receipts", "delay_ms", "unstarted")
+    __slots__ = ("primitive", "consumer", "receipts", "delay_ms", "unstarted", "excused", "error")
     PRIMITIVE_FIELD_NUMBER: _ClassVar[int]
     CONSUMER_FIELD_NUMBER: _ClassVar[int]
     RECEIPTS_FIELD_NUMBER: _ClassVar[int]
     DELAY_MS_FIELD_NUMBER: _ClassVar[int]
     UNSTARTED_FIELD_NUMBER: _ClassVar[int]
+    EXCUSED_FIELD_NUMBER: _ClassVar[int]
+    ERROR_FIELD_NUMBER: _ClassVar[int]
     primitive: _reference_pb2.PrimitiveReference
     consumer: str
     receipts: _containers.RepeatedScalarFieldContainer[bytes]
     delay_ms: int
     unstarted: bool
-    def __init__(self, primitive: _Optional[_Union[_reference_pb2.PrimitiveReference, _Mapping]] = ..., consumer: _Optional[str] = ..., receipts: _Optional[_Iterable[bytes]] = ..., delay_ms: _Optional[int] = ..., unstarted: _Optional[bool] = ...) -> None: ...
+    excused: bool
+    error: str
+    def __init__(self, primitive: _Optional[_Union[_reference_pb2.PrimitiveReference, _Mapping]] = ..., consumer: _Optional[str] = ..., receipts: _Optional[_Iterable[bytes]] = ..., delay_ms: _Optional[int] = ..., unstarted: _Optional[bool] = ..., excused: _Optional[bool] = ..., error: _Optional[str] = ...) -> None: ...
 
 class RejectResponse(_message.Message):
     __slots__ = ("rejected",)
@@ -419,12 +443,56 @@ class BacklogRequest(_message.Message):
     def __init__(self, primitive: _Optional[_Union[_reference_pb2.PrimitiveReference, _Mapping]] = ..., consumer: _Optional[str] = ..., sequence: _Optional[int] = ...) -> None: ...
 
 class BacklogResponse(_message.Message):
-    __slots__ = ("messages", "next_sequence")
+    __slots__ = ("messages", "next_sequence", "oldest_age_ms")
     MESSAGES_FIELD_NUMBER: _ClassVar[int]
     NEXT_SEQUENCE_FIELD_NUMBER: _ClassVar[int]
+    OLDEST_AGE_MS_FIELD_NUMBER: _ClassVar[int]
     messages: int
     next_sequence: int
-    def __init__(self, messages: _Optional[int] = ..., next_sequence: _Optional[int] = ...) -> None: ...
+    oldest_age_ms: int
+    def __init__(self, messages: _Optional[int] = ..., next_sequence: _Optional[int] = ..., oldest_age_ms: _Optional[int] = ...) -> None: ...
+
+class ListPendingRequest(_message.Message):
+    __slots__ = ("primitive", "consumer", "after", "limit")
+    PRIMITIVE_FIELD_NUMBER: _ClassVar[int]
+    CONSUMER_FIELD_NUMBER: _ClassVar[int]
+    AFTER_FIELD_NUMBER: _ClassVar[int]
+    LIMIT_FIELD_NUMBER: _ClassVar[int]
+    primitive: _reference_pb2.PrimitiveReference
+    consumer: str
+    after: bytes
+    limit: int
+    def __init__(self, primitive: _Optional[_Union[_reference_pb2.PrimitiveReference, _Mapping]] = ..., consumer: _Optional[str] = ..., after: _Optional[bytes] = ..., limit: _Optional[int] = ...) -> None: ...
+
+class ListPendingResponse(_message.Message):
+    __slots__ = ("messages", "next")
+    MESSAGES_FIELD_NUMBER: _ClassVar[int]
+    NEXT_FIELD_NUMBER: _ClassVar[int]
+    messages: _containers.RepeatedCompositeFieldContainer[PendingMessage]
+    next: bytes
+    def __init__(self, messages: _Optional[_Iterable[_Union[PendingMessage, _Mapping]]] = ..., next: _Optional[bytes] = ...) -> None: ...
+
+class PendingMessage(_message.Message):
+    __slots__ = ("sequence", "subject", "state", "deliveries", "excused", "age_ms", "due_in_ms", "worker", "last_error")
+    SEQUENCE_FIELD_NUMBER: _ClassVar[int]
+    SUBJECT_FIELD_NUMBER: _ClassVar[int]
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    DELIVERIES_FIELD_NUMBER: _ClassVar[int]
+    EXCUSED_FIELD_NUMBER: _ClassVar[int]
+    AGE_MS_FIELD_NUMBER: _ClassVar[int]
+    DUE_IN_MS_FIELD_NUMBER: _ClassVar[int]
+    WORKER_FIELD_NUMBER: _ClassVar[int]
+    LAST_ERROR_FIELD_NUMBER: _ClassVar[int]
+    sequence: int
+    subject: str
+    state: _reference_pb2.MessageState
+    deliveries: int
+    excused: int
+    age_ms: int
+    due_in_ms: int
+    worker: str
+    last_error: str
+    def __init__(self, sequence: _Optional[int] = ..., subject: _Optional[str] = ..., state: _Optional[_Union[_reference_pb2.MessageState, str]] = ..., deliveries: _Optional[int] = ..., excused: _Optional[int] = ..., age_ms: _Optional[int] = ..., due_in_ms: _Optional[int] = ..., worker: _Optional[str] = ..., last_error: _Optional[str] = ...) -> None: ...
 
 class ListFailedRequest(_message.Message):
     __slots__ = ("primitive", "consumer", "sequence")
