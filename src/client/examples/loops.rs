@@ -4,6 +4,7 @@
 use std::error::Error;
 use std::time::Duration;
 
+use synod_client::queue::JobState;
 use synod_client::worker::Job;
 use synod_client::{Client, Group, Result};
 
@@ -12,12 +13,21 @@ async fn main() -> Result<()> {
     let name = std::env::args().nth(1).unwrap_or_else(|| "pod-0".to_owned());
     let client = Client::builder().build().await?;
     let group = client.default_group().await?;
+    invoice(&group).await?;
     let ended = tokio::select! {
         ended = lead(&group, &name) => ended,
         ended = work(&group, tokio::signal::ctrl_c()) => ended,
     };
     client.close().await;
     ended
+}
+
+/// Adds a job once, even if several processes start together. Returns its state, unless it is done.
+pub(crate) async fn invoice(group: &Group) -> Result<Option<JobState>> {
+    let jobs = group.queue("jobs");
+    jobs.push(["send invoice"]).id("order-17").header("tenant", "acme").await?;
+    let job = jobs.job("order-17").await?;
+    Ok(job.map(|job| job.state))
 }
 
 /// Adds a job every second, while this process leads.

@@ -20,6 +20,7 @@ use crate::connection::trust::Trust;
 use crate::controller::{Controller, ControllerCa};
 use crate::error::{Error, Result};
 use crate::group::Environment;
+use crate::handle::propagation::Propagator;
 use crate::handle::spans::TraceIdOf;
 use crate::partition::pipeline::Settings;
 
@@ -49,6 +50,7 @@ pub struct ClientBuilder {
     session_timeout: Duration,
     request_timeout: Option<Duration>,
     trace_id_of: Option<TraceIdOf>,
+    propagator: Option<Propagator>,
     #[cfg(any(test, feature = "embedded"))]
     pub(crate) embedded: Option<Arc<crate::embedded::Embedded>>,
 }
@@ -70,6 +72,7 @@ impl ClientBuilder {
             session_timeout: Duration::from_secs(15),
             request_timeout: None,
             trace_id_of: None,
+            propagator: None,
             #[cfg(any(test, feature = "embedded"))]
             embedded: None,
         }
@@ -211,12 +214,48 @@ impl ClientBuilder {
         self
     }
 
+    /// Passes the trace context from the producer of a message to its worker, from feature level 4 on [default: no].
+    ///
+    /// `traceparent` returns the W3C header for a span, or `None` if the span has no valid context. Each push to a queue adds the header
+    /// of the current span. A worker calls `set_parent` with the new span of a job and the header of its message, which can be any text.
+    #[must_use]
+    pub const fn trace_propagation(
+        mut self,
+        traceparent: fn(&tracing::Span) -> Option<String>,
+        set_parent: fn(&tracing::Span, &str),
+    ) -> Self {
+        self.propagator = Some(Propagator { traceparent, set_parent });
+        self
+    }
+
     /// Creates the client. It connects on first use, so this succeeds even if no server is running yet.
     ///
     /// # Errors
     /// [`ErrorCode::Invalid`] if a setting is out of bounds or malformed. The message names the setting and the allowed
     /// values.
-    pub async fn build(mut self) -> Result<Client> {
+    pub async fn build(self) -> Result<Client> {
+        self.build_on_current_runtime()
+    }
+
+    /// As [`ClientBuilder::build`], for a client in a `static`. It needs no runtime yet, and outlives those of its callers, for example
+    /// in tests. The connections of all such clients share one thread.
+    ///
+    /// ```
+    /// use std::sync::LazyLock;
+    /// use synod_client::{Client, Result};
+    ///
+    /// static CLIENT: LazyLock<Result<Client>> = LazyLock::new(|| Client::builder().build_static());
+    /// ```
+    ///
+    /// # Errors
+    /// As [`ClientBuilder::build`].
+    pub fn build_static(self) -> Result<Client> {
+        let runtime = Runtime::of_static_clients()?;
+        let _current = runtime.enter();
+        self.build_on_current_runtime()
+    }
+
+    fn build_on_current_runtime(mut self) -> Result<Client> {
         check_duration(
             "session_timeout",
             self.session_timeout,
@@ -276,6 +315,7 @@ impl ClientBuilder {
             settings,
             request_timeout,
             trace_id_of: self.trace_id_of,
+            propagator: self.propagator,
             connections: Arc::new(Connections::new(Runtime::current())),
             // Locks need new grants and addresses also while the program blocks.
             resolver_runtime: controller.is_some().then(Runtime::background).transpose()?,

@@ -21,7 +21,7 @@ const DEFAULT_GROUP: &str = "";
 ///
 /// The client runs on the Tokio runtime on which it was built, and can be used from others. If that runtime shuts down,
 /// later operations fail with an error that says so, and the sessions of the client expire. A client in a `static`
-/// therefore needs a runtime that runs until the program ends: the tests of `#[tokio::test]` each have their own.
+/// therefore needs [`ClientBuilder::build_static`]: the tests of `#[tokio::test]` each have their own runtime.
 ///
 /// Locks, permits and candidacies are renewed on a thread of their own, which all clients of the process share. So the client
 /// keeps them while the program blocks its runtime, until it releases or drops them.
@@ -145,6 +145,7 @@ impl Client {
     ///
     /// The locks of this client are released and its candidates withdrawn right after that, not after the session timeout. So
     /// the next holder of a lock sees every write that was completed.
+    /// Workers cancel their jobs, and return the messages.
     /// Tasks that still wait for a lock, for leadership or for events get an error. Later operations fail with
     /// [`ErrorCode::Cancelled`](synod_types::ErrorCode::Cancelled).
     pub async fn close(&self) {

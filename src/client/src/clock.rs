@@ -1,6 +1,6 @@
 //! The monotonic clock and the source of randomness of the client.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use rustix::time::{ClockId, clock_gettime};
 use synod_types::Monotonic;
@@ -26,6 +26,28 @@ pub(crate) async fn sleep_until(deadline: Monotonic, chunk: Duration) {
     tokio::time::sleep(deadline.since(now()).min(chunk)).await;
 }
 
+/// Waits until the clock has reached `deadline`.
+pub(crate) async fn reached(deadline: Monotonic) {
+    while now() < deadline {
+        sleep_until(deadline, Duration::from_secs(1)).await;
+    }
+}
+
+/// Lengthens a delay at random by up to a quarter. If that could exceed `max`, shortens it by up to a fifth instead.
+pub(crate) fn jittered(delay: Duration, max: Duration) -> Duration {
+    let share = u32::try_from(random() % 1_024).unwrap_or(0);
+    if delay.checked_add(delay / 4).is_some_and(|longest| longest <= max) {
+        delay + delay / 4 / 1_024 * share
+    } else {
+        delay.saturating_sub(delay / 5 / 1_024 * share)
+    }
+}
+
+/// Sleeps before a retry, so that clients that failed together do not retry together.
+pub(crate) async fn pause(delay: Duration) {
+    tokio::time::sleep(jittered(delay, Duration::MAX)).await;
+}
+
 /// 64 random bits, for unique IDs and jitter.
 pub(crate) fn random() -> u64 {
     // Fall back to the clock if the system has no source of randomness.
@@ -43,4 +65,9 @@ pub(crate) fn unique_id() -> String {
 /// Converts to whole milliseconds for the wire, rounded up.
 pub(crate) fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)
+}
+
+/// Converts to milliseconds since 1970 for the wire. An earlier time is 0.
+pub(crate) fn unix_millis(time: SystemTime) -> u64 {
+    time.duration_since(SystemTime::UNIX_EPOCH).map_or(0, millis)
 }

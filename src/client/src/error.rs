@@ -86,6 +86,10 @@ impl Error {
         Self::new(ErrorCode::Cancelled, "the client is closed")
     }
 
+    pub(crate) fn zero_time_limit() -> Self {
+        Self::new(ErrorCode::Invalid, "time_limit is 0: use a longer time, or no limit")
+    }
+
     /// The error of a failed unary gRPC call.
     pub(crate) fn from_status(status: &Status) -> Self {
         WireError::from_status(status).into()

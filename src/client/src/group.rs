@@ -18,6 +18,7 @@ use crate::connection::pool::Connections;
 use crate::connection::resolver::{Resolver, Topology};
 use crate::connection::runtime::Runtime;
 use crate::error::{Error, Result};
+use crate::handle::propagation::{Propagation, Propagator};
 use crate::handle::spans::TraceIdOf;
 use crate::health::Health;
 use crate::lock;
@@ -28,7 +29,7 @@ use crate::partition::{LastLeader, LinkContext, Partition, StreamIdentity};
 /// First and maximum delay between requests to a controller that does not respond.
 const RETRY: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
 
-/// How long a client that closes waits for its cleanups.
+/// How long a client that closes waits for its workers and cleanups.
 const CLEANUP_WAIT: Duration = Duration::from_secs(3);
 
 /// A handle of a partition group, for the primitives of one application. Clones are cheap and share connections and
@@ -69,6 +70,9 @@ pub(crate) struct Shared {
     connectivity: Health,
     /// Each cleanup in progress has a receiver.
     cleanups: watch::Sender<()>,
+    /// Whether the client closes. Each running worker has a receiver.
+    closing: watch::Sender<bool>,
+    propagation: Propagation,
     trace_id_of: Option<TraceIdOf>,
     /// Keeps the embedded node running while the group is in use.
     #[cfg(any(test, feature = "embedded"))]
@@ -82,6 +86,7 @@ pub(crate) struct Environment {
     pub(crate) request_timeout: Duration,
     pub(crate) connections: Arc<Connections>,
     pub(crate) trace_id_of: Option<TraceIdOf>,
+    pub(crate) propagator: Option<Propagator>,
     /// Runs the calls of the resolver, if the runtime of the connections does not.
     pub(crate) resolver_runtime: Option<Runtime>,
     #[cfg(any(test, feature = "embedded"))]
@@ -120,6 +125,8 @@ impl Shared {
             latest_owners: LatestOwners::default(),
             connectivity: Health::default(),
             cleanups: watch::Sender::new(()),
+            closing: watch::Sender::new(false),
+            propagation: Propagation::new(environment.propagator),
             trace_id_of: environment.trace_id_of,
             #[cfg(any(test, feature = "embedded"))]
             _embedded: environment.embedded,
@@ -140,14 +147,15 @@ impl Shared {
         Ok(self.ownership.get_or_init(|| Partitions::new(connections, self.seen.len())))
     }
 
-    async fn finish_cleanups(&self) {
-        let _ = tokio::time::timeout(CLEANUP_WAIT, self.cleanups.closed()).await;
-    }
-
     /// Closes the partitions of a lane that were opened.
     pub(crate) async fn close(&self, lane: Lane) {
-        if lane == Lane::Data && self.cleanups.receiver_count() > 0 {
-            self.finish_cleanups().await;
+        self.closing.send_replace(true);
+        if lane == Lane::Data && self.closing.receiver_count() + self.cleanups.receiver_count() > 0 {
+            let finished = async {
+                self.closing.closed().await;
+                self.cleanups.closed().await;
+            };
+            let _ = tokio::time::timeout(CLEANUP_WAIT, finished).await;
         }
         let partitions = match lane {
             Lane::Data => Some(&self.data),
@@ -238,9 +246,22 @@ impl Group {
         });
     }
 
-    /// Waits for the cleanups in progress, at most a few seconds.
+    /// Waits until no cleanup is in progress.
     pub(crate) async fn finish_cleanups(&self) {
-        self.shared.finish_cleanups().await;
+        self.shared.cleanups.closed().await;
+    }
+
+    /// Receives `true` when the client begins to close. It then waits a few seconds for the receiver to be dropped.
+    pub(crate) fn closing(&self) -> watch::Receiver<bool> {
+        self.shared.closing.subscribe()
+    }
+
+    pub(crate) fn is_closing(&self) -> bool {
+        *self.shared.closing.borrow()
+    }
+
+    pub(crate) fn propagation(&self) -> &Propagation {
+        &self.shared.propagation
     }
 
     /// Acquires several locks, all or none. Awaiting the result waits until all are granted.

@@ -45,6 +45,7 @@
 //! | Read and watch past revisions, or share data with clients of etcd | [`Keyspace`] |
 //! | Store files and other large data | [`Objects`] |
 //! | Distribute work | [`Queue`], and a [`Worker`](worker::Worker) that runs a function for each message |
+//! | Find, cancel or retry a job | [`Queue::job`], [`Queue::jobs`], [`Queue::cancel`], [`Queue::retry`] |
 //! | Publish messages that several consumers read at their own pace | [`Stream`] |
 //! | Count, or assign unique numbers | [`Counter`] |
 //! | Keep statistics of many events in little space | [`Bloom`], [`HyperLogLog`], [`CountMin`], [`TopK`], [`TDigest`] |
@@ -59,7 +60,7 @@
 //! | Elect a leader | [`Election::run_while_leader`] |
 //! | Notice an outage | [`Group::is_connected`], [`EventStream::is_stale`] |
 //! | Inspect sizes, TTLs and the holders of a lock | [`Group::primitive_details`], [`Group::ttls_left`], [`Lock::details`] |
-//! | Trace requests | [`ClientBuilder::tracing`] |
+//! | Trace requests and jobs | [`ClientBuilder::tracing`], [`ClientBuilder::trace_propagation`] |
 //! | React to changes | [`Map::events`], and the method `events` of every other primitive |
 //! | Keep a local copy of a map or set | [`Map::watch`], [`Set::watch`] |
 //! | Decide whether to retry after an error | [`Error`] |

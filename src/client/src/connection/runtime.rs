@@ -17,6 +17,9 @@ pub(crate) struct Runtime {
     running: watch::Receiver<()>,
 }
 
+/// A runtime that starts on first use, and runs until the program ends.
+type Permanent = Mutex<Option<(Runtime, tokio::runtime::Runtime)>>;
+
 impl Runtime {
     /// The runtime of the caller.
     pub(crate) fn current() -> Self {
@@ -33,17 +36,26 @@ impl Runtime {
     /// # Errors
     /// [`ErrorCode::Unavailable`] if the runtime cannot be created.
     pub(crate) fn background() -> Result<Self> {
-        static BACKGROUND: Mutex<Option<(Runtime, tokio::runtime::Runtime)>> = Mutex::new(None);
-        let mut background = BACKGROUND.lock().unwrap_or_else(PoisonError::into_inner);
+        static LOCKS: Permanent = Mutex::new(None);
+        Self::permanent(&LOCKS, "synod locks")
+    }
+
+    /// The runtime of the clients that have none of the program. Their requests must not delay the renewal of locks.
+    pub(crate) fn of_static_clients() -> Result<Self> {
+        static CLIENTS: Permanent = Mutex::new(None);
+        Self::permanent(&CLIENTS, "synod clients")
+    }
+
+    fn permanent(runtime: &Permanent, thread: &str) -> Result<Self> {
+        let mut background = runtime.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((running, _)) = &*background {
             return Ok(running.clone());
         }
         let failed = |error: std::io::Error| {
-            Error::new(ErrorCode::Unavailable, format!("cannot start the thread that renews locks: {error}"))
+            Error::new(ErrorCode::Unavailable, format!("cannot start the thread {thread:?}: {error}"))
         };
         // Unlike a runtime for the current thread, this one needs no system call to wake a task while it is busy.
-        let runtime =
-            Builder::new_multi_thread().worker_threads(1).thread_name("synod locks").enable_all().build();
+        let runtime = Builder::new_multi_thread().worker_threads(1).thread_name(thread).enable_all().build();
         let runtime = runtime.map_err(failed)?;
         let started = {
             let _current = runtime.enter();

@@ -16,6 +16,7 @@
 
 pub(crate) mod declare;
 pub(crate) mod fences;
+pub(crate) mod propagation;
 pub(crate) mod spans;
 pub(crate) mod transactions;
 

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use synod_proto::primitive::v1 as wire;
 use synod_proto::primitive::v1::delivery_failure::Cause;
 
-/// When and why a message became a dead letter.
+/// When and why a delivery has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DeliveryFailure {
@@ -15,7 +15,7 @@ pub struct DeliveryFailure {
     pub cause: FailureCause,
 }
 
-/// Why a message became a dead letter.
+/// Why a delivery has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum FailureCause {
@@ -32,6 +32,22 @@ pub enum FailureCause {
 }
 
 impl DeliveryFailure {
+    /// A failure for an [imported record](crate::queue::Push::records).
+    pub const fn new(time: SystemTime, cause: FailureCause) -> Self {
+        Self { time, cause }
+    }
+
+    pub(super) fn into_wire(self) -> wire::DeliveryFailure {
+        let cause = match self.cause {
+            FailureCause::Rejected => Cause::Rejected,
+            FailureCause::TimedOut => Cause::TimedOut,
+            FailureCause::Terminated => Cause::Terminated,
+            FailureCause::LimitLowered => Cause::LimitLowered,
+            FailureCause::Unknown => Cause::Unspecified,
+        };
+        wire::DeliveryFailure { time_ms: crate::clock::unix_millis(self.time), cause: cause.into() }
+    }
+
     pub(super) fn from_wire(failure: wire::DeliveryFailure) -> Self {
         let cause = match failure.cause() {
             Cause::Rejected => FailureCause::Rejected,

@@ -30,11 +30,12 @@ mod listing;
 mod moves;
 mod options;
 mod pages;
+pub(crate) mod settlement;
 mod sketch;
 mod span;
 mod ttl;
 mod versions;
-pub(crate) mod waiting;
+mod waiting;
 mod watch;
 
 pub use failure::{DeliveryFailure, FailureCause};
@@ -131,6 +132,11 @@ pub struct Written {
     pub version: Version,
     /// The previous value and version, if there was one.
     pub previous: Option<Versioned>,
+}
+
+/// A text of the wire, where an empty one means none.
+fn non_empty(text: String) -> Option<String> {
+    (!text.is_empty()).then_some(text)
 }
 
 /// An expected version for the wire, where 0 means no expectation.

@@ -1,6 +1,7 @@
 //! Requests that wait for messages of a queue or stream.
 //!
 //! If the caller gives up, the request continues in the background until its outcome is known, and its messages are returned.
+//! If the outcome stays unknown, the partition returns them by the ID of the request.
 
 use std::time::Duration;
 
@@ -12,6 +13,7 @@ use synod_proto::primitive::v1::event::Event as WireEvent;
 use synod_types::{ErrorCode, Monotonic, Position};
 use tokio::sync::oneshot;
 
+use super::settlement::{RETRY, Receipts, SETTLEMENT_TIMEOUT, give_back};
 use crate::clock::{self, millis};
 use crate::error::Result;
 use crate::events::{ChangeFeed, FeedItem, Filter, Start};
@@ -21,14 +23,8 @@ use crate::partition::pipeline::SessionScope;
 /// How long after the end of the waiting time the client still expects a response from the server.
 const WAIT_GRACE: Duration = Duration::from_secs(1);
 
-/// Delay before a step of a cleanup is repeated.
-const RETRY: Duration = Duration::from_millis(250);
-
 /// How long a cleanup waits for the outcome of its request.
 const OUTCOME_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// How long the client tries to return a message. Its own timeout is no limit, because a new leader can extend it.
-const RETURN_TIMEOUT: Duration = Duration::from_secs(3_600);
 
 /// What the server has answered.
 pub(super) enum Answer<M> {
@@ -57,8 +53,10 @@ pub(super) trait Waits: Clone + Send + Sync + 'static {
     /// The command that ends the wait.
     fn withdraw(request_id: String) -> Write;
 
-    /// The command that returns messages.
-    fn reject(&self, messages: &[Self::Message], unstarted: bool) -> Write;
+    /// The command that ends the wait, and returns all messages that the request has got.
+    fn recall(&self, request_id: String) -> Write;
+
+    fn receipts(&self, messages: &[Self::Message]) -> Receipts;
 
     /// The meaning of a response.
     fn answer(response: Self::Response) -> Answer<Self::Message>;
@@ -77,7 +75,7 @@ pub(super) async fn receive<W: Waits>(
     loop {
         let (request_id, (waits, is_waiting)) = (clock::unique_id(), oneshot::channel());
         let command = request.command(request_id.clone(), millis(until.since(clock::now())));
-        let outcome = outcome::<W>(handle.clone(), command, request_id.clone(), waits).boxed();
+        let outcome = outcome(handle.clone(), request.clone(), command, request_id.clone(), waits).boxed();
         let mut attempt = Attempt { handle, request, request_id, outcome: None };
         let outcome = tokio::select! {
             biased;
@@ -95,29 +93,29 @@ pub(super) async fn receive<W: Waits>(
 
 async fn until_overdue(is_waiting: oneshot::Receiver<()>, deadline: Monotonic) {
     let _ = is_waiting.await;
-    while clock::now() < deadline {
-        clock::sleep_until(deadline, Duration::from_secs(1)).await;
-    }
+    clock::reached(deadline).await;
 }
 
 /// Sends a request once, and reports to `waits` when it has begun to wait.
 async fn outcome<W: Waits>(
     handle: Handle,
+    request: W,
     command: Write,
     request_id: String,
     waits: oneshot::Sender<()>,
 ) -> Result<Outcome<W::Message>> {
     let partition = handle.name_partition();
     // The request can wait on the server before its response arrives, or without one.
-    let mut withdrawal = Withdrawal { handle: &handle, withdraw: Some(W::withdraw(request_id.clone())) };
+    let mut withdrawal =
+        Withdrawal { handle: &handle, request: &request, request_id: Some(request_id.clone()) };
     let position = match handle.write(partition, command).await.map(W::answer) {
         Ok(Answer::Waits(position)) => Position(position),
         Ok(Answer::Messages(messages)) => {
-            withdrawal.withdraw = None;
+            withdrawal.request_id = None;
             return Ok(Outcome::Delivered(messages));
         }
         Err(error) => {
-            withdrawal.withdraw.take_if(|_| !error.may_have_happened());
+            withdrawal.request_id.take_if(|_| !error.may_have_happened());
             return Err(error);
         }
     };
@@ -128,7 +126,7 @@ async fn outcome<W: Waits>(
         match feed.next().await {
             Ok(FeedItem::Event(event)) => {
                 if let Some(outcome) = event.event.and_then(W::outcome) {
-                    withdrawal.withdraw = None;
+                    withdrawal.request_id = None;
                     return Ok(outcome);
                 }
             }
@@ -139,17 +137,41 @@ async fn outcome<W: Waits>(
     }
 }
 
-/// Withdraws a waiting request when dropped, unless it has ended.
-struct Withdrawal<'a> {
+/// When dropped, withdraws a request and recalls its messages, unless its outcome is known.
+struct Withdrawal<'a, W: Waits> {
     handle: &'a Handle,
-    withdraw: Option<Write>,
+    request: &'a W,
+    request_id: Option<String>,
 }
 
-impl Drop for Withdrawal<'_> {
+impl<W: Waits> Drop for Withdrawal<'_, W> {
     fn drop(&mut self) {
-        if let Some(withdraw) = self.withdraw.take() {
-            let handle = self.handle.unguarded();
-            handle.write_detached(handle.name_partition(), withdraw, SessionScope::Current);
+        let Some(request_id) = self.request_id.take() else { return };
+        let handle = self.handle.unguarded();
+        // Unlike the recall, this works at every feature level.
+        handle.write_detached(
+            handle.name_partition(),
+            W::withdraw(request_id.clone()),
+            SessionScope::Current,
+        );
+        self.handle.group.clean_up(recall(handle, self.request.recall(request_id)));
+    }
+}
+
+/// The field that the responses to both recalls have.
+#[derive(Message)]
+struct Recalled {
+    #[prost(uint64, tag = "2")]
+    returned: u64,
+}
+
+async fn recall(handle: Handle, command: Write) {
+    let deadline = clock::now() + SETTLEMENT_TIMEOUT;
+    while clock::now() < deadline {
+        match handle.write_if_exists::<Recalled>(handle.name_partition(), command.clone()).await {
+            Ok(Some(Recalled { returned: 1.. })) => {}
+            Err(error) if error.can_pass() => tokio::time::sleep(RETRY).await,
+            _ => return,
         }
     }
 }
@@ -184,43 +206,8 @@ impl<W: Waits> Drop for Attempt<'_, W> {
             if let Ok(Ok(Outcome::Delivered(messages))) = outcome
                 && !messages.is_empty()
             {
-                give_back(&handle, |unstarted| request.reject(&messages, unstarted), true).await;
+                give_back(&handle, request.receipts(&messages)).await;
             }
         });
-    }
-}
-
-/// The field that the responses to both rejections have.
-#[derive(Message)]
-struct Rejected {
-    #[prost(uint64, tag = "1")]
-    rejected: u64,
-}
-
-/// Returns messages, and tells whether one was still held. `command` gets whether the delivery must not count, which needs feature
-/// level 3.
-pub(crate) async fn reject(
-    handle: &Handle,
-    command: impl Fn(bool) -> Write,
-    unstarted: bool,
-) -> Result<bool> {
-    let partition = handle.name_partition();
-    let response = match handle.write_if_exists(partition, command(unstarted)).await {
-        Err(error) if unstarted && error.code() == ErrorCode::NotSupported => {
-            handle.write_if_exists(partition, command(false)).await
-        }
-        response => response,
-    };
-    Ok(response?.is_some_and(|Rejected { rejected }| rejected > 0))
-}
-
-/// As [`reject`], for a cleanup: it continues through an outage.
-pub(crate) async fn give_back(handle: &Handle, command: impl Fn(bool) -> Write, unstarted: bool) {
-    let (handle, deadline) = (handle.unguarded(), clock::now() + RETURN_TIMEOUT);
-    while let Err(error) = reject(&handle, &command, unstarted).await {
-        if !error.can_pass() || deadline <= clock::now() {
-            return tracing::warn!(name = handle.name(), %error, "cannot return messages: they count as delivered");
-        }
-        tokio::time::sleep(RETRY).await;
     }
 }

@@ -6,7 +6,7 @@ mod example;
 
 use std::future::pending;
 
-use futures::TryStreamExt as _;
+use futures::{FutureExt as _, TryStreamExt as _};
 use synod_harness::{eventually, soon};
 use tokio::sync::{mpsc, oneshot};
 
@@ -59,12 +59,39 @@ async fn leader_loop_drops_its_work_at_an_eviction_and_returns_the_output_of_a_l
 }
 
 #[tokio::test]
+async fn example_sends_one_invoice_for_an_order() {
+    let client = Client::embedded().await.unwrap();
+    let group = client.default_group().await.unwrap();
+    for _ in 0..2 {
+        assert_eq!(example::invoice(&group).await, Ok(Some(crate::queue::JobState::Ready)));
+    }
+    assert_eq!(group.queue("jobs").counts().await.unwrap().ready, 1);
+}
+
+#[tokio::test]
+async fn leader_loop_campaigns_again_at_its_time_limit_and_resigns_before_a_panic() {
+    let client = Client::embedded().await.unwrap();
+    let (election, mut terms) = (client.default_group().await.unwrap().election("e"), Vec::new());
+    let work = |term: crate::Fence| {
+        terms.push(term);
+        assert!(terms.len() < 2, "the second call panics");
+        pending::<crate::Result<()>>()
+    };
+    let lead = election.run_while_leader_for("a", std::time::Duration::from_millis(50), work);
+    assert!(soon("the panic", std::panic::AssertUnwindSafe(lead).catch_unwind()).await.is_err());
+    assert!(terms[0] < terms[1]);
+    assert_eq!(election.get().await.unwrap().leader, None);
+}
+
+#[tokio::test]
 async fn worker_rejects_invalid_options_and_drops_the_job_of_a_lost_message() {
     let client = Client::embedded().await.unwrap();
     let queue = client.default_group().await.unwrap().queue("jobs");
     for (worker, named) in [
         (queue.worker().concurrency(0), "concurrency is 0: use 1 to 1000"),
         (queue.worker().prefetch(1_001), "prefetch"),
+        (queue.worker().time_limit(std::time::Duration::ZERO), "time_limit"),
+        (queue.worker().name("n".repeat(129)), "129 bytes"),
         (queue.receive().visibility(std::time::Duration::ZERO).worker(), "visibility"),
     ] {
         let error = worker.run(pending::<()>(), async |_| Ok::<_, &str>(())).await.unwrap_err();

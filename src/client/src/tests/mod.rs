@@ -8,6 +8,7 @@ mod events;
 mod exactly_once;
 mod fences;
 mod grants;
+mod jobs;
 mod keyspace;
 mod lock_all;
 mod lock_recovery;

@@ -4,6 +4,7 @@ use futures::TryStreamExt as _;
 use synod_types::ErrorCode;
 use tokio::runtime::{Builder, Runtime};
 
+use super::cluster::{Cluster, Shape};
 use crate::Client;
 
 fn runtime() -> Runtime {
@@ -22,6 +23,21 @@ fn client_works_while_its_own_runtime_runs() {
     drop(other);
     assert_eq!(runtime().block_on(counter.increment(1)).unwrap(), 2);
     own.block_on(client.close());
+}
+
+#[test]
+fn static_client_is_built_without_a_runtime_and_outlives_those_of_its_callers() {
+    let of_nodes = runtime();
+    let cluster = of_nodes.block_on(Cluster::new(Shape { nodes: 1, ..Shape::default() }));
+    let client = cluster.builder().build_static().unwrap();
+    for expected in 1..=2 {
+        let increment = async { client.default_group().await?.counter("visits").increment(1).await };
+        assert_eq!(runtime().block_on(increment), Ok(expected));
+    }
+    of_nodes.block_on(async {
+        client.close().await;
+        drop(cluster);
+    });
 }
 
 #[test]

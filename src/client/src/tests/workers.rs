@@ -10,7 +10,9 @@ use tokio::sync::{Notify, mpsc, oneshot};
 
 use super::cluster::{Cluster, LEASE, Shape};
 use super::proxy::Proxy;
-use crate::worker::Job;
+use crate::queue::{Counts, JobState};
+use crate::stream::{ConsumerOptions, PendingMessage};
+use crate::worker::{Job, Worker};
 use crate::{Client, ErrorCode};
 
 const HOUR: Duration = Duration::from_secs(3_600);
@@ -108,10 +110,7 @@ async fn success_is_acknowledged_after_the_worker_is_dropped_in_an_outage() {
     }
     cluster.proxies().for_each(Proxy::cut);
     cluster.proxies().for_each(Proxy::resume);
-    eventually("the queue is empty", async || {
-        queue.counts().await.unwrap() == crate::queue::Counts::default()
-    })
-    .await;
+    eventually("the queue is empty", async || queue.counts().await.unwrap() == Counts::default()).await;
 }
 
 #[tokio::test]
@@ -127,4 +126,89 @@ async fn receive_without_a_response_uses_no_delivery() {
     queue.push(["b"]).await.unwrap();
     eventually("the message is returned", async || queue.counts().await.unwrap().ready == 2).await;
     assert_eq!(queue.messages().try_next().await.unwrap().unwrap().deliveries, 0);
+}
+
+/// How jobs end. The worker stops when the last one starts.
+const ENDS: [&str; 5] = ["later", "error", "hang", "never", "complete"];
+
+async fn run_all_ends(worker: Worker) {
+    let last = &Notify::new();
+    let work = |job: Job| async move {
+        match &job.value[..] {
+            b"later" => job.later(HOUR),
+            b"never" => job.never(),
+            b"hang" => job.canceled().await,
+            b"complete" => {
+                last.notify_one();
+                job.canceled().await;
+                job.complete();
+            }
+            _ => {}
+        }
+        Err::<(), _>(format!("bad {}", job.record.id))
+    };
+    let worker = worker.name("w").time_limit(SHORT).cleanup_time(HOUR);
+    soon("all jobs", worker.run(last.notified(), work)).await.unwrap();
+}
+
+#[tokio::test]
+async fn queue_shows_how_each_job_has_ended() {
+    let client = Client::embedded().await.unwrap();
+    let queue = client.default_group().await.unwrap().queue("jobs");
+    for end in ENDS {
+        queue.push([end]).id(end).await.unwrap();
+    }
+    run_all_ends(queue.worker().retry_delay(HOUR)).await;
+    for (id, expected) in [
+        ("later", (JobState::Delayed, 1, None)),
+        ("error", (JobState::Retrying, 0, Some("bad error"))),
+        ("hang", (JobState::Retrying, 0, Some("time limit of 200ms exceeded"))),
+        ("never", (JobState::Dead, 0, Some("bad never"))),
+    ] {
+        let job = queue.job(id).await.unwrap().unwrap();
+        assert_eq!((job.state, job.record.excused, job.record.last_error.as_deref()), expected);
+    }
+    assert_eq!(queue.job("error").await.unwrap().unwrap().worker.as_deref(), Some("w"));
+    assert_eq!(queue.job("complete").await, Ok(None));
+}
+
+#[tokio::test]
+async fn consumer_shows_how_each_job_has_ended_and_applies_its_backoff() {
+    let client = Client::embedded().await.unwrap();
+    let stream = client.default_group().await.unwrap().stream("s");
+    let options = ConsumerOptions { backoff: vec![HOUR], ..ConsumerOptions::default() };
+    let consumer = stream.consumer("c").options(options).await.unwrap();
+    for end in ENDS {
+        stream.publish(end, end).await.unwrap();
+    }
+    run_all_ends(consumer.worker()).await;
+    let mut left: Vec<PendingMessage> = consumer.pending().try_collect().await.unwrap();
+    left.sort_by_key(|it| it.sequence);
+    assert!(left.iter().all(|it| it.due_in > Some(HOUR / 2)), "{left:?}");
+    let states: Vec<_> = left.iter().map(|it| (it.state, it.excused)).collect();
+    assert_eq!(states, [(JobState::Delayed, 1), (JobState::Retrying, 0), (JobState::Retrying, 0)]);
+    assert_eq!((left[1].last_error.as_deref(), left[1].worker.as_deref()), (Some("bad 2"), Some("w")));
+    assert_eq!(consumer.failed().try_next().await.unwrap().unwrap().last_error.as_deref(), Some("bad 4"));
+}
+
+#[tokio::test]
+async fn delivery_of_a_stream_is_excused_with_the_receipt_of_a_late_extension() {
+    let cluster = behind_proxy().await;
+    let stream = cluster.group().await.stream("s");
+    let consumer = stream.consumer("c").acknowledgment_wait(LEASE).await.unwrap();
+    stream.publish("a", "").await.unwrap();
+    let (cluster, canceled) = (&cluster, &Notify::new());
+    let work = |job: Job| async move {
+        cluster.proxies().for_each(Proxy::pause);
+        job.canceled().await;
+        canceled.notify_one();
+        Ok::<_, String>(())
+    };
+    let stop = async {
+        canceled.notified().await;
+        cluster.proxies().for_each(Proxy::resume);
+    };
+    soon("the stop", consumer.worker().cleanup_time(HOUR).run(stop, work)).await.unwrap();
+    let left = consumer.pending().try_next().await.unwrap().unwrap();
+    assert_eq!((left.deliveries, left.excused), (1, 1));
 }

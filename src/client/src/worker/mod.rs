@@ -10,30 +10,36 @@
 //! # }
 //! ```
 
+mod call;
+mod held;
+mod job;
 mod pool;
 mod source;
 
 use std::fmt::Display;
 use std::future::pending;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use bytes::Bytes;
 use synod_types::ErrorCode;
-use tokio::sync::watch;
 
+pub use self::job::Job;
 pub(crate) use self::source::Source;
+use crate::clock;
 use crate::error::{Error, Result};
-use crate::stream;
 
 /// Maximum of the concurrency, and of the prefetch.
 const MESSAGES_MAX: usize = 1_000;
 
-/// The options of a worker, from [`Queue::worker`](crate::Queue::worker) or [`Consumer::worker`](stream::Consumer::worker).
+const NAME_BYTES_MAX: usize = 128;
+
+/// The longest backoff of a consumer.
+const BACKOFF_MAX: Duration = Duration::from_secs(86_400);
+
+/// The options of a worker, from [`Queue::worker`](crate::Queue::worker) or [`Consumer::worker`](crate::stream::Consumer::worker).
 ///
 /// A worker extends each message until its job has ended. It acknowledges the message after `Ok`, and lets it be delivered again after
-/// `Err`. It continues through outages of any length. A message whose job has not started does not count as delivered.
+/// `Err` or a panic. It continues through outages of any length, but cancels a job before its message can reach another worker. A job
+/// that is canceled by a stop, or has not started, does not use up a delivery.
 ///
 /// The jobs run concurrently in the task of the worker, which also extends the messages. So a job must not block: give such work to
 /// [`tokio::task::spawn_blocking`].
@@ -45,37 +51,13 @@ pub struct Worker {
     prefetch: usize,
     retry_delay: Duration,
     max_retry_delay: Duration,
+    /// Whether the program has set one of the two delays.
+    has_own_delays: bool,
+    time_limit: Duration,
+    name: Option<String>,
     grace: Duration,
     cleanup_time: Duration,
     until_empty: bool,
-}
-
-/// A message for the function of a worker.
-#[derive(Clone, Debug)]
-#[non_exhaustive]
-pub struct Job {
-    /// The bytes of the message.
-    pub value: Bytes,
-    /// How often the message was delivered, including this time.
-    pub deliveries: u32,
-    /// The whole message, if it is from a stream.
-    pub message: Option<stream::Message>,
-    canceled: watch::Receiver<bool>,
-    is_declined: Arc<AtomicBool>,
-}
-
-impl Job {
-    /// Waits until the message is lost, or the grace period is over. The job then has the [cleanup time](Worker::cleanup_time).
-    pub async fn canceled(&self) {
-        // Without the sender, the worker has ended.
-        let _ = self.canceled.clone().wait_for(|is_canceled| *is_canceled).await;
-    }
-
-    /// Reports that no work has begun. When the function ends, the message is returned, and this delivery does not count. Also stop the
-    /// worker, or it receives the message again at once.
-    pub fn decline(&self) {
-        self.is_declined.store(true, Ordering::Release);
-    }
 }
 
 impl Worker {
@@ -86,6 +68,9 @@ impl Worker {
             prefetch: 0,
             retry_delay: Duration::from_secs(1),
             max_retry_delay: Duration::from_secs(300),
+            has_own_delays: false,
+            time_limit: Duration::MAX,
+            name: None,
             grace: Duration::from_secs(20),
             cleanup_time: Duration::ZERO,
             until_empty: false,
@@ -105,15 +90,30 @@ impl Worker {
         self
     }
 
-    /// Sets the time until a message is delivered again after its job has failed [default: 1 second]. It doubles with each delivery.
+    /// Sets the time until a message is delivered again after its job has failed [default: 1 second]. It doubles with each failure,
+    /// and varies at random by up to 25%. Without this option and the next, the backoff of a consumer applies, if it has one.
     pub const fn retry_delay(mut self, delay: Duration) -> Self {
         self.retry_delay = delay;
+        self.has_own_delays = true;
         self
     }
 
     /// Sets the maximum of the delay that doubles [default: 5 minutes].
     pub const fn max_retry_delay(mut self, delay: Duration) -> Self {
         self.max_retry_delay = delay;
+        self.has_own_delays = true;
+        self
+    }
+
+    /// Cancels a job that has run for this time, which counts as a failure [default: no limit].
+    pub const fn time_limit(mut self, limit: Duration) -> Self {
+        self.time_limit = limit;
+        self
+    }
+
+    /// Sets the name of the worker in listings of messages, at most 128 bytes [default: host name and process ID].
+    pub fn name(mut self, name: impl Into<String>) -> Self {
+        self.name = Some(name.into());
         self
     }
 
@@ -138,6 +138,9 @@ impl Worker {
 
     /// Runs `work` for each message, until `stop` completes and the running jobs have ended. Dropping the future drops the jobs, and
     /// returns their messages.
+    ///
+    /// In an outage, the worker waits for its acknowledgments until the grace period is over, and at least for the request timeout after
+    /// its last job. Then the client continues in the background.
     ///
     /// # Errors
     /// [`ErrorCode::Invalid`] if an option is out of range, or the consumer does not acknowledge each message. An error of a receive
@@ -172,9 +175,23 @@ impl Worker {
                 ));
             }
         }
-        let ended = pool::run(self, stop, abort, work).await;
-        self.source.handle().group.finish_cleanups().await;
-        ended
+        if self.time_limit.is_zero() {
+            return Err(Error::zero_time_limit());
+        }
+        let bytes = self.name.as_ref().map_or(0, String::len);
+        if bytes > NAME_BYTES_MAX {
+            let message = format!("the name of the worker has {bytes} bytes: use at most {NAME_BYTES_MAX}");
+            return Err(Error::new(ErrorCode::Invalid, message));
+        }
+        pool::run(self, stop, abort, work).await
+    }
+
+    /// The delay after a failure. `backoff` is that of the consumer for this delivery.
+    fn jittered_delay(&self, counted: u32, backoff: Option<Duration>) -> Duration {
+        match backoff {
+            Some(backoff) if !self.has_own_delays => clock::jittered(backoff, BACKOFF_MAX),
+            _ => clock::jittered(self.delay_after(counted), self.max_retry_delay),
+        }
     }
 
     fn delay_after(&self, deliveries: u32) -> Duration {
@@ -185,6 +202,9 @@ impl Worker {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
+    use super::Duration;
     use crate::Client;
 
     #[tokio::test]
@@ -193,5 +213,23 @@ mod tests {
         let worker = client.default_group().await.unwrap().queue("jobs").worker();
         let delays = [1, 2, 3, 10, u32::MAX].map(|deliveries| worker.delay_after(deliveries).as_secs());
         assert_eq!(delays, [1, 2, 4, 300, 300]);
+    }
+
+    #[tokio::test]
+    async fn delays_vary_below_the_maximum_and_follow_the_backoff_unless_the_program_sets_them() {
+        let client = Client::embedded().await.unwrap();
+        let default = client.default_group().await.unwrap().queue("jobs").worker();
+        let (own, backoff) =
+            (default.clone().retry_delay(Duration::from_secs(2)), Some(Duration::from_secs(8)));
+        for (worker, counted, backoff, range) in [
+            (&default, 1, None, 1_000..=1_250),
+            (&default, 20, None, 240_000..=300_000),
+            (&default, 1, backoff, 8_000..=10_000),
+            (&own, 1, backoff, 2_000..=2_500),
+        ] {
+            let delays: BTreeSet<u128> =
+                (0..100).map(|_| worker.jittered_delay(counted, backoff).as_millis()).collect();
+            assert!(delays.len() > 10 && delays.iter().all(|ms| range.contains(ms)), "{delays:?}");
+        }
     }
 }

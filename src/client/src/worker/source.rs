@@ -7,7 +7,8 @@ use synod_types::ErrorCode;
 
 use crate::error::{Error, Result};
 use crate::handle::Handle;
-use crate::primitives::waiting;
+use crate::primitives::settlement::Receipts;
+use crate::queue::JobRecord;
 use crate::stream::{Acknowledgment, Consumer};
 use crate::{Queue, queue, stream};
 
@@ -23,12 +24,22 @@ pub(super) enum Delivery {
     Stream(stream::Delivery),
 }
 
-/// A message of a worker. When dropped, it is returned in the background, unless it is settled.
-pub(super) struct Held {
-    handle: Handle,
-    pub(super) delivery: Delivery,
-    pub(super) is_started: bool,
-    pub(super) is_settled: bool,
+/// How long messages stay with a worker.
+pub(super) struct Timing {
+    shortest: Duration,
+    /// The backoff of a consumer.
+    backoff: Vec<Duration>,
+}
+
+impl Timing {
+    /// Time after which a message that is not extended is delivered again.
+    pub(super) fn timeout(&self, counted: u32) -> Duration {
+        self.backoff(counted).unwrap_or(self.shortest)
+    }
+
+    pub(super) fn backoff(&self, counted: u32) -> Option<Duration> {
+        self.backoff.get(counted.saturating_sub(1) as usize).or(self.backoff.last()).copied()
+    }
 }
 
 impl Source {
@@ -39,10 +50,9 @@ impl Source {
         }
     }
 
-    /// The shortest time for which a message stays with the worker.
-    pub(super) async fn timeout(&self) -> Result<Duration> {
+    pub(super) async fn timing(&self) -> Result<Timing> {
         let consumer = match self {
-            Self::Queue(receive) => return Ok(receive.visibility),
+            Self::Queue(receive) => return Ok(Timing { shortest: receive.visibility, backoff: Vec::new() }),
             Self::Stream(consumer) => consumer,
         };
         let options = consumer.info().await?.options;
@@ -53,31 +63,21 @@ impl Source {
             );
             return Err(Error::new(ErrorCode::Invalid, message));
         }
-        Ok(options.shortest_wait())
+        Ok(Timing { shortest: options.shortest_wait(), backoff: options.backoff })
     }
 
-    pub(super) async fn receive(&self, max: u64, wait: Duration) -> Result<Vec<Held>> {
-        let held =
-            |delivery| Held { handle: self.handle().clone(), delivery, is_started: false, is_settled: false };
+    pub(super) async fn receive(&self, worker: &str, max: u64, wait: Duration) -> Result<Vec<Delivery>> {
         Ok(match self {
-            Self::Queue(receive) => receive
-                .clone()
-                .max(max)
-                .wait(wait)
-                .await?
-                .into_iter()
-                .map(Delivery::Queue)
-                .map(held)
-                .collect(),
-            Self::Stream(consumer) => consumer
-                .fetch()
-                .max(max)
-                .wait(wait)
-                .await?
-                .into_iter()
-                .map(Delivery::Stream)
-                .map(held)
-                .collect(),
+            Self::Queue(receive) => {
+                let mut receive = receive.clone().max(max).wait(wait);
+                receive.worker_name = worker.to_owned();
+                receive.await?.into_iter().map(Delivery::Queue).collect()
+            }
+            Self::Stream(consumer) => {
+                let mut fetch = consumer.fetch().max(max).wait(wait);
+                fetch.worker_name = worker.to_owned();
+                fetch.await?.into_iter().map(Delivery::Stream).collect()
+            }
         })
     }
 
@@ -95,51 +95,54 @@ impl Source {
 }
 
 impl Delivery {
-    /// The value, the count of deliveries, and the message of a stream.
-    pub(super) fn content(&self) -> (Bytes, u32, Option<stream::Message>) {
+    /// The value, the record, and the message of a stream.
+    pub(super) fn content(&self) -> (Bytes, JobRecord, Option<stream::Message>) {
         match self {
-            Self::Queue(delivery) => (delivery.value.clone(), delivery.deliveries, None),
+            Self::Queue(delivery) => (delivery.value.clone(), delivery.record().clone(), None),
             Self::Stream(delivery) => {
-                (delivery.message.payload.clone(), delivery.deliveries, Some(delivery.message.clone()))
+                (delivery.message.payload.clone(), delivery.record(), Some(delivery.message.clone()))
             }
         }
     }
 
-    pub(super) async fn acknowledge(&self) -> Result<bool> {
+    /// For logs: the name of the primitive, and the ID or the sequence number of the message.
+    pub(super) fn names(&self) -> (&str, Option<&str>, Option<u64>) {
+        let name = self.handle().name();
         match self {
-            Self::Queue(delivery) => delivery.acknowledge().await,
-            Self::Stream(delivery) => delivery.acknowledge().await,
+            Self::Queue(delivery) => {
+                (name, Some(delivery.record().id.as_str()).filter(|id| !id.is_empty()), None)
+            }
+            Self::Stream(delivery) => (name, None, Some(delivery.message.sequence)),
         }
     }
 
-    pub(super) async fn reject(&self, delay: Duration) -> Result<bool> {
+    pub(super) const fn handle(&self) -> &Handle {
         match self {
-            Self::Queue(delivery) => delivery.reject(Some(delay)).await,
-            Self::Stream(delivery) => delivery.reject(Some(delay)).await,
+            Self::Queue(delivery) => &delivery.handle,
+            Self::Stream(delivery) => &delivery.consumer.handle,
+        }
+    }
+
+    pub(super) const fn set_request_timeout(&mut self, timeout: Duration) {
+        match self {
+            Self::Queue(delivery) => delivery.handle.timeout = timeout,
+            Self::Stream(delivery) => delivery.consumer.handle.timeout = timeout,
+        }
+    }
+
+    pub(super) fn receipts(&self) -> Receipts {
+        match self {
+            Self::Queue(delivery) => delivery.receipts(),
+            Self::Stream(delivery) => delivery.receipts(),
         }
     }
 
     /// A consumer has a timeout of its own.
-    pub(super) async fn extend(&mut self, timeout: Duration) -> Result<()> {
-        match self {
-            Self::Queue(delivery) => delivery.extend(timeout).await,
-            Self::Stream(delivery) => delivery.extend().await,
+    pub(super) async fn extended(mut self, timeout: Duration) -> Result<Self> {
+        match &mut self {
+            Self::Queue(delivery) => delivery.extend(timeout).await?,
+            Self::Stream(delivery) => delivery.extend().await?,
         }
-    }
-}
-
-impl Drop for Held {
-    fn drop(&mut self) {
-        if self.is_settled {
-            return;
-        }
-        let (handle, delivery, unstarted) = (self.handle.clone(), self.delivery.clone(), !self.is_started);
-        self.handle.group.clean_up(async move {
-            let command = |unstarted| match &delivery {
-                Delivery::Queue(delivery) => delivery.rejection(None, unstarted),
-                Delivery::Stream(delivery) => delivery.rejection(None, unstarted),
-            };
-            waiting::give_back(&handle, command, unstarted).await;
-        });
+        Ok(self)
     }
 }

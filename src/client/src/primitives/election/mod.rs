@@ -5,6 +5,10 @@ mod watch;
 
 pub use candidacy::Candidacy;
 
+use std::panic::{AssertUnwindSafe, resume_unwind};
+use std::time::Duration;
+
+use futures::FutureExt as _;
 use futures::stream::BoxStream;
 use synod_proto::election::v1 as wire;
 use synod_proto::primitive::v1::command::Operation as Write;
@@ -12,10 +16,10 @@ use synod_proto::primitive::v1::event::Event as WireEvent;
 use synod_proto::primitive::v1::query::Operation as Read;
 use synod_types::{ErrorCode, Fence};
 
-use crate::Loss;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::events::Events;
 use crate::handle::handle;
+use crate::{Loss, clock};
 
 handle! {
     /// A leader election. The first candidate becomes the leader. When it leaves, the candidate that has waited longest
@@ -76,7 +80,7 @@ impl Election {
     /// limit.
     ///
     /// # Errors
-    /// See [`Error`](crate::Error).
+    /// See [`Error`].
     pub async fn enter(&self, candidate: impl Into<String>) -> Result<Candidacy> {
         Candidacy::enter(self.handle.clone(), candidate.into()).await
     }
@@ -93,7 +97,7 @@ impl Election {
 
     /// Campaigns, and runs `work` with the fencing token whenever the candidate leads. At a loss, drops the work and campaigns
     /// again. An error of the work that an outage or an outdated term can cause counts as a loss. After any other end of the work, resigns
-    /// and returns its result. Dropping the future drops the work, and then resigns.
+    /// and returns its result, or continues its panic. Dropping the future drops the work, and then resigns.
     ///
     /// ```
     /// # async fn example(group: synod_client::Group) -> synod_client::Result<()> {
@@ -110,18 +114,48 @@ impl Election {
     pub async fn run_while_leader<T, W: IntoFuture<Output = Result<T>>>(
         &self,
         candidate: impl Into<String>,
+        work: impl FnMut(Fence) -> W,
+    ) -> Result<T> {
+        self.run_while_leader_for(candidate, Duration::MAX, work).await
+    }
+
+    /// As [`Election::run_while_leader`], with a time limit for each call of `work`. At the limit, drops the work, resigns and campaigns
+    /// again.
+    ///
+    /// # Errors
+    /// [`ErrorCode::Invalid`] if the limit is 0. See also [`Election::run_while_leader`].
+    pub async fn run_while_leader_for<T, W: IntoFuture<Output = Result<T>>>(
+        &self,
+        candidate: impl Into<String>,
+        time_limit: Duration,
         mut work: impl FnMut(Fence) -> W,
     ) -> Result<T> {
-        let candidate = candidate.into();
+        if time_limit.is_zero() {
+            return Err(Error::zero_time_limit());
+        }
+        let (election, candidate): (&str, String) = (self.name(), candidate.into());
         loop {
             let (candidacy, term) = self.lead(&candidate, &[Loss::Replaced]).await?;
-            let error = match candidacy.during(term, async { work(term).await }).await {
+            let limit = clock::now() + time_limit;
+            let call = AssertUnwindSafe(async { work(term).await }).catch_unwind();
+            let ended = tokio::select! {
+                biased;
+                ended = candidacy.during(term, call) => ended,
+                () = clock::reached(limit) => {
+                    Some(Ok(Err(Error::new(ErrorCode::Timeout, format!("time limit of {time_limit:?} exceeded")))))
+                }
+            };
+            let error = match ended {
                 None => None,
-                Some(Err(error)) if error.can_pass() || error.code() == ErrorCode::NotHeld => Some(error),
-                Some(result) => {
+                Some(Ok(Err(error))) if error.can_pass() || error.code() == ErrorCode::NotHeld => Some(error),
+                Some(ended) => {
+                    // The panic hook has already reported a panic.
+                    if let Ok(Err(error)) = &ended {
+                        tracing::warn!(election, candidate, %term, %error, "leader failed, will resign");
+                    }
                     // After an error, the client continues in the background.
                     let _ = candidacy.withdraw().await;
-                    return result;
+                    return ended.unwrap_or_else(|panic| resume_unwind(panic));
                 }
             };
             if candidacy.loss() == Some(Loss::Replaced) {
@@ -129,9 +163,9 @@ impl Election {
                 candidacy.wait_until_leader().await?;
             }
             drop(candidacy);
-            let (election, error) = (self.name(), error.map(tracing::field::display));
+            let error = error.map(tracing::field::display);
             tracing::warn!(election, candidate, %term, error, "leadership lost, will campaign again");
-            tokio::time::sleep(candidacy::RETRY).await;
+            clock::pause(candidacy::RETRY).await;
         }
     }
 
@@ -151,14 +185,14 @@ impl Election {
                 }
                 Err(error) => return Err(error),
             }
-            tokio::time::sleep(candidacy::RETRY).await;
+            clock::pause(candidacy::RETRY).await;
         }
     }
 
     /// Returns the current leader and the queue.
     ///
     /// # Errors
-    /// See [`Error`](crate::Error).
+    /// See [`Error`].
     pub async fn get(&self) -> Result<Term> {
         let get = Read::ElectionGet(wire::GetRequest::default());
         let response: Option<wire::GetResponse> = self.handle.read(self.handle.name_partition(), get).await?;
@@ -169,7 +203,7 @@ impl Election {
     /// candidate does not wait. Returns the new state.
     ///
     /// # Errors
-    /// See [`Error`](crate::Error).
+    /// See [`Error`].
     pub async fn anoint(&self, candidate: impl Into<String>) -> Result<Term> {
         let request = wire::AnointRequest { primitive: None, candidate: candidate.into() };
         let anoint = Write::ElectionAnoint(request);
@@ -180,7 +214,7 @@ impl Election {
     /// Moves a candidate up by one place. The first in the queue changes places with the leader. Returns the new state.
     ///
     /// # Errors
-    /// See [`Error`](crate::Error).
+    /// See [`Error`].
     pub async fn promote(&self, candidate: impl Into<String>) -> Result<Term> {
         let request = wire::PromoteRequest { primitive: None, candidate: candidate.into() };
         let promote = Write::ElectionPromote(request);
@@ -193,7 +227,7 @@ impl Election {
     /// state.
     ///
     /// # Errors
-    /// See [`Error`](crate::Error).
+    /// See [`Error`].
     pub async fn demote(&self, candidate: impl Into<String>) -> Result<Term> {
         let request = wire::DemoteRequest { primitive: None, candidate: candidate.into() };
         let demote = Write::ElectionDemote(request);
@@ -204,7 +238,7 @@ impl Election {
     /// Removes the candidate of any client from the election. Returns the new state.
     ///
     /// # Errors
-    /// See [`Error`](crate::Error).
+    /// See [`Error`].
     pub async fn evict(&self, candidate: impl Into<String>) -> Result<Term> {
         let request = wire::EvictRequest { primitive: None, candidate: candidate.into() };
         let evict = Write::ElectionEvict(request);

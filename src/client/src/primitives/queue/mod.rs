@@ -1,25 +1,30 @@
 //! The queue: byte strings that are delivered until they are acknowledged.
 
 mod change;
+mod jobs;
+mod push;
 mod receive;
 
 use std::num::NonZeroU64;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::FutureExt as _;
-use futures::future::BoxFuture;
 use futures::stream::BoxStream;
+use futures::{StreamExt as _, TryStreamExt as _};
+use synod_proto::primitive::v1::MessageState;
 use synod_proto::primitive::v1::command::Operation as Write;
 use synod_proto::primitive::v1::options::OfType;
 use synod_proto::primitive::v1::query::Operation as Read;
 use synod_proto::queue::v1 as wire;
 
 pub use self::change::Change;
+pub use self::jobs::{JobInfo, JobRecord, JobState, Summary};
+pub use self::push::{Enqueued, Push};
 pub use self::receive::Receive;
 pub use super::moves::End;
+use super::pages;
+use super::settlement::{Receipts, Settlement, Verdict};
 use super::versions::versioned;
-use super::{pages, waiting};
 use crate::DeliveryFailure;
 use crate::clock::{self, millis};
 use crate::error::Result;
@@ -131,8 +136,7 @@ versioned!(Queue, QueueVersion);
 impl Queue {
     /// Adds messages at the end, at most 128 in one call by default. Awaiting the result sends the write.
     pub fn push<V: Into<Bytes>>(&self, values: impl IntoIterator<Item = V>) -> Push {
-        let values = values.into_iter().map(Into::into).collect();
-        Push { handle: self.handle.clone(), request: wire::PushRequest { values, ..Default::default() } }
+        Push::new(self.handle.clone(), values.into_iter().map(Into::into).collect())
     }
 
     /// Receives a message. Awaiting the result returns the messages, or none if the queue is empty.
@@ -145,6 +149,7 @@ impl Queue {
             wait: None,
             max_deliveries: 0,
             back: false,
+            worker_name: String::new(),
         }
     }
 
@@ -156,7 +161,13 @@ impl Queue {
     /// Returns the delivery of a [receipt](Delivery::receipt), for example to acknowledge it in another process. Sends no
     /// request, so the value is empty and the number of deliveries is 0.
     pub fn delivery(&self, receipt: u64) -> Delivery {
-        Delivery { value: Bytes::new(), deliveries: 0, handle: self.handle.expecting(None), receipt }
+        Delivery {
+            value: Bytes::new(),
+            deliveries: 0,
+            record: JobRecord::default(),
+            handle: self.handle.expecting(None),
+            receipt,
+        }
     }
 
     /// Removes up to `max` messages from the front and returns them. If the response is lost because this client ends, so are
@@ -219,10 +230,8 @@ impl Queue {
     /// # Errors
     /// See [`Error`](crate::Error).
     pub async fn counts(&self) -> Result<Counts> {
-        let len = Read::QueueLen(wire::LenRequest::default());
-        let found: Option<wire::LenResponse> = self.handle.read(self.handle.name_partition(), len).await?;
-        let wire::LenResponse { ready, delayed, received, dead, waiting } = found.unwrap_or_default();
-        Ok(Counts { ready, delayed, received, dead, waiting })
+        let Summary { ready, delayed, running, retrying, dead, waiting, .. } = self.summary().await?;
+        Ok(Counts { ready, delayed: delayed + retrying, received: running, dead, waiting })
     }
 
     /// Streams the messages that are ready, in the order of delivery, without delivering them. The stream ends after an
@@ -257,14 +266,18 @@ impl Queue {
         dead: bool,
         convert: fn(wire::Message) -> M,
     ) -> BoxStream<'static, Result<M>> {
-        let handle = self.handle.clone();
+        self.wire_messages(dead, MessageState::Unspecified).map_ok(convert).boxed()
+    }
+
+    fn wire_messages(&self, dead: bool, state: MessageState) -> BoxStream<'static, Result<wire::Message>> {
+        let (handle, state) = (self.handle.clone(), i32::from(state));
         pages::pages(Bytes::new(), move |after| {
             let handle = handle.clone();
             Box::pin(async move {
-                let list = Read::QueueList(wire::ListRequest { primitive: None, dead, after, limit: 0 });
+                let list =
+                    Read::QueueList(wire::ListRequest { primitive: None, dead, after, limit: 0, state });
                 let page: Option<wire::ListResponse> = handle.read(handle.name_partition(), list).await?;
                 let wire::ListResponse { messages, next } = page.unwrap_or_default();
-                let messages = messages.into_iter().map(convert).collect();
                 Ok((messages, Some(next).filter(|next| !next.is_empty())))
             })
         })
@@ -363,55 +376,6 @@ impl Queue {
     }
 }
 
-/// A pending [`Queue::push`]. Awaiting it sends the write.
-#[derive(Clone, Debug)]
-#[must_use = "nothing is written until it is awaited"]
-pub struct Push {
-    handle: Handle,
-    request: wire::PushRequest,
-}
-
-impl Push {
-    /// Adds the messages at the front. The first one is delivered first.
-    pub const fn front(mut self) -> Self {
-        self.request.front = true;
-        self
-    }
-
-    /// Sets the priority [default: 0]. Messages with a higher priority are delivered first.
-    pub fn priority(mut self, priority: u8) -> Self {
-        self.request.priority = priority.into();
-        self
-    }
-
-    /// Removes the messages after this time instead of delivering them, 1 millisecond to 10 years [default: as in the options].
-    /// A received message can still be acknowledged, and dead letters do not expire.
-    pub fn ttl(mut self, ttl: Duration) -> Self {
-        self.request.ttl_ms = Some(millis(ttl));
-        self
-    }
-
-    /// Delivers the messages only after this time, at most 10 years [default: at once].
-    pub fn delay(mut self, delay: Duration) -> Self {
-        self.request.delay_ms = Some(millis(delay));
-        self
-    }
-}
-
-impl IntoFuture for Push {
-    type Output = Result<()>;
-    type IntoFuture = BoxFuture<'static, Self::Output>;
-
-    fn into_future(self) -> Self::IntoFuture {
-        async move {
-            let push = Write::QueuePush(self.request);
-            let _: wire::PushResponse = self.handle.write(self.handle.name_partition(), push).await?;
-            Ok(())
-        }
-        .boxed()
-    }
-}
-
 /// A received message. Acknowledge it after it was processed.
 #[derive(Clone, Debug)]
 pub struct Delivery {
@@ -419,7 +383,8 @@ pub struct Delivery {
     pub value: Bytes,
     /// How often the message was delivered, including this time.
     pub deliveries: u32,
-    handle: Handle,
+    record: JobRecord,
+    pub(crate) handle: Handle,
     receipt: u64,
 }
 
@@ -429,17 +394,18 @@ impl Delivery {
         self.receipt
     }
 
+    /// The ID, the headers and the history of the message.
+    pub const fn record(&self) -> &JobRecord {
+        &self.record
+    }
+
     /// Removes the message from the queue. Returns `false` if it was delivered again in the meantime: then it will be, or was,
     /// processed a second time.
     ///
     /// # Errors
     /// See [`Error`](crate::Error).
     pub async fn acknowledge(&self) -> Result<bool> {
-        let request = wire::AcknowledgeRequest { primitive: None, receipts: vec![self.receipt] };
-        let acknowledge = Write::QueueAcknowledge(request);
-        let response: Option<wire::AcknowledgeResponse> =
-            self.handle.write_if_exists(self.handle.name_partition(), acknowledge).await?;
-        Ok(response.unwrap_or_default().acknowledged > 0)
+        self.settle(Settlement::new(Verdict::Done)).await
     }
 
     /// Returns the message to its place in the queue, or lets it be delivered again after a delay. Returns `false` if it was
@@ -448,7 +414,7 @@ impl Delivery {
     /// # Errors
     /// See [`Error`](crate::Error).
     pub async fn reject(&self, delay: Option<Duration>) -> Result<bool> {
-        waiting::reject(&self.handle, |_| self.rejection(delay, false), false).await
+        self.reject_with(delay, "").await
     }
 
     /// Returns a message on which no work has begun. This delivery does not count toward a maximum, from feature level 3 on. Returns
@@ -457,12 +423,41 @@ impl Delivery {
     /// # Errors
     /// See [`Error`](crate::Error).
     pub async fn return_unstarted(&self) -> Result<bool> {
-        waiting::reject(&self.handle, |unstarted| self.rejection(None, unstarted), true).await
+        self.settle(Settlement::new(Verdict::Unstarted)).await
     }
 
-    pub(crate) fn rejection(&self, delay: Option<Duration>, unstarted: bool) -> Write {
-        let (receipts, delay_ms) = (vec![self.receipt], delay.map(millis));
-        Write::QueueReject(wire::RejectRequest { primitive: None, receipts, delay_ms, unstarted })
+    /// As [`Delivery::reject`], with the reason. Its first 1,024 bytes are stored, from feature level 4 on.
+    ///
+    /// # Errors
+    /// See [`Error`](crate::Error).
+    pub async fn reject_with(&self, delay: Option<Duration>, error: &str) -> Result<bool> {
+        self.settle(Settlement::new(Verdict::Failed).delay(delay).error(error)).await
+    }
+
+    /// Lets the message be delivered again after a delay. This delivery does not count toward a maximum, from feature level 3 on.
+    /// Returns `false` if the message was already delivered again.
+    ///
+    /// # Errors
+    /// See [`Error`](crate::Error).
+    pub async fn postpone(&self, delay: Duration) -> Result<bool> {
+        self.settle(Settlement::new(Verdict::Excused).delay(Some(delay))).await
+    }
+
+    /// Makes the message a dead letter, with the reason. Before feature level 4, rejects it and logs a warning. Returns `false` if the
+    /// message was already delivered again.
+    ///
+    /// # Errors
+    /// See [`Error`](crate::Error).
+    pub async fn terminate_with(&self, error: &str) -> Result<bool> {
+        self.settle(Settlement::new(Verdict::Dead).error(error)).await
+    }
+
+    async fn settle(&self, settlement: Settlement) -> Result<bool> {
+        settlement.send(&self.handle, &self.receipts()).await
+    }
+
+    pub(crate) fn receipts(&self) -> Receipts {
+        Receipts::Queue(vec![self.receipt])
     }
 
     /// Restarts the visibility timeout, for a message that takes longer.

@@ -9,10 +9,11 @@ use synod_proto::primitive::v1::event::Event as WireEvent;
 use synod_proto::queue::v1 as wire;
 use synod_proto::queue::v1::event::Event as WireChange;
 
-use super::Delivery;
+use super::{Delivery, JobRecord};
 use crate::clock::millis;
 use crate::error::Result;
 use crate::handle::Handle;
+use crate::primitives::settlement::Receipts;
 use crate::primitives::waiting::{self, Answer, Outcome, Waits};
 use crate::worker::{Source, Worker};
 
@@ -29,6 +30,7 @@ pub struct Receive {
     pub(super) wait: Option<Duration>,
     pub(super) max_deliveries: u32,
     pub(super) back: bool,
+    pub(crate) worker_name: String,
 }
 
 impl Receive {
@@ -84,6 +86,7 @@ impl Waits for Receive {
             max_wait_ms: Some(max_wait_ms),
             max_deliveries: self.max_deliveries,
             back: self.back,
+            worker: self.worker_name.clone(),
         })
     }
 
@@ -91,9 +94,16 @@ impl Waits for Receive {
         Write::QueueWithdraw(wire::WithdrawRequest { request_id, ..Default::default() })
     }
 
-    fn reject(&self, messages: &[wire::Message], unstarted: bool) -> Write {
-        let receipts = messages.iter().map(|message| message.receipt).collect();
-        Write::QueueReject(wire::RejectRequest { receipts, unstarted, ..Default::default() })
+    fn recall(&self, request_id: String) -> Write {
+        Write::QueueWithdraw(wire::WithdrawRequest {
+            request_id,
+            unseen_after: Some(0),
+            ..Default::default()
+        })
+    }
+
+    fn receipts(&self, messages: &[wire::Message]) -> Receipts {
+        Receipts::Queue(messages.iter().map(|message| message.receipt).collect())
     }
 
     fn answer(response: wire::ReceiveResponse) -> Answer<wire::Message> {
@@ -117,11 +127,12 @@ impl IntoFuture for Receive {
     fn into_future(self) -> Self::IntoFuture {
         async move {
             let messages = waiting::receive(&self.handle, &self, self.wait.unwrap_or_default()).await?;
-            let delivery = |wire::Message { receipt, value, deliveries, .. }| Delivery {
-                value,
-                deliveries,
+            let delivery = |mut message: wire::Message| Delivery {
+                record: JobRecord::take_from(&mut message),
+                value: message.value,
+                deliveries: message.deliveries,
                 handle: self.handle.clone(),
-                receipt,
+                receipt: message.receipt,
             };
             Ok(messages.into_iter().map(delivery).collect())
         }

@@ -15,12 +15,12 @@ use synod_types::ErrorCode;
 
 use super::{Acknowledgment, ConsumerOptions, Message, StartAt, Stream, prefetch};
 use crate::DeliveryFailure;
-use crate::clock::millis;
 use crate::error::{Error, Result};
 use crate::handle::Handle;
-use crate::primitives::pages;
+use crate::primitives::settlement::{Receipts, Settlement, Verdict};
 use crate::primitives::waiting::{self, Answer, Outcome, Waits};
-
+use crate::primitives::{non_empty, pages};
+use crate::queue::JobRecord;
 use crate::worker::{Source, Worker};
 
 /// A pending [`Stream::consumer`]. Awaiting it creates the consumer.
@@ -119,7 +119,7 @@ impl Consumer {
 
     /// Fetches a message. Awaiting the result returns the messages, or none if there are none.
     pub fn fetch(&self) -> Fetch {
-        Fetch { consumer: self.clone(), max: 1, wait: None }
+        Fetch { consumer: self.clone(), max: 1, wait: None, worker_name: String::new() }
     }
 
     /// Streams messages without an end, and waits for new ones. It continues after connection losses and leader changes, and
@@ -148,9 +148,8 @@ impl Consumer {
         Error::new(ErrorCode::NotFound, format!("consumer {:?} not found", self.name))
     }
 
-    pub(crate) fn rejection(&self, receipts: Vec<Bytes>, delay: Option<Duration>, unstarted: bool) -> Write {
-        let (consumer, delay_ms) = (self.name.clone(), delay.map(millis));
-        Write::StreamReject(wire::RejectRequest { primitive: None, consumer, receipts, delay_ms, unstarted })
+    pub(super) fn receipts(&self, receipts: Vec<Bytes>) -> Receipts {
+        Receipts::Stream { consumer: self.name.clone(), receipts }
     }
 
     /// Returns a new receipt for each of these, or an empty one if its message was delivered again or removed.
@@ -166,7 +165,13 @@ impl Consumer {
     /// Returns the delivery of a [receipt](Delivery::receipt), for example to acknowledge it in another process. Sends no
     /// request, so the message is empty and the number of deliveries is 0.
     pub fn delivery(&self, receipt: Bytes) -> Delivery {
-        Delivery { message: wire::Message::default().into(), deliveries: 0, consumer: self.clone(), receipt }
+        self.delivered(wire::Delivery { receipt, ..Default::default() })
+    }
+
+    fn delivered(&self, delivery: wire::Delivery) -> Delivery {
+        let wire::Delivery { receipt, message, deliveries, excused, last_error, .. } = delivery;
+        let (message, last_error) = (message.unwrap_or_default().into(), non_empty(last_error));
+        Delivery { message, deliveries, excused, last_error, consumer: self.clone(), receipt }
     }
 
     /// Acknowledges several messages with one request. Returns how many were still valid, see [`Delivery::acknowledge`].
@@ -178,12 +183,8 @@ impl Consumer {
         deliveries: impl IntoIterator<Item = &'a Delivery>,
     ) -> Result<u64> {
         let receipts = deliveries.into_iter().map(|delivery| delivery.receipt.clone()).collect();
-        self.end(receipts, false).await
-    }
-
-    async fn end(&self, receipts: Vec<Bytes>, failed: bool) -> Result<u64> {
         let consumer = self.name.clone();
-        let request = wire::AcknowledgeRequest { primitive: None, consumer, receipts, failed };
+        let request = wire::AcknowledgeRequest { consumer, receipts, ..Default::default() };
         let response = self.write(Write::StreamAcknowledge(request)).await?;
         Ok(response.map_or(0, |wire::AcknowledgeResponse { acknowledged }| acknowledged))
     }
@@ -216,11 +217,13 @@ impl Consumer {
                     wire::ListFailedRequest { primitive: None, consumer: this.name.clone(), sequence };
                 let wire::ListFailedResponse { messages, next_sequence } =
                     this.read(Read::StreamListFailed(request)).await?;
-                let failed = |wire::Delivery { message, deliveries, failure, .. }| FailedMessage {
-                    failure: failure.map(DeliveryFailure::from_wire),
-                    message: message.unwrap_or_default().into(),
-                    deliveries,
-                };
+                let failed =
+                    |wire::Delivery { message, deliveries, failure, last_error, .. }| FailedMessage {
+                        last_error: non_empty(last_error),
+                        failure: failure.map(DeliveryFailure::from_wire),
+                        message: message.unwrap_or_default().into(),
+                        deliveries,
+                    };
                 Ok((messages.into_iter().map(failed).collect(), Some(next_sequence).filter(|next| *next > 0)))
             })
         })
@@ -251,7 +254,7 @@ impl Consumer {
         Ok(response.is_some_and(|wire::RedriveResponse { found }| found))
     }
 
-    async fn read<R: prost::Message + Default>(&self, query: Read) -> Result<R> {
+    pub(super) async fn read<R: prost::Message + Default>(&self, query: Read) -> Result<R> {
         self.handle.read(self.handle.name_partition(), query).await?.ok_or_else(|| self.missing())
     }
 
@@ -281,6 +284,8 @@ pub struct FailedMessage {
     pub deliveries: u32,
     /// When and why it failed. `None` if that was before feature level 3.
     pub failure: Option<DeliveryFailure>,
+    /// The error of its last failed delivery, from feature level 4 on.
+    pub last_error: Option<String>,
 }
 
 /// A pending [`Consumer::fetch`]. Awaiting it returns the messages.
@@ -293,6 +298,7 @@ pub struct Fetch {
     consumer: Consumer,
     max: u64,
     wait: Option<Duration>,
+    pub(crate) worker_name: String,
 }
 
 impl Fetch {
@@ -322,6 +328,7 @@ impl Waits for Fetch {
             consumer,
             count: self.max,
             max_wait_ms,
+            worker: self.worker_name.clone(),
         })
     }
 
@@ -329,8 +336,18 @@ impl Waits for Fetch {
         Write::StreamWithdraw(wire::WithdrawRequest { request_id, ..Default::default() })
     }
 
-    fn reject(&self, deliveries: &[wire::Delivery], unstarted: bool) -> Write {
-        self.consumer.rejection(deliveries.iter().map(|it| it.receipt.clone()).collect(), None, unstarted)
+    fn recall(&self, request_id: String) -> Write {
+        let (consumer, unseen_after) = (self.consumer.name.clone(), Some(0));
+        Write::StreamWithdraw(wire::WithdrawRequest {
+            request_id,
+            consumer,
+            unseen_after,
+            ..Default::default()
+        })
+    }
+
+    fn receipts(&self, deliveries: &[wire::Delivery]) -> Receipts {
+        self.consumer.receipts(deliveries.iter().map(|it| it.receipt.clone()).collect())
     }
 
     fn answer(response: wire::FetchResponse) -> Answer<wire::Delivery> {
@@ -359,13 +376,7 @@ impl IntoFuture for Fetch {
         async move {
             let (consumer, wait) = (&self.consumer, self.wait.unwrap_or_default());
             let deliveries = waiting::receive(&consumer.handle, &self, wait).await?;
-            let delivery = |wire::Delivery { receipt, message, deliveries, .. }| Delivery {
-                message: message.unwrap_or_default().into(),
-                deliveries,
-                consumer: consumer.clone(),
-                receipt,
-            };
-            Ok(deliveries.into_iter().map(delivery).collect())
+            Ok(deliveries.into_iter().map(|delivery| consumer.delivered(delivery)).collect())
         }
         .boxed()
     }
@@ -378,7 +389,9 @@ pub struct Delivery {
     pub message: Message,
     /// How often the message was delivered, including this time.
     pub deliveries: u32,
-    consumer: Consumer,
+    excused: u32,
+    last_error: Option<String>,
+    pub(crate) consumer: Consumer,
     pub(super) receipt: Bytes,
 }
 
@@ -399,7 +412,7 @@ impl Delivery {
     /// # Errors
     /// See [`Error`].
     pub async fn acknowledge(&self) -> Result<bool> {
-        Ok(self.consumer.end(vec![self.receipt.clone()], false).await? > 0)
+        self.settle(Settlement::new(Verdict::Done)).await
     }
 
     /// Lets the message be delivered again, before new ones: at once, or after a delay. Returns `false` if it was already
@@ -408,7 +421,7 @@ impl Delivery {
     /// # Errors
     /// See [`Error`].
     pub async fn reject(&self, delay: Option<Duration>) -> Result<bool> {
-        waiting::reject(&self.consumer.handle, |_| self.rejection(delay, false), false).await
+        self.reject_with(delay, "").await
     }
 
     /// Returns a message on which no work has begun. This delivery does not count toward a maximum, from feature level 3 on. Returns
@@ -417,11 +430,52 @@ impl Delivery {
     /// # Errors
     /// See [`Error`].
     pub async fn return_unstarted(&self) -> Result<bool> {
-        waiting::reject(&self.consumer.handle, |unstarted| self.rejection(None, unstarted), true).await
+        self.settle(Settlement::new(Verdict::Unstarted)).await
     }
 
-    pub(crate) fn rejection(&self, delay: Option<Duration>, unstarted: bool) -> Write {
-        self.consumer.rejection(vec![self.receipt.clone()], delay, unstarted)
+    /// As [`Delivery::reject`], with the reason. Its first 1,024 bytes are stored, from feature level 4 on.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn reject_with(&self, delay: Option<Duration>, error: &str) -> Result<bool> {
+        self.settle(Settlement::new(Verdict::Failed).delay(delay).error(error)).await
+    }
+
+    /// Lets the message be delivered again after a delay. This delivery does not count toward a maximum, from feature level 3 on.
+    /// Returns `false` if the message was already delivered again.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn postpone(&self, delay: Duration) -> Result<bool> {
+        self.settle(Settlement::new(Verdict::Excused).delay(Some(delay))).await
+    }
+
+    /// As [`Delivery::terminate`], with the reason. Its first 1,024 bytes are stored, from feature level 4 on.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn terminate_with(&self, error: &str) -> Result<bool> {
+        self.settle(Settlement::new(Verdict::Dead).error(error)).await
+    }
+
+    async fn settle(&self, settlement: Settlement) -> Result<bool> {
+        settlement.send(&self.consumer.handle, &self.receipts()).await
+    }
+
+    pub(crate) fn receipts(&self) -> Receipts {
+        self.consumer.receipts(vec![self.receipt.clone()])
+    }
+
+    pub(crate) fn record(&self) -> JobRecord {
+        JobRecord {
+            id: self.message.sequence.to_string(),
+            headers: self.message.headers.clone(),
+            pushed: Some(self.message.time),
+            deliveries: self.deliveries,
+            excused: self.excused,
+            last_error: self.last_error.clone(),
+            last_failure: None,
+        }
     }
 
     /// Restarts the acknowledgment wait, for a message that takes longer.
@@ -444,6 +498,6 @@ impl Delivery {
     /// # Errors
     /// See [`Error`].
     pub async fn terminate(&self) -> Result<bool> {
-        Ok(self.consumer.end(vec![self.receipt.clone()], true).await? > 0)
+        self.terminate_with("").await
     }
 }

@@ -3,6 +3,7 @@
 mod consumer;
 mod follow;
 mod options;
+mod pending;
 mod prefetch;
 mod publish;
 
@@ -22,8 +23,10 @@ use synod_proto::stream::v1::event::Event as WireChange;
 
 pub use self::consumer::{Consumer, CreateConsumer, Delivery, FailedMessage, Fetch};
 pub use self::options::{Acknowledgment, ConsumerOptions, Options, Retention, StartAt};
+pub use self::pending::PendingMessage;
 pub use self::publish::{NewMessage, Publish, Published};
 use super::pages;
+use crate::clock::unix_millis;
 use crate::error::Result;
 use crate::events::Events;
 use crate::handle::{Handle, handle};
@@ -77,6 +80,20 @@ impl From<wire::Message> for Message {
         let time = time.unwrap_or(SystemTime::UNIX_EPOCH);
         Self { sequence, subject, headers, payload, time }
     }
+}
+
+/// Selects the messages of [`Stream::list`]. The default is all messages, oldest first.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Listing {
+    /// Only messages whose subject matches this filter. Empty: all.
+    pub filter: String,
+    /// The sequence number to start at. 0: the first message, or the last one with `newest_first`.
+    pub from_sequence: u64,
+    /// Only messages that were published at this time or later.
+    pub since: Option<SystemTime>,
+    /// In descending order.
+    pub newest_first: bool,
 }
 
 /// The size of a [`Stream`].
@@ -219,11 +236,18 @@ impl Stream {
         filter: impl Into<String>,
         from_sequence: u64,
     ) -> BoxStream<'static, Result<Message>> {
-        let (handle, filter) = (self.handle.clone(), filter.into());
+        self.list(Listing { filter: filter.into(), from_sequence, ..Listing::default() })
+    }
+
+    /// As [`Stream::messages_of`], optionally since a time, or with the newest message first.
+    pub fn list(&self, listing: Listing) -> BoxStream<'static, Result<Message>> {
+        let Listing { filter, from_sequence, since, newest_first } = listing;
+        let (handle, since_ms) = (self.handle.clone(), since.map_or(0, unix_millis));
         pages::pages(from_sequence, move |sequence| {
             let (handle, filter) = (handle.clone(), filter.clone());
             Box::pin(async move {
-                let list = wire::ListRequest { primitive: None, sequence, filter, limit: 0 };
+                let list =
+                    wire::ListRequest { primitive: None, sequence, filter, limit: 0, newest_first, since_ms };
                 let page = handle.read(handle.name_partition(), Read::StreamList(list)).await?;
                 let wire::ListResponse { messages, next_sequence } = page.unwrap_or_default();
                 let messages = messages.into_iter().map(Message::from).collect();

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use synod_proto::stream::v1 as wire;
 use synod_proto::stream::v1::consumer_options::Start as WireStart;
 
-use crate::clock::millis;
+use crate::clock::{millis, unix_millis};
 
 /// Options of a [`Stream`](super::Stream). `None` means that there is no limit.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -154,10 +154,7 @@ impl From<ConsumerOptions> for wire::ConsumerOptions {
                 StartAt::Last => at(wire::Start::Last),
                 StartAt::LastPerSubject => at(wire::Start::LastPerSubject),
                 StartAt::Sequence(sequence) => Some(WireStart::StartSequence(sequence)),
-                StartAt::Time(time) => {
-                    let since = time.duration_since(SystemTime::UNIX_EPOCH);
-                    Some(WireStart::StartTimeMs(since.map_or(0, millis)))
-                }
+                StartAt::Time(time) => Some(WireStart::StartTimeMs(unix_millis(time))),
             },
         }
     }

@@ -15,7 +15,7 @@ use tokio::time::sleep;
 use super::{Acknowledgment, Consumer, Delivery};
 use crate::clock;
 use crate::error::Result;
-use crate::primitives::waiting;
+use crate::primitives::settlement::give_back;
 
 /// How many messages one request fetches, and how long it waits.
 const FETCHED: u64 = 16;
@@ -46,7 +46,7 @@ pub(super) fn messages(consumer: Consumer) -> BoxStream<'static, Result<Delivery
             match prefetch.next().await {
                 Ok(Some(delivery)) => return Ok(Some((delivery, prefetch))),
                 Err(error) if !error.can_pass() => return Err(error),
-                _ => sleep(FETCH_PAUSE).await,
+                _ => clock::pause(FETCH_PAUSE).await,
             }
         }
     });
@@ -123,8 +123,7 @@ impl Drop for Prefetch {
             let ready = ready.lock().await;
             extender.abort();
             if !ready.messages.is_empty() {
-                let command = |unstarted| consumer.rejection(ready.receipts(), None, unstarted);
-                waiting::give_back(&consumer.handle, command, true).await;
+                give_back(&consumer.handle, consumer.receipts(ready.receipts())).await;
             }
         });
     }
