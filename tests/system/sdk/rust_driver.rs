@@ -3,17 +3,22 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::future::pending;
+use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use futures::{StreamExt as _, TryStreamExt as _};
+use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 use serde_json::{Value, json};
 use synod_client::election::Candidacy;
 use synod_client::list::End;
 use synod_client::lock::{Guard, Guards};
+use synod_client::queue::{JobInfo, JobRecord};
 use synod_client::worker::{Job, Worker};
-use synod_client::{Client, Election, Error, Fence, Group, Ownership, Result, Version, map};
+use synod_client::{Client, Election, Error, ErrorCode, Fence, Group, Ownership, Result, Version, map};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
+
+/// The error of a leader that fails on request.
+const LEADER_ERROR: &str = "the function has failed";
 
 struct Driver {
     group: Group,
@@ -22,8 +27,8 @@ struct Driver {
     held: Mutex<BTreeMap<u64, Held>>,
     cancellations: Mutex<BTreeMap<u64, Arc<Notify>>>,
     freshness: Mutex<BTreeMap<u64, watch::Receiver<bool>>>,
-    /// The running jobs, by worker and value. Each waits for whether it fails.
-    jobs: Mutex<BTreeMap<(u64, String), oneshot::Sender<bool>>>,
+    /// The latest calls of functions, by loop and value. Each waits for the request that ends it.
+    calls: Mutex<BTreeMap<(u64, String), oneshot::Sender<Value>>>,
 }
 
 enum Held {
@@ -52,8 +57,8 @@ async fn main() {
         Err(error) => return print(&failure(0, &error)),
     };
     print(&json!({"ready": true}));
-    let (by_timeout, held, cancellations, freshness, jobs) = Default::default();
-    let driver = Arc::new(Driver { group, by_timeout, held, cancellations, freshness, jobs });
+    let (by_timeout, held, cancellations, freshness, calls) = Default::default();
+    let driver = Arc::new(Driver { group, by_timeout, held, cancellations, freshness, calls });
     let (input, mut lines) = mpsc::unbounded_channel();
     std::thread::spawn(move || std::io::stdin().lines().try_for_each(|line| input.send(line.unwrap())));
     while let Some(line) = lines.recv().await {
@@ -87,23 +92,36 @@ impl Request {
         Duration::from_millis(self.number(field))
     }
 
+    fn optional_ms(&self, field: &str) -> Option<Duration> {
+        self.fields[field].as_u64().map(Duration::from_millis)
+    }
+
     /// Drops the future when the request is canceled.
     async fn cancelable<T>(&self, call: impl IntoFuture<Output = Result<T>>) -> Result<T> {
         tokio::select! {
             biased;
             outcome = call.into_future() => outcome,
-            () = self.canceled.notified() => Err(synod_types::Error::new(synod_types::ErrorCode::Cancelled, "canceled").into()),
+            () = self.canceled.notified() => Err(error_of(ErrorCode::Cancelled, "canceled")),
         }
     }
 }
 
+fn error_of(code: ErrorCode, message: &str) -> Error {
+    synod_types::Error::new(code, message).into()
+}
+
 fn failure(id: u64, error: &Error) -> Value {
-    let (code, message) = (error.code().as_str(), error.to_string());
+    let code = if error.message() == LEADER_ERROR { "FUNCTION" } else { error.code().as_str() };
+    let message = error.to_string();
     json!({"id": id, "error": {"code": code, "mayHaveHappened": error.may_have_happened(), "retryable": error.is_safe_to_retry(), "message": message}})
 }
 
 fn text(value: &[u8]) -> &str {
     std::str::from_utf8(value).unwrap()
+}
+
+fn headers(record: &JobRecord) -> BTreeMap<String, String> {
+    record.headers.iter().cloned().collect()
 }
 
 impl Driver {
@@ -131,6 +149,9 @@ impl Driver {
                 return Ok(json!({"id": id, "ended": true}));
             }
             "lock" | "semaphore" | "election" => request.cancelable(self.own(request)).await?,
+            _ if matches!(op, "queue.enqueue" | "queue.job" | "queue.cancel" | "queue.retry") => {
+                request.cancelable(self.by_id(request)).await?
+            }
             _ if op.ends_with(".take") || op.ends_with(".consume") => self.take(request).await?,
             _ => request.cancelable(self.execute(id, &request.fields)).await?,
         };
@@ -179,9 +200,10 @@ impl Driver {
             }
             "watch.stale" => json!({"stale": !*self.freshness.lock().unwrap()[&number("of")].borrow()}),
             "state" => json!({"connected": group.is_connected()}),
-            "job.finish" => {
-                let job = self.jobs.lock().unwrap().remove(&(number("of"), field("value")));
-                let _ = job.map(|job| job.send(request["fail"] == true));
+            "job.finish" | "leader.finish" => {
+                let value = request["value"].as_str().unwrap_or_default().to_owned();
+                let call = self.calls.lock().unwrap().remove(&(number("of"), value));
+                let _ = call.map(|call| call.send(request.clone()));
                 json!({})
             }
             "cancel" => {
@@ -194,6 +216,39 @@ impl Driver {
             }
             op => panic!("unknown op {op}"),
         })
+    }
+
+    async fn by_id(&self, request: &Request) -> Result<Value> {
+        let (queue, id) = (self.group.queue(request.text("name")), request.text("messageId"));
+        let previous = match request.text("op") {
+            "queue.cancel" => queue.cancel(id).await?,
+            "queue.retry" => queue.retry(id).await?,
+            "queue.job" => {
+                let Some(JobInfo { state, value, record, worker, .. }) = queue.job(id).await? else {
+                    return Ok(json!({}));
+                };
+                return Ok(json!({
+                    "state": state.to_string(), "value": text(&value), "headers": headers(&record),
+                    "deliveries": record.deliveries, "excused": record.excused,
+                    "lastError": record.last_error.unwrap_or_default(), "worker": worker.unwrap_or_default(),
+                }));
+            }
+            _ => {
+                let mut push = queue.push([request.text("value").to_owned()]);
+                if !id.is_empty() {
+                    push = push.id(id);
+                }
+                if let Some(delay) = request.optional_ms("delayMs") {
+                    push = push.delay(delay);
+                }
+                for (name, value) in request.fields["headers"].as_object().into_iter().flatten() {
+                    push = push.header(name, value.as_str().unwrap());
+                }
+                let enqueued = push.enqueue().await?.remove(0);
+                return Ok(json!({"messageId": enqueued.id, "duplicate": enqueued.duplicate}));
+            }
+        };
+        Ok(previous.map_or_else(|| json!({}), |state| json!({"previous": state.to_string()})))
     }
 
     async fn take(&self, request: &Request) -> Result<Value> {
@@ -274,33 +329,110 @@ impl Driver {
         Ok(groups[&timeout].election(request.text("name")))
     }
 
+    /// Prints the first line of a call, and waits for the request that ends it. Returns `None` after the wait for a lock.
+    async fn call(&self, request: &Request, value: &str, line: Value) -> Option<Value> {
+        let (finish, finished) = oneshot::channel();
+        self.calls.lock().unwrap().insert((request.id, value.to_owned()), finish);
+        print(&line);
+        if request.text("mode") == "lock" {
+            drop(self.group.lock(request.text("lock")).acquire().await);
+            return None;
+        }
+        match finished.await {
+            Ok(finish) => Some(finish),
+            // A later call has the same value.
+            Err(_) => pending().await,
+        }
+    }
+
     async fn lead(&self, request: &Request) -> Result<()> {
-        let work = async |term: Fence| {
-            print(&json!({"id": request.id, "leading": term.get()}));
-            let _stopped = Farewell(Some(json!({"id": request.id, "stopped": term.get()})));
-            pending().await
+        let lead = async {
+            let (election, limit) = (self.election(request).await?, request.optional_ms("timeLimitMs"));
+            let work = |term| self.term(request, term);
+            election
+                .run_while_leader_for(request.text("candidate"), limit.unwrap_or(Duration::MAX), work)
+                .await
         };
         tokio::select! {
-            ended = async { self.election(request).await?.run_while_leader(request.text("candidate"), work).await } => ended,
+            ended = AssertUnwindSafe(lead).catch_unwind() => {
+                ended.unwrap_or_else(|_| Err(error_of(ErrorCode::Internal, LEADER_ERROR)))
+            }
             () = request.canceled.notified() => Ok(()),
         }
     }
 
+    async fn term(&self, request: &Request, term: Fence) -> Result<()> {
+        let mut stopped = Farewell(Some(json!({"id": request.id, "stopped": term.get()})));
+        let line = json!({"id": request.id, "leading": term.get()});
+        let Some(finish) = self.call(request, "", line).await else { return Ok(()) };
+        stopped.0.take();
+        match finish["how"].as_str().unwrap_or("ok") {
+            "ok" => Ok(()),
+            "notHeld" => Err(error_of(ErrorCode::NotHeld, "as requested")),
+            "error" => Err(error_of(ErrorCode::Internal, LEADER_ERROR)),
+            _ => panic!("as requested"),
+        }
+    }
+
     async fn work(&self, request: &Request, worker: Worker) -> Result<()> {
-        let worker = worker
+        // A deaf function gets the default of the other clients.
+        let cleanup_time = Duration::from_secs(if request.text("mode") == "deaf" { 5 } else { 0 });
+        let mut worker = worker
             .concurrency(request.number("concurrency") as usize)
-            .prefetch(request.number("prefetch") as usize);
-        let work = async |job: Job| {
-            let (id, value, (finish, finished)) = (request.id, text(&job.value), oneshot::channel());
-            self.jobs.lock().unwrap().insert((id, value.to_owned()), finish);
-            print(&json!({"id": id, "started": value, "deliveries": job.deliveries}));
-            let mut aborted = Farewell(Some(json!({"id": id, "aborted": value})));
-            let fails = finished.await.unwrap();
-            aborted.0 = None;
-            if fails { Err("as requested") } else { Ok(()) }
+            .prefetch(request.number("prefetch") as usize)
+            .grace(request.ms("graceMs"))
+            .cleanup_time(request.optional_ms("cleanupMs").unwrap_or(cleanup_time));
+        if let Some(delay) = request.optional_ms("retryDelayMs") {
+            worker = worker.retry_delay(delay);
+        }
+        if let Some(limit) = request.optional_ms("timeLimitMs") {
+            worker = worker.time_limit(limit);
+        }
+        if let Some(name) = request.fields["worker"].as_str() {
+            worker = worker.name(name);
+        }
+        worker.run(request.canceled.notified(), |job| self.job(request, job)).await
+    }
+
+    async fn job(&self, request: &Request, job: Job) -> Result<(), String> {
+        let (id, value, mode) = (request.id, text(&job.value), request.text("mode"));
+        if mode == "auto" {
+            print(&json!({"id": id, "done": value, "deliveries": job.deliveries}));
+            return Ok(());
+        }
+        let mut line = json!({"id": id, "started": value, "deliveries": job.deliveries});
+        if job.message.is_none() {
+            line["messageId"] = json!(job.record.id);
+            line["headers"] = json!(headers(&job.record));
+        }
+        let mut aborted = Farewell(Some(json!({"id": id, "aborted": value})));
+        let canceled = async {
+            job.canceled().await;
+            if mode == "deaf" {
+                drop(Farewell(aborted.0.take()));
+                pending::<()>().await;
+            }
         };
-        let worker = worker.retry_delay(request.ms("retryDelayMs")).grace(request.ms("graceMs"));
-        worker.run(request.canceled.notified(), work).await
+        let finish = tokio::select! {
+            biased;
+            finish = self.call(request, value, line) => finish,
+            () = canceled => None,
+        };
+        let Some(finish) = finish else { return Ok(()) };
+        aborted.0.take();
+        let error = finish["text"].as_str().unwrap_or("as requested").to_owned();
+        match finish["how"].as_str().unwrap_or(if finish["fail"] == true { "error" } else { "ok" }) {
+            "ok" => {}
+            "ack" => job.complete(),
+            "later" => job.later(Duration::from_millis(finish["delayMs"].as_u64().unwrap_or(0))),
+            "never" => {
+                job.never();
+                return Err(error);
+            }
+            "error" => return Err(error),
+            _ => panic!("{error}"),
+        }
+        Ok(())
     }
 
     async fn watch(&self, id: u64, name: &str, cursor: Option<&str>) -> Result<Value> {
