@@ -3,8 +3,9 @@
 
 use bytes::Bytes;
 use synod_proto::primitive::v1::transfer_request::{Add, Begin, End, Step, Take};
-use synod_proto::primitive::v1::{MoveRequest, TransferRequest, TransferResponse};
-use synod_types::Error;
+use synod_proto::primitive::v1::{MoveRequest, TransferRequest, TransferResponse, Transferred};
+use synod_proto::queue::v1::MessageRecord;
+use synod_types::{Error, ErrorCode};
 
 /// One of the two primitives of a move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,11 +53,26 @@ pub async fn transfer(
         sides.clean_up(DESTINATION, step(Step::End(End {}))).await;
         return Ok(None);
     };
-    let add = Add { value: Some(taken.clone()), to_front: request.to_front, source };
-    let added = sides.step(DESTINATION, step(Step::Add(add))).await;
+    let add = |value| step(Step::Add(Add { value: Some(value), to_front: request.to_front, source }));
+    let mut added = sides.step(DESTINATION, add(taken.clone())).await;
+    // During an upgrade, the destination can have a lower feature level.
+    if added.as_ref().is_err_and(|error| error.code() == ErrorCode::NotSupported)
+        && taken.record.as_ref().is_some_and(is_plain)
+    {
+        let was_ambiguous = added.as_ref().is_err_and(Error::may_have_happened);
+        let again = sides.step(DESTINATION, add(Transferred { record: None, ..taken.clone() })).await;
+        added = again.map_err(|error| if was_ambiguous { error.with_ambiguity(true) } else { error });
+    }
     let is_decided = !added.as_ref().is_err_and(Error::may_have_happened);
     if is_decided && sides.clean_up(SOURCE, step(Step::Resolve(added.is_ok()))).await {
         sides.clean_up(DESTINATION, step(Step::End(End {}))).await;
     }
     added.map(|_| Some(taken.value))
+}
+
+/// Whether the program that pushed a message has set neither an ID nor a header. Clients add `traceparent` by themselves.
+fn is_plain(record: &MessageRecord) -> bool {
+    let is_assigned = |id: &str| id.bytes().all(|byte| byte == b'-' || byte.is_ascii_hexdigit());
+    record.id.strip_prefix('@').is_some_and(is_assigned)
+        && record.headers.iter().all(|header| header.name == "traceparent")
 }

@@ -68,6 +68,35 @@ fn numbers_continue_above_those_of_the_old_group_and_of_an_earlier_restore() {
 }
 
 #[test]
+fn message_of_a_queue_keeps_its_record_and_its_id_stays_taken() {
+    use synod_proto::queue::v1 as wire;
+    let headers = vec![wire::MessageHeader { name: "tenant".into(), value: "eu".into() }];
+    let records = ["chosen", ""].map(|id| wire::MessageRecord {
+        id: id.into(),
+        headers: headers.clone(),
+        ..Default::default()
+    });
+    let request =
+        wire::PushRequest { values: vec!["job".into(); 2], records: records.to_vec(), ..Default::default() };
+    let push = || command("jobs", Write::QueuePush(request.clone()));
+    let results = |outcome: Outcome| wire::PushResponse::decode(outcome.result.unwrap()).unwrap().results;
+    let world = World::new();
+    let mut leader = world.leader();
+    let pushed = results(leader.propose(push()));
+    let now_ms = world.count(&mut leader, 1);
+    let (mut machine, _) = restored(&world, ID, PrimitiveKind::Map, now_ms);
+    for result in pushed {
+        let record = |machine: &Machine| {
+            let get = Read::QueueGet(wire::GetRequest { primitive: None, id: result.id.clone() });
+            let found: wire::GetResponse = query(machine, id(PrimitiveKind::Queue, "jobs"), get).unwrap();
+            found.message.unwrap().record.unwrap()
+        };
+        assert_eq!(record(&machine), record(&lock(&leader.machine)));
+    }
+    assert!(results(execute(&mut machine, push())).iter().map(|result| result.duplicate).eq([true, false]));
+}
+
+#[test]
 fn two_restores_of_a_group_that_was_just_restored_share_no_numbers() {
     let (first, second) = (World::new(), World::new());
     first.count(&mut first.leader(), 1);

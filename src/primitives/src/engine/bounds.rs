@@ -6,7 +6,7 @@ use synod_types::{Error, ErrorCode, Limits};
 use crate::Environment;
 
 /// Maximum TTL and maximum wait time: ten years.
-const LONGEST_MS: u64 = 10 * 365 * 86_400_000;
+pub(crate) const LONGEST_MS: u64 = 10 * 365 * 86_400_000;
 
 /// Checks the length of a key or element, and that this partition holds it.
 pub(crate) fn key(environment: &Environment<'_>, field: &str, key: &str) -> Result<(), Error> {

@@ -95,6 +95,8 @@ impl Quota {
                 u64::MAX
             }
             Some(operation) if environment.has(Feature::ExactReturns) && ends_transfer(operation) => u64::MAX,
+            // It adds a few bytes to each message, and no text if the partition is full.
+            Some(Operation::QueueReject(_)) if environment.has(Feature::MessageRecords) => u64::MAX,
             Some(operation) if adds_data(operation) => limits.state_bytes,
             Some(operation) if ends_something(operation) => u64::MAX,
             _ => state_bytes_with_reserve(limits),

@@ -79,7 +79,12 @@ fn read(view: &View<'_>, transaction: Transaction) -> Outcome<Option<Transfer>> 
 
 /// The command that adds a value to a list or queue.
 pub(crate) fn addition(kind: PrimitiveKind, moved: Transferred, front: bool) -> Operation {
-    let Transferred { value, priority, ttl_ms } = moved;
+    // A push would drop a duplicate.
+    if kind == PrimitiveKind::Queue && moved.record.is_some() {
+        let step = Some(Step::Add(Add { value: Some(moved), to_front: front, source: 0 }));
+        return Operation::QueueTransfer(TransferRequest { transaction: None, step });
+    }
+    let Transferred { value, priority, ttl_ms, .. } = moved;
     let values = vec![value];
     if kind == PrimitiveKind::List {
         Operation::ListInsert(InsertRequest { position: front.then_some(0), values, ..Default::default() })

@@ -22,9 +22,12 @@ use synod_proto::lock::v1::Mode;
 use synod_proto::log::v1::proposal::Body;
 use synod_proto::log::v1::{Batch, Proposal};
 use synod_proto::primitive::v1::command::Operation;
+use synod_proto::primitive::v1::delivery_failure::Cause;
 use synod_proto::primitive::v1::eviction::Policy;
 use synod_proto::primitive::v1::options::OfType;
-use synod_proto::primitive::v1::{Command, Eviction};
+use synod_proto::primitive::v1::transfer_request::Step;
+use synod_proto::primitive::v1::{Command, Eviction, TransferRequest};
+use synod_proto::queue::v1::MessageRecord;
 use synod_proto::stream::v1::{Acknowledgment, ConsumerOptions, Retention, Start, consumer_options};
 use synod_types::internal::Feature;
 use synod_types::{Error, ErrorCode, FeatureLevel, LogIndex, PrimitiveKind, Term};
@@ -56,6 +59,24 @@ const ADDED: &[Addition] = &[
     Addition::field(Feature::PutWithoutPrevious, "omit_previous", &[4, 306, 2, 1, 7]),
     Addition::field(Feature::PutWithoutPrevious, "omit_previous", &[4, 308, 2, 1, 7]),
     Addition::field(Feature::UnlimitedGuards, "confirming a fencing token", &[4, 8]),
+    Addition::field(Feature::MessageRecords, "an ID or a header of a message", &[4, 1101, 7]),
+    Addition::field(Feature::MessageRecords, "a duplicate window", &[4, 1101, 8]),
+    Addition::field(Feature::MessageRecords, "a push of dead letters", &[4, 1101, 9]),
+    Addition::field(Feature::MessageRecords, "the name of a worker", &[4, 1103, 8]),
+    Addition::field(Feature::MessageRecords, "the name of a worker", &[4, 1406, 6]),
+    Addition::field(Feature::MessageRecords, "excused in a rejection", &[4, 1105, 5]),
+    Addition::field(Feature::MessageRecords, "excused in a rejection", &[4, 1409, 6]),
+    Addition::field(Feature::MessageRecords, "the error of a message", &[4, 1105, 6]),
+    Addition::field(Feature::MessageRecords, "the error of a message", &[4, 1408, 5]),
+    Addition::field(Feature::MessageRecords, "the error of a message", &[4, 1409, 7]),
+    Addition::field(Feature::MessageRecords, "dead in a rejection", &[4, 1105, 7]),
+    Addition::field(Feature::MessageRecords, "unseen_after in a withdrawal", &[4, 1109, 4]),
+    Addition::field(Feature::MessageRecords, "unseen_after in a withdrawal", &[4, 1407, 4]),
+    Addition::field(Feature::MessageRecords, "consumer in a withdrawal", &[4, 1407, 5]),
+    Addition::field(Feature::MessageRecords, "canceling a message", &[4, 1112]),
+    Addition::field(Feature::MessageRecords, "retrying a message", &[4, 1113]),
+    Addition::field(Feature::MessageRecords, "moving a message with its record", &[4, 920, 4, 1, 4]),
+    Addition::field(Feature::MessageRecords, "moving a message with its record", &[4, 1120, 4, 1, 4]),
 ];
 
 /// Something that a feature level added to the log.
@@ -245,6 +266,10 @@ fn decode_command(encoded: &Bytes) -> Result<Command, Error> {
         }
         Some(Operation::StreamCreateConsumer(create)) => create.options.as_ref().is_none_or(knows_consumer),
         Some(Operation::LockAcquire(acquire)) => Mode::try_from(acquire.mode).is_ok(),
+        Some(Operation::QueuePush(push)) => push.records.iter().all(knows_record),
+        Some(Operation::QueueTransfer(TransferRequest { step: Some(Step::Add(add)), .. })) => {
+            add.value.as_ref().and_then(|value| value.record.as_ref()).is_none_or(knows_record)
+        }
         Some(_) => true,
     };
     if is_known && command.encoded_len() == encoded.len() {
@@ -263,6 +288,10 @@ fn knows_options(options: &OfType) -> bool {
         OfType::Stream(stream) => Retention::try_from(stream.retention).is_ok(),
         _ => true,
     }
+}
+
+fn knows_record(record: &MessageRecord) -> bool {
+    record.last_failure.is_none_or(|failure| Cause::try_from(failure.cause).is_ok())
 }
 
 fn knows_consumer(options: &ConsumerOptions) -> bool {
@@ -313,6 +342,49 @@ mod tests {
         assert!(
             ADDED.iter().all(|feature| feature.level > FIRST_LEVEL && feature.level <= FeatureLevel::LATEST)
         );
+    }
+
+    /// Whether a partition with this level rejects a command.
+    fn is_rejected(operation: &Operation, level: u32) -> bool {
+        let command = Command { operation: Some(operation.clone()), ..Default::default() }.encode_to_vec();
+        let proposal = Proposal { body: Some(Body::Command(command.into())), ..Proposal::default() };
+        Features::default().check_proposal(&proposal, FeatureLevel(level)).is_err()
+    }
+
+    #[test]
+    fn each_part_of_message_records_requires_level_4() {
+        use synod_proto::primitive::v1::Transferred;
+        use synod_proto::primitive::v1::transfer_request::Add;
+        use synod_proto::{primitive, queue, stream};
+        macro_rules! check {
+            ($variant:ident, $kind:ident::$request:ident: $($field:ident = $value:expr),+) => {$(
+                let new = Operation::$variant($kind::v1::$request { $field: $value, ..Default::default() });
+                assert!(is_rejected(&new, 3) && !is_rejected(&new, 4), "{:?}", new);
+            )+};
+        }
+        let value = Some(Transferred { record: Some(MessageRecord::default()), ..Default::default() });
+        let add = Some(Step::Add(Add { value, ..Default::default() }));
+        check!(QueuePush, queue::PushRequest: records = vec![MessageRecord::default()]);
+        check!(QueuePush, queue::PushRequest: duplicate_window_ms = Some(0), dead = true);
+        check!(QueueReceive, queue::ReceiveRequest: worker = "w".into());
+        check!(QueueReject, queue::RejectRequest: excused = true, error = "e".into(), dead = true);
+        check!(QueueWithdraw, queue::WithdrawRequest: unseen_after = Some(0));
+        check!(QueueCancel, queue::CancelRequest: id = String::new());
+        check!(QueueRetry, queue::RetryRequest: id = String::new());
+        check!(QueueTransfer, primitive::TransferRequest: step = add.clone());
+        check!(ListTransfer, primitive::TransferRequest: step = add);
+        check!(StreamFetch, stream::FetchRequest: worker = "w".into());
+        check!(StreamAcknowledge, stream::AcknowledgeRequest: error = "e".into());
+        check!(StreamReject, stream::RejectRequest: excused = true, error = "e".into());
+        check!(StreamWithdraw, stream::WithdrawRequest: unseen_after = Some(0), consumer = "c".into());
+    }
+
+    #[test]
+    fn unknown_cause_of_a_failure_is_not_logged() {
+        let mut record = MessageRecord::default();
+        record.last_failure.get_or_insert_default().cause = 99;
+        let push = synod_proto::queue::v1::PushRequest { records: vec![record], ..Default::default() };
+        assert!(is_rejected(&Operation::QueuePush(push), 4));
     }
 
     #[test]

@@ -53,7 +53,7 @@ impl Source {
         self.machine.advance_ms(100);
     }
 
-    /// All that readers see, except for versions.
+    /// All that readers see, except for versions and assigned IDs, which come from the index.
     fn contents(&mut self) -> String {
         let Self { machine, id, kind } = self;
         if *kind == PrimitiveKind::List {
@@ -62,7 +62,9 @@ impl Source {
         }
         let ready = machine.query::<queue::v1::ListResponse>(*id, Query::QueueList(Default::default()));
         let counts = machine.query::<queue::v1::LenResponse>(*id, Query::QueueLen(Default::default()));
-        format!("{:?} {:?}", ready.unwrap().messages, counts.unwrap())
+        let mut ready = ready.unwrap().messages;
+        ready.iter_mut().for_each(|message| message.record.as_mut().unwrap().id.clear());
+        format!("{ready:?} {:?}", counts.unwrap())
     }
 }
 
@@ -90,7 +92,7 @@ fn command(kind: PrimitiveKind, number: u64, random: &mut SeededRandom) -> Opera
             let ttl_ms = Some(random.below(3) * 4_000).filter(|ttl_ms| *ttl_ms > 0);
             addition(
                 kind,
-                Transferred { value, priority: random.below(2) as u32, ttl_ms },
+                Transferred { value, priority: random.below(2) as u32, ttl_ms, record: None },
                 random.below(2) == 0,
             )
         }
@@ -144,7 +146,9 @@ fn committed_move_of_the_last_value_leaves_nothing_behind() {
         let mut source = Source::new(kind);
         let value = Transferred { value: vec![7; 1_000].into(), ..Default::default() };
         source.apply(addition(kind, value.clone(), false)).unwrap();
-        assert_eq!(source.step(1, Step::Take(Take::default())).value, Some(value));
+        let mut taken = source.step(1, Step::Take(Take::default())).value.unwrap();
+        assert_eq!(taken.record.take().is_some(), kind == PrimitiveKind::Queue);
+        assert_eq!(taken, value);
         assert_eq!(source.step(2, Step::Take(Take::default())).value, None);
         source.step(1, Step::Resolve(true));
         assert!(source.machine.is_empty(), "{kind}");

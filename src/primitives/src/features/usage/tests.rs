@@ -86,7 +86,8 @@ fn backlog_of_a_stream_is_exact_or_says_that_it_is_a_bound() {
     let fetch = stream::FetchRequest { request_id: "r".into(), consumer: "all".into(), ..Default::default() };
     let fetched: stream::FetchResponse = machine.apply(id, Write::StreamFetch(fetch)).unwrap();
     let receipts = vec![fetched.deliveries[0].receipt.clone()];
-    let fail = stream::AcknowledgeRequest { consumer: "all".into(), receipts, failed: true, primitive: None };
+    let fail =
+        stream::AcknowledgeRequest { consumer: "all".into(), receipts, failed: true, ..Default::default() };
     machine.apply::<()>(id, Write::StreamAcknowledge(fail)).unwrap();
     assert_eq!(numbers(&mut machine), (2, 1, false));
     publish(&mut machine, 2);

@@ -18,7 +18,7 @@ impl Apply for AcknowledgeRequest {
         for receipt in self.receipts {
             if let Some(message) = transition.received(receipt)? {
                 transition.unhide(&message, receipt)?;
-                message.forget(&mut transition.contents())?;
+                transition.forget(&message)?;
                 acknowledged += 1;
             }
         }

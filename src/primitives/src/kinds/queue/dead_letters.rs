@@ -6,6 +6,7 @@ use synod_proto::primitive::v1::options::OfType as Options;
 use synod_proto::queue::v1::event::{DeadLettered, Event as EventKind};
 use synod_types::internal::Feature;
 
+use super::delays::Delay;
 use super::record::{Header, Stored};
 use super::transition::Transition;
 use crate::engine::context::{Context, Outcome, decode};
@@ -21,28 +22,45 @@ const AT_ONCE: usize = 100;
 
 impl Transition<'_, '_> {
     /// Adds a message that is no longer hidden: to the dead letters if it was delivered too often, otherwise to the queue.
-    pub(super) fn put_back(&mut self, message: Stored, delay_ms: u64, cause: Cause) -> Outcome<()> {
+    pub(super) fn put_back(&mut self, message: Stored, delay: Delay, cause: Cause) -> Outcome<()> {
         if self.context.environment.has(Feature::PromptDeadLetters)
             && self.is_exhausted(&message, message.max_deliveries)?
         {
             self.add_dead(message, cause)
-        } else if delay_ms == 0 {
-            self.add_ready(message)
         } else {
-            self.delay(message, delay_ms)
+            self.add(message, delay)
         }
     }
 
-    fn add_dead(&mut self, message: Stored, cause: Cause) -> Outcome<()> {
+    /// Records that a delivery has failed. Without an error, the last one stays.
+    pub(super) fn note_failure(&self, message: &mut Stored, cause: Cause, error: &str) {
+        if self.has_records() {
+            message.failure = failures::now(&self.context.environment, cause);
+            if !error.is_empty() {
+                message.last_error = self.if_space(error);
+            }
+        }
+    }
+
+    pub(super) fn add_dead(&mut self, message: Stored, cause: Cause) -> Outcome<()> {
         let failure = failures::now(&self.context.environment, cause);
-        let number = self.next_receipt().to_be_bytes();
-        self.header.dead += 1;
+        let number = self.next_receipt();
         self.report(1, EventKind::DeadLettered(DeadLettered { count: 1 }));
-        Ok(self.contents().write(
-            Record::Dead,
-            &number,
-            &Stored { visibility_ms: 0, timer: None, failure, ..message },
-        )?)
+        self.store_dead(Stored { visibility_ms: 0, timer: None, failure, taker: 0, ..message }, number)
+    }
+
+    /// Adds a dead letter without an event.
+    pub(super) fn store_dead(&mut self, mut message: Stored, number: u64) -> Outcome<()> {
+        self.header.dead += 1;
+        message.touch(&self.context.environment);
+        self.locate(&mut message, Record::Dead, number)?;
+        Ok(self.contents().write(Record::Dead, &number.to_be_bytes(), &message)?)
+    }
+
+    pub(super) fn remove_dead(&mut self, message: &Stored, number: u64) -> Outcome<()> {
+        self.header.dead = self.header.dead.saturating_sub(1);
+        self.unlocate(message)?;
+        Ok(self.contents().delete(Record::Dead, &number.to_be_bytes())?)
     }
 
     /// Moves the next ready messages from a place on that were delivered too often, and sets a timer for the others.

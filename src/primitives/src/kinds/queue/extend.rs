@@ -15,12 +15,13 @@ impl Apply for ExtendRequest {
         let Self { receipt, visibility_ms, .. } = self;
         super::check_visibility(visibility_ms)?;
         let mut transition = Transition::start(context)?;
-        let Some(message) = transition.received(receipt)? else {
+        let Some(mut message) = transition.received(receipt)? else {
             let message =
                 format!("receipt {receipt} is no longer valid: the message was delivered again, or removed");
             return Err(Failure::rejected(ErrorCode::NotHeld, message));
         };
-        transition.unhide(&message, receipt)?;
+        transition.lift(&message, receipt)?;
+        message.taker = 0;
         let until = transition.context.now().plus_ms(visibility_ms);
         transition.hide(message, receipt, until, visibility_ms)?;
         transition.finish()?;

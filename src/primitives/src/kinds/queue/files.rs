@@ -9,9 +9,10 @@ use synod_proto::queue::v1::event::{Discarded, Event as EventKind};
 use synod_storage::internal::PieceId;
 
 use super::Queue;
-use super::record::{Header, Stored};
+use super::lookup::Found;
+use super::record::{Header, POSTPONED, RETRYING};
 use super::transition::Transition;
-use crate::engine::context::{Context, Failure, Outcome, View, decode};
+use crate::engine::context::{Context, Outcome, View};
 use crate::engine::files::WithFiles;
 use crate::engine::state_machine::StateMachine as _;
 use crate::records::keys::{self, Record};
@@ -53,26 +54,22 @@ impl WithFiles for Queue {
         let lost: BTreeSet<_> =
             pieces.iter().filter_map(|piece| keys::subkey_number(keys::subkey(&piece.key))).collect();
         let (mut transition, mut count) = (Transition::start(context)?, 0);
-        for place in [Record::Item, Record::Holder, Record::Dead] {
-            let mut found = Vec::new();
-            for pair in transition.contents().view().scan(place) {
+        let delayed = transition.has_records().then_some([POSTPONED, RETRYING]).into_iter().flatten();
+        for record in [Record::Item, Record::Holder, Record::Dead].into_iter().chain(delayed) {
+            let mut affected = Vec::new();
+            for pair in transition.view().scan(record) {
                 let (subkey, stored) = pair?;
-                let message: Stored = decode(stored, "message")?;
-                found.extend(
-                    message.payload.filter(|payload| lost.contains(payload)).map(|_| (subkey, message)),
-                );
+                let found = Found::new(record, &subkey, stored)?;
+                if found.message.payload.is_some_and(|payload| lost.contains(&payload)) {
+                    affected.push(found);
+                }
             }
-            for (subkey, message) in found {
-                match place {
-                    Record::Item => transition.remove_ready(&message)?,
-                    Record::Holder => transition.unhide(
-                        &message,
-                        keys::subkey_number(&subkey).ok_or_else(|| Failure::unreadable("receipt"))?,
-                    )?,
-                    _ => {
-                        transition.header.dead = transition.header.dead.saturating_sub(1);
-                        transition.contents().delete(Record::Dead, &subkey)?;
-                    }
+            for found in affected {
+                let message = transition.take(found)?;
+                transition.unbind_id(&message)?;
+                // The producer must be able to push the message again.
+                if !message.id.is_empty() {
+                    transition.end_window(message.id.as_bytes())?;
                 }
                 count += 1;
             }

@@ -1,7 +1,8 @@
 //! The queue: messages that are delivered until they are acknowledged. Its name determines the partition that stores it.
 //!
 //! Invariants:
-//! - A message is in one place: ready, hidden (delayed or received), or among the dead letters.
+//! - A message is in one place: ready, delayed, hidden (received or in escrow), or among the dead letters.
+//! - A message keeps its [ID](ids), and no two messages of a queue have the same one.
 //! - A message is delivered to one client at a time. Each delivery has its own receipt, and only this receipt acknowledges it.
 //! - While requests wait, no message is ready. A message that becomes ready is delivered by the same command.
 //! - An event reports every message that is added, changes its place or is removed. Only `Delivered` contains values.
@@ -14,20 +15,28 @@
 //! the place of a waiting request. In the [contents](crate::records::contents): `Item`, a ready message by priority and order;
 //! `Holder`, a hidden message by receipt; `Dead`, a dead letter by its number; `Deadline`, the end of each hidden message
 //! and the TTL of each ready one. A large value is in the table `Payloads`, and stays there while its message changes places.
+//! [`delays`], [`ids`] and [`lookup`] have further records. Before feature level 4, a delayed message is hidden.
 
 mod acknowledge;
+mod cancel;
+mod checks;
 mod clear;
 mod dead_letters;
+mod delays;
 pub(crate) mod escrow;
 mod extend;
 mod files;
+mod ids;
+mod len;
 mod list;
+mod lookup;
 mod pop;
 mod push;
 mod receive;
 mod record;
 mod redrive;
 mod reject;
+mod retry;
 mod timer;
 mod transition;
 mod withdraw;
@@ -38,14 +47,16 @@ mod tests;
 use std::borrow::Cow;
 
 use bytes::Bytes;
-use synod_proto::primitive::v1::Transferred;
 use synod_proto::primitive::v1::Usage;
 use synod_proto::primitive::v1::command::Operation as Command;
 use synod_proto::primitive::v1::event;
 use synod_proto::primitive::v1::options::OfType as Options;
 use synod_proto::primitive::v1::query::Operation as Query;
+use synod_proto::primitive::v1::transfer_request::Step;
+use synod_proto::primitive::v1::{TransferRequest, Transferred};
 use synod_proto::queue::v1::event::Event as EventKind;
-use synod_proto::queue::v1::{Event, PopRequest};
+use synod_proto::queue::v1::{Event, MessageRecord, PopRequest};
+use synod_types::internal::Feature;
 
 use self::record::{Header, Stored};
 use self::transition::Transition;
@@ -84,6 +95,12 @@ impl StateMachine for Queue {
             Command::QueueExtend(request) => encode(request.apply(context)),
             Command::QueueRedrive(request) => encode(request.apply(context)),
             Command::QueueRedriveOne(request) => encode(request.apply(context)),
+            Command::QueueCancel(request) => encode(request.apply(context)),
+            Command::QueueRetry(request) => encode(request.apply(context)),
+            // Only from `transfers::addition`: the engine executes the steps that clients send.
+            Command::QueueTransfer(TransferRequest { step: Some(Step::Add(add)), .. }) => {
+                encode(push::move_in(context, add.value.unwrap_or_default(), add.to_front))
+            }
             Command::QueueClear(request) => encode(request.apply(context)),
             Command::QueueWithdraw(request) => encode(request.apply(context)),
             _ => Err(not_supported()),
@@ -94,6 +111,7 @@ impl StateMachine for Queue {
         match query {
             Query::QueueVersion(request) => crate::features::versions::query(view, self, request),
             Query::QueueList(request) => encode(request.execute(view)),
+            Query::QueueGet(request) => encode(request.execute(view)),
             Query::QueueLen(request) => encode(request.execute(view)),
             _ => Err(not_supported()),
         }
@@ -123,11 +141,16 @@ impl StateMachine for Queue {
     }
 
     fn key_of<'a>(&self, command: &'a Command) -> Cow<'a, str> {
-        if let Command::QueueMove(request) = command {
-            request.destination.as_str().into()
-        } else {
-            "".into()
+        match command {
+            Command::QueueMove(request) => request.destination.as_str().into(),
+            Command::QueueCancel(request) => request.id.as_str().into(),
+            Command::QueueRetry(request) => request.id.as_str().into(),
+            _ => "".into(),
         }
+    }
+
+    fn key_of_query<'a>(&self, query: &'a Query) -> &'a str {
+        if let Query::QueueGet(request) = query { &request.id } else { "" }
     }
 
     fn version(&self, view: &View<'_>, _: &str) -> Outcome<u64> {
@@ -141,11 +164,17 @@ impl StateMachine for Queue {
     fn plan_move(&self, view: &View<'_>, from_back: bool) -> Outcome<Option<Move>> {
         let contents = view.within(Header::read(view)?.contents);
         let Some(next) = Stored::next(&contents, from_back)? else { return Ok(None) };
+        // The destination allows all of its deliveries.
+        let record = || MessageRecord {
+            excused: next.deliveries,
+            ..next.record(ids::of(&next, contents.primitive.get()))
+        };
         Ok(Some(Move {
             value: Transferred {
                 value: next.value(&contents)?,
                 priority: next.priority,
                 ttl_ms: next.deadline_ms.map(|end| end.saturating_sub(view.environment.now.get()).max(1)),
+                record: view.environment.has(Feature::MessageRecords).then(record),
             },
             remove: Command::QueuePop(PopRequest { back: from_back, ..Default::default() }),
         }))

@@ -26,7 +26,7 @@ impl Apply for PopRequest {
             }
             page.push(value.at(&transition.context.view(), page.items.len(), &mut payloads)?, bytes);
             transition.remove_ready(&message)?;
-            message.forget(&mut transition.contents())?;
+            transition.forget(&message)?;
         }
         let count = page.items.len() as u64;
         transition.report(count, EventKind::Popped(Popped { count }));

@@ -8,6 +8,7 @@ use crate::engine::apply::Apply;
 use crate::engine::bounds;
 use crate::engine::context::{Context, Outcome};
 use crate::engine::references::Holder;
+use crate::features::failures;
 use crate::features::waiting::{self, Waiter};
 
 /// How long a request that does not want to wait can wait for a message behind dead letters.
@@ -24,6 +25,7 @@ impl Apply for ReceiveRequest {
         bounds::number("count", count, 1, context.limits().transaction_operations)?;
         super::check_visibility(self.visibility_ms)?;
         bounds::wait(self.max_wait_ms)?;
+        failures::check_worker(&self.worker)?;
         let position = context.environment.position.get();
         let waits = ReceiveResponse { messages: Vec::new(), waiting: true, position };
         if waiting::is_repeated(context, &self.request_id)? {
@@ -35,8 +37,18 @@ impl Apply for ReceiveRequest {
         if max_wait_ms > 0 && transition.header.ready == 0 {
             waiting::check(transition.context, transition.header.waiting)?;
         }
-        let (messages, payloads) =
-            transition.deliver(count, self.visibility_ms, self.max_deliveries, self.back)?;
+        let Self { request_id, visibility_ms, max_deliveries, back, worker, .. } = self;
+        let waiter = Waiter {
+            request_id,
+            session,
+            count,
+            visibility_ms,
+            max_deliveries,
+            back,
+            worker,
+            ..Waiter::default()
+        };
+        let (messages, payloads) = transition.deliver(&waiter)?;
         transition.context.refer(Holder::Receive, payloads);
         let received = messages.len() as u64;
         transition.report(received, EventKind::Received(Received { count: received }));
@@ -44,15 +56,6 @@ impl Apply for ReceiveRequest {
         let max_wait_ms = if transition.header.ready > 0 { max_wait_ms.max(REACH_MS) } else { max_wait_ms };
         let waiting = messages.is_empty() && max_wait_ms > 0;
         if waiting {
-            let waiter = Waiter {
-                request_id: self.request_id,
-                session,
-                count,
-                visibility_ms: self.visibility_ms,
-                max_deliveries: self.max_deliveries,
-                back: self.back,
-                ..Waiter::default()
-            };
             transition.enqueue(waiter, max_wait_ms)?;
         }
         transition.finish()?;

@@ -2,18 +2,24 @@
 
 use bytes::Bytes;
 use synod_proto::primitive::v1::DeliveryFailure;
-use synod_proto::queue::v1::Message;
+use synod_proto::queue::v1::{Message, MessageHeader, MessageRecord};
 use synod_storage::internal::Piece;
 use synod_storage::state::Table;
 use synod_types::internal::Feature;
 
-use crate::engine::context::{Context, Failure, Outcome, View, decode};
+use crate::engine::context::{Context, Environment, Failure, Outcome, View, decode};
 use crate::engine::references::Payloads;
 use crate::engine::timers::StoredTimer;
-use crate::records::keys::Record;
+use crate::records::keys::{self, Record};
 
 /// The order of the first message. Later messages have greater numbers, and messages at the front have smaller ones.
-const MIDDLE: u64 = 1 << 63;
+pub(super) const MIDDLE: u64 = 1 << 63;
+
+// The released `Record` cannot grow, so these use kinds that the contents of a queue have no other use for.
+pub(super) const POSTPONED: Record = Record::Queue;
+pub(super) const RETRYING: Record = Record::Retired;
+pub(super) const LOCATOR: Record = Record::Delivered;
+pub(super) const ID: Record = Record::Request;
 
 /// A larger value is stored once, in the table `Payloads`. All replicas must use the same number.
 const INLINE_BYTES_MAX: usize = 256;
@@ -43,6 +49,17 @@ pub(super) struct Header {
     /// The index of the last command or timer that added or removed messages.
     #[prost(uint64, tag = "9")]
     pub(super) version: u64,
+    /// The parts of `delayed` that are in [`POSTPONED`] and [`RETRYING`]. The rest is in `Holder`.
+    #[prost(uint64, tag = "10")]
+    pub(super) postponed: u64,
+    #[prost(uint64, tag = "11")]
+    pub(super) retrying: u64,
+    /// Number of IDs within their duplicate window.
+    #[prost(uint64, tag = "12")]
+    pub(super) windows: u64,
+    /// The wall time of the first write at feature level 4. Messages without a time are older.
+    #[prost(uint64, tag = "13")]
+    pub(super) timed_since_ms: u64,
 }
 
 /// A message.
@@ -55,8 +72,9 @@ pub(super) struct Stored {
     pub(super) deliveries: u32,
     #[prost(uint32, tag = "3")]
     pub(super) priority: u32,
+    /// 0 if the message has an `offset`: use [`Stored::order`].
     #[prost(uint64, tag = "4")]
-    pub(super) order: u64,
+    pub(super) long_order: u64,
     /// The visibility timeout of a received message; 0 for all others.
     #[prost(uint64, tag = "5")]
     pub(super) visibility_ms: u64,
@@ -72,9 +90,35 @@ pub(super) struct Stored {
     /// The subkey of the value in the table `Payloads`: the first order of the message.
     #[prost(fixed64, optional, tag = "9")]
     pub(super) payload: Option<u64>,
-    /// When and why the message became a dead letter. `None` for all other messages.
+    /// When and why the message has last failed. Before feature level 4, only for a dead letter.
     #[prost(message, optional, tag = "10")]
     pub(super) failure: Option<DeliveryFailure>,
+    /// The order minus [`MIDDLE`]. The bytes that this saves pay for `pushed_ms`.
+    #[prost(sint64, tag = "11")]
+    pub(super) offset: i64,
+    /// Wall time. 0: before feature level 4.
+    #[prost(uint64, tag = "12")]
+    pub(super) pushed_ms: u64,
+    /// The wall time at which the message has entered its state, minus `pushed_ms`.
+    #[prost(sint64, tag = "13")]
+    pub(super) changed_after_ms: i64,
+    /// The tag of the request that has received the message, until its client shows that it has the receipt.
+    #[prost(fixed64, tag = "14")]
+    pub(super) taker: u64,
+    #[prost(string, tag = "15")]
+    pub(super) worker: String,
+    /// Empty if the ID [follows from the place](super::ids).
+    #[prost(string, tag = "16")]
+    pub(super) id: String,
+    #[prost(message, repeated, tag = "17")]
+    pub(super) headers: Vec<MessageHeader>,
+    #[prost(uint32, tag = "18")]
+    pub(super) excused: u32,
+    #[prost(string, tag = "19")]
+    pub(super) last_error: String,
+    /// Whether the message has a [locator](super::lookup).
+    #[prost(bool, tag = "20")]
+    pub(super) is_located: bool,
 }
 
 /// The value of a message.
@@ -112,9 +156,14 @@ impl Header {
         self.ready + self.delayed + self.received + self.dead
     }
 
+    /// The number of delayed messages in `Holder`: those in escrow, and those of earlier feature levels.
+    pub(super) const fn held(&self) -> u64 {
+        self.delayed.saturating_sub(self.postponed + self.retrying)
+    }
+
     /// Stores the header, or removes it if the queue is not in use.
     pub(super) fn write(self, context: &mut Context<'_>) -> Outcome<()> {
-        if self.messages() + self.waiting == 0 {
+        if self.messages() + self.waiting + self.windows == 0 {
             context.delete(Record::Header, b"")?;
         } else {
             context.write(Record::Header, b"", &self)?;
@@ -135,13 +184,43 @@ impl Header {
 }
 
 impl Stored {
-    /// A new message. Stores a large value, until the message is [forgotten](Stored::forget).
+    /// A new message. Stores a large value, until the message is [forgotten](Stored::remove_payload).
     pub(super) fn new(contents: &mut Context<'_>, value: Bytes, order: u64) -> Outcome<Self> {
+        let message = Self::default().with_order(&contents.environment, order);
         if value.len() <= INLINE_BYTES_MAX || !contents.environment.has(Feature::PayloadsOnDisk) {
-            return Ok(Self { value, order, ..Self::default() });
+            return Ok(Self { value, ..message });
         }
         contents.in_table(Table::Payloads).put(Record::Item, &order.to_be_bytes(), &value)?;
-        Ok(Self { payload: Some(order), order, ..Self::default() })
+        Ok(Self { payload: Some(order), ..message })
+    }
+
+    pub(super) fn with_order(self, environment: &Environment<'_>, order: u64) -> Self {
+        if environment.has(Feature::MessageRecords) {
+            Self { long_order: 0, offset: order.wrapping_sub(MIDDLE).cast_signed(), ..self }
+        } else {
+            Self { long_order: order, ..self }
+        }
+    }
+
+    pub(super) const fn order(&self) -> u64 {
+        if self.long_order == 0 { MIDDLE.wrapping_add_signed(self.offset) } else { self.long_order }
+    }
+
+    /// Records that the message enters another state now.
+    pub(super) fn touch(&mut self, environment: &Environment<'_>) {
+        if environment.has(Feature::MessageRecords) {
+            self.changed_after_ms = environment.wall_ms().wrapping_sub(self.pushed_ms).cast_signed();
+        }
+    }
+
+    /// The wall time at which the message has entered its state, unless that was before feature level 4.
+    pub(super) fn since_ms(&self) -> Option<u64> {
+        Some(self.pushed_ms.wrapping_add_signed(self.changed_after_ms)).filter(|time_ms| *time_ms > 0)
+    }
+
+    /// The deliveries that count toward the maximum.
+    pub(super) const fn counted(&self) -> u32 {
+        self.deliveries.saturating_sub(self.excused)
     }
 
     /// Reads the value.
@@ -163,7 +242,7 @@ impl Stored {
     }
 
     /// Removes the value of a message that has left the queue for good.
-    pub(super) fn forget(&self, contents: &mut Context<'_>) -> Outcome<()> {
+    pub(super) fn remove_payload(&self, contents: &mut Context<'_>) -> Outcome<()> {
         let Some(payload) = self.payload else { return Ok(()) };
         Ok(contents.in_table(Table::Payloads).delete(Record::Item, &payload.to_be_bytes())?)
     }
@@ -178,17 +257,39 @@ impl Stored {
         found.map(|(_, stored)| decode(stored, "message")).transpose()
     }
 
-    /// The subkey of the message while it is ready: higher priorities come first.
+    /// The subkey of the message while it is ready or delayed.
     pub(super) fn place(&self) -> [u8; 9] {
-        let mut place = [u8::MAX - u8::try_from(self.priority).unwrap_or(u8::MAX); 9];
-        let (_, order) = place.split_at_mut(1);
-        order.copy_from_slice(&self.order.to_be_bytes());
-        place
+        place(u8::try_from(self.priority).unwrap_or(u8::MAX), self.order())
     }
 
-    /// The message with its [value](Stored::value).
-    pub(super) const fn message(&self, value: Bytes, receipt: u64) -> Message {
-        let Self { deliveries, priority, failure, .. } = *self;
-        Message { receipt, value, deliveries, priority, dead_letter_id: 0, failure, ttl_left_ms: None }
+    /// The size of the parts of the record that clients have chosen.
+    pub(super) fn text_bytes(&self) -> usize {
+        self.id.len()
+            + self.last_error.len()
+            + prost::encoding::message::encoded_len_repeated(2, &self.headers)
     }
+
+    pub(super) fn record(&self, id: String) -> MessageRecord {
+        let Self { pushed_ms, deliveries, excused, failure: last_failure, .. } = *self;
+        let (headers, last_error) = (self.headers.clone(), self.last_error.clone());
+        MessageRecord { id, headers, pushed_ms, deliveries, excused, last_error, last_failure }
+    }
+
+    /// The message with its [value](Stored::value). It has a record if it has an ID.
+    pub(super) fn message(&self, value: Bytes, receipt: u64, id: Option<String>) -> Message {
+        let Self { deliveries, priority, .. } = *self;
+        Message {
+            receipt,
+            value,
+            deliveries,
+            priority,
+            record: id.map(|id| self.record(id)),
+            ..Message::default()
+        }
+    }
+}
+
+/// Higher priorities come first.
+pub(super) fn place(priority: u8, order: u64) -> [u8; 9] {
+    keys::tagged(u8::MAX - priority, order)
 }

@@ -2,13 +2,13 @@
 
 use synod_proto::queue::v1::event::{Discarded, Event as EventKind, Redriven};
 use synod_proto::queue::v1::{RedriveOneRequest, RedriveRequest, RedriveResponse};
-use synod_storage::state::Blob;
 
+use super::lookup::Found;
 use super::record::Stored;
 use super::transition::Transition;
 use crate::engine::apply::Apply;
 use crate::engine::bounds;
-use crate::engine::context::{Context, Outcome, decode};
+use crate::engine::context::{Context, Outcome};
 use crate::records::keys::Record;
 
 impl Apply for RedriveRequest {
@@ -23,7 +23,7 @@ impl Apply for RedriveRequest {
         while moved < count && !transition.context.is_exhausted() {
             let first = transition.contents().view().scan(Record::Dead).next().transpose()?;
             let Some((number, stored)) = first else { break };
-            transition.redrive(&number, stored, self.discard)?;
+            transition.redrive(Found::new(Record::Dead, &number, stored)?, self.discard)?;
             moved += 1;
         }
         transition.finish_redrive(moved, self.discard)
@@ -36,25 +36,29 @@ impl Apply for RedriveOneRequest {
     fn apply(self, context: &mut Context<'_>) -> Outcome<RedriveResponse> {
         let mut transition = Transition::start(context)?;
         let number = self.dead_letter_id.to_be_bytes();
-        let found = transition.contents().view().get(Record::Dead, &number)?;
+        let found = Found::read(&transition.view(), Record::Dead, &number)?;
         let moved = u64::from(found.is_some());
-        if let Some(stored) = found {
-            transition.redrive(&number, stored, self.discard)?;
+        if let Some(found) = found {
+            transition.redrive(found, self.discard)?;
         }
         transition.finish_redrive(moved, self.discard)
     }
 }
 
 impl Transition<'_, '_> {
-    fn redrive(&mut self, number: &[u8], stored: Blob, discard: bool) -> Outcome<()> {
-        self.contents().delete(Record::Dead, number)?;
-        self.header.dead = self.header.dead.saturating_sub(1);
-        let message = decode::<Stored>(stored, "message")?;
+    pub(super) fn redrive(&mut self, found: Found, discard: bool) -> Outcome<()> {
+        let id = found.id(self.header.contents);
+        let message = self.take(found)?;
         if discard {
-            return message.forget(&mut self.contents());
+            return self.forget(&message);
         }
-        let order = self.header.next_order(false);
-        self.add_ready(Stored { deliveries: 0, deadline_ms: None, failure: None, order, ..message })
+        let (order, failure) =
+            (self.header.next_order(false), message.failure.filter(|_| self.has_records()));
+        let message = Stored { id, deliveries: 0, excused: 0, deadline_ms: None, failure, ..message };
+        let mut message = message.with_order(&self.context.environment, order);
+        message.touch(&self.context.environment);
+        self.bind_id(&message, 0)?;
+        self.add_ready(message)
     }
 
     fn finish_redrive(mut self, moved: u64, discard: bool) -> Outcome<RedriveResponse> {

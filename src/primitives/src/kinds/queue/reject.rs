@@ -3,33 +3,60 @@
 use synod_proto::queue::v1::event::{Event as EventKind, Returned};
 use synod_proto::queue::v1::{RejectRequest, RejectResponse};
 
+use super::checks;
+use super::delays::Delay;
 use super::transition::Transition;
 use crate::engine::apply::Apply;
 use crate::engine::bounds;
 use crate::engine::context::{Context, Outcome};
-use crate::features::failures::Cause;
+use crate::features::failures::{self, Cause};
 
 impl Apply for RejectRequest {
     type Response = RejectResponse;
 
     fn apply(self, context: &mut Context<'_>) -> Outcome<RejectResponse> {
         bounds::count("receipts", self.receipts.len(), context.limits().transaction_operations.min(1_000))?;
-        bounds::delay(self.delay_ms)?;
+        checks::delay(self.delay_ms, self.dead)?;
+        if u8::from(self.unstarted) + u8::from(self.excused) + u8::from(self.dead) > 1 {
+            return Err(checks::invalid("unstarted, excused and dead exclude each other: set only one"));
+        }
         let mut transition = Transition::start(context)?;
+        let rejected = transition.reject(&self)?;
+        transition.finish()?;
+        Ok(RejectResponse { rejected })
+    }
+}
+
+impl Transition<'_, '_> {
+    /// Executes a valid request, and returns the number of its messages.
+    pub(super) fn reject(&mut self, request: &RejectRequest) -> Outcome<u64> {
         let mut messages = Vec::new();
-        for receipt in self.receipts {
-            let Some(message) = transition.received(receipt)? else { continue };
-            transition.unhide(&message, receipt)?;
+        for &receipt in &request.receipts {
+            let Some(message) = self.received(receipt)? else { continue };
+            self.unhide(&message, receipt)?;
             messages.push(message);
         }
         // This event comes first, because a message can expire when it returns.
-        let rejected = messages.len() as u64;
-        transition.report(rejected, EventKind::Returned(Returned { count: rejected }));
+        let count = messages.len() as u64;
+        self.report(count, EventKind::Returned(Returned { count }));
+        let (has_failed, error) =
+            (!request.unstarted && !request.excused, failures::error_text(&request.error));
+        let delay = Delay { length_ms: request.delay_ms.unwrap_or(0), has_failed };
         for mut message in messages {
-            message.deliveries = message.deliveries.saturating_sub(self.unstarted.into());
-            transition.put_back(message, self.delay_ms.unwrap_or(0), Cause::Rejected)?;
+            message.deliveries = message.deliveries.saturating_sub(request.unstarted.into());
+            message.excused = message.excused.saturating_add(request.excused.into()).min(message.deliveries);
+            message.touch(&self.context.environment);
+            if has_failed {
+                self.note_failure(&mut message, Cause::Rejected, &error);
+            } else if !error.is_empty() {
+                message.last_error = self.if_space(&error);
+            }
+            if request.dead {
+                self.add_dead(message, Cause::Terminated)?;
+            } else {
+                self.put_back(message, delay, Cause::Rejected)?;
+            }
         }
-        transition.finish()?;
-        Ok(RejectResponse { rejected })
+        Ok(count)
     }
 }

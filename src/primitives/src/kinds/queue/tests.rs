@@ -1,9 +1,14 @@
 //! Tests of the queue.
 
-use synod_proto::primitive::v1::Delete;
+mod cost;
+mod model;
+mod moves;
+mod records;
+
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::event::Event as AnyEvent;
 use synod_proto::primitive::v1::query::Operation as Query;
+use synod_proto::primitive::v1::{Delete, MessageState};
 use synod_proto::queue::v1::event::Event as EventKind;
 use synod_proto::queue::v1::*;
 use synod_storage::state::StateRead as _;
@@ -69,6 +74,56 @@ impl Queue {
         [len.ready, len.delayed, len.received, len.dead, len.waiting]
     }
 
+    fn run<R: prost::Message + Default>(&mut self, operation: Operation) -> R {
+        self.machine.apply(self.id, operation).unwrap()
+    }
+
+    /// Pushes one message. The queue assigns an ID if this one is empty.
+    fn enqueue(&mut self, id: &str, request: PushRequest) -> PushResult {
+        let request = PushRequest { values: vec!["job".into()], records: vec![with_id(id)], ..request };
+        self.run::<PushResponse>(Operation::QueuePush(request)).results.remove(0)
+    }
+
+    fn settle(&mut self, receipt: u64, request: RejectRequest) {
+        let done: RejectResponse =
+            self.run(Operation::QueueReject(RejectRequest { receipts: vec![receipt], ..request }));
+        assert_eq!(done.rejected, 1);
+    }
+
+    fn get(&mut self, id: &str) -> Option<Message> {
+        let get = Query::QueueGet(GetRequest { primitive: None, id: id.into() });
+        self.machine.query::<GetResponse>(self.id, get).unwrap().message
+    }
+
+    fn cancel(&mut self, id: &str) -> MessageState {
+        self.run::<CancelResponse>(Operation::QueueCancel(CancelRequest { primitive: None, id: id.into() }))
+            .previous()
+    }
+
+    fn retry(&mut self, id: &str) -> MessageState {
+        self.run::<RetryResponse>(Operation::QueueRetry(RetryRequest { primitive: None, id: id.into() }))
+            .previous()
+    }
+
+    /// The messages in a state, from pages of one message.
+    fn list(&mut self, state: MessageState) -> Vec<Message> {
+        let (mut request, mut all) =
+            (ListRequest { state: state.into(), limit: 1, ..Default::default() }, Vec::new());
+        loop {
+            let page: ListResponse = self.machine.query(self.id, Query::QueueList(request.clone())).unwrap();
+            all.extend(page.messages);
+            if page.next.is_empty() {
+                return all;
+            }
+            request.after = page.next;
+        }
+    }
+
+    fn age_ms(&mut self) -> Option<u64> {
+        let len: LenResponse = self.machine.query(self.id, Query::QueueLen(Default::default())).unwrap();
+        len.oldest_ready_age_ms
+    }
+
     /// The events since the last call.
     fn events(&mut self) -> Vec<EventKind> {
         let of_queue = |any| match any {
@@ -91,6 +146,14 @@ impl Queue {
         };
         self.machine.take_events().into_iter().filter_map(outcome).collect()
     }
+}
+
+fn with_id(id: &str) -> MessageRecord {
+    MessageRecord { id: id.into(), ..Default::default() }
+}
+
+fn header(name: &str, value: &str) -> MessageHeader {
+    MessageHeader { name: name.into(), value: value.into() }
 }
 
 /// The receipt, value and deliveries of the first message.
@@ -283,7 +346,10 @@ fn withdrawn_request_gets_no_message() {
     let withdraw =
         || Operation::QueueWithdraw(WithdrawRequest { request_id: "r1".into(), ..Default::default() });
     for was_waiting in [true, false] {
-        assert_eq!(queue.machine.apply(queue.id, withdraw()), Ok(WithdrawResponse { was_waiting }));
+        assert_eq!(
+            queue.machine.apply(queue.id, withdraw()),
+            Ok(WithdrawResponse { was_waiting, returned: 0 })
+        );
     }
     queue.add(&["a"]);
     assert_eq!(queue.len(), [1, 0, 0, 0, 0]);
@@ -419,9 +485,9 @@ fn withdrawal_can_name_the_session_of_the_request() {
     queue.receive(ReceiveRequest { max_wait_ms: Some(10_000), ..Default::default() });
     queue.machine.session = synod_types::SessionId(0);
     for (session_id, was_waiting) in [(0, false), (8, false), (7, true), (7, false)] {
-        let withdraw = WithdrawRequest { primitive: None, request_id: "r1".into(), session_id };
+        let withdraw = WithdrawRequest { request_id: "r1".into(), session_id, ..Default::default() };
         let done = queue.machine.apply(queue.id, Operation::QueueWithdraw(withdraw));
-        assert_eq!(done, Ok(WithdrawResponse { was_waiting }), "{session_id}");
+        assert_eq!(done, Ok(WithdrawResponse { was_waiting, returned: 0 }), "{session_id}");
     }
 }
 

@@ -1,12 +1,14 @@
-//! Timers of a queue: the end of waits, visibility timeouts, delays and TTLs.
+//! Timers of a queue: the end of waits, visibility timeouts, delays, TTLs and duplicate windows.
 
-use synod_proto::queue::v1::event::{DelayEnded, Event as EventKind, Expired, Returned};
+use synod_proto::queue::v1::event::{Event as EventKind, Expired, Returned};
 
-use super::dead_letters;
+use super::delays::{self, Delay};
+use super::lookup::Found;
 use super::record::Stored;
 use super::transition::{CONTINUE, Transition};
+use super::{dead_letters, ids};
 use crate::engine::context::{Context, Failure, Outcome};
-use crate::features::failures::Cause;
+use crate::features::failures::{Cause, TIMED_OUT};
 use crate::features::leases;
 use crate::records::deadlines;
 use crate::records::keys::{self, Record, Timer};
@@ -28,30 +30,45 @@ pub(super) fn timer_fired(context: &mut Context<'_>, timer: Timer, subkey: &[u8]
         return transition.finish().map(drop);
     }
     let Some((_, subkey)) = deadlines::take_due(&mut transition.contents(), timer)? else { return Ok(()) };
-    let Some(receipt) = keys::subkey_number(&subkey) else {
-        // The place of a ready message is longer than a receipt.
-        let message = transition.contents().view().read(Record::Item, &subkey, "message")?;
-        let message: Stored = message.ok_or_else(|| Failure::unreadable("deadline of a message"))?;
-        transition.remove_ready(&message)?;
-        message.forget(&mut transition.contents())?;
-        transition.report(1, EventKind::Expired(Expired {}));
-        return transition.finish().map(drop);
-    };
-    let mut message = transition.expect_hidden(receipt)?;
-    let fired = message.timer.take().unwrap_or_default();
-    transition.unhide(&message, receipt)?;
-    let visibility_ms = message.visibility_ms;
-    let end = leases::end(&transition.context.view(), fired.start(visibility_ms), visibility_ms)?;
-    if visibility_ms > 0 && end > transition.context.now() {
-        let level = transition.context.environment.level;
-        transition.hide_with(message, receipt, end, visibility_ms, |later| fired.postponed(later, level))?;
+    if let Some(receipt) = keys::subkey_number(&subkey) {
+        transition.end_hiding(receipt)?;
+    } else if let Some(id) = ids::of_deadline(&subkey) {
+        transition.end_window(id)?;
+    } else if let Some((record, place)) = delays::of_deadline(&subkey) {
+        let message = transition.take_due(record, place)?;
+        transition.end_delay(message)?;
     } else {
-        let (event, cause) = match message.visibility_ms {
-            0 => (EventKind::DelayEnded(DelayEnded {}), Cause::LimitLowered),
-            _ => (EventKind::Returned(Returned { count: 1 }), Cause::TimedOut),
-        };
-        transition.report(1, event);
-        transition.put_back(message, 0, cause)?;
+        let message = transition.take_due(Record::Item, &subkey)?;
+        transition.forget(&message)?;
+        transition.report(1, EventKind::Expired(Expired {}));
     }
     transition.finish().map(drop)
+}
+
+impl Transition<'_, '_> {
+    fn take_due(&mut self, record: Record, place: &[u8]) -> Outcome<Stored> {
+        let found = Found::read(&self.view(), record, place)?;
+        self.take(found.ok_or_else(|| Failure::unreadable("deadline of a message"))?)
+    }
+
+    fn end_hiding(&mut self, receipt: u64) -> Outcome<()> {
+        let mut message = self.expect_hidden(receipt)?;
+        let fired = message.timer.take().unwrap_or_default();
+        self.lift(&message, receipt)?;
+        let visibility_ms = message.visibility_ms;
+        let end = leases::end(&self.context.view(), fired.start(visibility_ms), visibility_ms)?;
+        if visibility_ms > 0 && end > self.context.now() {
+            let level = self.context.environment.level;
+            return self
+                .hide_with(message, receipt, end, visibility_ms, |later| fired.postponed(later, level));
+        }
+        self.unlocate(&message)?;
+        if visibility_ms == 0 {
+            return self.end_delay(message);
+        }
+        self.report(1, EventKind::Returned(Returned { count: 1 }));
+        message.touch(&self.context.environment);
+        self.note_failure(&mut message, Cause::TimedOut, TIMED_OUT);
+        self.put_back(message, Delay::NONE, Cause::TimedOut)
+    }
 }

@@ -7,8 +7,9 @@ use synod_proto::queue::v1::{Event, Message};
 use synod_types::LogTime;
 use synod_types::internal::Feature;
 
+use super::ids;
 use super::record::{Header, Stored};
-use crate::engine::context::{Context, Failure, Outcome};
+use crate::engine::context::{Context, Failure, Outcome, View};
 use crate::engine::references::{Holder, Payloads};
 use crate::engine::timers::StoredTimer;
 use crate::features::failures::{self, Cause};
@@ -54,8 +55,7 @@ impl<'c, 'a> Transition<'c, 'a> {
                 self.give_up(place, waiter)?;
                 continue;
             }
-            let (messages, payloads) =
-                self.deliver(waiter.count, waiter.visibility_ms, waiter.max_deliveries, waiter.back)?;
+            let (messages, payloads) = self.deliver(&waiter)?;
             if messages.is_empty() {
                 break;
             }
@@ -74,6 +74,9 @@ impl<'c, 'a> Transition<'c, 'a> {
             messages if messages != self.messages => self.header.version = self.context.version().get(),
             _ => {}
         }
+        if self.header.timed_since_ms == 0 && self.has_records() {
+            self.header.timed_since_ms = self.context.environment.wall_ms();
+        }
         self.header.write(self.context)?;
         Ok(self.header)
     }
@@ -81,6 +84,31 @@ impl<'c, 'a> Transition<'c, 'a> {
     /// Access to the messages.
     pub(super) fn contents(&mut self) -> Context<'_> {
         self.context.within(self.header.contents)
+    }
+
+    /// Read access to the messages.
+    pub(super) fn view(&self) -> View<'_> {
+        self.context.view().within(self.header.contents)
+    }
+
+    pub(super) fn has_records(&self) -> bool {
+        self.context.environment.has(Feature::MessageRecords)
+    }
+
+    /// An error or the name of a worker, or nothing if the partition is full: its reserve is for the deliveries.
+    pub(super) fn if_space(&self, text: &str) -> String {
+        if text.is_empty() {
+            return String::new();
+        }
+        let bytes = self.view().store.bytes().saturating_add(self.context.environment.meter.neighbor_bytes());
+        let free = self.context.limits().state_bytes.saturating_sub(bytes);
+        if free >= text.len() as u64 { text.to_owned() } else { String::new() }
+    }
+
+    /// Removes what is left of a message that has left the queue for good.
+    pub(super) fn forget(&mut self, message: &Stored) -> Outcome<()> {
+        self.unbind_id(message)?;
+        message.remove_payload(&mut self.contents())
     }
 
     /// Emits an event about `count` messages, unless there are none. Waiting requests do not get it.
@@ -102,11 +130,19 @@ impl<'c, 'a> Transition<'c, 'a> {
 
     /// Adds a message that can be delivered, or drops it if its TTL has ended.
     pub(super) fn add_ready(&mut self, message: Stored) -> Outcome<()> {
-        let mut message = Stored { visibility_ms: 0, timer: None, max_deliveries: 0, ..message };
+        let mut message = Stored {
+            visibility_ms: 0,
+            timer: None,
+            max_deliveries: 0,
+            taker: 0,
+            is_located: false,
+            ..message
+        };
+        message.worker.clear();
         if let Some(deadline) = message.deadline_ms.map(LogTime) {
             if deadline <= self.context.now() {
                 self.report(1, EventKind::Expired(Expired {}));
-                return message.forget(&mut self.contents());
+                return self.forget(&message);
             }
             message.timer = Some(deadlines::set(&mut self.contents(), deadline, &message.place())?.into());
         }
@@ -159,12 +195,6 @@ impl<'c, 'a> Transition<'c, 'a> {
         Ok(contents.write(Record::Holder, &subkey, &message)?)
     }
 
-    /// Adds a message that can be delivered after a delay.
-    pub(super) fn delay(&mut self, message: Stored, delay_ms: u64) -> Outcome<()> {
-        let (receipt, until) = (self.next_receipt(), self.context.now().plus_ms(delay_ms));
-        self.hide(message, receipt, until, 0)
-    }
-
     /// A hidden message.
     pub(super) fn hidden(&mut self, receipt: u64) -> Outcome<Option<Stored>> {
         self.contents().view().read(Record::Holder, &receipt.to_be_bytes(), "message")
@@ -177,6 +207,12 @@ impl<'c, 'a> Transition<'c, 'a> {
 
     /// Removes a hidden message from its place.
     pub(super) fn unhide(&mut self, message: &Stored, receipt: u64) -> Outcome<()> {
+        self.unlocate(message)?;
+        self.lift(message, receipt)
+    }
+
+    /// As [`Self::unhide`], for a message that can be hidden again under the same receipt. It keeps its locator.
+    pub(super) fn lift(&mut self, message: &Stored, receipt: u64) -> Outcome<()> {
         let count =
             if message.visibility_ms == 0 { &mut self.header.delayed } else { &mut self.header.received };
         *count = count.saturating_sub(1);
@@ -187,40 +223,41 @@ impl<'c, 'a> Transition<'c, 'a> {
         Ok(contents.delete(Record::Holder, &subkey)?)
     }
 
-    /// Delivers up to `count` messages. Those that were delivered too often become dead letters.
-    pub(super) fn deliver(
-        &mut self,
-        count: u64,
-        visibility_ms: u64,
-        max_deliveries: u32,
-        back: bool,
-    ) -> Outcome<(Vec<Message>, Payloads)> {
+    /// Delivers messages to a request. Those that were delivered too often become dead letters.
+    pub(super) fn deliver(&mut self, request: &Waiter) -> Outcome<(Vec<Message>, Payloads)> {
+        let Waiter { count, visibility_ms, max_deliveries, back, .. } = *request;
         let (mut page, mut payloads, mut dead) = (Page::new(count), Payloads::default(), 0);
-        let until = self.context.now().plus_ms(visibility_ms);
+        let (until, has_records) = (self.context.now().plus_ms(visibility_ms), self.has_records());
+        let taker = if has_records { failures::request_tag(&request.request_id) } else { 0 };
+        // The work of earlier levels includes the read of one more message.
         while self.can_deliver()
+            && !(has_records && page.is_full(0))
             && let Some(mut message) = self.next_ready(back)?
         {
-            let value = message.to_deliver(&self.contents().view())?;
-            if page.is_full(value.len()) {
+            let value = message.to_deliver(&self.view())?;
+            let bytes = value.len() + message.text_bytes();
+            if page.is_full(bytes) {
                 break;
             }
             let receipt = self.next_receipt();
             if self.is_exhausted(&message, max_deliveries)? {
                 self.remove_ready(&message)?;
-                self.header.dead += 1;
                 dead += 1;
                 message.failure = failures::now(&self.context.environment, Cause::LimitLowered);
-                self.contents().write(Record::Dead, &receipt.to_be_bytes(), &message)?;
+                self.store_dead(message, receipt)?;
                 continue;
             }
             message.deliveries = message.deliveries.saturating_add(1);
             if self.context.environment.has(Feature::PromptDeadLetters) {
                 message.max_deliveries = max_deliveries;
             }
-            let bytes = value.len();
             let value = value.at(&self.context.view(), page.items.len(), &mut payloads)?;
-            page.push(message.message(value, receipt), bytes);
+            let id = has_records.then(|| ids::of(&message, self.header.contents));
+            page.push(message.message(value, receipt, id), bytes);
+            (message.taker, message.worker) = (taker, self.if_space(&request.worker));
+            message.touch(&self.context.environment);
             self.remove_ready(&message)?;
+            self.locate(&mut message, Record::Holder, receipt)?;
             self.hide(message, receipt, until, visibility_ms)?;
         }
         self.report(dead, EventKind::DeadLettered(DeadLettered { count: dead }));
@@ -230,22 +267,24 @@ impl<'c, 'a> Transition<'c, 'a> {
     /// Whether a message was delivered as often as the request or the options allow.
     pub(super) fn is_exhausted(&self, message: &Stored, mut max_deliveries: u32) -> Outcome<bool> {
         if max_deliveries == 0
-            && message.deliveries > 0
+            && message.counted() > 0
             && let Some(OfType::Queue(options)) = self.context.options()?
         {
             max_deliveries = options.max_deliveries;
         }
-        Ok(max_deliveries > 0 && message.deliveries >= max_deliveries)
+        Ok(max_deliveries > 0 && message.counted() >= max_deliveries)
     }
 
-    /// Removes all messages, however many there are, and returns their number. Requests continue to wait.
+    /// Removes all messages and IDs, however many there are, and returns the number of messages. Requests continue to wait.
     pub(super) fn clear(&mut self) -> Outcome<u64> {
         let removed = self.header.messages();
-        if removed > 0 {
+        if removed + self.header.windows > 0 {
             self.context.discard_contents(self.header.contents)?;
             self.context.discard_payloads(self.header.contents)?;
             let contents = self.context.environment.index.get();
             self.header = Header { contents, waiting: self.header.waiting, ..Header::default() };
+        }
+        if removed > 0 {
             super::emit(self.context, "", EventKind::Cleared(Cleared {}));
         }
         Ok(removed)
