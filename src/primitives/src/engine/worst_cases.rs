@@ -199,7 +199,7 @@ fn work_at(level: FeatureLevel) -> [u64; 20] {
         let mut machine = Machine::new();
         (machine.level, machine.session) = (level, SessionId(1));
         let (primitive, mut random, samples) =
-            (machine.create_on_first_use(kind, "p"), SeededRandom::new(1), Samples::default());
+            (machine.create_on_first_use(kind, "p"), SeededRandom::new(1), Samples::of_level_3());
         for number in 0..300 {
             let sample = samples.command(kind, machine.index.get(), &mut |bound| random.below(bound));
             for command in [typical::commands(kind, number).0].into_iter().chain(sample.map(make_plausible)) {

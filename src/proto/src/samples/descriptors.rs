@@ -20,6 +20,24 @@ use crate::primitive::v1::{Command, Options, Query, command, options, query};
 /// A source of random numbers: returns a number below the bound, or 0 if the bound is 0.
 pub type Random<'a> = &'a mut dyn FnMut(u64) -> u64;
 
+/// The first field that feature level 4 has added to each of these commands. 0: the whole command.
+const LEVEL_4: [(&str, i32); 10] = [
+    (".synod.queue.v1.PushRequest", 7),
+    (".synod.queue.v1.ReceiveRequest", 8),
+    (".synod.queue.v1.WithdrawRequest", 4),
+    (".synod.queue.v1.RejectRequest", 5),
+    (".synod.queue.v1.CancelRequest", 0),
+    (".synod.queue.v1.RetryRequest", 0),
+    (".synod.stream.v1.FetchRequest", 6),
+    (".synod.stream.v1.WithdrawRequest", 4),
+    (".synod.stream.v1.AcknowledgeRequest", 5),
+    (".synod.stream.v1.RejectRequest", 6),
+];
+
+fn needs_level_4(message: &str, field: i32) -> bool {
+    LEVEL_4.iter().any(|(name, first)| *name == message && field >= *first)
+}
+
 /// All messages by their full name.
 pub(super) static MESSAGES: LazyLock<BTreeMap<String, DescriptorProto>> = LazyLock::new(|| {
     let mut messages = BTreeMap::new();
@@ -72,6 +90,7 @@ impl Samples {
         let mut of_kind = operations(message, kind);
         // A step of a transfer needs a second partition, which ends it.
         of_kind.retain(|field| !field.name().ends_with("_transfer"));
+        of_kind.retain(|field| !(self.is_level_3 && needs_level_4(field.type_name(), 0)));
         let field = of_kind.get(usize::try_from(random(of_kind.len() as u64)).ok()?)?;
         let mut encoded = Vec::new();
         self.field(field, index, random, &mut encoded);
@@ -88,6 +107,15 @@ impl Samples {
         let chosen = usize::try_from(chosen).ok().and_then(|at| choices.get(at)).map(|field| field.number());
         for field in &message.field {
             if is_choice(&field) && chosen != Some(field.number()) {
+                continue;
+            }
+            // The model of streams knows only complete listings in ascending order.
+            if name == ".synod.stream.v1.ListRequest" && matches!(field.name(), "newest_first" | "since_ms") {
+                continue;
+            }
+            // Most requests must also work on a partition whose level is held.
+            let is_added = needs_level_4(name, field.number()) && !needs_level_4(name, 0);
+            if is_added && (self.is_level_3 || random(3) != 0) {
                 continue;
             }
             // An expected number is seldom right, so most requests have none.

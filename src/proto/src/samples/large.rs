@@ -37,7 +37,11 @@ impl Large {
 
     /// The request as a command.
     pub fn command(self) -> Option<command::Operation> {
-        Command::decode(&*self.encode("Command")?).ok()?.operation
+        let mut operation = Command::decode(&*self.encode("Command")?).ok()?.operation?;
+        if let command::Operation::QueuePush(push) = &mut operation {
+            super::queue::fit_records(push);
+        }
+        Some(operation)
     }
 
     /// The request as a query.

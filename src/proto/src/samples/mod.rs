@@ -15,6 +15,7 @@ mod large;
 mod lock;
 mod map;
 mod plausible;
+mod queue;
 pub mod random;
 mod set;
 mod stream;
@@ -104,12 +105,19 @@ pub struct Samples {
     acquisitions: u64,
     values: u64,
     guards: u64,
+    is_level_3: bool,
 }
 
 impl Samples {
     /// A generator with this composition.
     pub fn new(mix: Mix) -> Self {
         Self { mix, ..Self::default() }
+    }
+
+    /// Internal: a generator whose [commands](Samples::command) are those of the release with feature level 3.
+    #[doc(hidden)]
+    pub fn of_level_3() -> Self {
+        Self { is_level_3: true, ..Self::default() }
     }
 
     /// Records the version or fencing token of a response, if it has one.

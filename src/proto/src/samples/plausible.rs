@@ -3,9 +3,9 @@
 use bytes::Bytes;
 use prost::Message as _;
 
-use super::Operation;
+use super::{Operation, queue};
+use crate::objects;
 use crate::primitive::v1::Command;
-use crate::{objects, queue};
 
 /// The size of all chunks of objects.
 const CHUNK_BYTES: usize = 4;
@@ -29,6 +29,9 @@ pub fn make_plausible(mut sample: Operation) -> Operation {
         Operation::QueueMove(request) => {
             request.destination = format!("queue-{}", request.destination.len() % 2)
         }
+        Operation::QueuePush(push) => queue::fit_records(push),
+        // The models of streams expect that the deliveries of a message only rise.
+        Operation::StreamWithdraw(withdraw) => withdraw.unseen_after = None,
         Operation::StreamPurge(purge) if purge.from_sequence < 5 => purge.from_sequence = 0,
         Operation::ListTrim(trim) => trim.start /= 3,
         Operation::BloomMerge(merge) => merge.page.get_or_insert_default().options = None,
@@ -40,20 +43,8 @@ pub fn make_plausible(mut sample: Operation) -> Operation {
 /// The command that continues the work of another one, with data from its response.
 pub fn follow_up(command: &Command, response: &Bytes) -> Option<Command> {
     let operation = match command.operation.as_ref()? {
-        Operation::QueuePush(_) => Operation::QueueReceive(queue::v1::ReceiveRequest {
-            request_id: "next".to_owned(),
-            visibility_ms: 300,
-            ..Default::default()
-        }),
-        Operation::QueueReceive(_) => {
-            let message = queue::v1::ReceiveResponse::decode(response.clone()).ok()?.messages.pop()?;
-            let (primitive, receipts) = (None, vec![message.receipt]);
-            if message.priority == 0 {
-                Operation::QueueReject(queue::v1::RejectRequest { primitive, receipts, ..Default::default() })
-            } else {
-                Operation::QueueAcknowledge(queue::v1::AcknowledgeRequest { primitive, receipts })
-            }
-        }
+        Operation::QueuePush(_) => queue::after_push(response)?,
+        Operation::QueueReceive(receive) => queue::after_receive(receive, response)?,
         Operation::ObjectsAppend(append) => {
             let chunks = objects::v1::AppendResponse::decode(response.clone()).ok()?.chunks;
             Operation::ObjectsCommit(objects::v1::CommitRequest {

@@ -29,6 +29,7 @@ impl Samples {
                 consumer: name,
                 count: random.between(1, 2),
                 max_wait_ms: random.one_in(4).then_some(500),
+                worker: String::new(),
             }),
             2 => {
                 let options = Some(consumer_options(random, filter));
@@ -71,7 +72,12 @@ fn consumer_options(random: &mut SeededRandom, filter: &str) -> wire::ConsumerOp
 pub(super) fn follow_up(operation: &Operation, response: &Bytes) -> Option<Operation> {
     let acknowledge = |consumer: &str, receipts: Vec<Bytes>, failed: bool| {
         let consumer = consumer.to_owned();
-        Operation::StreamAcknowledge(wire::AcknowledgeRequest { primitive: None, consumer, receipts, failed })
+        Operation::StreamAcknowledge(wire::AcknowledgeRequest {
+            consumer,
+            receipts,
+            failed,
+            ..Default::default()
+        })
     };
     Some(match operation {
         Operation::StreamFetch(fetch) => {

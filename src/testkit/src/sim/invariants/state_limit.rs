@@ -91,6 +91,7 @@ fn ceiling(operation: &Operation, limits: &Limits) -> Option<u64> {
         | Operation::ObjectsAppend(_) => Some(limits.state_bytes),
         Operation::MapDecide(_)
         | Operation::MapResolve(_)
+        | Operation::QueueReject(_)
         | Operation::MultimapExpire(_)
         | Operation::HashExpire(_)
         | Operation::ListExpire(_)

@@ -1,9 +1,11 @@
 //! A queue neither loses nor invents messages. A receipt is issued once, and ends at most one delivery. Higher priorities come
-//! first. The events alone determine the number of messages.
+//! first. The events alone determine the number of messages. Each message is in the listing of one state, and its ID finds it.
+//! No push repeats an ID within its window. A withdrawal returns exactly the unseen messages of its request.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use synod_proto::primitive::v1::MessageState;
 use synod_proto::queue::v1 as wire;
 use synod_proto::queue::v1::event::Event as QueueEvent;
 
@@ -24,8 +26,10 @@ struct Queue {
     messages: u64,
     /// The values that were pushed and not popped.
     values: Vec<Bytes>,
-    /// The receipts that no command has used up.
-    receipts: BTreeSet<u64>,
+    /// The receipts that no command has used up, each with the ID of its request until it is extended.
+    receipts: BTreeMap<u64, Option<String>>,
+    /// The ends of the duplicate windows, by ID.
+    windows_ms: BTreeMap<String, u64>,
     last_receipt: u64,
     /// The ends of TTLs, the earliest one last. Each allows one expiry.
     deadlines_ms: Vec<u64>,
@@ -82,24 +86,46 @@ impl Queue {
         done.check_growth(self.messages - 1, self.messages)
     }
 
+    fn push_all(&mut self, push: wire::PushRequest, done: &Done) -> Verdict {
+        let deadline_ms = done.deadline(push.ttl_ms).or(done.default_deadline());
+        let wire::PushResponse { results, .. } = done.response()?;
+        same("results", results.len(), push.records.len())?;
+        let mut records = push.records.into_iter().zip(results);
+        for value in push.values {
+            if let Some((record, result)) = records.next().filter(|(record, _)| !record.id.is_empty()) {
+                same("ID", &result.id, &record.id)?;
+                if result.duplicate {
+                    continue;
+                }
+                let end_ms = done.now_ms + push.duplicate_window_ms.unwrap_or(120_000);
+                let earlier = self.windows_ms.insert(record.id, end_ms);
+                require(earlier.is_none_or(|end_ms| end_ms <= done.now_ms), "duplicate accepted")?;
+            }
+            self.push(value, deadline_ms, done)?;
+        }
+        Ok(())
+    }
+
     fn pop(&mut self, popped: &Bytes, done: &Done) -> Verdict {
         let at = self.values.iter().position(|value| value == popped);
         self.values.remove(at.ok_or("unknown message popped")?);
         self.remove(1, Some(done.index))
     }
 
-    fn deliver(&mut self, messages: &[wire::Message]) -> Verdict {
+    fn deliver(&mut self, request_id: &str, messages: &[wire::Message]) -> Verdict {
         for message in messages {
             require(message.receipt > self.last_receipt, "receipt issued again")?;
             require(self.values.contains(&message.value), "unknown message delivered")?;
             self.last_receipt = message.receipt;
-            self.receipts.insert(message.receipt);
+            // Before feature level 4, a delivery has no record and does not store its request.
+            self.receipts.insert(message.receipt, message.record.as_ref().map(|_| request_id.to_owned()));
         }
         Ok(())
     }
 
     fn end_deliveries(&mut self, receipts: &[u64], ended: u64) -> Verdict {
-        let valid: u64 = receipts.iter().map(|receipt| u64::from(self.receipts.remove(receipt))).sum();
+        let valid: u64 =
+            receipts.iter().map(|receipt| u64::from(self.receipts.remove(receipt).is_some())).sum();
         require(ended <= valid, "invalid receipt accepted")
     }
 
@@ -109,19 +135,47 @@ impl Queue {
         }
         self.messages = self.messages.checked_sub(count).ok_or("more messages removed than pushed")?;
         if self.messages == 0 {
-            *self = Self { last_receipt: self.last_receipt, watched: self.watched, ..Self::default() };
+            let windows_ms = std::mem::take(&mut self.windows_ms);
+            *self = Self {
+                windows_ms,
+                last_receipt: self.last_receipt,
+                watched: self.watched,
+                ..Self::default()
+            };
         }
         Ok(())
     }
 }
 
+fn check_states(queue: &State<'_>, len: &wire::LenResponse) -> Verdict {
+    let mut ids = BTreeSet::new();
+    for (state, count) in [
+        (MessageState::Ready, len.ready),
+        (MessageState::Delayed, len.delayed - len.retrying),
+        (MessageState::Running, len.received),
+        (MessageState::Retrying, len.retrying),
+        (MessageState::Dead, len.dead),
+    ] {
+        let list = wire::ListRequest { state: state.into(), ..Default::default() };
+        let listed = queue.read::<wire::ListResponse>(Read::QueueList(list))?.messages;
+        same(state.as_str_name(), listed.len() as u64, count)?;
+        for message in listed {
+            let id = message.record.as_ref().ok_or("message without a record")?.id.clone();
+            if !id.is_empty() {
+                require(ids.insert(id.clone()), "two messages have the same ID")?;
+                let found: wire::GetResponse =
+                    queue.read(Read::QueueGet(wire::GetRequest { primitive: None, id }))?;
+                same("message of an ID", found.message, Some(message))?;
+            }
+        }
+    }
+    Ok(())
+}
+
 impl Model for Queue {
     fn apply(&mut self, command: Write, done: &Done) -> Verdict {
         match command {
-            Write::QueuePush(push) => {
-                let deadline_ms = done.deadline(push.ttl_ms).or(done.default_deadline());
-                push.values.into_iter().try_for_each(|value| self.push(value, deadline_ms, done))
-            }
+            Write::QueuePush(push) => self.push_all(push, done),
             Write::QueuePop(_) => done
                 .response::<wire::PopResponse>()?
                 .values
@@ -133,8 +187,10 @@ impl Model for Queue {
                     (0, Some(OfType::Queue(options))) => options.max_deliveries,
                     (max, _) => max,
                 };
-                require(max == 0 || messages.iter().all(|it| it.deliveries <= max), "delivered too often")?;
-                self.deliver(&messages)
+                let counted =
+                    |it: &wire::Message| it.deliveries - it.record.as_ref().map_or(0, |it| it.excused);
+                require(max == 0 || messages.iter().all(|it| counted(it) <= max), "delivered too often")?;
+                self.deliver(&receive.request_id, &messages)
             }
             Write::QueueAcknowledge(request) => {
                 let wire::AcknowledgeResponse { acknowledged } = done.response()?;
@@ -145,13 +201,27 @@ impl Model for Queue {
                 self.end_deliveries(&reject.receipts, done.response::<wire::RejectResponse>()?.rejected)
             }
             Write::QueueExtend(extend) => {
-                require(self.receipts.contains(&extend.receipt), "invalid receipt accepted")
+                require(self.receipts.insert(extend.receipt, None).is_some(), "invalid receipt accepted")
+            }
+            Write::QueueWithdraw(wire::WithdrawRequest { request_id, unseen_after: Some(after), .. }) => {
+                let before = self.receipts.len();
+                self.receipts.retain(|receipt, of| *receipt <= after || of.as_ref() != Some(&request_id));
+                let wire::WithdrawResponse { returned, .. } = done.response()?;
+                require(returned <= (before - self.receipts.len()) as u64, "seen message returned")
+            }
+            Write::QueueCancel(cancel) => {
+                if done.response::<wire::CancelResponse>()?.previous() == MessageState::Unspecified {
+                    return Ok(());
+                }
+                self.windows_ms.remove(&cancel.id);
+                self.remove(1, Some(done.index))
             }
             Write::QueueRedrive(wire::RedriveRequest { discard: true, .. })
             | Write::QueueRedriveOne(wire::RedriveOneRequest { discard: true, .. }) => {
                 self.remove(done.response::<wire::RedriveResponse>()?.moved, Some(done.index))
             }
             Write::QueueClear(_) => {
+                self.windows_ms.clear();
                 done.returns(wire::ClearResponse { removed: self.messages })?;
                 self.remove(self.messages, Some(done.index))
             }
@@ -167,7 +237,7 @@ impl Model for Queue {
                 check_due(self.deadlines_ms.pop(), now_ms)?;
                 self.remove(1, None)
             }
-            QueueEvent::Delivered(to) => self.deliver(&to.messages),
+            QueueEvent::Delivered(to) => self.deliver(&to.request_id, &to.messages),
             _ => Ok(()),
         }
     }
@@ -201,6 +271,7 @@ impl Model for Queue {
         require(len.ready == 0 || len.waiting == 0, "a request waits although a message is ready")?;
         let ready = state.read::<wire::ListResponse>(Read::QueueList(Default::default()))?.messages;
         same("ready messages", ready.len() as u64, len.ready)?;
+        check_states(state, &len)?;
         require(ready.iter().rev().is_sorted_by_key(|message| message.priority), "not in order of priority")
     }
 }
