@@ -16,8 +16,8 @@ fn readme_has_one_block_for_kubernetes() {
 /// The checks of the other SDKs compare their pages with their examples.
 #[test]
 fn rust_and_go_blocks_are_parts_of_the_examples() {
-    let rust =
-        std::fs::read_dir(root().join("src/client/examples")).unwrap().map(|file| file.unwrap().path());
+    let rust = ["src/client/examples", "src/paxos/examples"].map(|dir| root().join(dir).read_dir().unwrap());
+    let rust = rust.into_iter().flatten().map(|file| file.unwrap().path());
     let go = [
         "example_test.go",
         "examples/readme/main.go",
