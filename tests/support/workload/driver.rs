@@ -50,6 +50,12 @@ impl Running<'_> {
     pub async fn cancel(&self) {
         self.driver.ok("cancel", json!({"of": self.id})).await;
     }
+
+    /// Stops a loop, which must end without another line.
+    pub async fn stop(&mut self) {
+        self.cancel().await;
+        self.next("ended").await;
+    }
 }
 
 impl Driver {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use futures::future::join_all;
 use rustix::process::{Pid, Signal, kill_process};
+use synod_client::{Client, ClientBuilder, Credentials};
 use synod_controller::service::ClientCertificate;
 use synod_harness::{GROUP, Pair, ProcessGroup, check, eventually};
 use synod_proto::controller::v1 as wire;
@@ -76,6 +77,12 @@ impl Cluster {
 
     pub(crate) fn controller(&self) -> String {
         format!("https://{}:5679", self.group.address)
+    }
+
+    /// A client in the process of the test.
+    pub(crate) fn client(&self) -> ClientBuilder {
+        let builder = Client::builder().controller(self.controller()).controller_ca(self.group.ca().pem());
+        builder.credentials(Credentials::Token(controller::TOKEN.into()))
     }
 
     pub(crate) fn ca_file(&self) -> PathBuf {

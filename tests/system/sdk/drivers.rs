@@ -38,6 +38,12 @@ pub(crate) async fn start(cluster: &Cluster, variables: &[(&str, &str)]) -> Vec<
     join_all(all.map(|(name, command)| Driver::start(name, shell(cluster, variables, command)))).await
 }
 
+/// A request with more fields.
+pub(crate) fn with(mut request: Value, fields: &Value) -> Value {
+    request.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
+    request
+}
+
 fn shell(cluster: &Cluster, variables: &[(&str, &str)], command: &str) -> Command {
     let mut shell = Command::new("bash");
     shell.args(["-c", &format!("exec {command}")]).current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/.."));

@@ -31,7 +31,7 @@ pub(crate) struct Usage {
     pub(crate) waiting: u64,
 }
 
-fn named(name: &str) -> Option<PrimitiveReference> {
+pub(crate) fn named(name: &str) -> Option<PrimitiveReference> {
     Some(PrimitiveReference { name: name.into(), ..Default::default() })
 }
 
@@ -60,7 +60,7 @@ impl Inspector {
         Self(join_all((0..PARTITIONS).map(other)).await)
     }
 
-    fn channel(&self, name: &str) -> Channel {
+    pub(crate) fn channel(&self, name: &str) -> Channel {
         self.0[SlotTable::new(PARTITIONS).unwrap().partition_of(name.as_bytes()).get() as usize].clone()
     }
 
@@ -209,7 +209,7 @@ impl Inspector {
                     request_id,
                     consumer: CONSUMER.into(),
                     count: 100,
-                    max_wait_ms: None,
+                    ..Default::default()
                 };
                 let deliveries =
                     StreamClient::new(channel).fetch(fetch).await.unwrap().into_inner().deliveries;

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use futures::stream;
 use prost::Message as _;
-use synod_client::{Client, Credentials};
 use synod_harness::eventually;
 use synod_proto::counter::v1::IncrementRequest;
 use synod_proto::group::v1::group_client::GroupClient;
@@ -12,7 +11,6 @@ use synod_proto::group::v1::{BatchRequest, Call};
 use synod_proto::primitive::v1::PrimitiveReference;
 
 use super::cluster::{Cluster, name_on, nodes_of};
-use super::controller::TOKEN;
 
 const TRACE_ID: [u8; 16] = [0xab; 16];
 
@@ -38,9 +36,7 @@ async fn until_logged(cluster: &Cluster, partition: u32, write: impl AsyncFn(usi
 #[tokio::test]
 async fn trace_id_is_in_the_log_of_slow_requests() {
     let cluster = Cluster::start().await;
-    let builder =
-        Client::builder().controller(cluster.controller()).credentials(Credentials::Token(TOKEN.into()));
-    let builder = builder.controller_ca(cluster.group.ca().pem()).tracing(|_| Some(TRACE_ID));
+    let builder = cluster.client().tracing(|_| Some(TRACE_ID));
     let counter = builder.build().await.unwrap().default_group().await.unwrap().counter(name_on(0, "n"));
     counter.increment(1).await.unwrap();
     let of_rust = until_logged(&cluster, 0, async |_| drop(counter.increment(1).await));

@@ -10,9 +10,10 @@ use tokio::time::sleep;
 use super::cluster::{Cluster, name_on, nodes_of};
 use super::drivers::{self, Driver, Running};
 use super::inspector::{CONSUMER, Inspector, LONG_MS};
+use super::source::Source;
 
 /// The timeout of a message. It must not end early on a busy host.
-const TIMEOUT: Duration = Duration::from_secs(8);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(8);
 
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
@@ -91,54 +92,63 @@ async fn failed_jobs_back_off_and_the_grace_period_ends(
     assert_eq!(inspector.drain(kind, &name, 1).await, [(0, 4)], "{name}");
 }
 
-/// A new leader gives the messages a grace, so a worker still has them after an outage that was longer.
+/// A new leader gives the messages a grace. So after an outage that was longer than their timeout, a worker can still acknowledge a
+/// finished job, start the waiting ones, and return those that it had to cancel.
 #[tokio::test]
-async fn jobs_run_once_and_only_within_their_timeout_through_an_outage() {
+async fn jobs_succeed_once_and_run_only_within_their_timeout_through_an_outage() {
     const TIMEOUT: Duration = Duration::from_secs(15);
     let mut cluster = Cluster::start().await;
     let drivers = drivers::connect_with(&cluster, &[("SYNOD_TIMEOUT", "15s")]).await;
     let (inspector, name) = (Inspector::new(&cluster).await, |driver: &Driver| name_on(0, &driver.name));
     let mut workers = join_all(drivers.iter().map(async |driver| {
+        Source::new(Queue, name(driver)).create(&inspector).await;
         inspector.add(Queue, &name(driver), 0..5).await;
         let mut worker = start(driver, Queue, &name(driver), TIMEOUT.as_millis() as u64, LONG_MS).await;
-        let jobs = vec![started(&mut worker).await.0, started(&mut worker).await.0];
+        let (done, canceled) = (vec![started(&mut worker).await.0], vec![started(&mut worker).await.0]);
         inspector.until(Queue, &name(driver), |usage| usage.held == 5).await;
-        (worker, jobs)
+        (worker, done, canceled)
     }))
     .await;
     for node in nodes_of(0) {
         cluster.group.stop(node).await;
     }
-    for (worker, jobs) in &workers {
-        finish(worker, &jobs[0], false).await;
+    for (worker, done, _) in &workers {
+        finish(worker, &done[0], false).await;
     }
     // The length of the outage.
     sleep(TIMEOUT + Duration::from_secs(1)).await;
-    for (worker, jobs) in &mut workers {
+    for (worker, _, canceled) in &mut workers {
         // A client can start the next job at once, or after the acknowledgment.
-        jobs.extend(worker.received().map(|line| line["started"].clone()));
-        finish(worker, &jobs[1], false).await;
+        let lines = Vec::from_iter(std::iter::from_fn(|| worker.received()));
+        canceled.extend(lines.iter().filter_map(|line| line.get("started").cloned()));
+        for _ in lines.iter().filter(|line| line.get("aborted").is_some()).count()..canceled.len() {
+            worker.next("aborted").await;
+        }
+        assert!(canceled.len() < 4, "{} has started all waiting jobs: {lines:?}", worker.driver.name);
     }
     sleep(Duration::from_secs(1)).await;
-    for (worker, _) in &mut workers {
+    for (worker, ..) in &mut workers {
         assert_eq!(worker.received(), None, "{}", worker.driver.name);
     }
     for node in nodes_of(0) {
         cluster.run(node).await;
     }
     let inspector = Inspector::new(&cluster).await;
-    join_all(workers.into_iter().map(async |(mut worker, mut jobs)| {
+    join_all(workers.into_iter().map(async |(mut worker, mut done, canceled)| {
         let name = name(worker.driver);
-        finish(&worker, jobs.last().unwrap(), false).await;
-        while jobs.len() < 5 {
+        while done.len() < 5 {
             let (value, deliveries) = started(&mut worker).await;
-            assert!(deliveries == 1 && !jobs.contains(&value), "{name}: {value}, delivery {deliveries}");
+            let expected = 1 + u64::from(canceled.contains(&value));
+            assert!(
+                deliveries == expected && !done.contains(&value),
+                "{name}: {value}, delivery {deliveries}"
+            );
             finish(&worker, &value, false).await;
-            jobs.push(value);
+            done.push(value);
         }
         inspector.until(Queue, &name, |usage| usage.held == 0).await;
-        worker.cancel().await;
-        worker.next("ended").await;
+        worker.stop().await;
+        assert_eq!(Source::new(Queue, name.clone()).messages(&inspector).await, [], "{name}");
     }))
     .await;
 }
