@@ -5,7 +5,7 @@
 //! - `sh`: commands that need a cluster or other programs. Only their options of `synod` and targets of `make` are checked.
 //! - `bash`: the README's commands for Kubernetes. `tests/e2e/run` runs them.
 //! - `yaml`: manifests, which must be valid.
-//! - `rust`: a part of an example of the client, which `cargo test` compiles.
+//! - `rust`: a part of an example of the client or the Paxos library, which `cargo test` compiles.
 
 mod commands;
 mod copies;
@@ -13,4 +13,5 @@ mod links;
 mod manifests;
 mod output;
 mod pages;
+mod recipes;
 mod releases;
