@@ -3,7 +3,7 @@ module github.com/synod-dev/synod/src/sdk/go/leaderlock
 go 1.25.0
 
 require (
-	github.com/synod-dev/synod/src/sdk/go v0.0.0
+	github.com/synod-dev/synod/src/sdk/go v0.0.0-20270101013115-6506583ccb89
 	k8s.io/apimachinery v0.35.12
 	k8s.io/client-go v0.35.12
 	sigs.k8s.io/controller-runtime v0.23.3
@@ -62,4 +62,5 @@ require (
 	sigs.k8s.io/yaml v1.6.0 // indirect
 )
 
+// Programs ignore this line, so the required version must exist, and this module must build with it.
 replace github.com/synod-dev/synod/src/sdk/go => ../

@@ -3,7 +3,7 @@ module github.com/synod-dev/synod/src/sdk/go/otelsynod
 go 1.25.0
 
 require (
-	github.com/synod-dev/synod/src/sdk/go v0.0.0
+	github.com/synod-dev/synod/src/sdk/go v0.0.0-20270101013115-6506583ccb89
 	go.opentelemetry.io/otel v1.45.0
 	go.opentelemetry.io/otel/sdk v1.45.0
 	go.opentelemetry.io/otel/trace v1.45.0
@@ -24,4 +24,5 @@ require (
 	google.golang.org/protobuf v1.36.11 // indirect
 )
 
+// Programs ignore this line, so the required version must exist, and this module must build with it.
 replace github.com/synod-dev/synod/src/sdk/go => ../
