@@ -29,6 +29,8 @@ type call struct {
 	// undo is optional. The response must not be read after an error, because the last attempt can continue.
 	undo  *undo
 	trace traceParent
+	// observed is set if the caller runs the hooks.
+	observed bool
 }
 
 func (call *call) wait() time.Duration {

@@ -13,6 +13,7 @@ import (
 
 // Candidacy is a candidate that has entered an election. If its lease ends before it leads, it enters again.
 type Candidacy struct {
+	client   *Client
 	election *Election
 	name     string
 	lease    time.Duration
@@ -31,16 +32,16 @@ var errEnterAgain = errors.New("the candidate must enter again")
 // Enter adds a candidate, without waiting until it leads. The context applies only to this call. It waits through outages,
 // and while an earlier process still has the name. Options: [LeaseTime].
 func (e *Election) Enter(ctx context.Context, candidate string, options ...Option) (*Candidacy, error) {
-	o := e.begin(ctx, options, optLeaseTime)
+	o := e.beginPatient(ctx, options, optLeaseTime)
 	if o.err != nil {
 		return nil, o.err
 	}
 	if ctx.Err() != nil {
 		return nil, contextError(ctx)
 	}
-	c := &Candidacy{election: e, name: candidate, lease: cmp.Or(o.leaseTime, defaultLeaseTime), entered: make(chan struct{}, 1)}
-	campaign, stop := e.client.untilClose(context.WithoutCancel(ctx))
-	c.stop, c.done = stop, e.client.spawn(func() {
+	c := &Candidacy{client: o.client, election: e, name: candidate, lease: cmp.Or(o.leaseTime, defaultLeaseTime), entered: make(chan struct{}, 1)}
+	campaign, stop := c.client.untilClose(context.WithoutCancel(ctx))
+	c.stop, c.done = stop, c.client.spawn(func() {
 		defer stop()
 		c.leadership, c.err = c.run(campaign)
 	})
@@ -71,43 +72,6 @@ func (e *Election) Campaign(ctx context.Context, candidate string, options ...Op
 	return leadership, err
 }
 
-// leadPause keeps a leader whose function fails at once from campaigning without a break.
-const leadPause = 250 * time.Millisecond
-
-// Lead runs a function whenever the candidate leads. At a loss, it cancels the function's context, waits for its end, and
-// campaigns again. An error of Synod that an outage or an outdated term can cause counts as a loss. After any other result, Lead
-// resigns and returns it. When the context is done, Lead waits for the function, resigns and returns nil, unless the function
-// fails for another reason. Options: [LeaseTime].
-func (e *Election) Lead(ctx context.Context, candidate string, f func(context.Context, *Leadership) error, options ...Option) error {
-	if f == nil {
-		return errorf(ErrInvalid, "the function of the leader is nil")
-	}
-	for {
-		lost := false
-		l, err := e.Campaign(ctx, candidate, options...)
-		if err == nil {
-			lost, err = l.run(ctx, f)
-		}
-		if !lost {
-			if ctx.Err() != nil || !canPass(err) && !errors.Is(err, ErrNotHeld) {
-				return unlessStopped(ctx, err)
-			}
-			e.client.log().Warn("synod: will campaign again", "election", e.Name(), "candidate", candidate, "error", err)
-			await(ctx.Done(), leadPause)
-		}
-	}
-}
-
-func (l *Leadership) run(ctx context.Context, f func(context.Context, *Leadership) error) (lost bool, err error) {
-	defer func() {
-		// The client repeats a resignation that fails. After a loss, it has already begun.
-		if lost = l.finish(errReleased) != nil; !lost {
-			_ = l.Resign(context.WithoutCancel(ctx))
-		}
-	}()
-	return false, f(l.Context(ctx), l)
-}
-
 // Done returns a channel that is closed when Wait has a result.
 func (c *Candidacy) Done() <-chan struct{} { return c.done }
 
@@ -124,7 +88,7 @@ func (c *Candidacy) Wait(ctx context.Context) (*Leadership, error) {
 
 // Resign leaves the election, also if the candidate leads. If it returns an error, the client continues in the background.
 func (c *Candidacy) Resign(ctx context.Context) error {
-	ctx, cancel := context.WithDeadline(ctx, c.election.client.newRetry(ctx, 0).deadline)
+	ctx, cancel := context.WithDeadline(ctx, c.client.newRetry(ctx, 0).deadline)
 	defer cancel()
 	select {
 	case <-c.abandon():
@@ -137,7 +101,7 @@ func (c *Candidacy) Resign(ctx context.Context) error {
 // abandon ends the candidacy in any state. The channel is closed when the candidate has left.
 func (c *Candidacy) abandon() <-chan struct{} {
 	c.stop()
-	return c.election.client.spawn(func() {
+	return c.client.spawn(func() {
 		if <-c.done; c.leadership != nil {
 			c.leadership.finish(errReleased)
 			<-c.leadership.leaveLater()
@@ -147,7 +111,7 @@ func (c *Candidacy) abandon() <-chan struct{} {
 
 // run returns after the candidate leads or has left.
 func (c *Candidacy) run(ctx context.Context) (*Leadership, error) {
-	for retry := c.election.client.newRetry(ctx, forever); ; {
+	for retry := c.client.newRetry(ctx, forever); ; {
 		l, err := c.stand(ctx)
 		switch {
 		case err == nil:
@@ -165,7 +129,7 @@ func (c *Candidacy) run(ctx context.Context) (*Leadership, error) {
 func (c *Candidacy) stand(ctx context.Context) (_ *Leadership, err error) {
 	e := c.election
 	l := &Leadership{election: e, sessions: &sessions{timeout: c.lease}}
-	l.client, l.lease, l.extend = e.client, c.lease, l.keepAlive
+	l.client, l.lease, l.extend = c.client, c.lease, l.keepAlive
 	l.what = fmt.Sprintf("the candidacy of %q in election %q", c.name, e.Name())
 
 	// The watch outlives a campaign that succeeds.
@@ -213,7 +177,7 @@ func (t Term) has(candidate string) bool {
 
 // awaitName waits until an earlier process has left the election.
 func (c *Candidacy) awaitName(terms *Watcher[Term]) error {
-	c.election.client.log().Info("synod: waiting for an earlier candidate of the same name", "election", c.election.Name(), "candidate", c.name)
+	c.client.log().Info("synod: waiting for an earlier candidate of the same name", "election", c.election.Name(), "candidate", c.name)
 	for {
 		if t, err := terms.Next(); err != nil {
 			return err

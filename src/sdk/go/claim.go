@@ -2,7 +2,6 @@ package synod
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -27,16 +26,18 @@ type inbox interface {
 	base() *handle
 	// acknowledge and reject return the number of receipts that were valid.
 	acknowledge(o *operation, receipts []receipt) int
-	reject(o *operation, receipts []receipt, unstarted bool) int
+	reject(o *operation, receipts []receipt, r rejection) int
 	// extend returns the next receipt. Only a queue uses the timeout.
 	extend(o *operation, r receipt, timeout time.Duration) receipt
-	withdraw(o *operation, requestID string)
+	// withdraw returns the number of unseen messages that have gone back.
+	withdraw(o *operation, requestID string, unseenAfter *uint64) uint64
 }
 
 // claim is the right to settle one delivery.
 type claim struct {
-	inbox      inbox
-	deliveries int
+	inbox               inbox
+	id, traceParent     string
+	deliveries, excused int
 	// turn is a mutex whose waiters can give up. An extension has it until its response, which replaces the receipt.
 	turn    chan struct{}
 	receipt receipt
@@ -46,6 +47,9 @@ type claim struct {
 func newClaim(from inbox, r receipt, deliveries uint32) *claim {
 	return &claim{inbox: from, deliveries: int(deliveries), turn: make(chan struct{}, 1), receipt: r}
 }
+
+// counted returns the number of deliveries that count toward the maximum.
+func (c *claim) counted() int { return max(c.deliveries-c.excused, 1) }
 
 func (c *claim) lock(ctx context.Context) *Error {
 	select {
@@ -95,7 +99,9 @@ func (c *claim) acknowledge(ctx context.Context, options []Option) error {
 }
 
 func (c *claim) reject(ctx context.Context, options []Option) error {
-	return c.settle(ctx, options, optDelay, func(o *operation, receipts []receipt) int { return c.inbox.reject(o, receipts, false) })
+	return c.settle(ctx, options, optDelay, func(o *operation, receipts []receipt) int {
+		return c.inbox.reject(o, receipts, rejection{delay: o.delay})
+	})
 }
 
 // extend restarts the timeout. The request is retried for a time, also after the context is done.
@@ -107,10 +113,10 @@ func (c *claim) extend(ctx context.Context, timeout, retries time.Duration) erro
 	if deadline, ok := ctx.Deadline(); ok {
 		retries = time.Until(deadline)
 	}
-	detached, cancel := context.WithTimeout(context.WithoutCancel(ctx), max(retries, h.client.timeout))
+	detached, cancel := context.WithTimeout(context.WithoutCancel(ctx), max(retries, h.owner.actual().timeout))
 	o := h.plain(detached)
 	select {
-	case <-h.client.spawn(func() {
+	case <-h.owner.actual().spawn(func() {
 		defer c.unlock()
 		defer cancel()
 		if c.receipt.empty() {
@@ -131,35 +137,39 @@ func (c *claim) extend(ctx context.Context, timeout, retries time.Duration) erro
 // keeper extends a message while it waits in the client, or a worker processes it.
 type keeper struct {
 	*claim
-	timeout time.Duration
+	// timeout sets the pace of the extensions. Each one lasts at least as long.
+	timeout, lasts time.Duration
 	// ctx ends the extensions. Its cause is an *Error if the message was lost.
 	ctx    context.Context
 	cancel context.CancelCauseFunc
-	// expiry is when the message can be delivered again, by leaseNow.
+	// expiry is the end of the time in which no other client can get the message, by leaseNow.
 	expiry atomic.Pointer[time.Time]
 }
 
-func (c *claim) keeper(timeout time.Duration) *keeper {
-	k := &keeper{claim: c, timeout: timeout}
+func (s source) keeper(a arrival) *keeper {
+	k := &keeper{claim: a.claim, timeout: s.timeout, lasts: s.timeout}
+	if len(s.backoff) > 0 {
+		k.lasts = s.backoff.entry(k.counted())
+	}
 	k.ctx, k.cancel = context.WithCancelCause(background)
-	k.expiry.Store(pointer(leaseNow().Add(timeout)))
+	k.expiry.Store(pointer(safeUntil(leaseNow(), k.lasts)))
 	return k
 }
 
 func (k *keeper) run() {
 	h := k.inbox.base()
-	for pause := k.timeout / 3; !await(k.ctx.Done(), pause) && h.client.router.ctx.Err() == nil; {
+	for pause := k.timeout / 3; !await(k.ctx.Done(), pause) && h.owner.actual().router.ctx.Err() == nil; {
 		sent := leaseNow()
 		switch err := k.extend(k.ctx, k.timeout, max(k.timeout, sessionTimeout)); {
 		case k.settled.Load() || k.ctx.Err() != nil:
 			return
 		case isGone(err):
-			h.client.log().Warn("synod: message lost, it was delivered again or removed", "primitive", h.Name())
+			h.owner.actual().log().Warn("synod: message lost, it was delivered again or removed", "primitive", h.Name(), "id", k.id)
 			k.cancel(err)
 		case err != nil:
 			pause = k.timeout / 10
 		default:
-			k.expiry.Store(pointer(sent.Add(k.timeout)))
+			k.expiry.Store(pointer(safeUntil(sent, k.lasts)))
 			pause = k.timeout/3 - leaseNow().Sub(sent)
 		}
 	}
@@ -167,9 +177,11 @@ func (k *keeper) run() {
 
 func (k *keeper) stop() { k.cancel(nil) }
 
+func (k *keeper) safeFor() time.Duration { return k.expiry.Load().Sub(leaseNow()) }
+
 // lost reports whether a waiting message might be with another client. Events have no keeper, and are never lost.
 func (k *keeper) lost() bool {
-	return k != nil && (k.ctx.Err() != nil || leaseNow().After(*k.expiry.Load()))
+	return k != nil && (k.ctx.Err() != nil || k.safeFor() <= 0)
 }
 
 // giveBack returns messages of one inbox that the program has not seen.
@@ -180,15 +192,12 @@ func giveBack(keepers []*keeper) (done []<-chan struct{}) {
 	for chunk := range slices.Chunk(keepers, responseCountMax) {
 		from := chunk[0].inbox
 		h := from.base()
-		done = append(done, h.client.cleanUp("messages of "+h.Name(), settleTime, func(ctx context.Context) error {
+		done = append(done, h.owner.actual().cleanUp("messages of "+h.Name(), settleTime, func(ctx context.Context) error {
 			o, receipts := h.plain(ctx), slices.DeleteFunc(convert(chunk, (*keeper).current), receipt.empty)
 			if len(receipts) == 0 {
 				return nil
 			}
-			if from.reject(o, receipts, true); errors.Is(o.failure(), ErrNotSupported) {
-				o.err = nil
-				from.reject(o, receipts, false)
-			}
+			rejection{unstarted: true}.send(o, from, receipts)
 			return o.failure()
 		}))
 	}

@@ -117,19 +117,23 @@ type undo struct {
 	withdraw func(context.Context) error
 	// giveBack starts the cleanup after a success that the program has not seen.
 	giveBack func()
+	// reclaim ends the wait of a failed attempt, and returns the messages of its lost responses. It is optional.
+	reclaim func(context.Context) error
+	// failed waits for the latest attempt, which sets it.
+	failed func() bool
 }
 
 // afterFailure withdraws the request of an attempt, which can outlive its node and take a message. It returns nil if there
 // is nothing to withdraw.
 func (u *undo) afterFailure(c *Client, e *Error, wait time.Duration) <-chan struct{} {
-	if u.withdraw == nil || e == nil {
+	if u.reclaim == nil || e == nil {
 		return nil
 	}
 	// A node that ends a call also withdraws its request, but can stop before that has succeeded.
 	if ended := !e.transport && (e.transient() || e.Code == ErrUnauthenticated); !ended && !e.MayHaveHappened {
 		return nil
 	}
-	return c.cleanUp("a request for messages", wait, u.withdraw)
+	return c.cleanUp("a request for messages", max(wait, defaultMessageTimeout), u.reclaim)
 }
 
 // attemptOrUndo is an attempt that continues when its caller gives up. So its cleanup knows the result, and cannot
@@ -141,6 +145,10 @@ func (c *Client) attemptOrUndo(retry retry, used route, call call, t ticket) (*E
 		defer cancel()
 		result = attempt(ctx, used, &call, t, retry.patience+call.wait())
 	})
+	call.undo.failed = func() bool {
+		<-done
+		return result != nil
+	}
 	var e *Error
 	select {
 	case <-done:

@@ -26,6 +26,9 @@ type Client struct {
 	router             *router
 	sessions           *sessions
 	disconnect         context.CancelFunc
+	traceHeaders       extra
+	// lazy is set by [New].
+	lazy *lazyConnection
 
 	open       context.Context // Done when Close begins.
 	beginClose context.CancelFunc
@@ -38,38 +41,44 @@ type Client struct {
 // Without options, it uses the environment variables SYNOD_*. In a pod, it defaults to the only group of the pod's
 // namespace, and elsewhere to synod dev.
 func Connect(ctx context.Context, options ...ConnectOption) (*Client, error) {
+	c, e := connectWith(ctx, options)
+	return c, asError(e)
+}
+
+func connectWith(ctx context.Context, options []ConnectOption) (*Client, *Error) {
 	s, e := readSettings(options)
 	if e != nil {
 		return nil, e
 	}
-	var c *Client
 	if listed := listedAddresses(); listed != nil && !s.direct {
-		c, e = connectEither(ctx, s, listed)
-	} else {
-		c, e = connect(ctx, s)
+		return connectEither(ctx, s, listed)
 	}
-	if e != nil {
-		return nil, e
-	}
-	return c, nil
+	return connect(ctx, s)
 }
 
-func connect(ctx context.Context, s *settings) (*Client, *Error) {
+func newClient(s *settings) *Client {
 	r := &router{
 		settings: s, addresses: slices.Clone(s.addresses), ca: s.ca, nodes: map[string]*node{},
 		grants: &grants{renewing: make(chan struct{}, 1), renewed: make(chan struct{}, 1)},
-	}
-	if s.controller != "" {
-		var e *Error
-		if r.controller, e = newController(s); e != nil {
-			return nil, e
-		}
-		r.grants.controller = r.controller
 	}
 	c := &Client{application: s.application, timeout: s.timeout, hooks: s.hooks, router: r, sessions: &sessions{timeout: sessionTimeout}}
 	r.connection.client, r.connection.changed = c, make(chan struct{})
 	r.ctx, c.disconnect = context.WithCancel(context.Background())
 	c.open, c.beginClose = context.WithCancel(r.ctx)
+	return c
+}
+
+func connect(ctx context.Context, s *settings) (*Client, *Error) {
+	c := newClient(s)
+	r := c.router
+	if s.controller != "" {
+		var e *Error
+		if r.controller, e = newController(s); e != nil {
+			c.disconnect()
+			return nil, e
+		}
+		r.grants.controller = r.controller
+	}
 	if e := c.findGroup(ctx, s); e != nil {
 		c.disconnect()
 		return nil, e
@@ -110,13 +119,17 @@ func (c *Client) findGroup(ctx context.Context, s *settings) *Error {
 	return e
 }
 
-// Group returns the group as "namespace/name".
-func (c *Client) Group() string { return c.group }
+// Group returns the group as "namespace/name". It is empty until a client of [New] has connected.
+func (c *Client) Group() string { return c.actual().group }
 
 // Close releases the locks that the client renews, resigns its leaderships, returns the messages that wait in it, and ends
 // all calls and subscriptions. If the group does not respond within a few seconds, the locks end with their leases. The
 // result is always nil.
 func (c *Client) Close() error {
+	if c.lazy != nil {
+		c.lazy.close()
+		return nil
+	}
 	c.closeOnce.Do(func() {
 		c.beginClose()
 		if c.tasks.wait(closeTimeout) {
@@ -156,6 +169,11 @@ type Primitive struct {
 // Primitives lists the primitives of the application, in no order.
 func (c *Client) Primitives(ctx context.Context) iter.Seq2[Primitive, error] {
 	return func(yield func(Primitive, error) bool) {
+		c, e := c.connected(ctx)
+		if e != nil {
+			yield(Primitive{}, e)
+			return
+		}
 		f := &feed{client: c, ctx: ctx, method: groupService + "ListPrimitives", request: func() proto.Message {
 			return &grouppb.ListPrimitivesRequest{Group: c.group, Application: c.application}
 		}}

@@ -20,12 +20,12 @@ type connection struct {
 
 // Connected reports whether the last contact with the group has succeeded. While it is false, the client looks for a node
 // that reaches a leader, and calls are retried.
-func (c *Client) Connected() bool { return c.router.connection.up.Load() }
+func (c *Client) Connected() bool { return c.actual().router.connection.up.Load() }
 
 // ConnectionChanged returns a channel that is closed at the next change of [Client.Connected]. Get the channel first, and
 // then read the state.
 func (c *Client) ConnectionChanged() <-chan struct{} {
-	s := &c.router.connection
+	s := &c.actual().router.connection
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.changed

@@ -16,17 +16,27 @@ const defaultMessageTimeout = 30 * time.Second
 // arrival is a message as the group has delivered it.
 type arrival struct {
 	claim *claim
+	// position grows with each response to a request.
+	position uint64
 	// decode returns the message for the program.
 	decode func() any
 }
+
+// backoff has a time for each delivery that counts. The last one repeats.
+type backoff []time.Duration
+
+func (b backoff) entry(counted int) time.Duration { return b[min(counted, len(b))-1] }
 
 // source delivers the messages of an inbox.
 type source struct {
 	inbox inbox
 	// timeout is the shortest time for which a message stays with the client.
 	timeout time.Duration
+	backoff backoff
+	// worker is the name of a worker.
+	worker string
 	// start and unpack are for subscriptions.
-	start  func(requestID string, responseCount uint64) *grouppb.ConsumeRequest
+	start  func(requestID, worker string, responseCount uint64) *grouppb.ConsumeRequest
 	unpack func(*grouppb.ConsumeResponse) []arrival
 }
 
@@ -34,20 +44,27 @@ type source struct {
 // for the rest of the time.
 func (s source) receive(o *operation, c call, id *string, maxWait **uint64, received func() []arrival) []arrival {
 	defer o.asTask()()
-	c.writes, c.undo = true, &undo{giveBack: func() {
-		giveBack(convert(received(), func(a arrival) *keeper { return a.claim.keeper(s.timeout) }))
-	}}
+	c.writes, c.undo = true, &undo{giveBack: func() { giveBack(convert(received(), s.keeper)) }}
+	reclaim := s.withdrawal(id, new(uint64))
 	if o.wait == 0 {
 		*id, c.sessions = rand.Text(), o.client.sessions
 	} else {
 		c.alone, c.waitUntil = true, time.Now().Add(o.wait)
 		c.prepare = func() { *id, *maxWait = rand.Text(), pointer(millis(time.Until(c.waitUntil))) }
-		c.undo.withdraw = s.withdrawal(id)
+		c.undo.withdraw, c.undo.reclaim = s.withdrawal(id, nil), reclaim
 	}
-	if o.execute(c); o.err != nil {
-		return nil
+	if o.execute(c); o.err == nil {
+		return received()
 	}
-	return received()
+	// In a session, a retry gets the lost response. So its messages go back only after the last attempt.
+	if o.wait == 0 && o.err.MayHaveHappened {
+		o.client.spawn(func() {
+			if c.undo.failed() {
+				o.client.cleanUp("a request for messages", s.timeout, reclaim)
+			}
+		})
+	}
+	return nil
 }
 
 // decodeArrivals returns the messages that the codec accepts.
@@ -55,11 +72,16 @@ func decodeArrivals[M any](o *operation, arrivals []arrival) ([]M, error) {
 	return result(o, decodeEach(o, arrivals, func(a arrival) M { return a.decode().(M) }))
 }
 
-// withdrawal returns the function that ends the wait of the latest request.
-func (s source) withdrawal(id *string) func(context.Context) error {
+// withdrawal returns the function that ends the wait of the latest request. With the last position that has arrived, it
+// also returns the messages of lost responses. The client must then read no more responses to that request.
+func (s source) withdrawal(id *string, seen *uint64) func(context.Context) error {
 	return func(ctx context.Context) error {
 		o := s.inbox.base().plain(ctx)
-		s.inbox.withdraw(o, *id)
+		for s.inbox.withdraw(o, *id, seen) > 0 {
+		}
+		if seen != nil && o.fallBack() {
+			s.inbox.withdraw(o, *id, nil)
+		}
 		return o.failure()
 	}
 }
@@ -95,16 +117,25 @@ func (s source) consume(o *operation) (*subscription, error) {
 // open starts to receive up to a number of messages. A patient intake also waits for its first response without a limit.
 func (s source) open(o *operation, credit int, patient bool) *intake {
 	in := &intake{subscription: subscribe(o), started: make(chan error, 1)}
-	var requestID string
+	var requestID, worker string
+	var seen uint64
+	var name extra
 	responseCount := uint64(min(credit, responseCountMax))
 	// The lock of the feed protects the credit. A new stream gets the credit that the last one has not used.
 	f := o.feed("Consume", func() proto.Message {
-		requestID = rand.Text()
-		start := s.start(requestID, responseCount)
+		requestID, worker, seen = rand.Text(), "", 0
+		if name.wanted() {
+			worker = s.worker
+		}
+		start := s.start(requestID, worker, responseCount)
 		start.Credit = uint64(credit)
 		return start
 	})
-	f.undo = &undo{withdraw: s.withdrawal(&requestID)}
+	f.undo = &undo{reclaim: s.withdrawal(&requestID, &seen)}
+	f.fallBack = func() bool {
+		name.omit()
+		return worker != ""
+	}
 	f.endless, f.started, f.farewell = true, patient, &grouppb.ConsumeRequest{Stop: true}
 	in.stale, in.credit = f.stale, func() {
 		f.mu.Lock()
@@ -117,6 +148,9 @@ func (s source) open(o *operation, credit int, patient bool) *intake {
 		err := f.start(&response)
 		for in.started <- err; err == nil; err = f.receive(&response) {
 			messages := s.unpack(&response)
+			for _, message := range messages {
+				seen = max(seen, message.position)
+			}
 			f.mu.Lock()
 			credit -= len(messages)
 			f.mu.Unlock()
@@ -135,6 +169,9 @@ func (s source) open(o *operation, credit int, patient bool) *intake {
 		for _, done := range giveBack(unread) {
 			<-done
 		}
+		if f.withdrawn != nil {
+			<-f.withdrawn
+		}
 	})
 	return in
 }
@@ -142,7 +179,7 @@ func (s source) open(o *operation, credit int, patient bool) *intake {
 func (s source) element(a arrival) element {
 	e := element{decode: a.decode}
 	if !a.claim.receipt.empty() {
-		e.keeper = a.claim.keeper(s.timeout)
+		e.keeper = s.keeper(a)
 		go e.keeper.run()
 	}
 	return e

@@ -167,10 +167,38 @@ func (c *Consumer[V]) Backlog(ctx context.Context) (int, error) {
 	}
 }
 
+// PendingMessage is a message that a consumer has delivered, and that is not acknowledged. Its fields are as in [JobInfo].
+type PendingMessage struct {
+	Sequence            uint64
+	Subject             string
+	State               JobState
+	Deliveries, Excused int
+	Age, DueIn          time.Duration
+	Worker, LastError   string
+}
+
+// Pending lists the messages that are not acknowledged, in the order in which they are due. A message that is extended
+// meanwhile can appear twice. Options: [Limit].
+func (c *Consumer[V]) Pending(ctx context.Context, options ...Option) iter.Seq2[PendingMessage, error] {
+	page := func(o *operation, after []byte) ([]*streampb.PendingMessage, []byte, bool) {
+		request := &streampb.ListPendingRequest{Primitive: o.ref, Consumer: c.name, After: after, Limit: o.pageLimit()}
+		response := read[streampb.ListPendingResponse](o, "ListPending", request)
+		return response.Messages, response.Next, len(response.Next) > 0
+	}
+	return listing(c.stream.begin(ctx, options, optLimit), paged(nil, page), func(_ *operation, m *streampb.PendingMessage) PendingMessage {
+		return PendingMessage{
+			m.Sequence, m.Subject, nameOf(jobStates, m.State), int(m.Deliveries), int(m.Excused),
+			duration(m.GetAgeMs()), duration(m.GetDueInMs()), m.Worker, m.LastError,
+		}
+	})
+}
+
 // FailedMessage is a message that a consumer no longer delivers: it was delivered too often, or [Delivery.Fail] was called.
 type FailedMessage[V any] struct {
 	StreamMessage[V]
 	Deliveries int
+	LastError  string
+	Failure    DeliveryFailure
 }
 
 // Failed lists the failed messages that the stream still has. Options: [Limit].
@@ -181,7 +209,7 @@ func (c *Consumer[V]) Failed(ctx context.Context, options ...Option) iter.Seq2[F
 		return response.Messages, response.NextSequence, response.NextSequence != 0
 	}
 	return listing(c.stream.begin(ctx, options, optLimit), paged(0, page), func(o *operation, d *streampb.Delivery) FailedMessage[V] {
-		return FailedMessage[V]{c.stream.message(o, d.Message), int(d.Deliveries)}
+		return FailedMessage[V]{c.stream.message(o, d.Message), int(d.Deliveries), d.LastError, deliveryFailure(d.Failure)}
 	})
 }
 

@@ -3,6 +3,7 @@ package synod
 import (
 	"context"
 	"errors"
+	"strconv"
 	"time"
 
 	"github.com/synod-dev/synod/src/sdk/go/internal/pb/grouppb"
@@ -18,20 +19,23 @@ type Delivery[V any] struct {
 
 	consumer *Consumer[V]
 	claim    *claim
+	wire     *streampb.Delivery
 }
 
 func (c *Consumer[V]) arrivals(o *operation, deliveries []*streampb.Delivery) []arrival {
 	return convert(deliveries, func(d *streampb.Delivery) arrival {
 		held := newClaim(c, bytesReceipt(d.Receipt), d.Deliveries)
-		return arrival{held, func() any { return &Delivery[V]{c.stream.message(o, d.Message), int(d.Deliveries), c, held} }}
+		held.id, held.excused = strconv.FormatUint(d.Message.GetSequence(), 10), int(d.Excused)
+		held.traceParent = traceOf(d.Message.GetHeaders())
+		return arrival{held, d.Index, func() any { return &Delivery[V]{c.stream.message(o, d.Message), int(d.Deliveries), c, held, d} }}
 	})
 }
 
 func (c *Consumer[V]) source(o *operation, config ConsumerConfig) source {
 	return source{
-		inbox: c, timeout: config.timeout(),
-		start: func(id string, count uint64) *grouppb.ConsumeRequest {
-			request := &streampb.FetchRequest{Primitive: o.ref, RequestId: id, Consumer: c.name, Count: count}
+		inbox: c, timeout: config.timeout(), backoff: config.Backoff,
+		start: func(id, worker string, count uint64) *grouppb.ConsumeRequest {
+			request := &streampb.FetchRequest{Primitive: o.ref, RequestId: id, Consumer: c.name, Count: count, Worker: worker}
 			return &grouppb.ConsumeRequest{Source: &grouppb.ConsumeRequest_Stream{Stream: request}}
 		},
 		unpack: func(response *grouppb.ConsumeResponse) []arrival { return c.arrivals(o, response.Deliveries) },
@@ -64,11 +68,11 @@ func (c *Consumer[V]) Consume(ctx context.Context, options ...Option) (*Subscrip
 
 // Work runs a function for each message, as [Queue.Work] does. The consumer must have [AckEach].
 //
-// Options: [Concurrency], [Prefetch], [RetryDelay], [MaxRetryDelay], [GracePeriod].
+// Options: [Concurrency], [Prefetch], [RetryDelay], [MaxRetryDelay], [GracePeriod], [TimeLimit], [CleanupTime], [WorkerName].
 func (c *Consumer[V]) Work(ctx context.Context, f func(context.Context, *Delivery[V]) error, options ...Option) error {
-	o := c.stream.begin(ctx, options, optWork)
+	o := c.stream.beginPatient(ctx, options, optWork)
 	if o.err != nil {
-		return o.err
+		return unlessStopped(ctx, o.err)
 	}
 	patient, cancel := context.WithTimeout(unobserved(ctx), forever)
 	defer cancel()
@@ -93,7 +97,7 @@ func (d *Delivery[V]) Ack(ctx context.Context, options ...Option) error {
 
 // Fail ends the delivery of a message that cannot be processed. A [Failed] event names it.
 func (d *Delivery[V]) Fail(ctx context.Context, options ...Option) error {
-	return d.claim.settle(ctx, options, 0, func(o *operation, receipts []receipt) int { return d.consumer.end(o, receipts, true) })
+	return d.claim.settle(ctx, options, 0, func(o *operation, receipts []receipt) int { return d.consumer.end(o, receipts, true, "") })
 }
 
 // Reject lets the message be delivered again. Options: [Delay].
@@ -113,13 +117,13 @@ func (c *Consumer[V]) Ack(ctx context.Context, receipts [][]byte, options ...Opt
 // Fail is like Ack for messages that cannot be processed.
 func (c *Consumer[V]) Fail(ctx context.Context, receipts [][]byte, options ...Option) (int, error) {
 	o := c.stream.beginWrite(ctx, options, 0)
-	return result(o, c.end(o, convert(receipts, bytesReceipt), true))
+	return result(o, c.end(o, convert(receipts, bytesReceipt), true, ""))
 }
 
 // Reject lets the messages with these receipts be delivered again, and returns how many were still held. Options: [Delay].
 func (c *Consumer[V]) Reject(ctx context.Context, receipts [][]byte, options ...Option) (int, error) {
 	o := c.stream.beginWrite(ctx, options, optDelay)
-	return result(o, c.reject(o, convert(receipts, bytesReceipt), false))
+	return result(o, c.reject(o, convert(receipts, bytesReceipt), rejection{delay: o.delay}))
 }
 
 // Extend restarts the time of the message with a receipt. It returns the receipt that replaces it, or [ErrNotHeld].
@@ -135,17 +139,23 @@ func receiptBytes(r receipt) []byte { return r.bytes }
 func (c *Consumer[V]) base() *handle { return &c.stream.handle }
 
 func (c *Consumer[V]) acknowledge(o *operation, receipts []receipt) int {
-	return c.end(o, receipts, false)
+	return c.end(o, receipts, false, "")
 }
 
-func (c *Consumer[V]) end(o *operation, receipts []receipt, failed bool) int {
-	request := &streampb.AcknowledgeRequest{Primitive: o.ref, Consumer: c.name, Receipts: convert(receipts, receiptBytes), Failed: failed}
+func (c *Consumer[V]) end(o *operation, receipts []receipt, failed bool, text string) int {
+	request := &streampb.AcknowledgeRequest{
+		Primitive: o.ref, Consumer: c.name, Receipts: convert(receipts, receiptBytes), Failed: failed, Error: text,
+	}
 	return int(write[streampb.AcknowledgeResponse](o, "Acknowledge", request).Acknowledged)
 }
 
-func (c *Consumer[V]) reject(o *operation, receipts []receipt, unstarted bool) int {
+func (c *Consumer[V]) reject(o *operation, receipts []receipt, r rejection) int {
+	if r.dead {
+		return c.end(o, receipts, true, r.text)
+	}
 	return int(write[streampb.RejectResponse](o, "Reject", &streampb.RejectRequest{
-		Primitive: o.ref, Consumer: c.name, Receipts: convert(receipts, receiptBytes), DelayMs: o.delay, Unstarted: unstarted,
+		Primitive: o.ref, Consumer: c.name, Receipts: convert(receipts, receiptBytes),
+		DelayMs: r.delay, Unstarted: r.unstarted, Excused: r.excused, Error: r.text,
 	}).Rejected)
 }
 
@@ -158,6 +168,10 @@ func (c *Consumer[V]) extend(o *operation, r receipt, _ time.Duration) receipt {
 	return next
 }
 
-func (c *Consumer[V]) withdraw(o *operation, requestID string) {
-	read[streampb.WithdrawResponse](o, "Withdraw", &streampb.WithdrawRequest{Primitive: o.ref, RequestId: requestID})
+func (c *Consumer[V]) withdraw(o *operation, requestID string, unseenAfter *uint64) uint64 {
+	request := &streampb.WithdrawRequest{Primitive: o.ref, RequestId: requestID}
+	if unseenAfter != nil {
+		request.UnseenAfter, request.Consumer = unseenAfter, c.name
+	}
+	return read[streampb.WithdrawResponse](o, "Withdraw", request).Returned
 }

@@ -157,6 +157,23 @@ func ExampleQueue_Work() {
 	// Output: resizing cat.png
 }
 
+func ExampleQueue_Enqueue() {
+	run(func(ctx context.Context, client *synod.Client) error {
+		jobs := synod.QueueOf(client, "invoices", synod.Text)
+
+		pushed, err := jobs.Enqueue(ctx, "send", synod.JobID("invoice-17"), synod.JobHeader("tenant", "acme"))
+		if err != nil {
+			return err
+		}
+		job, found, err := jobs.Job(ctx, pushed.ID)
+		if found {
+			fmt.Println(job.State, job.Record.Headers["tenant"])
+		}
+		return err
+	})
+	// Output: ready acme
+}
+
 func ExampleError() {
 	run(func(ctx context.Context, client *synod.Client) error {
 		err := client.Counter("stock").CompareAndSet(ctx, 5, 4)

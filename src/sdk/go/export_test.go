@@ -20,5 +20,10 @@ func (c *Client) Idle(d time.Duration) {
 
 // RetryDelayAfter returns the delay of a worker with these options.
 func RetryDelayAfter(deliveries int, options ...Option) time.Duration {
-	return new(handle).begin(context.Background(), options, optWork).workerSettings().delayAfter(deliveries)
+	return new(handle).parse(options, optWork).workerSettings().delayAfter(deliveries)
+}
+
+// SpreadDelayAfter is like RetryDelayAfter, with jitter.
+func SpreadDelayAfter(deliveries int) time.Duration {
+	return new(handle).parse(nil, 0).workerSettings().spreadDelayAfter(deliveries)
 }

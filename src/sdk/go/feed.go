@@ -26,6 +26,10 @@ type feed struct {
 	farewell proto.Message
 	// undo is optional. It withdraws the request of a stream that has failed.
 	undo *undo
+	// withdrawn is closed after the latest withdrawal, if there is one.
+	withdrawn <-chan struct{}
+	// fallBack is optional. After ErrNotSupported, it reports whether the next request is simpler.
+	fallBack func() bool
 
 	trace   traceParent
 	used    route
@@ -88,13 +92,16 @@ func (f *feed) receive(response proto.Message) error {
 			}
 			return nil
 		}
-		var withdrawn <-chan struct{}
-		if f.undo != nil && f.stream != nil {
-			withdrawn = f.undo.afterFailure(f.client, e, wait)
-		}
+		sent := f.stream != nil
 		f.disconnect()
+		if f.undo != nil && sent {
+			f.withdrawn = f.undo.afterFailure(f.client, e, wait)
+		}
 		if done {
 			return io.EOF
+		}
+		if sent && e.Code == ErrNotSupported && f.withdrawn == nil && f.fallBack != nil && f.fallBack() {
+			continue
 		}
 		if failures++; resumes && failures == warnAfter && retry.ended() == nil {
 			f.client.log().Warn("synod: subscription is stale, will retry", "primitive", f.primitive, "error", e.Message)
@@ -105,7 +112,7 @@ func (f *feed) receive(response proto.Message) error {
 			e = retry.after(f.used, e)
 		}
 		if e == nil {
-			e = retry.await(withdrawn)
+			e = retry.await(f.withdrawn)
 		}
 		if e != nil {
 			e.MayHaveHappened = false

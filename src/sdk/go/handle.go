@@ -15,7 +15,8 @@ import (
 
 // handle has the methods of all types.
 type handle struct {
-	client    *Client
+	// owner might not be connected yet. Each operation has the client that is.
+	owner     *Client
 	kind      typespb.Kind
 	service   string
 	reference *primitivepb.PrimitiveReference

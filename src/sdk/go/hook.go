@@ -20,8 +20,14 @@ type Operation struct {
 // retry. For a subscription, that is when it has started. Renewals and cleanups are not observed.
 //
 // Both results are optional. traceParent is a header of W3C Trace Context, whose trace ID appears in the nodes' log of
-// slow requests.
+// slow requests. A push to a queue also stores it as a header of its messages.
 type Hook func(ctx context.Context, operation Operation) (traceParent string, end func(error))
+
+// JobHook runs before the function of a worker. traceParent is the header "traceparent" of the message, or empty. The hook
+// returns ctx or a child of it for the function. end is optional, and gets nil after a success or [Later].
+type JobHook func(ctx context.Context, primitive, traceParent string) (_ context.Context, end func(error))
+
+const traceHeader = "traceparent"
 
 type backgroundKey struct{}
 
@@ -47,7 +53,22 @@ func (c *Client) observe(ctx context.Context, method, primitive string) (trace t
 			}
 		}
 	}
-	return trace, func(err error) {
+	return trace, endAll(ends)
+}
+
+// observeJob starts the hooks for a job.
+func (c *Client) observeJob(ctx context.Context, primitive, traceParent string) (_ context.Context, end func(error)) {
+	var ends []func(error)
+	for _, hook := range c.router.settings.jobHooks {
+		if ctx, end = hook(ctx, primitive, traceParent); end != nil {
+			ends = append(ends, end)
+		}
+	}
+	return ctx, endAll(ends)
+}
+
+func endAll(ends []func(error)) func(error) {
+	return func(err error) {
 		for _, end := range slices.Backward(ends) {
 			end(err)
 		}
@@ -74,7 +95,7 @@ func (t traceParent) header() []string {
 	if t == "" {
 		return nil
 	}
-	return []string{"traceparent", string(t)}
+	return []string{traceHeader, string(t)}
 }
 
 func (c *Client) log() *slog.Logger { return c.router.settings.log() }

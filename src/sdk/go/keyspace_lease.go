@@ -22,17 +22,17 @@ func (k *Keyspace[V]) GrantLease(ctx context.Context, ttl time.Duration, options
 	defer o.asTask()()
 	request, response := &keyspacepb.GrantLeaseRequest{Primitive: o.ref, TtlMs: o.millis("the TTL", ttl)}, &keyspacepb.GrantLeaseResponse{}
 	revoke := func() {
-		k.client.cleanUp("a lease of "+k.Name(), ttl, func(ctx context.Context) error { return k.revokeLease(ctx, response.Id) })
+		o.client.cleanUp("a lease of "+k.Name(), ttl, func(ctx context.Context) error { return k.revokeLease(ctx, response.Id) })
 	}
 	o.execute(call{
-		method: "GrantLease", request: request, response: response, writes: true, sessions: k.client.sessions, undo: &undo{giveBack: revoke},
+		method: "GrantLease", request: request, response: response, writes: true, sessions: o.client.sessions, undo: &undo{giveBack: revoke},
 	})
 	if o.err != nil {
 		return nil, o.err
 	}
 	l := &Lease{keyspace: &k.handle, id: response.Id}
 	l.quiet = o.has(optManualRenewal) // Programs let such a lease end, to remove its keys.
-	l.client, l.lease, l.extend, l.what = k.client, ttl, l.renewOnce, fmt.Sprintf("lease %d of keyspace %q", l.id, k.Name())
+	l.client, l.lease, l.extend, l.what = o.client, ttl, l.renewOnce, fmt.Sprintf("lease %d of keyspace %q", l.id, k.Name())
 	if err := l.start(o.ctx, safeUntil(sent, ttl)); err != nil {
 		revoke()
 		return nil, err

@@ -59,7 +59,7 @@ func LeaseIs(key string, relation Relation, lease int64) Condition {
 
 // ValueIs compares the encoded value of a key. It does not hold for a missing key.
 func (k *Keyspace[V]) ValueIs(key string, relation Relation, value V) Condition {
-	o, c := k.plain(context.Background()), condition(key, relation, etcdpb.Compare_VALUE)
+	o, c := k.parse(nil, 0), condition(key, relation, etcdpb.Compare_VALUE)
 	c.wire.TargetUnion = &etcdpb.Compare_Value{Value: encode(o, k.codec, value)}
 	c.err = o.err
 	return c
@@ -72,7 +72,7 @@ type Op struct {
 }
 
 func (k *Keyspace[V]) op(options []Option, allowed flags, build func(*operation) *etcdpb.RequestOp) Op {
-	o := k.begin(context.Background(), options, allowed)
+	o := k.parse(options, allowed)
 	wire := build(o)
 	return Op{wire, o.err}
 }

@@ -29,7 +29,7 @@ func (m *Map[V]) Transaction() *MapTransaction[V] { return &MapTransaction[V]{m:
 type mapOperation = mappb.TransactRequest_Operation
 
 func (t *MapTransaction[V]) add(options []Option, allowed flags, build func(*operation, *mapOperation)) *MapTransaction[V] {
-	o, added := t.m.begin(context.Background(), options, allowed), &mapOperation{}
+	o, added := t.m.parse(options, allowed), &mapOperation{}
 	o.ref = nil
 	build(o, added)
 	t.operations, t.err = append(t.operations, added), cmp.Or(t.err, o.err)

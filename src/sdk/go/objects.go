@@ -67,7 +67,7 @@ func (s *Objects) Put(ctx context.Context, name string, content io.Reader, optio
 	abort := func() {
 		// The program can resume an upload with its own ID.
 		if !o.has(optUploadID) {
-			s.client.cleanUp("an upload to "+s.Name(), 0, func(ctx context.Context) error { return s.AbortUpload(ctx, commit.UploadId) })
+			o.client.cleanUp("an upload to "+s.Name(), 0, func(ctx context.Context) error { return s.AbortUpload(ctx, commit.UploadId) })
 		}
 	}
 	digest := sha256.New()

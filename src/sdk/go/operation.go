@@ -17,10 +17,11 @@ import (
 type operation struct {
 	*handle
 	*arguments
-	ctx   context.Context
-	ref   *primitivepb.PrimitiveReference
-	err   *Error
-	wrote bool
+	client *Client
+	ctx    context.Context
+	ref    *primitivepb.PrimitiveReference
+	err    *Error
+	wrote  bool
 	// decoding is the key whose values are being decoded, for their errors.
 	decoding string
 }
@@ -28,9 +29,9 @@ type operation struct {
 // noArguments is shared by calls without options, and never changes.
 var noArguments = &arguments{}
 
-// begin starts an operation that accepts the allowed options.
-func (h *handle) begin(ctx context.Context, options []Option, allowed flags) *operation {
-	o := &operation{handle: h, arguments: noArguments, ctx: ctx, ref: h.reference}
+// parse returns an operation that only checks its options and encodes values.
+func (h *handle) parse(options []Option, allowed flags) *operation {
+	o := &operation{handle: h, arguments: noArguments, client: h.owner, ref: h.reference}
 	if len(options) > 0 {
 		o.arguments = &arguments{}
 	}
@@ -49,10 +50,31 @@ func (h *handle) begin(ctx context.Context, options []Option, allowed flags) *op
 		}
 		o.given |= option.flag
 	}
+	return o
+}
+
+// begin starts an operation that accepts the allowed options.
+func (h *handle) begin(ctx context.Context, options []Option, allowed flags) *operation {
+	o := h.parse(options, allowed)
+	o.ctx = ctx
+	if o.err == nil && h.owner.lazy != nil {
+		o.client, o.err = h.owner.connected(ctx)
+		o.ref = o.client.reference(h.Name())
+		o.ref.Existing = h.reference.Existing
+	}
 	if o.fence != nil {
-		o.ref = proto.CloneOf(h.reference)
+		o.ref = proto.CloneOf(o.ref)
 		o.ref.IfFence = o.fence
 	}
+	return o
+}
+
+// beginPatient starts an operation that waits through outages, also for the first connection.
+func (h *handle) beginPatient(ctx context.Context, options []Option, allowed flags) *operation {
+	patient, cancel := context.WithTimeout(ctx, forever)
+	defer cancel()
+	o := h.begin(patient, options, allowed)
+	o.ctx = ctx
 	return o
 }
 
@@ -68,7 +90,7 @@ func (h *handle) beginWrite(ctx context.Context, options []Option, allowed flags
 func (h *handle) beginVersioned(ctx context.Context, options []Option, allowed flags) *operation {
 	o := h.beginWrite(ctx, options, allowed|optIfVersion)
 	if o.version != nil {
-		o.ref = proto.CloneOf(h.reference)
+		o.ref = proto.CloneOf(o.ref)
 		o.ref.IfFence, o.ref.IfVersion = o.fence, o.version
 	}
 	return o
@@ -202,7 +224,7 @@ func (o *operation) execute(c call) {
 	if !strings.HasPrefix(c.method, "/") {
 		c.method = o.service + c.method
 	}
-	if o.client.hooks != nil {
+	if o.client.hooks != nil && !c.observed {
 		var end func(error)
 		c.trace, end = o.client.observe(o.ctx, c.method, o.Name())
 		defer func() { end(o.failure()) }()

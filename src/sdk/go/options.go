@@ -65,7 +65,16 @@ const (
 	optRetryDelay
 	optMaxRetryDelay
 	optGracePeriod
+	optTimeLimit
+	optCleanupTime
+	optWorkerName
+	optJobID
+	optJobHeader
+	optDeduplicateFor
+	optNewestFirst
+	optSince
 
+	optScope = optTimeLimit | optCleanupTime
 	optRange = optPrefix | optFrom | optBefore | optLimit
 )
 
@@ -82,6 +91,10 @@ type arguments struct {
 	limit, count, permits, permitLimit  int
 	maxDeliveries, priority             int
 	worker                              workerSettings
+	jobID                               string
+	headers                             map[string]string
+	duplicateWindow                     *uint64
+	since                               uint64
 }
 
 func (a *arguments) has(flag flags) bool { return a.given&flag != 0 }
@@ -277,7 +290,8 @@ func Prefetch(n int) Option {
 }
 
 // RetryDelay sets the time until a message is delivered again after the function of a worker has failed: up to 24 hours.
-// It doubles with each delivery. Defaults to 1 second.
+// It doubles with each failure, and varies by up to 25 %. Defaults to 1 second. Without this option and [MaxRetryDelay],
+// the worker of a consumer follows its Backoff.
 func RetryDelay(d time.Duration) Option {
 	return rangeOption("RetryDelay", optRetryDelay, d, 0, day, func(a *arguments) { a.worker.retryDelay = d })
 }
@@ -291,4 +305,60 @@ func MaxRetryDelay(d time.Duration) Option {
 // Defaults to 20 seconds.
 func GracePeriod(d time.Duration) Option {
 	return rangeOption("GracePeriod", optGracePeriod, d, 0, day, func(a *arguments) { a.worker.grace = d })
+}
+
+// TimeLimit cancels each call of the function of a worker or leader after a time: 1 ms to 1 year. A job has then failed,
+// and a leader campaigns again. Defaults to no limit.
+func TimeLimit(d time.Duration) Option {
+	return rangeOption("TimeLimit", optTimeLimit, d, time.Millisecond, 365*day, func(a *arguments) { a.worker.timeLimit = d })
+}
+
+// CleanupTime sets the time that a canceled function has to end: up to 24 hours. The loop then continues without it, so the
+// function can overlap with its successor. Defaults to 5 seconds for a worker, and to no limit for a leader.
+func CleanupTime(d time.Duration) Option {
+	return rangeOption("CleanupTime", optCleanupTime, d, 0, day, func(a *arguments) { a.worker.cleanup = d })
+}
+
+// WorkerName names a worker in listings: up to 128 bytes. Defaults to "HOSTNAME:PID".
+func WorkerName(name string) Option {
+	option := plainOption("WorkerName", optWorkerName, func(a *arguments) { a.worker.name = name })
+	if cut(name, workerNameBytesMax) != name {
+		option.problem = fmt.Sprintf("invalid: use up to %d bytes of UTF-8", workerNameBytesMax)
+	}
+	return option
+}
+
+// JobID sets the ID of one message of a queue: 1 to 255 bytes. The message is a duplicate, and is not stored, while another
+// one with this ID is in the queue or within its [DeduplicateFor]. It requires feature level 4.
+func JobID(id string) Option {
+	option := plainOption("JobID", optJobID, func(a *arguments) { a.jobID = id })
+	if id == "" {
+		option.problem = "empty: use 1 to 255 bytes"
+	}
+	return option
+}
+
+// JobHeader sets a header of messages of a queue. Repeat it for up to 64 headers with 8 KiB in total. It requires feature
+// level 4.
+func JobHeader(name, value string) Option {
+	return plainOption("JobHeader", optJobHeader, func(a *arguments) {
+		if a.headers == nil {
+			a.headers = map[string]string{}
+		}
+		a.headers[name] = value
+	})
+}
+
+// DeduplicateFor sets how long from now a [JobID] prevents duplicates, even after its message has left the queue. Defaults
+// to 2 minutes.
+func DeduplicateFor(d time.Duration) Option {
+	return timeOption("DeduplicateFor", optDeduplicateFor, d, func(a *arguments) { a.duplicateWindow = pointer(millis(d)) })
+}
+
+// NewestFirst lists the messages of a stream in descending order. The sequence number 0 then means the last message.
+func NewestFirst() Option { return plainOption("NewestFirst", optNewestFirst, nil) }
+
+// Since selects the messages of a stream that were published at this time or later.
+func Since(t time.Time) Option {
+	return plainOption("Since", optSince, func(a *arguments) { a.since = uint64(max(t.UnixMilli(), 0)) })
 }

@@ -51,21 +51,6 @@ func (q *Queue[V]) Config(ctx context.Context) (QueueConfig, error) {
 	return QueueConfig{wire.GetMaxLen(), duration(wire.GetDefaultTtlMs()), wire.GetMaxDeliveries()}, err
 }
 
-// Push adds a message. Options: [Priority], [Delay], [TTL], [ToFront], [IfVersion].
-func (q *Queue[V]) Push(ctx context.Context, value V, options ...Option) error {
-	_, err := q.PushAll(ctx, []V{value}, options...)
-	return err
-}
-
-// PushAll is like Push for several messages: all or none. It returns the number of ready messages.
-func (q *Queue[V]) PushAll(ctx context.Context, values []V, options ...Option) (int, error) {
-	o := q.beginVersioned(ctx, options, optPriority|optDelay|optTTL|optToFront)
-	return result(o, int(write[queuepb.PushResponse](o, "Push", &queuepb.PushRequest{
-		Primitive: o.ref, Values: encodeAll(o, q.codec, values), Front: o.has(optToFront), Priority: uint32(o.priority),
-		DelayMs: o.delay, TtlMs: o.ttl,
-	}).Ready))
-}
-
 // Pop removes and returns ready messages, without acknowledgment. Options: [Count], [FromBack], [IfVersion].
 func (q *Queue[V]) Pop(ctx context.Context, options ...Option) ([]V, error) {
 	o := q.beginVersioned(ctx, options, optCount|optFromBack)
@@ -88,6 +73,7 @@ type QueuedMessage[V any] struct {
 type Message[V any] struct {
 	QueuedMessage[V]
 	claim *claim
+	wire  *queuepb.Message
 }
 
 const optReceive = optCount | optVisibility | optMaxDeliveries | optFromBack
@@ -106,15 +92,16 @@ func (q *Queue[V]) queued(o *operation, m *queuepb.Message) QueuedMessage[V] {
 func (q *Queue[V]) arrivals(o *operation, messages []*queuepb.Message) []arrival {
 	return convert(messages, func(m *queuepb.Message) arrival {
 		c := newClaim(q, numberReceipt(m.Receipt), m.Deliveries)
-		return arrival{c, func() any { return &Message[V]{q.queued(o, m), c} }}
+		c.id, c.excused, c.traceParent = m.Record.GetId(), int(m.Record.GetExcused()), traceOf(m.Record.GetHeaders())
+		return arrival{c, m.Receipt, func() any { return &Message[V]{q.queued(o, m), c, m} }}
 	})
 }
 
 func (q *Queue[V]) source(o *operation, request *queuepb.ReceiveRequest) source {
 	return source{
 		inbox: q, timeout: duration(request.VisibilityMs),
-		start: func(id string, count uint64) *grouppb.ConsumeRequest {
-			request.RequestId, request.Count = id, count
+		start: func(id, worker string, count uint64) *grouppb.ConsumeRequest {
+			request.RequestId, request.Worker, request.Count = id, worker, count
 			return &grouppb.ConsumeRequest{Source: &grouppb.ConsumeRequest_Queue{Queue: request}}
 		},
 		unpack: func(response *grouppb.ConsumeResponse) []arrival { return q.arrivals(o, response.Messages) },
@@ -143,15 +130,20 @@ func (q *Queue[V]) Consume(ctx context.Context, options ...Option) (*Subscriptio
 }
 
 // Work runs a function for each message, and extends the message meanwhile. It acknowledges the message after a success,
-// and rejects it with a growing delay after an error, unless the function has settled it. The function's context is
-// canceled if the message is lost.
+// and rejects it with a growing delay after an error or a panic, unless the function has settled it. The function can also
+// return [Later] or [Never].
+//
+// The function's context is canceled if the message might be lost, at the time limit, and after the grace period. Its result
+// then does not count. If it has finished its work anyway, it can call [Message.Ack] with [context.WithoutCancel].
 //
 // Work continues through outages. When ctx is done, it returns the messages that it has not started, gives the functions
-// their grace period, waits for them, and returns nil. It stops in the same way after an error that cannot pass.
+// their grace period and their cleanup time, and returns nil. It stops in the same way after an error that cannot pass.
+// A stop uses up no delivery.
 //
-// Options: [Concurrency], [Prefetch], [RetryDelay], [MaxRetryDelay], [GracePeriod], [Visibility], [MaxDeliveries], [FromBack].
+// Options: [Concurrency], [Prefetch], [RetryDelay], [MaxRetryDelay], [GracePeriod], [TimeLimit], [CleanupTime], [WorkerName],
+// [Visibility], [MaxDeliveries], [FromBack].
 func (q *Queue[V]) Work(ctx context.Context, f func(context.Context, *Message[V]) error, options ...Option) error {
-	o := q.begin(ctx, options, optWork|optReceive&^optCount)
+	o := q.beginPatient(ctx, options, optWork|optReceive&^optCount)
 	if o.has(optVisibility) && (o.visible < 100*time.Millisecond || o.visible > day) {
 		o.invalid("the option Visibility is %v: use 100ms to %v", o.visible, day)
 	}
@@ -185,7 +177,7 @@ func (q *Queue[V]) Ack(ctx context.Context, receipts []uint64, options ...Option
 // Reject returns the messages with these receipts to the queue, and returns how many were still held. Options: [Delay].
 func (q *Queue[V]) Reject(ctx context.Context, receipts []uint64, options ...Option) (int, error) {
 	o := q.beginWrite(ctx, options, optDelay)
-	return result(o, q.reject(o, convert(receipts, numberReceipt), false))
+	return result(o, q.reject(o, convert(receipts, numberReceipt), rejection{delay: o.delay}))
 }
 
 // Extend gives the message with a receipt a new visibility timeout from now, or returns [ErrNotHeld].
@@ -204,8 +196,13 @@ func (q *Queue[V]) acknowledge(o *operation, receipts []receipt) int {
 	return int(write[queuepb.AcknowledgeResponse](o, "Acknowledge", request).Acknowledged)
 }
 
-func (q *Queue[V]) reject(o *operation, receipts []receipt, unstarted bool) int {
-	request := &queuepb.RejectRequest{Primitive: o.ref, Receipts: convert(receipts, receiptNumber), DelayMs: o.delay, Unstarted: unstarted}
+func (q *Queue[V]) reject(o *operation, receipts []receipt, r rejection) int {
+	request := &queuepb.RejectRequest{
+		Primitive: o.ref, Receipts: convert(receipts, receiptNumber), Unstarted: r.unstarted, Excused: r.excused, Dead: r.dead, Error: r.text,
+	}
+	if !r.dead {
+		request.DelayMs = r.delay
+	}
 	return int(write[queuepb.RejectResponse](o, "Reject", request).Rejected)
 }
 
@@ -215,27 +212,19 @@ func (q *Queue[V]) extend(o *operation, r receipt, visibility time.Duration) rec
 	return r
 }
 
-func (q *Queue[V]) withdraw(o *operation, requestID string) {
-	read[queuepb.WithdrawResponse](o, "Withdraw", &queuepb.WithdrawRequest{Primitive: o.ref, RequestId: requestID})
+func (q *Queue[V]) withdraw(o *operation, requestID string, unseenAfter *uint64) uint64 {
+	request := &queuepb.WithdrawRequest{Primitive: o.ref, RequestId: requestID, UnseenAfter: unseenAfter}
+	return read[queuepb.WithdrawResponse](o, "Withdraw", request).Returned
 }
 
 // Peek lists the ready messages in the order of their delivery. Options: [Limit].
 func (q *Queue[V]) Peek(ctx context.Context, options ...Option) iter.Seq2[QueuedMessage[V], error] {
-	return q.list(ctx, false, options)
+	return listing(q.begin(ctx, options, optLimit), messagesIn(JobReady), q.queued)
 }
 
-// DeadLetters lists the messages that were delivered too often. Options: [Limit].
+// DeadLetters lists the messages that were delivered too often. [Queue.Jobs] also has their errors. Options: [Limit].
 func (q *Queue[V]) DeadLetters(ctx context.Context, options ...Option) iter.Seq2[QueuedMessage[V], error] {
-	return q.list(ctx, true, options)
-}
-
-func (q *Queue[V]) list(ctx context.Context, dead bool, options []Option) iter.Seq2[QueuedMessage[V], error] {
-	page := func(o *operation, after []byte) ([]*queuepb.Message, []byte, bool) {
-		request := &queuepb.ListRequest{Primitive: o.ref, Dead: dead, After: after, Limit: o.pageLimit()}
-		response := read[queuepb.ListResponse](o, "List", request)
-		return response.Messages, response.Next, len(response.Next) > 0
-	}
-	return listing(q.begin(ctx, options, optLimit), paged(nil, page), q.queued)
+	return listing(q.begin(ctx, options, optLimit), messagesIn(JobDead), q.queued)
 }
 
 // Redrive returns the dead letters to the end of the queue, and returns their number.

@@ -34,6 +34,7 @@ type settings struct {
 	dialer                        func(context.Context, string) (net.Conn, error)
 	logger                        *slog.Logger
 	hooks                         []Hook
+	jobHooks                      []JobHook
 }
 
 // defaultPort is the client port of a node.
@@ -83,6 +84,16 @@ func WithHook(hook Hook) ConnectOption {
 		if hook != nil {
 			s.hooks = append(s.hooks, hook)
 		}
+	}
+}
+
+// WithJobHook adds a hook that observes each call of the function of a worker.
+func WithJobHook(hook JobHook) ConnectOption { return func(s *settings) { s.AddJobHook(hook) } }
+
+// AddJobHook is exported for otelsynod, which also builds with releases that lack it.
+func (s *settings) AddJobHook(hook func(context.Context, string, string) (context.Context, func(error))) {
+	if hook != nil {
+		s.jobHooks = append(s.jobHooks, hook)
 	}
 }
 

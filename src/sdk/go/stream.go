@@ -149,14 +149,16 @@ func (s *Stream[V]) get(ctx context.Context, sequence uint64, subject string) (S
 }
 
 // Messages lists the messages from a sequence number on whose subjects match a filter. An empty filter matches all.
-// Options: [Limit].
+// Options: [Limit], [NewestFirst], [Since].
 func (s *Stream[V]) Messages(ctx context.Context, from uint64, filter string, options ...Option) iter.Seq2[StreamMessage[V], error] {
 	page := func(o *operation, sequence uint64) ([]*streampb.Message, uint64, bool) {
-		request := &streampb.ListRequest{Primitive: o.ref, Sequence: sequence, Filter: filter, Limit: o.pageLimit()}
+		request := &streampb.ListRequest{
+			Primitive: o.ref, Sequence: sequence, Filter: filter, Limit: o.pageLimit(), NewestFirst: o.has(optNewestFirst), SinceMs: o.since,
+		}
 		response := read[streampb.ListResponse](o, "List", request)
 		return response.Messages, response.NextSequence, response.NextSequence != 0
 	}
-	return listing(s.begin(ctx, options, optLimit), paged(from, page), s.message)
+	return listing(s.begin(ctx, options, optLimit|optNewestFirst|optSince), paged(from, page), s.message)
 }
 
 // StreamInfo is the size of a stream.

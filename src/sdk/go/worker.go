@@ -4,21 +4,28 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime/debug"
+	"math/rand/v2"
+	"os"
 	"sync"
 	"time"
 )
 
 // optWork are the options of all workers.
-const optWork = optConcurrency | optPrefetch | optRetryDelay | optMaxRetryDelay | optGracePeriod
+const optWork = optConcurrency | optPrefetch | optRetryDelay | optMaxRetryDelay | optGracePeriod | optScope | optWorkerName
 
 // workerCountMax limits the concurrency and the prefetch.
 const workerCountMax = 1000
+
+const workerNameBytesMax = 128
 
 // workerSettings are the options of a worker, with their defaults.
 type workerSettings struct {
 	concurrency, prefetch            int
 	retryDelay, maxRetryDelay, grace time.Duration
+	timeLimit, cleanup               time.Duration
+	name                             string
+	// backoff replaces the retry delays, unless it is empty.
+	backoff backoff
 }
 
 func (o *operation) workerSettings() workerSettings {
@@ -35,6 +42,13 @@ func (o *operation) workerSettings() workerSettings {
 	if !o.has(optGracePeriod) {
 		s.grace = 20 * time.Second
 	}
+	if !o.has(optCleanupTime) {
+		s.cleanup = defaultCleanupTime
+	}
+	if !o.has(optWorkerName) {
+		host, _ := os.Hostname()
+		s.name = cut(fmt.Sprintf("%s:%d", host, os.Getpid()), workerNameBytesMax)
+	}
 	return s
 }
 
@@ -45,6 +59,18 @@ func (s workerSettings) delayAfter(deliveries int) time.Duration {
 		delay *= 2
 	}
 	return min(delay, limit)
+}
+
+// spreadDelayAfter adds jitter, so that messages that fail together do not return together.
+func (s workerSettings) spreadDelayAfter(counted int) time.Duration {
+	delay, limit := s.delayAfter(counted), max(s.maxRetryDelay, s.retryDelay)
+	if len(s.backoff) > 0 {
+		delay, limit = s.backoff.entry(counted), laterMax
+	}
+	if delay+delay/4 > limit {
+		return delay - rand.N(delay/5+1).Truncate(time.Millisecond)
+	}
+	return delay + rand.N(delay/4+1).Truncate(time.Millisecond)
 }
 
 // work is [source.work] for messages of a type.
@@ -58,16 +84,19 @@ func work[M any](o *operation, s source, process func(context.Context, M) error)
 // work runs a function for each message, until the context of the operation is done or the subscription fails.
 func (s source) work(o *operation, process func(context.Context, any) error) error {
 	if o.err != nil {
-		return o.err
+		return unlessStopped(o.ctx, o.err)
 	}
 	c, caller, settings := o.client, o.ctx, o.workerSettings()
+	if s.worker = settings.name; !o.has(optRetryDelay | optMaxRetryDelay) {
+		settings.backoff = s.backoff
+	}
 	c.tasks.begin()
 	defer c.tasks.end()
 	// A closed client cannot extend messages, so there is no grace period then.
 	jobs, abort := c.untilClose(context.WithoutCancel(caller))
 	defer abort()
 	in := s.open(o, settings.concurrency+settings.prefetch, true)
-	slots := make(chan struct{}, settings.concurrency)
+	slots, abandoned := make(chan struct{}, settings.concurrency), newAbandoned()
 	var running sync.WaitGroup
 	var settling tasks
 	var err error
@@ -89,15 +118,22 @@ func (s source) work(o *operation, process func(context.Context, any) error) err
 		settling.begin()
 		c.spawn(func() {
 			defer settling.end()
-			settle := settings.run(jobs, next.keeper, func(ctx context.Context) error {
+			j := &activeJob{client: c, settings: settings, keeper: next.keeper}
+			settle := j.run(jobs, func(ctx context.Context) error {
 				if undecodable != nil {
 					return undecodable
 				}
 				return process(ctx, message)
 			})
 			running.Done()
-			<-slots
-			next.keeper.report(jobs, settle)
+			if j.ended() {
+				<-slots
+				j.report(settle)
+			} else {
+				j.report(settle)
+				abandoned.admit(in.ctx, j.scope)
+				<-slots
+			}
 			in.credit()
 		})
 	}
@@ -116,50 +152,4 @@ func unlessStopped(ctx context.Context, err error) error {
 		return nil
 	}
 	return err
-}
-
-// run processes one message. It returns the request that settles it, or nil if there is nothing left to settle.
-func (s workerSettings) run(jobs context.Context, k *keeper, process func(context.Context) error) func(context.Context) error {
-	ctx, cancel := context.WithCancelCause(jobs)
-	defer cancel(nil)
-	defer k.stop()
-	defer context.AfterFunc(k.ctx, func() { cancel(context.Cause(k.ctx)) })()
-	err := recovering(ctx, process)
-	h := k.inbox.base()
-	var undecodable *DecodeError
-	switch {
-	case k.settled.Load() || k.ctx.Err() != nil:
-		return nil
-	case jobs.Err() != nil:
-		return func(ctx context.Context) error { return k.reject(ctx, nil) }
-	case err == nil:
-		return func(ctx context.Context) error { return k.acknowledge(ctx, nil) }
-	case errors.As(err, &undecodable):
-		// The error of a codec can quote the value.
-		err = errors.New("the codec has rejected a value")
-	}
-	delay := s.delayAfter(k.deliveries)
-	h.client.log().Warn("synod: job failed", "primitive", h.Name(), "deliveries", k.deliveries, "delay", delay, "error", err)
-	return func(ctx context.Context) error { return k.reject(ctx, []Option{Delay(delay)}) }
-}
-
-// recovering turns a panic into a failure. It would end the process, whose other messages would then count as delivered.
-func recovering(ctx context.Context, process func(context.Context) error) (err error) {
-	defer func() {
-		if cause := recover(); cause != nil {
-			err = fmt.Errorf("panic: %v\n%s", cause, debug.Stack())
-		}
-	}()
-	return process(ctx)
-}
-
-// report sends the result of a job.
-func (k *keeper) report(ctx context.Context, settle func(context.Context) error) {
-	if settle == nil {
-		return
-	}
-	h := k.inbox.base()
-	if err := h.client.persist(ctx, settleTime, settle); err != nil {
-		h.client.log().Warn("synod: cannot settle a message, it might be delivered again", "primitive", h.Name(), "error", err)
-	}
 }

@@ -70,3 +70,25 @@ func TestCallsAreSpansWhoseTraceReachesTheNode(t *testing.T) {
 	header := fmt.Sprintf("00-%s-%s-01", id, spans[2].SpanContext.SpanID())
 	expect.True(bytes.Contains(sent.Bytes(), hpack.AppendHuffmanString(nil, header)))
 }
+
+func TestJobRunsInTheTraceOfItsPush(t *testing.T) {
+	defer expect.Run(t)
+	exporter := tracetest.NewInMemoryExporter()
+	tracing := otelsynod.WithTracing(trace.NewTracerProvider(trace.WithSyncer(exporter)))
+	client := synodtest.New(t).Client(t, tracing, synod.WithTimeout(expect.Patience))
+	ctx, stop := context.WithTimeout(t.Context(), expect.Patience)
+	defer stop()
+	expect.OK(client.Queue("q").Push(ctx, nil))
+	expect.OK(client.Queue("q").Work(ctx, func(ctx context.Context, _ *synod.Message[[]byte]) error {
+		defer stop()
+		return expect.Err(client.Counter("c").Get(ctx))
+	}))
+	spans := map[string]tracetest.SpanStub{}
+	for _, span := range exporter.GetSpans() {
+		spans[span.Name] = span
+	}
+	job := spans["process q"]
+	expect.Equal(job.SpanKind, "consumer")
+	expect.Equal(spans["synod.counter.v1.Counter/Get"].Parent.SpanID(), job.SpanContext.SpanID())
+	expect.Equal(job.Parent.SpanID(), spans["synod.queue.v1.Queue/Push"].SpanContext.SpanID())
+}

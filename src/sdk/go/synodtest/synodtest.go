@@ -89,6 +89,11 @@ func (g *Group) start(ctx context.Context, manifest string) error {
 	program := cmp.Or(os.Getenv("SYNOD"), "synod")
 	command := exec.Command(program, "dev", "--ports", "auto", "--data-dir", filepath.Join(g.directory, "data"), file)
 	command.Stderr, command.SysProcAttr = log, endWithParent()
+	// The command keeps the pipe open, and the system closes it however this process ends.
+	command.Env = append(os.Environ(), "SYNOD_DEV_UNTIL_STDIN_CLOSES=true")
+	if _, err := command.StdinPipe(); err != nil {
+		return err
+	}
 	output, err := command.StdoutPipe()
 	if err != nil {
 		return err

@@ -29,6 +29,10 @@ type request struct {
 	IfVersion                                              *uint64
 	Inserts                                                map[string]string
 	Fail                                                   bool
+	MessageID, Worker, Mode, Lock, How, Text               string
+	Headers                                                map[string]string
+	DelayMs, TimeLimitMs, CleanupMs                        *int64
+	Wrap                                                   bool
 }
 
 // options returns the options of the fields that are set and apply to the operation.
@@ -53,6 +57,19 @@ func (r request) options() (options []synod.Option) {
 	addNumber(r.Limit, synod.PermitLimit, "semaphore.acquire")
 	addNumber(r.Concurrency, synod.Concurrency, workers)
 	addNumber(r.Prefetch, synod.Prefetch, workers)
+	addTime(r.TimeLimitMs, synod.TimeLimit, workers+" election.lead")
+	addTime(r.CleanupMs, synod.CleanupTime, workers+" election.lead")
+	addTime(&r.TimeoutMs, synod.LeaseTime, "election.lead")
+	addTime(r.DelayMs, synod.Delay, "queue.enqueue")
+	if r.Worker != "" {
+		options = append(options, synod.WorkerName(r.Worker))
+	}
+	if r.MessageID != "" {
+		options = append(options, synod.JobID(r.MessageID))
+	}
+	for name, value := range r.Headers {
+		options = append(options, synod.JobHeader(name, value))
+	}
 	if r.IfVersion != nil {
 		options = append(options, synod.IfVersion(*r.IfVersion))
 	}
@@ -176,6 +193,15 @@ func (d *driver) execute(ctx context.Context, r request, later *func()) (object,
 		return object{"stale": watcher.(*synod.Watcher[synod.MapEvent[string]]).Stale()}, nil
 	case "queue.push":
 		return object{}, queue.Push(ctx, r.Value)
+	case "queue.enqueue":
+		enqueued, err := queue.Enqueue(ctx, r.Value, options...)
+		return object{"messageId": enqueued.ID, "duplicate": enqueued.Duplicate}, err
+	case "queue.job":
+		return describeJob(queue.Job(ctx, r.MessageID))
+	case "queue.cancel":
+		return previous(queue.Cancel(ctx, r.MessageID))
+	case "queue.retry":
+		return previous(queue.Retry(ctx, r.MessageID))
 	case "queue.move":
 		value, moved, err := queue.Move(ctx, r.Destination)
 		if !moved {
@@ -208,19 +234,19 @@ func (d *driver) execute(ctx context.Context, r request, later *func()) (object,
 	case "queue.work":
 		*later = func() {
 			d.ended(r.ID, queue.Work(ctx, func(ctx context.Context, m *synod.Message[string]) error {
-				return d.runJob(ctx, job{r.ID, m.Value}, m.Deliveries)
+				return d.runJob(ctx, r, m.Value, m.Ack, object{"deliveries": m.Deliveries, "messageId": m.ID(), "headers": m.Record().Headers})
 			}, options...))
 		}
 		return object{}, nil
 	case "stream.work":
 		*later = func() {
 			d.ended(r.ID, consumer.Work(ctx, func(ctx context.Context, m *synod.Delivery[string]) error {
-				return d.runJob(ctx, job{r.ID, m.Value}, m.Deliveries)
+				return d.runJob(ctx, r, m.Value, m.Ack, object{"deliveries": m.Deliveries})
 			}, options...))
 		}
 		return object{}, nil
-	case "job.finish":
-		d.jobs.finish(job{r.Of, r.Value}, r.Fail)
+	case "job.finish", "leader.finish":
+		d.jobs.finish(r)
 		return object{}, nil
 	case "lock.acquire", "semaphore.acquire":
 		acquire := d.client.Lock(r.Name).Acquire
@@ -245,14 +271,7 @@ func (d *driver) execute(ctx context.Context, r request, later *func()) (object,
 		*later = d.hold(r.ID, guard, guard.Release)
 		return object{}, nil
 	case "election.lead":
-		*later = func() {
-			d.ended(r.ID, d.client.Election(r.Name).Lead(ctx, r.Candidate, func(ctx context.Context, l *synod.Leadership) error {
-				d.print(object{"id": r.ID, "leading": l.Term()})
-				<-ctx.Done()
-				d.print(object{"id": r.ID, "stopped": l.Term()})
-				return ctx.Err()
-			}, synod.LeaseTime(millis(r.TimeoutMs))))
-		}
+		*later = func() { d.lead(ctx, r) }
 		return object{}, nil
 	case "cancel":
 		if cancel, ok := d.cancels.Load(r.Of); ok {

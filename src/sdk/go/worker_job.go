@@ -1,0 +1,164 @@
+package synod
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+)
+
+// errClaimExpired cancels a function before another worker can get its message.
+var errClaimExpired = errorf(ErrNotHeld, "the message was lost: it was not extended in time")
+
+// activeJob is a message from the start of its function to its settlement.
+type activeJob struct {
+	*scope
+	client   *Client
+	settings workerSettings
+	keeper   *keeper
+}
+
+// settlement is the request that ends a delivery, or nil if there is nothing left to settle.
+type settlement func(context.Context) error
+
+// run returns when the function has ended or is abandoned.
+func (j *activeJob) run(jobs context.Context, process func(context.Context) error) settlement {
+	k := j.keeper
+	traced, end := j.client.observeJob(jobs, k.inbox.base().Name(), k.traceParent)
+	j.scope = newScope(traced, j.settings.timeLimit)
+	defer j.cancel(nil)
+	defer k.stop()
+	go j.call(func(ctx context.Context) error {
+		if err := process(ctx); err != nil {
+			// The methods of the error are code of the program, which can panic, too.
+			return answerOf(err)
+		}
+		return nil
+	})
+	j.watchClaim()
+	if !j.awaitCleanup() {
+		cause := context.Cause(j.ctx)
+		j.warn("synod: job abandoned, its function ignores the cancellation", "cause", cause)
+		end(cause)
+		return j.afterCancellation(cause)
+	}
+	result, cause := j.answer(), j.cause
+	// Close can fail a call of the function before it cancels the scope.
+	if cause == nil && j.err != nil && j.client.open.Err() != nil {
+		cause = errClosing
+	}
+	if result.later {
+		end(cause)
+	} else {
+		end(cmp.Or(cause, result.error))
+	}
+	switch {
+	case cause != nil || k.settled.Load():
+		if j.stack != "" {
+			j.warn("synod: job failed after its end", j.details(result.error)...)
+		}
+		return j.afterCancellation(cause)
+	case j.err == nil:
+		return func(ctx context.Context) error { return k.acknowledge(ctx, nil) }
+	case result.later:
+		return k.rejecting(rejection{excused: true, delay: pointer(millis(result.delay))})
+	}
+	return j.fail(result, j.details(result.error)...)
+}
+
+// answer returns the result of an ended function. A panic is always an ordinary failure.
+func (j *activeJob) answer() *answer {
+	if result, ok := j.err.(*answer); ok {
+		return result
+	}
+	if err, ok := j.panicked.(*Error); ok && err != nil {
+		return &answer{error: fmt.Errorf("panic: %w", answerOf(err).error)}
+	}
+	return &answer{error: j.err}
+}
+
+// watchClaim returns when the function has ended or is canceled. It cancels the function if the message is lost.
+func (j *activeJob) watchClaim() {
+	for k := j.keeper; j.ctx.Err() == nil; {
+		var expired <-chan time.Time
+		if !k.settled.Load() {
+			// Timers stand still while the host is suspended.
+			expired = time.After(min(k.safeFor(), time.Second))
+		}
+		select {
+		case <-j.done:
+			return
+		case <-j.ctx.Done():
+		case <-k.ctx.Done():
+			j.cancel(context.Cause(k.ctx))
+		case <-expired:
+			if k.safeFor() <= 0 && !k.settled.Load() && !j.ended() {
+				j.cancel(errClaimExpired)
+				k.stop()
+				j.warn("synod: message lost, it was not extended in time")
+			}
+		}
+	}
+}
+
+// awaitCleanup reports whether the function has ended within its cleanup time.
+func (j *activeJob) awaitCleanup() bool {
+	deadline := time.Now().Add(j.settings.cleanup)
+	select {
+	case <-j.done:
+	case <-time.After(j.settings.cleanup):
+	case <-j.client.open.Done():
+		// The settlement must fit into the time for which Close waits.
+		await(j.done, min(time.Until(deadline), closeTimeout/2))
+	}
+	return j.ended()
+}
+
+// afterCancellation ignores the result of the function, which might have returned without doing its work.
+func (j *activeJob) afterCancellation(cause error) settlement {
+	excuse := j.keeper.rejecting(rejection{excused: true})
+	switch {
+	case j.keeper.settled.Load():
+		return nil
+	case cause == error(j.limit):
+		return j.fail(&answer{error: cause}, "error", cause)
+	case cause == error(errClaimExpired):
+		return func(ctx context.Context) error {
+			if err := excuse(ctx); !isGone(err) {
+				return err
+			}
+			return nil
+		}
+	case isGone(cause):
+		return nil
+	}
+	j.warn("synod: job interrupted by a stop, it will be delivered again")
+	return excuse
+}
+
+func (j *activeJob) fail(result *answer, details ...any) settlement {
+	delay := j.settings.spreadDelayAfter(j.keeper.counted())
+	next := []any{"delay", delay}
+	if result.never {
+		next = []any{"dead", true}
+	}
+	j.warn("synod: job failed", append(next, details...)...)
+	// Sprint survives an Error method that panics.
+	text := cut(fmt.Sprint(result.error), errorBytesMax)
+	return j.keeper.rejecting(rejection{delay: pointer(millis(delay)), dead: result.never, text: text})
+}
+
+// report sends the result of the job.
+func (j *activeJob) report(settle settlement) {
+	if settle == nil {
+		return
+	}
+	if err := j.client.persist(j.ctx, settleTime, settle); err != nil && !j.keeper.settled.Load() {
+		j.warn("synod: cannot settle a message, it might be delivered again", "error", err)
+	}
+}
+
+func (j *activeJob) warn(message string, details ...any) {
+	k := j.keeper
+	j.client.log().With("primitive", k.inbox.base().Name(), "id", k.id, "deliveries", k.deliveries).Warn(message, details...)
+}
