@@ -1,0 +1,115 @@
+"""Loops whose functions exit, hang, wait or lose their network."""
+
+import sys
+import threading
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from expect import PATIENCE, Run, eventually, fails
+from proxy import Proxy
+
+import synod
+from synod import Client, Stop, aio
+from synod.testing import Group
+
+
+def one_chance(client: Client, *values: str) -> synod.Queue:
+    jobs = client.queue("jobs")
+    jobs.configure(synod.QueueOptions(max_deliveries=1))
+    jobs.push(*values)
+    return jobs
+
+
+def test_exit_in_a_job_is_a_failure(run: Run, synod_client: Client, caplog: pytest.LogCaptureFixture) -> None:
+    def parse(message: synod.Message, _: object = None) -> None:
+        sys.exit(2) if message.value == b"bad" else stop.set()
+
+    jobs, stop = one_chance(synod_client, "bad", "good", "bad", "good"), Stop()
+    jobs.work(parse, stop=stop)
+    stop = Stop()
+    run(lambda client: client.queue("jobs").work(parse, stop=stop))
+    assert jobs.info() == synod.QueueInfo(ready=0, delayed=0, received=0, dead=2, waiting=0)
+    assert caplog.text.count('delivery 1 from queue "jobs" failed: SystemExit') == caplog.text.count("in parse") == 2
+
+
+def test_stop_uses_no_delivery(synod_client: Client) -> None:
+    jobs, stop = one_chance(synod_client, "a"), Stop()
+    jobs.work(lambda _, canceled: (stop.set(), canceled.wait()), grace=0, stop=stop)
+    assert jobs.info() == synod.QueueInfo(ready=1, delayed=0, received=0, dead=0, waiting=0)
+    stop = Stop()
+    jobs.work(lambda message, canceled: (stop.set(), canceled.wait(), message.ack()), grace=0, stop=stop)
+    assert jobs.info() == synod.QueueInfo(ready=0, delayed=0, received=0, dead=0, waiting=0)
+
+
+def test_closing_the_client_uses_no_delivery(synod_group: Group, synod_client: Client) -> None:
+    jobs, lock = one_chance(synod_client, "a"), synod_client.lock("customer")
+    with lock.acquire(lease=60), ThreadPoolExecutor() as pool:
+        with synod_group.connect(application=synod_client.application) as client:
+            worker = pool.submit(client.queue("jobs").work, lambda *_: client.lock("customer").acquire())
+            eventually(lambda: lock.info().queue)
+        with fails("CANCELLED", "closed"):
+            worker.result()
+    assert (jobs.info().ready, jobs.info().dead) == (1, 0)
+
+
+def test_cut_off_job_is_canceled_by_the_clock(proxy: Proxy, synod_client: Client) -> None:
+    stop, seen = Stop(), []
+
+    def job(message: synod.Message, canceled: Stop) -> None:
+        proxy.pause()
+        seen.append(canceled.wait(PATIENCE))
+        proxy.reset()
+        stop.set()
+
+    synod_client.queue("jobs").push("a")
+    with synod.connect(proxy.address, application=synod_client.application, timeout=PATIENCE) as client:
+        client.queue("jobs").work(job, visibility=1, stop=stop)
+    assert (seen, len(synod_client.queue("jobs").receive(wait=PATIENCE))) == ([True], 1)
+
+
+WAITS: dict[str, Callable[[Client], object]] = {
+    "acquire": lambda client: client.lock("taken").acquire(wait=PATIENCE),
+    "campaign": lambda client: client.election("led").campaign("b", wait=PATIENCE),
+    "receive": lambda client: client.queue("empty").receive(wait=PATIENCE),
+    "watch": lambda client: client.map("quiet").watch().next(PATIENCE),
+    "consume": lambda client: client.queue("empty").consume().next(PATIENCE),
+    "work": lambda client: client.queue("empty").work(print),
+    "lead": lambda client: client.election("led").lead("b", print),
+    "run": lambda client: client.lock("own").acquire(wait=0).run(lambda _, canceled: canceled.wait(PATIENCE)),
+}
+
+
+@pytest.mark.parametrize("kind", WAITS)
+def test_blocking_wait_ends_with_its_function(synod_client: Client, kind: str) -> None:
+    client, stop, cleanups = synod_client, Stop(), []
+
+    def lead(leadership: synod.Held, canceled: Stop) -> None:
+        # The cancellation can come before or during the call.
+        threading.Timer(0.05, stop.set).start()
+        with pytest.raises(synod.CancelledError, match="function was canceled"):
+            WAITS[kind](client)
+        cleanups.append((client.lock("free").try_acquire().release(), list(client.map("quiet").keys())))
+
+    with client.lock("taken").acquire(lease=60), client.election("led").campaign("a", timeout=60):
+        client.election("scheduler").lead("a", lead, stop=stop)
+        assert cleanups == [(True, [])]
+        eventually(lambda: not client.lock("taken").info().queue and not client.election("led").term().queue)
+        eventually(lambda: not client.queue("empty").info().waiting)
+
+
+def test_leader_campaigns_again_after_a_wrapped_loss_and_resigns_at_an_exit(run: Run, synod_client: Client) -> None:
+    terms = []
+
+    async def lead(leadership: aio.Held) -> None:
+        terms.append(leadership.fence)
+        if len(terms) == 1:
+            raise RuntimeError from synod.SynodError(synod.Code.NOT_HELD, "outdated")
+        sys.exit(2)
+
+    async def scenario(client: aio.Client) -> None:
+        with pytest.raises(SystemExit):
+            await client.election("e").lead("a", lead)
+
+    run(scenario)
+    assert (len(terms), synod_client.election("e").term().leader) == (2, None)
