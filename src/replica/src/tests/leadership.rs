@@ -133,6 +133,42 @@ fn hands_over(leader: &mut Replica) -> bool {
     false
 }
 
+/// A leader that steps down cannot tell the outcome of its writes in flight.
+#[test]
+fn bug_requested_transfer_waits_briefly_for_the_writes_in_flight() {
+    for is_disk_stuck in [false, true] {
+        let mut leader = elected();
+        assert!(!hands_over(&mut leader));
+        let (began, mut unwritten, mut replies) = (leader.now(), Vec::new(), Vec::new());
+        let hands_over = (0..40).any(|tag| {
+            let now = began + ms(10 * tag);
+            let body = Some(request::Body::Open(Open { timeout_ms: 5_000, client: String::new() }));
+            leader.handle(now, Input::Request(CLIENT, Request { tag: tag + 1, body }));
+            if tag == 1 {
+                leader.handle(now, Input::Admin(1, crate::Admin::Transfer(Some(MemberId(2)))));
+            }
+            for effect in leader.flush(now) {
+                match effect {
+                    Effect::Send(_, message) if term_of(message.clone(), TAKE_OVER).is_some() => return true,
+                    Effect::Send(to, message) => follow(&mut leader, to, message, true),
+                    Effect::Persist(persist) => unwritten.push(persist.token),
+                    Effect::Reply { body: reply::Body::Error(error), .. } => {
+                        assert!(!error.may_have_happened)
+                    }
+                    Effect::Reply { tag, .. } => replies.push(tag),
+                    _ => {}
+                }
+            }
+            if tag >= 5 && !is_disk_stuck {
+                unwritten.drain(..).for_each(|token| leader.handle(now, Input::Persisted(token)));
+            }
+            false
+        });
+        assert!(hands_over);
+        assert_eq!(replies, if is_disk_stuck { vec![] } else { vec![1] });
+    }
+}
+
 /// The report of a member of an earlier release.
 fn volume_of(member: MemberId, volume_full: bool) -> Input {
     Input::PeerFitness(member, FitnessReport::of(&peer::Message { volume_full, ..peer::Message::default() }))

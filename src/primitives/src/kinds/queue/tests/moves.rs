@@ -5,8 +5,8 @@ use std::sync::Mutex;
 use std::task::{Context, Poll, Waker};
 
 use synod_proto::map::v1::Transaction;
-use synod_proto::primitive::v1::transfer_request::{Step, Take};
-use synod_proto::primitive::v1::{MoveRequest, TransferRequest, TransferResponse};
+use synod_proto::primitive::v1::transfer_request::{Add, Step, Take};
+use synod_proto::primitive::v1::{MoveRequest, TransferRequest, TransferResponse, Transferred};
 use synod_transactions::{Side, Sides, transfer};
 use synod_types::{Error, FeatureLevel, PartitionId, SlotTable};
 
@@ -47,17 +47,63 @@ fn queues() -> [Queue; 2] {
 
 #[test]
 fn message_cannot_be_canceled_until_its_move_is_decided() {
-    let [mut queue, _] = queues();
-    let id = queue.enqueue("", PushRequest::default()).id;
-    let transaction = Some(Transaction { decided_by: 1, begun_at: 1 });
-    let step = |step| Operation::QueueTransfer(TransferRequest { transaction, step: Some(step) });
-    queue.run::<()>(step(Step::Take(Take::default())));
-    let found = queue.get(&id).unwrap();
-    assert_eq!(queue.list(MessageState::Delayed), [found]);
-    let cancel = Operation::QueueCancel(CancelRequest { primitive: None, id: id.clone() });
-    assert_eq!(queue.machine.apply::<()>(queue.id, cancel), Err(ErrorCode::Conflict));
-    queue.run::<()>(step(Step::Resolve(false)));
-    assert!(queue.cancel(&id) == MessageState::Ready && queue.machine.is_empty());
+    for level in [FeatureLevel(3), FeatureLevel::LATEST] {
+        let [mut queue, _] = queues();
+        queue.machine.level = level;
+        queue.add(&["job"]);
+        queue.machine.level = FeatureLevel::LATEST;
+        let id = queue.list(MessageState::Ready).remove(0).record.unwrap().id;
+        let transaction = Some(Transaction { decided_by: 1, begun_at: 1 });
+        let step = |step| Operation::QueueTransfer(TransferRequest { transaction, step: Some(step) });
+        queue.run::<()>(step(Step::Take(Take::default())));
+        let found = queue.get(&id).unwrap();
+        assert_eq!(queue.list(MessageState::Delayed), [found]);
+        let cancel = Operation::QueueCancel(CancelRequest { primitive: None, id: id.clone() });
+        assert_eq!(queue.machine.apply::<()>(queue.id, cancel), Err(ErrorCode::Conflict));
+        queue.run::<()>(step(Step::Resolve(false)));
+        assert!(queue.cancel(&id) == MessageState::Ready && queue.machine.is_empty());
+    }
+}
+
+/// Adds a value as the destination of a move.
+fn arrive(queue: &mut Queue, value: Option<Transferred>) -> Result<(), ErrorCode> {
+    let step =
+        |transaction, step| Operation::QueueTransfer(TransferRequest { transaction, step: Some(step) });
+    let begun: TransferResponse = queue.run(step(None, Step::Begin(Default::default())));
+    queue
+        .machine
+        .apply(queue.id, step(begun.transaction, Step::Add(Add { value, to_front: false, source: 1 })))
+}
+
+#[test]
+fn bug_plain_message_can_move_back_before_its_source_knows_that_it_has_left() {
+    for (id, expected) in [("", Ok(())), ("a", Err(ErrorCode::Conflict))] {
+        let [mut queue, _] = queues();
+        queue.enqueue(id, PushRequest::default());
+        let transaction = Some(Transaction { decided_by: 1, begun_at: 1 });
+        let step = |step| Operation::QueueTransfer(TransferRequest { transaction, step: Some(step) });
+        let taken: TransferResponse = queue.run(step(Step::Take(Take::default())));
+        assert_eq!(arrive(&mut queue, taken.value.clone()), expected);
+        queue.run::<()>(step(Step::Resolve(true)));
+        if expected.is_err() {
+            assert_eq!(arrive(&mut queue, taken.value), Ok(()));
+        }
+        let id = queue.list(MessageState::Ready).remove(0).record.unwrap().id;
+        assert_eq!((queue.cancel(&id), queue.len()), (MessageState::Ready, [0; 5]));
+    }
+}
+
+#[test]
+fn bug_equal_assigned_ids_of_two_partitions_do_not_block_a_move() {
+    let mut queues = queues();
+    let [first, second] = queues.each_mut().map(|queue| queue.enqueue("", PushRequest::default()).id);
+    assert_eq!(first, second);
+    let (sides, request) = (Partitions(Mutex::new(queues)), MoveRequest::default());
+    let result = pin!(transfer(&sides, 0, &request)).poll(&mut Context::from_waker(Waker::noop()));
+    assert_eq!(result.map(|result| result.is_ok()), Poll::Ready(true));
+    let [_, mut destination] = sides.0.into_inner().unwrap();
+    let listed = destination.list(MessageState::Ready);
+    assert!(listed.into_iter().map(|it| it.record.unwrap().id == first).eq([true, false]));
 }
 
 struct Partitions(Mutex<[Queue; 2]>);
@@ -82,7 +128,9 @@ impl Sides for Partitions {
 
 #[test]
 fn move_to_level_3_drops_an_assigned_id_and_leaves_a_message_with_a_chosen_one() {
-    for (level, id, moves) in [(4, "", true), (4, "a", true), (3, "", true), (3, "a", false)] {
+    for (level, id, moves) in
+        [(4, "", true), (4, "a", true), (3, "", true), (3, "a", false), (3, "@a", false)]
+    {
         let [mut source, mut destination] = queues();
         destination.machine.level = FeatureLevel(level);
         let id = source.enqueue(id, PushRequest::default()).id;
