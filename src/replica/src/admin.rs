@@ -28,7 +28,14 @@ pub(crate) struct AdminRequests {
 impl AdminRequests {
     /// When a pending request must be checked again.
     pub(crate) fn deadline(&self) -> Option<Monotonic> {
-        self.transfer.as_ref().map(|transfer| transfer.deadline)
+        self.transfer
+            .as_ref()
+            .map(|transfer| transfer.postponed.map_or(transfer.deadline, |(_, until)| until))
+    }
+
+    /// Whether a transfer waits for the writes in flight, so that no more must be proposed.
+    pub(crate) fn holds_writes(&self) -> bool {
+        self.transfer.as_ref().is_some_and(|transfer| transfer.postponed.is_some())
     }
 
     pub(crate) const fn is_transferring(&self) -> bool {
@@ -42,6 +49,8 @@ struct Transfer {
     /// The requested target; `None` accepts any voter.
     to: Option<MemberId>,
     deadline: Monotonic,
+    /// Until the transfer starts: the successor, and the latest start.
+    postponed: Option<(MemberId, Monotonic)>,
 }
 
 /// The parts of a replica that administrative requests use.
@@ -235,10 +244,27 @@ impl Administration<'_> {
             return Ok(());
         }
         let target = self.fitness.successor(&status, to)?;
-        self.protocol.transfer(target).map_err(|rejected| self.rejection(rejected))?;
-        let deadline = self.now + self.options.transfer_timeout;
-        self.requests.transfer = Some(Transfer { request, to, deadline });
+        let timeout = self.options.transfer_timeout;
+        let postponed = Some((target, self.now + timeout / 10));
+        self.requests.transfer = Some(Transfer { request, to, deadline: self.now + timeout, postponed });
+        self.start_transfer_if_due();
         Ok(())
+    }
+
+    /// A transfer briefly waits for the writes in flight, because a former leader cannot tell their outcome.
+    pub(crate) fn start_transfer_if_due(&mut self) {
+        let Some(transfer) = &mut self.requests.transfer else { return };
+        let (now, is_idle, request) = (self.now, !self.proposals.has_proposed(), transfer.request);
+        let Some((target, _)) = transfer.postponed.take_if(|(_, until)| is_idle || now >= *until) else {
+            return;
+        };
+        if self.protocol.leadership().role == Role::Leader
+            && let Err(rejected) = self.protocol.transfer(target)
+        {
+            let error = self.rejection(rejected);
+            self.requests.transfer = None;
+            self.effects.push(Effect::AdminReply(request, Err(error)));
+        }
     }
 
     /// Replies to the requests that have completed or can no longer complete.

@@ -430,6 +430,7 @@ impl Replica {
     fn can_propose(&self) -> bool {
         (!self.fitness.disk.is_busy() || !self.proposals.has_proposed())
             && self.deferred.is_empty()
+            && !self.requests.holds_writes()
             && self.proposals.proposed_bytes() < self.buffer_bytes(PROPOSED_BYTES_MAX)
     }
 
@@ -487,6 +488,7 @@ impl Replica {
         }
         loop {
             self.update_leadership();
+            self.administration().start_transfer_if_due();
             self.lead()?;
             self.confirm_reads();
             let output = self.protocol.output(self.now);
