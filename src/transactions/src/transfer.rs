@@ -72,7 +72,8 @@ pub async fn transfer(
 
 /// Whether the program that pushed a message has set neither an ID nor a header. Clients add `traceparent` by themselves.
 fn is_plain(record: &MessageRecord) -> bool {
-    let is_assigned = |id: &str| id.bytes().all(|byte| byte == b'-' || byte.is_ascii_hexdigit());
+    let is_assigned =
+        |id: &str| id.split('-').map(|part| u64::from_str_radix(part, 16).is_ok()).eq([true; 4]);
     record.id.strip_prefix('@').is_some_and(is_assigned)
         && record.headers.iter().all(|header| header.name == "traceparent")
 }

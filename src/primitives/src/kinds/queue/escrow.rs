@@ -19,6 +19,10 @@ pub(crate) fn hold(context: &mut Context<'_>, from_back: bool) -> Outcome<u64> {
         transition.next_ready(from_back)?.ok_or_else(|| Failure::unreadable("moved message"))?;
     transition.remove_ready(&message)?;
     let receipt = transition.next_receipt();
+    // A hidden message without a time has no ID.
+    if message.since_ms().is_none() {
+        message.touch(&transition.context.environment);
+    }
     transition.locate(&mut message, Record::Holder, receipt)?;
     transition.header.delayed += 1;
     transition.contents().write(

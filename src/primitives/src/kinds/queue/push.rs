@@ -35,17 +35,24 @@ impl Apply for PushRequest {
 
 /// Adds the message of a move. It has left its source, so it must not be dropped as a duplicate.
 pub(super) fn move_in(context: &mut Context<'_>, moved: Transferred, front: bool) -> Outcome<PushResponse> {
-    let Transferred { value, priority, ttl_ms, record } = moved;
+    let Transferred { value, priority, ttl_ms, mut record } = moved;
+    if let Some(MessageRecord { id, .. }) = record.as_mut().filter(|record| !record.id.is_empty()) {
+        let transition = Transition::start(context)?;
+        if ids::parse(id).is_some() {
+            // Another partition can assign the same ID, and a message can return while it is still in escrow here.
+            if Found::by_id(&transition.view(), id)?.is_some() {
+                id.clear();
+            }
+        } else if transition.find(id)?.is_some() {
+            let message =
+                format!("the destination has a message with the ID \"{id}\": cancel one of the two");
+            return Err(Failure::rejected(ErrorCode::AlreadyExists, message));
+        }
+    }
     let (values, records, duplicate_window_ms) = (vec![value], Vec::from_iter(record), Some(0));
     let request =
         PushRequest { values, front, priority, ttl_ms, records, duplicate_window_ms, ..Default::default() };
-    push(context, request, |contents, id| {
-        if Found::by_id(contents, id)?.is_none() {
-            return Ok(false);
-        }
-        let message = format!("the destination has a message with the ID \"{id}\": cancel one of the two");
-        Err(Failure::rejected(ErrorCode::AlreadyExists, message))
-    })
+    push(context, request, |_, _| Ok(false))
 }
 
 fn push(
