@@ -69,6 +69,12 @@ pub(crate) fn has_reserve(view: &View<'_>) -> bool {
         || view.store.bytes() < state_bytes_with_reserve(view.limits())
 }
 
+/// Whether optional data, such as the error of a message, fits into the state without its reserve.
+pub(crate) fn has_space(view: &View<'_>, bytes: usize) -> bool {
+    let used = view.store.bytes().saturating_add(view.environment.meter.neighbor_bytes());
+    used.saturating_add(bytes as u64) <= view.limits().state_bytes
+}
+
 /// What a running command can add to the state.
 pub(crate) struct Quota {
     /// The size of the state before the command.

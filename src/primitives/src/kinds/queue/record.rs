@@ -121,6 +121,13 @@ pub(super) struct Stored {
     pub(super) is_located: bool,
 }
 
+/// One field of [`Stored`], for a search that must not decode the headers of many messages.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub(super) struct Taken {
+    #[prost(fixed64, tag = "14")]
+    pub(super) taker: u64,
+}
+
 /// The value of a message.
 pub(super) enum Value {
     Read(Bytes),

@@ -10,6 +10,7 @@ use synod_types::internal::Feature;
 use super::ids;
 use super::record::{Header, Stored};
 use crate::engine::context::{Context, Failure, Outcome, View};
+use crate::engine::quota;
 use crate::engine::references::{Holder, Payloads};
 use crate::engine::timers::StoredTimer;
 use crate::features::failures::{self, Cause};
@@ -97,12 +98,11 @@ impl<'c, 'a> Transition<'c, 'a> {
 
     /// An error or the name of a worker, or nothing if the partition is full: its reserve is for the deliveries.
     pub(super) fn if_space(&self, text: &str) -> String {
-        if text.is_empty() {
-            return String::new();
+        if !text.is_empty() && quota::has_space(&self.view(), text.len()) {
+            text.to_owned()
+        } else {
+            String::new()
         }
-        let bytes = self.view().store.bytes().saturating_add(self.context.environment.meter.neighbor_bytes());
-        let free = self.context.limits().state_bytes.saturating_sub(bytes);
-        if free >= text.len() as u64 { text.to_owned() } else { String::new() }
     }
 
     /// Removes what is left of a message that has left the queue for good.

@@ -2,7 +2,7 @@
 
 use synod_proto::queue::v1::{RejectRequest, WithdrawRequest, WithdrawResponse};
 
-use super::record::Stored;
+use super::record::Taken;
 use super::transition::Transition;
 use crate::engine::apply::Apply;
 use crate::engine::context::{Context, Outcome, View, decode};
@@ -45,7 +45,7 @@ fn unseen(contents: &View<'_>, taker: u64, after: u64) -> Outcome<Vec<u64>> {
         if receipt <= after || receipts.len() == RETURNED_MAX || contents.is_exhausted() {
             break;
         }
-        if decode::<Stored>(stored, "message")?.taker == taker {
+        if decode::<Taken>(stored, "message")?.taker == taker {
             receipts.push(receipt);
         }
     }

@@ -11,6 +11,7 @@ use super::transition::Transition;
 use super::{consumers, envelope};
 use crate::engine::context::{Failure, Outcome, View, decode};
 use crate::engine::query::Execute;
+use crate::engine::quota;
 use crate::features::{failures, leases};
 use crate::records::keys::Record;
 use crate::records::page::Page;
@@ -87,9 +88,7 @@ impl Pending {
 impl Transition<'_, '_> {
     /// Whether to store details of this size. They never use the reserve, which a full partition needs for its deliveries.
     pub(super) fn has_space_for_details(&self, bytes: usize) -> bool {
-        self.context.environment.has(Feature::MessageRecords)
-            && (self.view().store.bytes() + bytes as u64).saturating_add(self.meter().neighbor_bytes())
-                < self.context.limits().state_bytes
+        self.context.environment.has(Feature::MessageRecords) && quota::has_space(&self.view(), bytes)
     }
 }
 
