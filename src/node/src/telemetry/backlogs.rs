@@ -2,8 +2,6 @@
 //!
 //! The number of names is large, so only the queues and consumers with the most or the oldest messages are reported one by one.
 
-use std::time::Duration;
-
 use prost::Message;
 use synod_primitives::{Environment, Meter, descriptions, query};
 use synod_proto::primitive::v1::query::Operation;
@@ -11,7 +9,7 @@ use synod_proto::primitive::v1::{Description, MessageState, Query};
 use synod_proto::{queue, stream};
 use synod_replica::machine::Machine;
 use synod_storage::state::StateRead;
-use synod_types::PrimitiveKind;
+use synod_types::{LogTime, PrimitiveKind};
 
 /// The work after which a count ends. Its result is then too low.
 const WORK_MAX: u64 = 10 * Meter::BUDGET;
@@ -89,11 +87,11 @@ fn insert<R: Ord>(
     if list.len() > max { list.pop() } else { None }
 }
 
-/// Takes a snapshot in constant time, and returns the count, which can run on any thread. `idle` is the time since the last entry.
-pub(super) fn count_later(machine: &Machine, idle: Duration) -> impl FnOnce() -> Backlogs + Send + use<> {
+/// Takes a snapshot in constant time, and returns the count, which can run on any thread.
+pub(super) fn count_later(machine: &Machine, now: LogTime) -> impl FnOnce() -> Backlogs + Send + use<> {
     let (store, current) = (machine.store().snapshot(), machine.query_environment());
     let (limits, placement) = (current.limits.clone(), current.placement.clone());
-    let Environment { level, index, position, now, leader_since, wall_offset_ms, .. } = current;
+    let Environment { level, index, position, leader_since, wall_offset_ms, .. } = current;
     let Environment { session, sequence, acknowledged, user, .. } = current;
     move || {
         let (meter, of_pending) = (Meter::default(), Meter::default());
@@ -104,7 +102,7 @@ pub(super) fn count_later(machine: &Machine, idle: Duration) -> impl FnOnce() ->
             placement: &placement,
             index,
             position,
-            now: now.plus_ms(u64::try_from(idle.as_millis()).unwrap_or(0)),
+            now,
             leader_since,
             wall_offset_ms,
             session,

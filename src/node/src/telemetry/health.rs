@@ -152,7 +152,6 @@ impl Families {
             of_backlogs: series(),
             sampling: None,
             next_sample: Instant::now(),
-            log_time: (LogTime(0), Instant::now()),
         }
     }
 
@@ -188,18 +187,12 @@ pub(crate) struct Health {
     /// The sample in progress.
     sampling: Option<Receiver<Sample>>,
     next_sample: Instant,
-    /// The time of the last entry, and when it was first seen. Messages also age while there are no entries.
-    log_time: (LogTime, Instant),
 }
 
 impl Health {
     /// Updates the series, and starts the next sample if it is due.
     pub(crate) fn observe(&mut self, status: &Status, replica: &Replica, volume: Option<Volume>) {
         let is_leader = status.protocol.leadership.role == Role::Leader;
-        let log_time = replica.machine().query_environment().now;
-        if log_time != self.log_time.0 {
-            self.log_time = (log_time, Instant::now());
-        }
         match self.sampling.as_ref().map(Receiver::try_recv) {
             Some(Err(TryRecvError::Empty)) => {}
             Some(finished) => {
@@ -210,8 +203,8 @@ impl Health {
             }
             None if Instant::now() < self.next_sample => {}
             None => {
-                let idle = self.log_time.1.elapsed();
-                self.sampling = Some(start_sample(is_leader.then(|| replica.machine()), idle));
+                self.sampling =
+                    Some(start_sample(is_leader.then(|| replica.machine()), replica.query_time()));
             }
         }
         if !is_leader {
@@ -275,8 +268,8 @@ fn cpu_time() -> Duration {
     clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default()
 }
 
-fn start_sample(leader: Option<&Machine>, idle: Duration) -> Receiver<Sample> {
-    let count = leader.map(|machine| backlogs::count_later(machine, idle));
+fn start_sample(leader: Option<&Machine>, now: LogTime) -> Receiver<Sample> {
+    let count = leader.map(|machine| backlogs::count_later(machine, now));
     let (sender, receiver) = mpsc::channel();
     tokio::task::spawn_blocking(move || {
         let begin = cpu_time();

@@ -353,6 +353,13 @@ impl Replica {
         self.protocol.leadership()
     }
 
+    /// The time of a query. Ages and remaining times continue while the partition has no writes. Only timers end anything.
+    pub fn query_time(&self) -> LogTime {
+        let (time, applied_at) = self.last_timestamp;
+        let idle_ms = u64::try_from(self.clock.now().saturating_sub(applied_at).as_millis()).unwrap_or(0);
+        self.machine.query_environment().now.max(time.plus_ms(idle_ms))
+    }
+
     /// Whether a transfer of the leadership is in progress. Cheap.
     pub const fn is_transferring_leadership(&self) -> bool {
         self.requests.is_transferring()

@@ -349,14 +349,7 @@ impl Replica {
         let environment = self.machine.query_environment();
         match read {
             Read::Query(query) => {
-                // Ages and remaining times continue while the partition has no writes. Only timers end anything.
-                let (time, applied_at) = self.last_timestamp;
-                let idle_ms =
-                    u64::try_from(self.clock.now().saturating_sub(applied_at).as_millis()).unwrap_or(0);
-                let environment = primitives::Environment {
-                    now: environment.now.max(time.plus_ms(idle_ms)),
-                    ..environment
-                };
+                let environment = primitives::Environment { now: self.query_time(), ..environment };
                 let result = primitives::query(self.machine.store(), environment, &query);
                 let result = result.or_else(|fault| self.repairs.error_for(fault).map(Err))?;
                 match self.uses.count_read(&self.machine, &query, result) {
