@@ -109,10 +109,6 @@ impl Samples {
             if is_choice(&field) && chosen != Some(field.number()) {
                 continue;
             }
-            // The model of streams knows only complete listings in ascending order.
-            if name == ".synod.stream.v1.ListRequest" && matches!(field.name(), "newest_first" | "since_ms") {
-                continue;
-            }
             // Most requests must also work on a partition whose level is held.
             let is_added = needs_level_4(name, field.number()) && !needs_level_4(name, 0);
             if is_added && (self.is_level_3 || random(3) != 0) {

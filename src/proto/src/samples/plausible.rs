@@ -30,7 +30,7 @@ pub fn make_plausible(mut sample: Operation) -> Operation {
             request.destination = format!("queue-{}", request.destination.len() % 2)
         }
         Operation::QueuePush(push) => queue::fit_records(push),
-        // The models of streams expect that the deliveries of a message only rise.
+        // In a history, the deliveries of a message only rise. `stream::follow_up` undoes some in other streams.
         Operation::StreamWithdraw(withdraw) => withdraw.unseen_after = None,
         Operation::StreamPurge(purge) if purge.from_sequence < 5 => purge.from_sequence = 0,
         Operation::ListTrim(trim) => trim.start /= 3,

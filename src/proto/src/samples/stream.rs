@@ -11,6 +11,9 @@ const SUBJECTS: [&str; 2] = ["a", "b"];
 /// The consumers and their filters. The last one overlaps with the others.
 const CONSUMERS: [(&str, &str); 3] = [("a", "a"), ("b", "b"), ("all", "*")];
 
+/// The worker whose deliveries can be undone. The linearizability checker would see two first deliveries.
+const WORKER: &str = "worker";
+
 impl Samples {
     /// A valid command for a stream with few subjects and consumers. [`follow_up`](super::follow_up) ends the deliveries.
     ///
@@ -29,7 +32,7 @@ impl Samples {
                 consumer: name,
                 count: random.between(1, 2),
                 max_wait_ms: random.one_in(4).then_some(500),
-                worker: String::new(),
+                worker: if random.one_in(3) { WORKER.to_owned() } else { String::new() },
             }),
             2 => {
                 let options = Some(consumer_options(random, filter));
@@ -68,6 +71,24 @@ fn consumer_options(random: &mut SeededRandom, filter: &str) -> wire::ConsumerOp
     }
 }
 
+/// Ends a request in a way that needs feature level 4, as the name of its worker does.
+fn after_worker(fetch: &wire::FetchRequest, mut response: wire::FetchResponse) -> Operation {
+    let wire::FetchRequest { consumer, request_id, .. } = fetch.clone();
+    // Without a delivery, the index is 0.
+    let wire::Delivery { receipt, index, .. } = response.deliveries.pop().unwrap_or_default();
+    let (receipts, delay_ms) = (vec![receipt], index.is_multiple_of(2).then_some(300));
+    let reject = wire::RejectRequest { consumer: consumer.clone(), receipts, delay_ms, ..Default::default() };
+    let withdraw = wire::WithdrawRequest { consumer, request_id, ..Default::default() };
+    match index % 7 {
+        0 => Operation::StreamWithdraw(wire::WithdrawRequest { unseen_after: Some(0), ..withdraw }),
+        1 => Operation::StreamWithdraw(wire::WithdrawRequest { unseen_after: Some(index - 1), ..withdraw }),
+        2 => Operation::StreamWithdraw(wire::WithdrawRequest { unseen_after: Some(index), ..withdraw }),
+        3 => Operation::StreamReject(wire::RejectRequest { unstarted: true, ..reject }),
+        4 => Operation::StreamReject(wire::RejectRequest { error: "failed".to_owned(), ..reject }),
+        _ => Operation::StreamReject(wire::RejectRequest { excused: true, ..reject }),
+    }
+}
+
 /// The command that uses the last receipt of another one. It has only one receipt, so its response shows whether that was valid.
 pub(super) fn follow_up(operation: &Operation, response: &Bytes) -> Option<Operation> {
     let acknowledge = |consumer: &str, receipts: Vec<Bytes>, failed: bool| {
@@ -80,6 +101,9 @@ pub(super) fn follow_up(operation: &Operation, response: &Bytes) -> Option<Opera
         })
     };
     Some(match operation {
+        Operation::StreamFetch(fetch) if fetch.worker == WORKER => {
+            after_worker(fetch, wire::FetchResponse::decode(response.clone()).ok()?)
+        }
         Operation::StreamFetch(fetch) => {
             let delivery = wire::FetchResponse::decode(response.clone()).ok()?.deliveries.pop()?;
             let (consumer, receipts) = (fetch.consumer.clone(), vec![delivery.receipt]);

@@ -44,7 +44,8 @@ pub(super) fn query(operation: &QueryOperation) -> Option<Action> {
         QueryOperation::StreamGet(request) => {
             Action::Get { sequence: request.sequence, subject: request.subject.clone() }
         }
-        QueryOperation::StreamList(request) => {
+        // The simulator checks other listings on the committed log.
+        QueryOperation::StreamList(request) if !request.newest_first && request.since_ms == 0 => {
             Action::List { sequence: request.sequence, filter: request.filter.clone() }
         }
         QueryOperation::StreamInfo(_) => Action::Info,

@@ -10,8 +10,8 @@ use synod_proto::primitive::v1::Command;
 use synod_proto::primitive::v1::command::Operation;
 use synod_replica::machine::{Machine, Outcome};
 use synod_storage::state::{Fault, KeyRange, MemoryStore, StateRead, StateStore as _, Table};
-use synod_types::internal::Reason;
-use synod_types::{Error, Index, Limits, PrimitiveKind, Sequence, SessionId};
+use synod_types::internal::{Feature, Reason};
+use synod_types::{Error, FeatureLevel, Index, Limits, PrimitiveKind, Sequence, SessionId};
 
 use super::super::committed_log::Committed;
 use super::leftovers::Leftovers;
@@ -61,7 +61,8 @@ impl StateLimit {
             return check_rejection(machine, proposal, &command, outcome);
         }
         let before = before.filter(|(index, _)| index.next() == outcome.index);
-        match (before, command.operation.as_ref().and_then(|operation| ceiling(operation, limits))) {
+        let level = machine.configuration().feature_level;
+        match (before, command.operation.as_ref().and_then(|operation| ceiling(operation, limits, level))) {
             (Some((_, before)), Some(ceiling)) if bytes > before.max(ceiling) => {
                 let what =
                     format!("{command:?} grew the state from {before} to {bytes} bytes, above {ceiling}");
@@ -73,7 +74,7 @@ impl StateLimit {
 }
 
 /// The size up to which a command can grow the state. `None` if it might end something, now or with a TTL, which is always possible.
-fn ceiling(operation: &Operation, limits: &Limits) -> Option<u64> {
+fn ceiling(operation: &Operation, limits: &Limits, level: FeatureLevel) -> Option<u64> {
     use PrimitiveKind::{Counter, Election, Keyspace, Lock, Objects, Semaphore};
     match operation {
         Operation::Create(_)
@@ -89,9 +90,9 @@ fn ceiling(operation: &Operation, limits: &Limits) -> Option<u64> {
         | Operation::QueuePush(_)
         | Operation::StreamPublish(_)
         | Operation::ObjectsAppend(_) => Some(limits.state_bytes),
+        Operation::QueueReject(_) if level.has(Feature::MessageRecords) => None,
         Operation::MapDecide(_)
         | Operation::MapResolve(_)
-        | Operation::QueueReject(_)
         | Operation::MultimapExpire(_)
         | Operation::HashExpire(_)
         | Operation::ListExpire(_)

@@ -1,5 +1,6 @@
 //! A stream has exactly the messages that its limits and its retention keep. A consumer delivers a message again only after its
 //! acknowledgment wait or a rejection, and never after an acknowledgment. One event reports each `remove` and `purge`.
+//! Only failures and timeouts count toward the maximum. A withdrawal returns exactly the unseen messages of its request.
 //!
 //! Not covered: limits by bytes and age, and changes of options. With the retention `Interest`, consumers must start with the
 //! first message and must not expire.
@@ -77,9 +78,17 @@ impl Stream {
         }
     }
 
-    fn deliver(&mut self, name: &str, deliveries: &[wire::Delivery], between_ms: (u64, u64)) -> Verdict {
+    fn deliver(
+        &mut self,
+        name: &str,
+        request_id: &str,
+        deliveries: &[wire::Delivery],
+        between_ms: (u64, u64),
+    ) -> Verdict {
         let consumer = self.consumers.get_mut(name).ok_or("unknown consumer")?;
-        deliveries.iter().try_for_each(|delivery| consumer.deliver(&self.messages, delivery, between_ms))
+        deliveries
+            .iter()
+            .try_for_each(|delivery| consumer.deliver(&self.messages, request_id, delivery, between_ms))
     }
 
     /// Executes a command that changes a delivery.
@@ -100,7 +109,16 @@ impl Stream {
                 let consumer = consumers.get_mut(&request.consumer).ok_or("unknown consumer")?;
                 let accepted = done.response::<wire::RejectResponse>()?.rejected > 0;
                 if let Some(sequence) = consumer.changed(messages, &request.receipts, accepted)? {
-                    consumer.reject(sequence, done.now_ms + request.delay_ms.unwrap_or(0));
+                    consumer.reject(sequence, &request, done.now_ms);
+                }
+            }
+            Write::StreamWithdraw(request) => {
+                let wire::WithdrawResponse { returned, .. } = done.response()?;
+                match consumers.get_mut(&request.consumer).zip(request.unseen_after) {
+                    Some((consumer, seen)) => {
+                        consumer.withdraw(messages, &request.request_id, seen, returned)?
+                    }
+                    None => same("returned messages", returned, 0)?,
                 }
             }
             Write::StreamExtend(request) => {
@@ -122,6 +140,33 @@ impl Stream {
         }
         Ok(())
     }
+
+    fn compare_pending(&mut self, state: &State<'_>) -> Verdict {
+        let listed: wire::ListConsumersResponse =
+            state.read(Read::StreamListConsumers(Default::default()))?;
+        for found in listed.consumers {
+            let consumer = self.consumers.get_mut(&found.name).ok_or("unknown consumer")?;
+            let request = wire::ListPendingRequest { consumer: found.name, ..Default::default() };
+            let page: wire::ListPendingResponse = state.read(Read::StreamListPending(request))?;
+            consumer.compare(&self.messages, page.messages, state.environment.now.get())?;
+        }
+        Ok(())
+    }
+}
+
+/// Compares the listings since the time of a recent message, in both directions, with that of all messages.
+fn compare_recent(state: &State<'_>, all: &[wire::Message]) -> Verdict {
+    // The search by time is inexact where the wall clock has gone back.
+    let recent = all.iter().nth_back(2).filter(|_| all.is_sorted_by_key(|it| it.time_ms));
+    let since_ms = recent.map_or(0, |it| it.time_ms);
+    let mut expected = Vec::from_iter(all.iter().filter(|it| it.time_ms >= since_ms).map(|it| it.sequence));
+    for newest_first in [false, true] {
+        let request = wire::ListRequest { newest_first, since_ms, ..Default::default() };
+        let page: wire::ListResponse = state.read(Read::StreamList(request))?;
+        same("recent messages", &Vec::from_iter(page.messages.iter().map(|it| it.sequence)), &expected)?;
+        expected.reverse();
+    }
+    Ok(())
 }
 
 impl Model for Stream {
@@ -156,7 +201,12 @@ impl Model for Stream {
                     // If the ID is in use, the first request continues to wait.
                     self.waiting.entry(request.request_id).or_insert(request.consumer);
                 } else {
-                    self.deliver(&request.consumer, &response.deliveries, (done.now_ms, done.now_ms))?;
+                    self.deliver(
+                        &request.consumer,
+                        &request.request_id,
+                        &response.deliveries,
+                        (done.now_ms, done.now_ms),
+                    )?;
                 }
             }
             command => self.use_receipts(command, done)?,
@@ -171,7 +221,7 @@ impl Model for Stream {
             StreamEvent::Delivered(to) => {
                 let name = self.waiting.remove(&to.request_id).ok_or("the request does not wait")?;
                 // A timer runs at its deadline, which can be before the time of its entry.
-                self.deliver(&name, &to.deliveries, (0, now_ms))?;
+                self.deliver(&name, &to.request_id, &to.deliveries, (0, now_ms))?;
                 self.remove_consumed();
             }
             StreamEvent::GaveUp(request) => drop(self.waiting.remove(&request.request_id)),
@@ -199,6 +249,10 @@ impl Model for Stream {
         same("last sequence number", info.last_sequence, self.last)?;
         same("number of messages", info.messages, self.messages.len() as u64)?;
         let page = state.read::<wire::ListResponse>(Read::StreamList(Default::default()))?.messages;
+        if page.len() == self.messages.len() {
+            compare_recent(state, &page)?;
+        }
+        self.compare_pending(state)?;
         page.iter().zip(&self.messages).try_for_each(|(found, (sequence, (subject, payload)))| {
             same("message", (&found.sequence, &found.subject, &found.payload), (sequence, subject, payload))
         })
