@@ -193,7 +193,8 @@ inTab("queue and stream show backlogs and dead letters", async (page) => {
   await dev.run("queue run jobs --max-deliveries 1 --until-empty -- false");
   await dev.run("queue push jobs resize encode");
   await open(page, "queue", "jobs");
-  await figure(page, "Backlog", "2");
+  await figure(page, "Ready", "2");
+  await shows(page, "Ready", "No worker takes messages");
   await shows(page, "Dead letters", /broken.*rejected\d{4}-.* UTC/);
 
   await dev.run("stream publish orders orders.eu damaged");
@@ -204,7 +205,150 @@ inTab("queue and stream show backlogs and dead letters", async (page) => {
   const cells = page.getByRole("row", { name: "billing" }).getByRole("cell");
   await cells.getByRole("button").click();
   await shows(page, "Dead letters", /orders.eudamaged1rejected\d{4}-.* UTC/);
-  assert.deepEqual((await cells.allTextContents()).slice(1), ["1", "0", "0", "2", "1"]);
+  assert.match((await cells.allTextContents()).slice(1).join(), /^1,[\d.]+ m?s,0,0,2,1$/);
+});
+
+/**
+ * Pushes a message to a queue without ready ones, receives it, and rejects it.
+ * @param {string} queue
+ * @param {string[]} push The arguments of `queue push`.
+ * @param {string[]} nack The options of `queue nack`.
+ * @returns {Promise<void>}
+ */
+async function pushAndReject(queue, push, nack) {
+  await dev.run(`queue push ${queue}`, ...push);
+  const [receipt = ""] = (await dev.run(`queue receive ${queue} --no-ack --visibility 1h`)).split(/\s/);
+  await dev.run(`queue nack ${queue} ${receipt}`, ...nack);
+}
+
+inTab("jobs are listed in five states", async (page) => {
+  await pushAndReject("mail", ["invoice", "--id=mail-1"], ["--never", "--error=no such mailbox"]);
+  await pushAndReject("mail", ["receipt", "--id=mail-2"], ["--delay=3h", "--error=connection refused"]);
+  await pushAndReject("mail", ["reminder", "--id=mail-3"], ["--delay=5h", "--later"]);
+  await dev.run("queue push mail digest --id=mail-4");
+  dev.background("queue run mail --worker-name mailer-0 --visibility 4h --grace 0s -- sleep 600");
+  await open(page, "queue", "mail");
+  await shows(page, "Running", /digestmail-4[\d.]+ m?s14 hmailer-0/);
+  await dev.run("queue push mail welcome");
+  await shows(page, "Ready", /welcome@.* m?s07 B0$/);
+  await shows(page, "Delayed", /remindermail-3[\d.]+ m?s11 excused5 h/);
+  await shows(page, "Retrying", /receiptmail-2[\d.]+ m?s13 h–connection refused/);
+  await shows(page, "Dead letters", /invoicemail-1[\d.]+ m?s.*terminated.*no such mailbox/);
+  for (const state of ["Ready", "Delayed", "Running", "Retrying", "Dead letters"]) await figure(page, state, "1");
+  await figure(page, "Oldest ready", "[\\d.]+ m?s");
+  assert.equal(await page.locator("tbody tr").count(), 5);
+});
+
+inTab("jobs have pages, and an assigned ID opens its job", async (page) => {
+  await dev.run("queue push reports --delay 3h", ...Array.from({ length: 12 }, (_, at) => `report-${at}`));
+  await open(page, "queue", "reports");
+  await page.getByRole("button", { name: "Next" }).click();
+  await page.getByText("Page 2").waitFor();
+  assert.equal(await page.locator("tbody tr").count(), 2);
+  await page.getByRole("row", { name: "report-11" }).getByRole("link").click();
+  await shows(page, "Value", "report-11");
+  await page.getByRole("link", { name: "All messages" }).click();
+  await figure(page, "Delayed", "12");
+});
+
+inTab("job is found by its ID and shows its record", async (page) => {
+  const push = ['{"order":17,"cents":4200}', "--id=order/17", "--header=tenant=acme"];
+  await pushAndReject("payments", push, ["--delay=3h", "--error=cannot charge the card\ncaused by: timeout"]);
+  await open(page, "queue", "payments");
+  await page.getByLabel("Message ID").fill("order/1");
+  await page.getByText("No message has this ID").waitFor();
+  await page.getByLabel("Message ID").fill("order/17");
+  await shows(page, "Message", /order\/17Stateretrying.*Pushed\d{4}-.*Last failurerejected\d{4}-/);
+  await figure(page, "Ready in", "3 h");
+  await shows(page, "Last error", /card\ncaused by: timeout/);
+  await shows(page, "Value", '"order": 17');
+  await shows(page, "Headers", "tenantacme");
+  await shows(page, "Live changes", "Live");
+  await dev.run("queue retry payments order/17");
+  await shows(page, "Message", "Stateready");
+});
+
+inTab("job with markup stays text and fits a small screen", async (page) => {
+  await page.setViewportSize({ width: 360, height: 700 });
+  const id = `${MARKUP}&kind=map#%+\u202e${"i".repeat(150)}`;
+  await pushAndReject(
+    "marked",
+    [MARKUP, `--id=${id}`, `--header=<img>=${MARKUP}`],
+    ["--never", `--error=\u001b${MARKUP}`],
+  );
+  const check = async () => {
+    assert.equal(await page.locator("main img, main script").count(), 0);
+    assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 360);
+  };
+  await open(page, "queue", "marked");
+  await shows(page, "Dead letters", `\\u{1b}${MARKUP}`);
+  await check();
+  await page.getByRole("link", { name: MARKUP }).click();
+  await shows(page, "Message", id.replace("\u202e", "\\u{202e}"));
+  await shows(page, "Last error", `\\u{1b}${MARKUP}`);
+  await shows(page, "Headers", `<img>${MARKUP}`);
+  await check();
+});
+
+inTab("jobs of an older node are listed as far as it can", async (page) => {
+  await dev.run("queue push older now");
+  await dev.run("queue push older later --delay 3h");
+  await page.route(/read\/queue-message/, async (route) => {
+    if (/[?&](state|id)=/.test(route.request().url()))
+      return route.fulfill({ status: 501, json: { error: { code: "NOT_SUPPORTED", message: "unknown field" } } });
+    const real = await (await route.fetch()).text();
+    return route.fulfill({ contentType: "application/json", body: real.replace(/"(record|ageMs)":/g, '"unknown":') });
+  });
+  await open(page, "queue", "older");
+  await shows(page, "Ready", "now–0");
+  await shows(page, "Delayed", "A node is too old");
+  await page.getByLabel("Message ID").fill("any");
+  await page.locator(".region", { hasText: "All messagesA node is too old" }).waitFor();
+  await page.unrouteAll({ behavior: "wait" });
+});
+
+inTab("jobs of a consumer show their state, worker and error", async (page) => {
+  for (const subject of ["eu", "us", "asia"]) await dev.run(`stream publish parcels parcels.${subject} box`);
+  await dev.run("stream create-consumer parcels labels --max-pending 2");
+  const [receipt = ""] = (await dev.run("stream fetch parcels labels --no-ack")).split(/\s/);
+  await dev.run("stream nack parcels labels --delay=3h", "--error=out of paper", "--", receipt);
+  await page.goto("/#/default/sample/primitive?kind=stream&name=parcels&consumer=lables");
+  await page.getByLabel("Pending messages").locator(".problem").waitFor();
+  dev.background("stream run parcels labels --worker-name printer-0 --grace 0s -- sleep 600");
+  await shows(page, "Consumers", "2limit reached");
+  await page.getByRole("row", { name: "labels" }).getByRole("link").click();
+  await shows(page, "Pending messages", /2parcels.usrunning.*printer-0–1parcels.euretrying[\d.]+ m?s13 h–out of paper/);
+});
+
+inTab("stream starts at its end or at a time", async (page) => {
+  await Promise.all(Array.from({ length: 26 }, () => dev.run("stream publish clicks home click")));
+  await open(page, "stream", "clicks");
+  await page.getByRole("link", { name: "Show the newest first" }).click();
+  await shows(page, "Messages", /Time26home.*UTC25home/);
+  await page.getByRole("button", { name: "Next" }).click();
+  await shows(page, "Messages", /Time1homeclick[^h]*Page 2/);
+  const past = new Date(Date.now() - 3_600_000).toISOString().slice(0, 19);
+  const expected = {
+    [`${past.replace("T", " ")} UTC`]: "Time26home",
+    [`${past}-02:00`]: "No messages.",
+    "2026-02-30": 'invalid parameter "since"',
+    "15m": "Time26home",
+  };
+  for (const [since, text] of Object.entries(expected)) {
+    await page.getByLabel("Since").fill(since);
+    await shows(page, "Messages", text);
+  }
+});
+
+inTab("jobs in another application get a hint", async (page) => {
+  await dev.run("queue push -a shop letters one");
+  await dev.run("queue push -a blog newsletters one");
+  await open(page, "queue", "letters");
+  await shows(page, "This queue does not exist", "another application: shopCheck");
+  await page.getByRole("link", { name: "shop" }).click();
+  await figure(page, "Ready", "1");
+  await page.goBack();
+  await page.getByRole("link", { name: "shop" }).waitFor();
 });
 
 inTab("list of primitives sorts by each number", async (page) => {

@@ -22,7 +22,7 @@ let visit = new AbortController();
 function leave() {
   visit.abort();
   visit = new AbortController();
-  document.querySelector("dialog")?.remove();
+  for (const dialog of document.querySelectorAll("dialog")) dialog.remove();
   signOut?.toggleAttribute("hidden", !hasToken());
   return visit.signal;
 }

@@ -4,10 +4,12 @@ import { ApiError, get } from "./api.js";
 import { Changes } from "./changes.js";
 import { COLLECTIONS, rangeOf } from "./collections.js";
 import { COORDINATION } from "./coordination.js";
-import { badge, card, facts, h, note } from "./dom.js";
+import { badge, card, facts, h } from "./dom.js";
 import { count, rough, size } from "./format.js";
-import { MESSAGING } from "./messaging.js";
+import { missing } from "./missing.js";
 import { addressOf, field, Pager, Region } from "./page.js";
+import { QUEUE } from "./queues.js";
+import { STREAM } from "./streams.js";
 import { ttlsOf } from "./ttls.js";
 import { short, whole } from "./values.js";
 
@@ -17,6 +19,7 @@ import { short, whole } from "./values.js";
  * @property {<T>(name: string, query?: import("./api.js").Query) => Promise<T>} read Calls a method in the table of the server.
  * @property {<T>(name: string, query?: import("./api.js").Query) => Promise<T>} readLater The same, after the content has loaded.
  * @property {string} kind
+ * @property {Record<string, string>} query The parameters in the address.
  * @property {string} search The text in the search field.
  * @property {boolean} isFlat Whether keys are listed without folders.
  * @property {(changed: import("./api.js").Query) => string} link The address of this page with other parameters.
@@ -27,6 +30,7 @@ import { short, whole } from "./values.js";
  * @typedef {object} View
  * @property {(reader: Reader) => Promise<import("./dom.js").Content>} load
  * @property {string} [search] The label of the search field, if there is one.
+ * @property {string} [since] The label of the field for a start time, if there is one.
  * @property {boolean} [isPrefix] Whether the search also selects changes.
  * @property {boolean} [hasTimers] Whether the content changes without events.
  */
@@ -80,7 +84,7 @@ const SINGLES = {
   },
 };
 
-const VIEWS = new Map(Object.entries({ ...COLLECTIONS, ...COORDINATION, ...MESSAGING, ...SINGLES }));
+const VIEWS = new Map(Object.entries({ ...COLLECTIONS, ...COORDINATION, ...SINGLES, queue: QUEUE, stream: STREAM }));
 
 export const KINDS = [...VIEWS.keys()].sort();
 
@@ -104,19 +108,15 @@ async function exists({ read, kind }) {
 /**
  * @param {View} view
  * @param {Reader} reader
- * @param {string} list The address of the list of primitives.
+ * @param {() => HTMLElement} whenMissing
  * @returns {Promise<import("./dom.js").Content>}
  */
-async function contentOf(view, reader, list) {
+async function contentOf(view, reader, whenMissing) {
   const { read, kind } = reader;
   const ttl = ttlsOf(read, { kind }, EXPIRING.includes(kind) ? [""] : []);
   const [content, isFound, ttls] = await Promise.all([view.load(reader), exists(reader), ttl]);
   if (isFound) return [ttls.has("") && facts({ "Expires in": ttls.get("") }), ...[content].flat(3)];
-  return card(
-    `This ${kind} does not exist`,
-    h("p", {}, "Check the name and the application in the ", h("a", { href: list }, "list of primitives"), "."),
-    note("The first write creates a primitive. Locks, queues and some others disappear when they are not in use."),
-  );
+  return whenMissing();
 }
 
 /**
@@ -145,13 +145,22 @@ export function primitivePage(page, group) {
     pagers.set(list, found);
     return found;
   };
+  const whenMissing = missing(page, group, () => region.reload());
   /** @type {(signal: AbortSignal) => Promise<import("./dom.js").Content>} */
   const load = (signal) => {
     streak = hasChanged && Date.now() - loaded < 10_000 ? streak + 1 : 0;
     [hasChanged, loaded] = [false, Date.now()];
     const reads = { read: reading(signal), readLater: reading(page.signal) };
-    const reader = { ...reads, kind, search: search(), isFlat: Boolean(page.query["flat"]), link, pager };
-    return contentOf(view, reader, addressOf(group, "primitives"));
+    const reader = {
+      ...reads,
+      kind,
+      query: page.query,
+      search: search(),
+      isFlat: Boolean(page.query["flat"]),
+      link,
+      pager,
+    };
+    return contentOf(view, reader, whenMissing);
   };
   // A few changes appear at once. Constant changes must not cause constant reads.
   const afterChange = () => (streak < 5 ? 200 : 5000);
@@ -178,7 +187,13 @@ export function primitivePage(page, group) {
       badge("plain", kind),
       application !== "default" && h("small", {}, "in ", short(application)),
     ),
-    view.search && h("div", { class: "search", role: "search" }, field(page, "search", view.search, searched)),
+    view.search &&
+      h(
+        "div",
+        { class: "search", role: "search" },
+        field(page, "search", view.search, searched),
+        view.since && field(page, "since", view.since, searched, { placeholder: "15m, 2026-05-17 03:00" }),
+      ),
   );
   return [title, h("div", { class: "with-aside" }, region.element, changes.element)];
 }

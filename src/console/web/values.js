@@ -73,13 +73,14 @@ function visible(text, kept) {
 /**
  * The start of a key or value, on one line.
  * @param {Bytes | string} stored
+ * @param {number} [length] Number of characters.
  * @returns {HTMLElement}
  */
-export function short(stored) {
+export function short(stored, length = SHORT) {
   const text = textOf(stored);
   if (text === "") return h("em", { class: "quiet" }, "empty");
   if (text !== undefined) {
-    const start = text.slice(0, SHORT).replace(/[\ud800-\udbff]$/, "");
+    const start = text.slice(0, length).replace(/[\ud800-\udbff]$/, "");
     return h("bdi", { class: "stored" }, visible(start, ""), start.length < text.length && "…");
   }
   const { size, hex } = /** @type {Bytes} */ (stored);

@@ -2,7 +2,7 @@
 
 use prost_reflect::{DynamicMessage, Kind, MessageDescriptor, ReflectMessage as _, Value};
 use synod_controller::service::GroupKey;
-use synod_proto::primitive::v1::PrimitiveReference;
+use synod_proto::primitive::v1::{MessageState, PrimitiveReference};
 use synod_types::{DEFAULT_APPLICATION, Error, ErrorCode, PrimitiveKind, PrimitiveName, shortened};
 
 use super::json::LIST_MAX;
@@ -94,6 +94,7 @@ fn value(
         Kind::Uint64 => Ok(parameters.number(name, 0..=u64::MAX)?.map(Value::U64)),
         Kind::Bool => Ok(parameters.number(name, 0..=1)?.map(|number| Value::Bool(number == 1))),
         Kind::Bytes => parameters.text(name).map(|text| bytes(name, &text)).transpose(),
+        Kind::Enum(_) if name == "state" => parameters.text(name).map(|text| state(name, &text)).transpose(),
         Kind::Enum(_) => {
             let kind = parameters.required(name)?.parse::<PrimitiveKind>();
             let number = kind.map_err(|error| invalid(name, error.message()))?.number();
@@ -101,6 +102,13 @@ fn value(
         }
         _ => Err(internal(name)),
     }
+}
+
+fn state(name: &str, text: &str) -> Result<Value, Error> {
+    MessageState::from_str_name(&format!("MESSAGE_STATE_{}", text.to_ascii_uppercase()))
+        .filter(|state| *state != MessageState::Unspecified)
+        .map(|state| Value::EnumNumber(state.into()))
+        .ok_or_else(|| invalid(name, "use one of ready, delayed, running, retrying, dead"))
 }
 
 /// Decodes hexadecimal digits.
@@ -120,7 +128,7 @@ mod tests {
 
     #[test]
     fn every_row_builds_a_request_and_only_reads() {
-        let reading = "List Len Get Fields Range Info ListConsumers Backlog ListFailed Count Watch Follow GetOptions Ttl";
+        let reading = "List Len Get Fields Range Info ListConsumers Backlog ListPending ListFailed Count Watch Follow GetOptions Ttl";
         for row in table::READS.iter().chain(table::WATCHES) {
             let mut parameters = Parameters::parse("namespace=a&group=b&name=c&kind=map&keys=[]").unwrap();
             let call = Call::of(row, &mut parameters).unwrap();
@@ -129,5 +137,17 @@ mod tests {
             let can_limit = call.request.descriptor().get_field_by_name("limit").is_some();
             assert_eq!(call.request.has_field_by_name("limit"), can_limit, "{row:?}");
         }
+    }
+
+    #[test]
+    fn default_listings_have_no_field_that_older_nodes_reject() {
+        let encoded = |read: &str, more: &str| {
+            let mut parameters = Parameters::parse(&format!("namespace=a&group=b&name=c&{more}")).unwrap();
+            let call = Call::of(table::find(table::READS, read).unwrap(), &mut parameters).unwrap();
+            prost::Message::encode_to_vec(&call.request)
+        };
+        assert_eq!(encoded("stream-messages", "newest_first=0&since_ms=0"), encoded("stream-messages", ""));
+        let with_state = [encoded("queue-messages", ""), vec![5 << 3, MessageState::Retrying as u8]].concat();
+        assert_eq!(encoded("queue-messages", "state=retrying"), with_state);
     }
 }

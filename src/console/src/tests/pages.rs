@@ -62,6 +62,9 @@ async fn invalid_parameter_is_named() {
         (format!("read/keys?{users}&kind=map&limit=101"), "limit"),
         (format!("read/keys?{users}&kind=map&value_bytes=65537"), "value_bytes"),
         (format!("read/queue-messages?{users}&dead=yes"), "dead"),
+        (format!("read/queue-messages?{users}&state=done"), "state"),
+        (format!("read/queue-messages?{users}&state=unspecified"), "state"),
+        (format!("read/stream-messages?{users}&since_ms=-1"), "since_ms"),
         (format!("read/keyspace?{users}&key=abc"), "key"),
         (format!("watch/keyspace?{users}&range_end=%2B1"), "range_end"),
     ] {
