@@ -205,6 +205,18 @@ groups:
     annotations:
       summary: The backlog of the {{ $labels.kind }}s in partition {{ $labels.partition }} of {{ $labels.group }} keeps growing.
       runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodbackloggrowing
+  # Only the leader reports the age, and a new leader needs a moment to count.
+  - alert: SynodMessagesWaiting
+    expr: |
+      max by (group, application, kind, name, consumer) (last_over_time(synod_oldest_ready_message_age_seconds[2m])) > 900
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: >-
+        A message of the {{ with $labels.consumer }}consumer {{ . }} of the {{ end }}{{ $labels.kind }} {{ $labels.name }} of the
+        application {{ $labels.application }} in {{ $labels.group }} has waited {{ humanizeDuration $value }} for a worker.
+      description: Start or add workers, or find the jobs that block them.
+      runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodmessageswaiting
   - record: synod:dead_letters_growing
     expr: |
       max by (group, partition, kind) (last_over_time(synod_replica_dead_letters[2m]))

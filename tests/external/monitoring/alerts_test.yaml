@@ -243,6 +243,46 @@ tests:
     exp_samples:
     - {value: 1, labels: 'ALERTS{alertname="SynodBacklogGrowing", alertstate="firing", severity="warning", group="shop/a", partition="0", kind="queue"}'}
 
+# A queue has no worker for 40 minutes, in which the leader changes twice. Another queue is busy, and late once.
+- interval: 1m
+  input_series:
+  - series: 'synod_oldest_ready_message_age_seconds{group="shop/a", partition="0", job="synod", instance="n0", kind="queue", application="mail", name="jobs"}'
+    values: 0+60x17 stale _x10 1740+60x10 0x10
+  - series: 'synod_oldest_ready_message_age_seconds{group="shop/a", partition="0", job="synod", instance="n1", kind="queue", application="mail", name="jobs"}'
+    values: _x19 1140+60x8 stale
+  - series: 'synod_oldest_ready_message_age_seconds{group="shop/a", partition="0", job="synod", instance="n0", kind="queue", application="shop", name="jobs"}'
+    values: 600x17 1000x3 600x28
+  promql_expr_test:
+  - {expr: 'ALERTS{alertstate="firing"}', eval_time: 20m, exp_samples: []}
+  - expr: 'ALERTS{alertstate="firing"}'
+    eval_time: 21m
+    exp_samples:
+    - {value: 1, labels: 'ALERTS{alertname="SynodMessagesWaiting", alertstate="firing", severity="warning", group="shop/a", kind="queue", application="mail", name="jobs"}'}
+  - expr: 'ALERTS{alertstate="firing"}'
+    eval_time: 28m
+    exp_samples:
+    - {value: 1, labels: 'ALERTS{alertname="SynodMessagesWaiting", alertstate="firing", severity="warning", group="shop/a", kind="queue", application="mail", name="jobs"}'}
+  - expr: 'ALERTS{alertstate="firing"}'
+    eval_time: 29m
+    exp_samples:
+    - {value: 1, labels: 'ALERTS{alertname="SynodMessagesWaiting", alertstate="firing", severity="warning", group="shop/a", kind="queue", application="mail", name="jobs"}'}
+  - {expr: 'ALERTS{alertstate="firing"}', eval_time: 40m, exp_samples: []}
+
+# A consumer has no worker.
+- interval: 1m
+  input_series:
+  - series: 'synod_oldest_ready_message_age_seconds{group="shop/a", partition="0", job="synod", instance="n0", kind="stream", application="mail", name="orders", consumer="billing"}'
+    values: 0+60x30
+  alert_rule_test:
+  - alertname: SynodMessagesWaiting
+    eval_time: 30m
+    exp_alerts:
+    - exp_labels: {severity: warning, group: shop/a, kind: stream, application: mail, name: orders, consumer: billing}
+      exp_annotations:
+        summary: A message of the consumer billing of the stream orders of the application mail in shop/a has waited 30m 0s for a worker.
+        description: Start or add workers, or find the jobs that block them.
+        runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodmessageswaiting
+
 # Queues get dead letters, which are then returned. Those of streams are old.
 - interval: 1m
   input_series:

@@ -82,6 +82,28 @@ tests:
     eval_time: 1m
     exp_samples: [{value: 1, labels: '{}'}]
 
+# A queue has messages in each state. The old leader still reports the running ones.
+- interval: 1m
+  input_series:
+  - series: 'synod_oldest_ready_message_age_seconds{group="shop/a", partition="0", job="synod", instance="n0", kind="queue", application="mail", name="jobs"}'
+    values: 0 60
+  - series: 'synod_running_messages{group="shop/a", partition="0", job="synod", instance="n0", kind="queue", application="mail", name="jobs"}'
+    values: 0 2
+  - series: 'synod_running_messages{group="shop/a", partition="0", job="synod", instance="n1", kind="queue", application="mail", name="jobs"}'
+    values: 0 2
+  - series: 'synod_retrying_messages{group="shop/a", partition="0", job="synod", instance="n0", kind="queue", application="mail", name="jobs"}'
+    values: 0 3
+  - series: 'synod_delayed_messages{group="shop/a", partition="0", job="synod", instance="n0", kind="queue", application="mail", name="jobs"}'
+    values: 0 4
+  promql_expr_test:
+  - expr: 'sum by (title, query) (panel{application="mail", name="jobs"})'
+    eval_time: 1m
+    exp_samples:
+    - {value: 60, labels: '{title="Age of the oldest ready message", query="A"}'}
+    - {value: 2, labels: '{title="Running messages", query="A"}'}
+    - {value: 3, labels: '{title="Retrying and delayed messages", query="A"}'}
+    - {value: 4, labels: '{title="Retrying and delayed messages", query="B"}'}
+
 # The uploads of one partition stop after 5 minutes. A follower reports 0.
 - interval: 1m
   input_series:
