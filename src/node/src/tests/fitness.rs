@@ -122,12 +122,12 @@ async fn watches_waits_and_local_reads_continue_while_a_replica_applies_nothing(
 
     loses.store(true, Ordering::Relaxed);
     increment(&mut counter, "c").await.unwrap();
-    for id in ["holder", "waiter"] {
+    for (id, lease_ms) in [("holder", 2_000), ("waiter", 600_000)] {
         let acquire = lock::AcquireRequest {
             primitive: named("l"),
             request_id: id.into(),
             mode: lock::Mode::Write.into(),
-            lease_ms: Some(2_000),
+            lease_ms: Some(lease_ms),
             ..Default::default()
         };
         soon("the lock", locks.acquire(acquire)).await.unwrap();

@@ -21,7 +21,10 @@ pub(crate) fn describe(view: &View<'_>, query: &Describe) -> Outcome<DescribeRes
         let kind = PrimitiveKind::from_number(description.kind).filter(|_| query.with_usage);
         let usage = kind.map(|kind| usage::of(&view.within(description.primitive), kind)).transpose()?;
         // An empty primitive takes space, too.
-        let usage = usage.map(|usage| Usage { bytes: usage.bytes.max(entry_bytes(&description)), ..usage });
+        let usage = usage.map(|usage| match usage.bytes {
+            0 => Usage { bytes: entry_bytes(&description), ..usage },
+            _ => usage,
+        });
         Ok(Description { usage, ..description })
     };
     if view.primitive == PrimitiveId::default() {
