@@ -1,5 +1,8 @@
 """Loops whose functions exit, hang, wait or lose their network."""
 
+import asyncio
+import queue
+import signal
 import sys
 import threading
 from collections.abc import Callable
@@ -11,6 +14,8 @@ from proxy import Proxy
 
 import synod
 from synod import Client, Stop, aio
+from synod._core import exceptions, supervisor
+from synod._core.verdicts import Verdicts
 from synod.testing import Group
 
 
@@ -113,3 +118,93 @@ def test_leader_campaigns_again_after_a_wrapped_loss_and_resigns_at_an_exit(run:
 
     run(scenario)
     assert (len(terms), synod_client.election("e").term().leader) == (2, None)
+
+
+def test_hung_jobs_free_their_slots_up_to_a_limit(synod_client: Client, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(supervisor, "ABANDONED_MAX", 1)
+    jobs, stop, ends = one_chance(synod_client, *"abc"), Stop(), {value: Stop() for value in (b"a", b"b", b"c")}
+    with ThreadPoolExecutor() as pool:
+        options = {"time_limit": 0.05, "cleanup_time": 0, "stop": stop}
+        worker = pool.submit(jobs.work, lambda message, _: ends[message.value].wait(), **options)
+        try:
+            eventually(lambda: jobs.info().dead >= 2)
+            assert jobs.info() == synod.QueueInfo(ready=1, delayed=0, received=0, dead=2, waiting=0)
+            ends[b"b"].set()
+            eventually(lambda: jobs.info().dead == 3)
+            stop.set()
+            worker.result(PATIENCE)
+        finally:
+            for flag in (stop, *ends.values()):
+                flag.set()
+
+
+def test_stopped_worker_abandons_a_task_that_ignores_its_cancellation(run: Run, synod_client: Client) -> None:
+    jobs, stop = one_chance(synod_client, "a"), Stop()
+
+    async def job(message: aio.Message) -> None:
+        stop.set()
+        try:
+            await asyncio.Event().wait()
+        finally:
+            await asyncio.Event().wait()
+
+    run(lambda client: client.queue("jobs").work(job, grace=0, cleanup_time=0.05, stop=stop))
+    assert jobs.info() == synod.QueueInfo(ready=1, delayed=0, received=0, dead=0, waiting=0)
+
+
+def test_hung_leader_is_abandoned_after_its_time_limit(synod_client: Client) -> None:
+    election, stop, end, terms = synod_client.election("e"), Stop(), Stop(), queue.SimpleQueue()
+    with ThreadPoolExecutor() as pool:
+        options = {"time_limit": 0.05, "cleanup_time": 0.05, "stop": stop}
+        loop = pool.submit(election.lead, "a", lambda held, _: (terms.put(held.fence), end.wait()), **options)
+        try:
+            assert terms.get(timeout=PATIENCE) < terms.get(timeout=PATIENCE)
+            stop.set()
+            loop.result(PATIENCE)
+        finally:
+            stop.set()
+            end.set()
+    eventually(lambda: election.term().leader is None)
+
+
+def test_only_an_exit_of_a_signal_handler_is_an_interrupt() -> None:
+    before = signal.signal(signal.SIGUSR1, lambda *_: sys.exit())
+    try:
+        for end, expected in [(sys.exit, False), (lambda: signal.raise_signal(signal.SIGUSR1), True)]:
+            with pytest.raises(SystemExit) as raised:
+                end()
+            assert exceptions.is_interrupt(raised.value) is expected
+    finally:
+        signal.signal(signal.SIGUSR1, before)
+
+
+def test_error_text_is_bounded_and_has_no_value(synod_client: Client, caplog: pytest.LogCaptureFixture) -> None:
+    class Numbers:
+        encode, decode = str.encode, int
+
+    value = synod_client.value("v", Numbers)
+    value.set("secret")
+    with pytest.raises(synod.DecodeError) as raised:
+        value.get().value  # noqa: B018
+    wrapper, cycle = RuntimeError("no price"), ValueError("\udc80" + "€" * 1000)
+    wrapper.__cause__, cycle.__cause__ = raised.value, cycle
+    exceptions.warn(wrapper, "failed")
+    assert ("no price; caused by DecodeError" in caplog.text, "secret" in caplog.text) == (True, False)
+    assert exceptions.describe(cycle) == "ValueError: ?" + "€" * 337
+
+
+@pytest.mark.parametrize(
+    ("counted", "backoff", "follows", "low", "high"),
+    [(1, None, True, 1, 1.25), (3, 600, False, 4, 5), (10**9, None, True, 240, 300), (1, 600, True, 600, 750)],
+)
+def test_retry_delay_has_jitter(counted: int, backoff: float | None, follows: bool, low: float, high: float) -> None:
+    delays = [Verdicts(1, 300, follows, None).retry_delay(counted, backoff) for _ in range(100)]
+    assert low <= min(delays) < max(delays) <= high
+
+
+def test_wrong_limit_or_name_is_named(synod_client: Client) -> None:
+    for option, value in [("time_limit", 0), ("cleanup_time", -1), ("name", "é" * 65), ("max_deliveries", -1)]:
+        with fails("INVALID", option):
+            synod_client.queue("jobs").work(print, **{option: value})
+    with fails("INVALID", "10 years"):
+        synod.Later(1e9)

@@ -28,6 +28,7 @@ BLOCKING = [
     (r"\b__a(enter|exit|iter|next)__\b", r"__\1__"),
     (r"\bsynod\.aio\b", "synod.blocking"),
     (r"\bThe asyncio API\b", "The blocking API"),
+    (r"\bOpening\[(\w+)\]", r"\1"),
     (r" *@opening\n", ""),
 ]
 

@@ -1,6 +1,7 @@
 """Results of operations. Durations are in seconds, and points in time in seconds since 1970."""
 
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 from typing import Generic, Literal
 
 from typing_extensions import TypeVar
@@ -9,6 +10,9 @@ from synod._options import ConsumerOptions
 
 V = TypeVar("V", default=bytes)
 """The type of the values of a primitive: bytes, or that of its codec."""
+
+JobState = Literal["ready", "delayed", "running", "retrying", "dead"]
+"""Where a message is. A "retrying" one waits after a failure, and a "delayed" one for another reason."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,6 +140,78 @@ class QueuedMessage(Generic[V]):
 
 
 @dataclass(frozen=True, slots=True)
+class QueueSummary:
+    """The numbers of messages of a queue in each state, and of the requests that wait for one."""
+
+    ready: int
+    delayed: int
+    running: int
+    retrying: int
+    dead: int
+    waiting: int
+    oldest_ready_age: float | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Enqueued:
+    """The ID of a message, and whether it was in use, so that nothing was stored."""
+
+    id: str
+    duplicate: bool
+
+
+@dataclass(frozen=True, slots=True)
+class DeliveryFailure:
+    """When a delivery has failed, and how: "rejected", "timed_out", "terminated" or "limit_lowered"."""
+
+    time: float
+    cause: str
+
+
+@dataclass(frozen=True, slots=True)
+class JobRecord:
+    """The identity and the history of a message. `excused` deliveries do not count toward the maximum."""
+
+    id: str = ""
+    headers: Mapping[str, str] = field(default_factory=dict)
+    pushed: float | None = None
+    deliveries: int = 0
+    excused: int = 0
+    last_error: str | None = None
+    last_failure: DeliveryFailure | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class JobInfo(Generic[V]):
+    """A message in a queue. It has been in its state for `age`, and its delay or visibility ends in `due_in`."""
+
+    value: V
+    priority: int
+    record: JobRecord
+    state: JobState
+    age: float | None = None
+    due_in: float | None = None
+    ttl_left: float | None = None
+    worker: str | None = None
+    dead_letter_id: int | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class PendingMessage:
+    """A message that a consumer has delivered, and that is not acknowledged. The times are as in `JobInfo`."""
+
+    sequence: int
+    subject: str
+    state: JobState
+    deliveries: int
+    excused: int
+    age: float | None = None
+    due_in: float | None = None
+    worker: str | None = None
+    last_error: str | None = None
+
+
+@dataclass(frozen=True, slots=True)
 class StreamMessage(Generic[V]):
     """A message in a stream."""
 
@@ -152,6 +228,8 @@ class FailedMessage(Generic[V]):
 
     message: StreamMessage[V]
     deliveries: int
+    last_error: str | None = field(default=None, compare=False)
+    failure: DeliveryFailure | None = field(default=None, compare=False)
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,17 +3,18 @@
 import asyncio
 import math
 import uuid
-from collections.abc import Callable, Sequence
-from typing import Any
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from typing import Any, TypeVar
 
 from synod._core.convert import millis
 from synod._core.link import NEXT_NODE, Link
 from synod._core.node import Node
-from synod._core.runtime import now
+from synod._core.runtime import log, now
 from synod._core.schema import R, Request
 from synod._errors import Code, SynodError
-from synod._stop import Stop
 from synod._wire import rpc, stream_pb2
+
+T = TypeVar("T")
 
 _WAIT_SECONDS_MAX = 60
 _ACKNOWLEDGMENT_WAIT = 30
@@ -29,6 +30,8 @@ class Origin:
     Attributes:
         request: Its `Receive` or `Fetch`.
         timeout: The shortest time after which a message is delivered again.
+        backoff: The timeouts of a consumer for the first, second… delivery, if it has them.
+        cleanups: The settlements, returns and withdrawals in progress.
     """
 
     def __init__(self, link: Link, request: Request[Any]) -> None:
@@ -37,10 +40,25 @@ class Origin:
         self.is_queue = request.path == rpc.Queue.Receive.path
         self.timeout: float = message.visibility_ms / 1000 if self.is_queue else _ACKNOWLEDGMENT_WAIT
         self.name = f'queue "{request.primitive()}"' if self.is_queue else f'consumer "{message.consumer}"'
+        self.backoff: list[float] = []
+        self.cleanups: set[asyncio.Task[Any]] = set()
+        # The greatest receipt, or for a stream the greatest index, that has arrived for the latest attempt.
+        self._seen = 0
         # A holder whose fencing token is outdated must still return its messages.
         self._reference = type(message.primitive)()
         self._reference.CopyFrom(message.primitive)
         self._reference.ClearField("if_fence")
+
+    def clean_up(self, what: str, coroutine: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+        """Starts a cleanup, for which a worker waits at its end."""
+        task = self.link.clean_up(what, coroutine)
+        self.cleanups.add(task)
+        task.add_done_callback(self.cleanups.discard)
+        return task
+
+    def warn_late(self) -> None:
+        """Logs an acknowledgment that had no effect."""
+        log.warning("late acknowledgment: a message of %s was delivered again, or removed", self.name)
 
     async def consumer(self, timeout: float) -> stream_pb2.Consumer | None:
         """Looks up the consumer, and takes its timeout."""
@@ -52,6 +70,7 @@ class Origin:
                 if consumer.name == self.request.message.consumer:
                     waits = consumer.options.backoff_ms or [consumer.options.acknowledgment_wait_ms]
                     self.timeout = min(waits) / 1000 or _ACKNOWLEDGMENT_WAIT
+                    self.backoff = [wait / 1000 for wait in consumer.options.backoff_ms]
                     return consumer
             if not page.more:
                 return None
@@ -59,7 +78,9 @@ class Origin:
 
     def claims(self, response: Any) -> list["Claim"]:
         """Returns the messages of a response."""
-        return [Claim(self, message) for message in (response.messages if self.is_queue else response.deliveries)]
+        messages = response.messages if self.is_queue else response.deliveries
+        self._seen = max([self._seen, *(message.receipt if self.is_queue else message.index for message in messages)])
+        return [Claim(self, message) for message in messages]
 
     def extension(self, visibility: float | None = None) -> Request[Any]:
         """Returns a request that restarts the timeout of a message."""
@@ -68,58 +89,133 @@ class Origin:
             return rpc.Queue.Extend(primitive=self._reference, visibility_ms=millis("visibility", time))
         return rpc.Stream.Extend(primitive=self._reference, consumer=self.request.message.consumer)
 
-    def rejection(self) -> Request[Any]:
-        """Returns a request that returns a message which the program has not seen."""
+    def acknowledgment(self, **fields: Any) -> Request[Any]:
+        """Returns a request that acknowledges a message."""
+        source = self.request.message
         if self.is_queue:
-            return rpc.Queue.Reject(primitive=self._reference, unstarted=True)
-        return rpc.Stream.Reject(primitive=self._reference, consumer=self.request.message.consumer, unstarted=True)
+            return rpc.Queue.Acknowledge(primitive=source.primitive)
+        return rpc.Stream.Acknowledge(primitive=source.primitive, consumer=source.consumer, **fields)
 
-    def withdrawal(self) -> Request[Any]:
-        """Returns a request that ends the wait of the latest attempt."""
-        fields = {"primitive": self._reference, "request_id": self.request.message.request_id}
+    def rejection(self, **fields: Any) -> Request[Any]:
+        """Returns a request that rejects a message. It needs the fencing token only if the delivery counts."""
+        source = self.request.message
+        primitive = self._reference if fields.keys() & {"unstarted", "excused"} else source.primitive
+        if self.is_queue:
+            return rpc.Queue.Reject(primitive=primitive, **fields)
+        return rpc.Stream.Reject(primitive=primitive, consumer=source.consumer, **fields)
+
+    def termination(self, error: str) -> Request[Any]:
+        """Returns a request that gives up on a message."""
+        if self.is_queue:
+            return self.rejection(dead=True, error=error)
+        return self.acknowledgment(failed=True, error=error)
+
+    def _withdrawal(self, ended: bool) -> Request[Any]:
+        source = self.request.message
+        fields = {"primitive": self._reference, "request_id": source.request_id}
+        if ended:
+            fields |= {"unseen_after": self._seen} | ({} if self.is_queue else {"consumer": source.consumer})
         return rpc.Queue.Withdraw(**fields) if self.is_queue else rpc.Stream.Withdraw(**fields)
 
     async def next_attempt(self, node: Node, limit: float) -> None:
         """Withdraws the attempt that has failed, whose request would still take a message, and chooses a new ID."""
         if self.request.message.request_id:
             try:
-                await node.batched(self.withdrawal(), limit)
+                await _withdraw(self._withdrawal(ended=True), lambda request: node.batched(request, limit))
             except SynodError as error:
                 if error.code in NEXT_NODE or error.code is Code.UNAUTHENTICATED:
                     raise
-        self.request.message.request_id = uuid.uuid4().hex
+                if error.retryable:
+                    self.withdraw(ended=True)
+        self.request.message.request_id, self._seen = uuid.uuid4().hex, 0
 
-    async def withdraw(self) -> None:
-        """Ends the wait of the latest attempt, if it can still wait."""
-        if self.request.message.request_id:
-            try:
-                await self.link.insist(self.withdrawal(), _WAIT_SECONDS_MAX)
-            except SynodError as error:
-                if error.code is not Code.NOT_FOUND:
-                    raise
+    def withdraw(self, *, ended: bool) -> asyncio.Task[None]:
+        """Starts to end the wait of the latest attempt.
+
+        With `ended`, nothing more is read from its call. So the server also takes back what has not arrived.
+        """
+        withdrawal = _withdraw(self._withdrawal(ended), lambda request: self.link.insist(request, _WAIT_SECONDS_MAX))
+        return self.clean_up(f"withdraw a request from {self.name}", withdrawal)
+
+
+async def _withdraw(request: Request[Any], send: Callable[[Request[Any]], Awaitable[Any]]) -> None:
+    message = request.message
+    while message.request_id:
+        try:
+            if not (await send(request)).returned:
+                return
+        except SynodError as error:
+            if error.code is Code.NOT_FOUND:
+                return
+            if error.code is not Code.NOT_SUPPORTED or not message.HasField("unseen_after"):
+                raise
+            message = request.message = type(message)(primitive=message.primitive, request_id=message.request_id)
+
+
+def _simplify(settlement: Any) -> bool:
+    """Replaces the newest field of a settlement for an older group. Returns whether there was one."""
+    if getattr(settlement, "error", "") and not getattr(settlement, "dead", False):
+        settlement.error = ""
+    elif getattr(settlement, "excused", False):
+        settlement.excused, settlement.unstarted = False, True
+    elif getattr(settlement, "unstarted", False):
+        settlement.unstarted = False
+    else:
+        return False
+    return True
 
 
 class Claim:
     """One delivery of a message. Its requests run in order, because an extension can replace the receipt.
 
     Attributes:
+        counted: The deliveries that count toward the maximum.
+        backoff: The timeout of this delivery, if its consumer has a backoff.
         lost: The message was delivered again, or removed.
-        canceled: Set when the function of a worker must end.
+        settled: The program has begun to acknowledge or reject the message.
     """
 
     def __init__(self, origin: Origin, message: Any) -> None:
         self.origin, self.message, self.receipt = origin, message, message.receipt
-        self.lost = False
-        self.canceled = Stop()
+        self.counted: int = max(message.deliveries - (message.record if origin.is_queue else message).excused, 1)
+        self.backoff = origin.backoff[min(self.counted, len(origin.backoff)) - 1] if origin.backoff else None
+        self.lost = self.settled = False
         self._link = origin.link
         self._confirmed = now()
         self._turn = asyncio.Lock()
         self._changed: Callable[[Claim], object] | None = None
+        self._ended: Callable[[], object] | None = None
         self._timer: asyncio.TimerHandle | None = None
+        self._deadline: asyncio.TimerHandle | None = None
+
+    def __str__(self) -> str:
+        return f"delivery {self.message.deliveries} from {self.origin.name}"
+
+    @property
+    def label(self) -> str:
+        """Identifies the message in a log."""
+        if not self.origin.is_queue:
+            return f"sequence {self.message.message.sequence}"
+        return f"ID {self.message.record.id!r}" if self.message.record.id else f"receipt {self.receipt}"
+
+    def _remaining(self) -> float:
+        return self._confirmed + (self.backoff or self.origin.timeout) * _SAFE_SHARE - now()
 
     def is_safe(self) -> bool:
         """Returns whether the timeout of the message has not ended, by the client's own clock."""
-        return not self.receipt or now() < self._confirmed + self.origin.timeout * _SAFE_SHARE
+        return not self.receipt or self._remaining() > 0
+
+    def guard(self, ended: Callable[[], object]) -> None:
+        """Stops the extensions and calls `ended` when the message is lost, or no longer safe."""
+        if not self.lost and (remaining := self._remaining()) > 0:
+            self._ended = ended
+            # Timers stop while the host is suspended, so the clock is read every second.
+            self._deadline = asyncio.get_running_loop().call_later(min(remaining, 1), self.guard, ended)
+            return
+        if not self.lost:
+            log.warning("lost a message of %s: it could not be extended in time (%s)", self.origin.name, self.label)
+        self.drop()
+        ended()
 
     def keep(self, changed: Callable[["Claim"], object]) -> None:
         """Extends the message after each third of its timeout, and calls `changed` after each extension."""
@@ -128,10 +224,11 @@ class Claim:
             self._schedule(0)
 
     def drop(self) -> None:
-        """Stops the extensions."""
-        self._changed = None
-        if self._timer is not None:
-            self._timer.cancel()
+        """Stops the extensions and the guard."""
+        self._changed = self._ended = None
+        for timer in (self._timer, self._deadline):
+            if timer is not None:
+                timer.cancel()
 
     def _schedule(self, at_least: float) -> None:
         if self._timer is not None:
@@ -145,14 +242,17 @@ class Claim:
             if self._changed is None:
                 return
             try:
-                await self._extend(self.origin.extension())
+                # Only a repetition in its session can find out the new receipt of a stream.
+                seconds = self.origin.timeout if self.origin.is_queue else _SETTLE_SECONDS
+                await self._extend(self.origin.extension(), seconds)
             except SynodError as error:
                 self.lost = error.code in (Code.NOT_HELD, Code.NOT_FOUND, Code.CANCELLED)
                 pause = _RETRY_SECONDS
         if (changed := self._changed) is not None:
             if self.lost:
+                if self._ended is not None:
+                    self._ended()
                 self.drop()
-                self.canceled.set()
             else:
                 self._schedule(pause)
             changed(self)
@@ -166,9 +266,9 @@ class Claim:
         request.timeout = max(self._link.timeout(request), seconds)
         return await self._link.writer.write(request, urgent=True)
 
-    async def _extend(self, request: Request[Any]) -> None:
+    async def _extend(self, request: Request[Any], seconds: float) -> None:
         sent = now()
-        response = await self._send(request, self.origin.timeout)
+        response = await self._send(request, seconds)
         if not self.origin.is_queue:
             if not response.receipts[0]:
                 sequence = self.message.message.sequence
@@ -181,7 +281,7 @@ class Claim:
 
         async def in_turn() -> None:
             async with self._turn:
-                await self._extend(request)
+                await self._extend(request, self.origin.timeout)
 
         await self._link.outcome(self._link.cleanup.spawn(in_turn()), self._link.timeout(request))
 
@@ -193,27 +293,31 @@ class Claim:
                 return await self._send(request)
 
         self.drop()
-        task = self._link.clean_up(f"settle a message of {self.origin.name}", in_turn())
+        self.settled = True
+        task = self.origin.clean_up(f"settle a message of {self.origin.name}", in_turn())
         return await self._link.outcome(task, self._link.timeout(request))
 
-    def give_back(self) -> asyncio.Task[None]:
+    def give_back(self) -> asyncio.Task[Any]:
         """Starts to return a message that the program has not seen."""
         self.drop()
-        return self._link.clean_up(f"return a message to {self.origin.name}", self._give_back())
+        origin = self.origin
+        return origin.clean_up(f"return a message to {origin.name}", self.insist(origin.rejection(unstarted=True)))
 
-    async def _give_back(self) -> None:
-        request = self.origin.rejection()
+    async def insist(self, request: Request[R]) -> R:
+        """Settles the message as well as the group can, also after an outage that has ended the session."""
+        deadline = now() + _SETTLE_SECONDS
         async with self._turn:
             while self.receipt and not self.lost:
                 try:
-                    await self._send(request)
+                    return await self._send(request)
                 except SynodError as error:
-                    if error.code is Code.NOT_SUPPORTED and request.message.unstarted:
-                        request.message.unstarted = False
-                        continue
-                    if error.code is not Code.NOT_FOUND:
+                    if error.code is Code.NOT_FOUND:
+                        break
+                    if (error.retryable or error.code is Code.SESSION_NOT_FOUND) and now() < deadline:
+                        await asyncio.sleep(_RETRY_SECONDS)
+                    elif error.code is not Code.NOT_SUPPORTED or not _simplify(request.message):
                         raise
-                return
+        return request.response()
 
 
 def give_back(claims: Sequence[Claim]) -> None:
@@ -228,7 +332,12 @@ async def receive(origin: Origin, wait: float) -> list[Claim]:
 
     async def at_once() -> list[Claim]:
         request.message.request_id = uuid.uuid4().hex
-        return origin.claims(await link.writer.write(request))
+        try:
+            return origin.claims(await link.writer.write(request))
+        except SynodError as error:
+            if error.may_have_happened:
+                origin.withdraw(ended=True)
+            raise
 
     if not wait:
         return await link.undoable(at_once, give_back)
@@ -264,13 +373,13 @@ async def receive(origin: Origin, wait: float) -> list[Claim]:
             pause = 0.01
             # A withdrawal that overtakes its request has no effect, so it is repeated.
             while in_flight:
-                await origin.withdraw()
+                await origin.withdraw(ended=False)
                 await asyncio.wait([task], timeout=(pause := min(pause * 2, 1)))
         finally:
             task.cancel()
             task.add_done_callback(ended)
         await asyncio.wait([task])
-        await origin.withdraw()
+        await origin.withdraw(ended=True)
 
     task = link.background.spawn(poll())
     try:
@@ -279,5 +388,5 @@ async def receive(origin: Origin, wait: float) -> list[Claim]:
     except BaseException as error:
         canceled = True
         if not isinstance(error, SynodError) or error.may_have_happened:
-            link.clean_up(f"withdraw a request from {origin.name}", abandon())
+            link.cleanup.spawn(abandon())
         raise

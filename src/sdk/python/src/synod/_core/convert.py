@@ -7,19 +7,35 @@ import dataclasses
 import inspect
 import math
 import reprlib
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from datetime import timedelta
 from typing import Any, TypeVar, overload
 
 from synod._errors import Code, SynodError
 
 T = TypeVar("T")
+F = TypeVar("F", bound=Callable[..., Any])
 
 Duration = float | timedelta
 """A time in seconds, or a `timedelta`."""
 
 Data = bytes | bytearray | memoryview | str
 """Bytes, or text that is stored as UTF-8."""
+
+
+class Default(int):
+    """The value of an argument that the program has not passed."""
+
+
+def marks_defaults(*names: str) -> Callable[[F], F]:
+    """Turns the defaults of keyword arguments into `Default`. The signature still shows their numbers."""
+
+    def mark(function: F) -> F:
+        defaults = function.__kwdefaults__ or {}
+        function.__kwdefaults__ = defaults | {name: Default(defaults[name]) for name in names}
+        return function
+
+    return mark
 
 
 def seconds(name: str, duration: Duration) -> float:
@@ -86,7 +102,7 @@ def _value(field: Any, value: Any) -> Any:
     return value / 1000 if field.name.endswith("_ms") else value
 
 
-def load(record: type[T], *messages: Any, **given: Any) -> T:
+def load(record: type[T], /, *messages: Any, **given: Any) -> T:
     """Creates a dataclass from messages. A field that is not set keeps its default, if it has one."""
     for wanted in dataclasses.fields(record):  # type: ignore[arg-type]
         for message in messages:

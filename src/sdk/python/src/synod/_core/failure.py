@@ -2,6 +2,7 @@
 
 import base64
 import contextlib
+import re
 import urllib.parse
 
 from google.protobuf.message import DecodeError
@@ -34,7 +35,11 @@ class Failure(SynodError):
         name = _NAMES.get(error.code, "")
         no_primitive = name == "UNKNOWN_PRIMITIVE"
         code = Code.NOT_FOUND if no_primitive else Code.__members__.get(name, Code.INTERNAL)
-        failure = cls(code, error.message, error.may_have_happened)
+        message = error.message
+        # This is how an older node rejects a method in a batch that it does not know.
+        if code is Code.INVALID and (method := re.match(r'invalid method ("/synod\.[\w./]+")', message)):
+            code, message = Code.NOT_SUPPORTED, f"the node does not know {method[1]}: update Synod on all replicas"
+        failure = cls(code, message, error.may_have_happened)
         failure.final, failure.no_primitive = error.is_final, no_primitive
         failure.min_session_time_ms = error.min_session_time_ms
         return failure

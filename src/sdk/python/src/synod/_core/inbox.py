@@ -7,7 +7,8 @@ from collections import deque
 
 from synod._core.claims import Claim, Origin
 from synod._core.node import Node
-from synod._core.runtime import left, log
+from synod._core.records import OMIT_SECONDS
+from synod._core.runtime import left, log, now
 from synod._core.streams import Position, responses
 from synod._errors import Code, SynodError
 from synod._stop import Stop
@@ -27,11 +28,14 @@ class Inbox:
         error: Why it has closed by itself.
     """
 
-    def __init__(self, origin: Origin, prefetch: int, *, worker: bool) -> None:
+    def __init__(self, origin: Origin, prefetch: int, *, worker: str = "") -> None:
+        """`worker` is the name of the worker, unless this is a subscription."""
         self._origin, self.link, self._prefetch, self._worker = origin, origin.link, prefetch, worker
         self.position = Position(self._prepare)
         self.request = rpc.Group.Consume(**{"queue" if origin.is_queue else "stream": origin.request.message})
         self.request.timeout = math.inf if worker else origin.request.timeout
+        self._source = self.request.message.queue if origin.is_queue else self.request.message.stream
+        self._unnamed_until = -math.inf
         self.ended = Stop()
         self.error: SynodError | None = None
         self._credit = prefetch
@@ -65,28 +69,39 @@ class Inbox:
     async def _prepare(self, node: Node, limit: float) -> None:
         """Gives the next attempt its ID and the remaining credit."""
         await self._origin.next_attempt(node, limit)
-        message = self.request.message
-        getattr(message, message.WhichOneof("source")).request_id = self._origin.request.message.request_id
-        message.credit = self._credit
+        self._source.request_id = self._origin.request.message.request_id
+        self._source.worker = self._worker if now() >= self._unnamed_until else ""
+        self.request.message.credit = self._credit
 
     async def _receive(self) -> None:
         origin = self._origin
         try:
             if not origin.is_queue:
                 self._check(await origin.consumer(self.link.timeout(self.request)))
-            async with contextlib.aclosing(responses(self.link, self.request, self.position, writes=True)) as pushed:
-                async for response in pushed:
-                    self._started.set()
-                    for claim in origin.claims(response):
-                        self._credit -= 1
-                        claim.keep(self._changed)
-                        self._waiting.append(claim)
-                    self._hand_out()
+            while not await self._read():
+                self._unnamed_until = now() + OMIT_SECONDS
             origin.request.message.request_id = ""
         except SynodError as error:
             if self._closing is None:
                 self.error = error
                 self.close()
+
+    async def _read(self) -> bool:
+        """Reads until the end of the call. Returns false if the group does not support the name of the worker."""
+        try:
+            async with contextlib.aclosing(responses(self.link, self.request, self.position, writes=True)) as pushed:
+                async for response in pushed:
+                    self._started.set()
+                    for claim in self._origin.claims(response):
+                        self._credit -= 1
+                        claim.keep(self._changed)
+                        self._waiting.append(claim)
+                    self._hand_out()
+        except SynodError as error:
+            if error.code is not Code.NOT_SUPPORTED or not self._source.worker:
+                raise
+            return False
+        return True
 
     def _check(self, consumer: stream_pb2.Consumer | None) -> None:
         if self._worker and consumer is None:
@@ -97,7 +112,8 @@ class Inbox:
 
     def _changed(self, claim: Claim) -> None:
         if claim.lost:
-            log.warning("lost a message of %s: its timeout has ended, or it was removed", self._origin.name)
+            cause = "its timeout has ended, or it was removed"
+            log.warning("lost a message of %s: %s (%s)", self._origin.name, cause, claim.label)
             with contextlib.suppress(ValueError):
                 self._waiting.remove(claim)
                 self._give_credit()
@@ -142,12 +158,6 @@ class Inbox:
             raise self.error
         return None
 
-    async def give_back(self, claim: Claim) -> None:
-        """Closes the inbox, and returns a message that the program has not seen."""
-        closing = self.close()
-        self.put_back(claim)
-        await asyncio.wait([closing])
-
     def put_back(self, claim: Claim | None) -> None:
         """Takes back a message that the program has not seen."""
         if claim is not None and self._drained:
@@ -174,22 +184,17 @@ class Inbox:
         if self._pump is None:
             return
         pump, timeout = self._pump, link.timeout(self._origin.request)
-
-        async def withdraw() -> None:
-            what = f"withdraw a request from {self._origin.name}"
-            await asyncio.wait([link.clean_up(what, self._origin.withdraw())], timeout=timeout / 2)
-
         if (call := self.position.call) is not None:
             call.write(group_pb2.ConsumeRequest(stop=True), last=True)
             await asyncio.wait([pump], timeout=_STOP_SECONDS)
             if not pump.done():
                 # A node that is only slow gets the time of another request.
-                await withdraw()
+                await asyncio.wait([self._origin.withdraw(ended=False)], timeout=timeout / 2)
                 await asyncio.wait([pump], timeout=_STOP_SECONDS)
         pump.cancel()
         await asyncio.wait([pump])
         # A request that still waits would take the returned messages.
-        await withdraw()
+        await asyncio.wait([self._origin.withdraw(ended=True)], timeout=timeout / 2)
         self._drained = True
         if returns := [self._waiting.popleft().give_back() for _ in range(len(self._waiting))]:
             await asyncio.wait(returns, timeout=timeout)

@@ -65,6 +65,7 @@ class Job(Generic[T]):
         """Prepares a job that calls `notify` at its end. With `request`, it has a span."""
         self._link, self._coroutine, self._write, self._mode, self._notify = link, coroutine, write, mode, notify
         self._task: asyncio.Task[T] | None = None
+        self._cancellation = "the client is closed"
         try:
             link.runtime.start()
         except SynodError:
@@ -90,7 +91,7 @@ class Job(Generic[T]):
         code = None
         try:
             if self._task is None or self._task.cancelled():
-                raise SynodError(Code.CANCELLED, "the client is closed", self._write and self._task is not None)
+                raise SynodError(Code.CANCELLED, self._cancellation, self._write and self._task is not None)
             return self._task.result()
         except SynodError as error:
             code = error.code
@@ -100,6 +101,11 @@ class Job(Generic[T]):
         finally:
             if self._span is not None:
                 self._span.end(code)
+
+    def interrupt(self) -> None:
+        """Cancels the coroutine for a caller that still waits for the result."""
+        self._cancellation = "the function was canceled"
+        self._link.runtime.post(lambda: self._task is not None and self._task.cancel())
 
     def abandon(self, undo: Callable[[T], object] | None) -> None:
         """Cancels the coroutine. If it has a result that the program will never see, `undo` gets it."""

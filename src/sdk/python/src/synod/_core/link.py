@@ -156,14 +156,20 @@ class Link:
         background: Everything else.
         resources: The functions that end open locks and streams.
         closed: The program can start no more operations.
+        close_seconds: The time that `close` gives the cleanup.
+        untraced_until: Pushes have no trace context before this time, because a node has rejected it.
     """
 
-    def __init__(self, settings: Settings, tracer: "Tracer | None" = None) -> None:
+    def __init__(
+        self, settings: Settings, tracer: "Tracer | None" = None, directory: type[Directory] = Directory
+    ) -> None:
         self.settings, self.tracer = settings, tracer
         self.runtime = runtime.current()
         self.calls, self.cleanup, self.background = Tasks(), Tasks(), Tasks()
         self.resources: set[Callable[[], object]] = set()
-        self.directory = Directory(settings, self.background)
+        self.directory = directory(settings, self.background)
+        self.close_seconds = min(settings.timeout, _CLOSE_SECONDS)
+        self.untraced_until = -math.inf
         self.health = Health()
         self.admission = asyncio.Semaphore(_CALLS_MAX)
         self.resumptions = asyncio.Semaphore(_RESUMPTIONS_MAX)
@@ -176,8 +182,8 @@ class Link:
 
     def for_child(self) -> "Link":
         """Returns a link to the same group for a forked child. It connects when it is used."""
-        child = Link(self.directory.options, self.tracer)
-        child.closed, child._has_connected = self.closed, True
+        child = Link(self.directory.options, self.tracer, type(self.directory))
+        child.closed, child._has_connected = self.closed, self._has_connected
         return child
 
     def timeout(self, request: Request[Any]) -> float:
@@ -195,7 +201,6 @@ class Link:
         except BaseException:
             self.close()
             raise
-        self._has_connected = True
 
     async def admit(self, retry: Retry) -> None:
         """Waits for a place among the calls in flight."""
@@ -269,6 +274,7 @@ class Link:
                 with node:
                     if node.description is None:
                         await self._verify(node, retry.limit())
+                    self._has_connected = True
                     result = await action(node, retry.limit())
             except SynodError as error:
                 await self.recover(retry, error, node)
@@ -310,6 +316,9 @@ class Link:
                 message = f"{error.message}: pass `controller` to connect, so that the client gets a grant"
                 raise retry.report(Failure(code, message)) from None
         elif code in NEXT_NODE:
+            if not self._has_connected and retry.deadline == math.inf and not retry.delay:
+                # A loop of a lazy client has no other way to report a wrong address.
+                log.warning("cannot connect, will retry: %s", error.message)
             if node is not None:
                 self._failed(node, error)
         elif code is not Code.LOCKED:
@@ -351,7 +360,7 @@ class Link:
             self.close()
 
     async def _close(self) -> None:
-        deadline = now() + min(self.settings.timeout, _CLOSE_SECONDS)
+        deadline = now() + self.close_seconds
         await self.calls.end()
         for end in list(self.resources):
             end()

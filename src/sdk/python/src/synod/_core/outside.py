@@ -3,6 +3,7 @@
 import asyncio
 
 from synod._core import settings
+from synod._core.directory import Directory
 from synod._core.link import NEXT_NODE, Link
 from synod._core.runtime import log
 from synod._errors import SynodError
@@ -50,3 +51,14 @@ async def connect_either(link: Link) -> Link:
         for other in links:
             if other is not chosen:
                 other.close()
+
+
+class LateChoice(Directory):
+    """The directory of a lazy client, which makes that choice during its first call."""
+
+    async def _ask(self) -> None:
+        if not self.known and not self.options.addresses and settings.listed_addresses():
+            scout = await connect_either(Link(self.options))
+            scout.close()
+            self._use(scout.directory.options)
+        await super()._ask()

@@ -1,21 +1,16 @@
 """Settings of a client, from arguments, environment variables and the files of a pod."""
 
 import dataclasses
-import functools
 import os
 import re
 import ssl
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import ParamSpec, TypeVar
 
-from synod._core.convert import Duration, seconds
+from synod._core.convert import Default, Duration, seconds
 from synod._core.runtime import log
 from synod._errors import Code, SynodError
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 SERVICE_ACCOUNT = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 # Has the audience synod.dev. The token in SERVICE_ACCOUNT is valid for the API server, and is sent only there.
@@ -89,20 +84,14 @@ def timeout_seconds(timeout: Duration) -> float:
     return limit
 
 
-def timeout_from_variable(connect: Callable[P, T]) -> Callable[P, T]:
-    """Lets `SYNOD_TIMEOUT` replace the default of the argument `timeout`."""
-
-    @functools.wraps(connect)
-    def wrapper(*args: P.args, **arguments: P.kwargs) -> T:
-        if "timeout" not in arguments and (text := _variable("SYNOD_TIMEOUT")) is not None:
-            part = r"(\d{1,9}(?:\.\d+)?) ?(ms|[smhdw]) ?"
-            total = sum(float(number) * _UNITS[unit] for number, unit in re.findall(part, text))
-            if not re.fullmatch(f"(?:{part})+", text) or not 0.001 <= total <= 86_400:
-                raise SynodError(Code.INVALID, f'invalid SYNOD_TIMEOUT "{text}": use 1ms to 24h, such as "1m30s"')
-            arguments["timeout"] = total
-        return connect(*args, **arguments)
-
-    return wrapper
+def _timeout(argument: Duration) -> Duration:
+    if not isinstance(argument, Default) or (text := _variable("SYNOD_TIMEOUT")) is None:
+        return argument
+    part = r"(\d{1,9}(?:\.\d+)?) ?(ms|[smhdw]) ?"
+    total = sum(float(number) * _UNITS[unit] for number, unit in re.findall(part, text))
+    if not re.fullmatch(f"(?:{part})+", text) or not 0.001 <= total <= 86_400:
+        raise SynodError(Code.INVALID, f'invalid SYNOD_TIMEOUT "{text}": use 1ms to 24h, such as "1m30s"')
+    return total
 
 
 @dataclass(frozen=True)
@@ -273,7 +262,7 @@ def resolve(
         tls_dir = _variable("SYNOD_TLS_DIR") if tls_dir is None and nodes else tls_dir
 
     def read(access: ControllerSettings | None, name: str | None = group) -> Settings:
-        return Settings.read(addresses, access, ca, namespace, name, application, timeout, tls_dir)
+        return Settings.read(addresses, access, ca, namespace, name, application, _timeout(timeout), tls_dir)
 
     if addresses is None or controller is not None:
         return read(ControllerSettings.read(controller, controller_ca, token, token_file))

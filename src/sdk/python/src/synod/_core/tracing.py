@@ -1,8 +1,13 @@
 """Spans for OpenTelemetry, which is imported only if the program passes a tracer."""
 
+import contextlib
+from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
 
+from synod._answers import Later
+from synod._core.exceptions import causes
 from synod._core.schema import Request
+from synod._core.scope import Cause, Scope
 from synod._errors import Code
 
 if TYPE_CHECKING:
@@ -31,3 +36,24 @@ class Span:
             self._span.set_attribute("error.type", failure.value)
             self._span.set_status(self._error)
         self._span.end()
+
+
+@contextlib.contextmanager
+def processing(tracer: "Tracer", name: str, traceparent: str, scope: Scope) -> Iterator[None]:
+    """Makes a child of the producer's span the current one, while the function of a worker runs."""
+    from opentelemetry import trace
+    from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
+
+    parent = TraceContextTextMapPropagator().extract({"traceparent": traceparent})
+    attributes = {"messaging.system": "synod", "messaging.destination.name": name}
+    span = tracer.start_span(f"process {name}", parent, kind=trace.SpanKind.CONSUMER, attributes=attributes)
+    with trace.use_span(span, end_on_exit=True):
+        yield
+        failure = None
+        if scope.cause is not Cause.FINISHED:
+            failure = Code.CANCELLED.value
+        elif scope.error is not None and not any(isinstance(cause, Later) for cause in causes(scope.error)):
+            failure = type(scope.error).__name__
+        if failure is not None:
+            span.set_attribute("error.type", failure)
+            span.set_status(trace.StatusCode.ERROR)

@@ -5,14 +5,16 @@ import contextlib
 import functools
 import inspect
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Coroutine, Generator, Iterable
-from contextlib import AbstractAsyncContextManager
+from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from typing import IO, Any, ParamSpec, Protocol, TypeVar
 
 from synod._core.convert import Data, takes
+from synod._core.exceptions import is_interrupt
 from synod._core.job import Job, Mode
 from synod._core.link import Link
 from synod._core.runtime import Mailbox
 from synod._core.schema import Request
+from synod._core.scope import Scope
 from synod._errors import Code, SynodError
 from synod._stop import Stop
 
@@ -54,12 +56,22 @@ def on_caller(function: Callable[[], object]) -> Callable[[], None]:
     return post
 
 
+def check_scope() -> None:
+    """Does nothing: a canceled task learns of it at its next `await`."""
+
+
+def on_cancellation(callback: Callable[[], object]) -> AbstractContextManager[None]:
+    """Does nothing, like `check_scope`."""
+    return contextlib.nullcontext()
+
+
 async def run(
     link: Link,
     coroutine: Coroutine[Any, Any, T],
     request: Request[Any] | None = None,
     *,
     write: bool = False,
+    waits: bool = False,
     mode: Mode = Mode.CALL,
     undo: Callable[[T], object] | None = None,
 ) -> T:
@@ -106,27 +118,42 @@ def checked(function: Function[A, T]) -> Function[A, T]:
     return function
 
 
-async def call(function: Function[A, T], argument: A, canceled: Stop) -> T:
-    """Runs a function of the program, and cancels it with the flag or the caller. Always waits for its end."""
+async def call(function: Function[A, T], argument: A, scope: Scope) -> None:
+    """Runs a function of the program, and gives its outcome to the scope. Always waits for its end.
 
-    async def body() -> T:
-        result = function(argument)
-        return await result if inspect.isawaitable(result) else result
+    The function is canceled with the scope or the caller. Only an interruption of the caller is raised.
+    """
 
-    task = asyncio.create_task(body())
-    interruption = None
-    with canceled._calling(on_caller(task.cancel)):
+    async def body() -> None:
+        try:
+            scope.start()
+            result = function(argument)
+            scope.end(await result if inspect.isawaitable(result) else result)
+        except asyncio.CancelledError as error:
+            # At its end, `asyncio.run` cancels this task and the caller in any order.
+            canceled.__cause__ = error
+        except BaseException as error:
+            if is_interrupt(error):
+                scope.cancel()
+                raise
+            # A SystemExit that leaves its task would end the event loop.
+            scope.end(error=error)
+
+    canceled = SynodError(Code.CANCELLED, "the function was canceled")
+    task, interruption = asyncio.create_task(body()), None
+    with scope.canceled._calling(on_caller(task.cancel)):
         while not task.done():
             try:
                 await asyncio.wait([task])
             except asyncio.CancelledError as error:
                 interruption = error
-                canceled.set()
-    if task.cancelled():
-        raise interruption or SynodError(Code.CANCELLED, "the function was canceled")
+                scope.cancel()
+    scope.end(error=canceled)
+    interrupt = None if task.cancelled() else task.exception()
     if interruption is not None:
-        raise interruption from task.exception()
-    return task.result()
+        raise interruption from interrupt or (None if scope.error is canceled else scope.error)
+    if interrupt is not None:
+        raise interrupt
 
 
 class Opening(Coroutine[Any, Any, C]):

@@ -1,6 +1,5 @@
 """Locks, semaphores and elections."""
 
-import contextlib
 import functools
 import time
 from collections.abc import Callable
@@ -11,23 +10,19 @@ from synod._core.connection import Connection
 from synod._core.convert import Duration, load, millis, positive, seconds
 from synod._core.job import Mode, finished, stoppable
 from synod._core.ownership import Ownership
-from synod._core.runtime import log
 from synod._core.schema import Method, Request
+from synod._core.scope import Cause, Limits, Scope
 from synod._errors import Code, SynodError
 from synod._options import SemaphoreOptions
 from synod._records import ElectionEvent, Fence, LockEvent, LockInfo, LockRequest, Term
 from synod._stop import Stop
 from synod._wire import lock_pb2, rpc
-from synod.aio._base import Configurable, Primitive, Watch, checked_stop, event_of
-from synod.aio._bridge import Function, call, checked, on_caller, opening, run
-from synod.aio._bridge import wait as wait_for
+from synod.aio._base import Configurable, Primitive, Watch, event_of
+from synod.aio._bridge import Function, call, check_scope, checked, on_caller, opening, run
+from synod.aio._leader import Leader
 
 T = TypeVar("T")
 Self = TypeVar("Self", bound="Owned")
-
-_LIKE_A_LOSS = frozenset({Code.UNAVAILABLE, Code.TIMEOUT, Code.NOT_LEADER, Code.SESSION_NOT_FOUND, Code.NOT_HELD})
-# Keeps a leader whose function fails at once from campaigning without a break.
-_LEAD_PAUSE = 0.25
 
 _MODE_READ = 2
 
@@ -76,7 +71,13 @@ class Owned:
     async def wait_lost(self, timeout: Duration | None = None) -> bool:
         """Waits for the loss. Returns false after a release or the timeout."""
         limit = None if timeout is None else seconds("timeout", timeout)
-        return await run(self._link, self._owned.wait(limit), mode=Mode.OBSERVE)
+        try:
+            return await run(self._link, self._owned.wait(limit), waits=limit != 0, mode=Mode.OBSERVE)
+        except SynodError as error:
+            # The same loss can cancel the function that waits for it.
+            if error.code is not Code.CANCELLED or self.held:
+                raise
+            return self.lost
 
     async def run(self: Self, function: Function[Self, T]) -> T:
         """Runs a function while it is held. At a loss, cancels the function, waits for its end, and raises NOT_HELD.
@@ -85,14 +86,19 @@ class Owned:
         """
         checked(function)
         self.check()
-        canceled = Stop()
+        scope = Scope(self._link.runtime, Limits())
+        with self._owned.ended._calling(lambda: scope.cancel(Cause.LOST)):
+            await call(function, self, scope)
         try:
-            with self._owned.ended._calling(canceled.set):
-                result = await call(function, self, canceled)
+            if scope.error is not None:
+                raise scope.error
         except Exception:
             self.check()
             raise
         self.check()
+        if scope.cause is Cause.STOPPED:
+            check_scope()
+        result: T = scope.result
         return result
 
     async def release(self) -> bool:
@@ -162,7 +168,9 @@ async def take(
     """Acquires locks or permits."""
     link, limit = connection.link, None if wait is None else seconds("wait", wait)
     acquisition = ownership.acquire(link, request, renew, release, names, limit)
-    return await run(link, acquisition, request, write=True, undo=lambda acquired: acquired[0].abandon())
+    return await run(
+        link, acquisition, request, write=True, waits=limit != 0, undo=lambda acquired: acquired[0].abandon()
+    )
 
 
 class Lockable(Primitive):
@@ -284,7 +292,7 @@ class Candidacy:
     async def leadership(self, *, wait: Duration | None = None) -> Held:
         """Waits until the candidate leads. After the wait time, raises EXPIRED, and the candidate stays."""
         limit = None if wait is None else seconds("wait", wait)
-        return self._election._held(await run(self._link, self._entry.leadership(limit)))
+        return self._election._held(await run(self._link, self._entry.leadership(limit), waits=limit != 0))
 
     async def withdraw(self) -> None:
         """Leaves the election, and resigns if the candidate leads."""
@@ -327,7 +335,9 @@ class Election(Primitive):
         link, request = self._link, self._to(rpc.Election.Enter(candidate=candidate))
         limit = None if wait is None else seconds("wait", wait)
         campaign = functools.partial(election.campaign, link, request, _session_ms(timeout), limit)
-        won = await run(link, stoppable(link, stop, campaign), request, write=True, undo=lambda won: won[0].end())
+        won = await run(
+            link, stoppable(link, stop, campaign), request, write=True, waits=limit != 0, undo=lambda won: won[0].end()
+        )
         return self._held(won)
 
     def _held(self, won: election.Leadership) -> Held:
@@ -339,41 +349,34 @@ class Election(Primitive):
         link, request = self._link, self._to(rpc.Election.Enter(candidate=candidate))
         entry = election.Entry(link, request, _session_ms(timeout))
         limit = None if wait is None else seconds("wait", wait)
-        await run(link, entry.start(limit), request, write=True, undo=lambda _: entry.end())
+        await run(link, entry.start(limit), request, write=True, waits=limit != 0, undo=lambda _: entry.end())
         return Candidacy(self, entry)
 
     async def lead(
-        self, candidate: str, function: Function[Held, object], *, timeout: Duration = 15, stop: Stop | None = None
+        self,
+        candidate: str,
+        function: Function[Held, object],
+        *,
+        timeout: Duration = 15,
+        stop: Stop | None = None,
+        time_limit: Duration | None = None,
+        cleanup_time: Duration | None = None,
     ) -> None:
         """Runs a function whenever the candidate leads. At a loss, cancels it, waits for its end, and campaigns again.
 
-        A SynodError that an outage or an outdated term can cause counts as a loss. After any other end of the function,
-        the candidate resigns, and this call returns or raises its exception.
+        A SynodError that an outage or an outdated term can cause counts as a loss, also as the cause of an exception.
+        After any other end of the function, the candidate resigns, and this call returns or raises its exception.
 
         Args:
             candidate: The name of the candidate.
             function: Gets the leadership. In the blocking API, it also gets a `Stop` that is set to cancel it.
             timeout: As for `campaign`.
             stop: Cancels the function, waits for its end, and resigns. So does a cancellation of this call.
+            time_limit: Cancel the function after this time, resign, and campaign again. Defaults to no limit.
+            cleanup_time: Wait only this long for a canceled function, which might then run while another candidate
+                leads. In the blocking API, the function gets a thread of its own. Defaults to no limit.
         """
-        function, stop = checked(function), checked_stop(stop)
-        while not stop.is_set():
-            try:
-                leadership = await self._campaign(candidate, None, timeout, stop)
-            except SynodError as error:
-                if stop.is_set() and error.code is Code.CANCELLED:
-                    return
-                if error.code is Code.NOT_HELD:  # An eviction.
-                    continue
-                raise
-            try:
-                if await _lead(leadership, function, stop):
-                    return
-            finally:
-                # The client logs a failure, and continues to retry.
-                with contextlib.suppress(SynodError):
-                    await leadership.release()
-            await wait_for(stop, _LEAD_PAUSE)
+        await Leader(function, time_limit, cleanup_time).run(self, candidate, timeout, stop)
 
     async def term(self) -> Term:
         """Returns the term, the leader and the other candidates."""
@@ -399,25 +402,3 @@ class Election(Primitive):
     async def watch(self, *, after: str | None = None) -> Watch[ElectionEvent]:
         """Starts a watch, now or after a cursor."""
         return await self._watch(lambda event, cursor: ElectionEvent(term=load(Term, event.term), cursor=cursor), after)
-
-
-async def _lead(leadership: Held, function: Function[Held, object], stop: Stop) -> bool:
-    """Runs the function for one term. Returns whether it has ended by itself."""
-    canceled = Stop()
-    with stop._calling(canceled.set), leadership._owned.ended._calling(canceled.set):
-        if canceled.is_set() or not leadership.held:
-            return False
-        log.info("acquired the %s", leadership._what)
-        try:
-            await call(function, leadership, canceled)
-        except Exception as error:
-            if leadership.held and not stop.is_set():
-                if not isinstance(error, SynodError) or error.code not in _LIKE_A_LOSS:
-                    raise
-                log.warning("giving up the %s, and campaigning again: %s", leadership._what, error)
-                return False
-            if not isinstance(error, SynodError) or error.code not in (Code.CANCELLED, Code.NOT_HELD):
-                log.warning(
-                    "the function has failed after its cancellation, with the %s", leadership._what, exc_info=True
-                )
-        return leadership.held

@@ -1,5 +1,6 @@
 """Ordered keys with their history, as in etcd."""
 
+import copy
 import re
 from collections.abc import AsyncIterator, Sequence
 from typing import Any
@@ -139,7 +140,7 @@ class Keyspace(Configurable[KeyspaceOptions]):
     async def lease(self, ttl: Duration) -> Lease:
         """Creates a lease, and renews it until it is released."""
         link, request = self._link, self._guarded(rpc.Keyspace.GrantLease(ttl_ms=millis("ttl", ttl)))
-        call = ownership.keep_lease(link, request, self._reference)
+        call = ownership.keep_lease(link, request, self._connection.locate(copy.copy(self._reference)))
         owned, lease = await run(link, call, request, write=True, undo=lambda kept: kept[0].end())
         return Lease(self._connection, owned, lease, self._timeout)
 

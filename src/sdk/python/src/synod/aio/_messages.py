@@ -1,16 +1,18 @@
 """Received messages, and the subscription that delivers them."""
 
 import contextlib
-from collections.abc import Callable
+import functools
+from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
+from synod._core import records
 from synod._core.claims import Claim
 from synod._core.convert import Duration, load, millis
 from synod._core.job import Mode
-from synod._core.runtime import log
+from synod._core.runtime import now
 from synod._core.schema import R, Request
 from synod._errors import SynodError
-from synod._records import StreamMessage, V
+from synod._records import JobRecord, StreamMessage, V
 from synod._wire import rpc, stream_pb2
 from synod.aio._base import Primitive, Subscription, deadline_after
 from synod.aio._bridge import run
@@ -37,6 +39,22 @@ class Receipt:
         self._primitive, self._claim, self._link = primitive, claim, claim.origin.link
         self.deliveries: int = claim.message.deliveries
 
+    @functools.cached_property
+    def record(self) -> JobRecord:
+        """The identity and the history of the message."""
+        claim = self._claim
+        return records.record(claim.message) if claim.origin.is_queue else records.stream_record(claim.message)
+
+    @functools.cached_property
+    def id(self) -> str:
+        """The same for each delivery. In a queue, empty below feature level 4. In a stream, the sequence number."""
+        return self.record.id
+
+    @functools.cached_property
+    def headers(self) -> Mapping[str, str]:
+        """The headers of the message."""
+        return self.record.headers
+
     async def ack(self) -> bool:
         """Acknowledges the message. Returns false if that is too late: it was delivered again, or removed."""
         raise NotImplementedError
@@ -56,21 +74,17 @@ class Receipt:
     async def _extend(self, request: Request[Any]) -> None:
         await run(self._link, self._claim.extend(self._primitive._guarded(request)), request, write=True)
 
-    async def _finish(self, succeeded: bool, delay: float | None = None) -> None:
-        if self._settled:
-            return
-        if not succeeded:
-            with contextlib.suppress(SynodError):
-                await self.reject(delay=delay)
-        elif not await self.ack():
-            origin = self._claim.origin.name
-            log.warning("late acknowledgment: a message of %s was delivered again, or removed", origin)
-
     async def __aenter__(self: Self) -> Self:
         return self
 
     async def __aexit__(self, failure: object, *_: object) -> None:
-        await self._finish(failure is None)
+        if self._settled:
+            return
+        if failure is not None:
+            with contextlib.suppress(SynodError):
+                await self.reject()
+        elif not await self.ack():
+            self._claim.origin.warn_late()
 
 
 class Message(Receipt, Generic[V]):
@@ -172,6 +186,7 @@ class Deliveries(Subscription[Self]):
     async def next(self, timeout: Duration | None = None) -> Self | None:
         """Returns the next message, or None at the end or after the timeout."""
         inbox, deadline = self._source, deadline_after(timeout)
-        if self._closed or (claim := await run(self._link, inbox.take(deadline), undo=inbox.put_back)) is None:
+        if self._closed:
             return None
-        return self._convert(claim)
+        claim = await run(self._link, inbox.take(deadline), waits=deadline > now(), undo=inbox.put_back)
+        return None if claim is None else self._convert(claim)

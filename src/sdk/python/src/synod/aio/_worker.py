@@ -1,26 +1,32 @@
 """The worker for queues and for consumers of streams."""
 
 import contextlib
-import math
+import contextvars
+import os
+import socket
 from collections.abc import Callable
 from typing import Generic, TypeVar
 
+from synod._core import tracing
 from synod._core.claims import Claim, Origin
-from synod._core.convert import Duration, seconds
+from synod._core.convert import Default, Duration, seconds
+from synod._core.exceptions import cut
 from synod._core.inbox import Inbox
-from synod._core.job import Mode, finished
-from synod._core.runtime import log
-from synod._errors import Code, DecodeError, SynodError
+from synod._core.job import Mode
+from synod._core.scope import Cause, Limits
+from synod._core.supervisor import Supervisor, Work
+from synod._core.verdicts import Verdicts
+from synod._errors import Code, SynodError
 from synod._stop import Stop
 from synod.aio._base import checked_stop
-from synod.aio._bridge import Function, call, checked, run, spawn, wait
+from synod.aio._bridge import Function, call, check_scope, checked, on_caller, on_cancellation, run, spawn, wait
 from synod.aio._messages import Receipt
 
 M = TypeVar("M", bound=Receipt)
 
 _MESSAGES_MAX = 1000
 _DAY = 86_400
-_SUPERVISOR = -1
+_NAME_BYTES_MAX = 128
 
 
 def _count(name: str, number: int, low: int) -> int:
@@ -33,6 +39,14 @@ def _time(name: str, duration: Duration) -> float:
     if seconds(name, duration) > _DAY:
         raise SynodError(Code.INVALID, f"invalid {name} {duration!r}: use 0 to 24 hours")
     return seconds(name, duration)
+
+
+def _name(name: str | None) -> str:
+    if name is None:
+        return cut(f"{socket.gethostname()}:{os.getpid()}", _NAME_BYTES_MAX)
+    if not isinstance(name, str) or not name or cut(name, _NAME_BYTES_MAX) != name:
+        raise SynodError(Code.INVALID, f"invalid name of the worker: use a text of 1 to {_NAME_BYTES_MAX} bytes")
+    return name
 
 
 class Worker(Generic[M]):
@@ -49,84 +63,103 @@ class Worker(Generic[M]):
         max_retry_delay: Duration,
         grace: Duration,
         stop: Stop | None,
+        time_limit: Duration | None,
+        cleanup_time: Duration,
+        name: str | None,
     ) -> None:
-        self._link, self._name, self._convert, self._function = origin.link, origin.name, convert, checked(function)
+        self._link, self._convert, self._function = origin.link, convert, checked(function)
         self._concurrency = _count("concurrency", concurrency, 1)
-        # The numbers of the slots that run, and the supervisor until it has started them.
-        self._slots = {_SUPERVISOR}
-        self._inbox = Inbox(origin, _count("prefetch", prefetch, 0), worker=True)
-        self._delay, self._grace = _time("retry_delay", retry_delay), _time("grace", grace)
-        self._max_delay = max(_time("max_retry_delay", max_retry_delay), self._delay)
+        # The slots that the worker waits for, and the worker itself until it stops.
+        self._slots: set[object] = {self}
+        self._inbox = Inbox(origin, _count("prefetch", prefetch, 0), worker=_name(name))
+        delay, self._grace = _time("retry_delay", retry_delay), _time("grace", grace)
+        limits = Limits.of(time_limit, cleanup_time)
+        unset = isinstance(retry_delay, Default) and isinstance(max_retry_delay, Default)
+        self._verdicts = Verdicts(delay, max(_time("max_retry_delay", max_retry_delay), delay), unset, limits.time)
+        self._supervisor = Supervisor(origin, self._inbox, limits, self._verdicts, self._abandoned)
         self._stop = checked_stop(stop)
-        self._finishing, self._aborting, self._done = Stop(), Stop(), Stop()
+        self._finishing, self._done = Stop(), Stop()
         self._failure: BaseException | None = None
+        context = contextvars.copy_context()
+        self._add_slot = on_caller(lambda: context.copy().run(spawn, self._slot, object()))
 
     async def run(self) -> None:
         """Works until it is stopped or canceled. Another cancellation ends the grace period."""
-        link, inbox = self._link, self._inbox
+        link, inbox, supervisor, finish = self._link, self._inbox, self._supervisor, self._finishing.set
         link.runtime.start()
         if self._stop.is_set():
             return
         try:
-            with self._stop._calling(self._finishing.set), inbox.ended._calling(self._finishing.set):
-                link.runtime.post(inbox.open)
-                for number in range(self._concurrency):
-                    spawn(self._slot, number)
+            with self._stop._calling(finish), inbox.ended._calling(finish), on_cancellation(finish):
+                link.runtime.post(supervisor.open)
+                for _ in range(self._concurrency):
+                    spawn(self._slot, object())
                 await wait(self._finishing, None)
         finally:
             try:
-                self._finishing.set()
-                link.runtime.post(inbox.close)
-                self._leave(_SUPERVISOR)
+                finish()
+                link.runtime.post(supervisor.stop)
+                self._leave(self)
                 await wait(self._done, self._grace)
             finally:
-                self._aborting.set()
+                link.runtime.post(supervisor.abort)
                 await wait(self._done, None)
-                await run(link, finished(inbox.close), mode=Mode.RELEASE)
+                await run(link, supervisor.end(), mode=Mode.RELEASE)
         if (failure := self._failure or inbox.error) is not None:
             raise SynodError(failure.code, failure.message) if isinstance(failure, SynodError) else failure
-        if link.closed and not self._stop.is_set():
-            raise SynodError(Code.CANCELLED, "the client is closed")
+        if not self._stop.is_set():
+            check_scope()
+            if link.closed:
+                raise SynodError(Code.CANCELLED, "the client is closed")
 
-    def _leave(self, number: int) -> None:
-        self._slots.discard(number)
+    def _leave(self, slot: object) -> None:
+        self._slots.discard(slot)
         if not self._slots:
             self._done.set()
 
-    async def _slot(self, number: int) -> None:
-        link, inbox = self._link, self._inbox
-        # A slot that joins after the end finds the worker finishing.
-        self._slots.add(number)
+    def _abandoned(self, work: Work) -> None:
+        self._leave(work.slot)
+        if work.replaced and not self._finishing.is_set():
+            self._add_slot()
+
+    async def _slot(self, slot: object) -> None:
+        link, supervisor = self._link, self._supervisor
         try:
-            while not self._finishing.is_set():
-                if (claim := await run(link, inbox.take(math.inf), undo=inbox.put_back)) is None:
-                    break
+            while True:
+                # A slot that joins after the end finds the worker finishing.
+                self._slots.add(slot)
                 if self._finishing.is_set():
-                    await run(link, inbox.give_back(claim), mode=Mode.RELEASE)
-                elif not claim.lost:
-                    await self._process(claim)
+                    return
+                if (work := await run(link, supervisor.take(slot), undo=supervisor.put_back)) is None:
+                    return
+                if self._finishing.is_set() or work.scope.cause is not None:
+                    await run(link, supervisor.decline(work, self._finishing.is_set()), mode=Mode.RELEASE)
+                else:
+                    await self._process(work)
+                if work.replaced:
+                    return
         except BaseException as error:
             self._failure = self._failure or error
-        finally:
             self._finishing.set()
-            self._leave(number)
-
-    async def _process(self, claim: Claim) -> None:
-        message, succeeded, delay = self._convert(claim), False, None
-        try:
-            message._decode()
-            with self._aborting._calling(claim.canceled.set):
-                await call(self._function, message, claim.canceled)
-            # A function that was canceled can return without having done its work.
-            succeeded = not claim.canceled.is_set()
-        except Exception as error:
-            if not claim.canceled.is_set():
-                delay = min(self._delay * 2 ** min(max(message.deliveries - 1, 0), 64), self._max_delay)
-                # The cause of a DecodeError can contain the value.
-                cause, details = (error, None) if isinstance(error, DecodeError) else (type(error).__name__, error)
-                log.warning("delivery %d from %s failed: %s", message.deliveries, self._name, cause, exc_info=details)
         finally:
-            if not claim.lost:
-                # The client logs a failure, and continues to retry.
-                with contextlib.suppress(SynodError):
-                    await message._finish(succeeded, delay)
+            self._leave(slot)
+
+    async def _process(self, work: Work) -> None:
+        claim, scope, tracer = work.claim, work.scope, self._link.tracer
+        try:
+            message = self._convert(claim)
+            message._decode()
+            with contextlib.ExitStack() as span:
+                if tracer is not None:
+                    name, parent = claim.origin.request.primitive(), message.headers.get("traceparent", "")
+                    span.enter_context(tracing.processing(tracer, name, parent, scope))
+                await call(self._function, message, scope)
+        except Exception as error:
+            scope.end(error=error)
+        finally:
+            # The program's code makes the text of its exception, so that happens here.
+            request = self._verdicts.finished(claim, scope) if scope.cause is Cause.FINISHED else None
+            traced = None if claim.settled else request
+            # The client logs a failure, and continues to retry.
+            with contextlib.suppress(SynodError):
+                await run(self._link, self._supervisor.finish(work, request), traced, mode=Mode.RELEASE)

@@ -21,7 +21,7 @@ from synod._options import CacheOptions
 from synod._records import Event
 from synod._stop import Stop
 from synod._wire import command_pb2, reference_pb2, rpc
-from synod.blocking._bridge import run
+from synod.blocking._bridge import check_scope, run
 
 T = TypeVar("T")
 E = TypeVar("E", bound=Event)
@@ -49,6 +49,8 @@ class Feed(Generic[T]):
     tasks or threads iterate over it, each item goes to one of them.
     """
 
+    _endless = False
+
     def __init__(
         self,
         connection: Connection,
@@ -75,12 +77,15 @@ class Feed(Generic[T]):
     def next(self, timeout: Duration | None = None) -> T | None:
         """Returns the next item, or None at the end or after the timeout."""
         deadline = deadline_after(timeout)
+        waits = self._endless and deadline > now()
         while not self._closed:
+            if waits:
+                check_scope()
             try:
                 item = self._take()
             except IndexError:
                 request, self._request = self._request, None
-                if not run(self._link, self._source.fill(deadline), request):
+                if not run(self._link, self._source.fill(deadline), request, waits=waits):
                     break
             else:
                 return item if self._convert is None else self._convert(item)
@@ -120,6 +125,8 @@ class Listing(Feed[T]):
 
 class Subscription(Feed[T]):
     """A feed without an end. It resumes after failures for as long as it is open."""
+
+    _endless = True
 
     @property
     def stale(self) -> bool:
@@ -164,7 +171,7 @@ class Primitive:
         self, connection: Connection, name: str, timeout: float | None = None, codec: Codec[Any] = BYTES
     ) -> None:
         self._connection, self._timeout = connection, timeout
-        self._reference = connection.reference(name)
+        self._reference = build(reference_pb2.PrimitiveReference, name=name)
         self._values = Values(codec, name)
         self._fence: reference_pb2.Fence | None = None
 
@@ -212,7 +219,7 @@ class Primitive:
         return f"KIND_{self._KIND.upper()}"
 
     def _to(self, request: Request[R]) -> Request[R]:
-        request.message.primitive.MergeFrom(self._reference)
+        self._connection.locate(request.message.primitive).MergeFrom(self._reference)
         request.timeout = self._timeout
         return request
 

@@ -1,5 +1,6 @@
 """How the blocking API waits for the thread of the clients. `synod.aio._bridge` is its counterpart."""
 
+import contextlib
 import contextvars
 import inspect
 import threading
@@ -7,9 +8,11 @@ from collections.abc import Callable, Coroutine, Iterable, Iterator
 from typing import IO, Any, TypeVar
 
 from synod._core.convert import Data, takes
+from synod._core.exceptions import is_interrupt
 from synod._core.job import Job, Mode
 from synod._core.link import Link
 from synod._core.schema import Request
+from synod._core.scope import Scope
 from synod._errors import Code, SynodError
 from synod._stop import Stop
 
@@ -22,10 +25,25 @@ Function = Callable[[A, Stop], T]
 Content = Data | IO[bytes] | Iterable[bytes]
 """The content of an object: bytes, text, a binary file, or its parts."""
 
+# The flag of the program's function that runs on this thread.
+_CANCELED: contextvars.ContextVar[Stop | None] = contextvars.ContextVar("synod.canceled", default=None)
+
 
 def on_caller(function: Callable[[], object]) -> Callable[[], None]:
     """Returns a function that runs `function` on a new thread, where it can block and use the client."""
     return lambda: threading.Thread(target=function, name="synod-callback", daemon=True).start()
+
+
+def check_scope() -> None:
+    """Raises CANCELLED in a function that was canceled."""
+    if (canceled := _CANCELED.get()) is not None and canceled.is_set():
+        raise SynodError(Code.CANCELLED, "the function was canceled")
+
+
+def on_cancellation(callback: Callable[[], object]) -> contextlib.AbstractContextManager[None]:
+    """Calls a function that does not block if the surrounding function is canceled before the end of the block."""
+    canceled = _CANCELED.get()
+    return contextlib.nullcontext() if canceled is None else canceled._calling(callback)
 
 
 def run(
@@ -34,16 +52,27 @@ def run(
     request: Request[Any] | None = None,
     *,
     write: bool = False,
+    waits: bool = False,
     mode: Mode = Mode.CALL,
     undo: Callable[[T], object] | None = None,
 ) -> T:
-    """Runs a coroutine on the thread of the clients. After an interrupt, `undo` gets a result that was lost."""
+    """Runs a coroutine on the thread of the clients. After an interrupt, `undo` gets a result that was lost.
+
+    With `waits`, it ends at the cancellation of the surrounding function.
+    """
+    if waits:
+        try:
+            check_scope()
+        except SynodError:
+            coroutine.close()
+            raise
     pending = threading.Lock()
     pending.acquire()
     job = Job(link, coroutine, request, write, mode, pending.release)
     try:
         job.start()
-        pending.acquire()
+        with on_cancellation(job.interrupt) if waits else contextlib.nullcontext():
+            pending.acquire()
         return job.result()
     except SynodError:
         raise
@@ -53,8 +82,9 @@ def run(
 
 
 def spawn(function: Callable[[A], None], argument: A) -> None:
-    """Runs a function concurrently."""
+    """Runs a function concurrently. The cancellation of the caller does not reach it."""
     context = contextvars.copy_context()
+    context.run(_CANCELED.set, None)
     threading.Thread(target=context.run, args=(function, argument), name="synod-worker", daemon=True).start()
 
 
@@ -71,13 +101,23 @@ def checked(function: Function[A, T]) -> Function[A, T]:
     return function
 
 
-def call(function: Function[A, T], argument: A, canceled: Stop) -> T:
-    """Runs a function of the program on this thread, so an interrupt reaches it."""
-    result = function(argument, canceled)
-    if inspect.iscoroutine(result):
-        result.close()
-        raise SynodError(Code.INVALID, "the function has returned a coroutine: use the client of synod.aio")
-    return result
+def call(function: Function[A, T], argument: A, scope: Scope) -> None:
+    """Runs a function of the program on this thread, and gives its outcome to the scope. Raises only an interrupt."""
+    with on_cancellation(scope.cancel):
+        outer = _CANCELED.set(scope.canceled)
+        try:
+            scope.start()
+            result = function(argument, scope.canceled)
+            if inspect.iscoroutine(result):
+                result.close()
+                raise SynodError(Code.INVALID, "the function has returned a coroutine: use the client of synod.aio")
+            scope.end(result)
+        except BaseException as error:
+            scope.end(error=error)
+            if is_interrupt(error):
+                raise
+        finally:
+            _CANCELED.reset(outer)
 
 
 def parts(content: Any, size: int) -> Iterator[Any]:

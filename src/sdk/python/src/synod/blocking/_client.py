@@ -4,19 +4,21 @@
 import copy
 import os
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Literal, overload
+
+from typing_extensions import TypedDict, Unpack
 
 from synod._codecs import BYTES, Codec
 from synod._core import settings, streams
 from synod._core.connection import Connection
-from synod._core.convert import Duration, millis
+from synod._core.convert import Duration, marks_defaults, millis
 from synod._core.job import Mode, finished
 from synod._core.link import Link
-from synod._core.outside import connect_either
-from synod._core.settings import Certificates
+from synod._core.outside import LateChoice, connect_either
+from synod._core.settings import Certificates, Settings
 from synod._errors import Code, SynodError
 from synod._records import PrimitiveInfo, V
-from synod._wire import group_pb2, rpc
+from synod._wire import group_pb2, reference_pb2, rpc
 from synod.blocking._base import Feed
 from synod.blocking._bridge import run
 from synod.blocking._coordination import Election, HeldLocks, Lock, Semaphore, take
@@ -52,7 +54,7 @@ class Client:
         """Whether a node has responded since the last failure. Otherwise, the client looks for one."""
         link = self._link
         if not link.health.connected and not link.closed:
-            # A forked child has not tried yet.
+            # A lazy client or a forked child has not tried yet.
             link.runtime.start()
             link.runtime.post(link.probe)
         return link.health.connected
@@ -61,6 +63,7 @@ class Client:
         """Starts a feed that has the value of `connected`, and then each change."""
         link = self._link
         feed = Feed[bool](self._connection, link.health.states())._start()
+        feed._endless = True
         link.runtime.post(link.probe)
         return feed
 
@@ -72,7 +75,7 @@ class Client:
 
     @property
     def group(self) -> str:
-        """The group, as "namespace/name"."""
+        """The group, as "namespace/name". Before a lazy client has connected, only what its settings name."""
         return self._link.directory.group
 
     @property
@@ -114,7 +117,7 @@ class Client:
         locks = [{"name": name, "mode": "MODE_WRITE"} for name in names]
         locks += [{"name": name, "mode": "MODE_READ"} for name in readers]
         request = rpc.Group.AcquireAll(
-            primitive=self._connection.reference(""),
+            primitive=self._connection.locate(reference_pb2.PrimitiveReference()),
             locks=locks,
             request_id=request_id,
             lease_ms=millis("lease", lease),
@@ -206,7 +209,29 @@ class Client:
         return TDigest(self._connection, name, self._timeout)
 
 
-@settings.timeout_from_variable
+class _Arguments(TypedDict, total=False):
+    controller: str | None
+    controller_ca: Certificates | None
+    token: str | None
+    token_file: str | os.PathLike[str] | None
+    ca: Certificates | None
+    tls_dir: str | os.PathLike[str] | None
+    namespace: str | None
+    group: str | None
+    application: str | None
+    timeout: Duration
+    tracer: "Tracer | None"
+
+
+@overload
+def connect(
+    addresses: str | Sequence[str] | None = None, *, lazy: Literal[False] = False, **arguments: Unpack[_Arguments]
+) -> Client: ...
+@overload
+def connect(
+    addresses: str | Sequence[str] | None = None, *, lazy: Literal[True], **arguments: Unpack[_Arguments]
+) -> Client: ...
+@marks_defaults("timeout")
 def connect(
     addresses: str | Sequence[str] | None = None,
     *,
@@ -221,7 +246,8 @@ def connect(
     application: str | None = None,
     timeout: Duration = 10,
     tracer: "Tracer | None" = None,
-) -> Client:
+    lazy: bool = False,
+) -> Any:
     """Connects to a group. Without arguments: in a pod to the only group of its namespace, elsewhere to `synod dev`.
 
     Args:
@@ -242,12 +268,19 @@ def connect(
         application: A separate set of names within the group. Defaults to `SYNOD_APPLICATION`.
         timeout: How long this call and each later operation retries. `SYNOD_TIMEOUT` replaces the default.
         tracer: A tracer of OpenTelemetry, which gets a span for each operation.
+        lazy: Return the client at once, with asyncio without `await`. It reads the variables and files, and connects,
+            when it is first used. So a module can create it, and its handles, when it is imported.
     """
-    if tracer is not None and not hasattr(tracer, "start_span"):
-        raise SynodError(Code.INVALID, f'invalid tracer {tracer!r}: use opentelemetry.trace.get_tracer("synod")')
-    found = settings.resolve(
-        addresses, controller, controller_ca, token, token_file, ca, tls_dir, namespace, group, application, timeout
-    )
-    link = Link(found, tracer)
-    link = run(link, connect_either(link), mode=Mode.OBSERVE, undo=Link.close)
-    return Client(Connection(link))
+
+    def resolve() -> Settings:
+        if tracer is not None and not hasattr(tracer, "start_span"):
+            raise SynodError(Code.INVALID, f'invalid tracer {tracer!r}: use opentelemetry.trace.get_tracer("synod")')
+        return settings.resolve(
+            addresses, controller, controller_ca, token, token_file, ca, tls_dir, namespace, group, application, timeout
+        )
+
+    def now() -> Client:
+        link = Link(resolve(), tracer)
+        return Client(Connection(run(link, connect_either(link), mode=Mode.OBSERVE, undo=Link.close)))
+
+    return Client(Connection(lambda test: Link(test or resolve(), tracer, LateChoice))) if lazy else now()

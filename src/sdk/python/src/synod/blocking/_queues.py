@@ -3,11 +3,12 @@
 
 import functools
 from collections.abc import Iterator, Mapping, Sequence
+from datetime import datetime
 from typing import Any, Generic
 
-from synod._core import claims, streams
+from synod._core import claims, records, streams
 from synod._core.claims import Claim, Origin
-from synod._core.convert import Data, Duration, dump, load, millis, positive, seconds
+from synod._core.convert import Data, Duration, dump, load, marks_defaults, millis, positive, seconds
 from synod._core.inbox import Inbox
 from synod._core.job import Mode
 from synod._core.schema import R, Request
@@ -16,11 +17,16 @@ from synod._operations import NewMessage
 from synod._options import ConsumerOptions, QueueOptions, StreamOptions
 from synod._records import (
     ConsumerInfo,
+    Enqueued,
     FailedMessage,
+    JobInfo,
+    JobState,
+    PendingMessage,
     Published,
     QueuedMessage,
     QueueEvent,
     QueueInfo,
+    QueueSummary,
     StreamEvent,
     StreamInfo,
     StreamMessage,
@@ -42,8 +48,8 @@ def _origin(primitive: Primitive, request: Request[Any]) -> Origin:
 
 
 def _receive(origin: Origin, wait: Duration) -> list[Claim]:
-    call = claims.receive(origin, seconds("wait", wait))
-    return run(origin.link, call, origin.request, write=True, undo=claims.give_back)
+    call = claims.receive(origin, limit := seconds("wait", wait))
+    return run(origin.link, call, origin.request, write=True, waits=limit > 0, undo=claims.give_back)
 
 
 def _settle(primitive: Primitive, request: Request[R]) -> R:
@@ -54,6 +60,11 @@ def _settle(primitive: Primitive, request: Request[R]) -> R:
 def _next_sequence(request: Any, page: Any) -> int:
     request.sequence = page.next_sequence
     return int(page.next_sequence)
+
+
+def _next_page(request: Any, page: Any) -> bytes:
+    request.after = page.next
+    return bytes(page.next)
 
 
 class Queue(Configurable[QueueOptions], Generic[V]):
@@ -69,16 +80,67 @@ class Queue(Configurable[QueueOptions], Generic[V]):
         ttl: Duration | None = None,
         front: bool = False,
         if_version: int | None = None,
+        id: str | None = None,
+        headers: Mapping[str, str] | None = None,
+        duplicate_window: Duration | None = None,
     ) -> int:
-        """Adds messages, and returns the number of messages that are ready. `priority` is 0 to 255."""
+        """Adds messages, and returns the number of messages that are ready. `enqueue` describes the arguments."""
+        new = records.new_records(len(values), id, headers)
+        return (self._push(values, new, priority, delay, ttl, front, if_version, duplicate_window)).ready
+
+    def enqueue(
+        self,
+        value: V | Data,
+        *,
+        priority: int = 0,
+        delay: Duration | None = None,
+        ttl: Duration | None = None,
+        front: bool = False,
+        if_version: int | None = None,
+        id: str | None = None,
+        headers: Mapping[str, str] | None = None,
+        duplicate_window: Duration | None = None,
+    ) -> Enqueued:
+        """Adds one message, and returns its ID. IDs and headers require feature level 4.
+
+        Args:
+            value: The content.
+            priority: 0 to 255.
+            delay: Time until the message can be delivered. It must be shorter than the TTL.
+            ttl: Time from now after which the message is removed instead of delivered. Defaults to that of the options.
+            front: Add it before the other messages of its priority.
+            if_version: Raise CONFLICT if the queue has another version.
+            id: Up to 255 bytes. Nothing is stored while a message with this ID is in the queue, or within its window.
+                By default, the queue assigns an ID.
+            headers: Up to 64 texts, with 8 KiB in total.
+            duplicate_window: How long from now `id` prevents duplicates. Defaults to 2 minutes.
+        """
+        new = records.new_records(1, id, headers) or [{}]
+        pushed = self._push([value], new, priority, delay, ttl, front, if_version, duplicate_window)
+        return load(Enqueued, pushed.results[0])
+
+    def _push(
+        self,
+        values: Sequence[V | Data],
+        new: list[dict[str, Any]],
+        priority: int,
+        delay: Duration | None,
+        ttl: Duration | None,
+        front: bool,
+        if_version: int | None,
+        duplicate_window: Duration | None,
+    ) -> queue_pb2.PushResponse:
         request = rpc.Queue.Push(
             values=[*map(self._values.encode, values)],
             front=front,
             priority=priority,
             delay_ms=millis("delay", delay),
             ttl_ms=millis("ttl", ttl),
+            records=new,
+            duplicate_window_ms=millis("duplicate_window", duplicate_window),
         )
-        return (self._write(request, if_version)).ready
+        link = self._link
+        return run(link, records.push(link, self._guarded(request, if_version)), request, write=True)
 
     def pop(self, count: int = 1, *, back: bool = False, if_version: int | None = None) -> list[V]:
         """Removes and returns up to `count` messages, without an acknowledgment and without waiting."""
@@ -123,7 +185,7 @@ class Queue(Configurable[QueueOptions], Generic[V]):
             visibility_ms=millis("visibility", visibility),
             max_deliveries=max_deliveries,
         )
-        inbox = Inbox(_origin(self, source), prefetch, worker=False)
+        inbox = Inbox(_origin(self, source), prefetch)
         convert = functools.partial(Message[V], self)
         return Deliveries(self._connection, inbox, inbox.request, convert)._start()
 
@@ -138,28 +200,39 @@ class Queue(Configurable[QueueOptions], Generic[V]):
         max_retry_delay: Duration = 300,
         grace: Duration = 20,
         stop: Stop | None = None,
+        time_limit: Duration | None = None,
+        cleanup_time: Duration = 5,
+        name: str | None = None,
+        max_deliveries: int = 0,
     ) -> None:
         """Runs a function for each message, and extends the message meanwhile. Continues through outages.
 
-        The message is acknowledged when the function returns, and rejected when it raises an exception or was canceled.
+        The message is acknowledged when the function returns. Any exception is a failure, except `Later` and `Never`.
+        After a cancellation, the message is rejected unless the function acknowledges it.
 
         Args:
-            function: Gets the message. It is canceled if the message is lost, or after the grace period. In the
-                blocking API, it runs on a thread of the worker, and also gets a `Stop` that is set to cancel it.
+            function: Gets the message. It is canceled if the message is lost, after the time limit, or after the grace
+                period. In the blocking API, it runs on a thread of the worker, and also gets a `Stop` for that.
             visibility: Time until a message is delivered again after this process has died: 100 ms to 24 hours.
             concurrency: Maximum number of functions that run at once: 1 to 1,000.
             prefetch: Number of messages to receive before a function is free: 0 to 1,000.
-            retry_delay: Time until a message is delivered again after a failure. It doubles with each delivery.
+            retry_delay: Time until a message is delivered again after a failure. It doubles with each one, with jitter.
             max_retry_delay: Maximum of that time.
-            grace: Time that the functions have to finish after a stop.
+            grace: Time that the functions have to finish after a stop. An interrupted delivery does not count.
             stop: Starts no more functions, and returns the waiting messages without counting their delivery. So does a
                 cancellation of this call, and a second one ends the grace period.
+            time_limit: A function that runs longer is canceled, and has failed. Defaults to no limit.
+            cleanup_time: Time that a canceled function has to end. Then the worker continues without it.
+            name: Names the worker in listings, up to 128 bytes. Defaults to "HOSTNAME:PID".
+            max_deliveries: A message becomes a dead letter when this many deliveries have failed. 0: as in the options.
         """
         if not 0.1 <= seconds("visibility", visibility) <= 86_400:
             raise SynodError(Code.INVALID, f"invalid visibility {visibility!r}: use 100 milliseconds to 24 hours")
-        origin = _origin(self, rpc.Queue.Receive(count=_DELIVERY_MAX, visibility_ms=millis("visibility", visibility)))
-        options = concurrency, prefetch, retry_delay, max_retry_delay, grace, stop
-        Worker(origin, functools.partial(Message[V], self), function, *options).run()
+        source = rpc.Queue.Receive(
+            count=_DELIVERY_MAX, visibility_ms=millis("visibility", visibility), max_deliveries=max_deliveries
+        )
+        options = concurrency, prefetch, retry_delay, max_retry_delay, grace, stop, time_limit, cleanup_time, name
+        Worker(_origin(self, source), functools.partial(Message[V], self), function, *options).run()
 
     def ack(self, *receipts: int) -> int:
         """Acknowledges up to 128 messages by their receipts. Returns how many were not too late."""
@@ -175,14 +248,33 @@ class Queue(Configurable[QueueOptions], Generic[V]):
 
     def messages(self, *, dead: bool = False) -> Iterator[QueuedMessage[V]]:
         """Lists the messages that are ready, or the dead letters, without delivering them."""
-
-        def advance(request: Any, page: queue_pb2.ListResponse) -> bytes:
-            request.after = page.next
-            return page.next
-
-        for page in self._pages(rpc.Queue.List(dead=dead), advance):
+        for page in self._pages(rpc.Queue.List(dead=dead), _next_page):
             for message in page.messages:
                 yield self._values.record(load(QueuedMessage, message))
+
+    def job(self, id: str) -> JobInfo[V] | None:
+        """Returns the message with an ID, in any state. A finished job is not kept."""
+        found = self._read(rpc.Queue.Get(id=id))
+        return self._values.record(records.info(found.message)) if found.HasField("message") else None
+
+    def jobs(self, state: JobState) -> Iterator[JobInfo[V]]:
+        """Lists the messages in a state, without delivering them."""
+        for page in self._pages(rpc.Queue.List(**records.selection(state)), _next_page):
+            for message in page.messages:
+                yield self._values.record(records.info(message, state))
+
+    def cancel(self, id: str) -> JobState | None:
+        """Removes the message with an ID, and returns the state that it had. Its worker notices at an extension."""
+        return records.state((self._write(rpc.Queue.Cancel(id=id))).previous)
+
+    def retry(self, id: str) -> JobState | None:
+        """Makes a delayed, retrying or dead message ready now. Returns the state that it had, if it exists."""
+        return records.state((self._write(rpc.Queue.Retry(id=id))).previous)
+
+    def summary(self) -> QueueSummary:
+        """Returns the number of messages in each state, and how long the oldest ready one has waited."""
+        counts = self._read(rpc.Queue.Len())
+        return load(QueueSummary, counts, delayed=counts.delayed - counts.retrying, running=counts.received)
 
     def info(self) -> QueueInfo:
         """Returns the numbers of messages."""
@@ -254,9 +346,10 @@ class Consumer(Generic[V]):
 
         The client extends a message until the program takes it, and returns the remaining ones at the close.
         """
-        inbox = Inbox(self._origin(min(positive("prefetch", prefetch), _DELIVERY_MAX)), prefetch, worker=False)
+        inbox = Inbox(self._origin(min(positive("prefetch", prefetch), _DELIVERY_MAX)), prefetch)
         return Deliveries(self._stream._connection, inbox, inbox.request, self._delivery)._start()
 
+    @marks_defaults("retry_delay", "max_retry_delay")
     def work(
         self,
         function: Function[Delivery[V], object],
@@ -267,9 +360,15 @@ class Consumer(Generic[V]):
         max_retry_delay: Duration = 300,
         grace: Duration = 20,
         stop: Stop | None = None,
+        time_limit: Duration | None = None,
+        cleanup_time: Duration = 5,
+        name: str | None = None,
     ) -> None:
-        """Runs a function for each message, as `Queue.work` does. The acknowledgments must be explicit."""
-        options = concurrency, prefetch, retry_delay, max_retry_delay, grace, stop
+        """Runs a function for each message, as `Queue.work` does. The acknowledgments must be explicit.
+
+        Without `retry_delay` and `max_retry_delay`, retries follow the backoff of the consumer, if it has one.
+        """
+        options = concurrency, prefetch, retry_delay, max_retry_delay, grace, stop, time_limit, cleanup_time, name
         Worker(self._origin(_DELIVERY_MAX), self._delivery, function, *options).run()
 
     def ack(self, *receipts: bytes) -> int:
@@ -298,11 +397,18 @@ class Consumer(Generic[V]):
         pages = self._stream._pages(rpc.Stream.Backlog(consumer=self.name), _next_sequence)
         return sum([page.messages for page in pages])
 
+    def pending(self) -> Iterator[PendingMessage]:
+        """Lists the messages that were delivered and not acknowledged, in the order in which they are due."""
+        for page in self._stream._pages(rpc.Stream.ListPending(consumer=self.name), _next_page):
+            for message in page.messages:
+                yield load(PendingMessage, message, state=records.state(message.state))
+
     def failed(self) -> Iterator[FailedMessage[V]]:
         """Lists the messages that the consumer has given up, if the stream still has them."""
         for page in self._stream._pages(rpc.Stream.ListFailed(consumer=self.name), _next_sequence):
-            for failure in page.messages:
-                yield FailedMessage(stored(self._stream, failure.message), failure.deliveries)
+            for last in page.messages:
+                message, failure = stored(self._stream, last.message), records.failure(last, "failure")
+                yield FailedMessage(message, last.deliveries, last.last_error or None, failure)
 
     def redrive(self, sequence: int, *, discard: bool = False) -> bool:
         """Delivers a failed message again, or forgets its failure. Returns whether it was among the failed ones."""
@@ -353,9 +459,17 @@ class Stream(Configurable[StreamOptions], Generic[V]):
         found = self._unless_missing(self._read, rpc.Stream.Get(sequence=sequence, subject=subject))
         return None if found is None else stored(self, found.message)
 
-    def messages(self, filter: str = "", *, start: int = 0) -> Iterator[StreamMessage[V]]:
-        """Lists the stored messages that match a filter, from a sequence number on."""
-        for page in self._pages(rpc.Stream.List(sequence=start, filter=filter), _next_sequence):
+    def messages(
+        self, filter: str = "", *, start: int = 0, newest_first: bool = False, since: float | datetime | None = None
+    ) -> Iterator[StreamMessage[V]]:
+        """Lists the stored messages that match a filter, from a sequence number on, or with `newest_first` down.
+
+        `since` omits those that were published before a time, which is a `datetime` or in seconds since 1970.
+        """
+        time = since.timestamp() if isinstance(since, datetime) else since
+        since_ms = None if time is None else int(round(seconds("since", time) * 1000, 2))
+        request = rpc.Stream.List(sequence=start, filter=filter, newest_first=newest_first, since_ms=since_ms)
+        for page in self._pages(request, _next_sequence):
             for message in page.messages:
                 yield stored(self, message)
 

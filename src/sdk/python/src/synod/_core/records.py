@@ -1,0 +1,95 @@
+"""The records of messages: in a push, and in responses."""
+
+import copy
+import dataclasses
+from collections.abc import Mapping
+from typing import Any, get_args
+
+from synod._core.convert import load
+from synod._core.link import Link
+from synod._core.runtime import now
+from synod._core.schema import Request
+from synod._errors import Code, SynodError
+from synod._records import DeliveryFailure, JobInfo, JobRecord, JobState
+from synod._wire import queue_pb2, stream_pb2
+
+OMIT_SECONDS = 60
+"""For how long a client omits an optional field after a node has rejected it."""
+
+_STATES: dict[int, JobState] = dict(enumerate(get_args(JobState), 1))
+
+
+def new_records(count: int, id: str | None, headers: Mapping[str, str] | None) -> list[dict[str, Any]]:
+    """Returns the records for a push. It has none without need, because older nodes reject them."""
+    if id is not None and (not id or count != 1):
+        raise SynodError(Code.INVALID, "invalid id: use a text of 1 to 255 bytes, with exactly one value")
+    if headers is not None and not isinstance(headers, Mapping):
+        raise SynodError(Code.INVALID, f"invalid headers of type {type(headers).__name__}: use a dict of texts")
+    fields = [{"name": name, "value": value} for name, value in (headers or {}).items()]
+    return [{"id": id, "headers": fields}] * count if id or fields else []
+
+
+async def push(link: Link, request: Request[queue_pb2.PushResponse]) -> queue_pb2.PushResponse:
+    """Executes a push. Its messages get the context of its span, unless the push would fail because of that."""
+    response = None
+    if request.traceparent and now() >= link.untraced_until:
+        try:
+            response = await link.writer.write(_traced(request))
+        except SynodError as error:
+            too_large = error.code is Code.RESOURCE_EXHAUSTED and getattr(error, "final", False)
+            if error.may_have_happened or not (too_large or error.code in (Code.NOT_SUPPORTED, Code.INVALID)):
+                raise
+            if error.code is Code.NOT_SUPPORTED:
+                link.untraced_until = now() + OMIT_SECONDS
+    if response is None:
+        response = await link.writer.write(request)
+    if len(response.results) < len(request.message.records):
+        raise SynodError(Code.NOT_SUPPORTED, "the node has ignored the ID and the headers: upgrade the group", True)
+    return response
+
+
+def _traced(request: Request[queue_pb2.PushResponse]) -> Request[queue_pb2.PushResponse]:
+    message = copy.deepcopy(request.message)
+    for record in message.records or [message.records.add() for _ in message.values]:
+        if all(header.name != "traceparent" for header in record.headers):
+            record.headers.add(name="traceparent", value=request.traceparent)
+    return dataclasses.replace(request, message=message)
+
+
+def selection(state: JobState) -> dict[str, Any]:
+    """Returns the fields of a `List` for a state. Older nodes list ready and dead messages, too."""
+    if state not in _STATES.values():
+        raise SynodError(Code.INVALID, f"invalid state {state!r}: use one of {', '.join(_STATES.values())}")
+    return {"dead": state == "dead"} if state in ("ready", "dead") else {"state": f"MESSAGE_STATE_{state.upper()}"}
+
+
+def state(number: int) -> JobState | None:
+    """Returns the name of a state, if it is set."""
+    return _STATES.get(number)
+
+
+def failure(message: Any, field: str) -> DeliveryFailure | None:
+    """Returns the failure in a field, if it is set."""
+    return load(DeliveryFailure, getattr(message, field)) if message.HasField(field) else None
+
+
+def record(message: queue_pb2.Message) -> JobRecord:
+    """Returns what is known about a message of a queue."""
+    stored = message.record
+    headers = {header.name: header.value for header in stored.headers}
+    last_failure = failure(stored, "last_failure") or failure(message, "failure")
+    return load(JobRecord, stored, message, headers=headers, last_failure=last_failure)
+
+
+def stream_record(delivery: stream_pb2.Delivery) -> JobRecord:
+    """Returns what is known about a delivery of a consumer."""
+    message = delivery.message
+    headers = {header.name: header.value for header in message.headers}
+    return load(JobRecord, delivery, id=str(message.sequence), headers=headers, pushed=message.time_ms / 1000)
+
+
+def info(message: queue_pb2.Message, listed: JobState = "ready") -> JobInfo[Any]:
+    """Returns a message of a listing or lookup."""
+    found = state(message.state) or listed
+    letter = message.dead_letter_id if found == "dead" else None
+    return load(JobInfo, message, record=record(message), state=found, dead_letter_id=letter)
