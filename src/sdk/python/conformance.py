@@ -32,6 +32,42 @@ def text(message: aio.Message | aio.Delivery) -> str:
     return (message.value if isinstance(message, aio.Message) else message.message.payload).decode()
 
 
+def times(request: Json, **fields: str) -> Json:
+    """Returns those times of a loop that a request has, in seconds."""
+    fields |= {"time_limit": "timeLimitMs", "cleanup_time": "cleanupMs"}
+    return {option: request[field] / 1000 for option, field in fields.items() if field in request}
+
+
+def end(finish: Json) -> None:
+    """Raises the exception that `job.finish` or `leader.finish` asks for, if any."""
+    message = finish.get("text", "the suite has failed the function")
+    error = {
+        "error": ValueError(message),
+        "panic": RuntimeError(message),
+        "exit": SystemExit(2),
+        "later": synod.Later(finish.get("delayMs", 0) / 1000),
+        "never": synod.Never(message),
+        "notHeld": synod.SynodError(synod.Code.NOT_HELD, message),
+    }.get(finish.get("how", "error" if finish.get("fail") else "ok"))
+    if error is not None and finish.get("wrap"):
+        raise RuntimeError("wrapped") from error
+    if error is not None:
+        raise error
+
+
+def described(job: synod.JobInfo) -> Json:
+    """Returns the result of `queue.job`."""
+    return {
+        "state": job.state,
+        "value": job.value.decode(),
+        "headers": job.record.headers,
+        "deliveries": job.record.deliveries,
+        "excused": job.record.excused,
+        "lastError": job.record.last_error or "",
+        "worker": job.worker or "",
+    }
+
+
 class Driver:
     """Executes requests concurrently."""
 
@@ -40,9 +76,10 @@ class Driver:
         self._held: dict[int, aio.Owned] = {}
         self._watches: dict[int, aio.Watch[synod.MapEvent]] = {}
         self._tasks: set[asyncio.Task[None]] = set()
-        # What `cancel` does for a request, and the outcomes for which the functions of the workers wait.
+        # What `cancel` does for a request, and the outcomes for which the latest functions of the loops wait.
         self._cancel: dict[int, Callable[[], object]] = {}
-        self._jobs: dict[asyncio.Future[bool], tuple[int, str]] = {}
+        self._calls: dict[tuple[int, str], asyncio.Queue[Json]] = {}
+        self._deaf: set[asyncio.Queue[Json]] = set()
 
     async def run(self) -> None:
         """Serves the requests until the input ends."""
@@ -52,6 +89,8 @@ class Driver:
             self._cancel[request["id"]] = self._spawn(request["id"], self._serve(request)).cancel
         # The second cancellation ends the grace period of a worker.
         while self._tasks:
+            for call in self._deaf:
+                call.put_nowait({})
             for task in self._tasks:
                 task.cancel()
             await asyncio.wait(self._tasks, timeout=0.1)
@@ -62,6 +101,9 @@ class Driver:
                 await work
             except synod.SynodError as error:
                 report(number, error)
+            except (ValueError, RuntimeError, SystemExit) as error:
+                fields = {"code": "FUNCTION", "mayHaveHappened": False, "retryable": False}
+                say(id=number, error={**fields, "message": repr(error)})
 
         task = asyncio.create_task(guarded())
         self._tasks.add(task)
@@ -88,34 +130,45 @@ class Driver:
         self._cancel[number] = stop.set
         self._spawn(number, until_stopped())
 
-    async def _lead(self, number: int, leadership: aio.Held) -> None:
-        say(id=number, leading=leadership.fence)
+    async def _until_finished(self, request: Json, value: str, canceled: Json) -> Json:
+        """Behaves as the mode of a loop requires. Returns the request that ends its function."""
+        call = self._calls[request["id"], value] = asyncio.Queue[Json]()
         try:
-            await asyncio.Event().wait()
-        finally:
-            say(id=number, stopped=leadership.fence)
-
-    async def _job(self, number: int, message: aio.Message | aio.Delivery) -> None:
-        fails, value = asyncio.get_running_loop().create_future(), text(message)
-        self._jobs[fails] = number, value
-        say(id=number, started=value, deliveries=message.deliveries)
-        try:
-            if await fails:
-                raise RuntimeError("the suite has failed the job")
+            if request.get("mode") == "lock":
+                await (await self._client.lock(request["lock"]).acquire()).release()
+                say(id=request["id"], **canceled)
+                return {}
+            return await call.get()
         except asyncio.CancelledError:
-            say(id=number, aborted=value)
-            raise
-        finally:
-            del self._jobs[fails]
+            say(id=request["id"], **canceled)
+            if request.get("mode") != "deaf":
+                raise
+        self._deaf.add(call)
+        return await call.get()
+
+    async def _lead(self, request: Json, leadership: aio.Held) -> None:
+        say(id=request["id"], leading=leadership.fence)
+        end(await self._until_finished(request, "", {"stopped": leadership.fence}))
+
+    async def _job(self, request: Json, message: aio.Message | aio.Delivery) -> None:
+        number, value = request["id"], text(message)
+        if request.get("mode") == "auto":
+            say(id=number, done=value, deliveries=message.deliveries)
+            return
+        record = {"messageId": message.id, "headers": message.headers} if isinstance(message, aio.Message) else {}
+        say(id=number, started=value, deliveries=message.deliveries, **record)
+        finish = await self._until_finished(request, value, {"aborted": value})
+        if finish.get("how") == "ack":
+            await message.ack()
+        end(finish)
 
     def _work(self, request: Json, source: aio.Queue | aio.Consumer) -> None:
-        times = {"retry_delay": "retryDelayMs", "grace": "graceMs"}
+        options = times(request, retry_delay="retryDelayMs", grace="graceMs")
         if isinstance(source, aio.Queue):
-            times["visibility"] = "visibilityMs"
-        options = {option: request[field] / 1000 for option, field in times.items() if field in request}
+            options |= times(request, visibility="visibilityMs")
         options |= {option: request[option] for option in ("concurrency", "prefetch") if option in request}
-        number = request["id"]
-        self._loop(number, lambda stop: source.work(lambda message: self._job(number, message), stop=stop, **options))
+        job = functools.partial(self._job, request)
+        self._loop(request["id"], lambda stop: source.work(job, stop=stop, name=request.get("worker"), **options))
 
     async def _acknowledge(self, number: int, messages: Sequence[aio.Message | aio.Delivery | None]) -> Json:
         self._cancel.pop(number, None)
@@ -159,6 +212,20 @@ class Driver:
                 return {"stale": self._watches[request["of"]].stale}
             case "queue.push":
                 await client.queue(name).push(request["value"])
+            case "queue.enqueue":
+                enqueued = await client.queue(name).enqueue(
+                    request["value"],
+                    id=request.get("messageId") or None,
+                    headers=request.get("headers"),
+                    delay=request.get("delayMs", 0) / 1000 or None,
+                )
+                return {"messageId": enqueued.id, "duplicate": enqueued.duplicate}
+            case "queue.job":
+                job = await client.queue(name).job(request["messageId"])
+                return {} if job is None else described(job)
+            case "queue.cancel" | "queue.retry":
+                change = client.queue(name).cancel if request["op"] == "queue.cancel" else client.queue(name).retry
+                return {} if (previous := await change(request["messageId"])) is None else {"previous": previous}
             case "queue.move":
                 moved = await client.queue(name).move_to(request["destination"])
                 return {} if moved is None else {"value": moved.decode()}
@@ -177,10 +244,9 @@ class Driver:
                 self._work(request, client.queue(name))
             case "stream.work":
                 self._work(request, client.stream(name).consumer(request["consumer"]))
-            case "job.finish":
-                for fails, job in self._jobs.items():
-                    if job == (request["of"], request["value"]) and not fails.done():
-                        fails.set_result(request.get("fail", False))
+            case "job.finish" | "leader.finish":
+                if (call := self._calls.pop((request["of"], request.get("value", "")), None)) is not None:
+                    call.put_nowait(request)
             case "lock.acquire":
                 return {"fence": self._keep(number, await client.lock(name).acquire(lease=lease, wait=wait))}
             case "lock.acquireAll":
@@ -196,8 +262,9 @@ class Driver:
                 held = await client.election(name).campaign(request["candidate"], timeout=lease)
                 return {"term": self._keep(number, held)}
             case "election.lead":
-                election, lead = client.election(name), functools.partial(self._lead, number)
-                self._loop(number, lambda stop: election.lead(request["candidate"], lead, timeout=lease, stop=stop))
+                election, lead = client.election(name), functools.partial(self._lead, request)
+                options = {"timeout": lease, **times(request)}
+                self._loop(number, lambda stop: election.lead(request["candidate"], lead, stop=stop, **options))
             case "cancel":
                 self._cancel.pop(request["of"], lambda: None)()
             case "state":
