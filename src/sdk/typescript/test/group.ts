@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
+import { once } from "node:events";
 import { after, test, type TestContext } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import { type Client, type ConnectOptions, type ErrorCode, isSynodError, type SynodError } from "synod-client";
@@ -23,6 +24,10 @@ export class Log {
   has(pattern: RegExp): boolean {
     return this.#lines.some((line) => pattern.test(line));
   }
+}
+
+export async function aborted(signal: AbortSignal): Promise<void> {
+  if (!signal.aborted) await once(signal, "abort");
 }
 
 export function block(ms: number): void {

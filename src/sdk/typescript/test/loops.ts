@@ -1,16 +1,11 @@
 // The worker and the leader loop.
 
 import assert from "node:assert/strict";
-import { once } from "node:events";
 import { test } from "node:test";
 import { json } from "synod-client";
 import { delayAfter } from "#internal/primitives/worker.js";
-import { equal, fails, Log, PATIENCE_MS, scenario, some, take, until } from "./group.js";
+import { aborted, equal, fails, Log, PATIENCE_MS, scenario, some, take, until } from "./group.js";
 import { Proxy } from "./proxy.js";
-
-async function aborted(signal: AbortSignal): Promise<void> {
-  if (!signal.aborted) await once(signal, "abort");
-}
 
 scenario("a worker acknowledges, and rejects after a failure or a bad value", async (client, connect) => {
   const [logger, stop, seen] = [new Log(), new AbortController(), [] as string[]];

@@ -91,3 +91,31 @@ scenario("each operation is one span, and its trace ID reaches the node", async 
   assert.ok(Buffer.concat(sent).includes(Buffer.from(traceId, "hex")));
   assert.ok(parents.includes(`00-${traceId}-${some(spans[2]).spanContext().spanId}-01`));
 });
+
+scenario("the trace of a producer continues in the worker", async (_, connect, context) => {
+  const exporter = new InMemorySpanExporter();
+  const provider = new BasicTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] });
+  otel.setGlobalContextManager(new AsyncLocalStorageContextManager().enable());
+  context.after(() => otel.disable());
+  const [client, stop] = [await connect({ tracer: provider.getTracer("test") }), new AbortController()];
+  const [stream, traceId, done] = [client.stream("s"), "ab".repeat(16), new AbortController()];
+  await stream.publish("s", "", { headers: { traceparent: `00-${traceId}-${"cd".repeat(8)}-01` } });
+  await (await stream.createConsumer("c")).work(() => done.abort(), { signal: done.signal });
+  await client.queue("q").push("a");
+  await client.queue("q").work(() => (stop.abort(), client.counter("done").increment()), { signal: stop.signal });
+  await provider.forceFlush();
+  const span = (end: string) => some(exporter.getFinishedSpans().find(({ name }) => name.endsWith(end)));
+  equal(span("process s").spanContext().traceId, traceId);
+  const [push, job, inner] = [span("Push"), span("process q"), span("Increment")];
+  equal([job.kind, inner.parentSpanContext?.spanId], [SpanKind.CONSUMER, job.spanContext().spanId]);
+  equal(
+    [job.parentSpanContext?.spanId, inner.spanContext().traceId],
+    [push.spanContext().spanId, push.spanContext().traceId],
+  );
+
+  const full = Object.fromEntries(Array.from({ length: 64 }, (_, at) => [`h${at}`, ""]));
+  for (const headers of [{ traceparent: "own" }, full]) {
+    await client.queue("q").push("b", { headers });
+    equal(Object.fromEntries(some(await client.queue("q").receive()).headers), headers);
+  }
+});

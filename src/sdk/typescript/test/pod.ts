@@ -13,7 +13,7 @@ import { dirname, join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { promisify } from "node:util";
 import type { Client, ConnectOptions } from "synod-client";
-import { open } from "#internal/client.js";
+import { open, openLater } from "#internal/client.js";
 import {
   Controller,
   GetGrantRequestSchema,
@@ -88,7 +88,7 @@ class Pod {
   }
 
   /** Connects with the defaults of a pod. Only the name of the controller's Service is resolved here. */
-  async connect(options: ConnectOptions = {}): Promise<Client> {
+  async connect(options: ConnectOptions = {}, isLazy = false): Promise<Client> {
     const settings = resolveSettings(
       { application: this.context.name, timeoutMs: PATIENCE_MS, ...options },
       this.env,
@@ -96,7 +96,7 @@ class Pod {
     );
     assert.equal(settings.controller?.target, "synod-controller.synod-system:5679");
     settings.controller.target = `127.0.0.1:${this.#port}`;
-    return open(settings, { logger: this.log });
+    return isLazy ? openLater(() => settings, { logger: this.log }) : open(settings, { logger: this.log });
   }
 
   async #startController(caPem: string): Promise<void> {
@@ -204,6 +204,15 @@ test("outside: calls and renewals use the addresses in the variable", async (con
   const held = await client.lock("deploy").acquire({ leaseMs: 6000 });
   const expiry = held.expiresAt.getTime();
   await until(() => held.expiresAt.getTime() > expiry + 1000 && held.held);
+});
+
+test("outside: a lazy client and its renewals use the addresses in the variable", async (context) => {
+  const pod = await outside(context);
+  pod.env.SYNOD_ADDRESSES = pod.node.address;
+  await using client = await pod.connect({}, true);
+  const held = await client.lock("deploy").acquire({ leaseMs: 3000 });
+  const expiry = held.expiresAt.getTime();
+  await until(() => held.expiresAt.getTime() > expiry + 500 && held.held);
 });
 
 test("outside: a variable for another group does not fail a client with slow nodes", async (context) => {

@@ -35,6 +35,12 @@ for (const [name, stdout] of Object.entries(OUTPUTS)) {
   });
 }
 
+test("example jobs finds its dead letter, and logs the error", async () => {
+  const { stdout, stderr } = await run("examples/jobs");
+  assert.equal(stdout, "false\ndead Never: no such customer\n");
+  assert.match(stderr, /has failed: no such customer \(ID "invoice\/17", no retry\)/);
+});
+
 test("example leader works until SIGTERM, and resigns", async () => {
   await using client = await group.connect({ application: "examples/leader", timeoutMs: PATIENCE_MS });
   const leader = run("examples/leader");

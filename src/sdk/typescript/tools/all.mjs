@@ -41,7 +41,7 @@ const COMMANDS = {
 for (const [name, command] of Object.entries(COMMANDS))
   test(`a lock is renewed in ${name}`, async () => assert.equal(await run(command), "renewed\n"));
 
-test("a lock is renewed in Jest", () => run("jest"));
+test("a lock is renewed in Jest, and fake timers stop nothing", () => run("jest"));
 
 test("a lock is renewed in Next.js", async () => {
   await run("next build next");
