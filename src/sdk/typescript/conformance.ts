@@ -1,6 +1,5 @@
 // The driver of the conformance suite: see docs/protocol.md. With `bench SECONDS`, it measures puts instead.
 
-import { once } from "node:events";
 import { createInterface } from "node:readline";
 import {
   bytes,
@@ -8,7 +7,12 @@ import {
   connect,
   type Hold,
   isSynodError,
+  type JobInfo,
+  Later,
   type Leadership,
+  Never,
+  type RunningJob,
+  SynodError,
   type Watch,
   type WorkOptions,
 } from "synod-client";
@@ -36,16 +40,29 @@ interface Request {
   visibilityMs?: number;
   concurrency: number;
   prefetch: number;
-  retryDelayMs: number;
+  retryDelayMs?: number;
   graceMs: number;
   fail?: boolean;
+  messageId: string;
+  headers?: Record<string, string>;
+  delayMs?: number;
+  timeLimitMs?: number;
+  cleanupMs?: number;
+  worker?: string;
+  mode?: "deaf" | "lock" | "auto";
+  lock: string;
+  how?: "ok" | "ack" | "error" | "panic" | "exit" | "later" | "never" | "notHeld";
+  text?: string;
+  wrap?: boolean;
 }
 
 const holds = new Map<number, Hold>();
 const watches = new Map<number, Watch<unknown>>();
 const running = new Map<number, AbortController>();
-/** The functions of workers that wait for `job.finish`. */
-const jobs = new Set<{ of: number; value: string; finish: (fail: boolean) => void }>();
+/** Ends the latest call of a leader's function, by its ID, or of a worker's function, by its ID and the value. */
+const calls = new Map<string, (order: Request) => void>();
+
+type Job = RunningJob<{ value: string; deliveries: number; id?: string; headers: ReadonlyMap<string, unknown> }>;
 
 function print(line: object): void {
   console.log(
@@ -65,25 +82,73 @@ function find<T>(results: Map<number, T>, id: number): T {
   return found;
 }
 
-function runJob(id: number, job: { value: string; deliveries: number; signal: AbortSignal }): Promise<void> {
-  const { value, deliveries, signal } = job;
-  return new Promise((resolve, reject) => {
+/** Returns the order to finish a function, or `undefined` if a cancellation ends it. */
+async function orderFor(
+  client: Client,
+  { mode, lock }: Request,
+  key: string,
+  signal: AbortSignal,
+  canceled: object,
+): Promise<Request | undefined> {
+  if (mode === "lock") {
+    await client
+      .lock(lock)
+      .run(() => undefined, { signal })
+      .finally(() => print(canceled));
+    return undefined;
+  }
+  return new Promise((resolve) => {
     const abort = (): void => {
-      print({ id, aborted: value });
-      finish(true);
+      print(canceled);
+      if (mode !== "deaf") resolve(undefined);
     };
-    const finish = (fail: boolean): void => {
-      jobs.delete(entry);
+    calls.set(key, (order) => {
+      calls.delete(key);
       signal.removeEventListener("abort", abort);
-      if (fail) reject(new Error("the job has failed"));
-      else resolve();
-    };
-    const entry = { of: id, value, finish };
-    jobs.add(entry);
-    print({ id, started: value, deliveries });
+      resolve(order);
+    });
     if (signal.aborted) abort();
     else signal.addEventListener("abort", abort);
   });
+}
+
+function finish({ fail, how = fail ? "error" : "ok", text = "the job has failed", delayMs = 0, wrap }: Request): void {
+  if (how === "ok" || how === "ack") return;
+  const cause: unknown = {
+    error: new Error(text),
+    panic: text,
+    exit: text,
+    later: new Later(delayMs),
+    never: new Never(text),
+    notHeld: new SynodError("NOT_HELD", text),
+  }[how];
+  throw wrap ? new Error("wrapped", { cause }) : cause;
+}
+
+async function runJob(client: Client, request: Request, job: Job): Promise<void> {
+  const [{ id }, { value, deliveries }] = [request, job];
+  if (request.mode === "auto") {
+    print({ id, done: value, deliveries });
+    return;
+  }
+  const record = job.id === undefined ? {} : { messageId: job.id, headers: Object.fromEntries(job.headers) };
+  print({ id, started: value, deliveries, ...record });
+  const order = await orderFor(client, request, `${id} ${value}`, job.signal, { id, aborted: value });
+  if (!order) throw new Error("the job was canceled");
+  if (order.how === "ack") await job.ack();
+  finish(order);
+}
+
+async function lead(client: Client, request: Request, { term, signal }: Leadership): Promise<void> {
+  const { id } = request;
+  print({ id, leading: term });
+  const order = await orderFor(client, request, String(id), signal, { id, stopped: term });
+  if (order) finish(order);
+}
+
+function describe({ state, value, record, worker = "" }: JobInfo<string>): object {
+  const { headers, deliveries, excused, lastError = "" } = record;
+  return { state, value, headers: Object.fromEntries(headers), deliveries, excused, lastError, worker };
 }
 
 async function serve(client: Client, request: Request, signal: AbortSignal): Promise<void> {
@@ -102,8 +167,17 @@ async function serve(client: Client, request: Request, signal: AbortSignal): Pro
     await ended;
     print({ id, ended: true });
   };
-  const { concurrency, prefetch, retryDelayMs, graceMs } = request;
-  const work: WorkOptions = { concurrency, prefetch, retryDelayMs, graceMs, signal };
+  const { concurrency, prefetch, retryDelayMs, graceMs, timeLimitMs, cleanupMs, messageId } = request;
+  const work: WorkOptions = {
+    concurrency,
+    prefetch,
+    retryDelayMs,
+    graceMs,
+    timeLimitMs,
+    cleanupMs,
+    name: request.worker,
+    signal,
+  };
   switch (request.op) {
     case "counter.increment":
       ok({ value: await client.counter(name).increment(request.delta, { signal }) });
@@ -144,6 +218,25 @@ async function serve(client: Client, request: Request, signal: AbortSignal): Pro
       await client.queue(name).push(value, { signal });
       ok();
       return;
+    case "queue.enqueue": {
+      const { headers, delayMs } = request;
+      const result = await client
+        .queue(name)
+        .enqueue(value, { id: messageId, headers, delayMs: delayMs || undefined, signal });
+      ok({ messageId: result.id, duplicate: result.duplicate });
+      return;
+    }
+    case "queue.job": {
+      const job = await client.queue(name).job(messageId, { signal });
+      ok(job && describe(job));
+      return;
+    }
+    case "queue.cancel":
+      ok({ previous: await client.queue(name).cancel(messageId, { signal }) });
+      return;
+    case "queue.retry":
+      ok({ previous: await client.queue(name).retry(messageId, { signal }) });
+      return;
     case "queue.move":
       ok({ value: await client.queue(name).moveTo(request.destination, { signal }) });
       return;
@@ -164,16 +257,20 @@ async function serve(client: Client, request: Request, signal: AbortSignal): Pro
       return;
     }
     case "queue.work":
-      return loop(client.queue(name).work((job) => runJob(id, job), { ...work, visibilityMs }));
+      return loop(client.queue(name).work((job) => runJob(client, request, job), { ...work, visibilityMs }));
     case "stream.work":
       return loop(
         client
           .stream(name)
           .consumer(request.consumer)
-          .work((job) => runJob(id, job), work),
+          .work((job) => runJob(client, request, job), work),
       );
     case "job.finish":
-      [...jobs].find((job) => job.of === request.of && job.value === value)?.finish(request.fail ?? false);
+      calls.get(`${request.of} ${value}`)?.(request);
+      ok();
+      return;
+    case "leader.finish":
+      calls.get(String(request.of))?.(request);
       ok();
       return;
     case "lock.acquire": {
@@ -197,12 +294,12 @@ async function serve(client: Client, request: Request, signal: AbortSignal): Pro
       return;
     }
     case "election.lead": {
-      const lead = async ({ term, signal }: Leadership): Promise<void> => {
-        print({ id, leading: term });
-        if (!signal.aborted) await once(signal, "abort");
-        print({ id, stopped: term });
-      };
-      return loop(client.election(name).lead(request.candidate, lead, { leaseMs: request.timeoutMs, signal }));
+      const options = { leaseMs: request.timeoutMs, timeLimitMs, cleanupMs, signal };
+      const ended = client.election(name).lead(request.candidate, (held) => lead(client, request, held), options);
+      return loop(ended).catch((error: unknown) => {
+        if (isSynodError(error)) throw error;
+        print({ id, error: { code: "FUNCTION", mayHaveHappened: false, retryable: false, message: String(error) } });
+      });
     }
     case "lock.held":
       ok({ held: find(holds, request.of).held });

@@ -2,7 +2,27 @@ import js from "@eslint/js";
 import { defineConfig } from "eslint/config";
 import ts from "typescript-eslint";
 
-const TOOL_GLOBALS = ["Buffer", "Response", "console", "expect", "exports", "process", "require", "test"];
+const TOOL_GLOBALS = [
+  "AbortController",
+  "Buffer",
+  "Response",
+  "console",
+  "expect",
+  "exports",
+  "jest",
+  "process",
+  "require",
+  "test",
+];
+const TIMERS = [
+  "clearInterval",
+  "clearTimeout",
+  "performance",
+  "queueMicrotask",
+  "setImmediate",
+  "setInterval",
+  "setTimeout",
+];
 
 export default defineConfig(
   { ignores: ["build", "dist", "src/gen"] },
@@ -27,6 +47,19 @@ export default defineConfig(
       ],
       "@typescript-eslint/no-unnecessary-condition": ["error", { allowConstantLoopConditions: true }],
       "@typescript-eslint/restrict-template-expressions": ["error", { allowNumber: true }],
+    },
+  },
+  // A test of the program can replace these.
+  {
+    files: ["src/**/*.ts"],
+    ignores: ["src/protocol/{grpc,timers}.ts"],
+    rules: {
+      "no-restricted-globals": ["error", ...TIMERS.map((name) => ({ name, message: "Use timers.ts." }))],
+      "no-restricted-imports": ["error", { name: "@grpc/grpc-js", message: "Use grpc.ts." }],
+      "no-restricted-properties": [
+        "error",
+        ...["hrtime", "nextTick"].map((property) => ({ object: "process", property })),
+      ],
     },
   },
 );

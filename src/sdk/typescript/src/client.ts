@@ -21,12 +21,13 @@ import { SynodSet } from "./primitives/set.js";
 import { Bloom, CountMin, HyperLogLog, TDigest, TopK } from "./primitives/sketches.js";
 import { Stream } from "./primitives/stream.js";
 import { Value } from "./primitives/value.js";
-import type { Observers } from "./protocol/core.js";
+import { Core, type Observers } from "./protocol/core.js";
 import { Holds } from "./protocol/holds.js";
 import { camelCase } from "./protocol/messages.js";
-import { type CallOptions, checked } from "./protocol/options.js";
+import { type CallOptions, checked, limitsOf } from "./protocol/options.js";
 import { connectEither } from "./protocol/outside.js";
-import { type ConnectOptions, resolveSettings, type Settings } from "./protocol/settings.js";
+import { checkConnectOptions, type ConnectOptions, resolveSettings, type Settings } from "./protocol/settings.js";
+import { nextTick } from "./protocol/timers.js";
 
 /**
  * Connects to a group, and returns when a node has responded. Without arguments, it uses the environment variables,
@@ -36,11 +37,35 @@ export async function connect(
   target: string | readonly string[] | ConnectOptions = {},
   more: ConnectOptions = {},
 ): Promise<Client> {
-  const options = {
-    ...more,
-    ...(typeof target === "string" || target instanceof Array ? { addresses: target } : target),
-  };
+  const options = optionsOf(target, more);
   return open(resolveSettings(options), options);
+}
+
+/**
+ * As `connect`, but returns at once, so a module can call it when it loads. The first operation reads the environment
+ * variables, connects, and reports any problem with that.
+ */
+export function createClient(
+  target: string | readonly string[] | Omit<ConnectOptions, "signal"> = {},
+  more: Omit<ConnectOptions, "signal"> = {},
+): Client {
+  const options = optionsOf(target, more);
+  checkConnectOptions(options);
+  return openLater(() => resolveSettings(options), options);
+}
+
+function optionsOf(target: string | readonly string[] | ConnectOptions, more: ConnectOptions): ConnectOptions {
+  return { ...more, ...(typeof target === "string" || target instanceof Array ? { addresses: target } : target) };
+}
+
+export function openLater(resolve: () => Settings, observers: Observers): Client {
+  const choose = async (settings: Settings, signal: AbortSignal): Promise<Settings> => {
+    const first = await connectEither({ ...settings, warning: undefined }, observers, limitsOf(signal));
+    await first.close();
+    return first.resolved;
+  };
+  const core = new Core({ resolve, choose }, observers);
+  return new Client({ core, holds: new Holds(core) });
 }
 
 export async function open(settings: Settings, options: Observers & CallOptions = {}): Promise<Client> {
@@ -66,15 +91,18 @@ export class Client extends EventEmitter<ClientEvents> implements AsyncDisposabl
     this.#context = context;
     // Later, so that a listener that throws cannot interrupt a call.
     context.core.state.onChange = (cause) =>
-      process.nextTick(() => (cause ? this.emit("disconnected", cause) : this.emit("connected")));
+      nextTick(() => (cause ? this.emit("disconnected", cause) : this.emit("connected")));
   }
 
-  /** False from a call or stream that finds the group unavailable, until a node responds again. Also after `close`. */
+  /**
+   * False from a call or stream that finds the group unavailable, until a node responds again. Also before the first
+   * connection, and after `close`.
+   */
   get connected(): boolean {
     return this.#context.core.state.connected;
   }
 
-  /** The group as `namespace/name`. */
+  /** The group as `namespace/name`, from the first connection on. */
   get group(): string {
     return this.#context.core.group;
   }

@@ -56,16 +56,6 @@ export function canPass(error: unknown): boolean {
   return isSynodError(error, ...TEMPORARY, "SESSION_NOT_FOUND");
 }
 
-/** Resolves to `undefined` instead of failing with `code`. */
-export async function unless<T>(code: ErrorCode, promise: Promise<T>): Promise<T | undefined> {
-  try {
-    return await promise;
-  } catch (error) {
-    if (isSynodError(error, code) && !error.mayHaveHappened) return undefined;
-    throw error;
-  }
-}
-
 export function messageOf(error: unknown): string {
   return error instanceof Error ? error.message : String(error);
 }

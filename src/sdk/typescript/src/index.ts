@@ -2,21 +2,24 @@
 
 /// <reference lib="esnext.disposable" preserve="true" />
 
-export { type Client, type ClientEvents, connect } from "./client.js";
+export { type Client, type ClientEvents, connect, createClient } from "./client.js";
 export { bytes, type Codec, json, text } from "./codecs.js";
 export { type ErrorCode, isSynodError, SynodError } from "./errors.js";
+export { Later, Never } from "./primitives/answers.js";
 export type { Candidacy, Leadership, Term } from "./primitives/candidacy.js";
 export type {
   Consumer,
   ConsumerInfo,
   ConsumerOptions,
   Delivery,
+  FailedMessage,
+  PendingMessage,
   ReceivedDelivery,
   StreamConsumer,
   StreamMessage,
 } from "./primitives/consumer.js";
 export type { Counter } from "./primitives/counter.js";
-export type { CampaignOptions, Election } from "./primitives/election.js";
+export type { CampaignOptions, Election, LeadOptions } from "./primitives/election.js";
 export type { Field, Hash, HashEvent, HashSetOptions } from "./primitives/hash.js";
 export type { IndexOptions, IndexedEntry, IndexedMap, IndexedMapEvent } from "./primitives/indexed-map.js";
 export type { CacheOptions, CacheStats, Keyed, Snapshot } from "./primitives/keyed.js";
@@ -69,6 +72,7 @@ export type {
 } from "./primitives/primitive.js";
 export type {
   DeliveryOptions,
+  Enqueued,
   PeekedMessage,
   PushOptions,
   Queue,
@@ -76,9 +80,12 @@ export type {
   QueueMessage,
   QueueOptions,
   QueueStatus,
+  QueueSummary,
   ReceivedMessage,
+  RecordedMessage,
 } from "./primitives/queue.js";
 export type { WaitOptions } from "./primitives/receiving.js";
+export type { DeliveryFailure, JobInfo, JobProgress, JobRecord, JobState } from "./primitives/records.js";
 export type { SetEvent, SynodSet } from "./primitives/set.js";
 export type {
   Bloom,
@@ -101,11 +108,12 @@ export type {
   Stream,
   StreamEvent,
   StreamInfo,
+  StreamListOptions,
   StreamOptions,
 } from "./primitives/stream.js";
 export type { Value, ValueEvent } from "./primitives/value.js";
 export type { Versioned, Written } from "./primitives/versioned.js";
-export type { Job, WorkOptions } from "./primitives/worker.js";
+export type { Job, RunningJob, WorkOptions } from "./primitives/worker.js";
 export type { Hold } from "./protocol/holds.js";
 export type { Logger } from "./protocol/logging.js";
 export type { Bytes, Integer } from "./protocol/messages.js";

@@ -5,9 +5,12 @@ import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type Client, open } from "./client.js";
+import { isText } from "./codecs.js";
 import { SynodError } from "./errors.js";
+import { invalid } from "./protocol/messages.js";
 import { checkNames } from "./protocol/options.js";
 import { type ConnectOptions, resolveSettings } from "./protocol/settings.js";
+import { clearTimeout, setTimeout } from "./protocol/timers.js";
 
 /** Options of `startGroup`. */
 export interface GroupOptions {
@@ -17,6 +20,8 @@ export interface GroupOptions {
   partitions?: number;
   /** Default: 1. */
   replicas?: number;
+  /** YAML texts with PartitionGroups and Primitives, instead of `partitions` and `replicas`. Clients use the first group. */
+  manifests?: readonly string[];
   /** Time limit of the start. Default: 60,000. */
   timeoutMs?: number;
 }
@@ -27,7 +32,7 @@ export interface TestGroup extends AsyncDisposable {
   readonly controller: string;
   /** `host:port` of each node. */
   readonly addresses: readonly string[];
-  /** The variables with which `connect()` in another process finds the group. */
+  /** The variables with which `connect()` and `createClient()` find the group. */
   readonly env: Readonly<Record<string, string>>;
   /** Returns a new client, whatever the environment variables are. Give each test its own `application`. */
   connect(options?: ConnectOptions): Promise<Client>;
@@ -37,24 +42,32 @@ export interface TestGroup extends AsyncDisposable {
 
 const OUTPUT_MAX = 16 << 10;
 const STOP_MS = 10_000;
+const SUMMARY = /^ +group +(\S+)\/(\S+):[^]*?^ +nodes +(.+)\n[^]*?^ +controller +(\S+)\n/m;
 
-/** Starts `synod dev` on free ports, and returns when the group is ready. */
+function manifestsOf({ manifests = [], partitions, replicas }: GroupOptions): readonly string[] {
+  if (!(manifests instanceof Array) || !manifests.every(isText))
+    throw invalid("manifests", manifests, "an array of YAML texts");
+  if (manifests.length === 0) {
+    const spec = { partitions: partitions ?? 3, replicas: replicas ?? 1 };
+    return [
+      JSON.stringify({ apiVersion: "synod.dev/v1alpha1", kind: "PartitionGroup", metadata: { name: "test" }, spec }),
+    ];
+  }
+  if ((partitions ?? replicas) === undefined) return manifests;
+  throw new SynodError("INVALID", "manifests replace partitions and replicas: set those in the PartitionGroup");
+}
+
+/** Starts `synod dev` on free ports, and returns when the group is ready. It ends with this process at the latest. */
 export async function startGroup(options: GroupOptions = {}): Promise<TestGroup> {
-  checkNames(options, { program: true, partitions: true, replicas: true, timeoutMs: true });
-  const { program = process.env.SYNOD ?? "synod", partitions = 3, replicas = 1, timeoutMs = 60_000 } = options;
+  checkNames(options, { program: true, partitions: true, replicas: true, manifests: true, timeoutMs: true });
+  const { program = process.env.SYNOD ?? "synod", timeoutMs = 60_000 } = options;
+  const manifests = manifestsOf(options);
   const directory = await mkdtemp(join(tmpdir(), "synod-"));
-  const manifest = join(directory, "group.json");
-  await writeFile(
-    manifest,
-    JSON.stringify({
-      apiVersion: "synod.dev/v1alpha1",
-      kind: "PartitionGroup",
-      metadata: { name: "test" },
-      spec: { partitions, replicas },
-    }),
-  );
+  const manifest = join(directory, "group.yaml");
+  await writeFile(manifest, manifests.join("\n---\n"));
   const child = spawn(program, ["dev", "--ports", "auto", "--data-dir", join(directory, "data"), manifest], {
-    stdio: ["ignore", "pipe", "pipe"],
+    // Older programs ignore the variable, but would reject the flag.
+    env: { ...process.env, SYNOD_DEV_UNTIL_STDIN_CLOSES: "true" },
   });
   const ended = new Promise((resolve) => child.on("close", resolve));
   const interrupt = (): boolean => child.kill("SIGINT");
@@ -73,26 +86,28 @@ export async function startGroup(options: GroupOptions = {}): Promise<TestGroup>
 
   let timer: NodeJS.Timeout | undefined;
   try {
-    const { nodes, controller } = await new Promise<{ nodes: string; controller: string }>((resolve, reject) => {
-      let output = "";
-      const read = (text: string): void => {
-        output = (output + text).slice(-OUTPUT_MAX);
-        const [, nodes, controller] = /^ +nodes +(.+)\n[^]*?^ +controller +(\S+)\n/m.exec(output) ?? [];
-        if (nodes && controller) resolve({ nodes, controller });
-      };
-      child.stdout.setEncoding("utf8").on("data", read);
-      child.stderr.setEncoding("utf8").on("data", read);
-      child.on("error", (cause) => {
-        const message = `cannot run "${program}": ${cause.message}: put synod on the PATH, or set SYNOD to the program`;
-        reject(new SynodError("INVALID", message, { cause }));
-      });
-      void ended.then(() => reject(new SynodError("INVALID", `synod dev has stopped: ${output.trim()}`)));
-      timer = setTimeout(
-        () => reject(new SynodError("TIMEOUT", `synod dev is not ready after ${timeoutMs} ms: ${output.trim()}`)),
-        timeoutMs,
-      );
-    });
-    const env = { SYNOD_CONTROLLER: `http://${controller}`, SYNOD_NAMESPACE: "default", SYNOD_GROUP: "test" };
+    const [, namespace = "", name = "", nodes = "", controller = ""] = await new Promise<string[]>(
+      (resolve, reject) => {
+        let output = "";
+        const read = (text: string): void => {
+          output = (output + text).slice(-OUTPUT_MAX);
+          const summary = SUMMARY.exec(output);
+          if (summary) resolve(summary);
+        };
+        child.stdout.setEncoding("utf8").on("data", read);
+        child.stderr.setEncoding("utf8").on("data", read);
+        child.on("error", (cause) => {
+          const message = `cannot run "${program}": ${cause.message}: put synod on the PATH, or set SYNOD to the program`;
+          reject(new SynodError("INVALID", message, { cause }));
+        });
+        void ended.then(() => reject(new SynodError("INVALID", `synod dev has stopped: ${output.trim()}`)));
+        timer = setTimeout(
+          () => reject(new SynodError("TIMEOUT", `synod dev is not ready after ${timeoutMs} ms: ${output.trim()}`)),
+          timeoutMs,
+        );
+      },
+    );
+    const env = { SYNOD_CONTROLLER: `http://${controller}`, SYNOD_NAMESPACE: namespace, SYNOD_GROUP: name };
     const connect = async (options: ConnectOptions = {}): Promise<Client> => {
       const client = await open(resolveSettings(options, env, directory), options);
       clients.push(client);

@@ -8,9 +8,11 @@ import { bounded } from "../protocol/messages.js";
 import { type CallOptions, checked, checkNames, type Limits, limitsOf } from "../protocol/options.js";
 import { type Claim, hasEnded, type Reference, release, renew, SAFE } from "../protocol/renewal.js";
 import { Sessions } from "../protocol/session.js";
-import { Linked, now, onAbort, pause, throwIfAborted, waitFor } from "../protocol/waiting.js";
+import { chainOf, reportOf, summaryOf } from "../protocol/thrown.js";
+import { jittered, Linked, now, onAbort, pause, throwIfAborted, waitFor } from "../protocol/waiting.js";
 import type { Watch } from "../protocol/watch.js";
 import type { Context, Fence } from "./primitive.js";
+import { CLEANUP_MS, Scope, type ScopeOptions } from "./scope.js";
 
 /** The state of an election. */
 export interface Term {
@@ -43,7 +45,7 @@ export class Leadership extends Hold implements Fence {
     this.#signal = signal;
   }
 
-  /** Aborts when it is lost or released. In `lead`, it also aborts when the program stops the loop. */
+  /** Aborts when it is lost or released. In `lead`, it also aborts when the program stops the loop, and at the time limit. */
   override get signal(): AbortSignal {
     const ended = super.signal;
     return this.#signal ?? ended;
@@ -122,7 +124,7 @@ export class Candidate {
     });
   }
 
-  async lead(work: (leadership: Leadership) => unknown, outer: Limits): Promise<void> {
+  async lead(work: (leadership: Leadership) => unknown, options: ScopeOptions, outer: Limits): Promise<void> {
     const { core } = this.context;
     if (outer.signal?.aborted) return;
     await core.guard(outer, async (limits) => {
@@ -133,29 +135,51 @@ export class Candidate {
         });
         if (!won) return;
         const { tenure, term } = won;
-        const canceled = new Linked(limits.signal, tenure.ended.signal);
+        const scope = new Scope(limits.signal, tenure.ended.signal);
         core.log.info(`${this.#what} leads in term ${term}`);
-        let isInterrupted = false;
+        let isInterrupted: boolean;
         try {
-          if (!isStopped()) await work(new Leadership(tenure, this.primitive.name, term, canceled.signal));
-        } catch (error) {
+          if (isStopped()) return;
+          const leadership = new Leadership(tenure, this.primitive.name, term, scope.signal);
+          const thrown = await this.#call(scope, () => work(leadership), options);
           tenure.left();
-          if (isStopped() || tenure.loss) {
-            core.log.debug(`the canceled function of ${this.#what} has failed: ${messageOf(error)}`);
-          } else {
-            if (!canPass(error) && !isSynodError(error, "NOT_HELD")) throw error;
-            core.log.warn(`${this.#what} resigns, and campaigns again: ${messageOf(error)}`);
-            isInterrupted = true;
-          }
+          isInterrupted = this.#isInterrupted(scope, isStopped() || tenure.loss !== undefined, thrown);
         } finally {
           // A release that fails continues in the background.
           await tenure.release(limitsOf(undefined, limits.timeoutMs)).catch(() => false);
-          canceled.unlink();
+          scope.unlink();
         }
-        if (isInterrupted) await pause(LEAD_PAUSE_MS, limits.signal);
+        if (isInterrupted) await pause(jittered(LEAD_PAUSE_MS), limits.signal);
         else if (!tenure.loss) return;
       }
     });
+  }
+
+  async #call(scope: Scope, work: () => unknown, options: ScopeOptions): Promise<{ error: unknown } | undefined> {
+    const warn = (next: string): void =>
+      this.context.core.log.warn(`the function of ${this.#what} ignores its signal: ${next}`);
+    if (options.cleanupMs === undefined)
+      scope.after(scope.signal, CLEANUP_MS, () => warn("the loop waits for it, unless you set cleanupMs"));
+    const { thrown, abandoned } = await scope.run(work, options);
+    if (abandoned) warn("it is abandoned");
+    return thrown;
+  }
+
+  /** Returns whether the end of a function counts as a loss. Throws its error if that ends the loop. */
+  #isInterrupted({ timeout }: Scope, isCanceled: boolean, thrown: { error: unknown } | undefined): boolean {
+    const { log } = this.context.core;
+    if (isCanceled) {
+      if (thrown) log.debug(`the canceled function of ${this.#what} has failed: ${summaryOf(thrown.error)}`);
+      return false;
+    }
+    if (!timeout && !thrown) return false;
+    const cause = timeout ?? chainOf(thrown?.error).find((each) => canPass(each) || isSynodError(each, "NOT_HELD"));
+    if (!cause) {
+      log.warn(`the function of ${this.#what} has failed: ${reportOf(thrown?.error)}`);
+      throw thrown?.error;
+    }
+    log.warn(`${this.#what} resigns, and campaigns again: ${messageOf(cause)}`);
+    return true;
   }
 
   async #campaign(limits: Limits, endsAtEviction: boolean): Promise<{ tenure: Tenure; term: bigint }> {
@@ -170,7 +194,7 @@ export class Candidate {
         throw error;
       }
       if (entry.wasEvicted && endsAtEviction) throw tenure.ended.signal.reason as SynodError;
-      await pause(REENTER_MS, limits.signal);
+      await pause(jittered(REENTER_MS), limits.signal);
     }
   }
 

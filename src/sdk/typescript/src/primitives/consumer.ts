@@ -1,5 +1,6 @@
 // The consumers of a stream.
 
+import { types } from "node:util";
 import { SynodError } from "../errors.js";
 import * as wire from "../gen/synod/stream/v1/stream_pb.js";
 import type { Values } from "../codecs.js";
@@ -10,7 +11,8 @@ import { throwIfAborted, waitFor } from "../protocol/waiting.js";
 import { Caller, type Context, pages, type WriteOptions } from "./primitive.js";
 import { consume, type PrefetchOptions } from "./prefetch.js";
 import { type Inbox, receive, type Received, type WaitOptions } from "./receiving.js";
-import { type Job, WORK, work, type WorkOptions } from "./worker.js";
+import { type DeliveryFailure, type JobProgress, toFailure, toProgress } from "./records.js";
+import { type RunningJob, WORK, work, type WorkOptions } from "./worker.js";
 
 const rpc = wire.Stream.method;
 
@@ -94,13 +96,36 @@ export interface ReceivedDelivery<T> extends Delivery<T> {
   readonly receipt: string;
 }
 
+/** A message that a consumer has given up. */
+export interface FailedMessage<T> extends StreamMessage<T> {
+  /** How often it was delivered. */
+  readonly deliveries: number;
+  /** Why its last delivery has failed, if known. */
+  readonly lastError?: string;
+  /** When and how it has failed, if known. */
+  readonly failure?: DeliveryFailure;
+}
+
+/** A message that a consumer has delivered, and that is not acknowledged. */
+export interface PendingMessage extends JobProgress {
+  /** Its sequence number. */
+  sequence: bigint;
+  /** Its subject. */
+  subject: string;
+  /** How often it was delivered. */
+  deliveries: number;
+  /** How many of these deliveries do not count toward the maximum. */
+  excused: number;
+  /** Why a delivery has last failed. */
+  lastError?: string;
+}
+
 const DEFAULT_WAIT_MS = 30_000n;
 
 export function toOptions({ start, ...rest }: ConsumerOptions): Init<wire.ConsumerOptions> {
-  const chosen =
-    start instanceof Date
-      ? { case: "startTimeMs", value: start.getTime() }
-      : { case: typeof start === "string" ? "startAt" : "startSequence", value: start };
+  const chosen = types.isDate(start)
+    ? { case: "startTimeMs", value: start.getTime() }
+    : { case: typeof start === "string" ? "startAt" : "startSequence", value: start };
   return { ...rest, start: start === undefined ? undefined : chosen } as Init<wire.ConsumerOptions>;
 }
 
@@ -173,7 +198,7 @@ export class StreamConsumer<T> extends Caller implements Consumer<T> {
   }
 
   /** Runs a function for each message, as `work` of a queue does. The consumer must have explicit acknowledgments. */
-  async work(handle: (job: Job<Delivery<T>>) => unknown, options: WorkOptions = {}): Promise<void> {
+  async work(handle: (job: RunningJob<Delivery<T>>) => unknown, options: WorkOptions = {}): Promise<void> {
     const limits = checked(options, WORK);
     return work(this.context.core, this.#inbox(true), handle, options, limits);
   }
@@ -206,12 +231,28 @@ export class StreamConsumer<T> extends Caller implements Consumer<T> {
     }
   }
 
+  /** Yields the messages that were delivered and not acknowledged, in the order in which they are due. */
+  pending(options: CallOptions = {}): AsyncGenerator<PendingMessage, void> {
+    return pages<PendingMessage, Uint8Array>(new Uint8Array(), async (after) => {
+      const { messages, next } = await this.read(rpc.listPending, { consumer: this.name, after }, options);
+      const found = messages.map((each) => {
+        const { sequence, subject, deliveries, excused, lastError } = each;
+        return { sequence, subject, ...toProgress(each), deliveries, excused, lastError: lastError || undefined };
+      });
+      return [found, next.length > 0 ? next : undefined];
+    });
+  }
+
   /** Yields the messages that were delivered too often or marked as failed, if the stream still has them. */
-  failed(options: CallOptions = {}): AsyncGenerator<StreamMessage<T> & { readonly deliveries: number }, void> {
+  failed(options: CallOptions = {}): AsyncGenerator<FailedMessage<T>, void> {
     return pages(0n, async (sequence: bigint) => {
       const { messages, nextSequence } = await this.read(rpc.listFailed, { consumer: this.name, sequence }, options);
-      const found = messages.map(({ message, deliveries }) =>
-        Object.assign(toMessage(message, this.#values), { deliveries }),
+      const found = messages.map(({ message, deliveries, lastError, failure }) =>
+        Object.assign(toMessage(message, this.#values), {
+          deliveries,
+          lastError: lastError || undefined,
+          failure: toFailure(failure),
+        }),
       );
       return [found, nextSequence || undefined];
     });
@@ -241,17 +282,23 @@ export class StreamConsumer<T> extends Caller implements Consumer<T> {
     const select = ({ deliveries }: { deliveries: wire.Delivery[] }) => deliveries.map((each) => this.#received(each));
     return {
       what,
-      timeoutMs: async (limits) => {
+      primitive: primitive.name,
+      timing: async (limits) => {
         const { acknowledgment, acknowledgmentWaitMs, backoffMs } = (await this.info(limits)).options;
         if (needsExplicit && acknowledgment !== undefined)
           throw invalid(`the acknowledgment of ${what}`, acknowledgment, '"explicit" for a worker');
-        if (acknowledgment === "none") return undefined;
-        return Math.min(...(backoffMs ?? [acknowledgmentWaitMs ?? DEFAULT_WAIT_MS]).map(Number));
+        if (acknowledgment === "none") return {};
+        const timeoutMs = Math.min(...(backoffMs ?? [acknowledgmentWaitMs ?? DEFAULT_WAIT_MS]).map(Number));
+        return { timeoutMs, backoffMs: backoffMs?.map(Number) };
       },
       receive: async (count, limits, plan) =>
         select(await core.call(rpc.fetch, { primitive, consumer, count }, limits, plan)),
-      withdraw: (requestId, limits) =>
-        core.call(rpc.withdraw, { primitive: { ...primitive, existing: true }, requestId }, limits, { write: true }),
+      withdraw: (fields, limits) => {
+        const request = { ...fields, consumer: fields.unseenAfter === undefined ? undefined : consumer };
+        return core.call(rpc.withdraw, { primitive: { ...primitive, existing: true }, ...request }, limits, {
+          write: true,
+        });
+      },
       source: (count, requestId) => ({ case: "stream", value: { primitive, consumer, count, requestId } }),
       select,
     };
@@ -288,10 +335,17 @@ export class StreamConsumer<T> extends Caller implements Consumer<T> {
     const message = Object.assign(toMessage(delivery.message, this.#values), methods, { receipt });
     return {
       message: Object.defineProperty(message, "receipt", { get: () => receipt }),
+      id: message.sequence,
+      position: delivery.index,
+      excused: delivery.excused,
+      traceparent: message.headers.get("traceparent")?.[0],
       extend,
-      reject: async (unstarted, limits) =>
-        isSettled ||
-        this.write(rpc.reject, { consumer: this.name, receipts: parseReceipts([receipt]), unstarted }, limits),
+      reject: async ({ dead, ...how }, limits) => {
+        if (isSettled) return true;
+        const request = { consumer: this.name, receipts: parseReceipts([receipt]), ...how };
+        if (dead) return (await this.write(rpc.acknowledge, { ...request, failed: true }, limits)).acknowledged > 0n;
+        return (await this.write(rpc.reject, request, limits)).rejected > 0n;
+      },
     };
   }
 }

@@ -6,6 +6,7 @@ import { type CallOptions, checked, checkFunction } from "../protocol/options.js
 import type { Watch, WatchOptions } from "../protocol/watch.js";
 import { type Candidacy, Candidate, type Leadership, type Term, toTerm } from "./candidacy.js";
 import { Primitive } from "./primitive.js";
+import { checkScope } from "./scope.js";
 
 const rpc = Service.method;
 
@@ -13,6 +14,14 @@ const rpc = Service.method;
 export interface CampaignOptions extends CallOptions {
   /** Time until the next candidate leads after this process has died: 1,000 to 86,400,000. Default: 15,000. */
   leaseMs?: number;
+}
+
+/** Options of a leader loop. */
+export interface LeadOptions extends CampaignOptions {
+  /** Time after which the signal of the function aborts. The loop then resigns, and campaigns again. Default: no limit. */
+  timeLimitMs?: number;
+  /** Time that the function has to end after its signal has aborted. Then the loop continues without it. Default: no limit. */
+  cleanupMs?: number;
 }
 
 /** A leader election. Candidates lead in the order in which they entered. */
@@ -36,17 +45,13 @@ export class Election extends Primitive {
 
   /**
    * Runs `work` whenever the candidate leads. At a loss, it aborts the signal of the leadership, waits for the end of
-   * `work`, and campaigns again. An error of Synod that an outage or an outdated term can cause counts as a loss. The loop
-   * resigns and returns after any other end of `work`, or after an abort of `signal`.
+   * `work`, and campaigns again. An error of Synod that an outage or an outdated term can cause counts as a loss, also as
+   * the `cause` of another. The loop resigns and returns after any other end of `work`, or after an abort of `signal`.
    */
-  async lead(
-    candidate: string,
-    work: (leadership: Leadership) => unknown,
-    options: CampaignOptions = {},
-  ): Promise<void> {
-    const limits = checked(options, { leaseMs: true });
+  async lead(candidate: string, work: (leadership: Leadership) => unknown, options: LeadOptions = {}): Promise<void> {
+    const limits = checked(options, { leaseMs: true, timeLimitMs: true, cleanupMs: true });
     checkFunction("the second argument", work);
-    return this.#candidate(candidate, options).lead(work, limits);
+    return this.#candidate(candidate, options).lead(work, checkScope(options), limits);
   }
 
   /** Returns the leader and the queue. */

@@ -104,11 +104,12 @@ class Prefetcher<M> {
   async #read(limits: Limits, endless: Endless, timeoutMs: number | undefined): Promise<void> {
     const { core, inbox } = this;
     // Credit follows the first response, so a call that is canceled before that has no messages.
-    let requestId = "";
+    let [requestId, seen] = ["", 0n];
+    const withdrawal = () => ({ requestId, unseenAfter: this.#call?.isComplete ? undefined : seen });
     const request = () => ({ source: inbox.source(Math.min(this.size, COUNT_MAX), (requestId = randomUUID())) });
     endless.recover = async () => {
-      if (this.#credit > 0) await withdrawFailed(inbox, requestId, limits, Infinity);
-      [this.#call, this.#credit] = [undefined, 0];
+      if (this.#credit > 0) await withdrawFailed(inbox, withdrawal(), limits, Infinity);
+      [this.#call, this.#credit, seen] = [undefined, 0, 0n];
     };
     try {
       for await (const [response, call] of core.stream(Group.method.consume, request, limits, endless)) {
@@ -116,6 +117,7 @@ class Prefetcher<M> {
         for (const received of inbox.select(response)) {
           this.#waiting.push(new Kept(core, inbox, received, timeoutMs));
           this.#credit--;
+          if (received.position > seen) seen = received.position;
         }
         this.#giveCredit();
         this.#changed.notify();
@@ -123,7 +125,7 @@ class Prefetcher<M> {
     } catch (error) {
       if (!this.#stop.signal.aborted) this.#failure = { error };
     }
-    if (this.#credit > 0) withdrawLater(this.cleanups, inbox, requestId);
+    if (this.#credit > 0) withdrawLater(this.cleanups, inbox, withdrawal());
     // Only now, or the call would receive them again.
     for (const kept of this.#waiting.splice(0)) kept.giveBack(this.cleanups);
     this.#changed.notify();
@@ -136,7 +138,7 @@ class Consumption<M> extends Subscription<M> {
   constructor(core: Core, inbox: Inbox<M>, prefetch: number, limits: Limits) {
     const cleanups = core.cleanups.scope();
     super(`the subscription to ${inbox.what}`, limits, async function* (limits, endless) {
-      const timeoutMs = await inbox.timeoutMs(limits);
+      const { timeoutMs } = await inbox.timing(limits);
       yield* new Prefetcher(core, inbox, prefetch, cleanups, limits, endless, timeoutMs).items();
     });
     this.#cleanups = cleanups;

@@ -6,7 +6,7 @@ import { Group } from "../gen/synod/group/v1/group_pb.js";
 import { type Event, OptionsSchema, type Options } from "../gen/synod/primitive/v1/command_pb.js";
 import type { Kind } from "../gen/synod/types/v1/types_pb.js";
 import type { Method } from "../protocol/connection.js";
-import type { Core, Request } from "../protocol/core.js";
+import type { Core, Plan, Request } from "../protocol/core.js";
 import type { Holds } from "../protocol/holds.js";
 import { type Integer, invalid, present, readable } from "../protocol/messages.js";
 import { type CallOptions, checked, checkedWith, type Limits, type Names, type Own } from "../protocol/options.js";
@@ -137,13 +137,23 @@ export abstract class Caller {
     ...own: Own<P, WriteOptions>
   ): Promise<MessageShape<O>>;
   protected write(method: Method, request: object, options: VersionOptions, own?: object): Promise<unknown> {
-    const limits = checkedWith(options, WRITE, own);
+    return this.send(method, request, options, checkedWith(options, WRITE, own));
+  }
+
+  /** As `write`, with options that are already checked. */
+  protected send<O extends DescMessage>(
+    method: Method<DescMessage, O>,
+    request: object,
+    options: VersionOptions,
+    limits: Limits,
+    extra?: Plan["extra"],
+  ): Promise<MessageShape<O>> {
     const { core, existing } = this.#context;
     const ifFence = options.ifFence && { lock: options.ifFence.lock, fence: options.ifFence.fence };
     const ifVersion = "expectedVersion" in request ? undefined : options.ifVersion;
     const { group, settings } = core;
     const primitive = { group, application: settings.application, name: this.#name, existing, ifFence, ifVersion };
-    return core.call(method, { primitive, ...request } as object, limits, { write: core.sessions });
+    return core.call(method, { primitive, ...request } as object, limits, { write: core.sessions, extra });
   }
 
   /** Resolves to `undefined` for missing data. For an `existing` handle, a missing primitive stays an error. */

@@ -1,9 +1,10 @@
 // The type queue.
 
 import { type Codec, Values } from "../codecs.js";
-import { type Event, type Message, Queue as Service } from "../gen/synod/queue/v1/queue_pb.js";
+import { SynodError } from "../errors.js";
+import { type Event, type Message, type PushResponse, Queue as Service } from "../gen/synod/queue/v1/queue_pb.js";
 import { Kind } from "../gen/synod/types/v1/types_pb.js";
-import { count, counts, bounded, type Flat, flat, type Integer, invalid } from "../protocol/messages.js";
+import { bounded, count, type Flat, flat, type Integer, invalid, present } from "../protocol/messages.js";
 import { type CallOptions, checked } from "../protocol/options.js";
 import type { Subscription } from "../protocol/subscription.js";
 import type { Watch, WatchOptions } from "../protocol/watch.js";
@@ -19,7 +20,20 @@ import {
 } from "./primitive.js";
 import { consume, type PrefetchOptions } from "./prefetch.js";
 import { type Inbox, receive, type Received, type WaitOptions } from "./receiving.js";
-import { type Job, WORK, work, type WorkOptions } from "./worker.js";
+import {
+  fromHeaders,
+  fromState,
+  type Headers,
+  type JobInfo,
+  type JobRecord,
+  type JobState,
+  toJob,
+  toMs,
+  toRecord,
+  toState,
+  traced,
+} from "./records.js";
+import { type RunningJob, WORK, work, type WorkOptions } from "./worker.js";
 
 const rpc = Service.method;
 
@@ -37,6 +51,23 @@ export interface PushOptions extends VersionOptions, TtlOption {
   priority?: number;
   /** Time until the message can be delivered. */
   delayMs?: number;
+  /**
+   * Up to 255 bytes, for one value. The message is not stored while another with this ID is in the queue, or within its
+   * duplicate window.
+   */
+  id?: string;
+  /** At most 64, with 8 KiB in total. */
+  headers?: Headers;
+  /** How long from now `id` prevents duplicates, even after the message has left the queue. Default: 120,000. */
+  duplicateWindowMs?: number;
+}
+
+/** The result of `enqueue`. */
+export interface Enqueued {
+  /** The chosen or assigned ID. */
+  id: string;
+  /** The ID was in use, so nothing was stored. */
+  duplicate: boolean;
 }
 
 /** How a queue delivers messages. */
@@ -51,6 +82,12 @@ export interface DeliveryOptions {
 
 /** The number of messages in each state, and of the requests that wait. */
 export type QueueStatus = Record<"ready" | "delayed" | "received" | "dead" | "waiting", number>;
+
+/** The number of jobs in each state, and of the requests that wait. */
+export interface QueueSummary extends Record<JobState | "waiting", number> {
+  /** How long the oldest ready job has been ready, if there is one and its time is known. */
+  oldestReadyAgeMs?: number;
+}
 
 /** A change of a queue. */
 export type QueueEvent = Flat<Event>;
@@ -77,6 +114,16 @@ export interface ReceivedMessage<T> extends QueueMessage<T> {
   readonly receipt: string;
 }
 
+/** A received message with its record. */
+export interface RecordedMessage<T> extends ReceivedMessage<T> {
+  /** The same in each delivery. Empty before feature level 4. */
+  readonly id: string;
+  /** The value of each header. */
+  readonly headers: ReadonlyMap<string, string>;
+  /** Its ID, headers and history. */
+  readonly record: JobRecord;
+}
+
 /** A message that is not delivered. */
 export interface PeekedMessage<T> {
   /** The value. */
@@ -89,6 +136,17 @@ export interface PeekedMessage<T> {
   deadLetterId?: bigint;
 }
 
+const PUSH = {
+  front: true,
+  priority: true,
+  delayMs: true,
+  ifVersion: true,
+  ttlMs: true,
+  id: true,
+  headers: true,
+  duplicateWindowMs: true,
+  ifFence: true,
+} as const;
 const DELIVERY = { visibilityMs: true, maxDeliveries: true, back: true } as const;
 
 function parseReceipt(receipt: string): bigint {
@@ -119,19 +177,40 @@ export class Queue<T> extends Configurable<QueueOptions> {
 
   /** Adds all messages or none, and returns the number of messages that are ready. */
   async pushMany(values: readonly T[], options: PushOptions = {}): Promise<number> {
-    const { front, priority, delayMs, ttlMs } = options;
-    const request = { values: encodeAll(values, this.#values), front, priority, delayMs, ttlMs };
-    return count(
-      (
-        await this.write(rpc.push, request, options, {
-          front: true,
-          priority: true,
-          delayMs: true,
-          ifVersion: true,
-          ttlMs: true,
-        })
-      ).ready,
-    );
+    return count((await this.#push(values, options, false)).ready);
+  }
+
+  /** Adds a message, and returns its ID. */
+  async enqueue(value: T, options: PushOptions = {}): Promise<Enqueued> {
+    const { id, duplicate } = present((await this.#push([value], options, true)).results[0]);
+    return { id, duplicate };
+  }
+
+  /** Returns the job with an ID in any state, without delivering it. Finished jobs are not kept. */
+  async job(id: string, options: CallOptions = {}): Promise<JobInfo<T> | undefined> {
+    const { message } = await this.read(rpc.get, { id }, options);
+    return message && toJob(message, this.#values);
+  }
+
+  /** Yields the jobs in a state, without delivering them. */
+  jobs(state: JobState, options: CallOptions = {}): AsyncGenerator<JobInfo<T>, void> {
+    // Older nodes can list these two states.
+    const known = state === "ready" || state === "dead" ? state : undefined;
+    return pages<JobInfo<T>, Uint8Array>(new Uint8Array(), async (after) => {
+      const request = known ? { dead: known === "dead", after } : { state: fromState(state), after };
+      const { messages, next } = await this.read(rpc.list, request, options);
+      return [messages.map((each) => toJob(each, this.#values, known)), next.length > 0 ? next : undefined];
+    });
+  }
+
+  /** Removes a job, and returns the state that it had, if it existed. The signal of a running job aborts at its next extension. */
+  async cancel(id: string, options: WriteOptions = {}): Promise<JobState | undefined> {
+    return toState((await this.write(rpc.cancel, { id }, options)).previous);
+  }
+
+  /** Makes a delayed, retrying or dead job ready now. Returns the state that it had, if it exists. */
+  async retry(id: string, options: WriteOptions = {}): Promise<JobState | undefined> {
+    return toState((await this.write(rpc.retry, { id }, options)).previous);
   }
 
   /** Removes a message and returns it, if there is one. It needs no acknowledgment. */
@@ -149,30 +228,30 @@ export class Queue<T> extends Configurable<QueueOptions> {
   }
 
   /** Returns a message, if there is one within `waitMs`. */
-  async receive(options: WaitOptions & DeliveryOptions = {}): Promise<ReceivedMessage<T> | undefined> {
+  async receive(options: WaitOptions & DeliveryOptions = {}): Promise<RecordedMessage<T> | undefined> {
     return (await this.receiveMany(1, options))[0];
   }
 
   /** Returns up to `count` messages, as soon as there is one or `waitMs` has passed. */
-  async receiveMany(count: number, options: WaitOptions & DeliveryOptions = {}): Promise<ReceivedMessage<T>[]> {
+  async receiveMany(count: number, options: WaitOptions & DeliveryOptions = {}): Promise<RecordedMessage<T>[]> {
     const limits = checked(options, { waitMs: true, ...DELIVERY });
     const received = await receive(this.context.core, this.#inbox(options), count, options.waitMs, limits);
     return received.map(({ message }) => message);
   }
 
   /** Starts a stream of the messages, which the server pushes. */
-  async consume(options: PrefetchOptions & DeliveryOptions = {}): Promise<Subscription<ReceivedMessage<T>>> {
+  async consume(options: PrefetchOptions & DeliveryOptions = {}): Promise<Subscription<RecordedMessage<T>>> {
     const limits = checked(options, { prefetch: true, ...DELIVERY });
     return consume(this.context.core, this.#inbox(options), options.prefetch, limits);
   }
 
   /**
    * Runs a function for each message, and extends the message meanwhile. It acknowledges the message if the function
-   * succeeds, and otherwise rejects it with a growing delay. After an abort of `signal`, it returns when the functions
-   * have ended.
+   * succeeds, and otherwise rejects it with a growing delay. The function can also throw `Later` or `Never`. After an
+   * abort of `signal`, it returns when the functions have ended or are abandoned.
    */
   async work(
-    handle: (job: Job<QueueMessage<T>>) => unknown,
+    handle: (job: RunningJob<RecordedMessage<T>>) => unknown,
     options: WorkOptions & DeliveryOptions = {},
   ): Promise<void> {
     const limits = checked(options, { ...WORK, ...DELIVERY });
@@ -212,9 +291,24 @@ export class Queue<T> extends Configurable<QueueOptions> {
     });
   }
 
-  /** Returns the number of messages in each state. */
+  /** Returns the number of messages in each state. `delayed` includes the retrying ones. */
   async status(options: CallOptions = {}): Promise<QueueStatus> {
-    return counts(await this.read(rpc.len, {}, options));
+    const { ready, delayed, retrying, running, dead, waiting } = await this.summary(options);
+    return { ready, delayed: delayed + retrying, received: running, dead, waiting };
+  }
+
+  /** Returns the number of jobs in each state, and the age of the oldest ready one. */
+  async summary(options: CallOptions = {}): Promise<QueueSummary> {
+    const found = await this.read(rpc.len, {}, options);
+    return {
+      ready: count(found.ready),
+      delayed: count(found.delayed - found.retrying),
+      running: count(found.received),
+      retrying: count(found.retrying),
+      dead: count(found.dead),
+      waiting: count(found.waiting),
+      oldestReadyAgeMs: toMs(found.oldestReadyAgeMs),
+    };
   }
 
   /** Returns the present dead letters to the queue, or removes them with `discard`. Returns their number. */
@@ -266,7 +360,21 @@ export class Queue<T> extends Configurable<QueueOptions> {
     return this.changes("queue", options, flat);
   }
 
-  #inbox({ visibilityMs = 30_000, maxDeliveries, back }: DeliveryOptions): Inbox<ReceivedMessage<T>> {
+  async #push(list: readonly T[], options: PushOptions, needsId: boolean): Promise<PushResponse> {
+    const limits = checked(options, PUSH);
+    const { front, priority, delayMs, ttlMs, id = "", duplicateWindowMs } = options;
+    const values = encodeAll(list, this.#values);
+    if (id !== "" && values.length !== 1) throw invalid("id", id, "it for exactly one value");
+    const record = { id, headers: fromHeaders(options.headers) };
+    const records = needsId || id !== "" || record.headers.length > 0 ? values.map(() => record) : [];
+    const request = { values, front, priority, delayMs, ttlMs, records, duplicateWindowMs };
+    const response = await this.send(rpc.push, request, options, limits, (parent) => traced(values, record, parent));
+    if (response.results.length >= records.length) return response;
+    const problem = `queue "${this.name}" has stored the messages without ID and headers: upgrade Synod`;
+    throw new SynodError("NOT_SUPPORTED", problem, { mayHaveHappened: true });
+  }
+
+  #inbox({ visibilityMs = 30_000, maxDeliveries, back }: DeliveryOptions): Inbox<RecordedMessage<T>> {
     const { core } = this.context;
     const primitive = this.reference;
     const request = { primitive, visibilityMs: bounded("visibilityMs", visibilityMs, 100), maxDeliveries, back };
@@ -274,18 +382,21 @@ export class Queue<T> extends Configurable<QueueOptions> {
       messages.map((each) => this.#received(each, visibilityMs));
     return {
       what: `queue "${this.name}"`,
-      timeoutMs: () => Promise.resolve(visibilityMs),
+      primitive: this.name,
+      timing: () => Promise.resolve({ timeoutMs: visibilityMs }),
       receive: async (count, limits, plan) => select(await core.call(rpc.receive, { ...request, count }, limits, plan)),
-      withdraw: (requestId, limits) =>
-        core.call(rpc.withdraw, { primitive: { ...primitive, existing: true }, requestId }, limits, { write: true }),
+      withdraw: (fields, limits) =>
+        core.call(rpc.withdraw, { primitive: { ...primitive, existing: true }, ...fields }, limits, { write: true }),
       source: (count, requestId) => ({ case: "queue", value: { ...request, count, requestId } }),
       select,
     };
   }
 
-  #received(stored: Message, visibilityMs: number): Received<ReceivedMessage<T>> {
+  #received(stored: Message, visibilityMs: number): Received<RecordedMessage<T>> {
     const decode = this.#values.lazy(stored.value);
     const receipt = String(stored.receipt);
+    const record = toRecord(stored);
+    const { id, headers, excused } = record;
     return {
       message: {
         get value() {
@@ -294,12 +405,20 @@ export class Queue<T> extends Configurable<QueueOptions> {
         deliveries: stored.deliveries,
         priority: stored.priority,
         receipt,
+        id,
+        headers,
+        record,
         ack: async (options) => (await this.ack([receipt], options)) > 0,
         reject: async (options) => (await this.reject([receipt], options)) > 0,
         extend: (visibilityMs, options) => this.extend(receipt, visibilityMs, options),
       },
+      id,
+      position: stored.receipt,
+      excused,
+      traceparent: headers.get("traceparent"),
       extend: (limits) => this.extend(receipt, visibilityMs, limits).then(() => true),
-      reject: (unstarted, limits) => this.write(rpc.reject, { receipts: [stored.receipt], unstarted }, limits),
+      reject: async (how, limits) =>
+        (await this.write(rpc.reject, { receipts: [stored.receipt], ...how }, limits)).rejected > 0n,
     };
   }
 }

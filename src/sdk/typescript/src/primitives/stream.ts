@@ -1,5 +1,6 @@
 // The type stream, and its consumers.
 
+import { types } from "node:util";
 import { type Codec, Values } from "../codecs.js";
 import { canPass, isSynodError, messageOf, SynodError } from "../errors.js";
 import * as wire from "../gen/synod/stream/v1/stream_pb.js";
@@ -66,6 +67,18 @@ export interface PublishOptions extends WriteOptions {
   ifSequence?: Integer;
 }
 
+/** Selects stored messages. */
+export interface StreamListOptions extends CallOptions {
+  /** The first sequence number. Default: that of the oldest message, or of the newest with `newestFirst`. */
+  start?: Integer;
+  /** Only subjects that match. */
+  filter?: string;
+  /** Only messages that were published at this time or later. */
+  since?: Date;
+  /** List in descending order. */
+  newestFirst?: boolean;
+}
+
 /** Where a message is stored. */
 export interface Published {
   /** Its sequence number. */
@@ -129,11 +142,17 @@ export class Stream<T> extends Configurable<StreamOptions> {
   }
 
   /** Yields the stored messages from the sequence number `start` on, whose subject matches `filter`. */
-  messages(options: CallOptions & { start?: Integer; filter?: string } = {}): AsyncGenerator<StreamMessage<T>, void> {
+  messages(options: StreamListOptions = {}): AsyncGenerator<StreamMessage<T>, void> {
     return pages(options.start ?? 0, async (sequence) => {
-      const { messages, nextSequence } = await this.read(rpc.list, { sequence, filter: options.filter }, options, {
+      const { filter, since, newestFirst } = options;
+      if (since !== undefined && (!types.isDate(since) || isNaN(since.getTime())))
+        throw invalid("since", since, "a valid Date");
+      const request = { sequence, filter, newestFirst, sinceMs: since && Math.max(since.getTime(), 0) };
+      const { messages, nextSequence } = await this.read(rpc.list, request, options, {
         start: true,
         filter: true,
+        since: true,
+        newestFirst: true,
       });
       return [messages.map((each) => toMessage(each, this.#values)), nextSequence || undefined];
     });

@@ -1,12 +1,29 @@
 // The worker, which runs a function for each message of a queue or a consumer.
 
-import { messageOf, SynodError } from "../errors.js";
+import { hostname } from "node:os";
+import { isText } from "../codecs.js";
+import { SynodError } from "../errors.js";
 import type { Cleanups } from "../protocol/cleanups.js";
 import type { Core } from "../protocol/core.js";
-import { bounded } from "../protocol/messages.js";
+import { bounded, invalid } from "../protocol/messages.js";
 import { type CallOptions, checkFunction, type Limits, limitsOf } from "../protocol/options.js";
-import { Linked, onAbort, Wakeup } from "../protocol/waiting.js";
-import { COUNT_MAX, type Inbox, Kept, lostMessage, receive } from "./receiving.js";
+import { chainOf, cut, reportOf, summaryOf } from "../protocol/thrown.js";
+import { clearTimeout, setTimeout } from "../protocol/timers.js";
+import { JobTrace } from "../protocol/tracing.js";
+import { jittered, Linked, onAbort, Wakeup } from "../protocol/waiting.js";
+import { Later, Never } from "./answers.js";
+import type { WriteOptions } from "./primitive.js";
+import {
+  about,
+  COUNT_MAX,
+  firstSupported,
+  type Inbox,
+  Kept,
+  lostMessage,
+  receive,
+  type Rejection,
+} from "./receiving.js";
+import { checkScope, CLEANUP_MS, type Outcome, Scope, type ScopeOptions } from "./scope.js";
 
 /** Options of a worker. Abort `signal` to stop it. */
 export interface WorkOptions extends CallOptions {
@@ -14,28 +31,45 @@ export interface WorkOptions extends CallOptions {
   concurrency?: number;
   /** How many more messages wait in the client: 0 to 1,000. Default: 0. */
   prefetch?: number;
-  /** Time until a failed message is delivered again. It doubles with each delivery. Default: 1,000. */
+  /**
+   * Time until a failed message is delivered again, plus jitter. It doubles with each failure. Default: 1,000, or the
+   * `backoffMs` of a consumer unless `maxRetryDelayMs` is set.
+   */
   retryDelayMs?: number;
   /** The limit of that doubling. Default: 300,000. */
   maxRetryDelayMs?: number;
   /** Time that the functions have to finish after a stop, before their signals abort. Default: 20,000. */
   graceMs?: number;
+  /** Time after which the signal of a function aborts, and its job has failed. Default: no limit. */
+  timeLimitMs?: number;
+  /** Time that a function has to end after its signal has aborted. Then the worker continues without it. Default: 5,000. */
+  cleanupMs?: number;
+  /** Names the worker in listings, up to 128 bytes. Default: `HOSTNAME:PID`. */
+  name?: string;
 }
 
 /** A message for the function of a worker, which acknowledges or rejects it. */
 export type Job<M> = Omit<M, "ack" | "reject" | "extend" | "receipt"> & {
-  /** Aborts when the message is lost, or the grace period of a stopped worker is over. */
+  /** Aborts when the message might be lost, at the time limit, or after the grace period of a stopped worker. */
   readonly signal: AbortSignal;
+};
+
+/** A job that its function can also acknowledge by itself. */
+export type RunningJob<M> = Job<M> & {
+  /** Reports a success, even after `signal` has aborted. Returns `false` if it is too late. */
+  ack(options?: WriteOptions): Promise<boolean>;
 };
 
 interface Message {
   readonly value: unknown;
   readonly deliveries: number;
-  ack(options: CallOptions): Promise<boolean>;
-  reject(options: CallOptions & { delayMs?: number }): Promise<boolean>;
+  ack: (options?: WriteOptions) => Promise<boolean>;
 }
 
-type Settings = Required<Omit<WorkOptions, keyof CallOptions>>;
+interface Settings extends Required<Omit<WorkOptions, keyof CallOptions | keyof ScopeOptions>>, ScopeOptions {
+  /** The program has chosen no delays. */
+  followsServer: boolean;
+}
 
 export const WORK = {
   concurrency: true,
@@ -43,25 +77,41 @@ export const WORK = {
   retryDelayMs: true,
   maxRetryDelayMs: true,
   graceMs: true,
+  timeLimitMs: true,
+  cleanupMs: true,
+  name: true,
 } as const;
 
 /** How long one request waits for messages. */
 const WAIT_MS = 60_000;
+const NAME_BYTES = 128;
+/** Further abandoned functions keep their slots, so that they cannot use up the memory. */
+const ABANDONED_MAX = 100;
+/** The longest cleanup time while the client closes, which must still report the result. */
+const CLOSING_MS = 3000;
+/** The error of a codec can quote the value. */
+const UNDECODABLE = "the codec cannot decode its value";
 
 export async function work<M extends Message>(
   core: Core,
   inbox: Inbox<M>,
-  handle: (job: Job<M>) => unknown,
+  handle: (job: RunningJob<M>) => unknown,
   options: WorkOptions,
   limits: Limits,
 ): Promise<void> {
   checkFunction("the first argument", handle);
+  const { name = cut(`${hostname()}:${process.pid}`, NAME_BYTES), timeLimitMs, cleanupMs = CLEANUP_MS } = options;
+  if (!isText(name) || Buffer.byteLength(name) > NAME_BYTES)
+    throw invalid("name", name, `a string of up to ${NAME_BYTES} bytes`);
   const settings = {
     concurrency: bounded("concurrency", options.concurrency ?? 1, 1, 1000),
     prefetch: bounded("prefetch", options.prefetch ?? 0, 0, 1000),
     retryDelayMs: bounded("retryDelayMs", options.retryDelayMs ?? 1000, 0),
     maxRetryDelayMs: bounded("maxRetryDelayMs", options.maxRetryDelayMs ?? 300_000, 0),
     graceMs: bounded("graceMs", options.graceMs ?? 20_000, 0),
+    ...checkScope({ timeLimitMs, cleanupMs }),
+    name,
+    followsServer: (options.retryDelayMs ?? options.maxRetryDelayMs) === undefined,
   };
   if (limits.signal?.aborted) return;
   await core.guard(limits, (limits) => new Worker(core, inbox, handle, settings, limits).run());
@@ -69,6 +119,20 @@ export async function work<M extends Message>(
 
 export function delayAfter(deliveries: number, first: number, max: number): number {
   return Math.min(first * 2 ** Math.min(Math.max(deliveries - 1, 0), 32), Math.max(first, max));
+}
+
+function isDecodable(message: Message): boolean {
+  try {
+    Reflect.get(message, "value");
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+/** The forms of a rejection that does not count, from the newest feature level to the oldest. */
+function excused(delayMs?: number): Rejection[] {
+  return [{ excused: true, delayMs }, { unstarted: true, delayMs }, { delayMs }];
 }
 
 class Worker<M extends Message> {
@@ -80,11 +144,13 @@ class Worker<M extends Message> {
   /** The functions are canceled. */
   readonly #aborting: Linked;
   #running = 0;
+  #abandoned = 0;
+  #backoffMs: number[] = [];
 
   constructor(
     private readonly core: Core,
     private readonly inbox: Inbox<M>,
-    private readonly handle: (job: Job<M>) => unknown,
+    private readonly handle: (job: RunningJob<M>) => unknown,
     private readonly settings: Settings,
     private readonly limits: Limits,
   ) {
@@ -95,6 +161,7 @@ class Worker<M extends Message> {
   }
 
   async run(): Promise<void> {
+    const { timeoutMs } = this.core.settings;
     try {
       await this.#receive();
     } catch (error) {
@@ -108,8 +175,12 @@ class Worker<M extends Message> {
       clearTimeout(timer);
       this.#stopping.unlink();
       this.#aborting.unlink();
-      await this.#cleanups.settled();
+      await this.#cleanups.settled(timeoutMs);
     }
+  }
+
+  get #freeSlots(): number {
+    return this.settings.concurrency - this.#running - Math.max(this.#abandoned - ABANDONED_MAX, 0);
   }
 
   async #receive(): Promise<void> {
@@ -117,22 +188,24 @@ class Worker<M extends Message> {
     const { signal } = this.#stopping;
     const limits = limitsOf(signal, this.limits.timeoutMs);
     const what = `receive from ${inbox.what}`;
-    const timeoutMs = await core.persist(what, signal, () => inbox.timeoutMs(limits));
+    const { timeoutMs, backoffMs = [] } = await core.persist(what, signal, () => inbox.timing(limits));
+    if (settings.followsServer) this.#backoffMs = backoffMs;
+    const worker = { name: settings.name, cleanups: this.#cleanups };
     while (!signal.aborted) {
-      const free = settings.concurrency + settings.prefetch - this.#running - this.#waiting.length;
+      const free = this.#freeSlots + settings.prefetch - this.#waiting.length;
       if (free <= 0) {
         await this.#changed.wait();
         continue;
       }
       const count = Math.min(free, COUNT_MAX);
-      const all = await core.persist(what, signal, () => receive(core, inbox, count, WAIT_MS, limits, this.#cleanups));
+      const all = await core.persist(what, signal, () => receive(core, inbox, count, WAIT_MS, limits, worker));
       for (const received of all) this.#waiting.push(new Kept(core, inbox, received, timeoutMs));
       this.#startWaiting();
     }
   }
 
   #startWaiting(): void {
-    while (!this.#stopping.signal.aborted && this.#running < this.settings.concurrency) {
+    while (!this.#stopping.signal.aborted && this.#freeSlots > 0) {
       const kept = this.#waiting.shift();
       if (!kept) return;
       this.#running++;
@@ -150,38 +223,88 @@ class Worker<M extends Message> {
       kept.giveBack(this.#cleanups);
       return;
     }
-    const { core, inbox, settings } = this;
-    const { message } = kept;
-    const job = new Linked(kept.lost.signal, this.#aborting.signal);
-    const problem = await this.#call(message, job.signal);
-    job.unlink();
-    // A canceled function might have returned without doing its work.
-    const isCanceled = job.signal.aborted;
-    if (problem !== undefined && !isCanceled)
-      core.log.warn(`delivery ${message.deliveries} of a message of ${inbox.what} has failed: ${problem}`);
+    const { core, inbox } = this;
+    const { message, received } = kept;
+    const { ack } = message;
+    const rejections = isDecodable(message) ? await this.#call(kept) : this.#failed(kept, UNDECODABLE);
     kept.settle(this.#cleanups, `report the result of a message of ${inbox.what}`, async (limits) => {
-      const delayMs = isCanceled ? 0 : delayAfter(message.deliveries, settings.retryDelayMs, settings.maxRetryDelayMs);
-      const settled =
-        problem === undefined && !isCanceled
-          ? message.ack(limits)
-          : message.reject({ ...limits, delayMs: delayMs || undefined });
-      if (!(await settled)) core.log.warn(lostMessage(inbox).message);
+      const reject = (how: Rejection): Promise<boolean> => {
+        if (rejections?.[0]?.dead && !how.dead)
+          core.log.warn(`${this.#name(kept)} is retried: Never requires feature level 4${about(received)}`);
+        return received.reject(how, limits);
+      };
+      const wasHeld = await (rejections ? firstSupported(rejections, reject) : ack(limits));
+      if (!wasHeld && !kept.lost.signal.aborted) core.log.warn(lostMessage(inbox, received).message);
     });
   }
 
-  /** Returns why the function has failed, if it has. */
-  async #call(message: M, signal: AbortSignal): Promise<string | undefined> {
-    try {
-      Reflect.get(message, "value");
-    } catch {
-      // The error of a codec can quote the value.
-      return "the codec cannot decode its value";
-    }
-    try {
-      await this.handle(Object.assign(message, { signal }));
+  /** Calls the function. Returns the forms of the rejection, unless it has succeeded. */
+  async #call(kept: Kept<M>): Promise<Rejection[] | undefined> {
+    const { core, inbox, settings } = this;
+    const { ack } = kept.message;
+    const scope = new Scope(kept.lost.signal, this.#aborting.signal);
+    const trace = new JobTrace(core.tracer, inbox.primitive, kept.received.traceparent);
+    const job = Object.assign(kept.message, {
+      signal: scope.signal,
+      ack: (options?: WriteOptions) => kept.acknowledging(ack(options)),
+    });
+    scope.after(core.closing, CLOSING_MS, () => scope.abandon());
+    kept.start();
+    const outcome = await scope.run(() => trace.run(() => this.handle(job)), settings);
+    scope.unlink();
+    if (outcome.abandoned) this.#abandon(kept, outcome.abandoned);
+    const rejections = this.#judge(kept, scope, outcome);
+    trace.end(rejections?.[0]?.error !== undefined);
+    return rejections;
+  }
+
+  #judge(kept: Kept<M>, { timeout }: Scope, { isCanceled, thrown }: Outcome): Rejection[] | undefined {
+    if (kept.isAcknowledged) {
+      if (thrown && !isCanceled)
+        this.core.log.warn(
+          `${this.#name(kept)} has failed: ${reportOf(thrown.error, about(kept.received, "already acknowledged"))}`,
+        );
       return undefined;
-    } catch (error) {
-      return messageOf(error);
     }
+    if (timeout) return this.#failed(kept, timeout.message);
+    if (isCanceled) {
+      if (!kept.lost.signal.aborted)
+        this.core.log.warn(`${this.#name(kept)} is interrupted: the worker has stopped${about(kept.received)}`);
+      return excused();
+    }
+    if (!thrown) return undefined;
+    const answer = chainOf(thrown.error).find((each) => each instanceof Later || each instanceof Never);
+    if (answer instanceof Later) return excused(answer.delayMs || undefined);
+    return this.#failed(kept, thrown.error, answer !== undefined);
+  }
+
+  #failed(kept: Kept<M>, cause: unknown, dead = false): Rejection[] {
+    const [error, delayMs] = [summaryOf(cause), this.#retryDelayMs(kept) || undefined];
+    const note = about(kept.received, dead ? "no retry" : `retry delay ${delayMs ?? 0} ms`);
+    this.core.log.warn(`${this.#name(kept)} has failed: ${reportOf(cause, note)}`);
+    return dead ? [{ dead, error }, { dead }, { delayMs }] : [{ delayMs, error }, { delayMs }];
+  }
+
+  #retryDelayMs({ message, received }: Kept<M>): number {
+    const { retryDelayMs: first, maxRetryDelayMs: max } = this.settings;
+    const counted = Math.max(message.deliveries - received.excused, 1);
+    const configured = this.#backoffMs[counted - 1] ?? this.#backoffMs.at(-1);
+    return configured === undefined
+      ? jittered(delayAfter(counted, first, max), Math.max(first, max))
+      : jittered(configured);
+  }
+
+  #abandon(kept: Kept<M>, ended: Promise<unknown>): void {
+    const note = about(kept.received, `${++this.#abandoned} still running`);
+    this.core.log.warn(`${this.#name(kept)} is abandoned: its function ignores its signal${note}`);
+    void ended.then(() => {
+      this.#abandoned--;
+      this.#startWaiting();
+      this.#changed.notify();
+    });
+  }
+
+  #name({ message }: Kept<M>): string {
+    return `delivery ${message.deliveries} of a message of ${this.inbox.what}`;
   }
 }

@@ -1,11 +1,12 @@
 // Unary calls on one stream of `Group/Batch`.
 
 import { create, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
-import type { Metadata } from "@grpc/grpc-js";
 import { messageOf } from "../errors.js";
 import * as wire from "../gen/synod/group/v1/group_pb.js";
 import type { Call, Connection } from "./connection.js";
 import { Failure, fromWire } from "./failure.js";
+import type { Metadata } from "./grpc.js";
+import { clearTimeout, setImmediate, setTimeout } from "./timers.js";
 import type { Pending } from "./waiting.js";
 
 /** Limits a message. A larger request is a unary call, so that its rejection cannot fail others. */

@@ -13,13 +13,12 @@ export class Cleanups {
 
   constructor(
     private readonly log: Logger,
-    private readonly timeoutMs: number,
     private readonly parent?: Cleanups,
   ) {}
 
   /** Returns a part of the cleanups, for which one can wait separately. */
   scope(): Cleanups {
-    return new Cleanups(this.log, this.timeoutMs, this);
+    return new Cleanups(this.log, this);
   }
 
   /** Includes work in `settled`, and handles its rejection. */
@@ -40,7 +39,7 @@ export class Cleanups {
     const repeat = async (): Promise<void> => {
       for (;;) {
         try {
-          await attempt(limitsOf(undefined, this.timeoutMs));
+          await attempt(limitsOf());
           return;
         } catch (error) {
           if (!canPass(error) || now() >= deadline) {
@@ -56,9 +55,9 @@ export class Cleanups {
     return result;
   }
 
-  /** Waits a few seconds for all work, including the work that it starts. */
-  async settled(): Promise<void> {
-    const deadline = now() + SETTLE_MS;
+  /** Waits a few seconds, or `ms` if that is longer, for all work, including the work that it starts. */
+  async settled(ms = 0): Promise<void> {
+    const deadline = now() + Math.max(ms, SETTLE_MS);
     while (this.#running.size > 0 && now() < deadline)
       await within({ result: Promise.all(this.#running) }, deadline - now(), undefined, "the group").catch(ignore);
   }

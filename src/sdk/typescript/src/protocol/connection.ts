@@ -1,10 +1,10 @@
 // One gRPC connection, and the calls on it.
 
 import { type DescMessage, type DescMethod, fromBinary, type MessageShape } from "@bufbuild/protobuf";
-import * as grpc from "@grpc/grpc-js";
 import { isIP } from "node:net";
 import { checkServerIdentity } from "node:tls";
 import { Failure, fromStatus } from "./failure.js";
+import * as grpc from "./grpc.js";
 import type { Endpoint, Identity } from "./settings.js";
 import { now, type Pending } from "./waiting.js";
 
@@ -21,6 +21,8 @@ const same = (bytes: Buffer): Buffer => bytes;
 
 /** A call. On the wire, unary and streaming calls differ only in their number of messages. */
 export class Call<O extends DescMessage> {
+  /** The server has ended it without an error, and all its messages were read. */
+  isComplete = false;
   #end: Failure | "ok" | undefined;
   #wake: (() => void) | undefined;
   #canceled = false;
@@ -51,7 +53,10 @@ export class Call<O extends DescMessage> {
     for (;;) {
       const bytes = this.#canceled ? null : (this.stream.read() as Buffer | null);
       if (bytes !== null) return fromBinary(this.output, bytes);
-      if (this.#end === "ok") return undefined;
+      if (this.#end === "ok") {
+        this.isComplete = true;
+        return undefined;
+      }
       if (this.#end) throw this.#end;
       await new Promise<void>((resolve) => (this.#wake = resolve));
     }

@@ -1,7 +1,6 @@
 // Calls to the controller, with its CA certificate and the token.
 
 import type { DescMessage, MessageShape } from "@bufbuild/protobuf";
-import { Metadata } from "@grpc/grpc-js";
 import { existsSync, readFileSync } from "node:fs";
 import type { IncomingMessage } from "node:http";
 import { get } from "node:https";
@@ -9,8 +8,10 @@ import { join } from "node:path";
 import { messageOf } from "../errors.js";
 import { Connection, type Method } from "./connection.js";
 import { Failure } from "./failure.js";
+import { Metadata } from "./grpc.js";
 import { encode, type Init } from "./messages.js";
 import { certificates, type ControllerSettings, type PublishedCa } from "./settings.js";
+import { clearTimeout, setTimeout } from "./timers.js";
 import { now, within } from "./waiting.js";
 
 const TIMEOUT_MS = 5000;

@@ -1,7 +1,7 @@
 // Calls and streams with their retries.
 
 import { type DescMessage, fromBinary, type MessageShape } from "@bufbuild/protobuf";
-import { canPass, ignore, messageOf } from "../errors.js";
+import { canPass, ignore, isSynodError, messageOf } from "../errors.js";
 import { Group } from "../gen/synod/group/v1/group_pb.js";
 import { Kind } from "../gen/synod/types/v1/types_pb.js";
 import { BATCH_BYTES } from "./batch.js";
@@ -16,7 +16,18 @@ import { Sessions, type Ticket } from "./session.js";
 import type { Settings } from "./settings.js";
 import { State } from "./state.js";
 import { checkTracer, Trace, type Tracer } from "./tracing.js";
-import { canceled, GRACE_MS, Linked, now, onAbort, pause, type Pending, throwIfAborted, within } from "./waiting.js";
+import {
+  canceled,
+  GRACE_MS,
+  jittered,
+  Linked,
+  now,
+  onAbort,
+  pause,
+  type Pending,
+  throwIfAborted,
+  within,
+} from "./waiting.js";
 
 /** How a call is sent. */
 export interface Plan {
@@ -30,6 +41,8 @@ export interface Plan {
   stallMs?: number;
   /** Called just before each attempt is sent. Returns more fields of its request. */
   attempt?: () => object;
+  /** Returns fields that the call can do without. After `NOT_SUPPORTED`, all calls omit theirs for a while. */
+  extra?: (traceparent: string | undefined) => object | undefined;
   /** Awaited between a failed attempt and the next one. */
   recover?: () => Promise<void>;
 }
@@ -52,6 +65,13 @@ export interface Observers {
   tracer?: Tracer;
 }
 
+/** The settings of a client that does nothing until its first use. */
+export interface Deferred {
+  resolve(): Settings;
+  /** Returns the settings for the nodes that respond, if `listed` offers an alternative. */
+  choose(settings: Settings, signal: AbortSignal): Promise<Settings>;
+}
+
 export type Request<I extends DescMessage> = Init<MessageShape<I>> & object;
 
 const STALL_MS = 3000;
@@ -63,26 +83,39 @@ const HEALTHY_MS = 1000;
 /** An attempt that ends this long after the deadline has met a blocked event loop. */
 const BLOCKED_MS = 250;
 const CLOSE_SESSION_MS = 1000;
+const NO_EXTRAS_MS = 60_000;
 
 export class Core {
   readonly sessions = new Sessions();
   readonly log: Logger;
   readonly state: State;
   readonly cleanups: Cleanups;
-  readonly #tracer: Tracer | undefined;
+  readonly tracer: Tracer | undefined;
   readonly #closing = new AbortController();
   readonly #closed = new AbortController();
-  readonly #nodes: Nodes;
+  readonly #source: Settings | Deferred;
+  #settings: Settings | undefined;
+  #knownNodes: Nodes | undefined;
+  #choice: Promise<void> | undefined;
+  #noExtrasUntil = -Infinity;
 
-  constructor(
-    readonly settings: Settings,
-    { logger, tracer }: Observers = {},
-  ) {
+  constructor(source: Settings | Deferred, { logger, tracer }: Observers = {}) {
     this.log = safeLogger(logger);
-    this.#tracer = checkTracer(tracer);
+    this.tracer = checkTracer(tracer);
     this.state = new State(this.log, this.#closed.signal, () => this.#probe());
-    this.cleanups = new Cleanups(this.log, settings.timeoutMs);
-    this.#nodes = new Nodes(settings, this.#closed.signal);
+    this.cleanups = new Cleanups(this.log);
+    this.#source = source;
+  }
+
+  get settings(): Settings {
+    if (this.#settings) return this.#settings;
+    this.#settings = "resolve" in this.#source ? this.#source.resolve() : this.#source;
+    if (this.#settings.warning) this.log.warn(this.#settings.warning);
+    return this.#settings;
+  }
+
+  get #nodes(): Nodes {
+    return (this.#knownNodes ??= new Nodes(this.settings, this.#closed.signal));
   }
 
   get group(): string {
@@ -111,8 +144,8 @@ export class Core {
     limits: Limits,
     plan: Plan = {},
   ): Promise<MessageShape<O>> {
-    if (!this.#tracer) return this.#unary(method, request, limits, plan);
-    const trace = new Trace(this.#tracer, method, primitiveOf(request));
+    if (!this.tracer) return this.#unary(method, request, limits, plan);
+    const trace = new Trace(this.tracer, method, primitiveOf(request));
     try {
       return await this.#unary(method, request, limits, plan, trace);
     } catch (error) {
@@ -134,7 +167,7 @@ export class Core {
     endless?: Endless,
   ): AsyncGenerator<[MessageShape<O>, Call<O>], void> {
     const { signal, timeoutMs = this.settings.timeoutMs } = limits;
-    const trace = this.#tracer && new Trace(this.#tracer, method, primitiveOf(request()));
+    const trace = this.tracer && new Trace(this.tracer, method, primitiveOf(request()));
     const open = (route: Route) => {
       const call = route.connection.start(method, metadataOf(route, trace), encode(method.input, request()));
       return { result: call.read().then((first) => ({ route, call, first })), cancel: () => call.cancel() };
@@ -207,7 +240,7 @@ export class Core {
         if (!canPass(error)) throw error;
         this.log[failed ? "debug" : "warn"](`cannot ${what}, will retry: ${messageOf(error)}`);
       }
-      await pause(DELAY_MS.max / 2, signal);
+      await pause(jittered(DELAY_MS.max / 2), signal);
     }
   }
 
@@ -222,7 +255,20 @@ export class Core {
       }).catch(ignore);
     }
     this.#closed.abort();
-    this.#nodes.close(closedFailure());
+    this.#knownNodes?.close(closedFailure());
+  }
+
+  async #open(stallMs: number): Promise<Route> {
+    if ("choose" in this.#source && this.settings.listed !== undefined) {
+      await (this.#choice ??= this.#source.choose(this.settings, this.#closed.signal).then(
+        (chosen) => void (this.#knownNodes = new Nodes(chosen, this.#closed.signal)),
+        (error: unknown) => {
+          this.#choice = undefined;
+          throw isSynodError(error) ? new Failure(error.code, error.message) : error;
+        },
+      ));
+    }
+    return this.#nodes.open(stallMs);
   }
 
   /** Only a leader knows that a primitive does not exist. */
@@ -239,9 +285,17 @@ export class Core {
     plan: Plan,
     trace?: Trace,
   ): Promise<MessageShape<O>> {
-    const fixed = plan.attempt ? undefined : encode(method.input, request);
-    return this.#retry(limits, plan, (route, limitMs, ticket) => {
-      const bytes = fixed ?? encode(method.input, { ...request, ...plan.attempt?.() });
+    let extra = plan.extra && now() >= this.#noExtrasUntil ? plan.extra(trace?.parent) : undefined;
+    const encoded = (): Buffer => encode(method.input, extra ? { ...request, ...extra } : request);
+    let fixed = plan.attempt ? undefined : encoded();
+    const dropExtra = (): boolean => {
+      if (!extra) return false;
+      [extra, this.#noExtrasUntil] = [undefined, now() + NO_EXTRAS_MS];
+      fixed &&= encoded();
+      return true;
+    };
+    return this.#retry(limits, extra ? { ...plan, dropExtra } : plan, (route, limitMs, ticket) => {
+      const bytes = fixed ?? encode(method.input, { ...request, ...extra, ...plan.attempt?.() });
       if (plan.alone || plan.waitUntil !== undefined || bytes.length > BATCH_BYTES) {
         const metadata = metadataOf(route, trace);
         if (ticket) {
@@ -280,7 +334,7 @@ export class Core {
 
   async #retry<T>(
     { signal, timeoutMs = this.settings.timeoutMs }: Limits,
-    plan: Plan,
+    plan: Plan & { dropExtra?: () => boolean },
     send: (route: Route, limitMs: number, ticket?: Ticket) => Pending<T>,
     forever = false,
   ): Promise<T> {
@@ -302,7 +356,7 @@ export class Core {
           let sentAt = startedAt;
           route = this.#nodes.ready();
           if (!route) {
-            route = await within({ result: this.#nodes.open(stallMs) }, deadline - now(), signal, "the group");
+            route = await within({ result: this.#open(stallMs) }, deadline - now(), signal, "the group");
             sentAt = now();
           }
           ticket ??= sessions?.begin(sentAt);
@@ -335,6 +389,8 @@ export class Core {
           if (forever && code === "RESOURCE_EXHAUSTED") again = true;
           else if (newGrant || (code === "RESOURCE_EXHAUSTED" && !facts.final)) again = ++rejections < REJECTIONS_MAX;
         }
+        // In the same session, because an earlier attempt might have happened.
+        if (code === "NOT_SUPPORTED" && route && !facts.ambiguous && plan.dropExtra?.()) continue;
         if (!again) throw failure.toError(ambiguous, signal);
 
         if (facts.stalled || code === "TIMEOUT") stallMs = Math.min(stallMs * 1.5, Math.max(stallMs, timeoutMs));

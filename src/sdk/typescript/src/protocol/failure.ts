@@ -1,9 +1,9 @@
 // The failure of one attempt, with the facts that decide about a retry.
 
 import { fromBinary } from "@bufbuild/protobuf";
-import { status, type StatusObject } from "@grpc/grpc-js";
 import { type ErrorCode, SynodError, UnknownPrimitive } from "../errors.js";
 import * as wire from "../gen/synod/types/v1/types_pb.js";
+import { status, type StatusObject } from "./grpc.js";
 
 interface Facts {
   /** The request might have been executed. */

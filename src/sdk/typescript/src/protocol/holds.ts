@@ -123,11 +123,13 @@ export class Holds {
   constructor(private readonly core: Core) {}
 
   /** Starts the thread. Call it before an acquisition, because the start can take longer than a lease. */
-  async prepare({ signal }: Limits): Promise<void> {
+  async prepare(limits: Limits): Promise<void> {
+    // The thread must use the same group.
+    if (!this.core.state.wasConnected) await this.core.connect(limits);
     const { ready } = this.#start();
     this.#use(1);
     try {
-      await waitFor(ready, signal);
+      await waitFor(ready, limits.signal);
     } finally {
       this.#use(-1);
     }

@@ -1,6 +1,5 @@
 // Finds the nodes of the group, keeps a connection to one of them, and renews the grant.
 
-import { Metadata } from "@grpc/grpc-js";
 import { ignore } from "../errors.js";
 import * as controller from "../gen/synod/controller/v1/controller_pb.js";
 import { Group } from "../gen/synod/group/v1/group_pb.js";
@@ -8,6 +7,7 @@ import { Batch } from "./batch.js";
 import { Connection } from "./connection.js";
 import { Controller } from "./controller.js";
 import { Failure } from "./failure.js";
+import { Metadata } from "./grpc.js";
 import { encode } from "./messages.js";
 import { endpoint, identity, type Endpoint, type Settings } from "./settings.js";
 import type { Trace } from "./tracing.js";

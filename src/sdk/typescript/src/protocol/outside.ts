@@ -12,7 +12,6 @@ const HEAD_START_MS = 250;
 
 async function connected(settings: Settings, observers: Observers, limits: Limits): Promise<Core> {
   const core = new Core(settings, observers);
-  if (settings.warning) core.log.warn(settings.warning);
   try {
     await core.connect(limits);
     return core;

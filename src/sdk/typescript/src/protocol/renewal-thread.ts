@@ -8,6 +8,7 @@ import { Failure } from "./failure.js";
 import { limitsOf } from "./options.js";
 import { type Claim, Deadline, hasEnded, renew, SAFE } from "./renewal.js";
 import type { Settings } from "./settings.js";
+import { clearTimeout, setTimeout } from "./timers.js";
 import { Linked, pause } from "./waiting.js";
 
 export interface Job {

@@ -1,6 +1,7 @@
 // Sessions, which let a retried write count once.
 
 import { randomBytes } from "node:crypto";
+import { Date } from "./timers.js";
 
 /** The identity of a write. */
 export interface Ticket {

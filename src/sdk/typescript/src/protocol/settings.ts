@@ -111,8 +111,7 @@ export function certificates(name: string, pem: string): string {
   }
 }
 
-/** `secrets` is the directory below which Kubernetes mounts tokens. */
-export function resolveSettings(options: ConnectOptions, env = process.env, secrets = "/var/run/secrets"): Settings {
+export function checkConnectOptions(options: ConnectOptions): void {
   checkNames(options, {
     addresses: true,
     controller: true,
@@ -129,6 +128,11 @@ export function resolveSettings(options: ConnectOptions, env = process.env, secr
     logger: true,
     tracer: true,
   });
+}
+
+/** `secrets` is the directory below which Kubernetes mounts tokens. */
+export function resolveSettings(options: ConnectOptions, env = process.env, secrets = "/var/run/secrets"): Settings {
+  checkConnectOptions(options);
   const variables = Object.fromEntries(Object.entries(env).filter(([, value]) => value));
   const hasController = (options.controller ?? variables.SYNOD_CONTROLLER) !== undefined;
   const addresses = nodes(options.addresses, hasController ? undefined : variables.SYNOD_ADDRESSES);

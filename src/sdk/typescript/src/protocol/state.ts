@@ -1,9 +1,9 @@
 // Whether the client is connected.
 
-import { setTimeout } from "node:timers/promises";
 import { ignore, type SynodError } from "../errors.js";
 import type { Failure } from "./failure.js";
 import type { Logger } from "./logging.js";
+import { setTimeout } from "./timers.js";
 
 const PROBE_PAUSE_MS = 250;
 
@@ -11,7 +11,7 @@ export class State {
   connected = false;
   /** Called with the cause of a disconnection, or without one at its end. */
   onChange: (cause?: SynodError) => void = ignore;
-  #wasConnected = false;
+  wasConnected = false;
   #probing = false;
 
   /** `probe` makes a call that needs a leader. */
@@ -26,11 +26,11 @@ export class State {
   responded(): void {
     if (this.connected || this.closed.aborted) return;
     this.connected = true;
-    if (this.#wasConnected) {
+    if (this.wasConnected) {
       this.log.info("connected again");
       this.onChange();
     }
-    this.#wasConnected = true;
+    this.wasConnected = true;
   }
 
   failed(failure: Failure): void {
@@ -45,7 +45,7 @@ export class State {
     this.#probing = true;
     for (;;) {
       // The search alone does not keep the process alive.
-      await setTimeout(PROBE_PAUSE_MS, undefined, { ref: false });
+      await new Promise((resolve) => setTimeout(resolve, PROBE_PAUSE_MS).unref());
       if (this.connected || this.closed.aborted) break;
       await this.probe().catch(ignore);
     }

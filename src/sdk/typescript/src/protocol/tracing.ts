@@ -17,12 +17,55 @@ interface Span {
   end(): void;
 }
 
+/** The context is optional, and comes before the function. */
+type StartActiveSpan = (name: string, options: object, ...rest: unknown[]) => unknown;
+
+/** All copies of the API share this key. */
+const SPAN_KEY = Symbol.for("OpenTelemetry Context Key SPAN");
+const TRACEPARENT = /^00-(?!0{32})([\da-f]{32})-(?!0{16})([\da-f]{16})-([\da-f]{2})$/;
 const KIND_CLIENT = 2;
+const KIND_CONSUMER = 4;
 const STATUS_ERROR = 2;
 
 export function checkTracer(tracer: Tracer | undefined): Tracer | undefined {
   if (tracer === undefined || typeof (Object(tracer) as Partial<Tracer>).startSpan === "function") return tracer;
   throw invalid("tracer", tracer, 'the result of trace.getTracer() of "@opentelemetry/api"');
+}
+
+/** A `Context` of the API. */
+function contextOf(values: ReadonlyMap<symbol, unknown>): object {
+  const setValue = (key: symbol, value?: unknown): object => contextOf(new Map(values).set(key, value));
+  return { getValue: (key: symbol) => values.get(key), setValue, deleteValue: (key: symbol) => setValue(key) };
+}
+
+/** The span of one call of a worker's function. */
+export class JobTrace {
+  #span: Span | undefined;
+
+  constructor(
+    private readonly tracer: (Tracer & { startActiveSpan?: StartActiveSpan }) | undefined,
+    private readonly primitive: string,
+    private readonly traceparent = "",
+  ) {}
+
+  /** Calls the function in the span, which is a child of the producer's. */
+  run(work: () => unknown): unknown {
+    if (!this.tracer?.startActiveSpan) return work();
+    const [, traceId, spanId, flags] = TRACEPARENT.exec(this.traceparent) ?? [];
+    const spanContext = () => ({ traceId, spanId, traceFlags: parseInt(flags ?? "", 16), isRemote: true });
+    const parent = traceId ? [contextOf(new Map([[SPAN_KEY, { spanContext, isRecording: () => false }]]))] : [];
+    const attributes = { "messaging.system": "synod", "messaging.destination.name": this.primitive };
+    const options = { kind: KIND_CONSUMER, attributes };
+    return this.tracer.startActiveSpan(`process ${this.primitive}`, options, ...parent, (span: Span) => {
+      this.#span = span;
+      return work();
+    });
+  }
+
+  end(hasFailed: boolean): void {
+    if (hasFailed) this.#span?.setStatus({ code: STATUS_ERROR });
+    this.#span?.end();
+  }
 }
 
 /** The span of one operation. */

@@ -2,6 +2,7 @@
 
 import os from "node:os";
 import { Failure } from "./failure.js";
+import { clearTimeout, Date, hrtime, setTimeout } from "./timers.js";
 
 /** A smaller step of the wall clock is its rounding. */
 const STEP_MS = 5;
@@ -20,7 +21,7 @@ export function withSuspensions(awake: () => number, wall: () => number, uptime:
   };
 }
 
-const monotonic = (): number => Number(process.hrtime.bigint() / 1000n) / 1000;
+const monotonic = (): number => Number(hrtime.bigint() / 1000n) / 1000;
 
 /** Milliseconds of a monotonic clock that all threads share. On Linux, it also runs while the host is suspended. */
 export const now =
@@ -88,14 +89,14 @@ export function throwIfAborted(signal: AbortSignal | undefined): void {
 }
 
 /** The longest delay of a timer. */
-const TIMER_MAX_MS = 2 ** 31 - 1;
+export const TIMER_MAX_MS = 2 ** 31 - 1;
 /** The most time that a call gets in addition, after the event loop was blocked beyond its time limit. */
 export const GRACE_MS = 3000;
 
 /** Waits for work, and cancels it after `ms` or on abort. */
 export function within<T>(work: Pending<T>, ms: number, signal: AbortSignal | undefined, peer: string): Promise<T> {
   return new Promise((resolve, reject) => {
-    const dueAt = performance.now() + ms;
+    const dueAt = monotonic() + ms;
     const expire = (): void => {
       // Timers run before sockets are read. After a blocked event loop, the response can be there already.
       timer = setTimeout(
@@ -104,7 +105,7 @@ export function within<T>(work: Pending<T>, ms: number, signal: AbortSignal | un
           forget();
           work.cancel?.(true);
         },
-        Math.min(Math.max(performance.now() - dueAt, 2), GRACE_MS),
+        Math.min(Math.max(monotonic() - dueAt, 2), GRACE_MS),
       );
     };
     let timer = ms < TIMER_MAX_MS ? setTimeout(expire, Math.max(Math.ceil(ms), 0)) : undefined;
@@ -134,6 +135,11 @@ export async function waitFor<T>(
   } catch (error) {
     throw error instanceof Failure ? error.toError(isWrite, signal) : error;
   }
+}
+
+/** Returns up to a quarter more than `ms`, or up to a fifth less where that could exceed `max`. */
+export function jittered(ms: number, max = Infinity): number {
+  return 1.25 * ms > max ? Math.ceil(ms * (1 - Math.random() / 5)) : Math.floor(ms * (1 + Math.random() / 4));
 }
 
 /** Resolves after `ms`, or on abort. */
