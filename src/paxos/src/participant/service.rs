@@ -5,6 +5,8 @@ use std::collections::btree_map::Entry as Place;
 use std::io;
 use std::time::{Duration, Instant};
 
+use prost::Message as _;
+
 use super::Shared;
 use super::entry::{ENTRY_BYTES_MAX, Entry};
 use crate::message::decode;
@@ -48,6 +50,7 @@ impl Shared {
         let served = match call.method() {
             Method::Acceptor => {
                 self.check_recipient(call)?;
+                self.check_voter(call)?;
                 return Reply::of_acceptor(
                     lock(&self.acceptors).get(call.slot)?,
                     &call.data,
@@ -56,7 +59,7 @@ impl Shared {
             }
             Method::Read => {
                 self.check_recipient(call)?;
-                self.learned.state().entries(call.slot).map(|records| Reply { records, ..Reply::default() })
+                return self.serve_read(call).map_err(io::Error::other);
             }
             Method::Append => self.serve_append(call),
             Method::Observe => self.stream(call.slot, connection),
@@ -65,6 +68,9 @@ impl Shared {
         match served {
             // Another participant might succeed.
             Err(Error::Timeout | Error::Cancelled) => Ok(Reply::default()),
+            Err(error @ Error::Compacted { first }) => {
+                Ok(Reply { rejection: Some(error.to_string()), first: Some(first), ..Reply::default() })
+            }
             served => served.map_err(io::Error::other),
         }
     }
@@ -83,8 +89,25 @@ impl Shared {
         }))
     }
 
+    /// Every failure must reach the sender, which takes an empty reply for the agreement of an earlier release.
+    fn serve_read(&self, call: &Call) -> Result<Reply, Error> {
+        if !call.members.is_empty() {
+            self.check_candidate(&call.members)?;
+        }
+        let mut reply = Reply { abstains: self.is_voter().is_err(), ..Reply::default() };
+        if let Some(sender) = call.from {
+            reply.objects = !lock(&self.identity).recognize(sender)?;
+        }
+        let state = self.learned.state();
+        match state.entries(call.slot) {
+            Err(Error::Compacted { .. }) => reply.data = state.history.checkpoint().encode_to_vec(),
+            records => reply.records = records?,
+        }
+        Ok(reply)
+    }
+
     fn serve_append(&self, call: &Call) -> Result<Reply, Error> {
-        let entry = Entry { members: None, ..decode(&call.data)? };
+        let entry = Entry { members: None, trim: None, ..decode(&call.data)? };
         let timeout = Duration::from_millis(call.timeout_ms).min(APPEND_TIMEOUT_MAX);
         Ok(Reply { slot: Some(self.append(&entry, Instant::now() + timeout)?), ..Reply::default() })
     }

@@ -31,6 +31,7 @@ primitive_requests!(
     RejectRequest,
     ExtendRequest,
     BacklogRequest,
+    ListPendingRequest,
     ListFailedRequest,
     RedriveRequest,
     WatchRequest
@@ -56,6 +57,7 @@ service! {
         list: ListRequest -> ListResponse = StreamList,
         info: InfoRequest -> InfoResponse = StreamInfo,
         list_consumers: ListConsumersRequest -> ListConsumersResponse = StreamListConsumers,
+        list_pending: ListPendingRequest -> ListPendingResponse = StreamListPending,
         list_failed: ListFailedRequest -> ListFailedResponse = StreamListFailed,
         backlog: BacklogRequest -> BacklogResponse = StreamBacklog,
     }
@@ -77,8 +79,19 @@ impl Waits for FetchRequest {
         Operation::StreamFetch(self)
     }
 
-    fn withdraw(request_id: String) -> Operation {
-        Operation::StreamWithdraw(WithdrawRequest { request_id, ..Default::default() })
+    fn withdraw(&self, unseen_after: Option<u64>) -> Operation {
+        let request_id = self.request_id.clone();
+        let consumer = if unseen_after.is_some() { self.consumer.clone() } else { String::new() };
+        Operation::StreamWithdraw(WithdrawRequest {
+            request_id,
+            unseen_after,
+            consumer,
+            ..Default::default()
+        })
+    }
+
+    fn last_delivery(answer: &FetchResponse) -> Option<u64> {
+        answer.deliveries.iter().map(|delivery| delivery.index).max()
     }
 
     fn reject(&self, answer: &FetchResponse, unstarted: bool) -> Option<Operation> {
