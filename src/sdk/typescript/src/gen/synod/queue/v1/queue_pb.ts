@@ -1686,7 +1686,7 @@ export const Queue: GenService<{
   },
   /**
    * Moves a ready message to another queue. It keeps its priority, its TTL and its record. Returns ALREADY_EXISTS if a message
-   * there has its ID.
+   * there has its chosen ID.
    *
    * @generated from rpc synod.queue.v1.Queue.Move
    */
