@@ -180,6 +180,8 @@ fn partition_that_fills_the_volumes_of_a_set_leaves_space_for_its_neighbors() {
                 _ => {}
             }
         };
+        // The first time takes long, and must not count against the time limit below.
+        fill().await;
         for partition in (1..PARTITIONS as u32).flat_map(|partition| [partition; 4]) {
             // While the full one uses its reserve for a snapshot, the others can be rejected, too.
             eventually("a neighbor of the full partition accepts a message", async || {
@@ -414,6 +416,7 @@ async fn wait_for_cause(cluster: &HostCluster, node: usize, cause: UnfitCause) {
 }
 
 #[test]
+#[cfg_attr(short_effort, ignore = "waits for a verdict on the disk")]
 fn f15_node_with_throttled_disk_is_unfit_until_the_disk_recovers() {
     run_on_hosts(Options::default(), async |cluster| {
         let run = Run::start(cluster, 1).await;
@@ -428,6 +431,7 @@ fn f15_node_with_throttled_disk_is_unfit_until_the_disk_recovers() {
 }
 
 #[test]
+#[cfg_attr(short_effort, ignore = "waits for a verdict on the disk")]
 fn f15_watch_continues_on_a_node_whose_disk_hangs() {
     run_on_hosts(Options::default(), async |cluster| {
         let run = Run::start(cluster, 1).await;

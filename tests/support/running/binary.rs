@@ -84,6 +84,8 @@ fn build(profile: &Path, arguments: &[&str]) {
     for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_str().is_some_and(describes_test)) {
         command.env_remove(name);
     }
+    // A runner can set this for the options of the test. With it, most dependencies would compile again.
+    command.env_remove("RUSTC_BOOTSTRAP");
     let output = command.output().unwrap_or_else(|error| panic!("{command:?} cannot be run: {error}"));
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{command:?} failed: {}\n{errors}", output.status);
