@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use synod_client::ErrorCode;
 use synod_client::admin::{Phase, Replica, ReplicaName, Role};
+use synod_effort::by_effort;
 use synod_harness::{eventually, soon};
 use synod_proto::admin::v1::UnfitCause;
 use synod_proto::counter::v1::{self as counter, counter_client::CounterClient};
@@ -119,7 +120,7 @@ fn f02_node_with_full_disk_recovers_without_data_loss() {
 #[test]
 fn full_volumes_reject_messages_and_recover_after_a_purge() {
     let options = Options {
-        volume_bytes: Some(256 << 20),
+        volume_bytes: Some(by_effort(176, 256) << 20),
         is_first_level: false,
         arguments: &["--wal-segment-bytes", "4194304", "--snapshot-log-bytes", "16777216"],
     };
@@ -160,7 +161,7 @@ fn full_volumes_reject_messages_and_recover_after_a_purge() {
 #[test]
 fn partition_that_fills_the_volumes_of_a_set_leaves_space_for_its_neighbors() {
     let options = Options {
-        volume_bytes: Some(256 << 20),
+        volume_bytes: Some(by_effort(176, 256) << 20),
         is_first_level: false,
         arguments: &["--in-set", "--wal-segment-bytes", "4194304", "--snapshot-log-bytes", "16777216"],
     };
@@ -416,7 +417,7 @@ async fn wait_for_cause(cluster: &HostCluster, node: usize, cause: UnfitCause) {
 }
 
 #[test]
-#[cfg_attr(short_effort, ignore = "waits for a verdict on the disk")]
+#[cfg_attr(short_effort, ignore = "needs the full effort")]
 fn f15_node_with_throttled_disk_is_unfit_until_the_disk_recovers() {
     run_on_hosts(Options::default(), async |cluster| {
         let run = Run::start(cluster, 1).await;
@@ -431,7 +432,7 @@ fn f15_node_with_throttled_disk_is_unfit_until_the_disk_recovers() {
 }
 
 #[test]
-#[cfg_attr(short_effort, ignore = "waits for a verdict on the disk")]
+#[cfg_attr(short_effort, ignore = "needs the full effort")]
 fn f15_watch_continues_on_a_node_whose_disk_hangs() {
     run_on_hosts(Options::default(), async |cluster| {
         let run = Run::start(cluster, 1).await;

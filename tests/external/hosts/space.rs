@@ -86,7 +86,7 @@ impl Drop for Machines {
 }
 
 #[test]
-#[cfg_attr(short_effort, ignore = "fills a volume")]
+#[cfg_attr(short_effort, ignore = "needs the full effort")]
 fn logs_of_a_group_with_little_data_do_not_fill_its_volume() {
     for spec in ["partitions: 4", "partitions: 20, sets: [[a]]"] {
         let machines = Machines::new(&format!("{spec}, limits: {{stateBytes: 2Gi}}"));
@@ -99,7 +99,7 @@ fn logs_of_a_group_with_little_data_do_not_fill_its_volume() {
 }
 
 #[test]
-#[cfg_attr(short_effort, ignore = "fills a volume")]
+#[cfg_attr(short_effort, ignore = "needs the full effort")]
 fn full_group_accepts_data_again_after_it_was_emptied() {
     let machines = Machines::new("partitions: 4");
     let import = |number: u32| machines.import(&format!("m{number}"));
@@ -117,7 +117,7 @@ fn full_group_accepts_data_again_after_it_was_emptied() {
 }
 
 #[test]
-#[cfg_attr(short_effort, ignore = "fills a volume")]
+#[cfg_attr(short_effort, ignore = "needs the full effort")]
 fn replaced_objects_give_way_on_a_full_volume() {
     let machines = Machines::new("partitions: 1");
     for round in 0..25 {
@@ -126,7 +126,7 @@ fn replaced_objects_give_way_on_a_full_volume() {
 }
 
 #[test]
-#[cfg_attr(short_effort, ignore = "fills a volume")]
+#[cfg_attr(short_effort, ignore = "needs the full effort")]
 fn move_starts_only_if_it_fits_its_target_and_can_be_reversed() {
     let mut machines = Machines::new("partitions: 2, sets: [[a]]");
     machines.upload("large", 120).unwrap();
