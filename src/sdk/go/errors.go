@@ -137,15 +137,21 @@ func contextError(ctx context.Context) *Error {
 }
 
 func wireError(wire *typespb.Error) *Error {
-	code := Code(wire.Code)
+	code, message := Code(wire.Code), wire.Message
 	switch code {
 	case errUnknownPrimitive:
 		code = ErrNotFound
 	case errNotLeader, errWrongPartition:
 		code = ErrUnavailable
+	case ErrInvalid:
+		// This is how an older node rejects an unknown method in a batch.
+		if strings.HasPrefix(message, `invalid method "/synod.`) {
+			method := strings.Split(message, `"`)[1]
+			code, message = ErrNotSupported, fmt.Sprintf("the node does not know %q: update Synod on all replicas", method)
+		}
 	}
 	return &Error{
-		Code: code, Message: wire.Message, MayHaveHappened: wire.MayHaveHappened,
+		Code: code, Message: message, MayHaveHappened: wire.MayHaveHappened,
 		wire: true, final: wire.IsFinal, minSessionTime: wire.MinSessionTimeMs,
 	}
 }

@@ -3,6 +3,8 @@ package synod
 import (
 	"context"
 	"time"
+
+	"github.com/synod-dev/synod/src/sdk/go/internal/pb/typespb"
 )
 
 // EndSession ends the session of the client's writes in the group, as its timeout would.
@@ -26,4 +28,9 @@ func RetryDelayAfter(deliveries int, options ...Option) time.Duration {
 // SpreadDelayAfter is like RetryDelayAfter, with jitter.
 func SpreadDelayAfter(deliveries int) time.Duration {
 	return new(handle).parse(nil, 0).workerSettings().spreadDelayAfter(deliveries)
+}
+
+// NodeError returns the error for a response of a node.
+func NodeError(code Code, message string) *Error {
+	return wireError(&typespb.Error{Code: uint32(code), Message: message})
 }

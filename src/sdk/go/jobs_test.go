@@ -128,3 +128,14 @@ func TestRetryDelayHasJitterWithinItsMaximum(t *testing.T) {
 		expect.True(len(seen) > 10)
 	}
 }
+
+func TestUnknownMethodOfOlderNodeIsNotSupported(t *testing.T) {
+	for message, want := range map[string]synod.Code{
+		`invalid method "/synod.queue.v1.Queue/Get": use a unary one of a type`: synod.ErrNotSupported,
+		`invalid name "/synod.queue"`:                                           synod.ErrInvalid,
+	} {
+		if got := synod.NodeError(synod.ErrInvalid, message).Code; got != want {
+			t.Errorf("%s: got %v, want %v", message, got, want)
+		}
+	}
+}

@@ -1,7 +1,10 @@
 // The records and states of messages.
 
 import assert from "node:assert/strict";
+import { test } from "node:test";
 import { json, Later, Never } from "synod-client";
+import { ErrorCode, type Error as WireError } from "#internal/gen/synod/types/v1/types_pb.js";
+import { fromWire } from "#internal/protocol/failure.js";
 import { aborted, equal, fails, PATIENCE_MS, pluck, scenario, some, take, until } from "./group.js";
 import { Proxy } from "./proxy.js";
 
@@ -111,4 +114,10 @@ scenario("the messages of a lost response use up no delivery", async (client, co
   const consumer = await remote.stream("s").createConsumer("c", { acknowledgmentWaitMs: LONG_MS });
   proxy.loseReply("Fetch");
   equal(pluck(await consumer.fetch(1, { waitMs: PATIENCE_MS }), "deliveries"), [1]);
+});
+
+test("a method that an older node does not know is not supported", () => {
+  const codeOf = (message: string): string => fromWire({ code: ErrorCode.INVALID, message } as WireError).code;
+  equal(codeOf('invalid method "/synod.queue.v1.Queue/Get": use a unary one of a type'), "NOT_SUPPORTED");
+  equal(codeOf('invalid name "/synod.queue"'), "INVALID");
 });

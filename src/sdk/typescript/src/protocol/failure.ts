@@ -55,6 +55,9 @@ const RENAMED: Partial<Record<string, ErrorCode>> = {
 
 export function fromWire(error: wire.Error): Failure {
   const name = wire.ErrorCode[error.code] ?? "INTERNAL";
+  // This is how an older node rejects an unknown method in a batch.
+  const method = name === "INVALID" ? /^invalid method ("\/synod\.[\w./]+")/.exec(error.message)?.[1] : undefined;
+  if (method) return new Failure("NOT_SUPPORTED", `the node does not know ${method}: update Synod on all replicas`);
   return new Failure(RENAMED[name] ?? (name as ErrorCode), error.message, {
     ambiguous: error.mayHaveHappened,
     final: error.isFinal,
