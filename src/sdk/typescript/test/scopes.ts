@@ -2,10 +2,11 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setTimeout } from "node:timers/promises";
 import { isSynodError, Later, Never, SynodError } from "synod-client";
 import { reportOf, summaryOf } from "#internal/protocol/thrown.js";
 import { jittered } from "#internal/protocol/waiting.js";
-import { aborted, equal, fails, Log, pluck, scenario, some, take, until } from "./group.js";
+import { aborted, block, equal, fails, Log, pluck, scenario, some, take, until } from "./group.js";
 import { Proxy } from "./proxy.js";
 
 const hang = (): Promise<never> => new Promise(() => undefined);
@@ -101,6 +102,25 @@ scenario("a consumer's worker follows wrapped answers and the backoff of the ser
     logger.has(/has failed: outer \(sequence 1, retry delay 1\d{5} ms\)\n.*renderInvoice.*TypeError: no street/s),
   );
   assert.ok(!logger.has(/postponed/));
+});
+
+scenario("a job has the timeout of its own delivery, not the shortest of the backoff", async (client) => {
+  const [stream, stop] = [client.stream("s"), new AbortController()];
+  await stream.publishMany([{ subject: "s", value: "a" }]);
+  const consumer = await stream.createConsumer("c", { backoffMs: [100, 600_000] });
+  let wasCanceled: boolean | undefined;
+  await consumer.work(
+    async ({ deliveries, signal }) => {
+      if (deliveries === 1) throw new Error("again");
+      stop.abort();
+      block(200);
+      // The overdue timers run before this one.
+      await setTimeout(1);
+      wasCanceled = signal.aborted;
+    },
+    { retryDelayMs: 0, signal: stop.signal },
+  );
+  equal([wasCanceled, (await consumer.info()).pending], [false, 0]);
 });
 
 test("any thrown value has a well-formed text of limited size", () => {
