@@ -225,6 +225,8 @@ export class Kept<M> {
     private readonly inbox: Inbox<M>,
     readonly received: Received<M>,
     private readonly timeoutMs: number | undefined,
+    /** The timeout of this delivery, which a backoff can make longer than `timeoutMs`. */
+    readonly backoffMs?: number,
   ) {
     if (timeoutMs !== undefined) this.#confirmed(now(), timeoutMs);
   }
@@ -283,7 +285,7 @@ export class Kept<M> {
   }
 
   #confirmed(at: number, timeoutMs: number): void {
-    this.#heldUntil = at + SAFE * timeoutMs;
+    this.#heldUntil = at + SAFE * (this.backoffMs ?? timeoutMs);
     this.#watchDeadline();
     this.#schedule(at + timeoutMs / 3);
   }

@@ -21,6 +21,7 @@ import {
   Kept,
   lostMessage,
   receive,
+  type Received,
   type Rejection,
 } from "./receiving.js";
 import { checkScope, CLEANUP_MS, type Outcome, Scope, type ScopeOptions } from "./scope.js";
@@ -121,6 +122,11 @@ export function delayAfter(deliveries: number, first: number, max: number): numb
   return Math.min(first * 2 ** Math.min(Math.max(deliveries - 1, 0), 32), Math.max(first, max));
 }
 
+/** The deliveries that count toward the maximum. */
+function counted(received: Received<Message>): number {
+  return Math.max(received.message.deliveries - received.excused, 1);
+}
+
 function isDecodable(message: Message): boolean {
   try {
     Reflect.get(message, "value");
@@ -145,7 +151,6 @@ class Worker<M extends Message> {
   readonly #aborting: Linked;
   #running = 0;
   #abandoned = 0;
-  #backoffMs: number[] = [];
 
   constructor(
     private readonly core: Core,
@@ -189,7 +194,6 @@ class Worker<M extends Message> {
     const limits = limitsOf(signal, this.limits.timeoutMs);
     const what = `receive from ${inbox.what}`;
     const { timeoutMs, backoffMs = [] } = await core.persist(what, signal, () => inbox.timing(limits));
-    if (settings.followsServer) this.#backoffMs = backoffMs;
     const worker = { name: settings.name, cleanups: this.#cleanups };
     while (!signal.aborted) {
       const free = this.#freeSlots + settings.prefetch - this.#waiting.length;
@@ -199,7 +203,10 @@ class Worker<M extends Message> {
       }
       const count = Math.min(free, COUNT_MAX);
       const all = await core.persist(what, signal, () => receive(core, inbox, count, WAIT_MS, limits, worker));
-      for (const received of all) this.#waiting.push(new Kept(core, inbox, received, timeoutMs));
+      for (const received of all) {
+        const entry = backoffMs[counted(received) - 1] ?? backoffMs.at(-1);
+        this.#waiting.push(new Kept(core, inbox, received, timeoutMs, entry));
+      }
       this.#startWaiting();
     }
   }
@@ -285,13 +292,10 @@ class Worker<M extends Message> {
     return dead ? [{ dead, error }, { dead }, { delayMs }] : [{ delayMs, error }, { delayMs }];
   }
 
-  #retryDelayMs({ message, received }: Kept<M>): number {
-    const { retryDelayMs: first, maxRetryDelayMs: max } = this.settings;
-    const counted = Math.max(message.deliveries - received.excused, 1);
-    const configured = this.#backoffMs[counted - 1] ?? this.#backoffMs.at(-1);
-    return configured === undefined
-      ? jittered(delayAfter(counted, first, max), Math.max(first, max))
-      : jittered(configured);
+  #retryDelayMs({ received, backoffMs }: Kept<M>): number {
+    const { retryDelayMs: first, maxRetryDelayMs: max, followsServer } = this.settings;
+    if (followsServer && backoffMs !== undefined) return jittered(backoffMs);
+    return jittered(delayAfter(counted(received), first, max), Math.max(first, max));
   }
 
   #abandon(kept: Kept<M>, ended: Promise<unknown>): void {
