@@ -1,19 +1,34 @@
-// Completes dist after tsc: marks it as CommonJS, puts the code of the renewal thread into a string, and gives grpc-js
-// real timers.
+// Completes dist after tsc: marks it as CommonJS, puts the code of the renewal thread into a string, gives grpc-js
+// real timers, and collects the licenses of the bundled code.
 
 import { buildSync } from "esbuild";
-import { copyFileSync, writeFileSync } from "node:fs";
+import { copyFileSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
+
+const notices = new Set();
+
+/** Records the license files of the package of a file, and the file's own copyright header. */
+function credit(file) {
+  const [root, name] = /^.*node_modules\/((?:@[^/]+\/)?[^/]+)/.exec(file) ?? [];
+  if (!root) return;
+  const texts = readdirSync(root)
+    .filter((each) => /^(licen[cs]e|notice)/i.test(each))
+    .map((each) => readFileSync(`${root}/${each}`, "utf8"));
+  const header = /^\/\/ Copyright.*\n(?:\/\/.*\n)*|^ \* Copyright.*\n/m.exec(readFileSync(file, "utf8")) ?? [];
+  for (const text of [...texts, ...header]) notices.add(`==== ${name} ====\n\n${text}`);
+}
 
 function bundle(file, options = {}) {
-  const { outputFiles } = buildSync({
+  const { outputFiles, metafile } = buildSync({
     entryPoints: [file],
     bundle: true,
     platform: "node",
     target: "node20",
     legalComments: "eof",
+    metafile: true,
     write: false,
     ...options,
   });
+  Object.keys(metafile.inputs).forEach(credit);
   return outputFiles[0].text;
 }
 
@@ -32,3 +47,5 @@ const grpc = bundle("src/protocol/grpc.ts", {
   },
 });
 writeFileSync("dist/protocol/grpc.js", grpc);
+
+writeFileSync("dist/THIRD-PARTY-LICENSES.txt", [...notices].sort().join("\n"));
