@@ -1,6 +1,7 @@
 //! What clients notice of a fault.
 
 use std::cell::Cell;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::{StreamExt as _, stream};
@@ -10,6 +11,7 @@ use synod_proto::etcd::etcdserverpb::kv_client::KvClient;
 use synod_proto::etcd::etcdserverpb::watch_client::WatchClient;
 use synod_proto::etcd::etcdserverpb::watch_request::RequestUnion;
 use synod_proto::etcd::etcdserverpb::{PutRequest, WatchCreateRequest, WatchRequest, WatchResponse};
+use tokio::sync::RwLock;
 use tonic::transport::Channel;
 use tonic::{Code, Streaming};
 
@@ -29,6 +31,8 @@ pub(super) struct Clients {
     _client: Client,
     group: Group,
     rounds: Cell<u64>,
+    /// Its writer pauses the load.
+    pub(super) load: Arc<RwLock<()>>,
 }
 
 /// One key of each partition.
@@ -44,16 +48,19 @@ impl Clients {
     /// Keeps writing to each partition, because only writes reveal a bad disk.
     pub(super) async fn start(view: &View) -> Self {
         let (client, group) = view.client().await;
+        let load = Arc::new(RwLock::new(()));
         for key in keys(&group.map("load"), 0) {
-            let map = group.map("load");
+            let (map, load) = (group.map("load"), load.clone());
             tokio::spawn(async move {
                 loop {
+                    let running = load.read().await;
                     let _ = map.put(key.clone(), "value").await;
+                    drop(running);
                     tokio::time::sleep(Duration::from_millis(100)).await;
                 }
             });
         }
-        Self { _client: client, group, rounds: Cell::new(0) }
+        Self { _client: client, group, rounds: Cell::new(0), load }
     }
 
     /// The 90th percentile of puts that go to the partitions in turn.

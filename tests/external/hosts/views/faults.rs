@@ -28,6 +28,8 @@ pub(super) enum Fault {
 impl Fault {
     /// The nodes that are down continue when the result is dropped.
     pub(super) async fn inject(self, site: &Site, clients: &Clients, nodes: &[usize]) -> Vec<Paused> {
+        // Otherwise, one disk could finish the last write that a partition can begin.
+        let _without_load = clients.load.write().await;
         let mut paused = Vec::new();
         for &node in nodes {
             let name = &site.nodes[node].name;

@@ -58,7 +58,8 @@ impl Site {
         }
         let dev = Dev::start_on(&host, &host.data_dir(), &[dir.join("group.yaml").to_str().unwrap()]);
         dev.wait_for_stdout("Press Ctrl-C to stop").await;
-        Self { view: View::of(&dev), dev, host, nodes }
+        // Clients reach a controller from one thread of the process, which stays in the network of the first test.
+        Self { view: View { controller: None, ..View::of(&dev) }, dev, host, nodes }
     }
 
     /// The volume of a node, as seen on the host.
