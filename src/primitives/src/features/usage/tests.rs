@@ -27,11 +27,13 @@ fn filled(kind: PrimitiveKind, writes: u64) -> (Machine, PrimitiveId) {
     (machine, id)
 }
 
-fn bytes_when_empty(kind: PrimitiveKind) -> u64 {
-    let mut machine = Machine::new();
-    let id = machine.create(kind, "p");
-    assert_eq!(usage(&mut machine, id).bytes, machine.store.bytes(), "{kind}");
-    machine.store.bytes()
+#[test]
+fn empty_primitive_has_the_size_of_its_name() {
+    for kind in PrimitiveKind::ALL {
+        let mut machine = Machine::new();
+        let id = machine.create(kind, "p");
+        assert_eq!(usage(&mut machine, id).bytes, machine.store.bytes(), "{kind}");
+    }
 }
 
 /// A type that forgets its contents fails here.
@@ -44,8 +46,7 @@ fn bytes_of_every_type_are_all_of_its_data_and_cost_no_scan() {
             let all: u64 = tables.iter().map(|table| machine.store.size(*table, b"").bytes).sum();
             let start = machine.meter.total();
             assert!(all > 0);
-            let empty = bytes_when_empty(kind);
-            assert_eq!(usage(&mut machine, id).bytes, all.max(empty), "{kind}");
+            assert_eq!(usage(&mut machine, id).bytes, all, "{kind}");
             machine.meter.since(start)
         });
         assert!(work[1] < work[0] + work[0] / 4, "{kind}: {work:?}");

@@ -1,6 +1,7 @@
 //! Messages that become ready later. Those whose last delivery has failed are stored apart, so each state is one range.
 
 use synod_proto::queue::v1::event::{DelayEnded, Event as EventKind};
+use synod_types::LogTime;
 
 use super::record::{POSTPONED, RETRYING, Stored};
 use super::transition::Transition;
@@ -40,6 +41,11 @@ impl Transition<'_, '_> {
         if !self.has_records() {
             let receipt = self.next_receipt();
             return self.hide(message, receipt, until, 0);
+        }
+        // A message that can never run again leaves at the end of its TTL.
+        let until = message.deadline_ms.map_or(until, |end| until.min(LogTime(end)));
+        if until <= self.context.now() {
+            return self.add_ready(message);
         }
         self.header.delayed += 1;
         let record = if delay.has_failed {

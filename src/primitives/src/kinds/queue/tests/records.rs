@@ -254,3 +254,17 @@ fn headers_count_toward_the_size_of_a_delivery() {
     queue.push(&["job"; 128], PushRequest { records: vec![record; 128], ..Default::default() });
     assert_eq!(queue.receive(ReceiveRequest { count: 128, ..Default::default() }).messages.len(), 127);
 }
+
+#[test]
+fn bug_retry_beyond_the_ttl_ends_with_the_ttl() {
+    for ttl_ms in [10, 80] {
+        let mut queue = Queue::new();
+        queue.enqueue("a", PushRequest { ttl_ms: Some(ttl_ms), ..Default::default() });
+        let receipt = queue.receive(by_worker()).messages[0].receipt;
+        queue.machine.advance_ms(50);
+        queue.reject(receipt, Some(3_600_000));
+        assert_eq!(queue.get("a").is_some(), ttl_ms == 80);
+        queue.machine.advance_ms(30);
+        assert_eq!((queue.retry("a"), queue.len()), (MessageState::Unspecified, [0; 5]));
+    }
+}
