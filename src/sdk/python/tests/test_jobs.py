@@ -114,7 +114,6 @@ def test_older_group_gets_what_it_supports(tmp_path: Path, caplog: pytest.LogCap
             namespace="shop",
             timeout=PATIENCE,
             tracer=TRACER,
-            lazy=True,
         ) as client,
     ):
         jobs, orders = client.queue("jobs"), client.stream("orders")
