@@ -78,6 +78,29 @@ async fn message_is_found_retried_and_canceled_by_its_id() {
 }
 
 #[tokio::test]
+async fn listing_shortens_errors_and_marks_a_message_that_expires_before_it_is_due() {
+    let synod = Synod::start(1, 1).await;
+    let error = format!("start{}end", "é".repeat(100));
+    for (id, ttl) in [("short", "1h"), ("long", "3h")] {
+        synod.line(&format!("queue push jobs work --id {id} --ttl {ttl}")).await;
+        settle(&synod, "queue receive jobs", &format!("queue nack jobs --delay 2h --error {error}")).await;
+        let table = synod.line(&format!("queue get jobs {id}")).await;
+        assert!(table.contains(&error), "{table}");
+        assert_eq!(table.contains("never(TTL)"), id == "short", "{table}");
+        assert!(synod.json(&["queue", "get", "jobs", id]).await["ttl_left_ms"].is_u64());
+    }
+    let table = synod.line("queue list jobs --all").await;
+    assert!(
+        ["never(TTL)", "starté", "é...é", "éend"].into_iter().all(|part| table.contains(part)),
+        "{table}"
+    );
+    assert_eq!(fields(&synod, "queue list jobs --all", "last_error").await, json!([[error], [error]]));
+    assert_eq!(synod.run(&words("queue list jobs")).await.err, "");
+    let redrive = synod.run(&words("queue redrive jobs short")).await;
+    assert!(redrive.code == 2 && redrive.err.contains("synod queue retry"), "{redrive:?}");
+}
+
+#[tokio::test]
 async fn export_and_import_keep_the_records() {
     let synod = with_all_states().await;
     synod.line("queue push jobs plain").await;

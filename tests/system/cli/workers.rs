@@ -91,6 +91,25 @@ async fn worker_extends_its_message_and_stops_cleanly() {
 }
 
 #[tokio::test]
+async fn signal_for_all_processes_is_no_failure_but_a_time_limit_is() {
+    let synod = Synod::start(1, 1).await;
+    for (options, script, dead) in [
+        ("", "kill $PPID $$", 0),
+        ("", "kill $PPID; exit 130", 0),
+        ("", "kill $$", 1),
+        ("--time-limit 100ms", "exec sleep 600", 1),
+    ] {
+        synod.line("queue push jobs work").await;
+        let worker = format!("queue run jobs --until-empty --max-deliveries 1 {options} -- sh -c");
+        let output = synod.run(&[&words(&worker)[..], &[script]].concat()).await;
+        assert!(output.err.contains(&format!("{dead} failed, {} stopped", 1 - dead)), "{script}: {output:?}");
+        let status = synod.json(&words("queue status jobs")).await;
+        assert_eq!((&status["ready"], &status["dead"]), (&json!(1 - dead), &json!(dead)), "{script}");
+        synod.line("queue clear jobs").await;
+    }
+}
+
+#[tokio::test]
 async fn stopped_command_takes_no_message() {
     let synod = Synod::start(1, 1).await;
     synod.line("stream create-consumer log c").await;

@@ -47,9 +47,12 @@ def test_job_is_found_retried_and_canceled_by_its_id(synod_client: Client) -> No
 
 def test_wrong_record_or_state_is_named(synod_client: Client) -> None:
     jobs = synod_client.queue("jobs")
-    for text, options in [("one value", {"id": "a"}), ("headers", {"headers": "a"}), ("records", {"headers": {1: 2}})]:
+    for text, options in [("one value", {"id": "a"}), ("headers", {"headers": "a"}), ("string", {"headers": {1: 2}})]:
         with fails("INVALID", text):
             jobs.push("a", "b", **options)
+    for wrong in ({"id": 17}, {"id": 0}, {"headers": {"a": 1}}, {"headers": {"a": None}}):
+        with fails("INVALID", "use a string"):
+            jobs.enqueue("v", **wrong)
     with fails("INVALID", "retrying"):
         list(jobs.jobs("failed"))
 
