@@ -11,6 +11,9 @@ use synod_client::{DeliveryFailure, FailureCause, Queue};
 
 use crate::output;
 
+/// Number of characters that a listing shows of each end of a long error.
+const ERROR_END_CHARS: usize = 30;
+
 const CAUSES: [(FailureCause, &str); 4] = [
     (FailureCause::Rejected, "rejected"),
     (FailureCause::TimedOut, "timed_out"),
@@ -66,6 +69,12 @@ pub(super) struct State {
     worker: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     last_error: Option<String>,
+    /// Whether the TTL ends before the delay.
+    #[serde(skip)]
+    expires_first: bool,
+    /// Whether a table has the whole error.
+    #[serde(skip)]
+    pub(super) shows_whole_error: bool,
 }
 
 impl From<&JobInfo> for State {
@@ -78,6 +87,9 @@ impl From<&JobInfo> for State {
             due_in_ms: job.due_in.map(output::millis),
             worker: job.worker.clone(),
             last_error: job.record.last_error.clone(),
+            expires_first: matches!(job.state, JobState::Delayed | JobState::Retrying)
+                && job.ttl_left.zip(job.due_in).is_some_and(|(ttl, due)| ttl <= due),
+            shows_whole_error: false,
         }
     }
 }
@@ -92,8 +104,20 @@ impl From<&PendingMessage> for State {
             due_in_ms: message.due_in.map(output::millis),
             worker: message.worker.clone(),
             last_error: message.last_error.clone(),
+            expires_first: false,
+            shows_whole_error: false,
         }
     }
+}
+
+/// Omits the middle of a long error, because its cause is often at the end.
+fn shortened(error: &str) -> String {
+    let count = error.chars().count();
+    if count <= 2 * ERROR_END_CHARS + 3 {
+        return error.to_owned();
+    }
+    let end = error.chars().skip(count - ERROR_END_CHARS);
+    error.chars().take(ERROR_END_CHARS).chain("...".chars()).chain(end).collect()
 }
 
 impl State {
@@ -103,10 +127,14 @@ impl State {
         let cells = [
             Some(self.state.clone()),
             self.age_ms.map(word),
-            self.due_in_ms.map(word),
+            if self.expires_first { Some("never(TTL)".to_owned()) } else { self.due_in_ms.map(word) },
             Some(self.deliveries.to_string()),
             self.worker.clone(),
-            self.last_error.clone(),
+            if self.shows_whole_error {
+                self.last_error.clone()
+            } else {
+                self.last_error.as_deref().map(shortened)
+            },
         ];
         cells.map(|cell| cell.unwrap_or_else(|| "-".to_owned())).into()
     }

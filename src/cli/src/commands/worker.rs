@@ -11,10 +11,12 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use futures::FutureExt as _;
+use rustix::process::Signal;
 use synod_client::worker::{self, Job};
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::Child;
-use tokio::sync::{Mutex, Notify};
+use tokio::sync::{Mutex, Notify, watch};
+use tokio::time::{Instant, timeout};
 
 use super::command_runner::{command_of, exit_of, spawn, unwaitable};
 use super::watchdog::Processes;
@@ -25,6 +27,12 @@ use crate::{input, output};
 
 /// Time from SIGTERM to SIGKILL for a command.
 const KILL_AFTER: Duration = Duration::from_secs(2);
+
+/// Maximum time from the death of a command to the same signal for the worker. systemd signals all processes, one by one.
+const SIGNAL_LAG: Duration = Duration::from_millis(500);
+
+/// The client starts the time limit of a job up to this much before the job runs.
+const START_LAG: Duration = Duration::from_millis(50);
 
 /// The default of `--retry-delay`.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -80,9 +88,11 @@ impl Worker {
         let worker = self.configure(worker)?;
         let signals = Mutex::new(Stop::new()?);
         let (failure, failed, running) = (OnceCell::new(), Notify::new(), Cell::new(0));
+        let stopping = watch::Sender::new(false);
         let stop = async {
             // After the output was closed, every command that prints would fail.
             let _ = signals.lock().await.or_closed(failed.notified().map(Ok::<_, Failure>)).await;
+            stopping.send_replace(true);
             if running.get() > 0 {
                 notice(&format!(
                     "stopping: the running commands have {} to finish",
@@ -94,33 +104,41 @@ impl Worker {
         let [succeeded, unsuccessful, stopped, postponed] = [0_u64; 4].map(Cell::new);
         let work = async |job: Job| {
             let exit = async {
+                let started = Instant::now();
                 let child = self.start(&job, names).inspect_err(|_| job.decline())?;
                 running.update(|count| count + 1);
-                let exit = finish(child, &job).await;
+                let exit = finish(child, &job, &stopping, started).await;
                 running.update(|count| count - 1);
                 exit
             };
             match exit.await {
-                Ok(Some(Exit::SUCCESS)) => {
+                Ok(End::Exited(Exit::SUCCESS)) => {
                     // A cancellation at the same moment must not repeat the command.
                     job.complete();
                     succeeded.update(|count| count + 1);
                     Ok(())
                 }
-                Ok(Some(Exit(code))) if self.later_exit_code == Some(code) => {
+                Ok(End::Exited(Exit(code))) if self.later_exit_code == Some(code) => {
                     job.later(self.retry_delay.unwrap_or(RETRY_DELAY));
                     postponed.update(|count| count + 1);
                     Ok(())
                 }
-                Ok(Some(Exit(code))) => {
+                Ok(End::Exited(Exit(code))) => {
                     if self.never_exit_code == Some(code) {
                         job.never();
                     }
                     unsuccessful.update(|count| count + 1);
                     Err(format!("message {}: the command failed with exit code {code}", name_of(&job)))
                 }
-                Ok(None) => {
+                Ok(End::Interrupted) => {
+                    job.later(Duration::ZERO);
                     stopped.update(|count| count + 1);
+                    Ok(())
+                }
+                Ok(End::Canceled { after }) => {
+                    let is_late = self.time_limit.is_some_and(|limit| after + START_LAG >= limit);
+                    let counter = if is_late { &unsuccessful } else { &stopped };
+                    counter.update(|count| count + 1);
                     Err("the command was stopped".to_owned())
                 }
                 Err(error) => {
@@ -192,8 +210,32 @@ fn name_of(job: &Job) -> String {
     }
 }
 
-/// Passes the message to a command, and waits for its end. Returns `None` if the job was canceled.
-async fn finish(mut child: Child, job: &Job) -> Result<Option<Exit>, Failure> {
+/// How a command has ended.
+enum End {
+    Exited(Exit),
+    /// By a signal that also stops the worker.
+    Interrupted,
+    /// By the worker, because the job was canceled.
+    Canceled {
+        after: Duration,
+    },
+}
+
+async fn end_of(exit: Exit, stopping: &watch::Sender<bool>) -> End {
+    let stops = [Signal::INT, Signal::TERM, Signal::HUP].map(|signal| Exit::signalled(signal.as_raw()));
+    let mut stopping = stopping.subscribe();
+    let is_interrupted = stops.contains(&exit)
+        && timeout(SIGNAL_LAG, stopping.wait_for(|is_stopping| *is_stopping)).await.is_ok();
+    if is_interrupted { End::Interrupted } else { End::Exited(exit) }
+}
+
+/// Passes the message to a command, and waits for its end.
+async fn finish(
+    mut child: Child,
+    job: &Job,
+    stopping: &watch::Sender<bool>,
+    started: Instant,
+) -> Result<End, Failure> {
     let (input, processes) = (child.stdin.take(), Processes::of(child.id(), false));
     let mut write = pin!(async {
         if let Some(mut input) = input {
@@ -205,20 +247,34 @@ async fn finish(mut child: Child, job: &Job) -> Result<Option<Exit>, Failure> {
     tokio::select! {
         biased;
         () = &mut write => {}
-        status = child.wait() => return Ok(Some(exit_of(status.map_err(unwaitable)?))),
+        status = child.wait() => return Ok(end_of(exit_of(status.map_err(unwaitable)?), stopping).await),
         () = job.canceled() => {}
     }
+    let after = started.elapsed();
     // Its input stays open, so that the command cannot take a part of the message for the whole.
     if let Some(processes) = processes {
         processes.stop_child(&mut child, KILL_AFTER).await;
     }
     child.wait().await.map_err(unwaitable)?;
-    Ok(None)
+    Ok(End::Canceled { after })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn death_by_a_signal_is_excused_only_if_the_worker_stops_too() {
+        let stopping = watch::Sender::new(false);
+        assert!(matches!(end_of(Exit(143), &stopping).await, End::Exited(Exit(143))));
+        let late_signal = async {
+            tokio::time::sleep(SIGNAL_LAG / 2).await;
+            stopping.send_replace(true);
+        };
+        let (end, ()) = tokio::join!(end_of(Exit(143), &stopping), late_signal);
+        assert!(matches!(end, End::Interrupted));
+        assert!(matches!(end_of(Exit(1), &stopping).await, End::Exited(Exit(1))));
+    }
 
     #[test]
     fn no_header_prevents_the_start_of_a_command() {

@@ -23,7 +23,8 @@ struct Changed {
 
 impl Job {
     pub(super) async fn get(self, queue: &Queue, printing: Printing) -> Result<(), Failure> {
-        let message = Message::from(queue.job(&self.id).await?.ok_or_else(|| self.missing(queue))?);
+        let mut message = Message::from(queue.job(&self.id).await?.ok_or_else(|| self.missing(queue))?);
+        message.state.shows_whole_error = true;
         printing.printer().table(&message, std::slice::from_ref(&message))
     }
 

@@ -1,13 +1,16 @@
 //! `synod queue list`, `failed` and `status`.
 
+use std::io::{IsTerminal as _, stderr};
+
 use serde::Serialize;
 use synod_client::Queue;
-use synod_client::queue::{JobInfo, JobState, Summary};
+use synod_client::queue::{Counts, JobInfo, JobState, Summary};
 
 use crate::commands::message_state::{Cause, State, all_jobs, parse_state};
 use crate::commands::records;
 use crate::exit::Failure;
 use crate::output::{self, Encoding, Printing, RecordValue, Row};
+use crate::progress::notice;
 
 /// List the messages without removing them.
 ///
@@ -37,8 +40,22 @@ impl Arguments {
         if all || state.is_some() {
             records::list(printing, jobs, Message::from).await
         } else {
-            records::list(printing, jobs, |job| Brief(Message::from(job))).await
+            records::list(printing, jobs, |job| Brief(Message::from(job))).await?;
+            let hides_all =
+                |counts: Counts| counts.ready == 0 && counts.delayed + counts.received + counts.dead > 0;
+            if !dead {
+                hint(queue, hides_all, "note: no message is ready: use --all for those in other states")
+                    .await;
+            }
+            Ok(())
         }
+    }
+}
+
+/// Prints a text if it applies to the queue, but only on a terminal.
+async fn hint(queue: &Queue, applies: impl FnOnce(Counts) -> bool, text: &str) {
+    if stderr().is_terminal() && queue.counts().await.is_ok_and(applies) {
+        notice(text);
     }
 }
 
@@ -49,7 +66,7 @@ pub(super) struct Message {
     value: RecordValue,
     priority: u8,
     #[serde(flatten)]
-    state: State,
+    pub(super) state: State,
     #[serde(skip_serializing_if = "Option::is_none")]
     ttl_left_ms: Option<u64>,
     #[serde(flatten)]
@@ -127,7 +144,11 @@ impl Row for Dead {
 }
 
 pub(super) async fn failed(queue: &Queue, limit: Option<usize>, printing: Printing) -> Result<(), Failure> {
-    records::list(printing, records::limited(queue.jobs(JobState::Dead), limit), Dead::from).await
+    records::list(printing, records::limited(queue.jobs(JobState::Dead), limit), Dead::from).await?;
+    let text =
+        "note: `synod queue list NAME --state dead` shows the errors, and the IDs for get, retry and cancel";
+    hint(queue, |counts| counts.dead > 0, text).await;
+    Ok(())
 }
 
 /// The number of messages, for output.

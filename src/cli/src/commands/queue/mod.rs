@@ -121,7 +121,7 @@ pub(super) enum Verb {
     Export {
         #[command(flatten)]
         arguments: Export,
-        /// Write the messages in all states, with their whole records. Stop the workers first.
+        /// Write the messages in all states, with their records. TTLs are not exported. Stop the workers first.
         #[arg(long)]
         all: bool,
     },
@@ -132,6 +132,7 @@ pub(super) enum Verb {
     /// Return dead letters to the queue; exit code 3 if an ID does not exist.
     Redrive {
         /// IDs that `failed` has printed [default: all dead letters].
+        #[arg(value_parser = dead_letter_id)]
         ids: Vec<u64>,
         /// Remove the dead letters instead.
         #[arg(long)]
@@ -298,6 +299,11 @@ async fn export_ready(queue: Queue, export: Export) -> Result<(), Failure> {
         ));
     }
     Ok(())
+}
+
+fn dead_letter_id(text: &str) -> Result<u64, &'static str> {
+    text.parse()
+        .map_err(|_| "use a number from `synod queue failed`, or `synod queue retry` for a message ID")
 }
 
 async fn redrive(queue: &Queue, ids: &[u64], discard: bool, printing: Printing) -> Result<(), Failure> {

@@ -21,10 +21,15 @@ _STATES: dict[int, JobState] = dict(enumerate(get_args(JobState), 1))
 
 def new_records(count: int, id: str | None, headers: Mapping[str, str] | None) -> list[dict[str, Any]]:
     """Returns the records for a push. It has none without need, because older nodes reject them."""
+    if id is not None and not isinstance(id, str):
+        raise SynodError(Code.INVALID, f"invalid id of type {type(id).__name__}: use a string")
     if id is not None and (not id or count != 1):
         raise SynodError(Code.INVALID, "invalid id: use a text of 1 to 255 bytes, with exactly one value")
     if headers is not None and not isinstance(headers, Mapping):
         raise SynodError(Code.INVALID, f"invalid headers of type {type(headers).__name__}: use a dict of texts")
+    for name, value in (headers or {}).items():
+        if not isinstance(name, str) or not isinstance(value, str):
+            raise SynodError(Code.INVALID, f"invalid header {name!r:.60}: use a string for its name and its value")
     fields = [{"name": name, "value": value} for name, value in (headers or {}).items()]
     return [{"id": id, "headers": fields}] * count if id or fields else []
 
