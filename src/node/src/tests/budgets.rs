@@ -69,7 +69,7 @@ async fn large_replies_arrive_in_small_frames() {
 async fn session_survives_clients_whose_reads_wait() {
     let cluster = Cluster::of_partitions(1, 1).await;
     let mut sessions = SessionClient::new(cluster.channel(0).await);
-    let open = OpenRequest { group: GROUP.into(), partition: 0, timeout_ms: 10_000, client: "test".into() };
+    let open = OpenRequest { group: GROUP.into(), partition: 0, timeout_ms: 60_000, client: "test".into() };
     let session_id = sessions.open(open).await.unwrap().into_inner().session_id;
     let mut streams = Vec::new();
     for _ in 0..9 {

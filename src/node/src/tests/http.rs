@@ -10,9 +10,10 @@ use synod_proto::admin::v1::{AddLearnerRequest, DiscardRequest, PromoteRequest, 
 use super::*;
 
 /// Documented metric families. On the page, counters and histograms have suffixes.
-const NAMES: [&str; 64] = [
+const NAMES: [&str; 68] = [
     "synod_backlog_messages",
     "synod_dead_letters",
+    "synod_delayed_messages",
     "synod_node_build",
     "synod_node_certificate_expiry_timestamp_seconds",
     "synod_node_connections",
@@ -26,6 +27,7 @@ const NAMES: [&str; 64] = [
     "synod_node_peer_messages_lost",
     "synod_node_rejected_incomplete_requests",
     "synod_node_resident_memory_bytes",
+    "synod_oldest_ready_message_age_seconds",
     "synod_replica_applied_index",
     "synod_replica_applied_log_index",
     "synod_replica_backlog_messages",
@@ -74,6 +76,8 @@ const NAMES: [&str; 64] = [
     "synod_replica_volume_reserve_bytes",
     "synod_replica_volume_used_bytes",
     "synod_replica_watches",
+    "synod_retrying_messages",
+    "synod_running_messages",
     "synod_unacknowledged_messages",
 ];
 
