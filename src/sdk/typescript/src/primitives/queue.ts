@@ -4,7 +4,16 @@ import { type Codec, Values } from "../codecs.js";
 import { SynodError } from "../errors.js";
 import { type Event, type Message, type PushResponse, Queue as Service } from "../gen/synod/queue/v1/queue_pb.js";
 import { Kind } from "../gen/synod/types/v1/types_pb.js";
-import { bounded, count, type Flat, flat, type Integer, invalid, present } from "../protocol/messages.js";
+import {
+  bounded,
+  count,
+  type Flat,
+  flat,
+  type Integer,
+  invalid,
+  present,
+  type WithOptional,
+} from "../protocol/messages.js";
 import { type CallOptions, checked } from "../protocol/options.js";
 import type { Subscription } from "../protocol/subscription.js";
 import type { Watch, WatchOptions } from "../protocol/watch.js";
@@ -90,7 +99,7 @@ export interface QueueSummary extends Record<JobState | "waiting", number> {
 }
 
 /** A change of a queue. */
-export type QueueEvent = Flat<Event>;
+export type QueueEvent = WithOptional<Flat<Event>, "messages", "state" | "worker">;
 
 /** A received message. It is delivered again unless you acknowledge it in time. */
 export interface QueueMessage<T> {

@@ -6,7 +6,16 @@ import { canPass, isSynodError, messageOf, SynodError } from "../errors.js";
 import * as wire from "../gen/synod/stream/v1/stream_pb.js";
 import { Kind } from "../gen/synod/types/v1/types_pb.js";
 import type { Endless } from "../protocol/core.js";
-import { count, type Flat, flat, type Init, type Integer, invalid, present } from "../protocol/messages.js";
+import {
+  count,
+  type Flat,
+  flat,
+  type Init,
+  type Integer,
+  invalid,
+  present,
+  type WithOptional,
+} from "../protocol/messages.js";
 import { type CallOptions, checked, checkNames, type Limits } from "../protocol/options.js";
 import { STARTED, Subscription } from "../protocol/subscription.js";
 import { pause } from "../protocol/waiting.js";
@@ -92,7 +101,7 @@ export type StreamInfo = Record<"messages" | "bytes" | "subjects" | "consumers",
   Record<"firstSequence" | "lastSequence", bigint>;
 
 /** A change of a stream. */
-export type StreamEvent = Flat<wire.Event>;
+export type StreamEvent = WithOptional<Flat<wire.Event>, "deliveries", "excused" | "lastError" | "index">;
 
 /** A log of messages with subjects. In a filter, `*` matches one token of a subject, and `>` the rest. */
 export class Stream<T> extends Configurable<StreamOptions> {
