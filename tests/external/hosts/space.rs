@@ -146,6 +146,7 @@ fn move_starts_only_if_it_fits_its_target_and_can_be_reversed() {
 }
 
 #[test]
+#[cfg_attr(short_effort, ignore = "needs the full effort")]
 fn object_that_fitted_at_feature_level_2_fits_after_the_upgrade() {
     let machines = Machines::new("featureLevel: 2");
     machines.upload("nightly", 100).unwrap();

@@ -81,11 +81,16 @@ struct Producer<'a> {
 impl Producer<'_> {
     async fn push(&self, values: Range<u64>) {
         join_all(self.sources.iter().map(async |(_, source)| {
-            for value in values.clone().map(|value| value.to_string()) {
+            let values = Vec::from_iter(values.clone().map(|value| value.to_string()));
+            for batch in values.chunks(by_effort(1, 10)) {
                 if source.kind == Queue {
-                    self.group.queue(source.name.as_str()).push([value]).await.unwrap();
+                    self.group.queue(source.name.as_str()).push(batch.to_vec()).await.unwrap();
                 } else {
-                    self.group.stream(source.name.as_str()).publish("s", value).await.unwrap();
+                    let stream = self.group.stream(source.name.as_str());
+                    join_all(
+                        batch.iter().map(async |value| stream.publish("s", value.clone()).await.unwrap()),
+                    )
+                    .await;
                 }
             }
         }))
