@@ -197,19 +197,32 @@ func (c *Consumer[V]) Pending(ctx context.Context, options ...Option) iter.Seq2[
 type FailedMessage[V any] struct {
 	StreamMessage[V]
 	Deliveries int
-	LastError  string
-	Failure    DeliveryFailure
+}
+
+// MessageFailure is a failed message with the cause of its failure.
+type MessageFailure[V any] struct {
+	FailedMessage[V]
+	LastError string
+	Failure   DeliveryFailure
 }
 
 // Failed lists the failed messages that the stream still has. Options: [Limit].
 func (c *Consumer[V]) Failed(ctx context.Context, options ...Option) iter.Seq2[FailedMessage[V], error] {
+	failures := c.Failures(ctx, options...)
+	return func(yield func(FailedMessage[V], error) bool) {
+		failures(func(m MessageFailure[V], err error) bool { return yield(m.FailedMessage, err) })
+	}
+}
+
+// Failures is [Consumer.Failed] with the last error, the time and the cause of each failure.
+func (c *Consumer[V]) Failures(ctx context.Context, options ...Option) iter.Seq2[MessageFailure[V], error] {
 	page := func(o *operation, sequence uint64) ([]*streampb.Delivery, uint64, bool) {
 		request := &streampb.ListFailedRequest{Primitive: o.ref, Consumer: c.name, Sequence: sequence}
 		response := read[streampb.ListFailedResponse](o, "ListFailed", request)
 		return response.Messages, response.NextSequence, response.NextSequence != 0
 	}
-	return listing(c.stream.begin(ctx, options, optLimit), paged(0, page), func(o *operation, d *streampb.Delivery) FailedMessage[V] {
-		return FailedMessage[V]{c.stream.message(o, d.Message), int(d.Deliveries), d.LastError, deliveryFailure(d.Failure)}
+	return listing(c.stream.begin(ctx, options, optLimit), paged(0, page), func(o *operation, d *streampb.Delivery) MessageFailure[V] {
+		return MessageFailure[V]{FailedMessage[V]{c.stream.message(o, d.Message), int(d.Deliveries)}, d.LastError, deliveryFailure(d.Failure)}
 	})
 }
 

@@ -65,7 +65,7 @@ func TestRecordsOfStreamHaveBackoffErrorsAndTimes(t *testing.T) {
 		sequence := expect.Must(stream.Publish(ctx, "a", nil))
 		expect.Equal(workOnce(ctx, consumer.Work, result, synod.WorkerName("w")).Record().ID, sequence)
 	}
-	pending, failed := expect.All(consumer.Pending(ctx))[0], expect.All(consumer.Failed(ctx))[0]
+	pending, failed := expect.All(consumer.Pending(ctx))[0], expect.All(consumer.Failures(ctx))[0]
 	expect.Equal([]any{pending.State, pending.Worker, pending.LastError, pending.DueIn > 50*time.Minute}, "[retrying w again true]")
 	expect.Equal([]any{failed.LastError, failed.Failure.Cause}, "[never terminated]")
 	expect.Equal(expect.All(stream.Messages(ctx, 0, "", synod.NewestFirst()))[0].Sequence, 2)
