@@ -39,6 +39,7 @@ class Supervisor:
         # Each future is done when the settlement has begun.
         self._running: dict[Work, asyncio.Future[None]] = {}
         self._replaced = 0
+        self._aborted = False
         self._last_active = now()
 
     def open(self) -> None:
@@ -80,7 +81,13 @@ class Supervisor:
         if (removed := self._running.pop(work, None)) is not None:
             removed.set_result(None)
             self._last_active = now()
+            self._unregister_if_done()
         return removed is not None
+
+    def _unregister_if_done(self) -> None:
+        """A worker that is canceled while it stops never calls `end`."""
+        if self._aborted and not self._running:
+            self._link.resources.discard(self._close)
 
     def _settle(self, work: Work, request: Request[Any] | None) -> asyncio.Task[None] | None:
         claim = work.claim
@@ -120,10 +127,11 @@ class Supervisor:
         """Cancels the functions."""
         for work in self._running:
             work.scope.cancel()
+        self._aborted = True
+        self._unregister_if_done()
 
     async def end(self) -> None:
         """Waits for the last settlements and returns, at most for the timeout."""
-        self._link.resources.discard(self._close)
         deadline = self._last_active + self._link.timeout(self._origin.request)
         await asyncio.wait([self._inbox.close()], timeout=left(deadline))
         while self._origin.cleanups and now() < deadline:
