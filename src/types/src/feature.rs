@@ -130,6 +130,10 @@ features! {
         NamedMessageLimit,
         /// A message of a queue has an ID, headers and times. Queues and streams store errors, workers and excused deliveries.
         MessageRecords,
+        /// An import can follow a running etcd, or skip revisions. A keyspace can be frozen.
+        KeyspaceMoves,
+        /// A new, restored or recovered partition gets a new cluster ID. Revisions follow a slower clock than other numbers.
+        Epochs,
     }
 }
 

@@ -68,6 +68,8 @@ reasons! {
     DataLost = 31, Corrupt, None;
     VolumeFull = 32, ResourceExhausted, None;
     UnconfirmedFence = 33, NotHeld, None;
+    KeyspaceCatchingUp = 34, Conflict, Some("the keyspace is catching up with etcd");
+    KeyspaceFrozen = 35, Conflict, Some("the keyspace is frozen");
 }
 
 impl Reason {
