@@ -74,13 +74,13 @@ fn metrics_are_in_the_reference() {
 }
 
 #[test]
-fn table_of_the_readme_lists_every_page() {
-    let readme = Page::read("README.md");
-    let listed: BTreeSet<_> = (readme.text.lines())
+fn index_lists_every_page() {
+    let index = Page::read("docs/README.md");
+    let listed: BTreeSet<_> = (index.text.lines())
         .filter_map(|row| row.strip_prefix("| [")?.split_once("](")?.1.split(')').next())
-        .map(str::to_owned)
+        .map(|link| format!("docs/{link}"))
         .collect();
-    let pages = pages::all().into_iter().map(|page| page.name).filter(|name| *name != readme.name);
+    let pages = pages::all().into_iter().map(|page| page.name).filter(|name| !name.ends_with("README.md"));
     assert_eq!(listed, pages.collect());
 }
 
