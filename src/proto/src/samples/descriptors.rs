@@ -38,6 +38,20 @@ fn needs_level_4(message: &str, field: i32) -> bool {
     LEVEL_4.iter().any(|(name, first)| *name == message && field >= *first)
 }
 
+/// The first field of each request that samples leave out; 0: the whole request. A move or a freeze would block all other samples
+/// of a keyspace, and its state describes the whole partition. The tests of the keyspace search these.
+const OMITTED: [(&str, i32); 5] = [
+    (".synod.keyspace.v1.ImportRequest", 6),
+    (".synod.keyspace.v1.ImportRequest.Add", 2),
+    (".synod.keyspace.v1.ImportRequest.Commit", 3),
+    (".synod.keyspace.v1.FreezeRequest", 0),
+    (".synod.keyspace.v1.StateRequest", 0),
+];
+
+fn is_omitted(message: &str, field: i32) -> bool {
+    OMITTED.iter().any(|(name, first)| *name == message && field >= *first)
+}
+
 /// All messages by their full name.
 pub(super) static MESSAGES: LazyLock<BTreeMap<String, DescriptorProto>> = LazyLock::new(|| {
     let mut messages = BTreeMap::new();
@@ -52,6 +66,7 @@ fn add_messages(scope: &str, found: Vec<DescriptorProto>, messages: &mut BTreeMa
     for mut message in found {
         let name = format!("{scope}.{}", message.name());
         add_messages(&name, std::mem::take(&mut message.nested_type), messages);
+        message.field.retain(|field| !is_omitted(&name, field.number()) && !is_omitted(field.type_name(), 0));
         messages.insert(name, message);
     }
 }

@@ -22,7 +22,8 @@ struct Notes {
 
 /// Sets the timer if it is needed and not set. Write the header afterward.
 pub(super) fn start(context: &mut Context<'_>, header: &mut Header) -> Outcome<()> {
-    if header.max_age_ms > 0 && header.aging.is_none() && header.revision > header.compacted.max(1) {
+    let ages = header.max_age_ms > 0 && !header.is_frozen;
+    if ages && header.aging.is_none() && header.revision > header.compacted.max(1) {
         let next = context.now().plus_ms(header.max_age_ms.div_ceil(NOTES as u64));
         header.aging = Some(context.set_timer(next, TIMER)?.into());
     }

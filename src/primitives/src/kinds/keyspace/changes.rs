@@ -27,7 +27,7 @@ impl Execute for ChangesRequest {
     type Response = ChangesResponse;
 
     fn execute(&self, view: &View<'_>) -> Outcome<ChangesResponse> {
-        let header = Header::read(view)?;
+        let header = Header::readable(view)?;
         Access::of(view, &header, self.identity.as_ref())?.read(&self.key, &self.range_end)?;
         let mut response = ChangesResponse {
             through_revision: header.revision,

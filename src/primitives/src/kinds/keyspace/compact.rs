@@ -2,8 +2,8 @@
 
 use synod_proto::keyspace::v1::{CompactRequest, CompactResponse, Options};
 use synod_storage::state::Table;
-use synod_types::ErrorCode;
 use synod_types::internal::Feature;
+use synod_types::{ErrorCode, LogTime};
 
 use super::history::{DELETION_BYTES, revision_of, versions_before};
 use super::record::{COMPACTION, Header, compacted, future};
@@ -52,7 +52,7 @@ impl Apply for CompactRequest {
     type Response = CompactResponse;
 
     fn apply(self, context: &mut Context<'_>) -> Outcome<CompactResponse> {
-        let mut header = Header::read(&context.view())?;
+        let mut header = Header::writable(&context.view())?;
         Access::of(&context.view(), &header, self.identity.as_ref())?.root()?;
         long_write::check_idle(&header)?;
         if self.revision > header.revision {
@@ -111,6 +111,19 @@ fn step(context: &mut Context<'_>, mut header: Header) -> Outcome<()> {
         header.last_step = header.revision;
     }
     header.write(context)
+}
+
+/// A step for contents that no client uses yet. Returns the time of the next one, if changes remain.
+pub(super) fn hidden_step(
+    contents: &mut Context<'_>,
+    compacted: i64,
+    history: u32,
+) -> Outcome<Option<LogTime>> {
+    let changes = change_log::take_before(contents, compacted, AT_ONCE_MAX)?;
+    for (revision, key) in &changes {
+        forget(contents, key, *revision, history.saturating_sub(1) as usize)?;
+    }
+    Ok((changes.len() >= AT_ONCE_MAX).then(|| contents.now().plus_ms(PAUSE_MS)))
 }
 
 fn is_nearly_full(context: &Context<'_>) -> bool {

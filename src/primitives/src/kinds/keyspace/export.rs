@@ -7,6 +7,7 @@ use synod_proto::keyspace::v1::{self as wire, ExportRequest, ExportResponse};
 
 use super::import::Import;
 use super::interval::Interval;
+use super::moves::Move;
 use super::record::Header;
 use super::users::{self, Access};
 use super::{history, lease};
@@ -25,12 +26,11 @@ impl Execute for ExportRequest {
     type Response = ExportResponse;
 
     fn execute(&self, view: &View<'_>) -> Outcome<ExportResponse> {
-        let mut header = Header::read(view)?;
+        let mut header = if self.import_id == 0 { Header::readable(view)? } else { Header::read(view)? };
         Access::of(view, &header, self.identity.as_ref())?.root()?;
         super::long_write::check_idle(&header)?;
         if self.import_id != 0 {
-            let Import { contents, revision, .. } = Import::find(view, self.import_id)?;
-            header = Header { contents, revision, ..Header::default() };
+            header = hidden_header(view, self.import_id)?;
         }
         let (records, next) = page(&view.within(header.contents), &self.start, header.past(self.revision)?)?;
         Ok(ExportResponse {
@@ -43,6 +43,14 @@ impl Execute for ExportRequest {
             first_write_index: header.contents,
         })
     }
+}
+
+fn hidden_header(view: &View<'_>, import_id: u64) -> Outcome<Header> {
+    if let Some(found) = Move::read(view)?.filter(|found| found.progress.import_id == import_id) {
+        return Ok(found.hidden_header());
+    }
+    let Import { contents, revision, .. } = Import::find(view, import_id)?;
+    Ok(Header { contents, revision, ..Header::default() })
 }
 
 /// The records from a position on, and the position of the next page.

@@ -7,6 +7,7 @@ use synod_storage::state::Table;
 
 use super::budget::Budget;
 use super::history::{self, Section};
+use super::moves::{self, Move};
 use super::record::Header;
 use super::{Keyspace, compact, range, transact};
 use crate::engine::context::{Context, Failure, Outcome, View};
@@ -52,7 +53,9 @@ impl WithFiles for Keyspace {
     }
 
     fn contents(&self, view: &View<'_>) -> Outcome<u64> {
-        Ok(Header::read(view)?.contents)
+        let header =
+            Move::read(view)?.map_or_else(|| Header::read(view), |found| Ok(found.hidden_header()))?;
+        Ok(header.contents)
     }
 
     fn name(&self, _: &View<'_>, pieces: &[&PieceId]) -> Outcome<Vec<String>> {
@@ -66,6 +69,9 @@ impl WithFiles for Keyspace {
     /// Compacts all revisions that need one of the pieces.
     fn discard(&self, context: &mut Context<'_>, pieces: &[&PieceId]) -> Outcome<()> {
         let mut header = Header::read(&context.view())?;
+        if header.contents == 0 {
+            return moves::after_gap(context);
+        }
         let mut contents = context.within(header.contents);
         for piece in pieces {
             let (key, mut last_needed) = parse(piece);

@@ -6,15 +6,18 @@ use bytes::Bytes;
 use synod_proto::etcd::mvccpb::KeyValue;
 use synod_proto::keyspace::v1::import_request::{Add, Begin, Commit, Step};
 use synod_proto::keyspace::v1::record::Item;
-use synod_proto::keyspace::v1::{ImportRequest, ImportResponse};
+use synod_proto::keyspace::v1::{self as wire, ImportRequest, ImportResponse};
 use synod_types::ErrorCode;
 
+pub(super) use super::moves::after_gap;
+use super::moves::{self, Move};
 use super::record::Header;
 use super::write::move_to_lease;
-use super::{age, change_log, compact, emit, history, lease, users};
+use super::{age, change_log, compact, emit, history, lease, recovery, users};
 use crate::engine::apply::Apply;
 use crate::engine::bounds;
 use crate::engine::context::{Context, Failure, Outcome, View};
+use crate::engine::recovery::begin_epoch;
 use crate::engine::timers::StoredTimer;
 use crate::records::deadlines;
 use crate::records::keys::{Record, Timer};
@@ -26,7 +29,7 @@ pub(super) const SUBKEY: &[u8] = b"i";
 const IDLE_MS: u64 = 300_000;
 
 /// Maximum of revisions and version numbers, which leaves them room to grow.
-const NUMBER_MAX: u64 = 1 << 62;
+pub(super) const NUMBER_MAX: u64 = 1 << 62;
 
 /// An import in progress. The tags are persisted.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
@@ -38,7 +41,7 @@ pub(super) struct Import {
     #[prost(int64, tag = "2")]
     pub(super) revision: i64,
     #[prost(int64, tag = "3")]
-    compacted: i64,
+    pub(super) compacted: i64,
     /// The revision of the last version that was added, and how many changes it has so far.
     #[prost(int64, tag = "4")]
     last: i64,
@@ -53,22 +56,68 @@ impl Apply for ImportRequest {
 
     fn apply(self, context: &mut Context<'_>) -> Outcome<ImportResponse> {
         let header = Header::read(&context.view())?;
-        let mut response = ImportResponse { import_id: self.import_id, added: 0, revision: header.revision };
+        let mut response =
+            ImportResponse { import_id: self.import_id, revision: header.revision, ..Default::default() };
         let step =
             self.step.ok_or_else(|| Failure::rejected(ErrorCode::Invalid, "the import has no step"))?;
-        if header.contents != 0 && !matches!(step, Step::Abort(_)) {
+        if header.contents != 0 && !matches!(step, Step::Abort(_) | Step::SkipRevisions(_)) {
             let message = "the keyspace was already written, and an import overwrites nothing";
             return Err(Failure::rejected(ErrorCode::AlreadyExists, message));
         }
+        if let Some(found) = Move::read(&context.view())? {
+            found.admit(self.import_id, self.run, &step)?;
+            return found.step(context, header, step);
+        }
         let find = |context: &Context<'_>| Import::find(&context.view(), self.import_id);
         match step {
-            Step::Begin(begin) => response.import_id = Import::begin(context, begin)?,
+            Step::Begin(begin) => {
+                let import = Import::begin(context, begin)?;
+                import.save(context)?;
+                response.import_id = import.contents;
+            }
             Step::Add(add) => response.added = find(context)?.add(context, add)?,
             Step::Commit(commit) => response.revision = find(context)?.commit(context, header, commit)?,
             Step::Abort(_) => find(context)?.discard(context)?,
+            Step::SkipRevisions(_) => response.revision = skip_first_revisions(context, header)?,
+            Step::BeginMove(begin) => return Move::begin(context, header, begin),
+            Step::Resume(_) | Step::Advance(_) | Step::Remove(_) | Step::Compact(_) => {
+                return Err(moves::ended());
+            }
         }
         Ok(response)
     }
+}
+
+/// Returns the new revision.
+fn skip_first_revisions(context: &mut Context<'_>, header: Header) -> Outcome<i64> {
+    if header.contents != 0 || header.revision > 1 {
+        return Ok(header.revision);
+    }
+    let header = recovery::skipped(context, header)?;
+    header.write(context)?;
+    emit(context, header.revision);
+    Ok(header.revision)
+}
+
+/// Changes hidden contents with each record until the share of work is used, and returns the number of those records.
+pub(super) fn apply_records(
+    contents: &mut Context<'_>,
+    records: Vec<wire::Record>,
+    mut apply: impl FnMut(&mut Context<'_>, Item) -> Outcome<()>,
+) -> Outcome<u64> {
+    let mut count = 0;
+    for record in records {
+        if count > 0 && contents.is_exhausted() {
+            break;
+        }
+        let empty = || Failure::rejected(ErrorCode::Invalid, "a record of the import is empty");
+        apply(contents, record.item.ok_or_else(empty)?)?;
+        count += 1;
+    }
+    change_log::pack(contents)?;
+    // No lease ends before the commit.
+    deadlines::disarm(contents)?;
+    Ok(count)
 }
 
 /// Discards the import in progress, if there is one.
@@ -100,7 +149,11 @@ impl Import {
         })
     }
 
-    fn begin(context: &mut Context<'_>, Begin { revision, compacted_revision }: Begin) -> Outcome<u64> {
+    /// A new import, which replaces the one in progress. It is not stored yet.
+    pub(super) fn begin(
+        context: &mut Context<'_>,
+        Begin { revision, compacted_revision }: Begin,
+    ) -> Outcome<Self> {
         bounds::number("revision", revision.cast_unsigned(), 1, NUMBER_MAX)?;
         bounds::number(
             "compacted_revision",
@@ -110,36 +163,23 @@ impl Import {
         )?;
         discard(context)?;
         let contents = context.environment.index.get();
-        Self { contents, revision, compacted: compacted_revision, last: 2, changes: 0, timer: None }
-            .save(context)?;
-        Ok(contents)
+        Ok(Self { contents, revision, compacted: compacted_revision, last: 2, changes: 0, timer: None })
     }
 
-    /// Adds records until the share of work is used, and returns their number.
-    fn add(mut self, context: &mut Context<'_>, Add { records }: Add) -> Outcome<u64> {
-        let (mut contents, mut added) = (context.within(self.contents), 0);
-        for record in records {
-            if added > 0 && contents.is_exhausted() {
-                break;
-            }
-            match record.item {
-                Some(Item::Version(version)) => self.add_version(&mut contents, version)?,
-                Some(Item::Lease(lease)) => lease::create(&mut contents, lease.id, lease.ttl_ms)?,
-                Some(Item::Role(role)) => users::import_role(&mut contents, role)?,
-                Some(Item::User(user)) => users::import_user(&mut contents, user)?,
-                None => return Err(Failure::rejected(ErrorCode::Invalid, "a record of the import is empty")),
-            }
-            added += 1;
-        }
-        change_log::pack(&mut contents)?;
-        // No lease ends before the commit.
-        deadlines::disarm(&mut contents)?;
+    fn add(mut self, context: &mut Context<'_>, Add { records, .. }: Add) -> Outcome<u64> {
+        let added =
+            apply_records(&mut context.within(self.contents), records, |contents, item| match item {
+                Item::Version(version) => self.add_version(contents, version),
+                Item::Lease(lease) => lease::create(contents, lease.id, lease.ttl_ms),
+                Item::Role(role) => users::import_role(contents, role),
+                Item::User(user) => users::import_user(contents, user),
+            })?;
         self.save(context)?;
         Ok(added)
     }
 
     /// Repeats a change of the source.
-    fn add_version(&mut self, contents: &mut Context<'_>, version: KeyValue) -> Outcome<()> {
+    pub(super) fn add_version(&mut self, contents: &mut Context<'_>, version: KeyValue) -> Outcome<()> {
         let (key, revision, is_deletion) = (version.key.clone(), version.mod_revision, version.version == 0);
         bounds::length("key", key.len(), 1, contents.limits().key_bytes)?;
         let (first, last) = (self.last.cast_unsigned(), self.revision.cast_unsigned());
@@ -169,7 +209,7 @@ impl Import {
     }
 
     /// Returns the new revision. After a recovery, it can be later than that of the source.
-    fn commit(self, context: &mut Context<'_>, empty: Header, commit: Commit) -> Outcome<i64> {
+    pub(super) fn commit(self, context: &mut Context<'_>, empty: Header, commit: Commit) -> Outcome<i64> {
         bounds::number("auth_revision", commit.auth_revision, 0, NUMBER_MAX)?;
         let (index, now) = (context.environment.index.get(), context.now());
         let mut header = Header {
@@ -178,7 +218,7 @@ impl Import {
             compacted: self.compacted.max(empty.compacted),
             auth_revision: commit.auth_revision.max(empty.auth_revision),
             users_index: index,
-            imported_ms: now.get(),
+            leases_restarted_ms: now.get(),
             ..empty
         };
         let mut contents = context.within(self.contents);
@@ -188,13 +228,17 @@ impl Import {
         }
         deadlines::arm(&mut contents, now)?;
         self.end(context)?;
+        if commit.skip_revisions {
+            header = recovery::skipped(context, header)?;
+            begin_epoch(context)?;
+        }
         age::start(context, &mut header)?;
         compact::start(context, header)?;
         emit(context, header.revision);
         Ok(header.revision)
     }
 
-    fn discard(self, context: &mut Context<'_>) -> Outcome<()> {
+    pub(super) fn discard(self, context: &mut Context<'_>) -> Outcome<()> {
         context.discard_contents(self.contents)?;
         context.discard_archived(self.contents)?;
         self.end(context)

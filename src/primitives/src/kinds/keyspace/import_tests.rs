@@ -6,7 +6,7 @@ use synod_effort::by_effort;
 use synod_proto::etcd::authpb::{Role, User, UserAddOptions};
 use synod_proto::etcd::etcdserverpb::RangeRequest;
 use synod_proto::etcd::mvccpb::KeyValue;
-use synod_proto::keyspace::v1::import_request::{Abort, Add, Begin, Commit, Step};
+use synod_proto::keyspace::v1::import_request::{Abort, Add, Begin, Commit, SkipRevisions, Step};
 use synod_proto::keyspace::v1::record::{Item, Lease};
 use synod_proto::keyspace::v1::{
     ExportRequest, ExportResponse, GrantLeaseRequest, GrantLeaseResponse, ImportRequest, ImportResponse,
@@ -20,7 +20,7 @@ use synod_types::{ErrorCode, PrimitiveKind};
 
 use super::tests::{Keyspace, delete, everything, put};
 
-fn version(key: &str, revision: i64) -> KeyValue {
+pub(super) fn version(key: &str, revision: i64) -> KeyValue {
     KeyValue {
         key: key.to_owned().into(),
         create_revision: 2,
@@ -30,7 +30,7 @@ fn version(key: &str, revision: i64) -> KeyValue {
     }
 }
 
-fn leased(key: &str, revision: i64) -> [Item; 2] {
+pub(super) fn leased(key: &str, revision: i64) -> [Item; 2] {
     [
         Item::Lease(Lease { id: 7, ttl_ms: 1_000 }),
         Item::Version(KeyValue { lease: 7, ..version(key, revision) }),
@@ -38,17 +38,18 @@ fn leased(key: &str, revision: i64) -> [Item; 2] {
 }
 
 impl Keyspace {
-    fn step(&mut self, import_id: u64, step: Step) -> Result<ImportResponse, ErrorCode> {
-        self.machine.apply(self.id, Operation::KeyspaceImport(ImportRequest { import_id, step: Some(step) }))
+    pub(super) fn step(&mut self, import_id: u64, step: Step) -> Result<ImportResponse, ErrorCode> {
+        self.machine
+            .apply(self.id, Operation::KeyspaceImport(ImportRequest { import_id, run: 0, step: Some(step) }))
     }
 
-    fn begin(&mut self, revision: i64, compacted_revision: i64) -> u64 {
+    pub(super) fn begin(&mut self, revision: i64, compacted_revision: i64) -> u64 {
         self.step(0, Step::Begin(Begin { revision, compacted_revision })).unwrap().import_id
     }
 
     fn add(&mut self, id: u64, items: impl IntoIterator<Item = Item>) -> Result<u64, ErrorCode> {
         let records = items.into_iter().map(|item| Record { item: Some(item) }).collect();
-        self.step(id, Step::Add(Add { records })).map(|response| response.added)
+        self.step(id, Step::Add(Add { records, through_revision: 0 })).map(|response| response.added)
     }
 
     fn commit(&mut self, id: u64) -> Result<i64, ErrorCode> {
@@ -56,7 +57,7 @@ impl Keyspace {
     }
 
     /// All pages of an export, and their number.
-    fn export(&mut self, import_id: u64, revision: i64) -> (Vec<Item>, u32) {
+    pub(super) fn export(&mut self, import_id: u64, revision: i64) -> (Vec<Item>, u32) {
         let (mut items, mut start, mut pages) = (Vec::new(), Bytes::new(), 0);
         while pages == 0 || !start.is_empty() {
             let request = ExportRequest { identity: None, import_id, revision, start };
@@ -176,6 +177,30 @@ fn aborted_idle_or_replaced_import_leaves_nothing() {
 }
 
 #[test]
+fn commit_that_skips_revisions_keeps_the_keys_and_compacts_all_history() {
+    let mut keyspace = Keyspace::new();
+    let id = keyspace.begin(9, 0);
+    keyspace.add(id, [version("a", 8), version("a", 9)].map(Item::Version)).unwrap();
+    let commit = Step::Commit(Commit { skip_revisions: true, ..Default::default() });
+    let revision = keyspace.step(id, commit).unwrap().revision;
+    assert!(revision > 1_000_000, "{revision}");
+    assert_eq!((keyspace.changes(9).compacted_revision, keyspace.all()), (revision, vec![version("a", 9)]));
+    assert_eq!(keyspace.put("a", "next"), revision + 1);
+}
+
+#[test]
+fn revisions_are_skipped_only_once_and_only_before_the_first_write() {
+    let skip =
+        |keyspace: &mut Keyspace| keyspace.step(0, Step::SkipRevisions(SkipRevisions {})).unwrap().revision;
+    let (mut unused, mut used) = (Keyspace::new(), Keyspace::new());
+    let revision = skip(&mut unused);
+    assert!(revision > 1_000_000, "{revision}");
+    assert_eq!((skip(&mut unused), unused.put("a", "")), (revision, revision + 1));
+    used.grant(1, 1_000).unwrap();
+    assert_eq!(skip(&mut used), 1);
+}
+
+#[test]
 fn import_never_overwrites_a_write() {
     let mut keyspace = Keyspace::new();
     let id = keyspace.begin(9, 0);
@@ -205,7 +230,7 @@ fn new_lease_avoids_the_imported_ids_that_another_group_has_chosen() {
 }
 
 #[test]
-fn versions_out_of_order_or_beyond_the_limits_are_rejected() {
+pub(super) fn versions_out_of_order_or_beyond_the_limits_are_rejected() {
     let mut keyspace = Keyspace::new();
     let id = keyspace.begin(9, 0);
     keyspace.add(id, [Item::Version(version("a", 5))]).unwrap();
@@ -251,7 +276,7 @@ fn export_has_all_parts_and_the_keys_of_one_revision() {
     items.extend((1..1_200).map(|id| Item::Lease(Lease { id, ttl_ms: 5_000 })));
     items.extend((0..1_200).map(|number| Item::Version(version(&format!("{number:04}"), 2))));
     let id = keyspace.begin(2, 2);
-    let enable = Step::Commit(Commit { token_key: "key".into(), auth_revision: 5 });
+    let enable = Step::Commit(Commit { token_key: "key".into(), auth_revision: 5, skip_revisions: false });
     assert_eq!(keyspace.step(id, enable.clone()), Err(ErrorCode::Conflict), "there is no user root");
     assert_eq!(keyspace.add(id, items.clone()), Ok(items.len() as u64));
     keyspace.step(id, enable).unwrap();

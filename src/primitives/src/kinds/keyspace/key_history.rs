@@ -13,7 +13,7 @@ impl Execute for HistoryRequest {
     type Response = HistoryResponse;
 
     fn execute(&self, view: &View<'_>) -> Outcome<HistoryResponse> {
-        let header = Header::read(view)?;
+        let header = Header::readable(view)?;
         let (contents, next) = (view.within(header.contents), header.revision.saturating_add(1));
         // A long write has versions of the next revision.
         let before = if self.before_revision > 0 { self.before_revision.min(next) } else { next };

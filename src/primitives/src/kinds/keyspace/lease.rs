@@ -65,6 +65,16 @@ pub(super) fn create(contents: &mut Context<'_>, id: i64, ttl_ms: u64) -> Outcom
     Ok(contents.write(Record::Holder, &id.to_be_bytes(), &lease)?)
 }
 
+/// Removes a lease if it exists, but not its keys.
+pub(super) fn remove(contents: &mut Context<'_>, id: i64) -> Outcome<()> {
+    let subkey = id.to_be_bytes();
+    let lease: Option<Lease> = contents.view().read(Record::Holder, &subkey, "lease")?;
+    if let Some(timer) = lease.and_then(|lease| lease.timer) {
+        deadlines::cancel(contents, timer.timer(), &subkey)?;
+    }
+    Ok(contents.delete(Record::Holder, &subkey)?)
+}
+
 /// A stored lease for an export, unless it has ended.
 pub(super) fn export(subkey: &[u8], stored: Blob) -> Outcome<Option<record::Lease>> {
     let lease: Lease = decode(stored, "lease")?;
@@ -82,7 +92,7 @@ impl Apply for GrantLeaseRequest {
         let mut id = if self.id == 0 { i64::try_from(chosen).unwrap_or_default().max(1) } else { self.id };
         // Another group can have chosen the same IDs for leases that were imported.
         let tries_next = self.id == 0 && context.environment.has(Feature::KeyspaceImport);
-        let mut writer = Writer::start(context)?;
+        let mut writer = Writer::new(Header::writable(&context.view())?, context);
         Access::of(&writer.view(), &writer.header, self.identity.as_ref())?;
         while writer.view().get(Record::Holder, &id.to_be_bytes())?.is_some() {
             if !tries_next {
@@ -101,7 +111,7 @@ impl Apply for RenewLeasesRequest {
 
     fn apply(self, context: &mut Context<'_>) -> Outcome<RenewLeasesResponse> {
         bounds::count("ids", self.ids.len(), RENEWALS_MAX)?;
-        let header = Header::read(&context.view())?;
+        let header = Header::writable(&context.view())?;
         let access = Access::of(&context.view(), &header, self.identity.as_ref())?;
         let mut contents = context.within(header.contents);
         let mut budget = Budget::default();
@@ -126,7 +136,7 @@ impl Apply for RevokeLeaseRequest {
     type Response = RevokeLeaseResponse;
 
     fn apply(self, context: &mut Context<'_>) -> Outcome<RevokeLeaseResponse> {
-        let mut writer = Writer::start(context)?;
+        let mut writer = Writer::new(Header::writable(&context.view())?, context);
         let access = Access::of(&writer.view(), &writer.header, self.identity.as_ref())?;
         long_write::check_idle(&writer.header)?;
         access.lease(&writer.view(), self.id, Access::write, &mut Budget::default())?;
@@ -209,7 +219,7 @@ pub(super) fn keys<'a>(
 
 /// Ends the next lease whose deadline has passed.
 pub(super) fn timer_fired(context: &mut Context<'_>, fired: Timer) -> Outcome<()> {
-    let mut writer = Writer::start(context)?;
+    let mut writer = Writer::new(Header::read(&context.view())?, context);
     let Some((timer, subkey)) = deadlines::take_due(&mut writer.contents(), fired)? else { return Ok(()) };
     let lease: Option<Lease> = writer.view().read(Record::Holder, &subkey, "lease")?;
     let lease = lease.filter(|lease| lease.timer.map(StoredTimer::timer) == Some(timer));
@@ -238,7 +248,7 @@ impl Execute for GetLeaseRequest {
     type Response = GetLeaseResponse;
 
     fn execute(&self, view: &View<'_>) -> Outcome<GetLeaseResponse> {
-        let header = Header::read(view)?;
+        let header = Header::readable(view)?;
         let access = Access::of(view, &header, self.identity.as_ref())?;
         let contents = view.within(header.contents);
         let lease = find(&contents, self.id)?;
@@ -271,7 +281,7 @@ impl Execute for ListLeasesRequest {
     type Response = ListLeasesResponse;
 
     fn execute(&self, view: &View<'_>) -> Outcome<ListLeasesResponse> {
-        let header = Header::read(view)?;
+        let header = Header::readable(view)?;
         let access = Access::of(view, &header, self.identity.as_ref())?;
         let contents = view.within(header.contents);
         let (mut page, mut budget) = (Page::new(0), Budget::default());

@@ -92,7 +92,7 @@ pub(super) fn step(context: &mut Context<'_>) -> Outcome<()> {
     let Some(mut write) = context.view().read::<LongWrite>(Record::Header, SUBKEY, "write")? else {
         return Ok(());
     };
-    let mut writer = Writer::start(context)?.resume();
+    let mut writer = Writer::new(Header::read(&context.view())?, context).resume();
     let is_done = match write.lease {
         Some(id) => lease::delete_keys(&mut writer, id)?,
         None => {

@@ -102,6 +102,7 @@ fn bug_deletion_of_many_keys_has_one_revision_and_its_steps_are_invisible() {
         keyspace = keyspace.copy(FeatureLevel::LATEST);
         assert_eq!((keyspace.count(), keyspace.changes_after(revision)), ((revision, KEYS), 0));
         assert_eq!(keyspace.run(vec![put("other", "")]), Err(ErrorCode::Unavailable));
+        assert_eq!(keyspace.freeze(true), Err(ErrorCode::Unavailable));
         keyspace.grant(8, 1_000).unwrap();
         assert_eq!(keyspace.renew(&[8]), [1_000]);
         loop {

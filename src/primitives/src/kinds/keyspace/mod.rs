@@ -12,7 +12,7 @@
 //!
 //! Source: the API of etcd v3. Its error messages begin those of this module, and programs compare them.
 //!
-//! Records: `Header`, also for an import or a long write in progress; `Queue`, revisions for the compaction by age.
+//! Records: `Header`, also for an import, a move or a long write in progress; `Queue`, revisions for the compaction by age.
 //! In the [contents](crate::records::contents): `Item`, the current version of each key;
 //! `Change`, the keys that the revisions have changed; `Holder`, the leases; `Request`, the keys of each lease; `Deadline`, the
 //! ends of the leases; `User` and `Role`, who can do what if etcd clients must authenticate.
@@ -32,7 +32,9 @@ mod import;
 mod interval;
 mod key_history;
 mod lease;
+mod life_cycle;
 mod long_write;
+mod moves;
 mod range;
 mod record;
 mod recovery;
@@ -48,7 +50,11 @@ mod import_tests;
 #[cfg(test)]
 mod lease_tests;
 #[cfg(test)]
+mod life_cycle_tests;
+#[cfg(test)]
 mod long_write_tests;
+#[cfg(test)]
+mod move_tests;
 #[cfg(test)]
 mod tests;
 
@@ -67,6 +73,7 @@ use synod_proto::primitive::v1::query::Operation as Query;
 use synod_types::AccessLevel;
 
 pub(crate) use self::long_write::SUBKEY as LONG_WRITE;
+use self::moves::Move;
 use self::record::Header;
 pub(crate) use self::recovery::skip_revisions;
 use crate::engine::apply::Apply as _;
@@ -89,6 +96,10 @@ fn has(transaction: &TxnRequest, condition: fn(&Request) -> bool) -> bool {
         Some(request) => condition(request),
         None => false,
     })
+}
+
+fn only_reads(transaction: &TxnRequest) -> bool {
+    !has(transaction, |request| !matches!(request, Request::RequestRange(_)))
 }
 
 /// Whether a command is small, and puts only keys with a lease. The locks and elections of etcd clients consist of those.
@@ -150,6 +161,7 @@ impl StateMachine for Keyspace {
             Command::KeyspaceRevokeLease(request) => encode(request.apply(context)),
             Command::KeyspaceChangeUsers(request) => encode(request.apply(context)),
             Command::KeyspaceImport(request) => encode(request.apply(context)),
+            Command::KeyspaceFreeze(request) => encode(request.apply(context)),
             _ => Err(not_supported()),
         }
     }
@@ -167,6 +179,7 @@ impl StateMachine for Keyspace {
             Query::KeyspaceGetRole(request) => encode(request.execute(view)),
             Query::KeyspaceListUsers(request) => encode(request.execute(view)),
             Query::KeyspaceExport(request) => encode(request.execute(view)),
+            Query::KeyspaceState(request) => encode(request.execute(view)),
             _ => Err(not_supported()),
         }
     }
@@ -178,16 +191,17 @@ impl StateMachine for Keyspace {
 
     /// Clients of etcd also send transactions that only read.
     fn required_level(&self, command: &Command) -> AccessLevel {
-        if matches!(command, Command::KeyspaceChangeUsers(_) | Command::KeyspaceImport(_)) {
-            return AccessLevel::Administer;
-        }
-        let only_reads = match command {
-            Command::KeyspaceTransact(TransactRequest { transaction: Some(transaction), .. }) => {
-                !has(transaction, |request| !matches!(request, Request::RequestRange(_)))
+        match command {
+            Command::KeyspaceChangeUsers(_) | Command::KeyspaceImport(_) | Command::KeyspaceFreeze(_) => {
+                AccessLevel::Administer
             }
-            _ => false,
-        };
-        if only_reads { AccessLevel::Read } else { AccessLevel::Write }
+            Command::KeyspaceTransact(TransactRequest { transaction: Some(transaction), .. })
+                if only_reads(transaction) =>
+            {
+                AccessLevel::Read
+            }
+            _ => AccessLevel::Write,
+        }
     }
 
     fn required_level_of_query(&self, query: &Query) -> AccessLevel {
@@ -206,7 +220,9 @@ impl StateMachine for Keyspace {
             }
             Command::KeyspaceGrantLease(_) => true,
             Command::KeyspaceChangeUsers(request) => adds_users(request),
-            Command::KeyspaceImport(request) => matches!(request.step, Some(Step::Begin(_) | Step::Add(_))),
+            Command::KeyspaceImport(request) => {
+                matches!(request.step, Some(Step::Begin(_) | Step::BeginMove(_) | Step::Add(_)))
+            }
             _ => false,
         }
     }
@@ -240,18 +256,22 @@ impl StateMachine for Keyspace {
     }
 
     fn is_in_use(&self, view: &View<'_>) -> Outcome<bool> {
-        Ok(view.get(Record::Header, b"")?.is_some() || view.contains(Record::Header, import::SUBKEY))
+        Ok(view.get(Record::Header, b"")?.is_some()
+            || view.contains(Record::Header, import::SUBKEY)
+            || Move::read(view)?.is_some())
     }
 
     fn usage(&self, view: &View<'_>) -> Outcome<Usage> {
         let contents = Header::read(view)?.contents;
         let length = Some(usage::records(&view.within(contents), Record::Item));
-        Ok(Usage { bytes: usage::bytes(view, contents) + import::bytes(view)?, length, ..Usage::default() })
+        let hidden_bytes = import::bytes(view)? + moves::bytes(view)?;
+        Ok(Usage { bytes: usage::bytes(view, contents) + hidden_bytes, length, ..Usage::default() })
     }
 
     fn delete(&self, context: &mut Context<'_>) -> Outcome<()> {
         let mut header = Header::read(&context.view())?;
         long_write::check_idle(&header)?;
+        moves::delete(context)?;
         age::stop(context, &mut header)?;
         import::discard(context)?;
         context.delete(Record::Header, b"")?;
@@ -269,6 +289,7 @@ impl StateMachine for Keyspace {
         match &*subkey {
             record::COMPACTION => compact::continue_compaction(context, timer),
             import::SUBKEY => import::timer_fired(context, timer),
+            moves::SUBKEY => moves::timer_fired(context, timer),
             long_write::SUBKEY => long_write::step(context),
             age::TIMER => age::timer_fired(context, timer),
             _ => lease::timer_fired(context, timer),

@@ -33,7 +33,7 @@ pub(super) fn read(view: &View<'_>, RangeRequest { range, identity, .. }: &Range
     let request = range.clone().unwrap_or_default();
     check::key(&request.key)?;
     let sorting = Sorting::new(&request)?;
-    let header = Header::read(view)?;
+    let header = Header::readable(view)?;
     Access::of(view, &header, identity.as_ref())?.read(&request.key, &request.range_end)?;
     let (past, revision) = (header.past(request.revision)?, header.revision);
     let contents = view.within(header.contents);

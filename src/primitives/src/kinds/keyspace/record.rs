@@ -50,12 +50,17 @@ pub(super) struct Header {
     /// The changes of the compacted revision before this number have lost their previous versions.
     #[prost(uint32, tag = "12")]
     pub(super) trimmed_changes: u32,
-    /// The time at which the keyspace was imported, or 0.
+    /// The time at which an import or the end of a freeze has restarted all leases, or 0.
     #[prost(uint64, tag = "13")]
-    pub(super) imported_ms: u64,
+    pub(super) leases_restarted_ms: u64,
     /// How many keys a [long write](super::long_write) has changed so far. 0 if there is none.
     #[prost(uint32, tag = "14")]
     pub(super) unfinished_changes: u32,
+    #[prost(bool, tag = "15")]
+    pub(super) is_frozen: bool,
+    /// The cluster ID of the etcd whose [move](super::moves) has filled the keyspace, or 0.
+    #[prost(uint64, tag = "16")]
+    pub(super) moved_from: u64,
 }
 
 /// A lease.
@@ -113,9 +118,12 @@ pub(super) fn compacted(requested: i64, oldest: i64) -> Failure {
 }
 
 impl Lease {
-    /// When the lease ends unless it is renewed. The end of an import restarts the TTL.
+    /// When the lease ends unless it is renewed.
     pub(super) fn deadline(&self, header: &Header, view: &View<'_>) -> Outcome<LogTime> {
-        leases::end(view, LogTime(self.renewed_ms.max(header.imported_ms)), self.ttl_ms)
+        if header.is_frozen {
+            return Ok(view.environment.now.plus_ms(self.ttl_ms));
+        }
+        leases::end(view, LogTime(self.renewed_ms.max(header.leases_restarted_ms)), self.ttl_ms)
     }
 }
 

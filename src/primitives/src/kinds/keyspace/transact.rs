@@ -21,6 +21,7 @@ use super::budget::Budget;
 use super::interval::Interval;
 use super::long_write::{self, LongWrite, Rest};
 use super::range::whole;
+use super::record::Header;
 use super::users::Access;
 use super::write::Writer;
 use super::{check, compare, history, lease};
@@ -54,7 +55,8 @@ impl Apply for TransactRequest {
     fn apply(self, context: &mut Context<'_>) -> Outcome<TransactResponse> {
         let transaction = self.transaction.unwrap_or_default();
         check::transaction(&transaction, context.limits().transaction_operations)?;
-        let mut writer = Writer::start(context)?;
+        let read_header = if super::only_reads(&transaction) { Header::readable } else { Header::writable };
+        let mut writer = Writer::new(read_header(&context.view())?, context);
         long_write::check_idle(&writer.header)?;
         let access = Access::of(&writer.view(), &writer.header, self.identity.as_ref())?;
         access.transaction(&writer.view(), &transaction, &mut Budget::default())?;

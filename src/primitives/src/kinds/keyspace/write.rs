@@ -39,12 +39,11 @@ pub(super) struct Writer<'c, 'a> {
 }
 
 impl<'c, 'a> Writer<'c, 'a> {
-    pub(super) fn start(context: &'c mut Context<'a>) -> Outcome<Self> {
-        let mut header = Header::read(&context.view())?;
+    pub(super) fn new(mut header: Header, context: &'c mut Context<'a>) -> Self {
         if header.contents == 0 {
             header.contents = context.environment.index.get();
         }
-        Ok(Self { context, header, changes: 0, earlier_changes: 0, is_used: false })
+        Self { context, header, changes: 0, earlier_changes: 0, is_used: false }
     }
 
     /// Whether the rest of the keys must be left to a later step.

@@ -15,8 +15,9 @@ use super::{
 };
 use crate::engine::apply::Apply;
 use crate::engine::bounds;
-use crate::engine::context::{Context, Failure, Outcome};
+use crate::engine::context::{Context, Failure, Outcome, View};
 use crate::kinds::keyspace::emit;
+use crate::kinds::keyspace::record::Header;
 use crate::kinds::keyspace::write::Writer;
 use crate::records::keys::Record;
 
@@ -40,7 +41,7 @@ impl Apply for ChangeUsersRequest {
     type Response = ChangeUsersResponse;
 
     fn apply(self, context: &mut Context<'_>) -> Outcome<ChangeUsersResponse> {
-        let mut writer = Writer::start(context)?;
+        let mut writer = Writer::new(Header::writable(&context.view())?, context);
         Access::of(&writer.view(), &writer.header, self.identity.as_ref())?.root()?;
         let change = self.change.ok_or_else(|| forbidden_change("the request has no change"))?;
         let index = writer.index();
@@ -90,15 +91,21 @@ fn enable(writer: &mut Writer<'_, '_>, token_key: Bytes) -> Outcome<bool> {
 /// Stores the key for tokens, if users can be enabled.
 pub(crate) fn set_token_key(contents: &mut Context<'_>, token_key: Bytes) -> Outcome<()> {
     bounds::number("length of the key", token_key.len() as u64, 1, 64)?;
-    let root = find_user(&contents.view(), ROOT)?.ok_or_else(|| {
+    check_root(&contents.view())?;
+    let settings = Settings { token_key, ..Settings::read(&contents.view())? };
+    Ok(contents.write(Record::User, Settings::SUBKEY, &settings)?)
+}
+
+/// Checks that users can be enabled.
+pub(crate) fn check_root(contents: &View<'_>) -> Outcome<()> {
+    let root = find_user(contents, ROOT)?.ok_or_else(|| {
         Failure::because(Reason::NoRootUser, "add the user \"root\" with the role \"root\"")
     })?;
-    if !root.current_roles(&contents.view())?.iter().any(|role| role.name == ROOT) {
+    if !root.current_roles(contents)?.iter().any(|role| role.name == ROOT) {
         let message = "grant the role \"root\" to the user \"root\"";
         return Err(Failure::because(Reason::NoRootRole, message));
     }
-    let settings = Settings { token_key, ..Settings::read(&contents.view())? };
-    Ok(contents.write(Record::User, Settings::SUBKEY, &settings)?)
+    Ok(())
 }
 
 fn disable(writer: &mut Writer<'_, '_>) -> Outcome<bool> {

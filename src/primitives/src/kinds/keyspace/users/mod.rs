@@ -15,9 +15,9 @@ use bytes::Bytes;
 use synod_proto::etcd::authpb::Permission;
 use synod_types::internal::Reason;
 
-pub(super) use self::change::set_token_key;
+pub(super) use self::change::{check_root, set_token_key};
 pub(super) use self::permissions::Access;
-pub(super) use self::records::{export_role, export_user, import_role, import_user};
+pub(super) use self::records::{export_role, export_user, import_role, import_user, remove, replace_role};
 use crate::engine::context::{Failure, Outcome, View};
 use crate::records::keys::Record;
 

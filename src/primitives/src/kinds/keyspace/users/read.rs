@@ -20,7 +20,7 @@ impl Execute for CheckIdentityRequest {
     type Response = CheckIdentityResponse;
 
     fn execute(&self, view: &View<'_>) -> Outcome<CheckIdentityResponse> {
-        let header = Header::read(view)?;
+        let header = Header::readable(view)?;
         let access = || Access::of(view, &header, self.identity.as_ref());
         match self.requirement() {
             Requirement::None => {}
@@ -39,7 +39,7 @@ impl Execute for GetCredentialsRequest {
     type Response = GetCredentialsResponse;
 
     fn execute(&self, view: &View<'_>) -> Outcome<GetCredentialsResponse> {
-        let header = Header::read(view)?;
+        let header = Header::readable(view)?;
         let contents = view.within(header.contents);
         let user = find_user(&contents, &self.user)?;
         Ok(GetCredentialsResponse {
@@ -56,7 +56,7 @@ impl Execute for GetUserRequest {
     type Response = GetUserResponse;
 
     fn execute(&self, view: &View<'_>) -> Outcome<GetUserResponse> {
-        let header = Header::read(view)?;
+        let header = Header::readable(view)?;
         Access::of(view, &header, self.identity.as_ref())?.user(&self.user)?;
         let contents = view.within(header.contents);
         let user = find_user(&contents, &self.user)?.ok_or_else(|| user_not_found(&self.user))?;
@@ -69,7 +69,7 @@ impl Execute for GetRoleRequest {
     type Response = GetRoleResponse;
 
     fn execute(&self, view: &View<'_>) -> Outcome<GetRoleResponse> {
-        let header = Header::read(view)?;
+        let header = Header::readable(view)?;
         Access::of(view, &header, self.identity.as_ref())?.role(&self.role)?;
         let role = find_role(&view.within(header.contents), &self.role)?;
         let mut permissions = role.ok_or_else(|| role_not_found(&self.role))?.permissions;
@@ -86,7 +86,7 @@ impl Execute for ListUsersRequest {
     type Response = ListUsersResponse;
 
     fn execute(&self, view: &View<'_>) -> Outcome<ListUsersResponse> {
-        let header = Header::read(view)?;
+        let header = Header::readable(view)?;
         Access::of(view, &header, self.identity.as_ref())?.root()?;
         let contents = view.within(header.contents);
         let record = if self.roles { Record::Role } else { Record::User };

@@ -7,7 +7,7 @@ use synod_storage::state::Blob;
 use synod_types::ErrorCode;
 
 use super::change::{HASH_BYTES_MAX, NAME_BYTES_MAX, ROLE_BYTES_MAX, ROLES_MAX};
-use super::{Role, User, UserRole, role_id};
+use super::{Role, User, UserRole, find_role, role_id};
 use crate::engine::bounds;
 use crate::engine::context::{Context, Failure, Outcome, View, decode};
 use crate::records::keys::Record;
@@ -18,11 +18,29 @@ fn text(field: &str, bytes: &[u8]) -> Outcome<String> {
 }
 
 pub(crate) fn import_role(contents: &mut Context<'_>, role: authpb::Role) -> Outcome<()> {
+    let id = contents.environment.index.get();
+    store_role(contents, role, id)
+}
+
+/// As [`import_role`], but the users of an existing role keep it.
+pub(crate) fn replace_role(contents: &mut Context<'_>, role: authpb::Role) -> Outcome<()> {
+    let existing = find_role(&contents.view(), &text("name of a role", &role.name)?)?;
+    let id = existing.map_or(contents.environment.index.get(), |existing| existing.id);
+    store_role(contents, role, id)
+}
+
+/// Removes a user or a role if it exists.
+pub(crate) fn remove(contents: &mut Context<'_>, record: Record, name: &[u8]) -> Outcome<()> {
+    bounds::bytes("name", name, NAME_BYTES_MAX)?;
+    Ok(contents.delete(record, name)?)
+}
+
+fn store_role(contents: &mut Context<'_>, role: authpb::Role, id: u64) -> Outcome<()> {
     let name = text("name of a role", &role.name)?;
     bounds::name("name of a role", &name, NAME_BYTES_MAX)?;
     let mut permissions = role.key_permission;
     permissions.sort_by(|one, other| (&one.key, &one.range_end).cmp(&(&other.key, &other.range_end)));
-    let role = Role { id: contents.environment.index.get(), permissions };
+    let role = Role { id, permissions };
     bounds::length(&format!("role \"{name}\""), role.encoded_len(), 0, ROLE_BYTES_MAX as u64)?;
     Ok(contents.write(Record::Role, name.as_bytes(), &role)?)
 }
