@@ -18,6 +18,8 @@
 use bytes::{Buf as _, Bytes};
 use prost::Message as _;
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
+use synod_proto::keyspace::v1::r#move::Stage;
+use synod_proto::keyspace::v1::{ImportRequest, import_request};
 use synod_proto::lock::v1::Mode;
 use synod_proto::log::v1::proposal::Body;
 use synod_proto::log::v1::{Batch, Proposal};
@@ -77,6 +79,16 @@ const ADDED: &[Addition] = &[
     Addition::field(Feature::MessageRecords, "retrying a message", &[4, 1113]),
     Addition::field(Feature::MessageRecords, "moving a message with its record", &[4, 920, 4, 1, 4]),
     Addition::field(Feature::MessageRecords, "moving a message with its record", &[4, 1120, 4, 1, 4]),
+    Addition::field(Feature::KeyspaceMoves, "a move from etcd", &[4, 1315, 3, 2]),
+    Addition::field(Feature::KeyspaceMoves, "a move from etcd", &[4, 1315, 6]),
+    Addition::field(Feature::KeyspaceMoves, "a move from etcd", &[4, 1315, 7]),
+    Addition::field(Feature::KeyspaceMoves, "a move from etcd", &[4, 1315, 8]),
+    Addition::field(Feature::KeyspaceMoves, "a move from etcd", &[4, 1315, 9]),
+    Addition::field(Feature::KeyspaceMoves, "a move from etcd", &[4, 1315, 10]),
+    Addition::field(Feature::KeyspaceMoves, "a move from etcd", &[4, 1315, 11]),
+    Addition::field(Feature::KeyspaceMoves, "skipping revisions", &[4, 1315, 4, 3]),
+    Addition::field(Feature::KeyspaceMoves, "skipping revisions", &[4, 1315, 12]),
+    Addition::field(Feature::KeyspaceMoves, "freezing a keyspace", &[4, 1316]),
 ];
 
 /// Something that a feature level added to the log.
@@ -270,6 +282,10 @@ fn decode_command(encoded: &Bytes) -> Result<Command, Error> {
         Some(Operation::QueueTransfer(TransferRequest { step: Some(Step::Add(add)), .. })) => {
             add.value.as_ref().and_then(|value| value.record.as_ref()).is_none_or(knows_record)
         }
+        Some(Operation::KeyspaceImport(ImportRequest {
+            step: Some(import_request::Step::Advance(advance)),
+            ..
+        })) => Stage::try_from(advance.stage).is_ok(),
         Some(_) => true,
     };
     if is_known && command.encoded_len() == encoded.len() {
@@ -377,6 +393,29 @@ mod tests {
         check!(StreamAcknowledge, stream::AcknowledgeRequest: error = "e".into());
         check!(StreamReject, stream::RejectRequest: excused = true, error = "e".into());
         check!(StreamWithdraw, stream::WithdrawRequest: unseen_after = Some(0), consumer = "c".into());
+    }
+
+    #[test]
+    fn moves_and_freezes_require_level_4_and_known_stages() {
+        use synod_proto::keyspace::v1::import_request::{Add, Advance, Commit, Step};
+        let import =
+            |run, step| Operation::KeyspaceImport(ImportRequest { import_id: 1, run, step: Some(step) });
+        for new in [
+            import(1, Step::Abort(Default::default())),
+            import(0, Step::Add(Add { through_revision: 2, ..Default::default() })),
+            import(0, Step::Commit(Commit { skip_revisions: true, ..Default::default() })),
+            import(0, Step::BeginMove(Default::default())),
+            import(0, Step::Resume(Default::default())),
+            import(0, Step::Advance(Default::default())),
+            import(0, Step::Remove(Default::default())),
+            import(0, Step::Compact(Default::default())),
+            import(0, Step::SkipRevisions(Default::default())),
+            Operation::KeyspaceFreeze(Default::default()),
+        ] {
+            assert!(is_rejected(&new, 3) && !is_rejected(&new, 4), "{new:?}");
+        }
+        assert!(!is_rejected(&import(0, Step::Commit(Commit::default())), 3));
+        assert!(is_rejected(&import(1, Step::Advance(Advance { stage: 99, ..Default::default() })), 4));
     }
 
     #[test]

@@ -101,12 +101,17 @@ impl Results {
         let stored = match &outcome.result {
             _ if matches!(wait, Some(Wait::End)) => StoredOutcome::InProgress(true),
             Ok(result) => StoredOutcome::Result(result.clone()),
-            // The client must also learn from a retry that it can confirm its token.
-            Err(error) if error.reason() == Some(Reason::UnconfirmedFence) => {
-                StoredOutcome::Error(Reason::UnconfirmedFence.error("").into())
+            // Only its code, and the reasons on which clients act: the rest can differ between versions of Synod, but all
+            // replicas must have the same state.
+            Err(error) => {
+                let reason = error.reason().filter(|reason| {
+                    matches!(
+                        reason,
+                        Reason::UnconfirmedFence | Reason::KeyspaceCatchingUp | Reason::KeyspaceFrozen
+                    )
+                });
+                StoredOutcome::Error(Error::new(error.code(), "").with_reason(reason).into())
             }
-            // Only its code: the rest can differ between versions of Synod, but all replicas must have the same state.
-            Err(error) => StoredOutcome::Error(Error::new(error.code(), "").into()),
         };
         let record = ResultRecord {
             command_hash: slot.command_hash,

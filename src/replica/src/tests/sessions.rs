@@ -309,3 +309,21 @@ fn recreated_group_starts_above_all_numbers_of_the_old_one() {
         "session IDs, versions and fencing tokens are command indexes"
     );
 }
+
+#[test]
+fn retry_of_a_write_to_a_frozen_keyspace_has_the_reason() {
+    use synod_proto::keyspace::v1::{FreezeRequest, GrantLeaseRequest};
+    let mut partition = Partition::new();
+    let (keys, session_id) = (partition.create(PrimitiveKind::Keyspace, "k"), partition.open(10_000));
+    let grant = Operation::KeyspaceGrantLease(GrantLeaseRequest { ttl_ms: 1_000, ..Default::default() });
+    partition.propose(0, 0, 0, keys, grant.clone()).unwrap();
+    partition.propose(0, 0, 0, keys, Operation::KeyspaceFreeze(FreezeRequest { frozen: true })).unwrap();
+    let propose = Propose { session_id, sequence: 1, acknowledged: 0, command: command(keys, grant) };
+    for _ in 0..2 {
+        let tag = partition.send(request::Body::Propose(propose.clone()));
+        let Some((_, reply::Body::Error(error))) = partition.replies[&(CLIENT, tag)].last() else {
+            panic!("no error")
+        };
+        assert_eq!(error.reason, synod_types::internal::Reason::KeyspaceFrozen.number());
+    }
+}
