@@ -61,6 +61,11 @@ impl Error {
         self.0.reason() == Some(Reason::UnconfirmedFence) && !self.may_have_happened()
     }
 
+    /// Whether a keyspace has rejected a request until a move or a freeze ends. No lease expires before that.
+    pub(crate) fn is_keyspace_paused(&self) -> bool {
+        matches!(self.0.reason(), Some(Reason::KeyspaceCatchingUp | Reason::KeyspaceFrozen))
+    }
+
     /// An error that guarantees that nothing was written.
     pub(crate) fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         Self(synod_types::Error::new(code, message))

@@ -80,8 +80,11 @@ async fn listing_of_a_queue_has_the_ttls() {
 async fn deprecated_methods_begin_an_import_and_export_a_keyspace() {
     let client = Client::embedded().partitions(1).await.unwrap();
     let group = client.default_group().await.unwrap();
-    let begin =
-        ImportRequest { import_id: 0, step: Some(Step::Begin(Begin { revision: 5, compacted_revision: 1 })) };
+    let begin = ImportRequest {
+        import_id: 0,
+        run: 0,
+        step: Some(Step::Begin(Begin { revision: 5, compacted_revision: 1 })),
+    };
     assert_ne!(group.keyspace("copy").import_step(begin).await.unwrap().import_id, 0);
     let keyspace = group.keyspace("etcd");
     keyspace.put("a", "1").await.unwrap();

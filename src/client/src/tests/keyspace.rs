@@ -10,11 +10,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::{FutureExt as _, TryStreamExt as _};
 use synod_harness::{eventually, soon};
+use synod_proto::keyspace::v1::state_response::State;
 use synod_types::ErrorCode;
 
 use super::cluster::{Cluster, Shape};
 use super::proxy::Proxy;
 use crate::Client;
+use crate::internal::{freeze_keyspace, keyspace_state};
 use crate::keyspace::{Condition, Keys, Options, Step};
 
 #[tokio::test]
@@ -187,6 +189,23 @@ async fn transaction_with_more_than_32_nested_levels_is_rejected() {
     assert_eq!(error.code(), ErrorCode::Invalid);
     assert!(error.message().contains("at most 32 levels"), "{error}");
     assert_eq!(keyspace.transaction().then(deepest).await.unwrap().nested_succeeded, [true; 32]);
+}
+
+#[tokio::test]
+async fn renewals_of_a_lease_continue_after_a_freeze() {
+    let client = Client::embedded().await.unwrap();
+    let keyspace = client.default_group().await.unwrap().keyspace("members");
+    assert!(keyspace_state(&keyspace).await.unwrap().limits.is_some());
+    let lease = keyspace.lease(Duration::from_secs(6)).await.unwrap();
+    freeze_keyspace(&keyspace, true).await.unwrap();
+    let thaw = async {
+        assert!(lease.renew().await.unwrap_err().is_keyspace_paused());
+        assert_eq!(keyspace_state(&keyspace).await.unwrap().state(), State::Frozen);
+        freeze_keyspace(&keyspace, false).await.unwrap();
+        lease.clone().revoke().await.unwrap();
+    };
+    let (end, ()) = tokio::join!(lease.keep_alive(), thaw);
+    assert_eq!(end.code(), ErrorCode::Expired);
 }
 
 #[tokio::test]
