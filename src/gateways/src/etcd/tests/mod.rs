@@ -3,6 +3,7 @@
 mod access;
 mod auth;
 mod faults;
+mod queue;
 mod tls;
 
 use std::net::SocketAddr;
