@@ -46,7 +46,7 @@ pub use partition_group::{
     BackupGap, BackupSpec, BackupStatus, BootstrapSpec, CredentialsSpec, CredentialsType, EncryptionSpec,
     FromBackupSpec, LATEST, RestoredFrom, StoreSpec, Verification,
 };
-pub use partition_group::{CanaryStatus, LogLevel, PullPolicy, ServiceSpec, ServiceType};
+pub use partition_group::{CanaryStatus, EtcdAccess, LogLevel, PullPolicy, ServiceSpec, ServiceType};
 pub use primitive::*;
 pub use problem::{Location, Problem};
 #[expect(deprecated)]

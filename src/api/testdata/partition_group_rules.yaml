@@ -304,6 +304,69 @@
       path: spec.etcd.allowedOrigins
       message: "each origin must be * or a scheme and a host without a path: use for example https://shop.example:8443"
 
+- rule: an etcd port without TLS has no certificates
+  accepts:
+    - {spec: {partitions: 1, etcd: {plainText: true, access: Open}}}
+    - {spec: {partitions: 1, etcd: {plainText: false, tlsSecretName: a}}}
+  rejects:
+    - spec: {partitions: 1, etcd: {plainText: true}}
+      path: spec.etcd.plainText
+      message: "a port without TLS has no certificates: use it with access Open, and without tlsSecretName"
+    - spec: {partitions: 1, etcd: {plainText: true, access: Certificate}}
+      path: spec.etcd.plainText
+      message: "a port without TLS has no certificates: use it with access Open, and without tlsSecretName"
+    - spec: {partitions: 1, etcd: {plainText: true, access: Open, tlsSecretName: a}}
+      path: spec.etcd.plainText
+      message: "a port without TLS has no certificates: use it with access Open, and without tlsSecretName"
+
+- rule: an import keeps its revisions
+  accepts:
+    - {spec: {partitions: 1, etcd: {awaitImport: true, revisionsByClock: false}}}
+  rejects:
+    - spec: {partitions: 1, etcd: {awaitImport: true, revisionsByClock: true}}
+      path: spec.etcd.revisionsByClock
+      message: "an import keeps the revisions of its source: remove revisionsByClock or awaitImport"
+
+- rule: advertised URLs have a host and a port
+  accepts:
+    - {spec: {partitions: 1, etcd: {advertiseUrls: ["https://{node}.etcd:2379", "http://10.0.0.1:1", "http://[fd00::1]:65535"]}}}
+  rejects:
+    - spec: {partitions: 1, etcd: {advertiseUrls: ["etcd:2379"]}}
+      path: spec.etcd.advertiseUrls
+      message: "each URL must have http or https, a host and a port, and no path: use for example https://etcd.shop.svc:2379"
+    - spec: {partitions: 1, etcd: {advertiseUrls: ["http://etcd"]}}
+      path: spec.etcd.advertiseUrls
+      message: "each URL must have http or https, a host and a port, and no path: use for example https://etcd.shop.svc:2379"
+    - spec: {partitions: 1, etcd: {advertiseUrls: ["http://etcd:65536"]}}
+      path: spec.etcd.advertiseUrls
+      message: "each URL must have http or https, a host and a port, and no path: use for example https://etcd.shop.svc:2379"
+    - spec: {partitions: 1, etcd: {advertiseUrls: ["http://a:1,http://b:1"]}}
+      path: spec.etcd.advertiseUrls
+      message: "each URL must have http or https, a host and a port, and no path: use for example https://etcd.shop.svc:2379"
+    - spec: {partitions: 1, etcd: {advertiseUrls: ["http://$(SYNOD_POD):2379"]}}
+      path: spec.etcd.advertiseUrls
+      message: "each URL must have http or https, a host and a port, and no path: use for example https://etcd.shop.svc:2379"
+
+- rule: certificates of etcd clients need TLS
+  accepts:
+    - {spec: {partitions: 1, etcd: {access: Certificate}}}
+    - {spec: {partitions: 1, etcd: {access: Certificate, tlsSecretName: a}, security: {tls: {type: PlainText}}}}
+    - {spec: {partitions: 1, etcd: {}, security: {tls: {type: PlainText}}}}
+  rejects:
+    - spec: {partitions: 1, etcd: {access: Certificate}, security: {tls: {type: PlainText}}}
+      path: spec.etcd.access
+      message: "client certificates need TLS, and the group has none: use Open, or set tlsSecretName"
+
+- rule: revisions by the clock need feature level 4
+  accepts:
+    - {spec: {partitions: 1, etcd: {revisionsByClock: true}}}
+    - {spec: {partitions: 1, etcd: {revisionsByClock: true}, featureLevel: 4}}
+    - {spec: {partitions: 1, etcd: {awaitImport: true}, featureLevel: 3}}
+  rejects:
+    - spec: {partitions: 1, etcd: {revisionsByClock: true}, featureLevel: 3}
+      path: spec.etcd.revisionsByClock
+      message: "this field needs feature level 4: remove it, or raise featureLevel"
+
 - rule: secretName is set if and only if the type is Secret
   accepts:
     - {spec: {partitions: 1, security: {tls: {type: Operator}}}}

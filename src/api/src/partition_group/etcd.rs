@@ -1,14 +1,19 @@
 //! `spec.etcd`: the API of etcd v3.
 
 use kube::KubeSchema;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use synod_types::{PartitionId, SlotTable};
 
 use super::PartitionGroupSpec;
+use super::etcd_rules::{
+    import_keeps_its_revisions, plain_text_excludes_certificates, urls_have_host_and_port,
+};
 use super::rules::origins_have_no_path;
 
 /// The API of etcd v3, on port 2379 of the replicas.
 #[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[x_kube(validation = plain_text_excludes_certificates(), validation = import_keeps_its_revisions())]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct EtcdSpec {
@@ -36,6 +41,66 @@ pub struct EtcdSpec {
     #[schemars(length(max = 32), inner(length(max = 300)))]
     #[x_kube(validation = origins_have_no_path())]
     pub allowed_origins: Option<Vec<String>>,
+
+    /// Clients that can connect to the etcd port. It has no effect on other ports. `Certificate`: those with a client
+    /// certificate or a grant. `Open`: all, so enable the users of etcd to require passwords. Replicas restart when this
+    /// changes. Defaults to the access of the client port.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub access: Option<EtcdAccess>,
+
+    /// Name of a Secret with `tls.crt`, `tls.key` and `ca.crt` for the etcd port only, for example those of an existing etcd.
+    /// The port accepts each client certificate that `ca.crt` has signed, and its common name is the etcd user. Replicas load
+    /// new content without a restart, and restart when the name changes. Defaults to the certificates of the group.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub tls_secret_name: Option<String>,
+
+    /// Whether the etcd port has no TLS, although the other ports have it. Passwords and data are then not encrypted. Requires
+    /// `access: Open`. Replicas restart when this changes. Defaults to false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub plain_text: bool,
+
+    /// Client URLs of each member in the member list, for example `https://etcd.shop.svc:2379`. `{node}` stands for the name
+    /// of the member's pod or node. At most 32. Replicas restart when this changes. Defaults to the address of the member.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 32), inner(length(max = 300)))]
+    #[x_kube(validation = urls_have_host_and_port())]
+    pub advertise_urls: Vec<String>,
+
+    /// Whether clients can list the members without a password while users are enabled, as Patroni 3.0 requires. Replicas
+    /// restart when this changes. Defaults to false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub public_member_list: bool,
+
+    /// Whether etcd clients get `Unavailable` until `synod import etcd` has filled the keyspace. The field can stay set
+    /// afterward. Replicas restart when this changes. Defaults to false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub await_import: bool,
+
+    /// Whether the revisions of a new keyspace start at a number derived from the time, and not at 1. A group that is created
+    /// again then repeats no revision. Requires feature level 4. Replicas restart when this changes. Defaults to false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub revisions_by_clock: bool,
+}
+
+/// Clients that can connect to the etcd port.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub enum EtcdAccess {
+    /// Those with a client certificate or a grant.
+    Certificate,
+    /// All.
+    Open,
+}
+
+impl EtcdAccess {
+    /// The value of the option `--etcd-access` of a node.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Certificate => "restricted",
+            Self::Open => "open",
+        }
+    }
 }
 
 impl Default for EtcdSpec {
@@ -45,6 +110,13 @@ impl Default for EtcdSpec {
             history_hours: default_history_hours(),
             progress_interval_ms: None,
             allowed_origins: None,
+            access: None,
+            tls_secret_name: None,
+            plain_text: false,
+            advertise_urls: Vec::new(),
+            public_member_list: false,
+            await_import: false,
+            revisions_by_clock: false,
         }
     }
 }

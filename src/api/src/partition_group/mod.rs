@@ -11,6 +11,7 @@ mod backup_status;
 mod canary;
 mod configuration;
 mod etcd;
+mod etcd_rules;
 mod limits;
 mod metadata;
 mod pod;
@@ -33,7 +34,7 @@ pub use backup::{
 pub use backup_status::{BackupGap, BackupStatus, RestoreStatus, RestoredFrom, Verification};
 pub use canary::CanaryStatus;
 pub use configuration::Configuration;
-pub use etcd::EtcdSpec;
+pub use etcd::{EtcdAccess, EtcdSpec};
 pub use limits::LimitsSpec;
 pub use metadata::CommonMetadata;
 pub use pod::{LogLevel, PodSpec, PullPolicy};

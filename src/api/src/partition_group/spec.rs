@@ -129,7 +129,9 @@ const FEATURE_LEVEL_MAX: u32 = 1_000;
     validation = sets_fit_partitions(),
     validation = sets_limit_partitions(),
     validation = sets_exclude_atomix_2019(),
-    validation = super::rules::max_sets_is_in_range()
+    validation = super::rules::max_sets_is_in_range(),
+    validation = super::etcd_rules::certificates_need_tls(),
+    validation = super::etcd_rules::revisions_by_clock_need_their_level()
 )]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]

@@ -32,8 +32,8 @@ pub struct PartitionGroupStatus {
 
     /// Conditions of the group. Exactly one of `Ready`, `Reconciling` and `Stalled` is true. The others are
     /// `Progressing`, `Degraded`, `QuorumLost`, `StatePressure`, `StoragePressure`,
-    /// `CertificatesReady`, `AccessControlled`, `SpecRejected` and `Paused`, and with `spec.backup` also `BackedUp`. The message of a condition
-    /// describes the problem and what to do.
+    /// `CertificatesReady`, `AccessControlled`, `SpecRejected` and `Paused`, and with `spec.backup` also `BackedUp`.
+    /// `EtcdExposed` is present only while it is true. The message of a condition describes the problem and what to do.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".to_owned()]))]

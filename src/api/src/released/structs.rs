@@ -181,7 +181,7 @@ adapters! {
         history_hours: u32,
         progress_interval_ms: Option<u32>,
         allowed_origins: Option<Vec<String>>,
-    };
+    } lacks(access, tls_secret_name, plain_text, advertise_urls, public_member_list, await_import, revisions_by_clock);
 
     #[derive(Default, Eq)]
     Atomix2019Spec {};
