@@ -119,6 +119,11 @@ impl Usage {
         })
     }
 
+    /// Why a gateway rejects calls, as the leader reports it.
+    pub fn gateway_notice(&self) -> Option<String> {
+        self.replicas.values().find_map(gateway_notice)
+    }
+
     /// The most urgent warning.
     pub fn warning(&self, observation: &Observation) -> Option<Warning> {
         self.warnings(observation).max_by_key(|warning| warning.pressure)
@@ -157,10 +162,15 @@ impl Usage {
                 let backup =
                     self.of(&member.node).and_then(|replica| backup_warning(replica.backup.as_ref()?));
                 let state = self.state_warning(&member.node, observation);
-                append(&mut member.message, [state, warning, repair, backup].into_iter().flatten());
+                let gateway = self.of(&member.node).and_then(gateway_notice);
+                append(&mut member.message, [gateway, state, warning, repair, backup].into_iter().flatten());
             }
         }
     }
+}
+
+fn gateway_notice(replica: &admin::Replica) -> Option<String> {
+    (!replica.gateway_notice.is_empty()).then(|| replica.gateway_notice.clone())
 }
 
 /// What is wrong with the backup that a leader reports.

@@ -1,0 +1,40 @@
+//! The state of the keyspace in `synod status`, in the console and in the status of a PartitionGroup.
+
+use std::sync::Arc;
+
+use futures::FutureExt as _;
+use synod_node::internal::set_gateway_notice;
+
+use super::caller::Gateway;
+use super::life::State;
+
+/// Adds the state to the status of the node while the gateway exists.
+pub(super) fn publish(gateway: &Arc<Gateway>) {
+    let weak = Arc::downgrade(gateway);
+    set_gateway_notice(&gateway.primitives, move |partition| {
+        let gateway = weak.upgrade()?;
+        let has_keyspace = gateway.primitives.partition_of(&gateway.name).ok()? == partition;
+        has_keyspace.then(|| notice(gateway).boxed())
+    });
+}
+
+/// The text has no revision, because the operator stores each change of it.
+async fn notice(gateway: Arc<Gateway>) -> String {
+    let Some(state) = gateway.known_state().await else { return String::new() };
+    let text = match state {
+        State::AwaitingImport if gateway.settings.await_import => {
+            "is awaiting an import, and rejects etcd clients: run `synod import etcd`"
+        }
+        State::AwaitingImport => {
+            "rejects etcd clients until the group has the feature level for revisionsByClock"
+        }
+        State::CatchingUp => {
+            "is catching up with an etcd, and rejects clients: finish or abort `synod import etcd`"
+        }
+        State::Frozen => {
+            "is frozen, and rejects writes: unless an etcd has taken over, run `synod keyspace unfreeze`"
+        }
+        State::Serving | State::Draining => return String::new(),
+    };
+    format!("keyspace {:?} {text}", gateway.name)
+}
