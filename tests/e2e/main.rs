@@ -9,6 +9,7 @@ mod advice;
 mod atomix;
 mod backup;
 mod datastore;
+mod etcd_move;
 mod helm;
 mod history;
 mod installations;

@@ -7,9 +7,9 @@ use rcgen::{ExtendedKeyUsagePurpose, date_time_ymd};
 use serde_json::{Value, json};
 use synod_harness::Certificates;
 
-use crate::SMALL;
 use crate::kubectl::{Namespace, condition, wait_until};
 use crate::workload::under_load;
+use crate::{SINGLE, SMALL};
 
 fn restarts(namespace: &Namespace) -> u64 {
     let pods = namespace.get("pods");
@@ -96,4 +96,15 @@ fn certificate_of_the_user_is_used_only_if_it_is_valid() {
     namespace.run_pod("again", "localhost/tour:e2e", &[]);
     namespace.apply(&other.to_string());
     namespace.wait("partitiongroup/small", |group| condition(group, "CertificatesReady").0 == "True");
+}
+
+#[test]
+fn group_names_the_missing_secret_of_its_etcd_port_and_starts_with_it() {
+    let namespace = Namespace::new("etcd-secret");
+    namespace.apply(&format!("{SINGLE}  etcd: {{tlsSecretName: mine}}\n"));
+    namespace.wait("partitiongroup/single", |group| {
+        condition(group, "Ready").2.contains("spec.etcd.tlsSecretName")
+    });
+    namespace.apply(&secret(&namespace.name, &Certificates::for_host("etcd.example"), 2_090).to_string());
+    namespace.wait_ready("single");
 }

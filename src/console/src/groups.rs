@@ -17,7 +17,7 @@ use crate::viewer::Viewer;
 const PAGE: usize = 50;
 
 /// Conditions that are a problem when they are true, and when they are false. The most severe one is first.
-const PROBLEMS: [(&str, &str); 8] = [
+const PROBLEMS: [(&str, &str); 9] = [
     (conditions::QUORUM_LOST, "True"),
     (conditions::SPEC_REJECTED, "True"),
     (conditions::DEGRADED, "True"),
@@ -26,6 +26,7 @@ const PROBLEMS: [(&str, &str); 8] = [
     (conditions::STORAGE_PRESSURE, "True"),
     (conditions::CERTIFICATES_READY, "False"),
     (conditions::BACKED_UP, "False"),
+    (conditions::ETCD_EXPOSED, "True"),
 ];
 
 /// Reasons that end without an action of the user.

@@ -1,4 +1,4 @@
-//! Warning events that explain why a pod is missing or a volume claim is not bound.
+//! Warning events that explain why a pod is missing, a volume claim is not bound, or a Secret is not mounted.
 //!
 //! Kubernetes reports these causes only in events.
 
@@ -6,15 +6,15 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use k8s_openapi::api::core::v1::Event;
+use k8s_openapi::api::core::v1::{Event, Pod};
 use k8s_openapi::jiff::Timestamp;
 use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt as _};
 use parking_lot::Mutex;
 use synod_api::names;
 
-use super::Scope;
 use super::lookup::PartitionObjects;
+use super::{ETCD_TLS_VOLUME, Scope};
 
 /// How long events are cached. A cause such as a quota lasts, and listing events is expensive for the API server.
 const CACHE_TTL: Duration = Duration::from_secs(5);
@@ -116,6 +116,8 @@ enum Subject {
     Pod { set: String, pod: String },
     /// A volume claim that is not bound.
     Claim(String),
+    /// A pod that might wait for the Secret of its etcd port.
+    EtcdSecret(String),
 }
 
 /// Adds the warning event to the first replica of each partition that has no pod or no volume. If events cannot be
@@ -144,10 +146,19 @@ fn subject(scope: &Scope, partition: &PartitionObjects) -> Option<(usize, Subjec
                 set: set.name_any(),
                 pod: names::pod(&scope.name, partition.id, replica.ordinal),
             },
+            Some(pod) if replica.claim_in("Pending").is_none() && can_wait_for_etcd_secret(pod) => {
+                Subject::EtcdSecret(pod.name_any())
+            }
             Some(_) => Subject::Claim(replica.claim_in("Pending")?.name_any()),
         };
         Some((position, subject))
     })
+}
+
+fn can_wait_for_etcd_secret(pod: &Pod) -> bool {
+    let mut volumes = pod.spec.iter().flat_map(|spec| &spec.volumes).flatten();
+    pod.status.as_ref().is_some_and(|status| status.phase.as_deref() == Some("Pending"))
+        && volumes.any(|volume| volume.name == ETCD_TLS_VOLUME)
 }
 
 /// The latest event of an object, if it is a warning.
@@ -160,11 +171,15 @@ async fn newest_warning(
     let (kind, about, pod) = match subject {
         Subject::Pod { set, pod } => ("StatefulSet", set, Some(pod)),
         Subject::Claim(claim) => ("PersistentVolumeClaim", claim, None),
+        Subject::EtcdSecret(pod) => ("Pod", pod, None),
     };
     let events = events.of_object(client, &scope.namespace, kind, about).await;
-    newest(&events, pod.map(String::as_str)).map(|message| match subject {
-        Subject::Pod { .. } => message.to_owned(),
-        Subject::Claim(claim) => format!("{claim}: {message}"),
+    newest(&events, pod.map(String::as_str)).and_then(|message| match subject {
+        Subject::Pod { .. } => Some(message.to_owned()),
+        Subject::Claim(claim) => Some(format!("{claim}: {message}")),
+        Subject::EtcdSecret(pod) => message
+            .contains(ETCD_TLS_VOLUME)
+            .then(|| format!("pod {pod}: {message}: check spec.etcd.tlsSecretName")),
     })
 }
 

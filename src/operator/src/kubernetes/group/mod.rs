@@ -94,6 +94,9 @@ pub(super) const ADMIN_PORT: u16 = 5681;
 pub(super) const METRICS_PORT: u16 = 9090;
 /// The port for etcd clients.
 const ETCD_PORT: u16 = 2379;
+
+/// The volume with the Secret `spec.etcd.tlsSecretName`.
+const ETCD_TLS_VOLUME: &str = "etcd-tls";
 /// The port for Atomix clients of 2019.
 pub(super) const ATOMIX_2019_PORT: u16 = 5677;
 /// All ports of a replica, with their names.

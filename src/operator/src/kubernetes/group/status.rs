@@ -19,7 +19,7 @@ use super::lookup::{PartitionObjects, ReplicaObjects};
 use super::observe::ObservedPartition;
 use super::plan::Plan;
 use super::pod_problem::{deleted_claim, pod_problem};
-use super::{Scope, fault_tolerance, from_backup, neighbors, registers, replacement, sets};
+use super::{Scope, access, fault_tolerance, from_backup, neighbors, registers, replacement, sets};
 use synod_controller::internal::membership::{
     Action, CAUGHT_UP_ENTRIES, Observation, Replica, Step, has_quorum, snapshot_problems, state_difference,
 };
@@ -105,7 +105,8 @@ impl Report<'_> {
         status.sets = sets::status(self);
         status.restore = view.restore.map(|it| RestoreStatus::new(it.percent, it.failure));
         status.count(spec.partitions);
-        let conditions = self.conditions(view.ready, &problems, &status.partitions);
+        let mut conditions = self.conditions(view.ready, &problems, &status.partitions);
+        conditions.extend(access::etcd_exposed(spec));
         status.conditions = merge(&before.conditions, conditions, self.group.metadata.generation, self.now);
         status
     }

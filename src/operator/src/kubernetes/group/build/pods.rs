@@ -7,13 +7,14 @@ use k8s_openapi::api::core::v1::{
 };
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::api::ObjectMeta;
-use synod_api::v1alpha1::{PartitionGroupSpec, PodSpec, ProtocolOptions};
+use synod_api::v1alpha1::{EtcdSpec, PartitionGroupSpec, PodSpec, ProtocolOptions};
 use synod_api::{AccessType, AuditLevel, ProtocolType, TlsType, labels, names};
 use synod_types::PartitionId;
 
 use super::super::super::common_metadata;
 use super::super::{
-    ADMIN_PORT, ATOMIX_2019_PORT, CLIENT_PORT, CONTAINER, ETCD_PORT, METRICS_PORT, PEER_PORT, Scope,
+    ADMIN_PORT, ATOMIX_2019_PORT, CLIENT_PORT, CONTAINER, ETCD_PORT, ETCD_TLS_VOLUME, METRICS_PORT,
+    PEER_PORT, Scope,
 };
 use super::spread;
 
@@ -23,6 +24,9 @@ const VOLUME_PATH: &str = "/var/lib/synod";
 /// Mount path and name of the volume with the certificate.
 const TLS_PATH: &str = "/etc/synod/tls";
 const TLS_VOLUME: &str = "tls";
+
+/// Mount path of `spec.etcd.tlsSecretName`.
+const ETCD_TLS_PATH: &str = "/etc/synod/etcd-tls";
 
 /// The user `nonroot` of minimal images.
 const USER: i64 = 65_532;
@@ -41,7 +45,7 @@ pub(super) fn template(
     let mut labels = pod.labels.clone();
     labels.extend(labels::of_partition(&scope.name, partition));
     let container = container(scope, spec, &pod, image, partition);
-    let volumes = encrypts(spec).then(|| vec![tls_volume(&scope.name, partition)]);
+    let volumes = some(tls_volumes(scope, spec, partition).into_iter().map(|(volume, _)| volume).collect());
     let account = pod.service_account_name.clone().unwrap_or_else(|| scope.account().to_owned());
     let security_context = Some(pod.security_context.clone().unwrap_or_else(security));
     let mut pod_spec = k8s_openapi::api::core::v1::PodSpec {
@@ -113,7 +117,7 @@ fn container(
         env: Some(env),
         ports: Some(ports),
         resources: pod.resources.clone(),
-        volume_mounts: Some(mounts(spec)),
+        volume_mounts: Some(mounts(scope, spec, partition)),
         readiness_probe: Some(probe("/readyz", 2, 2)),
         liveness_probe: Some(probe("/livez", 10, 6)),
         security_context: Some(SecurityContext {
@@ -130,28 +134,35 @@ fn encrypts(spec: &PartitionGroupSpec) -> bool {
     spec.security.tls.tls_type != TlsType::PlainText
 }
 
-fn mounts(spec: &PartitionGroupSpec) -> Vec<VolumeMount> {
+fn mounts(scope: &Scope, spec: &PartitionGroupSpec, partition: PartitionId) -> Vec<VolumeMount> {
     let data = VolumeMount {
         name: names::VOLUME.to_owned(),
         mount_path: VOLUME_PATH.to_owned(),
         ..VolumeMount::default()
     };
-    let tls = VolumeMount {
-        name: TLS_VOLUME.to_owned(),
-        mount_path: TLS_PATH.to_owned(),
+    let tls = tls_volumes(scope, spec, partition).into_iter().map(|(volume, path)| VolumeMount {
+        name: volume.name,
+        mount_path: path.to_owned(),
         read_only: Some(true),
         ..VolumeMount::default()
-    };
-    if encrypts(spec) { vec![data, tls] } else { vec![data] }
+    });
+    [data].into_iter().chain(tls).collect()
 }
 
-/// The volume with the certificate of the partition. The kubelet updates it when the Secret changes, without a restart.
-fn tls_volume(group: &str, partition: PartitionId) -> Volume {
-    let secret = SecretVolumeSource {
-        secret_name: Some(names::tls_secret(group, partition)),
-        ..SecretVolumeSource::default()
-    };
-    Volume { name: TLS_VOLUME.to_owned(), secret: Some(secret), ..Volume::default() }
+/// The volumes with certificates, and their paths. The kubelet updates them when a Secret changes, without a restart.
+fn tls_volumes(
+    scope: &Scope,
+    spec: &PartitionGroupSpec,
+    partition: PartitionId,
+) -> Vec<(Volume, &'static str)> {
+    let own = encrypts(spec).then(|| names::tls_secret(&scope.name, partition));
+    let of_etcd = spec.etcd_of(partition).and_then(|etcd| etcd.tls_secret_name.clone());
+    let all = [(own, TLS_VOLUME, TLS_PATH), (of_etcd, ETCD_TLS_VOLUME, ETCD_TLS_PATH)];
+    let volumes = all.into_iter().filter_map(|(secret, name, path)| {
+        let secret = SecretVolumeSource { secret_name: Some(secret?), ..SecretVolumeSource::default() };
+        Some((Volume { name: name.to_owned(), secret: Some(secret), ..Volume::default() }, path))
+    });
+    volumes.collect()
 }
 
 fn probe(path: &str, period_seconds: i32, failure_threshold: i32) -> Probe {
@@ -212,15 +223,8 @@ fn variables(scope: &Scope, spec: &PartitionGroupSpec, partition: PartitionId) -
     if spec.security.access == AccessType::Open {
         variables.push(value("SYNOD_CLIENT_ACCESS", "open".to_owned()));
     }
-    if let Some(etcd) = spec.etcd_of(partition) {
-        variables.push(value("SYNOD_ETCD_LISTEN", format!("[::]:{ETCD_PORT}")));
-        // The kubelet replaces `$(NAME)` with a variable, and `$$` with `$`.
-        variables.push(value("SYNOD_ETCD_KEYSPACE", etcd.keyspace.replace('$', "$$")));
-        variables.push(value("SYNOD_ETCD_HISTORY_HOURS", etcd.history_hours.to_string()));
-        let (interval, origins) = (etcd.progress_interval_ms, etcd.allowed_origins.as_ref());
-        variables.extend(interval.map(|ms| value("SYNOD_ETCD_PROGRESS_INTERVAL_MS", ms.to_string())));
-        variables.extend(origins.map(|all| value("SYNOD_ETCD_ALLOWED_ORIGINS", all.join(","))));
-    }
+    let of_etcd = spec.etcd_of(partition).into_iter().flat_map(etcd_variables);
+    variables.extend(of_etcd.map(|(name, text)| value(name, text)));
     if spec.atomix_2019.is_some() {
         let listen = format!("{partition}=[::]:{ATOMIX_2019_PORT}");
         variables.push(value("SYNOD_ATOMIX_2019_LISTEN", listen));
@@ -229,6 +233,27 @@ fn variables(scope: &Scope, spec: &PartitionGroupSpec, partition: PartitionId) -
         variables.push(value("SYNOD_AUDIT", spec.security.audit.as_str().to_owned()));
     }
     variables
+}
+
+/// A field that is not set has no variable, so that the pods of an existing group stay as they are.
+fn etcd_variables(etcd: &EtcdSpec) -> Vec<(&'static str, String)> {
+    let flag = |is_set: bool| is_set.then(|| "true".to_owned());
+    let all = [
+        ("SYNOD_ETCD_LISTEN", Some(format!("[::]:{ETCD_PORT}"))),
+        // The kubelet replaces `$(NAME)` with a variable, and `$$` with `$`.
+        ("SYNOD_ETCD_KEYSPACE", Some(etcd.keyspace.replace('$', "$$"))),
+        ("SYNOD_ETCD_HISTORY_HOURS", Some(etcd.history_hours.to_string())),
+        ("SYNOD_ETCD_PROGRESS_INTERVAL_MS", etcd.progress_interval_ms.map(|ms| ms.to_string())),
+        ("SYNOD_ETCD_ALLOWED_ORIGINS", etcd.allowed_origins.as_ref().map(|all| all.join(","))),
+        ("SYNOD_ETCD_ACCESS", etcd.access.map(|access| access.as_str().to_owned())),
+        ("SYNOD_ETCD_TLS_DIR", etcd.tls_secret_name.as_ref().map(|_| ETCD_TLS_PATH.to_owned())),
+        ("SYNOD_ETCD_PLAIN_TEXT", flag(etcd.plain_text)),
+        ("SYNOD_ETCD_ADVERTISE_URLS", Some(etcd.advertise_urls.join(",")).filter(|all| !all.is_empty())),
+        ("SYNOD_ETCD_PUBLIC_MEMBER_LIST", flag(etcd.public_member_list)),
+        ("SYNOD_ETCD_AWAIT_IMPORT", flag(etcd.await_import)),
+        ("SYNOD_ETCD_REVISIONS_BY_CLOCK", flag(etcd.revisions_by_clock)),
+    ];
+    all.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
 }
 
 /// The Service of any partition, then its first pod: a certificate from the user might lack the name of the Service.

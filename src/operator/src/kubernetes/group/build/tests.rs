@@ -265,6 +265,45 @@ fn settings_for_etcd_clients_reach_the_replicas() {
 }
 
 #[test]
+fn policy_of_the_etcd_port_adds_only_its_own_variables() {
+    let variables =
+        |etcd: &str| environment(&json_of(&built(&format!("{{partitions: 1, etcd: {{{etcd}}}}}")).sets[0]));
+    let unset = variables("");
+    assert_eq!(unset.keys().filter(|name| name.starts_with("SYNOD_ETCD_")).count(), 3);
+    for (etcd, expected) in [
+        ("awaitImport: false, advertiseUrls: []", ""),
+        ("access: Certificate", "SYNOD_ETCD_ACCESS=restricted"),
+        ("access: Open, plainText: true", "SYNOD_ETCD_ACCESS=open SYNOD_ETCD_PLAIN_TEXT=true"),
+        ("tlsSecretName: mine", "SYNOD_ETCD_TLS_DIR=/etc/synod/etcd-tls"),
+        ("advertiseUrls: ['http://a:1', 'http://b:2']", "SYNOD_ETCD_ADVERTISE_URLS=http://a:1,http://b:2"),
+        ("publicMemberList: true", "SYNOD_ETCD_PUBLIC_MEMBER_LIST=true"),
+        ("awaitImport: true", "SYNOD_ETCD_AWAIT_IMPORT=true"),
+        ("revisionsByClock: true", "SYNOD_ETCD_REVISIONS_BY_CLOCK=true"),
+    ] {
+        let added = variables(etcd).into_iter().filter(|(name, value)| unset.get(name) != Some(value));
+        assert_eq!(Vec::from_iter(added.map(|(name, value)| format!("{name}={value}"))).join(" "), expected);
+    }
+}
+
+#[test]
+fn only_pods_with_the_etcd_port_mount_its_secret() {
+    for tls in ["Operator", "PlainText"] {
+        let spec =
+            format!("{{partitions: 2, etcd: {{tlsSecretName: mine}}, security: {{tls: {{type: {tls}}}}}}}");
+        let has = |list: &Value, item: Value| list.as_array().is_some_and(|all| all.contains(&item));
+        for set in &built(&spec).sets {
+            let set = json_of(set);
+            let pod = &set["spec"]["template"]["spec"];
+            let serves = environment(&set).contains_key("SYNOD_ETCD_LISTEN");
+            let volume = json!({"name": "etcd-tls", "secret": {"secretName": "mine"}});
+            let mount = json!({"name": "etcd-tls", "mountPath": "/etc/synod/etcd-tls", "readOnly": true});
+            assert_eq!(has(&pod["volumes"], volume), serves);
+            assert_eq!(has(&pod["containers"][0]["volumeMounts"], mount), serves);
+        }
+    }
+}
+
+#[test]
 fn replicas_of_the_keyspace_serve_etcd_clients() {
     let spec = "{partitions: 2, etcd: {keyspace: shop, historyHours: 7}}";
     let objects = built(spec);

@@ -70,6 +70,7 @@ impl Report<'_> {
         let full = [(pressure, &advice), (storage, &warning)].into_iter().filter(|it| it.0 == reasons::FULL);
         let mut if_ready = "all members are ready".to_owned();
         status::append(&mut if_ready, full.map(|(_, text)| text.clone()));
+        status::append(&mut if_ready, self.observed.iter().filter_map(|it| it.usage.gateway_notice()));
         let ready = self.ready(is_ready, reason, if is_ready { truncated(&if_ready) } else { message });
         let progressing = self.progressing(partitions);
         vec![
