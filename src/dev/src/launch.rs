@@ -9,10 +9,10 @@ use std::process::Stdio;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, ChildStdin};
 
-use super::backup;
 use super::log::{self, LogCopier};
 use super::settings::Settings;
 use super::state::{GroupState, NodeState};
+use super::{backup, etcd};
 
 /// The command line and files of a node process.
 #[derive(Clone, Debug)]
@@ -50,22 +50,6 @@ impl Launch {
         if let Some(reads) = spec.protocol.reads {
             add("--reads", reads.as_str().into());
         }
-        if let Some(etcd) = spec.etcd.as_ref().filter(|_| group.has_etcd(node)) {
-            add("--etcd-listen", listen(node.ports.etcd).into());
-            add("--etcd-keyspace", etcd.keyspace.clone().into());
-            add("--etcd-history-hours", etcd.history_hours.to_string().into());
-            if let Some(interval) = etcd.progress_interval_ms {
-                add("--etcd-progress-interval-ms", interval.to_string().into());
-            }
-            // A browser runs on this host, so the default is stricter than that of a node.
-            add(
-                "--etcd-allowed-origins",
-                etcd.allowed_origins.as_deref().unwrap_or_default().join(",").into(),
-            );
-            if let Some(dir) = &settings.etcd_tls_dir {
-                add("--etcd-tls-dir", dir.into());
-            }
-        }
         for (partition, port) in group.atomix_2019_ports() {
             add("--atomix-2019-listen", format!("{partition}={}", listen(port)).into());
         }
@@ -74,6 +58,10 @@ impl Launch {
             add("--election-timeout-ms", options.election_timeout_ms.to_string().into());
             add("--snapshot-log-bytes", options.snapshot_log_bytes.to_string().into());
             add("--log-tail-bytes", options.log_tail_bytes.to_string().into());
+        }
+        if let Some(spec) = spec.etcd.as_ref().filter(|_| group.has_etcd(node)) {
+            add("--etcd-listen", listen(node.ports.etcd).into());
+            arguments.extend(etcd::arguments(spec, settings.etcd_tls_dir.as_deref()));
         }
         let (namespace, name) = &key;
         let label = settings.verbose.then(|| format!("{namespace}/{name} {}", node.name));

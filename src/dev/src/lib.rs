@@ -19,6 +19,7 @@ mod backup;
 mod console;
 mod deleted;
 mod directory;
+mod etcd;
 mod group;
 mod launch;
 mod lock;

@@ -47,7 +47,8 @@ pub struct Arguments {
 
     /// Directory with ca.crt, tls.crt and tls.key for the ports of etcd clients [default: no TLS].
     ///
-    /// Client certificates are optional. They must be signed by ca.crt, and their common name is the etcd user.
+    /// Client certificates are optional, unless spec.etcd.access is Certificate. They must be signed by ca.crt, and their
+    /// common name is the etcd user.
     #[arg(long, value_name = "DIR")]
     etcd_tls_dir: Option<PathBuf>,
 

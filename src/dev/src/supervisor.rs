@@ -237,14 +237,18 @@ fn banner(
         let _ = writeln!(text, "  group       {namespace}/{name}: {partitions}, {replicas} each{sets}");
         let nodes = group.nodes.iter().map(|node| settings.address(node.ports.client));
         let _ = writeln!(text, "  nodes       {}", nodes.collect::<Vec<_>>().join(" "));
-        if spec.etcd.is_some() {
-            let scheme = if settings.etcd_tls_dir.is_some() { "https://" } else { "" };
+        if let Some(etcd) = &spec.etcd {
+            let tls_dir = settings.etcd_tls_dir.as_deref();
+            let scheme = if tls_dir.is_some() && !etcd.plain_text { "https://" } else { "" };
             let nodes = group
                 .nodes
                 .iter()
                 .filter(|node| group.has_etcd(node))
                 .map(|node| format!("{scheme}{}", settings.address(node.ports.etcd)));
             let _ = writeln!(text, "  etcd        {}", nodes.collect::<Vec<_>>().join(","));
+            if let Some(caveat) = super::etcd::caveat(etcd, tls_dir) {
+                let _ = writeln!(text, "              {caveat}");
+            }
         }
         let partitions: Vec<_> = group.atomix_2019_ports().map(|(_, port)| settings.address(port)).collect();
         if !partitions.is_empty() {

@@ -30,7 +30,7 @@ const NO_CLAIM: &str =
 const NO_IDENTITY: &str = "only pods have a workload identity: use secretName";
 
 /// The paths in the spec of a PartitionGroup that have no effect here, each with the reason.
-const REJECTED: [(&str, &str); 16] = [
+const REJECTED: [(&str, &str); 17] = [
     ("replicas", "each node has a replica: list the nodes in `nodes`"),
     ("durability", "the field is deprecated and has no effect: remove it"),
     ("storage", "only Kubernetes has volumes: start each node with --data-dir"),
@@ -43,6 +43,7 @@ const REJECTED: [(&str, &str); 16] = [
     ("commonMetadata", "only Kubernetes objects have labels and annotations: remove this field"),
     ("maxSets", "no controller adds machines: list them in `sets`"),
     ("paused", "there is no controller to pause: remove this field"),
+    ("etcd.tlsSecretName", "only Kubernetes has Secrets: start each node with --etcd-tls-dir"),
     ("backup.verifyInterval", "no controller starts verifications: run `synod backup verify` from a timer"),
     (
         "backup.restoreIfExists",
@@ -120,6 +121,14 @@ impl GroupFile {
     /// The default directory of the certificates, next to the file. `None` without TLS.
     pub fn tls_dir(&self) -> Option<PathBuf> {
         self.has_tls.then(|| self.dir.join("tls"))
+    }
+
+    /// The warning that the client port bypasses the users of etcd.
+    pub fn etcd_exposure(&self) -> Option<&'static str> {
+        (self.has_tls && self.is_open && self.spec.etcd.is_some()).then_some(
+            "every process that can reach the client port can read and change the keys of etcd clients without a password: \
+             replace `access: Open` with `etcd.access: Open`, and restart the nodes",
+        )
     }
 
     pub(crate) fn parse(text: &str, dir: PathBuf) -> Result<Self, Problem> {
@@ -425,6 +434,10 @@ mod tests {
             (more("pod: {logLevel: Debug}"), "pod: only Kubernetes"),
             (more("etcd: {progressIntervalMs: 1}"), "etcd.progressIntervalMs: "),
             (more("etcd: {port: 1}"), "etcd.port: "),
+            (more("etcd: {tlsSecretName: a}"), "etcd.tlsSecretName: only Kubernetes"),
+            (more("etcd: {plainText: true}"), "etcd.plainText: "),
+            (more("etcd: {advertiseUrls: [a]}"), "etcd.advertiseUrls: "),
+            (more("etcd: {revisionsByClock: true}\nfeatureLevel: 3"), "etcd.revisionsByClock: "),
             (more(&backup("").replace("id: one,", "")), "backup.id: set it"),
             (more(&backup("").replace("one", "../one")), "backup.id: "),
             (more(&backup("").replace("///a", "///a.synod")), "backup.destination: "),

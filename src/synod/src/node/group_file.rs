@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::{Context as _, anyhow, bail};
 use clap::{Args as _, FromArgMatches as _, ValueEnum};
 use futures::future::select_all;
+use synod_api::v1alpha1::EtcdSpec;
 use synod_machines::internal::GroupFile;
 use synod_machines::read_tls_dir;
 use synod_node::Node;
@@ -21,7 +22,7 @@ use crate::backup;
 const READ_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The options that the file replaces.
-const REPLACED: [&str; 37] = [
+const REPLACED: [&str; 42] = [
     "in_set",
     "shared_state_limit",
     "balance_leaders",
@@ -30,11 +31,16 @@ const REPLACED: [&str; 37] = [
     "admin_listen",
     "metrics_listen",
     "etcd_listen",
-    "etcd_tls_dir",
     "etcd_keyspace",
     "etcd_history_hours",
     "etcd_progress_interval_ms",
     "etcd_allowed_origins",
+    "etcd_access",
+    "etcd_plain_text",
+    "etcd_advertise_urls",
+    "etcd_public_member_list",
+    "etcd_await_import",
+    "etcd_revisions_by_clock",
     "client_address",
     "peer_address",
     "partition_addresses",
@@ -137,19 +143,30 @@ impl Arguments {
             self.log_tail_bytes = Some(options.log_tail_bytes);
         }
         if let Some(etcd) = spec.etcd.clone() {
-            if let Some(interval) = etcd.progress_interval_ms {
-                self.etcd_progress_interval_ms = interval.into();
-            }
-            if let Some(origins) = etcd.allowed_origins {
-                self.etcd_allowed_origins = origins;
-            }
             self.etcd_listen = Some(listen(address.etcd_port()));
-            self.etcd_keyspace = etcd.keyspace;
-            self.etcd_history_hours = etcd.history_hours;
+            self.set_etcd(etcd)?;
         }
         let command = backup::Arguments::augment_args(clap::Command::new("node").no_binary_name(true));
         self.backup =
             backup::Arguments::from_arg_matches(&command.try_get_matches_from(file.backup_options())?)?;
+        Ok(())
+    }
+
+    fn set_etcd(&mut self, etcd: EtcdSpec) -> anyhow::Result<()> {
+        if let Some(interval) = etcd.progress_interval_ms {
+            self.etcd_progress_interval_ms = interval.into();
+        }
+        if let Some(origins) = etcd.allowed_origins {
+            self.etcd_allowed_origins = origins;
+        }
+        self.etcd_keyspace = etcd.keyspace;
+        self.etcd_history_hours = etcd.history_hours;
+        self.etcd_access = etcd.access.map(|access| value(access.as_str())).transpose()?;
+        self.etcd_plain_text = etcd.plain_text;
+        self.etcd_advertise_urls = etcd.advertise_urls;
+        self.etcd_public_member_list = etcd.public_member_list;
+        self.etcd_await_import = etcd.await_import;
+        self.etcd_revisions_by_clock = etcd.revisions_by_clock;
         Ok(())
     }
 }
@@ -226,6 +243,7 @@ mod tests {
             "data_dir",
             "config",
             "listen",
+            "etcd_tls_dir",
             "atomix_2019_listen",
             "tls_dir",
             "connection_threads",
@@ -246,8 +264,20 @@ mod tests {
         }
         assert_eq!(
             Vec::from_iter(schema.properties.unwrap().into_keys()),
-            ["allowedOrigins", "historyHours", "keyspace", "progressIntervalMs"],
-            "copy the new field from the file to the options of the node, then add it here"
+            [
+                "access",
+                "advertiseUrls",
+                "allowedOrigins",
+                "awaitImport",
+                "historyHours",
+                "keyspace",
+                "plainText",
+                "progressIntervalMs",
+                "publicMemberList",
+                "revisionsByClock",
+                "tlsSecretName"
+            ],
+            "copy the new field from the file to the options of the node, or reject it in the file, then add it here"
         );
     }
 }
