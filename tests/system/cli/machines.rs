@@ -470,3 +470,41 @@ async fn wrong_file_names_its_field_and_changes_nothing() {
     fs::remove_dir_all(machines.dir.path().join("ca")).unwrap();
     machines.fails("group certificates", 2, "has no CA").await;
 }
+
+#[tokio::test]
+async fn commands_warn_if_the_client_port_exposes_the_keys_of_etcd() {
+    let mut machines = Machines::new(1).await;
+    machines.write("group.yaml", "a", "");
+    machines.start("a").await;
+    for (fields, line, warns) in [
+        ("access: Open\netcd: {}", "group init", true),
+        ("access: Open\netcd: {}", "status --wait 60s", true),
+        ("access: Open\netcd: {}", "group status", true),
+        ("etcd: {access: Open}", "status", false),
+        ("access: Open", "status", false),
+    ] {
+        machines.write("group.yaml", "a", fields);
+        let output = machines.run(line).await;
+        assert_eq!((output.code, output.err.contains("etcd.access: Open")), (0, warns), "{line}: {output:?}");
+    }
+}
+
+#[tokio::test]
+async fn node_rejects_an_etcd_port_that_could_not_open() {
+    let machines = Machines::new(1).await;
+    for (fields, options, message) in [
+        ("tls: false\netcd: {access: Certificate}", "", "requires TLS"),
+        ("tls: false\netcd: {}", "--etcd-tls-dir missing", "--etcd-tls-dir"),
+        (
+            "etcd: {access: Open, plainText: true}",
+            "--tls-dir nodes/a --etcd-tls-dir nodes/a",
+            "conflicts with --etcd-tls-dir",
+        ),
+    ] {
+        machines.write("group.yaml", "a", fields);
+        let output = machines
+            .run(&format!("node --name a --data-dir data --listen {} {options}", machines.host))
+            .await;
+        assert!(output.code != 0 && output.err.contains(message), "{fields}: {output:?}");
+    }
+}

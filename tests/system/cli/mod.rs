@@ -8,6 +8,7 @@ mod bulk;
 mod inspection;
 mod invalid_input;
 mod jobs;
+mod keyspace_state;
 mod kinds;
 mod machines;
 mod manifests;

@@ -28,10 +28,14 @@ pub struct Output {
 impl Synod {
     /// Starts a group named "sample" and waits until it is ready.
     pub async fn start(partitions: u32, replicas: u32) -> Self {
+        Self::with_spec(&format!("partitions: {partitions}, replicas: {replicas}")).await
+    }
+
+    /// As [`Synod::start`], with these fields in the spec.
+    pub async fn with_spec(spec: &str) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let spec = format!("partitions: {partitions}, replicas: {replicas}");
         let secrets = format!("--secrets-dir={}/secrets", dir.path().display());
-        let dev = Dev::with_group(dir.path(), "sample", &spec, &[&secrets]).await;
+        let dev = Dev::with_group(dir.path(), "sample", spec, &[&secrets]).await;
         Self { dir, controller: dev.controller_address(), dev }
     }
 

@@ -67,6 +67,7 @@ impl Arguments {
                 printer.table(&group, std::slice::from_ref(&group))?;
             }
             Verb::Status { name } => {
+                super::machines::warn(&target);
                 let group = Group::from(target.with_group_name(name).describe().await?);
                 group.print_members(&mut printer, &group)?;
                 return Ok(if group.ready { Exit::SUCCESS } else { Exit::UNAVAILABLE });

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use serde::Serialize;
+use synod_client::internal::{freeze_keyspace, keyspace_state};
 use synod_client::keyspace::{Change, Entry as KeyEntry, Keys, Options};
+use synod_proto::keyspace::v1::StateResponse;
 
 use super::bulk::{Collection, Export, Import};
 use super::configure::Configure;
@@ -85,6 +87,12 @@ pub(super) enum Verb {
         #[arg(long, value_name = "REVISION")]
         after: Option<i64>,
     },
+    /// Print whether a keyspace is unused, catching up with an etcd, serving or frozen.
+    State,
+    /// Reject all writes and stop the expiry of leases, and print the final revision. Reads and watches continue.
+    Freeze,
+    /// Accept writes again, restart the TTLs of all leases, and print the revision.
+    Unfreeze,
 }
 
 /// The options of `configure`.
@@ -208,6 +216,38 @@ struct Written {
     revision: i64,
 }
 
+/// Where a keyspace is in its life cycle, for output.
+#[derive(Serialize)]
+struct LifeCycle {
+    state: String,
+    revision: i64,
+    keys: u64,
+    /// Set during a move from etcd.
+    stage: Option<String>,
+}
+
+impl From<StateResponse> for LifeCycle {
+    fn from(response: StateResponse) -> Self {
+        let word = |name: &str| name.to_ascii_lowercase().replace('_', "-");
+        let progress = response.progress.as_ref();
+        Self {
+            state: word(response.state().as_str_name()),
+            revision: progress.map_or(response.revision, |it| it.revision),
+            keys: response.keys,
+            stage: progress.map(|it| word(it.stage().as_str_name())),
+        }
+    }
+}
+
+impl Row for LifeCycle {
+    const HEADERS: &'static [&'static str] = &["STATE", "REVISION", "KEYS", "STAGE"];
+
+    fn cells(&self) -> Vec<String> {
+        let stage = self.stage.as_deref().unwrap_or("-").to_owned();
+        vec![self.state.clone(), self.revision.to_string(), self.keys.to_string(), stage]
+    }
+}
+
 impl Verbs for Verb {
     const NOUN: &str = "keyspace";
 
@@ -256,6 +296,14 @@ impl Verbs for Verb {
                 options.merging().apply(call, store).await?;
             }
             Self::Compact { revision } => keyspace.compact(revision).await?,
+            Self::State => {
+                let found = LifeCycle::from(keyspace_state(&keyspace).await?);
+                printer.table(&found, std::slice::from_ref(&found))?;
+            }
+            verb @ (Self::Freeze | Self::Unfreeze) => {
+                let revision = freeze_keyspace(&keyspace, matches!(verb, Self::Freeze)).await?;
+                printer.result(&Written { revision }, &revision.to_string())?;
+            }
             Self::Watch { keys, after } => {
                 let (mut stop, mut changes) =
                     (Stop::new()?, keyspace.watch(Keys::prefix(keys.prefix), after));
@@ -292,7 +340,18 @@ fn report(Change { revision, key, entry, .. }: Change) -> (Record, String) {
 
 #[cfg(test)]
 mod tests {
+    use synod_proto::keyspace::v1::r#move::Stage;
+    use synod_proto::keyspace::v1::{Move, state_response};
+
     use super::*;
+
+    #[test]
+    fn state_has_the_revision_and_stage_of_a_move() {
+        let progress = Some(Move { revision: 70, stage: Stage::Following.into(), ..Default::default() });
+        let state = state_response::State::CatchingUp.into();
+        let response = StateResponse { state, revision: 1, keys: 3, progress, ..Default::default() };
+        assert_eq!(LifeCycle::from(response).cells(), ["catching-up", "70", "3", "following"]);
+    }
 
     #[test]
     fn change_is_printed_as_one_line() {

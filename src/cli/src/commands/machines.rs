@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use serde::Serialize;
+use synod_machines::internal::GroupFile;
 use synod_machines::{Issuing, Pace};
 
 use crate::exit::Failure;
@@ -100,6 +101,13 @@ fn print(printing: Printing, changed: Result<bool, synod_types::Error>) -> Resul
     printing.printer().result(&Changed { changed }, if changed { "done" } else { "nothing to change" })
 }
 
+/// Prints the warning about the file of `--config`, if there is one.
+pub(super) fn warn(target: &Target) {
+    if let Some(warning) = target.group_file().ok().and_then(GroupFile::etcd_exposure) {
+        progress::notice(&format!("warning: {warning}"));
+    }
+}
+
 impl GroupVerb {
     pub(super) async fn run(self, target: &Target, printing: Printing) -> Result<(), Failure> {
         let file = target.group_file()?;
@@ -109,6 +117,7 @@ impl GroupVerb {
                 done.map(|lines| lines.iter().for_each(|line| progress::notice(line))).map(|()| true)
             }
             Self::Init { waiting } => {
+                warn(target);
                 target.machines().await?.init(file, waiting.pace(target)).await.map(|()| true)
             }
             Self::Apply { remove, waiting } => {

@@ -35,6 +35,7 @@ pub(crate) struct Arguments {
 
 impl Arguments {
     pub(crate) async fn run(self) -> Result<Exit, Failure> {
+        super::machines::warn(&self.target);
         let groups = match self.wait {
             Some(wait) => self.ready_within(wait).await?,
             None => self.groups().await?,
