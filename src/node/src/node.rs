@@ -1,9 +1,9 @@
 //! Startup, servers and graceful shutdown of a node.
 
-use std::convert::identity;
+pub(crate) mod gateways;
+
 use std::io;
 use std::net::SocketAddr;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -39,14 +39,13 @@ use crate::host::handle::ReplicaStatus;
 use crate::memory::{requests, responses, streams};
 use crate::net::accept::{Acceptor, connection_limit};
 use crate::net::dialer::Dialer;
-use crate::net::gateway_server;
 use crate::net::peers::{MESSAGE_BYTES_MAX, Peers};
 use crate::net::tls::{self, Port, ServerConnection, Tls, TlsError};
 use crate::service::access::{Authenticator, mark_session_stream};
 use crate::service::waiting_calls::{STREAMS_MAX, WaitingCalls};
 use crate::service::{
-    AdminService, GatewayRoutes, PeerService, Primitives, SERVICE_NAMES, SessionService, UnaryService,
-    add_services, health, reject_on_client_port, run_command, serve_batch,
+    AdminService, PeerService, SERVICE_NAMES, SessionService, UnaryService, add_services, health,
+    reject_on_client_port, run_command, serve_batch,
 };
 use crate::telemetry::http::HttpServer;
 use crate::telemetry::metrics::Metrics;
@@ -57,10 +56,6 @@ const CLIENTS_MAX: usize = 16_384;
 const NODES_MAX: usize = 4_096;
 const ADMINISTRATORS_MAX: usize = 1_024;
 const SCRAPERS_MAX: usize = 1_024;
-
-/// Flow control window of a gateway's stream. Go clients send one frame per message, and the HTTP/2 library closes a
-/// connection with about 33,000 unread small frames. So a client must have to wait before that.
-const GATEWAY_WINDOW_BYTES: u32 = 128 << 10;
 
 /// Number of ports, which share the connections that the limit on open files allows.
 const PORTS: usize = 5;
@@ -135,106 +130,6 @@ impl Node {
     /// As [`Node::start`].
     pub async fn start_with_connections_on(config: Config, connections: Handle) -> Result<Self, StartError> {
         Self::start_with(config, Hosting { connections: Some(connections), ..Hosting::default() }).await
-    }
-
-    /// Serves another protocol on a port of its own, with the certificates and permissions of the port for clients. `name`
-    /// is the name of the protocol. Returns the bound address.
-    ///
-    /// # Errors
-    /// [`StartError::Listen`].
-    pub async fn add_gateway(
-        &mut self,
-        address: SocketAddr,
-        name: &'static str,
-        routes: impl FnOnce(Primitives) -> GatewayRoutes,
-    ) -> Result<SocketAddr, StartError> {
-        self.add_gateway_with_front(address, name, None, routes, identity).await
-    }
-
-    /// As [`Node::add_gateway`], for a node without TLS: this port uses the files in `tls_dir`. They encrypt the connections and
-    /// verify the [names of clients](crate::client_common_name), but do not restrict access. A node with TLS ignores them.
-    ///
-    /// # Errors
-    /// [`StartError::Listen`] and [`StartError::Tls`].
-    pub async fn add_tls_gateway(
-        &mut self,
-        address: SocketAddr,
-        name: &'static str,
-        tls_dir: &Path,
-        routes: impl FnOnce(Primitives) -> GatewayRoutes,
-    ) -> Result<SocketAddr, StartError> {
-        self.add_gateway_with_front(address, name, Some(tls_dir), routes, identity).await
-    }
-
-    /// As [`Node::add_gateway`], or with `tls_dir` as [`Node::add_tls_gateway`]. `front` adds layers to all routes. They come
-    /// before the authentication, so they also see the calls that it rejects.
-    ///
-    /// # Errors
-    /// [`StartError::Listen`] and [`StartError::Tls`].
-    pub async fn add_gateway_with_front(
-        &mut self,
-        address: SocketAddr,
-        name: &'static str,
-        tls_dir: Option<&Path>,
-        routes: impl FnOnce(Primitives) -> GatewayRoutes,
-        front: impl FnOnce(axum::Router) -> axum::Router,
-    ) -> Result<SocketAddr, StartError> {
-        let own = tls_dir.map(Tls::open_for_gateway).transpose()?.map(Arc::new);
-        let (tls, runtime) = (self.tls.clone().or(own.clone()), self.connections.clone());
-        let listener = within(&runtime, || listen(address, name))?;
-        if let Some(own) = own {
-            self.servers.spawn(until_shutdown(own.watch_files(), self.shutdown.subscribe()));
-        }
-        Ok(within(&runtime, || self.serve_gateway(listener, name, tls, routes, front)))
-    }
-
-    /// As [`Node::add_gateway`], for clients without encryption: everyone who can reach the port has all permissions,
-    /// except for web pages.
-    /// Several processes can share the port, which then distributes the connections between them.
-    ///
-    /// The current runtime serves this port. On a single thread, calls reach the replica in the order in which they start.
-    ///
-    /// # Errors
-    /// [`StartError::Listen`].
-    pub async fn add_plain_text_gateway(
-        &mut self,
-        address: SocketAddr,
-        name: &'static str,
-        routes: impl FnOnce(Primitives) -> GatewayRoutes,
-    ) -> Result<SocketAddr, StartError> {
-        let listener = listen_on(address, name, true)?;
-        Ok(self.serve_gateway(listener, name, None, routes, gateway_server::without_web_pages))
-    }
-
-    fn serve_gateway(
-        &mut self,
-        listener: TcpListener,
-        name: &'static str,
-        tls: Option<Arc<Tls>>,
-        routes: impl FnOnce(Primitives) -> GatewayRoutes,
-        front: impl FnOnce(axum::Router) -> axum::Router,
-    ) -> SocketAddr {
-        let address = bound(&listener);
-        let GatewayRoutes { authenticated, open } = routes(Primitives(self.host.clone()));
-        let of_node = self.tls.as_ref().filter(|_| tls.is_some());
-        let authenticator = Authenticator::new(of_node, self.host.config().client_access).for_gateway(name);
-        let limit = || MapRequestLayer::new(requests::limit(self.host.buffers.clone()));
-        let layers = (InterceptorLayer::new(authenticator), limit(), MapResponseLayer::new(responses::hold));
-        let routes = front(authenticated.layer(layers).merge(open.merge(self.health.clone()).layer(limit())));
-        let connections = CLIENTS_MAX.min(connection_limit() / PORTS);
-        let acceptor = Acceptor::new(listener, connections, self.host.metrics.connections(name));
-        let failures = self.host.metrics.handshake_failures(name);
-        let incoming = tls::serve(acceptor, tls, Port::Gateway, failures);
-        let (incoming, http1) = gateway_server::split(incoming, routes.clone(), self.shutdown.subscribe());
-        self.servers.spawn(http1);
-        serve(
-            &mut self.servers,
-            server().initial_stream_window_size(GATEWAY_WINDOW_BYTES),
-            routes.into(),
-            incoming,
-            self.shutdown.subscribe(),
-        );
-        address
     }
 
     /// The bound address for clients.

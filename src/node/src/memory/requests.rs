@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use axum::body::{Body, HttpBody};
 use axum::extract::Request;
+use axum::http::HeaderName;
 use bytes::Bytes;
 use http_body::Frame;
 use synod_types::{Error, ErrorCode};
@@ -38,6 +39,12 @@ const SHARES: usize = 4_096;
 /// Maximum size of a small request.
 const SMALL_BYTES: usize = 16 << 10;
 
+/// No data is smaller with gzip by more than this factor.
+const INFLATION_MAX: usize = 1_032;
+
+/// No server inflates a request to more than this.
+const INFLATED_BYTES_MAX: usize = 8 << 20;
+
 /// Maximum time to wait for the rest of a request.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -55,6 +62,8 @@ const STREAMS: [&str; 8] = [
     "/Produce",
     "/ServerReflectionInfo",
 ];
+
+static ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
 
 /// The total size of the incomplete requests of this process.
 static TOTAL: AtomicUsize = AtomicUsize::new(0);
@@ -81,9 +90,10 @@ fn limit_to(request: Request, bytes_max: usize) -> Request {
         if is_anonymous(path) { (&ANONYMOUS_TOTAL, BYTES_MAX) } else { (&TOTAL, bytes_max) };
     let user = request.extensions().get::<Caller>().and_then(Caller::user);
     let user_total = user.and_then(|id| USER_TOTALS.get(id as usize % SHARES));
+    let is_compressed = request.headers().get(&ENCODING).is_some_and(|encoding| encoding == "gzip");
     request.map(|body| {
         let mut limited = Limited::new(body, is_stream, total, user_total);
-        limited.bytes_max = bytes_max;
+        (limited.bytes_max, limited.is_compressed) = (bytes_max, is_compressed);
         Body::new(limited)
     })
 }
@@ -100,6 +110,7 @@ fn is_anonymous(path: &str) -> bool {
 struct Limited {
     body: Body,
     is_stream: bool,
+    is_compressed: bool,
     /// The size of the current request so far.
     received: usize,
     /// The last four bytes of its header so far.
@@ -123,6 +134,7 @@ impl Limited {
         Self {
             body,
             is_stream,
+            is_compressed: false,
             received: 0,
             length: 0,
             counted: 0,
@@ -135,25 +147,39 @@ impl Limited {
 
     /// Counts the next part of the body. Returns false if there is no memory for it.
     fn admit(&mut self, data: &[u8]) -> bool {
+        let mut inflated = 0;
         if self.body.is_end_stream() {
             self.release();
         } else if self.is_stream {
             self.follow_messages(data);
+        } else if self.is_compressed {
+            inflated = self.follow_compressed(data);
         } else {
             self.received += data.len();
         }
-        let added = self.received - self.counted;
-        self.counted = self.received;
+        let added = self.received + inflated - self.counted;
+        self.counted += added;
         if added == 0 {
             return true;
         }
-        let factor = if self.received <= SMALL_BYTES { 2 } else { 1 };
+        let factor = if self.counted <= SMALL_BYTES { 2 } else { 1 };
         let add = |total: &AtomicUsize, max: usize| {
             total.fetch_add(added, Ordering::Relaxed) + added <= factor * max
         };
         // Both counters must grow, because `release` subtracts from both.
         let fits_share = self.user_total.is_none_or(|total| add(total, self.bytes_max / USER_SHARE));
         add(self.total, self.bytes_max) && fits_share
+    }
+
+    /// Returns the maximum size that the server has inflated. It does so when the message is complete, and then waits for the end
+    /// of the body.
+    fn follow_compressed(&mut self, data: &[u8]) -> usize {
+        for &byte in data.iter().take(HEADER_BYTES.saturating_sub(self.received)) {
+            self.length = (self.length << 8) | u32::from(byte);
+        }
+        self.received += data.len();
+        let is_complete = self.received.checked_sub(HEADER_BYTES) >= Some(self.length as usize);
+        if is_complete { self.received.saturating_mul(INFLATION_MAX).min(INFLATED_BYTES_MAX) } else { 0 }
     }
 
     fn follow_messages(&mut self, mut data: &[u8]) {
@@ -314,5 +340,24 @@ mod tests {
             assert_eq!(USED.load(Ordering::Relaxed), 0);
         }
         assert_eq!(next(&mut body).await, None);
+    }
+
+    #[test]
+    fn compressed_message_counts_as_inflated_until_its_body_ends() {
+        static USED: AtomicUsize = AtomicUsize::new(0);
+        let mut body = stalled(&[], false, &USED);
+        body.is_compressed = true;
+        let parts: [(&[u8], usize); 4] = [
+            (&[1, 0, 0], 3),
+            (&[0, 2, 7], 6),
+            (&[7], 7 + 7 * INFLATION_MAX),
+            (&[0; 9_993], 10_000 + INFLATED_BYTES_MAX),
+        ];
+        for (part, counted) in parts {
+            assert!(body.admit(part));
+            assert_eq!(USED.load(Ordering::Relaxed), counted);
+        }
+        drop(body);
+        assert_eq!(USED.load(Ordering::Relaxed), 0);
     }
 }

@@ -78,6 +78,11 @@ impl Responses {
         has_space.then(|| Unread(vec![Arc::new(Reservation { all: self.unread.clone(), bytes })]))
     }
 
+    /// Whether large reads must wait.
+    pub(crate) fn is_full(&self) -> bool {
+        *self.unread.borrow() >= self.reads_max()
+    }
+
     /// Waits until a large response has space.
     pub(crate) async fn has_space(&self) {
         self.until_below(|| self.reads_max()).await;

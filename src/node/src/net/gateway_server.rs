@@ -30,21 +30,28 @@ use tower::ServiceExt as _;
 
 use super::gateway_stream::GatewayStream;
 use super::tls::ServerConnection;
+use crate::memory::responses::Responses;
 
 type Connections = BoxStream<'static, io::Result<ServerConnection>>;
 
 /// The first bytes of a client of HTTP/2.
 const HTTP_2: [u8; 3] = *b"PRI";
 
+/// A client that is silent after this many bytes might have stopped in the middle of a response.
+const STALLED_BYTES: usize = 4 << 10;
+
 /// Returns the connections of HTTP/2, and the task that serves the others until the node stops.
+///
+/// With `keeps_idle`, a silent connection is closed only if that memory is full, and the connection might hold a part of it.
 pub(crate) fn split(
     mut incoming: Connections,
     router: Router,
+    keeps_idle: Option<Responses>,
     stopping: watch::Receiver<bool>,
 ) -> (Connections, impl Future<Output = ()>) {
     // The port limits the number of connections.
     let (http2, for_grpc) = mpsc::unbounded_channel();
-    let server = Server { router: router.with_state(()), http2, stopping };
+    let server = Server { router: router.with_state(()), http2, keeps_idle, stopping };
     let task = async move {
         let (mut tasks, mut stopped) = (JoinSet::new(), pin!(server.stopped()));
         loop {
@@ -74,6 +81,7 @@ pub(crate) fn without_web_pages(routes: Router) -> Router {
 struct Server {
     router: Router,
     http2: mpsc::UnboundedSender<ServerConnection>,
+    keeps_idle: Option<Responses>,
     stopping: watch::Receiver<bool>,
 }
 
@@ -90,8 +98,13 @@ impl Server {
             () = &mut stopped => return,
         }
         let (peer, calls) = (connection.connect_info(), Arc::<Calls>::default());
-        let stream =
-            Started { start: Bytes::copy_from_slice(&start), stream: connection, calls: calls.clone() };
+        let stream = Started {
+            start: Bytes::copy_from_slice(&start),
+            stream: connection,
+            calls: calls.clone(),
+            keeps_idle: self.keeps_idle,
+            sent_bytes: 0,
+        };
         if start == HTTP_2 {
             // The gRPC server might have stopped.
             let _ = self.http2.send(ServerConnection::new(GatewayStream::new(stream), peer));
@@ -157,6 +170,27 @@ struct Started<S> {
     start: Bytes,
     stream: S,
     calls: Arc<Calls>,
+    keeps_idle: Option<Responses>,
+    /// What was sent since the client has last sent something.
+    sent_bytes: usize,
+}
+
+impl<S> Started<S> {
+    /// Whether the connection stays open after an idle timeout.
+    fn is_kept(&self) -> bool {
+        let Calls { in_progress, has_ended } = &*self.calls;
+        in_progress.load(Ordering::Relaxed) > 0
+            || has_ended.swap(false, Ordering::Relaxed)
+            || self
+                .keeps_idle
+                .as_ref()
+                .is_some_and(|memory| self.sent_bytes < STALLED_BYTES || !memory.is_full())
+    }
+
+    fn sent(&mut self, bytes: usize) -> usize {
+        self.sent_bytes = self.sent_bytes.saturating_add(bytes);
+        bytes
+    }
 }
 
 impl<S: AsyncRead + Unpin> AsyncRead for Started<S> {
@@ -170,13 +204,11 @@ impl<S: AsyncRead + Unpin> AsyncRead for Started<S> {
             buffer.put_slice(&self.start.split_to(bytes));
             return Poll::Ready(Ok(()));
         }
-        let read = ready!(Pin::new(&mut self.stream).poll_read(context, buffer));
-        let Calls { in_progress, has_ended } = &*self.calls;
-        if read.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::TimedOut)
-            && (in_progress.load(Ordering::Relaxed) > 0 || has_ended.swap(false, Ordering::Relaxed))
-        {
-            return Pin::new(&mut self.stream).poll_read(context, buffer);
+        let mut read = ready!(Pin::new(&mut self.stream).poll_read(context, buffer));
+        if read.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::TimedOut) && self.is_kept() {
+            read = ready!(Pin::new(&mut self.stream).poll_read(context, buffer));
         }
+        self.sent_bytes = 0;
         Poll::Ready(read)
     }
 }
@@ -187,7 +219,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Started<S> {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(context, bytes)
+        Pin::new(&mut self.stream).poll_write(context, bytes).map_ok(|bytes| self.sent(bytes))
     }
 
     fn poll_write_vectored(
@@ -195,7 +227,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Started<S> {
         context: &mut Context<'_>,
         parts: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write_vectored(context, parts)
+        Pin::new(&mut self.stream).poll_write_vectored(context, parts).map_ok(|bytes| self.sent(bytes))
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -215,6 +247,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Started<S> {
 mod tests {
     use std::time::Duration;
 
+    use tokio::io::AsyncWriteExt as _;
     use tokio::net::{TcpListener, TcpStream};
     use tokio::time::timeout;
 
@@ -228,11 +261,29 @@ mod tests {
         let (stream, _) = Acceptor::new(listener, 1, Default::default()).next().await;
         let calls = Arc::default();
         let call = Call::start(&calls);
-        let mut stream = Started { start: Bytes::new(), stream, calls };
+        let mut stream = Started { start: Bytes::new(), stream, calls, keeps_idle: None, sent_bytes: 0 };
         assert!(timeout(Duration::from_secs(3_625), stream.read_u8()).await.is_err());
         drop(call);
         assert!(timeout(Duration::from_secs(29), stream.read_u8()).await.is_err(), "the response has time");
         let closed = timeout(Duration::from_secs(32), stream.read_u8()).await.unwrap();
         assert_eq!(closed.unwrap_err().kind(), io::ErrorKind::TimedOut);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn kept_connection_is_closed_only_if_its_response_might_block_others() {
+        for (sent, is_full, is_closed) in
+            [(100, true, false), (STALLED_BYTES, false, false), (STALLED_BYTES, true, true)]
+        {
+            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let _client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+            let (stream, _) = Acceptor::new(listener, 1, Default::default()).next().await;
+            let memory = Responses::default();
+            let _unread = is_full.then(|| memory.reserve(1 << 30).unwrap());
+            let (calls, keeps_idle) = (Arc::default(), Some(memory));
+            let mut stream = Started { start: Bytes::new(), stream, calls, keeps_idle, sent_bytes: 0 };
+            stream.write_all(&vec![0; sent]).await.unwrap();
+            let ended = timeout(Duration::from_secs(3_625), stream.read_u8()).await;
+            assert_eq!(ended.is_ok(), is_closed, "{sent} {is_full}");
+        }
     }
 }

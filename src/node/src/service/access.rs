@@ -15,6 +15,8 @@
 //!
 //! Which request needs which permission is decided by the replica.
 
+mod administer;
+
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -64,6 +66,8 @@ pub(crate) struct Authenticator {
     verifier: Option<Arc<Verifier>>,
     /// Whether this is the port for etcd clients, which have certificates of their own.
     is_for_etcd: bool,
+    /// Whether the port has a CA of its own. Each of its certificates admits a client, and it signs no grants.
+    has_own_ca: bool,
 }
 
 struct Verifier {
@@ -106,16 +110,23 @@ impl Authenticator {
     pub(crate) fn new(tls: Option<&Arc<Tls>>, access: ClientAccess) -> Self {
         let tls = tls.filter(|_| access == ClientAccess::Restricted);
         let verifier = tls.map(|tls| Arc::new(Verifier { tls: tls.clone(), known: Mutex::default() }));
-        Self { verifier, is_for_etcd: false }
+        Self { verifier, is_for_etcd: false, has_own_ca: false }
     }
 
     /// The same for the port of the gateway with this name.
-    pub(crate) fn for_gateway(self, name: &str) -> Self {
-        Self { is_for_etcd: name == ETCD, ..self }
+    pub(crate) fn for_gateway(self, name: &str, has_own_ca: bool) -> Self {
+        Self { is_for_etcd: name == ETCD, has_own_ca, ..self }
     }
 
     pub(crate) fn authenticate<T>(&self, request: &Request<T>) -> Result<Caller, Error> {
         let Some(verifier) = &self.verifier else { return Ok(Caller::Connection(PeerIdentity::Unchecked)) };
+        if self.has_own_ca {
+            let message = "the call has no client certificate: use one that the CA of this port has signed";
+            return match PeerIdentity::of(request) {
+                PeerIdentity::Certified(_) => Ok(Caller::Connection(PeerIdentity::Unchecked)),
+                _ => Err(Error::new(ErrorCode::Unauthenticated, message)),
+            };
+        }
         if let Some(grant) = request.metadata().get_bin(GRANT_METADATA) {
             let is_forwarded = matches!(
                 PeerIdentity::of(request),
@@ -128,7 +139,9 @@ impl Authenticator {
         let is_stream = request.extensions().get::<SessionStream>().is_some();
         let accepts = if is_stream { Memberships::shares_group } else { Memberships::overlaps };
         match PeerIdentity::of(request) {
-            PeerIdentity::Missing if self.is_for_etcd => Err(verifier.no_etcd_certificate()),
+            PeerIdentity::Missing if self.is_for_etcd => {
+                Err(verifier.etcd_error(ErrorCode::Unauthenticated, "the call has no client certificate"))
+            }
             PeerIdentity::Certified(other) if self.is_for_etcd && verifier.is_etcd_client(&other) => {
                 Ok(Caller::Connection(PeerIdentity::EtcdClient(other)))
             }
@@ -139,6 +152,10 @@ impl Authenticator {
                  through the controller",
             )),
             PeerIdentity::Certified(other) if !accepts(verifier.tls.current().memberships(), &other) => {
+                if self.is_for_etcd {
+                    let problem = "the client certificate lacks the URI for etcd clients of this group";
+                    return Err(verifier.etcd_error(ErrorCode::Forbidden, problem));
+                }
                 let message =
                     format!("the client certificate is for {other}, but not for a partition of this node");
                 Err(Error::new(ErrorCode::Forbidden, message))
@@ -179,16 +196,16 @@ impl Verifier {
         self.tls.current().memberships().groups().any(|group| other.is_etcd_client_of(group))
     }
 
-    /// The error for an etcd client without credentials. These clients cannot send a grant.
-    fn no_etcd_certificate(&self) -> Error {
+    /// The error for an etcd client without the right certificate. These clients cannot send a grant.
+    fn etcd_error(&self, code: ErrorCode, problem: &str) -> Error {
         let credentials = self.tls.current();
         let group = credentials.memberships().groups().next().unwrap_or_default();
         let name = group.rsplit('/').next().unwrap_or_default();
         let message = format!(
-            "the call has no client certificate: use the one in the Secret \"{name}-etcd-client-tls\", or another one \
-             with the URI synod://{group}/{ETCD}"
+            "{problem}: use one with the URI synod://{group}/{ETCD}. On Kubernetes, it is in the Secret \
+             \"{name}-etcd-client-tls\". On plain machines, run `synod group certificates --etcd-client NAME`"
         );
-        Error::new(ErrorCode::Unauthenticated, message)
+        Error::new(code, message)
     }
 
     fn remember(&self, encoded: Box<[u8]>, grant: Arc<Grant>) {

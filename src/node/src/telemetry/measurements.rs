@@ -5,6 +5,8 @@ use std::time::Duration;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
+use rustix::process::{Resource, getrlimit};
+use rustix::time::{ClockId, clock_gettime};
 
 use super::metrics::resident_bytes;
 
@@ -28,13 +30,34 @@ pub struct Measurements {
     pub steps: Histogram,
     /// Resident memory of the process.
     pub resident_bytes: u64,
+    /// CPU time of the process.
+    pub cpu_time: Duration,
+    /// Open file descriptors of the process.
+    pub open_files: u64,
+    /// Their limit.
+    pub open_files_max: u64,
+}
+
+fn open_files() -> Option<u64> {
+    const DIR: &str = "/proc/self/fd";
+    // Since Linux 6.2, the size is their number. A list of thousands would delay the thread.
+    let size = std::fs::metadata(DIR).ok()?.len();
+    Some(if size > 0 { size } else { std::fs::read_dir(DIR).ok()?.count() as u64 })
 }
 
 impl Measurements {
     /// `replica` has the durations of syncs and of steps, if there is a replica.
     pub(crate) fn new(peers: PeerTraffic, replica: Option<(Histogram, Histogram)>) -> Self {
         let (log_syncs, steps) = replica.unwrap_or_else(|| (durations(), durations()));
-        Self { peers, log_syncs, steps, resident_bytes: resident_bytes().unwrap_or(0) }
+        Self {
+            peers,
+            log_syncs,
+            steps,
+            resident_bytes: resident_bytes().unwrap_or(0),
+            cpu_time: Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).unwrap_or_default(),
+            open_files: open_files().unwrap_or(0),
+            open_files_max: getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX),
+        }
     }
 
     /// Measurements with a series for each metric. Only the labels have a meaning.

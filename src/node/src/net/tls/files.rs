@@ -120,7 +120,7 @@ impl Credentials {
             roots.add(certificate).map_err(|error| wrong(CA, error.to_string()))?;
         }
         let roots = Arc::new(roots);
-        let configured = configure(roots.clone(), &chain, &key);
+        let configured = configure(roots.clone(), &chain, &key, is_member);
         let (for_clients, with_client_certificates, outbound) =
             configured.map_err(|problem| wrong(CERTIFICATE, problem))?;
         let memberships = Arc::new(memberships);
@@ -159,6 +159,7 @@ fn configure(
     roots: Arc<RootCertStore>,
     chain: &[CertificateDer<'static>],
     key: &PrivateKeyDer<'static>,
+    is_member: bool,
 ) -> Result<Configurations, String> {
     let failed = |error: rustls::Error| error.to_string();
     let provider = Arc::new(crypto::ring::default_provider());
@@ -168,7 +169,7 @@ fn configure(
         let verifier = if is_certificate_optional { verifier.allow_unauthenticated() } else { verifier };
         let (certificates, secret) = own();
         let mut server = ServerConfig::builder_with_provider(provider.clone())
-            .with_protocol_versions(VERSIONS)
+            .with_protocol_versions(if is_member { VERSIONS } else { rustls::ALL_VERSIONS })
             .map_err(failed)?
             .with_client_cert_verifier(verifier.build().map_err(|error| error.to_string())?)
             .with_single_cert(certificates, secret)
@@ -190,4 +191,33 @@ fn configure(
     outbound.resumption = rustls::client::Resumption::disabled();
     outbound.alpn_protocols = vec![HTTP_2.to_vec()];
     Ok((for_clients, with_client_certificates, Arc::new(outbound)))
+}
+
+#[cfg(test)]
+mod tests {
+    use synod_harness::Certificates;
+    use tokio_rustls::rustls::pki_types::ServerName;
+    use tokio_rustls::{TlsAcceptor, TlsConnector};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn only_a_gateway_with_its_own_certificates_accepts_tls_1_2() {
+        let dir = tempfile::tempdir().unwrap();
+        Certificates::default().write(dir.path(), &["synod://default/sample/0"]);
+        for is_member in [false, true] {
+            let credentials = Credentials::read(dir.path(), is_member).unwrap();
+            let config = ClientConfig::builder_with_provider(Arc::new(crypto::ring::default_provider()))
+                .with_protocol_versions(&[&version::TLS12])
+                .unwrap()
+                .with_root_certificates(credentials.roots)
+                .with_no_client_auth();
+            let (client, server) = tokio::io::duplex(1 << 16);
+            let name = ServerName::try_from("127.0.0.1").unwrap();
+            let connect = TlsConnector::from(Arc::new(config)).connect(name, client);
+            let accept = TlsAcceptor::from(credentials.for_gateways).accept(server);
+            let (connected, accepted) = tokio::join!(connect, accept);
+            assert_eq!([connected.is_err(), accepted.is_err()], [is_member; 2]);
+        }
+    }
 }

@@ -148,7 +148,7 @@ impl fmt::Display for Memberships {
 /// The identity of a peer, as far as its connection proves it.
 #[derive(Clone, Debug)]
 pub(crate) enum PeerIdentity {
-    /// Identities are not checked: the connection is not encrypted, or every client is accepted.
+    /// Identities are not checked: the connection is not encrypted, or the port of the call has accepted the client.
     Unchecked,
     /// The peer has no certificate.
     Missing,

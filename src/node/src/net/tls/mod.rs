@@ -10,7 +10,8 @@
 //! - On connections between nodes, both sides present certificates, which must have a partition in common.
 //!   On the port for clients, the server must have one for the requested partition.
 //! - Administrators present a certificate for a group or its administration. The second has no access to data.
-//! - With certificates, only TLS 1.3 is accepted, even if the node's certificate has expired.
+//! - With certificates, only TLS 1.3 is accepted, even if the node's certificate has expired. A gateway with certificates
+//!   of its own also accepts TLS 1.2, for the existing clients of another server.
 //!
 //! Certificates are not issued here.
 

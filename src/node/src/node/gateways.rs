@@ -1,0 +1,258 @@
+//! The ports of gateways: their certificates, who can use them, and when they open.
+
+use std::convert::identity;
+use std::future::{pending, ready};
+use std::io;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use futures::stream::BoxStream;
+use futures::{FutureExt as _, StreamExt as _};
+use rustix::net::sockopt::{set_tcp_keepidle, set_tcp_keepintvl};
+use tokio::net::TcpListener;
+use tonic::service::InterceptorLayer;
+use tower::util::{MapRequestLayer, MapResponseLayer};
+
+use super::{
+    CLIENTS_MAX, Node, PORTS, StartError, bound, listen, listen_on, serve, server, until_shutdown, within,
+};
+use crate::config::ListenError;
+use crate::memory::{requests, responses};
+use crate::net::accept::{Acceptor, connection_limit};
+use crate::net::gateway_server;
+use crate::net::tls::{self, ETCD, Port, Tls};
+use crate::service::access::{Authenticator, ClientAccess};
+use crate::service::{GatewayRoutes, Primitives};
+
+/// Flow control window of a gateway's stream. Go clients send one frame per message, and the HTTP/2 library closes a
+/// connection with about 33,000 unread small frames. So a client must have to wait before that.
+const GATEWAY_WINDOW_BYTES: u32 = 128 << 10;
+
+/// The defaults of etcd for a silent connection. A client that is paused, or reads only during its calls, answers no ping. Its
+/// operating system still answers the probes of TCP.
+const ETCD_PING_INTERVAL: Duration = Duration::from_secs(2 * 3_600);
+const ETCD_PING_TIMEOUT: Duration = Duration::from_secs(20);
+const TCP_PROBE_INTERVAL: Duration = Duration::from_secs(30);
+
+/// The port of a gateway. Nothing here affects another port.
+pub struct GatewayPort {
+    /// The listen address.
+    pub address: SocketAddr,
+    /// The name of the protocol.
+    pub name: &'static str,
+    /// Its certificates.
+    pub tls: PortTls,
+    /// Who can use it. `None` follows the port for clients.
+    pub access: Option<ClientAccess>,
+    /// Without this, an address in use is an error.
+    pub late: Option<LateBind>,
+}
+
+/// The certificates of a port.
+pub enum PortTls {
+    /// Those of the node, if it has any.
+    OfNode,
+    /// Those in a directory. With restricted access, a client needs any certificate of its CA.
+    Own(PathBuf),
+    /// No encryption.
+    PlainText,
+}
+
+/// When to bind an address that another server might have.
+pub struct LateBind {
+    /// Whether to try at the start.
+    pub tries_now: bool,
+    /// Has an item for each later attempt.
+    pub attempts: BoxStream<'static, ()>,
+}
+
+impl Node {
+    /// Serves another protocol on a port of its own, with the certificates and permissions of the port for clients. `name`
+    /// is the name of the protocol. Returns the bound address.
+    ///
+    /// # Errors
+    /// [`StartError::Listen`].
+    pub async fn add_gateway(
+        &mut self,
+        address: SocketAddr,
+        name: &'static str,
+        routes: impl FnOnce(Primitives) -> GatewayRoutes,
+    ) -> Result<SocketAddr, StartError> {
+        self.add_gateway_with_front(address, name, None, routes, identity).await
+    }
+
+    /// As [`Node::add_gateway`], for a node without TLS: this port uses the files in `tls_dir`. They encrypt the connections and
+    /// verify the [names of clients](crate::client_common_name), but do not restrict access. A node with TLS ignores them.
+    ///
+    /// # Errors
+    /// [`StartError::Listen`] and [`StartError::Tls`].
+    pub async fn add_tls_gateway(
+        &mut self,
+        address: SocketAddr,
+        name: &'static str,
+        tls_dir: &Path,
+        routes: impl FnOnce(Primitives) -> GatewayRoutes,
+    ) -> Result<SocketAddr, StartError> {
+        self.add_gateway_with_front(address, name, Some(tls_dir), routes, identity).await
+    }
+
+    /// As [`Node::add_gateway`], or with `tls_dir` as [`Node::add_tls_gateway`]. `front` adds layers to all routes. They come
+    /// before the authentication, so they also see the calls that it rejects.
+    ///
+    /// # Errors
+    /// [`StartError::Listen`] and [`StartError::Tls`].
+    pub async fn add_gateway_with_front(
+        &mut self,
+        address: SocketAddr,
+        name: &'static str,
+        tls_dir: Option<&Path>,
+        routes: impl FnOnce(Primitives) -> GatewayRoutes,
+        front: impl FnOnce(axum::Router) -> axum::Router,
+    ) -> Result<SocketAddr, StartError> {
+        let tls =
+            tls_dir.filter(|_| self.tls.is_none()).map_or(PortTls::OfNode, |dir| PortTls::Own(dir.into()));
+        self.add_gateway_on(GatewayPort { address, name, tls, access: None, late: None }, routes, front)
+    }
+
+    /// As [`Node::add_gateway`], for clients without encryption: everyone who can reach the port has all permissions,
+    /// except for web pages.
+    /// Several processes can share the port, which then distributes the connections between them.
+    ///
+    /// The current runtime serves this port. On a single thread, calls reach the replica in the order in which they start.
+    ///
+    /// # Errors
+    /// [`StartError::Listen`].
+    pub async fn add_plain_text_gateway(
+        &mut self,
+        address: SocketAddr,
+        name: &'static str,
+        routes: impl FnOnce(Primitives) -> GatewayRoutes,
+    ) -> Result<SocketAddr, StartError> {
+        let listener = listen_on(address, name, true)?;
+        let (address, everyone) = (bound(&listener), Authenticator::new(None, ClientAccess::Open));
+        let routes = self.guarded(routes(self.primitives()), everyone);
+        self.serve_gateway(ready(listener).boxed(), name, None, gateway_server::without_web_pages(routes));
+        Ok(address)
+    }
+
+    /// Adds the authentication, the limits of memory, and the health service.
+    fn guarded(&self, routes: GatewayRoutes, authenticator: Authenticator) -> axum::Router {
+        let GatewayRoutes { authenticated, open } = routes;
+        let limit = || MapRequestLayer::new(requests::limit(self.host.buffers.clone()));
+        let layers = (InterceptorLayer::new(authenticator), limit(), MapResponseLayer::new(responses::hold));
+        authenticated.layer(layers).merge(open.merge(self.health.clone()).layer(limit()))
+    }
+
+    fn serve_gateway(
+        &mut self,
+        listener: BoxFuture<'static, TcpListener>,
+        name: &'static str,
+        tls: Option<Arc<Tls>>,
+        routes: axum::Router,
+    ) {
+        let connections = CLIENTS_MAX.min(connection_limit() / PORTS);
+        let (open, failures) =
+            (self.host.metrics.connections(name), self.host.metrics.handshake_failures(name));
+        let incoming = listener.map(move |listener| {
+            // Connections inherit these options. After a failure, those of the system apply.
+            let _ = set_tcp_keepidle(&listener, TCP_PROBE_INTERVAL);
+            let _ = set_tcp_keepintvl(&listener, TCP_PROBE_INTERVAL);
+            tls::serve(Acceptor::new(listener, connections, open), tls, Port::Gateway, failures)
+        });
+        let incoming = incoming.flatten_stream().boxed();
+        let (mut server, mut keeps_idle) = (server().initial_stream_window_size(GATEWAY_WINDOW_BYTES), None);
+        if name == ETCD {
+            server = server
+                .http2_keepalive_interval(Some(ETCD_PING_INTERVAL))
+                .http2_keepalive_timeout(Some(ETCD_PING_TIMEOUT));
+            keeps_idle = Some(self.host.responses.clone());
+        }
+        let (incoming, http1) =
+            gateway_server::split(incoming, routes.clone(), keeps_idle, self.shutdown.subscribe());
+        self.servers.spawn(http1);
+        serve(&mut self.servers, server, routes.into(), incoming, self.shutdown.subscribe());
+    }
+}
+
+/// Internal methods.
+#[doc(hidden)]
+impl Node {
+    /// The primitives of the group, for a gateway.
+    pub fn primitives(&self) -> Primitives {
+        Primitives(self.host.clone())
+    }
+
+    /// As [`Node::add_gateway_with_front`], for a port with policies of its own. It might not be bound yet.
+    ///
+    /// # Errors
+    /// [`StartError::Tls`], and [`StartError::Listen`], also for restricted access without TLS.
+    pub fn add_gateway_on(
+        &mut self,
+        port: GatewayPort,
+        routes: impl FnOnce(Primitives) -> GatewayRoutes,
+        front: impl FnOnce(axum::Router) -> axum::Router,
+    ) -> Result<SocketAddr, StartError> {
+        let GatewayPort { address, name, tls, access, late } = port;
+        let of_clients =
+            if self.tls.is_some() { self.host.config().client_access } else { ClientAccess::Open };
+        let (access, is_own) = (access.unwrap_or(of_clients), matches!(tls, PortTls::Own(_)));
+        let tls = match tls {
+            PortTls::OfNode => self.tls.clone(),
+            PortTls::Own(dir) => Some(Arc::new(Tls::open_for_gateway(&dir)?)),
+            PortTls::PlainText => None,
+        };
+        if tls.is_none() && access == ClientAccess::Restricted {
+            let source = io::Error::new(io::ErrorKind::InvalidInput, "restricted access requires TLS");
+            return Err(ListenError { address, purpose: name, source }.into());
+        }
+        let runtime = self.connections.clone();
+        let (address, listener) = within(&runtime, || bind(address, name, late))?;
+        if let Some(own) = tls.clone().filter(|_| is_own) {
+            self.servers.spawn(until_shutdown(own.watch_files(), self.shutdown.subscribe()));
+        }
+        let authenticator = Authenticator::new(tls.as_ref(), access).for_gateway(name, is_own);
+        within(&runtime, || {
+            let routes = front(self.guarded(routes(self.primitives()), authenticator));
+            self.serve_gateway(listener, name, tls, routes);
+        });
+        Ok(address)
+    }
+}
+
+/// Returns the address, and the listener as soon as it is bound.
+fn bind(
+    address: SocketAddr,
+    name: &'static str,
+    late: Option<LateBind>,
+) -> Result<(SocketAddr, BoxFuture<'static, TcpListener>), ListenError> {
+    let now = |listener: TcpListener| (bound(&listener), ready(listener).boxed());
+    let Some(LateBind { tries_now, mut attempts }) = late else { return listen(address, name).map(now) };
+    if tries_now {
+        match listen(address, name) {
+            Err(error) if error.source.kind() == io::ErrorKind::AddrInUse => {}
+            result => return result.map(now),
+        }
+    }
+    tracing::warn!(%address, gateway = name, "port stays closed until it is free and the gateway serves");
+    let listener = async move {
+        let mut last_error = io::ErrorKind::AddrInUse;
+        while attempts.next().await.is_some() {
+            match listen(address, name) {
+                Ok(listener) => {
+                    tracing::info!(%address, gateway = name, "port opened");
+                    return listener;
+                }
+                Err(ListenError { source, .. }) if source.kind() != last_error => {
+                    tracing::warn!(%address, gateway = name, error = %source, "cannot open port, will retry");
+                    last_error = source.kind();
+                }
+                Err(_) => {}
+            }
+        }
+        pending().await
+    };
+    Ok((address, listener.boxed()))
+}
