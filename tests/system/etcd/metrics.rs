@@ -5,7 +5,8 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use rustix::process::{Signal, kill_process};
 use synod_harness::{check, eventually};
-use synod_proto::etcd::etcdserverpb::{PutRequest, WatchRequest};
+use synod_proto::etcd::etcdserverpb::watch_request::RequestUnion;
+use synod_proto::etcd::etcdserverpb::{PutRequest, WatchCreateRequest, WatchRequest};
 use tokio::time::timeout;
 
 use super::http::get;
@@ -86,6 +87,34 @@ async fn metrics_of_the_published_alerts_follow_calls_and_failures() {
         () = writes => {}
         () = until(port, "etcd_server_proposals_failed_total", |sum| sum > 0.0) => {}
     }
+}
+
+#[tokio::test]
+async fn metrics_of_other_dashboards_follow_keys_and_watches() {
+    let synod = Synod::start(1).await;
+    let (port, mut clients) = (synod.ports()[0], synod.clients().await);
+    clients.kv.put(PutRequest { key: "a".into(), ..Default::default() }).await.unwrap();
+    let puts = r#"{"success":[{"request_put":{"key":"YQ=="}},{"request_put":{"key":"Yg=="}}]}"#;
+    send(port, "POST /v3/kv/txn", "", puts).await;
+    let create = RequestUnion::CreateRequest(WatchCreateRequest { key: "a".into(), ..Default::default() });
+    let requests = futures::stream::iter([WatchRequest { request_union: Some(create) }]);
+    let watch = clients.watch.watch(requests).await.unwrap();
+    for (name, expected) in [
+        ("etcd_debugging_mvcc_keys_total", 2.0),
+        ("etcd_debugging_mvcc_watcher_total", 1.0),
+        ("etcd_mvcc_put_total", 3.0),
+        ("etcd_server_proposals_pending", 0.0),
+        ("etcd_server_version{server_version=", 1.0),
+        ("synod_etcd_state", 1.0),
+        (r#"synod_etcd_state{state="serving"}"#, 1.0),
+    ] {
+        until(port, name, |sum| sum == expected).await;
+    }
+    for name in ["process_cpu_seconds_total", "process_open_fds", "process_max_fds"] {
+        until(port, name, |sum| sum > 0.0).await;
+    }
+    drop(watch);
+    until(port, "etcd_debugging_mvcc_watcher_total", |sum| sum == 0.0).await;
 }
 
 /// Lets `synod dev` continue, so that it can stop.

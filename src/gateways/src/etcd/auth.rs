@@ -153,6 +153,7 @@ service! {
             request: Request<AuthenticateRequest>,
         ) -> Result<Response<AuthenticateResponse>, Status> {
             let caller = self.caller(&request)?;
+            caller.admit().await.map_err(status)?;
             let AuthenticateRequest { name, password } = request.into_inner();
             let (user, index) = credentials(self.keyspace()?, name.clone()).await.map_err(status)?;
             if !user.enabled {

@@ -39,6 +39,8 @@ pub(super) struct Calls {
     received_bytes: Counter,
     sent_bytes: Counter,
     failed_writes: Counter,
+    /// Puts that transactions have executed.
+    pub(super) transaction_puts: Counter,
 }
 
 /// The series of one method.
@@ -59,6 +61,7 @@ impl Default for Calls {
             received_bytes: Counter::default(),
             sent_bytes: Counter::default(),
             failed_writes: Counter::default(),
+            transaction_puts: Counter::default(),
         };
         for service in DescriptorPool::decode(ETCD_DESCRIPTORS).unwrap_or_default().services() {
             for method in service.methods() {
@@ -109,7 +112,11 @@ impl Calls {
         registry.register("grpc_server_handled", "Calls that have ended", self.handled.clone());
         let help = "Duration of unary calls, except Lock and Campaign";
         registry.register("grpc_server_handling_seconds", help, self.seconds.clone());
+        let puts: Counter = Counter::default();
+        let single = self.methods.get("/etcdserverpb.KV/Put").map_or(0, |put| put.succeeded.get());
+        puts.inc_by(single + self.transaction_puts.get());
         for (name, help, counter) in [
+            ("etcd_mvcc_put", "Puts that clients have made through this node, also in transactions", &puts),
             (
                 "etcd_network_client_grpc_received_bytes",
                 "Size of the requests of clients",

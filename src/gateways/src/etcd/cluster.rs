@@ -32,11 +32,16 @@ impl Gateway {
         let distance = port.zip(own_port).map_or(0, |(port, own)| i32::from(port) - i32::from(own));
         let scheme = |has_tls| if has_tls { "https" } else { "http" };
         let url = format!("{}://{host}:{}", scheme(is_encrypted), i32::from(self.port) + distance);
+        let advertised = self.settings.advertise_urls.iter().map(|url| url.replace("{node}", &member.node));
         Member {
             id: member.id,
             name: member.node.clone(),
             peer_ur_ls: vec![format!("{}://{}", scheme(self.primitives.has_tls()), member.peer_address)],
-            client_ur_ls: vec![url],
+            client_ur_ls: if self.settings.advertise_urls.is_empty() {
+                vec![url]
+            } else {
+                advertised.collect()
+            },
             is_learner: member.role == i32::from(MemberRole::Learner),
         }
     }
@@ -49,7 +54,9 @@ impl Cluster for Gateway {
         request: Request<MemberListRequest>,
     ) -> Result<Response<MemberListResponse>, Status> {
         let caller = self.caller(&request)?;
-        let revision = caller.require(Requirement::User).await?;
+        let requirement =
+            if self.settings.public_member_list { Requirement::None } else { Requirement::User };
+        let revision = caller.require(requirement).await?;
         let members = self.members(&caller, synod_node::is_encrypted(request.extensions()))?;
         Ok(Response::new(MemberListResponse { header: caller.header(revision), members }))
     }

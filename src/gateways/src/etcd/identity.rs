@@ -7,6 +7,7 @@
 //! A token is not stored anywhere: every node can verify it with a key from the keyspace. The keyspace rejects it if the
 //! password was changed after that index. So while users are disabled, nothing is checked here either.
 
+use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
@@ -21,15 +22,49 @@ use synod_proto::primitive::v1::query::Operation as Read;
 use synod_types::{Error, ErrorCode, Index};
 use tonic::Request;
 
-/// How long a token is valid. Clients get a new one when it has expired.
+/// How long a token is valid on every node.
 const LIFETIME: Duration = Duration::from_secs(24 * 3_600);
+
+/// How long each use keeps a token valid on one node, as in etcd. Some clients never authenticate again.
+const EXTENSION: Duration = Duration::from_secs(300);
+
+/// Maximum number of tokens that a node extends. Further ones expire.
+const EXTENDED_MAX: usize = 65_536;
 
 /// Size of a signature.
 const TAG_BYTES: usize = 32;
 
-/// The latest key that the keyspace had. Any node can have an older one.
+/// What a node needs to verify tokens.
 #[derive(Default)]
-pub(super) struct TokenKey(Mutex<Option<hmac::Key>>);
+pub(super) struct TokenKey {
+    /// The latest key that the keyspace had. Any node can have an older one.
+    latest: Mutex<Option<hmac::Key>>,
+    extended: Mutex<Extended>,
+}
+
+/// The tokens in use beyond their lifetime. Times are in seconds since 1970.
+#[derive(Default)]
+struct Extended {
+    /// When each expires, by its signature.
+    ends: HashMap<[u8; TAG_BYTES], u64>,
+    pruned_at: u64,
+}
+
+impl Extended {
+    /// Extends a token unless it has expired. Returns whether it is valid.
+    fn accept(&mut self, tag: &[u8; TAG_BYTES], expires: u64, now: u64) -> bool {
+        if now.abs_diff(self.pruned_at) >= EXTENSION.as_secs() {
+            self.ends.retain(|_, end| now < *end);
+            self.pruned_at = now;
+        }
+        let end = self.ends.get(tag).copied();
+        let is_valid = now < end.unwrap_or(expires);
+        if is_valid && (end.is_some() || self.ends.len() < EXTENDED_MAX) {
+            self.ends.insert(*tag, now + EXTENSION.as_secs());
+        }
+        is_valid
+    }
+}
 
 /// What a client has proven its identity with.
 #[derive(Clone)]
@@ -70,15 +105,19 @@ pub(super) fn sign(key: &[u8], user: &str, checked: Index) -> String {
     URL_SAFE_NO_PAD.encode([tag.as_ref(), content.as_bytes()].concat())
 }
 
-/// Verifies a token. Returns `None` if it is invalid or has expired.
-fn verify(key: &hmac::Key, token: &str) -> Option<Identity> {
-    let token = URL_SAFE_NO_PAD.decode(token).ok()?;
-    let (tag, content) = token.split_first_chunk::<TAG_BYTES>()?;
-    hmac::verify(key, content, tag).ok()?;
-    let mut parts = std::str::from_utf8(content).ok()?.splitn(3, '.');
-    let (checked_index, expires) = (parts.next()?.parse().ok()?, parts.next()?.parse::<u64>().ok()?);
-    let user = parts.next()?.to_owned();
-    (now() < expires).then_some(Identity { user, checked_index })
+impl TokenKey {
+    /// Verifies a token. Returns `None` if it is invalid or has expired.
+    fn verify(&self, token: &str, now: u64) -> Option<Identity> {
+        let key = self.latest.lock().clone()?;
+        let token = URL_SAFE_NO_PAD.decode(token).ok()?;
+        let (tag, content) = token.split_first_chunk::<TAG_BYTES>()?;
+        hmac::verify(&key, content, tag).ok()?;
+        let mut parts = std::str::from_utf8(content).ok()?.splitn(3, '.');
+        let (checked_index, expires) = (parts.next()?.parse().ok()?, parts.next()?.parse::<u64>().ok()?);
+        let user = parts.next()?.to_owned();
+        let is_valid = now + EXTENSION.as_secs() <= expires || self.extended.lock().accept(tag, expires, now);
+        is_valid.then_some(Identity { user, checked_index })
+    }
 }
 
 impl Credentials {
@@ -110,7 +149,7 @@ impl Credentials {
         let (current, _) = credentials(&token.keyspace, String::new()).await?;
         // There is no key while users are disabled. Anyone could sign a token with an empty one.
         let key = Some(current.token_key).filter(|key| !key.is_empty());
-        *token.key.0.lock() = key.map(|key| hmac::Key::new(hmac::HMAC_SHA256, &key));
+        *token.key.latest.lock() = key.map(|key| hmac::Key::new(hmac::HMAC_SHA256, &key));
         Ok(Some(token.identity()).filter(|identity| identity != rejected))
     }
 }
@@ -120,8 +159,7 @@ impl Token {
         if let Some(verified) = self.verified.get() {
             return verified.clone();
         }
-        let key = self.key.0.lock().clone();
-        match key.and_then(|key| verify(&key, &self.text)) {
+        match self.key.verify(&self.text, now()) {
             Some(identity) => self.verified.get_or_init(|| identity).clone(),
             // Stands for an invalid token.
             None => Identity { user: String::new(), checked_index: 1 },
@@ -171,25 +209,48 @@ fn unchecked() -> Error {
 mod tests {
     use super::*;
 
+    fn key(key: &[u8]) -> TokenKey {
+        TokenKey { latest: Mutex::new(Some(hmac::Key::new(hmac::HMAC_SHA256, key))), ..Default::default() }
+    }
+
     #[test]
     fn token_is_valid_only_with_its_key_and_unchanged() {
-        let key = |key: &[u8]| hmac::Key::new(hmac::HMAC_SHA256, key);
         let token = sign(b"one", "a.b", Index(7));
         let identity = Identity { user: "a.b".to_owned(), checked_index: 7 };
-        assert_eq!(verify(&key(b"one"), &token), Some(identity));
-        assert_eq!(verify(&key(b"other"), &token), None);
+        assert_eq!(key(b"one").verify(&token, now()), Some(identity));
+        assert_eq!(key(b"other").verify(&token, now()), None);
         let other = URL_SAFE_NO_PAD.encode(b"x".repeat(60));
         for invalid in ["", "x", &token[1..], &other] {
-            assert_eq!(verify(&key(b"one"), invalid), None, "{invalid}");
+            assert_eq!(key(b"one").verify(invalid, now()), None, "{invalid}");
         }
     }
 
     #[test]
     fn token_expires() {
-        let key = hmac::Key::new(hmac::HMAC_SHA256, b"key");
-        let content = format!("7.{}.alice", now() - 1);
-        let tag = hmac::sign(&key, content.as_bytes());
-        let token = URL_SAFE_NO_PAD.encode([tag.as_ref(), content.as_bytes()].concat());
-        assert_eq!(verify(&key, &token), None);
+        let (token, day) = (sign(b"key", "alice", Index(7)), LIFETIME.as_secs());
+        assert!(key(b"key").verify(&token, now() + day - 200).is_some());
+        assert_eq!(key(b"key").verify(&token, now() + day), None);
+    }
+
+    #[test]
+    fn bug_token_stays_valid_while_it_is_used() {
+        let (key, token, mut time) = (key(b"key"), sign(b"key", "alice", Index(7)), now());
+        for call in 0..1_000 {
+            time += EXTENSION.as_secs() - 1;
+            assert!(key.verify(&token, time).is_some(), "{call}");
+        }
+        for late in [0, 1] {
+            assert_eq!(key.verify(&token, time + EXTENSION.as_secs() + late), None);
+        }
+    }
+
+    #[test]
+    fn full_table_keeps_the_tokens_in_use_and_frees_the_others() {
+        let tag = |number: usize| <[u8; TAG_BYTES]>::try_from(format!("{number:032}").as_bytes()).unwrap();
+        let mut extended = Extended::default();
+        assert!((0..=EXTENDED_MAX).all(|number| extended.accept(&tag(number), 10, 9)));
+        assert!(!extended.accept(&tag(EXTENDED_MAX), 10, 10));
+        assert!(extended.accept(&tag(0), 10, 200) && extended.accept(&tag(0), 10, 400));
+        assert_eq!(extended.ends.len(), 1);
     }
 }

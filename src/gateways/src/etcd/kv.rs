@@ -306,7 +306,9 @@ impl Kv for Gateway {
 
     async fn txn(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
         let caller = self.caller(&request)?;
-        self.written(caller.transact(request.into_inner()).await?)
+        let response = caller.transact(request.into_inner()).await?;
+        self.calls.transaction_puts.inc_by(puts_of(&response));
+        self.written(response)
     }
 
     async fn compact(
@@ -319,6 +321,15 @@ impl Kv for Gateway {
         let compacted: keyspace::CompactResponse = caller.write(Write::KeyspaceCompact(compact)).await?;
         Ok(Response::new(CompactionResponse { header: caller.header(compacted.revision) }))
     }
+}
+
+fn puts_of(transaction: &TxnResponse) -> u64 {
+    let puts = transaction.responses.iter().map(|answer| match &answer.response {
+        Some(Answer::ResponsePut(_)) => 1,
+        Some(Answer::ResponseTxn(nested)) => puts_of(nested),
+        _ => 0,
+    });
+    puts.sum()
 }
 
 fn unexpected() -> Status {

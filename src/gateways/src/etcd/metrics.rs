@@ -1,7 +1,8 @@
 //! The metrics of the node, and in addition those with the names of etcd that dashboards and alerts use.
 
 use prometheus_client::encoding::text::encode;
-use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::counter::{ConstCounter, Counter};
+use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use synod_node::Measurements;
@@ -9,17 +10,20 @@ use synod_proto::keyspace::v1::{ChangesRequest, ChangesResponse};
 use synod_proto::primitive::v1::query::Operation;
 use synod_types::{Error, Index};
 
+use super::VERSION;
 use super::caller::Gateway;
 use super::calls::Calls;
+use super::life::State;
 
 /// The last line of a page.
 const END: &str = "# EOF\n";
 
 /// All metrics in OpenMetrics text format. Without a running replica, those of the keyspace are missing.
 pub(super) async fn page(gateway: &Gateway) -> String {
-    let values =
-        values(gateway).await.inspect_err(|error| tracing::debug!(%error, "no metrics of the keyspace"));
-    let registry = registry(values.ok(), &gateway.calls, gateway.primitives.measurements(&gateway.name));
+    let (values, state) = tokio::join!(values(gateway), gateway.known_state());
+    let values = values.inspect_err(|error| tracing::debug!(%error, "no metrics of the keyspace"));
+    let registry =
+        registry(values.ok(), state, &gateway.calls, gateway.primitives.measurements(&gateway.name));
     let mut page = gateway.primitives.metrics();
     page.truncate(page.strip_suffix(END).unwrap_or(&page).len());
     // Writing to a string does not fail.
@@ -34,8 +38,9 @@ fn number(value: u64) -> i64 {
 /// The metrics with the names of etcd, in OpenMetrics text format. Only the names and types have a meaning.
 pub fn sample_metrics() -> String {
     let mut page = String::new();
+    let registry = registry(Some(Values::default()), None, &Calls::default(), Measurements::sample());
     // Writing to a string does not fail.
-    let _ = encode(&mut page, &registry(Some(Values::default()), &Calls::default(), Measurements::sample()));
+    let _ = encode(&mut page, &registry);
     page
 }
 
@@ -52,6 +57,9 @@ struct Values {
     leader_changes: u64,
     committed_index: u64,
     applied_index: u64,
+    pending_entries: u64,
+    keys: u64,
+    watches: u64,
 }
 
 /// The current values.
@@ -60,6 +68,8 @@ async fn values(gateway: &Gateway) -> Result<Values, Error> {
     let (replica, progress) = (keyspace.replica()?, keyspace.progress().await?);
     let state = ChangesRequest { after_revision: i64::MAX, ..Default::default() };
     let state: ChangesResponse = keyspace.read_here(Operation::KeyspaceChanges(state), Index(0)).await?;
+    // An unfit replica reads from its leader, and one of an earlier release lacks this query.
+    let keys = gateway.stored_state().await.map_or(0, |stored| stored.keys);
     Ok(Values {
         has_leader: replica.leader.is_some(),
         is_leader: replica.leader == Some(replica.member),
@@ -71,6 +81,9 @@ async fn values(gateway: &Gateway) -> Result<Values, Error> {
         compacted_revision: state.compacted_revision,
         leader_changes: replica.leader_changes,
         applied_index: progress.applied_index,
+        pending_entries: progress.last_index.saturating_sub(progress.committed_index),
+        keys,
+        watches: gateway.watch_memory.count() as u64,
     })
 }
 
@@ -80,7 +93,19 @@ fn gauge(value: i64) -> Gauge {
     gauge
 }
 
-fn registry(values: Option<Values>, calls: &Calls, measured: Measurements) -> Registry {
+/// A gauge with one label, whose series are 1 or 0.
+fn flags(
+    label: &'static str,
+    series: &[(&'static str, bool)],
+) -> Family<[(&'static str, &'static str); 1], Gauge> {
+    let family = Family::<_, Gauge>::default();
+    for &(value, is_set) in series {
+        family.get_or_create(&[(label, value)]).set(i64::from(is_set));
+    }
+    family
+}
+
+fn registry(values: Option<Values>, state: Option<State>, calls: &Calls, measured: Measurements) -> Registry {
     let mut registry = Registry::default();
     // Also if the replica has failed: an alert without its metric is silent.
     let has_leader = values.as_ref().is_some_and(|values| values.has_leader);
@@ -89,9 +114,23 @@ fn registry(values: Option<Values>, calls: &Calls, measured: Measurements) -> Re
         register_keyspace(&mut registry, values);
     }
     calls.register(&mut registry);
-    let Measurements { peers, log_syncs, steps, resident_bytes, .. } = measured;
-    let help = "Resident memory of the process";
-    registry.register("process_resident_memory_bytes", help, gauge(number(resident_bytes)));
+    let states = flags("state", &State::ALL.map(|it| (it.name(), Some(it) == state)));
+    registry.register("synod_etcd_state", "1 for the current state of the gateway", states);
+    let version = flags("server_version", &[(VERSION, true)]);
+    registry.register("etcd_server_version", "1 for the version of etcd whose API this is", version);
+    for (name, help, value) in [
+        ("process_resident_memory_bytes", "Resident memory of the process", measured.resident_bytes),
+        ("process_open_fds", "Open file descriptors", measured.open_files),
+        ("process_max_fds", "Limit on open file descriptors", measured.open_files_max),
+    ] {
+        registry.register(name, help, gauge(number(value)));
+    }
+    let Measurements { peers, log_syncs, steps, cpu_time, .. } = measured;
+    registry.register(
+        "process_cpu_seconds",
+        "CPU time of the process",
+        ConstCounter::new(cpu_time.as_secs_f64()),
+    );
     let help = "Duration of one sync of the write-ahead log to disk";
     registry.register("etcd_disk_wal_fsync_duration_seconds", help, log_syncs);
     let help = "Duration of one step of the replica, which applies committed entries to the state in memory";
@@ -130,6 +169,13 @@ fn register_keyspace(registry: &mut Registry, values: &Values) {
             "etcd_server_quota_backend_bytes",
             "Maximum size of the state of the partition",
             number(values.state_bytes_max),
+        ),
+        ("etcd_debugging_mvcc_keys_total", "Number of keys", number(values.keys)),
+        ("etcd_debugging_mvcc_watcher_total", "Watches of etcd clients on this node", number(values.watches)),
+        (
+            "etcd_server_proposals_pending",
+            "Log entries that wait for their commit",
+            number(values.pending_entries),
         ),
         ("etcd_debugging_mvcc_current_revision", "Current revision", values.revision),
         ("etcd_debugging_mvcc_compact_revision", "Last compacted revision", values.compacted_revision),

@@ -31,10 +31,13 @@ mod identity;
 mod json;
 mod kv;
 mod lease;
+mod life;
 mod lock;
 mod maintenance;
 mod metrics;
+mod notice;
 mod outbox;
+mod port;
 mod queue;
 mod snapshot;
 mod watch;
@@ -49,7 +52,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_node::{GatewayRoutes, Node, Primitives, StartError};
+use synod_node::{ClientAccess, GatewayRoutes, Node, Primitives, StartError};
 use synod_proto::etcd::etcdserverpb::auth_server::AuthServer;
 use synod_proto::etcd::etcdserverpb::cluster_server::ClusterServer;
 use synod_proto::etcd::etcdserverpb::kv_server::KvServer;
@@ -57,6 +60,7 @@ use synod_proto::etcd::etcdserverpb::lease_server::LeaseServer;
 use synod_proto::etcd::etcdserverpb::maintenance_server::MaintenanceServer;
 use synod_proto::etcd::v3electionpb::election_server::ElectionServer;
 use synod_proto::etcd::v3lockpb::lock_server::LockServer;
+use tonic::codec::CompressionEncoding::Gzip;
 use tonic::service::RoutesBuilder;
 
 use self::caller::Gateway;
@@ -68,6 +72,9 @@ const VERSION: &str = "3.6.0";
 
 /// Maximum size of a frame. Larger than a request, so that the client gets the error of etcd.
 const FRAME_BYTES_MAX: usize = 8 << 20;
+
+/// Maximum size of a request about a lease, and of a compressed one about a watch. A stream keeps the buffer of its largest request.
+const SMALL_FRAME_BYTES_MAX: usize = 64 << 10;
 
 /// What a node serves.
 #[derive(Clone, Debug)]
@@ -84,23 +91,49 @@ pub struct Options {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Settings {
-    /// The certificates of the port on a node without TLS, as for [`Node::add_tls_gateway`].
+    /// The certificates of the port, as for [`Node::add_tls_gateway`]. A node with TLS uses them only if `access` is set.
     pub tls_dir: Option<PathBuf>,
     /// Interval between the progress notifications of a watch without events. At least 100 ms apply.
     pub progress_interval: Duration,
     /// Origins of the web pages that can send requests. `*` stands for all. Without any, a port on a loopback address and without
     /// TLS also rejects HTTP requests for other hosts.
     pub allowed_origins: Vec<String>,
+    /// Who can use this port. `None` follows the port for clients. Restricted access requires TLS; with `tls_dir`, it admits
+    /// every certificate of that CA.
+    pub access: Option<ClientAccess>,
+    /// Do not use the certificates of the node. Requires open access.
+    pub plain_text: bool,
+    /// The client URLs of each member, in which `{node}` stands for its name. Without any, they follow from its address.
+    pub advertise_urls: Vec<String>,
+    /// Clients can list the members without a user.
+    pub public_member_list: bool,
+    /// Reject all calls until the keyspace has been imported.
+    pub await_import: bool,
+    /// Start the revisions of a new keyspace above those of all earlier ones.
+    pub revisions_by_clock: bool,
+    /// If the address is in use, or a move from etcd is in progress, bind it when it is free and the keyspace is served.
+    pub binds_late: bool,
 }
 
 impl Default for Settings {
     fn default() -> Self {
         let (progress_interval, allowed_origins) = (Duration::from_secs(600), vec!["*".to_owned()]);
-        Self { tls_dir: None, progress_interval, allowed_origins }
+        Self {
+            tls_dir: None,
+            progress_interval,
+            allowed_origins,
+            access: None,
+            plain_text: false,
+            advertise_urls: Vec::new(),
+            public_member_list: false,
+            await_import: false,
+            revisions_by_clock: false,
+            binds_late: false,
+        }
     }
 }
 
-/// Serves a keyspace on a port of the node. Returns the bound address.
+/// Serves a keyspace on a port of the node. Returns the address, which is bound unless [`Settings::binds_late`] applies.
 ///
 /// # Errors
 /// [`StartError::Listen`] and [`StartError::Tls`].
@@ -110,32 +143,37 @@ pub async fn serve(
     options: Options,
     settings: Settings,
 ) -> Result<SocketAddr, StartError> {
-    let Settings { tls_dir, progress_interval, allowed_origins } = settings;
-    let routes = |primitives| routes_with(primitives, options, progress_interval);
+    let allowed_origins = settings.allowed_origins.clone();
+    let gateway = Gateway::new(node.primitives(), options.keyspace, options.port);
+    let gateway = Arc::new(gateway.with_settings(settings));
+    let port = port::of(&gateway, address).await;
     let front = |routes| front::layer(routes, allowed_origins, address.ip().is_loopback());
-    node.add_gateway_with_front(address, "etcd", tls_dir.as_deref(), routes, front).await
+    node.add_gateway_on(port, |_| routes_of(gateway, options.history), front)
 }
 
 /// The routes that serve a keyspace. Must be called on a tokio runtime. Prefer [`serve`], which adds CORS, and HTTP statuses
 /// for unknown paths and rejected callers.
 pub fn routes(primitives: Primitives, options: Options) -> GatewayRoutes {
-    routes_with(primitives, options, Settings::default().progress_interval)
+    routes_of(Arc::new(Gateway::new(primitives, options.keyspace, options.port)), options.history)
 }
 
-fn routes_with(primitives: Primitives, options: Options, progress_interval: Duration) -> GatewayRoutes {
-    let gateway = Arc::new(Gateway::new(primitives, options.keyspace, options.port));
-    if let Some(max_age) = options.history {
+fn routes_of(gateway: Arc<Gateway>, history: Option<Duration>) -> GatewayRoutes {
+    notice::publish(&gateway);
+    life::start(&gateway);
+    if let Some(max_age) = history {
         tokio::spawn(compaction::run(Arc::downgrade(&gateway), max_age));
     }
     let mut routes = RoutesBuilder::default();
     macro_rules! add {
-        ($($Server:ident),+) => {
-            $(routes.add_service($Server::from_arc(gateway.clone()).max_decoding_message_size(FRAME_BYTES_MAX));)+
-        };
+        ($bytes:expr; $($Server:ident),+) => {$(
+            let server = $Server::from_arc(gateway.clone()).accept_compressed(Gzip);
+            routes.add_service(server.max_decoding_message_size($bytes));
+        )+};
     }
-    add!(KvServer, LeaseServer, ClusterServer, MaintenanceServer, AuthServer, LockServer);
-    routes.add_service(ElectionServer::new(Elections(gateway.clone())));
-    let progress_interval = progress_interval.max(Duration::from_millis(100));
+    add!(FRAME_BYTES_MAX; KvServer, ClusterServer, MaintenanceServer, AuthServer, LockServer);
+    add!(SMALL_FRAME_BYTES_MAX; LeaseServer);
+    routes.add_service(ElectionServer::new(Elections(gateway.clone())).accept_compressed(Gzip));
+    let progress_interval = gateway.settings.progress_interval.max(Duration::from_millis(100));
     let watch = axum::routing::post(watch::serve).with_state((gateway.clone(), progress_interval));
     let grpc = routes.routes().into_axum_router().route("/etcdserverpb.Watch/Watch", watch);
     let grpc = calls::counted(grpc, gateway.calls.clone());

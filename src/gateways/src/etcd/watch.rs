@@ -19,17 +19,18 @@ use synod_proto::etcd::etcdserverpb::{ResponseHeader, WatchCreateRequest, WatchR
 use synod_proto::keyspace::v1::{ChangesRequest, ChangesResponse};
 use synod_proto::primitive::v1::query::Operation;
 use synod_types::{ErrorCode, Index};
-use tokio::sync::{OwnedSemaphorePermit, watch};
+use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, timeout};
+use tonic::codec::CompressionEncoding;
 use tonic::{Code, Request, Status, Streaming};
 
-use super::FRAME_BYTES_MAX;
 use super::caller::{CATCH_UP_TIMEOUT, Caller, Gateway};
 use super::errors::status;
 use super::events::{Event, Revision, WatchDecoder};
 use super::feed::{Feed, Progress};
 use super::outbox::{End, Outbox};
-use super::watch_memory::{Held, WatchMemory};
+use super::watch_memory::{Held, Reserved, WatchMemory};
+use super::{FRAME_BYTES_MAX, SMALL_FRAME_BYTES_MAX};
 
 /// How often to check that there is a leader, and how often it can be missing in a row.
 const LEADER_INTERVAL: Duration = Duration::from_secs(1);
@@ -50,7 +51,12 @@ pub(super) async fn serve(
     State((gateway, progress_interval)): State<(Arc<Gateway>, Duration)>,
     request: axum::extract::Request,
 ) -> axum::response::Response {
-    let request = request.map(|body| Streaming::new_request(WatchDecoder, body, None, Some(FRAME_BYTES_MAX)));
+    let (encoding, bytes_max) = match request.headers().get("grpc-encoding").map(|name| name.as_bytes()) {
+        None | Some(b"identity") => (None, FRAME_BYTES_MAX),
+        Some(b"gzip") => (Some(CompressionEncoding::Gzip), SMALL_FRAME_BYTES_MAX),
+        Some(_) => return Status::unimplemented("this compression is not supported: use gzip").into_http(),
+    };
+    let request = request.map(|body| Streaming::new_request(WatchDecoder, body, encoding, Some(bytes_max)));
     match gateway.watch(Request::from_http(request), progress_interval) {
         Ok(body) => ([(CONTENT_TYPE, "application/grpc")], body).into_response(),
         Err(status) => status.into_http::<Body>(),
@@ -63,9 +69,6 @@ impl Gateway {
         request: Request<Streaming<WatchRequest>>,
         progress_interval: Duration,
     ) -> Result<Body, Status> {
-        if request.metadata().get("grpc-encoding").is_some_and(|encoding| encoding != "identity") {
-            return Err(Status::unimplemented("compressed requests are not supported: turn compression off"));
-        }
         // Clients reconnect during the election after a crash. On "no leader", Kubernetes would rebuild all its caches.
         let caller = self.caller_without_leader(&request)?;
         let feed = self.feed()?;
@@ -89,7 +92,7 @@ struct Watcher {
     next: i64,
     /// Whether nothing was sent since the last progress notification.
     is_idle: bool,
-    _memory: OwnedSemaphorePermit,
+    _memory: Reserved,
 }
 
 /// All watches of one stream.

@@ -39,6 +39,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 pub(super) struct WatchMemory {
     /// The bytes that are left for watches.
     watches: Arc<Semaphore>,
+    /// The number of watches.
+    count: Arc<AtomicUsize>,
     /// The bytes of all changes.
     changes: Arc<AtomicUsize>,
     readers: Arc<Semaphore>,
@@ -48,7 +50,19 @@ pub(super) struct WatchMemory {
 impl WatchMemory {
     pub(super) fn new(buffers: Buffers) -> Self {
         let (watches, readers) = (Arc::new(Semaphore::new(BYTES_MAX)), Arc::new(Semaphore::new(READERS_MAX)));
-        Self { watches, changes: Arc::default(), readers, buffers }
+        Self { watches, count: Arc::default(), changes: Arc::default(), readers, buffers }
+    }
+}
+
+/// The memory of one watch.
+pub(super) struct Reserved {
+    _bytes: OwnedSemaphorePermit,
+    count: Arc<AtomicUsize>,
+}
+
+impl Drop for Reserved {
+    fn drop(&mut self) {
+        self.count.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
@@ -104,7 +118,7 @@ impl WatchMemory {
     }
 
     /// Reserves the memory of a watch until the result is dropped. `None` if the limit is reached.
-    pub(super) fn reserve(&self, watch: &mut WatchCreateRequest) -> Option<OwnedSemaphorePermit> {
+    pub(super) fn reserve(&self, watch: &mut WatchCreateRequest) -> Option<Reserved> {
         let bytes = WATCH_BYTES + watch.key.len() + watch.range_end.len();
         let reserved = self.watches.clone().try_acquire_many_owned(u32::try_from(bytes).ok()?).ok()?;
         // A decoded key keeps the whole buffer of its request.
@@ -113,7 +127,13 @@ impl WatchMemory {
         // A request can repeat a filter millions of times, and each event is compared with the list.
         let known = [FilterType::Noput.into(), FilterType::Nodelete.into()];
         watch.filters = known.into_iter().filter(|filter| watch.filters.contains(filter)).collect();
-        Some(reserved)
+        self.count.fetch_add(1, Ordering::Relaxed);
+        Some(Reserved { _bytes: reserved, count: self.count.clone() })
+    }
+
+    /// The number of watches.
+    pub(super) fn count(&self) -> usize {
+        self.count.load(Ordering::Relaxed)
     }
 }
 

@@ -34,7 +34,7 @@ const PROTOCOL_ID: &[u8] = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
 /// Maximum size of a message from a client. The limits of the node for incomplete requests do not cover these.
 const MESSAGE_BYTES_MAX: usize = 64 << 10;
 
-/// The node closes a connection whose client is silent. Clients answer pings.
+/// Pings keep a connection open through proxies, and show that its client still reads.
 const PING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Maximum time until the client takes a message.

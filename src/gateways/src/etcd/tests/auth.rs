@@ -71,7 +71,7 @@ impl Clients {
     }
 
     /// Enables users: `root`, and `alice`, who can read and write the keys from "a" to "m". Returns their tokens.
-    async fn with_users(&mut self) -> (String, String) {
+    pub(super) async fn with_users(&mut self) -> (String, String) {
         for user in ["root", "alice"] {
             self.add_user("", user).await.unwrap();
         }

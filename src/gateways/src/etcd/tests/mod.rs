@@ -3,6 +3,8 @@
 mod access;
 mod auth;
 mod faults;
+mod life;
+mod port;
 mod queue;
 mod tls;
 

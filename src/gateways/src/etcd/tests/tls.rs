@@ -104,6 +104,11 @@ async fn certificate_for_etcd_clients_works_only_on_their_port_and_for_its_group
     assert_eq!(server.clients(Some(&other)).put("", "a").await.unwrap_err().code(), Code::PermissionDenied);
     let missing = server.clients(None).put("", "a").await.unwrap_err();
     assert!(missing.message().contains("the Secret \"sample-etcd-client-tls\""), "{missing}");
+    let foreign = server.clients(Some(&server.0.group.ca().issue(&[]))).put("", "a").await.unwrap_err();
+    for error in [missing, foreign] {
+        let remedies = ["synod://default/sample/etcd", "synod group certificates --etcd-client"];
+        assert!(remedies.iter().all(|remedy| error.message().contains(remedy)), "{error}");
+    }
 
     let (node, all) = (&server.0.group.nodes[&0], server.certificate(&format!("synod://{GROUP}"), "synod"));
     for (certificate, is_accepted) in [(&own, false), (&all, true)] {
