@@ -1,5 +1,6 @@
 //! `synod node`: runs a node until SIGTERM or SIGINT.
 
+mod etcd_port;
 mod group_file;
 
 use std::io::Read as _;
@@ -58,9 +59,41 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "ADDRESS", env = "SYNOD_ETCD_LISTEN")]
     etcd_listen: Option<SocketAddr>,
 
-    /// Directory with ca.crt, tls.crt and tls.key that encrypt only the port for clients of etcd v3 [default: as --tls-dir].
-    #[arg(long, value_name = "DIR", env = "SYNOD_ETCD_TLS_DIR", conflicts_with = "tls_dir")]
+    /// Directory with ca.crt, tls.crt and tls.key for the port for etcd clients only [default: as --tls-dir].
+    ///
+    /// With restricted access, this port admits every client with a certificate of that CA. Its common name is the etcd user.
+    #[arg(long, value_name = "DIR", env = "SYNOD_ETCD_TLS_DIR")]
     etcd_tls_dir: Option<PathBuf>,
+
+    /// Access control of the port for etcd clients only [default: as the port for clients].
+    ///
+    /// Use open for clients that have passwords instead of certificates.
+    #[arg(long, value_name = "MODE", env = "SYNOD_ETCD_ACCESS")]
+    etcd_access: Option<Access>,
+
+    /// Do not encrypt the port for etcd clients. Requires --etcd-access open.
+    #[arg(long, env = "SYNOD_ETCD_PLAIN_TEXT")]
+    etcd_plain_text: bool,
+
+    /// Client URLs in etcd's list of members, at most 32 [default: the address of each node].
+    ///
+    /// Each member has all of them. {node} stands for its name.
+    #[arg(long, value_name = "URL", env = "SYNOD_ETCD_ADVERTISE_URLS", value_delimiter = ',', value_parser = etcd_port::url)]
+    etcd_advertise_urls: Vec<String>,
+
+    /// Let etcd clients list the members without a user, as Patroni 3.0 requires.
+    #[arg(long, env = "SYNOD_ETCD_PUBLIC_MEMBER_LIST")]
+    etcd_public_member_list: bool,
+
+    /// Reject the calls of etcd clients until `synod import etcd` has finished.
+    ///
+    /// If their port is in use, the node opens it after the import, as soon as it is free.
+    #[arg(long, env = "SYNOD_ETCD_AWAIT_IMPORT")]
+    etcd_await_import: bool,
+
+    /// Derive the first revision of a new keyspace from the clock, so that a group that is created again repeats none.
+    #[arg(long, env = "SYNOD_ETCD_REVISIONS_BY_CLOCK")]
+    etcd_revisions_by_clock: bool,
 
     /// Name of the keyspace that clients of etcd v3 use.
     #[arg(long, value_name = "NAME", env = "SYNOD_ETCD_KEYSPACE", default_value = "etcd")]
@@ -203,6 +236,15 @@ enum Access {
     Restricted,
     /// Every client
     Open,
+}
+
+impl From<Access> for ClientAccess {
+    fn from(access: Access) -> Self {
+        match access {
+            Access::Restricted => Self::Restricted,
+            Access::Open => Self::Open,
+        }
+    }
 }
 
 #[derive(Clone, Copy, clap::ValueEnum)]
@@ -361,7 +403,7 @@ pub(crate) fn run(mut arguments: Arguments) -> anyhow::Result<()> {
         exit_with_parent()?;
     }
     let declared = arguments.read_group_file()?;
-    let raft = arguments.raft()?;
+    let (raft, etcd_settings) = (arguments.raft()?, arguments.etcd_settings(declared.is_some())?);
     let config = Config::new(&arguments.name, &arguments.data_dir);
     let replica = arguments.replica(&config.replica);
     let config = Config {
@@ -377,10 +419,7 @@ pub(crate) fn run(mut arguments: Arguments) -> anyhow::Result<()> {
         peer_address: arguments.peer_address,
         partition_addresses: arguments.partition_addresses,
         tls_dir: arguments.tls_dir,
-        client_access: match arguments.client_access {
-            Access::Restricted => ClientAccess::Restricted,
-            Access::Open => ClientAccess::Open,
-        },
+        client_access: arguments.client_access.into(),
         audit: arguments.audit.into(),
         wal_segment_bytes: arguments.wal_segment_bytes,
         backup: arguments.backup.settings()?,
@@ -415,11 +454,7 @@ pub(crate) fn run(mut arguments: Arguments) -> anyhow::Result<()> {
                 port: address.port(),
                 history: Some(history).filter(|history| !history.is_zero()),
             };
-            let mut settings = etcd::Settings::default();
-            settings.tls_dir = arguments.etcd_tls_dir;
-            settings.progress_interval = Duration::from_millis(arguments.etcd_progress_interval_ms);
-            settings.allowed_origins = arguments.etcd_allowed_origins;
-            etcd::serve(&mut node, address, options, settings).await?;
+            etcd::serve(&mut node, address, options, etcd_settings).await?;
         }
         for (partition, address) in arguments.atomix_2019_listen {
             let routes = |primitives| atomix_2019::routes(primitives, partition);
