@@ -11,7 +11,8 @@ use tokio::time::timeout;
 enum Stage {
     #[default]
     Serving,
-    /// Ends the requests for messages that have no session. Everything else continues, because they depend on it.
+    /// Ends the requests for messages that have no session, and the calls of etcd clients that wait for a lock. Everything
+    /// else continues, because they depend on it.
     EndingReceives,
     /// Rejects new calls. Session streams continue, because their requests are answered with the new leader.
     HandingOver,
@@ -65,6 +66,11 @@ impl Drain {
     /// Waits for [`Drain::end_receives`].
     pub(crate) async fn receives_ended(&self) {
         self.reached(Stage::EndingReceives).await;
+    }
+
+    /// Waits for [`Drain::close`].
+    pub(crate) async fn closed(&self) {
+        self.reached(Stage::Closing).await;
     }
 
     async fn reached(&self, stage: Stage) {

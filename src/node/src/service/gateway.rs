@@ -15,12 +15,13 @@ use synod_proto::session::v1::session_server::Session;
 use synod_proto::session::v1::{Consistency, Query as SessionQuery, Reply, reply, request};
 use synod_proto::types::v1::{Error as WireError, Member};
 use synod_types::internal::Reason;
-use synod_types::{Error, ErrorCode, Index, PrimitiveKind, PrimitiveName, SessionId};
+use synod_types::{Error, ErrorCode, Index, MemberId, PrimitiveKind, PrimitiveName, SessionId};
 use tokio::sync::oneshot;
 use tokio::time::timeout_at;
 use tonic::metadata::MetadataMap;
 use tonic::{Extensions, Status};
 
+use super::admin::run_command;
 use super::calls::{Filter, RequestId, Target, UnaryService, Watching};
 use super::group_client::GroupClient;
 use super::session::SessionService;
@@ -156,6 +157,32 @@ impl Primitives {
     /// The sizes of the buffers of this node.
     pub fn buffers(&self) -> Buffers {
         self.0.buffers.clone()
+    }
+}
+
+/// Internal methods.
+#[doc(hidden)]
+impl Primitives {
+    /// Whether the node has begun to shut down. It still executes writes, until the tasks of
+    /// [`Primitives::spawn_before_stop`] have ended.
+    pub fn is_draining(&self) -> bool {
+        self.0.drain.admit_receive().is_err()
+    }
+
+    /// Waits until [`Primitives::is_draining`].
+    pub async fn until_draining(&self) {
+        self.0.drain.receives_ended().await;
+    }
+
+    /// Waits until the node has handed over its leaderships, and streams must end.
+    pub fn until_closing(&self) -> impl Future<Output = ()> + Send + use<> {
+        let host = self.0.clone();
+        async move { host.drain.closed().await }
+    }
+
+    /// Starts a task for which a shutdown waits a few seconds.
+    pub fn spawn_before_stop(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.0.drain.spawn(task);
     }
 }
 
@@ -361,6 +388,27 @@ impl Primitive {
             .unfit()
             .filter(|it| it.diverts_clients())
             .map(|it| format!("the replica is unfit, because {it}"))
+    }
+
+    /// Checks that the caller can administer the application of the primitive.
+    ///
+    /// # Errors
+    /// [`ErrorCode::Forbidden`].
+    pub fn check_administers(&self) -> Result<(), Error> {
+        let client = &self.0.client;
+        client.caller().check(client.group(), self.0.partition)?;
+        client.caller().check_administers(self.0.application.as_str())
+    }
+
+    /// Makes a member the leader of the partition. Checks no permission.
+    ///
+    /// # Errors
+    /// If the replica on this node does not lead, or the member cannot take over.
+    pub async fn transfer_leadership(&self, member: u64) -> Result<(), Error> {
+        let running = self.0.client.host().running(self.0.client.group(), self.0.partition)?;
+        run_command(&running, synod_replica::Admin::Transfer(Some(MemberId(member)))).await?;
+        tracing::info!(partition = self.0.partition, member, "leadership transferred for a client");
+        Ok(())
     }
 
     /// The same primitive for a read that can take long. A caller without a deadline gets more time.

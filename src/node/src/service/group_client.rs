@@ -183,6 +183,11 @@ impl GroupClient {
         &self.host
     }
 
+    /// The sender of the call.
+    pub(super) const fn caller(&self) -> &Caller {
+        &self.caller
+    }
+
     /// The time at which the call fails.
     pub(crate) const fn deadline(&self) -> Instant {
         self.deadline
