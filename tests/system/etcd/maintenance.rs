@@ -5,6 +5,7 @@ use synod_proto::etcd::etcdserverpb::maintenance_client::MaintenanceClient;
 use synod_proto::etcd::etcdserverpb::*;
 use tonic::Code;
 
+use super::http::get;
 use super::server::{Clients, Synod};
 
 /// The hash of a revision on a node, after the node has applied the revision `applied`.
@@ -63,4 +64,32 @@ async fn full_partition_raises_an_alarm() {
     let listed = maintenance.alarm(AlarmRequest::default()).await.unwrap().into_inner();
     let member_id = listed.header.unwrap().member_id;
     assert_eq!(listed.alarms, [AlarmMember { member_id, alarm: AlarmType::Nospace.into() }]);
+    let errors = maintenance.status(StatusRequest {}).await.unwrap().into_inner().errors;
+    assert_eq!(errors, [format!("memberID:{member_id} alarm:NOSPACE")]);
+    let port = synod.ports()[0];
+    assert_eq!(
+        get(port, "/health").await,
+        (503, r#"{"health":"false","reason":"ALARM NOSPACE"}"#.to_owned())
+    );
+    for path in ["/health?exclude=NOSPACE", "/health?serializable=true", "/readyz"] {
+        assert_eq!(get(port, path).await.0, 200, "{path}");
+    }
+}
+
+#[tokio::test]
+async fn only_the_leader_moves_the_leadership_and_only_to_a_member() {
+    let synod = Synod::start(3).await;
+    synod.dev.make_leader("node-0").await;
+    let mut leader = MaintenanceClient::new(synod.clients().await.channel);
+    let mut follower = MaintenanceClient::new(Clients::connect(synod.ports()[1]).await.channel);
+    let target_id = follower.status(StatusRequest {}).await.unwrap().into_inner().header.unwrap().member_id;
+    for (node, target_id, text) in [
+        (&mut follower, target_id, "etcdserver: not leader"),
+        (&mut leader, 0, "etcdserver: bad leader transferee"),
+    ] {
+        let rejected = node.move_leader(MoveLeaderRequest { target_id }).await.unwrap_err();
+        assert_eq!((rejected.code(), rejected.message()), (Code::FailedPrecondition, text));
+    }
+    leader.move_leader(MoveLeaderRequest { target_id }).await.unwrap();
+    assert_eq!(leader.status(StatusRequest {}).await.unwrap().into_inner().leader, target_id);
 }

@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use parking_lot::Mutex;
 use prost::Message;
 use synod_node::{Primitive, Primitives};
@@ -18,10 +19,12 @@ use synod_proto::primitive::v1::{command, query};
 use synod_types::{Error, ErrorCode, Index, PrimitiveKind};
 use tonic::{Code, Request, Status};
 
+use super::Settings;
 use super::calls::Calls;
-use super::errors::{etcd, status};
+use super::errors::{awaiting_import, etcd, status};
 use super::feed::Feed;
 use super::identity::{self, Credentials, TokenKey};
+use super::life::Gate;
 use super::snapshot::Snapshots;
 use super::watch_memory::WatchMemory;
 
@@ -37,47 +40,63 @@ pub(super) struct Gateway {
     pub(super) name: String,
     /// The port on which this node serves it.
     pub(super) port: u16,
-    keyspace: OnceLock<Primitive>,
+    pub(super) settings: Settings,
     feed: Mutex<Weak<Feed>>,
     token_key: Arc<TokenKey>,
     pub(super) watch_memory: WatchMemory,
     pub(super) snapshots: Snapshots,
-    /// The highest index of the responses that this node has returned. A follower returns them before it applies them.
-    returned: Arc<AtomicU64>,
+    shared: Arc<Shared>,
     pub(super) calls: Arc<Calls>,
+}
+
+/// What a gateway shares with its callers.
+#[derive(Default)]
+struct Shared {
+    /// The keyspace with all permissions. It is set before the first caller exists.
+    keyspace: OnceLock<Primitive>,
+    gate: Gate,
+    /// The highest index of the responses that this node has returned. A follower returns them before it applies them.
+    returned: AtomicU64,
 }
 
 impl Gateway {
     pub(super) fn new(primitives: Primitives, name: String, port: u16) -> Self {
-        let (keyspace, feed, token_key) = (OnceLock::new(), Mutex::default(), Arc::default());
-        let (watch_memory, returned) = (WatchMemory::new(primitives.buffers()), Arc::default());
-        let snapshots = Snapshots::default();
         Self {
+            watch_memory: WatchMemory::new(primitives.buffers()),
             primitives,
             name,
             port,
-            keyspace,
-            feed,
-            token_key,
-            watch_memory,
-            snapshots,
-            returned,
+            settings: Settings::default(),
+            feed: Mutex::default(),
+            token_key: Arc::default(),
+            snapshots: Snapshots::default(),
+            shared: Arc::default(),
             calls: Arc::default(),
         }
     }
 
+    /// Replaces the default settings of a new gateway.
+    pub(super) fn with_settings(self, settings: Settings) -> Self {
+        let shared = Arc::new(Shared { gate: Gate::new(&settings), ..Shared::default() });
+        Self { settings, shared, ..self }
+    }
+
+    pub(super) fn gate(&self) -> &Gate {
+        &self.shared.gate
+    }
+
     /// The keyspace, for requests of the gateway itself.
     pub(super) fn open(&self) -> Result<&Primitive, Error> {
-        if let Some(keyspace) = self.keyspace.get() {
+        if let Some(keyspace) = self.shared.keyspace.get() {
             return Ok(keyspace);
         }
         let opened = self.primitives.open(PrimitiveKind::Keyspace, &self.name)?;
-        Ok(self.keyspace.get_or_init(|| opened))
+        Ok(self.shared.keyspace.get_or_init(|| opened))
     }
 
     /// As [`Gateway::open`], for a call of a client.
     pub(super) fn keyspace(&self) -> Result<&Primitive, Status> {
-        self.open().map_err(status)
+        self.open().map_err(|error| status(if self.gate().is_closed() { awaiting_import() } else { error }))
     }
 
     /// Access for the sender of a call.
@@ -103,7 +122,7 @@ impl Gateway {
             keyspace,
             requires_leader,
             credentials,
-            returned: self.returned.clone(),
+            shared: self.shared.clone(),
             calls: self.calls.clone(),
         })
     }
@@ -127,7 +146,7 @@ pub(super) struct Caller {
     /// The caller prefers an error if the node has no leader.
     requires_leader: bool,
     credentials: Credentials,
-    returned: Arc<AtomicU64>,
+    shared: Arc<Shared>,
     calls: Arc<Calls>,
 }
 
@@ -152,17 +171,17 @@ impl Caller {
     }
 
     fn with(&self, keyspace: Primitive) -> Self {
-        let Self { keyspace: _, requires_leader, credentials, returned, calls } = self;
+        let Self { keyspace: _, requires_leader, credentials, shared, calls } = self;
         Self {
             keyspace,
             requires_leader: *requires_leader,
             credentials: credentials.clone(),
-            returned: returned.clone(),
+            shared: shared.clone(),
             calls: calls.clone(),
         }
     }
 
-    fn has_leader(&self) -> bool {
+    pub(super) fn has_leader(&self) -> bool {
         self.keyspace.replica().is_ok_and(|replica| replica.leader.is_some())
     }
 
@@ -195,8 +214,21 @@ impl Caller {
         })
     }
 
+    fn keyspace_of_node(&self) -> &Primitive {
+        self.shared.keyspace.get().unwrap_or(&self.keyspace)
+    }
+
+    /// Fails while the gateway awaits an import. Each request of the caller to the keyspace includes this check.
+    pub(super) async fn admit(&self) -> Result<(), Error> {
+        if self.shared.gate.is_closed() {
+            self.shared.gate.admit(self.keyspace_of_node()).boxed().await?;
+        }
+        Ok(())
+    }
+
     /// Sends a request with the identity of the caller, whose permissions the keyspace checks.
     async fn send<R: Message + Default>(&self, operation: Operation) -> Result<(R, Index), Error> {
+        self.admit().await?;
         let identity = self.credentials.identity();
         let has_token = matches!(self.credentials, Credentials::Token(_));
         let again = has_token.then(|| Box::new(operation.clone()));
@@ -216,7 +248,7 @@ impl Caller {
         client: Identity,
     ) -> Result<(R, Index), Error> {
         let remember = |(_, index): &(R, Index)| {
-            self.returned.fetch_max(index.get(), Ordering::Relaxed);
+            self.shared.returned.fetch_max(index.get(), Ordering::Relaxed);
         };
         match operation {
             Operation::Write(mut write) => {
@@ -258,7 +290,8 @@ impl Caller {
         seen: Index,
     ) -> Result<R, Error> {
         if seen == Index(0) && self.has_leader() {
-            let read = Operation::ReadHere(query.clone(), Index(self.returned.load(Ordering::Relaxed)));
+            let read =
+                Operation::ReadHere(query.clone(), Index(self.shared.returned.load(Ordering::Relaxed)));
             match tokio::time::timeout(CATCH_UP_TIMEOUT, self.send(read)).await {
                 Ok(Ok((response, _))) => return Ok(response),
                 Ok(Err(error)) if error.code() != ErrorCode::Unavailable => return Err(error),
@@ -270,7 +303,7 @@ impl Caller {
 
     /// As [`Caller::read_here`] without an index, but `None` if the replica cannot catch up.
     pub(super) async fn read_caught_up<R: Message + Default>(&self, query: query::Operation) -> Option<R> {
-        let read = Operation::ReadHere(query, Index(self.returned.load(Ordering::Relaxed)));
+        let read = Operation::ReadHere(query, Index(self.shared.returned.load(Ordering::Relaxed)));
         Some(tokio::time::timeout(CATCH_UP_TIMEOUT, self.send(read)).await.ok()?.ok()?.0)
     }
 
@@ -291,6 +324,14 @@ impl Caller {
             command::Operation::KeyspaceTransact(TransactRequest { transaction, ..Default::default() });
         let TransactResponse { revision, succeeded, responses } = self.write(transact).await?;
         Ok(TxnResponse { header: self.header(revision), succeeded, responses })
+    }
+
+    /// Executes a transaction with all permissions, to clean up after the caller.
+    pub(super) async fn transact_as_node(&self, transaction: TxnRequest) -> Result<(), Status> {
+        let transact = TransactRequest { transaction: Some(transaction), ..Default::default() };
+        let keyspace = self.keyspace_of_node().with_new_deadline();
+        let done = keyspace.write::<TransactResponse>(command::Operation::KeyspaceTransact(transact)).await;
+        done.map(drop).map_err(status)
     }
 
     /// Rejects a request above the limit of the partition, before it delays others on its way to the leader.
@@ -328,7 +369,7 @@ impl Gateway {
             keyspace,
             requires_leader: false,
             credentials: Credentials::Nothing,
-            returned: self.returned.clone(),
+            shared: self.shared.clone(),
             calls: self.calls.clone(),
         }
     }

@@ -4,6 +4,11 @@ use synod_types::internal::Reason;
 use synod_types::{Error, ErrorCode};
 use tonic::{Code, Status};
 
+const TIMED_OUT: &str = "request timed out";
+const LEADER_LOST: &str = "request timed out, possibly due to previous leader failure";
+const LEADER_CHANGED: &str = "leader changed";
+const AWAITING_IMPORT: &str = "the keyspace is awaiting an import";
+
 /// The error of etcd for a reason that the state machine of the keyspace reports.
 fn of_keyspace(reason: Reason) -> Option<Status> {
     let code = match reason {
@@ -31,6 +36,7 @@ fn of_keyspace(reason: Reason) -> Option<Status> {
         | Reason::PermissionNotGranted => Code::FailedPrecondition,
         Reason::PermissionDenied => Code::PermissionDenied,
         Reason::InvalidToken => Code::Unauthenticated,
+        Reason::KeyspaceCatchingUp | Reason::KeyspaceFrozen => return reason.title().map(not_serving),
         _ => return None,
     };
     Some(etcd(code, reason.title()?))
@@ -39,6 +45,31 @@ fn of_keyspace(reason: Reason) -> Option<Status> {
 /// An error with a text of etcd.
 pub(super) fn etcd(code: Code, text: &str) -> Status {
     Status::new(code, format!("etcdserver: {text}"))
+}
+
+/// The error of a state that etcd does not have. By its prefix, `synod import etcd` tells Synod from etcd.
+fn not_serving(text: &str) -> Status {
+    Status::unavailable(format!("synod: {text}"))
+}
+
+/// The error of a request before the import.
+pub(super) fn awaiting_import() -> Error {
+    Error::new(ErrorCode::Conflict, AWAITING_IMPORT)
+}
+
+/// The error of a call that the shutdown of the node ends.
+pub(super) fn draining() -> Status {
+    etcd(Code::Unavailable, LEADER_CHANGED)
+}
+
+/// Whether the leader has failed before it responded to a write.
+pub(super) fn has_lost_leader(status: &Status) -> bool {
+    status.message().strip_prefix("etcdserver: ") == Some(LEADER_LOST)
+}
+
+/// Whether a write with this error might have been executed.
+pub(super) fn may_have_happened(status: &Status) -> bool {
+    matches!(status.message().strip_prefix("etcdserver: "), Some(TIMED_OUT | LEADER_LOST))
 }
 
 /// The call is not supported, and why.
@@ -53,16 +84,16 @@ pub(super) fn status(error: Error) -> Status {
         return status;
     }
     match error.code() {
-        ErrorCode::Timeout => etcd(Code::Unavailable, "request timed out"),
+        ErrorCode::Timeout => etcd(Code::Unavailable, TIMED_OUT),
         ErrorCode::Unavailable if reason == Some(Reason::WriteInProgress) => {
-            etcd(Code::Unavailable, "request timed out")
+            etcd(Code::Unavailable, TIMED_OUT)
         }
         ErrorCode::NotLeader | ErrorCode::Unavailable if error.may_have_happened() => {
-            etcd(Code::Unavailable, "request timed out, possibly due to previous leader failure")
+            etcd(Code::Unavailable, LEADER_LOST)
         }
         // A node that has lost its disk gets its partitions back one by one.
         ErrorCode::NotLeader | ErrorCode::Unavailable | ErrorCode::WrongPartition => {
-            etcd(Code::Unavailable, "leader changed")
+            etcd(Code::Unavailable, LEADER_CHANGED)
         }
         ErrorCode::ResourceExhausted
             if matches!(reason, Some(Reason::PartitionFull | Reason::VolumeFull)) =>
@@ -80,6 +111,7 @@ pub(super) fn status(error: Error) -> Status {
             etcd(Code::InvalidArgument, "request is too large")
         }
         ErrorCode::Invalid => Status::invalid_argument(message),
+        ErrorCode::Conflict if message == AWAITING_IMPORT => not_serving(message),
         ErrorCode::Corrupt => etcd(Code::DataLoss, "corrupt cluster"),
         _ => Status::unknown(message),
     }

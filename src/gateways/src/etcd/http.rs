@@ -7,10 +7,13 @@ use axum::extract::{Path, State};
 use axum::http::{StatusCode, Uri, header};
 use axum::response::IntoResponse;
 use axum::routing::{MethodRouter, get};
+use tokio::time::timeout;
 
 use super::VERSION;
 use super::caller::Gateway;
 use super::front::NOT_FOUND;
+use super::life::{self, READ_TIMEOUT};
+use super::maintenance::is_full;
 
 /// The paths and their handlers. Everyone can use them.
 pub(super) fn open_routes() -> [(&'static str, MethodRouter<Arc<Gateway>>); 7] {
@@ -51,13 +54,41 @@ fn has_replica(gateway: &Gateway) -> bool {
     gateway.keyspace().is_ok_and(|keyspace| keyspace.replica().is_ok())
 }
 
-async fn health(State(gateway): State<Arc<Gateway>>, uri: Uri) -> impl IntoResponse {
+/// Why clients should not use this node.
+async fn problem(gateway: &Gateway, without_leader: &str) -> Option<String> {
+    // These need no response from the replica, which might hang.
+    let of_replica =
+        if has_leader(gateway) { unfit_message(gateway) } else { Some(without_leader.to_owned()) };
+    if of_replica.is_some() && !gateway.primitives.is_draining() {
+        return of_replica;
+    }
+    let state = gateway.known_state().await.filter(|state| *state != life::State::Serving)?;
+    Some(state.name().replace('-', " ").to_uppercase())
+}
+
+async fn alarm(gateway: &Gateway) -> Option<String> {
+    let keyspace = gateway.open().ok()?.with_new_deadline();
+    let progress = timeout(READ_TIMEOUT, keyspace.progress()).await.ok()?.ok()?;
+    is_full(&progress).then(|| "ALARM NOSPACE".to_owned())
+}
+
+fn has_parameter(uri: &Uri, parameter: &str) -> bool {
+    uri.query().unwrap_or_default().split('&').any(|given| given == parameter)
+}
+
+async fn health_problem(gateway: &Gateway, uri: &Uri) -> Option<String> {
     // Liveness probes use it, so that nodes do not restart because the others are down.
-    let is_local =
-        uri.query().unwrap_or_default().split('&').any(|parameter| parameter == "serializable=true");
-    let problem =
-        if has_leader(&gateway) { unfit_message(&gateway) } else { Some("RAFT NO LEADER".to_owned()) };
-    let (status, body) = match problem.filter(|_| !(is_local && has_replica(&gateway))) {
+    if has_parameter(uri, "serializable=true") && has_replica(gateway) {
+        return None;
+    }
+    match problem(gateway, "RAFT NO LEADER").await {
+        None if !has_parameter(uri, "exclude=NOSPACE") => alarm(gateway).await,
+        found => found,
+    }
+}
+
+async fn health(State(gateway): State<Arc<Gateway>>, uri: Uri) -> impl IntoResponse {
+    let (status, body) = match health_problem(&gateway, &uri).await {
         None => (StatusCode::OK, r#"{"health":"true","reason":""}"#.to_owned()),
         Some(reason) => {
             (StatusCode::SERVICE_UNAVAILABLE, format!(r#"{{"health":"false","reason":"{reason}"}}"#))
@@ -67,8 +98,7 @@ async fn health(State(gateway): State<Arc<Gateway>>, uri: Uri) -> impl IntoRespo
 }
 
 async fn ready(State(gateway): State<Arc<Gateway>>) -> (StatusCode, String) {
-    let problem = if has_leader(&gateway) { unfit_message(&gateway) } else { Some("no leader".to_owned()) };
-    match problem {
+    match problem(&gateway, "no leader").await {
         None => (StatusCode::OK, "ok\n".to_owned()),
         Some(problem) => (StatusCode::SERVICE_UNAVAILABLE, problem + "\n"),
     }

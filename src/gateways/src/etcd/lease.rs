@@ -13,7 +13,7 @@ use synod_types::{ErrorCode, Index};
 use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::caller::{Caller, Gateway};
-use super::errors::{etcd, status};
+use super::errors::{draining, etcd, status};
 use super::kv::reserved;
 
 /// Shortest TTL: a lease must survive an election. Shorter ones are raised.
@@ -124,12 +124,15 @@ impl Lease for Gateway {
         let caller = Arc::new(self.caller_without_leader(&request)?);
         // The replica on this node does not check the expiry. The client opens another stream, with a new grant.
         let requests = request.into_inner().take_until(caller.keyspace.expired());
-        let batches = requests.ready_chunks(RENEWALS_AT_ONCE);
+        let batches = requests.take_until(self.primitives.until_closing()).ready_chunks(RENEWALS_AT_ONCE);
         let responses = batches.then(move |requests| {
             let caller = caller.clone();
             async move { caller.keep_alive(requests).await }
         });
-        Ok(Response::new(responses.flat_map(stream::iter).boxed()))
+        let node = self.primitives.clone();
+        let end =
+            stream::once(async move { if node.is_stopping() { vec![Err(draining())] } else { Vec::new() } });
+        Ok(Response::new(responses.chain(end).flat_map(stream::iter).boxed()))
     }
 
     async fn lease_time_to_live(

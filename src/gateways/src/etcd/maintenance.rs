@@ -2,18 +2,27 @@
 
 use futures::stream::BoxStream;
 use prost::Message as _;
+use synod_node::ReplicaProgress;
 use synod_proto::etcd::etcdserverpb::alarm_request::AlarmAction;
 use synod_proto::etcd::etcdserverpb::maintenance_server::Maintenance;
 use synod_proto::etcd::etcdserverpb::*;
 use synod_proto::keyspace::v1 as keyspace;
 use synod_proto::keyspace::v1::check_identity_request::Requirement;
 use synod_proto::primitive::v1::query::Operation;
+use synod_proto::types::v1::MemberRole;
 use synod_types::Index;
-use tonic::{Request, Response, Status};
+use synod_types::internal::Reason;
+use tonic::{Code, Request, Response, Status};
 
 use super::VERSION;
 use super::caller::{Caller, Gateway};
-use super::errors::{status, unsupported};
+use super::errors::{etcd, status, unsupported};
+use super::life::State;
+
+/// Whether the partition has the alarm `NOSPACE`: a large write no longer fits.
+pub(super) const fn is_full(progress: &ReplicaProgress) -> bool {
+    progress.state_bytes.saturating_add(1 << 20) > progress.state_bytes_max
+}
 
 impl Caller {
     /// The current and the compacted revision of the replica on this node.
@@ -53,10 +62,16 @@ impl Maintenance for Gateway {
         let replica = caller.keyspace.replica().map_err(status)?;
         let progress = caller.keyspace.progress().await.map_err(status)?;
         let bytes = |bytes| i64::try_from(bytes).unwrap_or(i64::MAX);
-        let errors = match replica.leader {
-            Some(_) => Vec::new(),
-            None => vec!["etcdserver: no leader".to_owned()],
-        };
+        let mut errors = Vec::new();
+        if replica.leader.is_none() {
+            errors.push("etcdserver: no leader".to_owned());
+        }
+        if is_full(&progress) {
+            errors.push(format!("memberID:{} alarm:NOSPACE", replica.member));
+        }
+        if self.state().await == State::Frozen {
+            errors.push(status(Reason::KeyspaceFrozen.error("")).message().to_owned());
+        }
         Ok(Response::new(StatusResponse {
             header,
             version: VERSION.to_owned(),
@@ -84,10 +99,9 @@ impl Maintenance for Gateway {
             return Err(unsupported("only a full partition raises an alarm"));
         }
         let progress = caller.keyspace.progress().await.map_err(status)?;
-        let is_full = progress.state_bytes.saturating_add(1 << 20) > progress.state_bytes_max;
         let member_id = caller.keyspace.replica().map_err(status)?.member;
         let full = AlarmMember { member_id, alarm: AlarmType::Nospace.into() };
-        let alarms = if is_full { vec![full] } else { Vec::new() };
+        let alarms = if is_full(&progress) { vec![full] } else { Vec::new() };
         Ok(Response::new(AlarmResponse { header, alarms }))
     }
 
@@ -129,9 +143,21 @@ impl Maintenance for Gateway {
 
     async fn move_leader(
         &self,
-        _: Request<MoveLeaderRequest>,
+        request: Request<MoveLeaderRequest>,
     ) -> Result<Response<MoveLeaderResponse>, Status> {
-        Err(unsupported("use `synod member transfer-leadership` instead"))
+        let (caller, target) = (self.caller(&request)?, request.get_ref().target_id);
+        caller.keyspace.check_administers().map_err(status)?;
+        let revision = caller.require(Requirement::Root).await?;
+        let replica = caller.keyspace.replica().map_err(status)?;
+        if replica.leader != Some(replica.member) {
+            return Err(etcd(Code::FailedPrecondition, "not leader"));
+        }
+        let members = caller.keyspace.members().map_err(status)?;
+        if !members.iter().any(|member| member.id == target && member.role() != MemberRole::Learner) {
+            return Err(etcd(Code::FailedPrecondition, "bad leader transferee"));
+        }
+        caller.keyspace.transfer_leadership(target).await.map_err(status)?;
+        Ok(Response::new(MoveLeaderResponse { header: caller.header(revision) }))
     }
 
     async fn downgrade(&self, _: Request<DowngradeRequest>) -> Result<Response<DowngradeResponse>, Status> {

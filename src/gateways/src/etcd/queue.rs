@@ -1,11 +1,13 @@
 //! Locks and elections of etcd are queues of ordinary keys: `<name>/<lease in hexadecimal>`. The key with the lowest create
 //! revision is the first one, and a key disappears with its lease.
 
+pub(super) mod withdrawal;
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_proto::etcd::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use synod_proto::etcd::etcdserverpb::compare::{CompareTarget, TargetUnion};
 use synod_proto::etcd::etcdserverpb::range_request::{SortOrder, SortTarget};
 use synod_proto::etcd::etcdserverpb::request_op::Request as Operation;
 use synod_proto::etcd::etcdserverpb::response_op::Response as Answer;
@@ -15,20 +17,24 @@ use synod_proto::etcd::etcdserverpb::{
 use synod_proto::etcd::mvccpb::KeyValue;
 use synod_proto::keyspace::v1 as keyspace;
 use synod_proto::primitive::v1::query::Operation as Read;
+use tokio::sync::oneshot;
+use tokio::time::timeout;
 use tonic::{Code, Status};
 
+use self::withdrawal::Withdrawal;
 use super::caller::{Caller, Gateway};
-use super::errors::status;
+use super::errors::{draining, has_lost_leader, may_have_happened, status};
 use super::events::Event;
 use super::feed::Feed;
 
 /// TTL of the lease that the server creates if the caller has none. Nothing renews it.
 const DEFAULT_TTL_S: i64 = 60;
 
-/// How often to try to delete the key of a client that no longer waits, and the pause in between. After that,
-/// the key remains until its lease ends.
-const WITHDRAWALS_MAX: usize = 10;
-const WITHDRAWAL_PAUSE: Duration = Duration::from_secs(1);
+/// How many times a call writes its key, if leaders fail before they respond.
+const WRITES_MAX: i64 = 3;
+
+/// How long the error of a call waits for the deletion of its key.
+const WITHDRAWAL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The error of a lock or election. etcd reports all of them with the code Unknown, but clients must see when to try another node.
 pub(super) fn raw(status: Status) -> Status {
@@ -46,6 +52,14 @@ pub(super) struct Place {
     /// The name of the queue.
     name: Bytes,
     pub(super) lease: i64,
+}
+
+/// The key that a call adds to a queue.
+struct Entry {
+    name: Bytes,
+    put: PutRequest,
+    /// Whether the key did not exist before the call.
+    is_new: bool,
 }
 
 /// The keys of a queue.
@@ -82,15 +96,45 @@ impl Caller {
         self.first(RangeRequest { sort_order: SortOrder::Ascend.into(), ..members_of(name) }).await
     }
 
-    /// Adds the key of a lease to a queue, and returns whether it is the first one. If it is there already, it
-    /// keeps its place and gets the new value.
-    async fn enqueue(&self, name: &[u8], lease: i64, value: Bytes) -> Result<(Place, bool), Status> {
+    /// Prepares the key of a lease. The read also keeps a node without a leader from starting a write that outlasts its call.
+    async fn entry(&self, name: &[u8], lease: i64, value: Bytes) -> Result<Entry, Status> {
         let lease = if lease == 0 { self.grant(0, DEFAULT_TTL_S).await?.id } else { lease };
         let key = Bytes::from([name, format!("/{lease:x}").as_bytes()].concat());
-        let put = PutRequest { key: key.clone(), value, lease, prev_kv: true, ..Default::default() };
+        let (found, _) =
+            self.first(RangeRequest { key: key.clone(), keys_only: true, ..Default::default() }).await?;
+        let put = PutRequest { key, value, lease, prev_kv: true, ..Default::default() };
+        Ok(Entry { name: Bytes::copy_from_slice(name), put, is_new: found.is_none() })
+    }
+
+    /// Adds a key to its queue, and reports the result to the call, if that still waits. Returns how to undo it.
+    async fn join(
+        &self,
+        entry: Entry,
+        call: oneshot::Sender<Result<(Place, bool), Status>>,
+    ) -> Option<Withdrawal> {
+        let mut writes = 0;
+        let result = loop {
+            let result = self.renewed().enqueue(&entry).await;
+            writes += i64::from(result.as_ref().is_err_and(may_have_happened));
+            if !result.as_ref().is_err_and(has_lost_leader) || call.is_closed() || writes >= WRITES_MAX {
+                break result;
+            }
+        };
+        let Entry { name, put: PutRequest { key, .. }, is_new } = entry;
+        let withdrawal = match &result {
+            Ok((place, _)) => Some(Withdrawal::Written(place.clone())),
+            Err(_) => (is_new && writes > 0).then_some(Withdrawal::Uncertain { name, key, writes }),
+        };
+        let _ = call.send(result);
+        withdrawal
+    }
+
+    /// Writes a key, and returns whether it is the first one. If it exists, it keeps its place and gets the new value.
+    async fn enqueue(&self, Entry { name, put, .. }: &Entry) -> Result<(Place, bool), Status> {
+        let (key, lease) = (put.key.clone(), put.lease);
         let sort_order = SortOrder::Ascend.into();
         let first = RangeRequest { sort_order, keys_only: true, ..members_of(name) };
-        let mut success = operation(Operation::RequestPut(put));
+        let mut success = operation(Operation::RequestPut(put.clone()));
         success.extend(operation(Operation::RequestRange(first)));
         let done = self.transact(TxnRequest { success, ..Default::default() }).await?;
         let written = done.header.map_or(0, |header| header.revision);
@@ -106,12 +150,12 @@ impl Caller {
                 _ => {}
             }
         }
-        Ok((Place { key, revision, written, name: Bytes::copy_from_slice(name), lease }, is_first))
+        Ok((Place { key, revision, written, name: name.clone(), lease }, is_first))
     }
 }
 
 impl Gateway {
-    /// Adds a caller to a queue and waits until it is the first one. If the call is cancelled, its key is deleted.
+    /// Adds a caller to a queue and waits until it is the first one. If the call fails or is canceled, its key is deleted.
     pub(super) async fn wait_in_queue(
         &self,
         caller: &Caller,
@@ -119,20 +163,49 @@ impl Gateway {
         lease: i64,
         value: Bytes,
     ) -> Result<(Place, Option<ResponseHeader>), Status> {
-        let (place, is_first) = caller.enqueue(name, lease, value).await?;
-        // An earlier call with the same lease might own the place already: never withdraw it.
-        if is_first {
-            let header = caller.header(place.written);
-            return Ok((place, header));
+        let entry = caller.entry(name, lease, value).await?;
+        if self.primitives.is_draining() {
+            return Err(draining());
         }
-        let withdrawal = Withdrawal { caller: caller.clone(), place: place.clone(), is_needed: true };
+        let (report, reported) = oneshot::channel();
+        let ((keep, kept), (running, ended)) = (oneshot::channel::<()>(), oneshot::channel::<()>());
+        let (writer, node) = (caller.clone(), self.primitives.clone());
+        // A task learns the result of the write even if the call is canceled.
+        self.primitives.spawn_before_stop(async move {
+            if let Some(withdrawal) = writer.join(entry, report).await
+                && kept.await.is_err()
+            {
+                Box::pin(withdrawal.run(&writer, &node)).await;
+            }
+            drop(running);
+        });
+        let turn = async move {
+            let (place, is_first) = reported.await.map_err(|_| draining())??;
+            let revision = if is_first { place.written } else { self.until_first(caller, &place).await? };
+            Ok::<_, Status>((place, caller.header(revision)))
+        };
+        let result = tokio::select! {
+            result = turn => result,
+            () = self.primitives.until_draining() => Err(draining()),
+        };
+        if result.is_ok() {
+            let _ = keep.send(());
+        } else if caller.has_leader() || self.primitives.is_draining() {
+            drop(keep);
+            let _ = timeout(WITHDRAWAL_TIMEOUT, ended).await;
+        }
+        result
+    }
+
+    /// Waits until a place is the first one, and returns the current revision.
+    async fn until_first(&self, caller: &Caller, place: &Place) -> Result<i64, Status> {
         // A new feed has missed the writes since the read, so each of them would cause another read.
         let _feed = self.feed()?;
         loop {
             let range = RangeRequest {
                 max_create_revision: place.revision - 1,
                 sort_order: SortOrder::Descend.into(),
-                ..members_of(name)
+                ..members_of(&place.name)
             };
             let (previous, revision) = caller.first(range).await?;
             let Some(previous) = previous else { break };
@@ -144,8 +217,7 @@ impl Gateway {
         if own.is_none_or(|own| own.create_revision != place.revision) {
             return Err(Status::unknown("mutex: session is expired"));
         }
-        withdrawal.forget();
-        Ok((place, caller.header(revision)))
+        Ok(revision)
     }
 
     /// Waits for an event after a revision. Can also return if events were missed, so read the keys again. Fails when the
@@ -178,69 +250,5 @@ impl Gateway {
                 error = &mut expired => return Err(status(error)),
             }
         }
-    }
-}
-
-/// Deletes the key of a caller that no longer waits, unless it is forgotten.
-struct Withdrawal {
-    caller: Caller,
-    place: Place,
-    is_needed: bool,
-}
-
-impl Withdrawal {
-    fn forget(mut self) {
-        self.is_needed = false;
-    }
-}
-
-impl Drop for Withdrawal {
-    fn drop(&mut self) {
-        let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
-        if self.is_needed {
-            runtime.spawn(withdraw(self.caller.clone(), self.place.clone()));
-        }
-    }
-}
-
-impl Place {
-    /// Deletes the key, unless another call with the same lease has written it since then, or might have the lock.
-    fn withdrawal(&self) -> TxnRequest {
-        let is_unchanged = Compare {
-            target: CompareTarget::Mod.into(),
-            key: self.key.clone(),
-            target_union: Some(TargetUnion::ModRevision(self.written)),
-            ..Default::default()
-        };
-        let (compare, success) = (vec![is_unchanged], operation(deletion(&self.key)));
-        let withdrawal = TxnRequest { compare, success, ..Default::default() };
-        if self.revision == self.written {
-            return withdrawal;
-        }
-        // An earlier call has created the key. If the key is the first one, that call has the lock.
-        let RangeRequest { key, range_end, .. } = members_of(&self.name);
-        let is_first = Compare {
-            result: CompareResult::Greater.into(),
-            target: CompareTarget::Create.into(),
-            key,
-            range_end,
-            target_union: Some(TargetUnion::CreateRevision(self.revision - 1)),
-        };
-        let failure = operation(Operation::RequestTxn(withdrawal));
-        TxnRequest { compare: vec![is_first], failure, ..Default::default() }
-    }
-}
-
-/// Gives up a place. While its key exists, no later client gets the lock, so this is tried several times.
-async fn withdraw(caller: Caller, place: Place) {
-    let withdrawal = place.withdrawal();
-    for _ in 0..WITHDRAWALS_MAX {
-        let Err(status) = caller.renewed().transact(withdrawal.clone()).await else { return };
-        tracing::warn!(%status, "cannot delete the key of a client that no longer waits");
-        if caller.keyspace.replica().is_err() {
-            // The node is shutting down.
-            return;
-        }
-        tokio::time::sleep(WITHDRAWAL_PAUSE).await;
     }
 }

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use futures::poll;
 use synod_harness::{Group, endpoint, eventually, soon};
+use synod_proto::etcd::authpb::UserAddOptions;
 use synod_proto::etcd::etcdserverpb::*;
 use synod_proto::etcd::v3electionpb::CampaignRequest;
 use synod_proto::etcd::v3electionpb::election_client::ElectionClient;
@@ -12,7 +13,9 @@ use tonic::Code;
 use tonic::transport::Channel;
 
 use super::super::caller::Gateway;
+use super::super::queue::withdrawal::Withdrawal;
 use super::super::{Settings, serve};
+use super::life::freeze;
 use super::{Clients, Server, options};
 
 /// Three nodes with a connection to each, and the leases 1 to 3. The first lease holds the lock.
@@ -90,4 +93,62 @@ async fn bug_call_that_is_canceled_at_any_step_leaves_no_key() {
         drop(call);
         until_queue(&clients, &[]).await;
     }
+}
+
+/// Starts a call that waits behind the holder. Dropping the result cancels the call.
+async fn waiter<'a>(gateway: &'a Gateway, clients: &Clients) -> impl Future + use<'a> {
+    let caller = gateway.trusted_caller();
+    let mut call = Box::pin(async move { gateway.wait_in_queue(&caller, b"l", 2, Bytes::new()).await });
+    tokio::select! {
+        result = &mut call => panic!("the call does not wait: {result:?}"),
+        () = until_queue(clients, &[1, 2]) => {}
+    }
+    call
+}
+
+#[tokio::test]
+async fn withdrawal_outlasts_a_freeze_a_leader_change_and_a_lost_permission() {
+    let (mut group, channels) = group_with_holder().await;
+    let leader = group.leader().await;
+    let follower = (leader + 1) % 3;
+    let (node, mut clients) = (group.nodes[&follower].primitives(), Clients::new(channels[follower].clone()));
+    let gateway = Gateway::new(node.clone(), "etcd".to_owned(), 2379);
+    let call = waiter(&gateway, &clients).await;
+    freeze(&node, true).await;
+    drop(call);
+    group.stop(leader).await;
+    group.leader().await;
+    assert_eq!(queue(&clients).await, [1, 2]);
+    freeze(&node, false).await;
+    until_queue(&clients, &[1]).await;
+
+    let (call, root) = (waiter(&gateway, &clients).await, || "root".to_owned());
+    let options = Some(UserAddOptions { no_password: true });
+    clients.auth.user_add(AuthUserAddRequest { name: root(), options, ..Default::default() }).await.unwrap();
+    clients.auth.role_add(AuthRoleAddRequest { name: root() }).await.unwrap();
+    clients.auth.user_grant_role(AuthUserGrantRoleRequest { user: root(), role: root() }).await.unwrap();
+    clients.auth.auth_enable(AuthEnableRequest {}).await.unwrap();
+    drop(call);
+    eventually("only the holder has a key", async || {
+        gateway.stored_state().await.is_ok_and(|it| it.keys == 1 && it.revision == 6)
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn withdrawal_after_an_unknown_outcome_spares_the_holder_and_a_key_that_was_taken_over() {
+    let server = Server::start().await;
+    let mut clients = server.clients();
+    grant_leases(&mut clients).await;
+    for lease in [1, 2, 3, 3] {
+        let put = PutRequest { key: format!("l/{lease}").into(), lease, ..Default::default() };
+        clients.kv.put(put).await.unwrap();
+    }
+    let caller = Gateway::new(server.primitives.clone(), "etcd".to_owned(), 2379).trusted_caller();
+    for lease in 1..=4 {
+        let withdrawal =
+            Withdrawal::Uncertain { name: "l".into(), key: format!("l/{lease}").into(), writes: 1 };
+        withdrawal.run(&caller, &server.primitives).await;
+    }
+    assert_eq!(queue(&clients).await, [1, 3]);
 }
