@@ -4,6 +4,7 @@
 mod authority;
 mod differential;
 mod election;
+mod epochs;
 mod exact;
 mod failing;
 mod histories;
