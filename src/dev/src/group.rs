@@ -309,6 +309,7 @@ impl Group {
             let limits = limits::of(spec, &partition.observation, &[]);
             let new =
                 bootstrap::configuration(spec, members, &limits, restore.as_ref(), SystemClock.wall_ms())?;
+            let new = new.with_first_level(spec, &partition.observation);
             configurations.push((partition.id.get(), new));
         }
         if !configurations.is_empty() {

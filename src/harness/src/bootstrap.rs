@@ -86,7 +86,7 @@ impl Bootstrap {
             slots,
             limits,
             bootstrapped_ms,
-            accept_quorum: 0,
+            ..BootstrapRequest::default()
         }
     }
 

@@ -108,7 +108,7 @@ fn step(survey: &Survey, observation: &Observation, file: &GroupFile) -> Result<
             bootstrap::configuration(&file.spec, &members, &limits, None, index / INDEXES_PER_MS)?;
         stored.accept_quorum = Some(first.accept_quorum).filter(|quorum| *quorum != 0);
         if observation.leader().is_none() {
-            return Ok(plan(observation, Some(&stored)));
+            return Ok(plan(observation, Some(&stored.with_first_level(&file.spec, observation))));
         }
     }
     if observation.running().next().is_some() || (survey.with_data().is_some() && !is_prepared(survey)) {
@@ -122,6 +122,7 @@ fn step(survey: &Survey, observation: &Observation, file: &GroupFile) -> Result<
     let nodes = initial_members.iter().take(1).map(|member| member.node.clone()).collect();
     let limits = limits::of(&file.spec, observation, &[]);
     let new = bootstrap::configuration(&file.spec, &initial_members, &limits, None, now_ms())?;
+    let new = new.with_first_level(&file.spec, observation);
     let action = Action::Bootstrap { nodes, bootstrap_configuration: Box::new(new) };
     Ok(Step::Act { action, reason: "bootstrapping the partition".to_owned() })
 }

@@ -135,6 +135,7 @@ impl Machines {
                 Some(&Restore::new(from, &planned)),
                 now_ms(),
             )
+            .map(|new| new.with_first_level(spec, observation))
         };
         let decision = Decision(survey.partitions.iter().map(configuration).collect::<Result<_, _>>()?);
         let text =

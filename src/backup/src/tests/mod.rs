@@ -5,6 +5,7 @@ mod bases;
 mod cloud;
 mod cuts;
 mod damage;
+mod epochs;
 mod faults;
 mod holes;
 mod layers;

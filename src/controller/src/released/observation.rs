@@ -227,7 +227,9 @@ impl From<Replica> for working::Replica {
         match it {
             Replica::Unreachable => Self::Unreachable,
             Replica::Uninitialized => Self::Uninitialized,
-            Replica::Waiting { member, problem } => Self::Waiting { member, problem },
+            Replica::Waiting { member, problem } => {
+                Self::Waiting { member, problem, supported_level: Default::default() }
+            }
             Replica::Failed { member, problem, is_damaged } => Self::Failed { member, problem, is_damaged },
             Replica::Running(running) => Self::Running(running.into()),
             Replica::Stalled { member, problem, next } => {
@@ -245,7 +247,7 @@ impl From<working::Replica> for Replica {
         match it {
             working::Replica::Unreachable => Self::Unreachable,
             working::Replica::Uninitialized => Self::Uninitialized,
-            working::Replica::Waiting { member, problem } => Self::Waiting { member, problem },
+            working::Replica::Waiting { member, problem, .. } => Self::Waiting { member, problem },
             working::Replica::Failed { member, problem, is_damaged } => {
                 Self::Failed { member, problem, is_damaged }
             }

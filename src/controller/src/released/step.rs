@@ -175,6 +175,7 @@ impl From<BootstrapConfiguration> for working::BootstrapConfiguration {
             bootstrapped_ms: it.bootstrapped_ms,
             accept_quorum: it.accept_quorum,
             restore: it.restore,
+            feature_level: None,
         }
     }
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use synod_primitives::UnfinishedTransaction;
+use synod_primitives::internal::epoch;
 use synod_proto::log::v1::proposal;
 use synod_proto::session::v1::{Delivery, Reply, Request, reply};
 use synod_proto::types::v1::{Member, MemberRole};
@@ -129,7 +130,8 @@ impl Driver {
         context: DriverContext,
         runtime: &tokio::runtime::Handle,
     ) -> Self {
-        let (summary, receiver) = watch::channel(Summary { unfit: replica.unfit(), ..Summary::default() });
+        let (unfit, epoch) = (replica.unfit(), epoch(replica.machine().store()).unwrap_or(0));
+        let (summary, receiver) = watch::channel(Summary { unfit, epoch, ..Summary::default() });
         let due = Arc::new(AtomicU64::new(u64::MAX));
         let metrics = context.metrics.clone();
         let (buffers, is_executing) = (context.buffers.clone(), Arc::new(AtomicBool::new(false)));
@@ -290,8 +292,16 @@ impl Worker {
         let effects = self.replica.flush(SystemClock.now());
         self.is_executing.store(false, Ordering::Relaxed);
         self.publish_fitness();
+        self.publish_epoch();
         self.carry_out(effects);
         self.measure(begin, allowance.volume);
+    }
+
+    fn publish_epoch(&self) {
+        let published = self.summary.borrow().epoch;
+        if let Some(new) = epoch(self.replica.machine().store()).ok().filter(|it| *it != published) {
+            self.summary.send_modify(|summary| summary.epoch = new);
+        }
     }
 
     fn publish_fitness(&self) {
@@ -652,6 +662,8 @@ pub(crate) struct Summary {
     pub(crate) members: Vec<Member>,
     pub(crate) unfit: Option<Unfit>,
     pub(crate) needs_repair: bool,
+    /// The number of the epoch, or 0. Updated before the replies of a step are sent.
+    pub(crate) epoch: u64,
     /// The space of the volume. Updated each second, without a notification.
     pub(crate) volume: Option<Volume>,
     /// The average rate of requests. Updated each second, without a notification.

@@ -312,6 +312,11 @@ impl Running {
         self.driver.summary.clone()
     }
 
+    /// See [`Summary::epoch`].
+    pub(crate) fn epoch(&self) -> u64 {
+        self.driver.summary.borrow().epoch
+    }
+
     /// See [`Summary::substitute`].
     pub(crate) fn substitute(&self) -> Option<String> {
         self.driver.summary.borrow().substitute().map(str::to_owned)

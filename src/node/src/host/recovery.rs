@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use synod_storage::identity::{Identity, Stage};
-use synod_types::{Error, ErrorCode, MemberId};
+use synod_types::{Clock as _, Error, ErrorCode, MemberId};
 use tokio::sync::oneshot;
 
 use super::Host;
-use crate::clock::SystemRandom;
+use crate::clock::{SystemClock, SystemRandom};
 use crate::host::driver::Mail;
 use crate::host::handle::{ReplicaHandle, ReplicaStatus};
 
@@ -42,7 +42,8 @@ impl Host {
         if identity.stage == Stage::Waiting {
             return Err(Error::new(ErrorCode::Conflict, "the replica on this node has no data"));
         }
-        let next = handle.dir().become_only_member(identity, &self.config.name, &mut SystemRandom);
+        let next =
+            handle.dir().recover_at(identity, &self.config.name, SystemClock.wall_ms(), &mut SystemRandom);
         Ok(next.map_err(Error::from)?.member)
     }
 

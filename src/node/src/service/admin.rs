@@ -27,6 +27,7 @@ use synod_replica::machine::check_member;
 use synod_replica::{
     Admin as Command, BootstrapConfiguration, Configuration, FIRST_LEVEL, Status as CoreStatus,
 };
+use synod_types::internal::Feature;
 use synod_types::internal::space::Volume;
 use synod_types::{
     Error, ErrorCode, FeatureLevel, Limits, LogIndex, LogTime, MemberId, PartitionId, SlotTable, Term,
@@ -65,8 +66,12 @@ impl Admin for AdminService {
         for handle in self.host.handles() {
             if administrator.can_administer(handle.group()) {
                 let mut replica = describe(&handle).await;
+                replica.gateway_notice = self.host.gateway_notice.of(&replica).await;
                 if self.host.config().protocol == protocol::ProtocolKind::Log {
                     replica.configuration.get_or_insert_default();
+                }
+                if replica.phase() == Phase::Waiting {
+                    replica.supported_feature_level = self.host.config().replica.features.supported().get();
                 }
                 replicas.push(replica);
             }
@@ -285,7 +290,9 @@ impl AdminService {
             let message = "an accept quorum requires protocol Paxos: start the node with --protocol paxos";
             return Err(Error::new(ErrorCode::Invalid, message));
         }
-        bootstrap_configuration(request)
+        let bootstrap = bootstrap_configuration(request)?;
+        self.host.config().replica.features.check_level(bootstrap.configuration.feature_level)?;
+        Ok(bootstrap)
     }
 
     async fn command(&self, group: &str, partition: u32, command: Command) -> Result<u64, Status> {
@@ -326,13 +333,24 @@ fn bootstrap_configuration(request: BootstrapRequest) -> Result<BootstrapConfigu
     let BootstrapRequest {
         group,
         partition,
-        mut members,
+        members,
         partitions,
         slots,
         limits,
         bootstrapped_ms,
         accept_quorum,
+        at_level,
     } = request;
+    let (feature_level, mut members) = match at_level {
+        None => (FIRST_LEVEL, members),
+        Some(it) if members.is_empty() && FeatureLevel(it.feature_level).has(Feature::Epochs) => {
+            (FeatureLevel(it.feature_level), it.members)
+        }
+        Some(_) => {
+            let message = "invalid at_level: use at least feature level 4, and list the members only there";
+            return Err(Error::new(ErrorCode::Invalid, message));
+        }
+    };
     let slots = SlotTable::with_moves(partitions, slots, [])?;
     if partition >= partitions {
         let message = format!("invalid partition {partition}: the group has {partitions} partitions");
@@ -356,7 +374,7 @@ fn bootstrap_configuration(request: BootstrapRequest) -> Result<BootstrapConfigu
         limits: Limits::from(&limits.unwrap_or_else(WireLimits::default)),
         placement: Placement { partition: PartitionId(partition), slots },
         bootstrapped_at: LogTime(bootstrapped_ms),
-        feature_level: FIRST_LEVEL,
+        feature_level,
     };
     Ok(BootstrapConfiguration { accept_quorum, configuration, members })
 }

@@ -275,9 +275,11 @@ impl Primitive {
         timeout_at(self.0.client.deadline(), has_space).await.map_err(|_| no_memory())
     }
 
-    /// A number that identifies the group. Never 0.
+    /// A number that identifies the group. It changes when history might have been lost. Never 0.
     pub fn group_id(&self) -> u64 {
-        group_hash(self.0.client.group()).max(1)
+        let group = self.0.client.group();
+        let epoch = self.0.client.host().running(group, self.0.partition).map_or(0, |it| it.epoch());
+        (group_hash(group) ^ epoch).max(1)
     }
 
     /// Executes a write and returns the response and its index. Creates the primitive if it does not exist.

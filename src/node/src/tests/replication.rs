@@ -181,6 +181,28 @@ async fn bootstrap_rejects_request_limit_larger_than_wal_segment() {
 }
 
 #[tokio::test]
+async fn bootstrap_starts_at_a_level_that_has_epochs_and_that_the_node_supports() {
+    use synod_proto::admin::v1::bootstrap_request::AtLevel;
+    let cluster = Cluster::new(1).await;
+    let members = vec![cluster.prepare(0, 0).await];
+    let request = |feature_level, also_listed| BootstrapRequest {
+        at_level: Some(AtLevel { feature_level, members: members.clone() }),
+        ..cluster.settings.request(0, also_listed)
+    };
+    for (request, expected) in [
+        (request(3, Vec::new()), ErrorCode::Invalid),
+        (request(4, members.clone()), ErrorCode::Invalid),
+        (request(u32::MAX, Vec::new()), ErrorCode::NotSupported),
+        // This is what an older node decodes.
+        (BootstrapRequest { at_level: None, ..request(4, Vec::new()) }, ErrorCode::Invalid),
+    ] {
+        assert_eq!(code(&cluster.admin(0).await.bootstrap(request).await.unwrap_err()), expected);
+    }
+    cluster.admin(0).await.bootstrap(request(4, Vec::new())).await.unwrap();
+    assert_eq!(cluster.replicas(0).await[0].feature_level, 4);
+}
+
+#[tokio::test]
 async fn bootstrap_rejects_time_after_maximum() {
     let cluster = Cluster::new(1).await;
     let member = cluster.prepare(0, 0).await;

@@ -290,7 +290,7 @@ pub(crate) fn decode<M: Message + Default>(stored: Blob, name: &str) -> Outcome<
 
 /// Read and write access to one primitive while one command runs.
 pub(crate) struct Context<'a> {
-    store: &'a mut dyn StateStore,
+    pub(super) store: &'a mut dyn StateStore,
     pub(crate) environment: Environment<'a>,
     primitive: PrimitiveId,
     /// The ID under which records are stored: the primitive, or the number of its contents.

@@ -8,12 +8,14 @@
 //! | table | key | value | written by |
 //! |---|---|---|---|
 //! | `Meta` | `gaps` | {gaps, whether the next leader restarts all leases}; a gap is {from ms, to ms} | leader changes, from feature level 4 on |
+//! | `Meta` | `epoch` | 1, the number of the epoch(8) | bootstrap, restore, recovery and imports, from feature level 4 on |
 //! | `Registry` | `i` primitive(8) | 1, kind(1), whether it is a cache(1), `Description` message | create, delete |
 //! | `Registry` | `n` application `\0` name | 1, primitive(8) | create, delete |
 //! | `Registry` | `c` primitive(8) | {limits, entries, bytes, evictions, expirations, first uncounted key?, timer?, next key} | caches |
 //! | `Registry` | `e` primitive(8) | 1 | caches that exceed a limit |
 //! | `Registry` | `p` primitive(8) | {cleared before version, next subkey, primitive type} | maps and sets, during a clear |
 //! | `Registry` | `f` | 1, the number after which the counters of new primitives start(8) | recovery |
+//! | `Registry` | `r` | 1, the number that replaces `f` for keyspaces(8) | restore and recovery, from feature level 4 on |
 //! | `Registry` | `m` | 1, the limit of the messages in bytes(8) | changes of the limits |
 //! | `Ownership` | session(8) primitive(8) subkey | 1 | locks and elections, for requests and candidates of a session |
 //! | `Ownership` | session(8) 0(8) sequence(8) primitive(8) request ID | 1 | lock commands that a session has not acknowledged |
@@ -55,9 +57,10 @@
 //! | stream | `Item` | none | `synod.stream.v1.Options` |
 //! | stream | `Queue` | consumer(8) index(8) | as of a queue, with the name of the consumer |
 //! | queue, stream | `Request` | request ID | subkey of `Queue` |
-//! | keyspace | `Header` | none | {contents, revision, compacted revision, timer of the compaction?, history, three numbers about users, revision of the last step of the compaction, maximum age ms, its timer?, trimmed changes, time ms of the import, changes of a long write} |
+//! | keyspace | `Header` | none | {contents, revision, compacted revision, timer of the compaction?, history, three numbers about users, revision of the last step of the compaction, maximum age ms, its timer?, trimmed changes, time ms of the last restart of all leases, changes of a long write, whether it is frozen, cluster ID of the moved etcd} |
 //! | keyspace | `Header` | `w`, during a long write | {index, session, sequence, lease?, {operations that are left, response of the first}, response} |
 //! | keyspace | `Header` | `i`, during an import | {contents, revision, compacted revision, revision of the last version, its changes, timer} |
+//! | keyspace | `Header` | `m`, during a move | {as `i` without a timer, `synod.keyspace.v1.Move`, timer of the compaction?, whether data was lost} |
 //! | keyspace | `Queue` | none | {revisions}, see `keyspace/age.rs` |
 //! | bloom | `Header` | none | {contents, capacity, errors per million, parts}; see `bloom/size.rs` |
 //! | hyperloglog | `Header` | none, with options | {precision} |
@@ -130,7 +133,7 @@
 //! - map: 255 partition(4) index(8) reports(1) for a transaction
 //! - lock: `l` request ID for a lease, `w` index(8) for a wait, `d` for the lock delay
 //! - queue: index(8) for a wait, `c` to continue to deliver, `l` and a subkey of `Item` to apply a lower maximum of deliveries
-//! - keyspace: `c` to continue a compaction, `a` to compact by age, `i` to discard an idle import, `w` to continue a long write
+//! - keyspace: `c` to continue a compaction, `a` to compact by age, `i` to discard an idle import, `w` to continue a long write, `m` to compact a move
 //! - list: `c` to continue a trim
 //! - stream: consumer(8) index(8) for a wait; `d` or `e` and the name of a consumer for its next delivery or its expiry; `s`
 //!   consumer(8) to continue to deliver; `r` to remove messages; `f` to forget message IDs; `x` and the name of a
@@ -204,6 +207,12 @@ pub enum Record {
 
 /// The key of `Registry` for the floor of the counters of primitives.
 pub(crate) const REGISTRY_FLOOR: &[u8] = b"f";
+
+/// The key of `Registry` for the floor of the revisions of keyspaces.
+pub(crate) const REGISTRY_REVISION_FLOOR: &[u8] = b"r";
+
+/// The key of `Meta` for the number of the epoch.
+pub(crate) const META_EPOCH: &[u8] = b"epoch";
 
 /// A key of `Registry` by primitive ID.
 pub(crate) fn registry_id(primitive: PrimitiveId) -> [u8; 9] {

@@ -5,10 +5,12 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use prost::Message;
 use synod_primitives::Placement;
+use synod_primitives::internal::{NUMBERS_PER_MS, set_epoch};
 use synod_proto::log::v1 as wire;
 use synod_proto::types::v1::Member;
 use synod_protocol::{Membership, SnapshotMetadata};
 use synod_storage::state::{Fault, KeyRange, StateRead, StateStore, Table};
+use synod_types::internal::Feature;
 use synod_types::{
     Error, ErrorCode, FeatureLevel, Index, Limits, LogIndex, LogTime, MemberId, PartitionId, Position,
     SlotTable, Term,
@@ -20,9 +22,6 @@ const FORMAT: u8 = 1;
 
 /// Offset of the first position in the history. No position is 0, because 0 means "from now on" in a watch request.
 const FIRST_POSITION: Position = Position(1);
-
-/// Assumed maximum rate of commands and changes in a group, per millisecond since its bootstrap.
-pub(super) const NUMBERS_PER_MS: u64 = 1 << 10;
 
 /// Maximum length of an address: a DNS name, a colon and a port.
 pub const ADDRESS_BYTES_MAX: usize = 255 + 6;
@@ -264,6 +263,14 @@ impl BootstrapConfiguration {
         SnapshotMetadata { index: LogIndex(1), term: Term(1), membership }
     }
 
+    /// The number of the first epoch. Member IDs are random, so it is new whatever the clock shows.
+    pub(super) fn epoch(&self) -> u64 {
+        self.members
+            .iter()
+            .map(|member| member.id)
+            .fold(self.configuration.bootstrapped_at.get(), u64::wrapping_add)
+    }
+
     /// Writes the initial state into an empty store.
     ///
     /// Indexes and positions start from the bootstrap time. A group that is deleted and created again under the same
@@ -276,6 +283,9 @@ impl BootstrapConfiguration {
     pub fn write(&self, store: &mut dyn StateStore) -> Result<(), Fault> {
         let metadata = self.metadata();
         self.configuration.save(store)?;
+        if self.configuration.feature_level.has(Feature::Epochs) {
+            set_epoch(store, self.epoch())?;
+        }
         let mut members = Members::default();
         for member in &self.members {
             members.add(store, member.clone())?;

@@ -46,7 +46,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use prost::Message as _;
-use synod_primitives::internal::{Completed, References};
+use synod_primitives::internal::{Completed, GAP, Loss, References, skip_lost};
 use synod_primitives::{Change, Environment, Meter, TransactionStep, UnfinishedTransaction};
 use synod_proto::types::v1::Member;
 use synod_protocol::{Entry, EntryKind, Membership};
@@ -59,10 +59,6 @@ use self::results::Results;
 use self::sessions::OpenSessions;
 use crate::Features;
 use crate::legacy::LegacyIds;
-
-/// Gap in all counters after a recovery from lost data. It is larger than anything a partition can have lost, and small
-/// enough for a million gaps before a number no longer fits into JSON.
-const GAP: u64 = 1 << 32;
 
 /// The result of one proposal in a batch.
 #[derive(Clone, Debug, PartialEq)]
@@ -359,6 +355,13 @@ impl Machine {
     /// # Errors
     /// [`Fault`] if the store fails.
     pub fn recover_as_single_member(&mut self, member: &Member, term: Term) -> Result<(), Fault> {
+        self.recover_at(member, term, 0)
+    }
+
+    /// Internal: as [`Machine::recover_as_single_member`], with the wall time, or 0.
+    #[doc(hidden)]
+    pub fn recover_at(&mut self, member: &Member, term: Term, now_ms: u64) -> Result<(), Fault> {
+        let age_ms = self.age_ms(now_ms);
         let applied = &mut self.context.applied;
         applied.index = Index(applied.index.get().saturating_add(GAP));
         applied.position = Position(applied.position.get().saturating_add(GAP));
@@ -367,13 +370,21 @@ impl Machine {
         // Release `cd5f0c6` has no primitive with a counter of its own.
         if !self.needs_migration {
             let environment = self.context.environment(self.context.applied.index, SessionId::default());
-            synod_primitives::skip_numbers(&mut *self.store, environment, GAP)?;
+            let loss = Loss { floor: 0, length: GAP, epoch: member.id, clock_ms: now_ms, age_ms };
+            skip_lost(&mut *self.store, environment, loss)?;
             self.drop_changes()?;
         }
         let accept_quorum = self.members.membership().accept_quorum;
         let voters = Membership { accept_quorum, ..Membership::of_voters([MemberId(member.id)]) };
         self.members.change(&mut *self.store, voters, &member.encode_to_vec().into())?;
         self.finish(log_index, Term(term.get().saturating_add(GAP)))
+    }
+
+    /// The wall time since this state. A restored state has the time of its backup until the first entry.
+    fn age_ms(&self, now_ms: u64) -> u64 {
+        now_ms.saturating_sub(
+            self.query_environment().wall_ms().max(self.configuration().bootstrapped_at.get()),
+        )
     }
 
     /// Completes an entry: saves the progress and commits the store.

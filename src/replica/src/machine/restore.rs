@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use prost::Message as _;
+use synod_primitives::internal::{GAP, Loss, NUMBERS_PER_MS, skip_lost};
 use synod_primitives::{self as primitives, Placement, TransactionStep};
 use synod_proto::map::v1::Transaction;
 use synod_protocol::{EntryKind, Membership};
@@ -9,10 +10,7 @@ use synod_storage::state::StateHash;
 use synod_types::internal::Feature;
 use synod_types::{Error, ErrorCode, Index, LogTime, Position, SessionId};
 
-use super::meta::NUMBERS_PER_MS;
-use super::{
-    Applied, BootstrapConfiguration, Configuration, Effects, GAP, History, Machine, chosen_sessions,
-};
+use super::{Applied, BootstrapConfiguration, Configuration, Effects, History, Machine, chosen_sessions};
 
 /// An entry that was applied. Its replay does not depend on the replication protocol.
 #[derive(Clone, Debug)]
@@ -126,8 +124,10 @@ impl Machine {
             .configuration()
             .feature_level
             .max(Feature::NumberFloor.level().min(self.features.supported()));
+        let (requested, age_ms) = (bootstrap.configuration.feature_level, self.age_ms(now.get()));
+        let feature_level = if requested.has(Feature::Epochs) { level.max(requested) } else { level };
         self.context.configuration =
-            Configuration { feature_level: level, placement, ..bootstrap.configuration.clone() };
+            Configuration { feature_level, placement, ..bootstrap.configuration.clone() };
         let applied = &mut self.context.applied;
         let highest = highest.max(applied.index.get()).max(applied.position.get());
         let clock = now.get().saturating_mul(NUMBERS_PER_MS);
@@ -144,8 +144,10 @@ impl Machine {
         self.history = History::after(applied.position);
         let environment = self.context.environment(self.context.applied.index, SessionId::default());
         primitives::release_all(&mut *self.store, environment)?;
-        primitives::raise_floor(&mut *self.store, floor)?;
-        primitives::skip_numbers(&mut *self.store, environment, gap)?;
+        // This is later than `now` if `highest` shows that the clock is behind.
+        let clock_ms = environment.index.get().saturating_sub(GAP) / NUMBERS_PER_MS;
+        let loss = Loss { floor, length: gap, epoch: bootstrap.epoch(), clock_ms, age_ms };
+        skip_lost(&mut *self.store, environment, loss)?;
         for (session, _) in self.session_timeouts_ms()? {
             self.context.applied.index = self.context.applied.index.next();
             self.entry_start = self.context.meter.total();

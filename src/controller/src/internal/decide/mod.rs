@@ -2,6 +2,7 @@
 //! These hosts observe, store and execute.
 
 pub mod bootstrap;
+mod first_level;
 pub mod limits;
 pub mod rotation;
 pub mod stalls;

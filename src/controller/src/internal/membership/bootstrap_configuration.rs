@@ -4,6 +4,7 @@
 use serde::{Deserialize, Serialize};
 use synod_api::v1alpha1::LimitsSpec;
 use synod_proto::admin::v1::BootstrapRequest;
+use synod_proto::admin::v1::bootstrap_request::AtLevel;
 use synod_proto::types::v1 as wire;
 use synod_types::{Error, Limits, MemberId, PartitionId, slot_count};
 
@@ -35,6 +36,9 @@ pub struct BootstrapConfiguration {
     /// The backup with which the partition starts. `None` if it starts empty.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore: Option<Restore>,
+    /// The feature level at which the partition starts. `None` for the first one, or that of the backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub feature_level: Option<u32>,
 }
 
 /// A member that is added to a partition.
@@ -71,6 +75,7 @@ impl BootstrapConfiguration {
             bootstrapped_ms,
             accept_quorum: None,
             restore: None,
+            feature_level: None,
         })
     }
 
@@ -81,10 +86,16 @@ impl BootstrapConfiguration {
 
     pub(crate) fn request(&self, group: &str, partition: PartitionId) -> BootstrapRequest {
         let limits: Limits = self.limits.clone().resolve();
+        let members = self.initial_members.iter().map(NewMember::to_wire).collect();
+        let (members, at_level) = match self.feature_level {
+            Some(feature_level) => (Vec::new(), Some(AtLevel { feature_level, members })),
+            None => (members, None),
+        };
         BootstrapRequest {
             group: group.to_owned(),
             partition: partition.get(),
-            members: self.initial_members.iter().map(NewMember::to_wire).collect(),
+            members,
+            at_level,
             partitions: self.partitions,
             slots: self.slots,
             limits: Some(wire::Limits::from(&limits)),

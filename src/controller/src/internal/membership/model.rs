@@ -313,7 +313,11 @@ impl Model {
             replica: match host.disk {
                 _ if !host.is_up => Replica::Unreachable,
                 Disk::Uninitialized => Replica::Uninitialized,
-                Disk::Waiting(id) => Replica::Waiting { member: id, problem: String::new() },
+                Disk::Waiting(id) => Replica::Waiting {
+                    member: id,
+                    problem: String::new(),
+                    supported_level: Default::default(),
+                },
                 Disk::Data { id, .. } if host.is_full() => {
                     Replica::Stalled { member: Some(id), problem: String::new(), cause: Stall::DiskStaysFull }
                 }

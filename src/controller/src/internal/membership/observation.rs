@@ -63,6 +63,8 @@ pub enum Replica {
         member: MemberId,
         /// Why the replica could not receive a snapshot. Empty if there was no error.
         problem: String,
+        /// The highest feature level that the replica supports. Nodes that support at most 3 report 0.
+        supported_level: FeatureLevel,
     },
     /// The replica has data and takes part in the partition.
     Running(Running),
@@ -323,7 +325,8 @@ impl From<&wire::Replica> for Replica {
         match (replica.phase(), member) {
             (wire::Phase::Uninitialized, _) => Self::Uninitialized,
             (wire::Phase::Waiting, Some(member)) => {
-                Self::Waiting { member, problem: replica.problem.clone() }
+                let supported_level = FeatureLevel(replica.supported_feature_level);
+                Self::Waiting { member, problem: replica.problem.clone(), supported_level }
             }
             (wire::Phase::Running, Some(member)) => Self::Running(Running::of(member, replica)),
             (wire::Phase::Failed, member) => {
@@ -451,7 +454,11 @@ mod tests {
         let found = |group, partition| Replica::of_status(&status, group, PartitionId(partition));
         assert_eq!(
             found("default/sample", 1),
-            Replica::Waiting { member: MemberId(7), problem: String::new() }
+            Replica::Waiting {
+                member: MemberId(7),
+                problem: String::new(),
+                supported_level: FeatureLevel(0)
+            }
         );
         assert_eq!(found("default/sample", 2), Replica::Uninitialized);
         assert_eq!(found("other/sample", 1), Replica::Uninitialized);

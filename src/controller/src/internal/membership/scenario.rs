@@ -65,7 +65,13 @@ fn replica(text: &str, members: &[Member]) -> Replica {
     Replica::Running(match state {
         "down" => return Replica::Unreachable,
         "uninitialized" => return Replica::Uninitialized,
-        "waiting" => return Replica::Waiting { member: id, problem: String::new() },
+        "waiting" => {
+            return Replica::Waiting {
+                member: id,
+                problem: String::new(),
+                supported_level: Default::default(),
+            };
+        }
         "failed" | "damaged" => {
             let member = Some(id).filter(|id| id.get() != 0);
             return Replica::Failed { member, problem: "broken".into(), is_damaged: state == "damaged" };

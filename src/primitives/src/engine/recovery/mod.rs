@@ -4,10 +4,13 @@
 //! advances. This module advances those that a type counts by itself. The lost entries can also have created primitives, so new
 //! ones start above the *floor* of the partition, which grows with each recovery.
 
+pub(crate) mod epoch;
+
 use synod_storage::state::{Fault, StateRead, StateStore, Table};
 use synod_types::internal::Feature;
 use synod_types::{PrimitiveId, PrimitiveKind};
 
+pub(crate) use self::epoch::begin_epoch;
 use crate::engine::apply::expect_no_rejection;
 use crate::engine::context::{Context, Environment, Failure, Outcome, View};
 use crate::engine::registry;
@@ -23,12 +26,19 @@ pub(crate) struct Gap {
     /// The floor before the recovery. A lost entry might have created a primitive again, which then started there.
     floor: u64,
     length: u64,
+    /// Set if an epoch begins.
+    revisions: Option<epoch::Jump>,
 }
 
 impl Gap {
     /// The new value of a counter. The next number follows it.
     pub(crate) fn after(self, last: u64) -> u64 {
         last.max(self.floor).saturating_add(self.length)
+    }
+
+    /// As [`Self::after`], for a revision of a keyspace.
+    pub(crate) fn after_revision(self, last: u64) -> u64 {
+        self.revisions.map_or_else(|| self.after(last), |jump| jump.after(last))
     }
 }
 
@@ -43,11 +53,11 @@ pub fn skip_numbers(
     length: u64,
 ) -> Result<(), Fault> {
     environment.meter.begin(false, false);
-    expect_no_rejection(skip_in_all(store, environment, length))
+    let gap = Gap { floor: stored_floor(&*store)?, length, revisions: None };
+    expect_no_rejection(skip_in_all(store, environment, gap))
 }
 
-fn skip_in_all(store: &mut dyn StateStore, environment: Environment<'_>, length: u64) -> Outcome<()> {
-    let gap = Gap { floor: stored_floor(&*store)?, length };
+fn skip_in_all(store: &mut dyn StateStore, environment: Environment<'_>, gap: Gap) -> Outcome<()> {
     for (id, kind) in all_primitives(&*store)? {
         skip(kind, &mut Context::new(store, environment, id, &mut Vec::new()), gap)?;
     }
@@ -60,10 +70,8 @@ fn skip_in_all(store: &mut dyn StateStore, environment: Environment<'_>, length:
 /// # Errors
 /// [`Fault`] if the store fails.
 pub fn raise_floor(store: &mut dyn StateStore, floor: u64) -> Result<(), Fault> {
-    expect_no_rejection(stored_floor(&*store).and_then(|before| {
-        let floor = [&[FORMAT][..], &floor.max(before).to_be_bytes()].concat();
-        Ok(store.put(Table::Registry, keys::REGISTRY_FLOOR, &floor).map(drop)?)
-    }))
+    let floor = floor.max(stored_floor(&*store)?);
+    write_number(store, Table::Registry, keys::REGISTRY_FLOOR, floor)
 }
 
 /// All primitives of the partition, in the order of their IDs.
@@ -106,13 +114,23 @@ fn skip(kind: PrimitiveKind, context: &mut Context<'_>, gap: Gap) -> Outcome<()>
 
 /// The value of a counter before its first use. 0 if the partition was never recovered, and at the first feature level.
 pub(crate) fn floor(view: &View<'_>) -> Outcome<u64> {
-    if view.environment.has(Feature::NumberFloor) { stored_floor(view.store) } else { Ok(0) }
+    Ok(if view.environment.has(Feature::NumberFloor) { stored_floor(view.store)? } else { 0 })
 }
 
-fn stored_floor(store: &dyn StateRead) -> Outcome<u64> {
-    let Some(stored) = store.get(Table::Registry, keys::REGISTRY_FLOOR)? else { return Ok(0) };
-    let floor = stored.strip_prefix(&[FORMAT]).and_then(keys::subkey_number);
-    floor.ok_or_else(|| Failure::unreadable("floor of the numbers"))
+fn stored_floor(store: &dyn StateRead) -> Result<u64, Fault> {
+    Ok(read_number(store, Table::Registry, keys::REGISTRY_FLOOR)?.unwrap_or(0))
+}
+
+fn read_number(store: &dyn StateRead, table: Table, key: &[u8]) -> Result<Option<u64>, Fault> {
+    let Some(stored) = store.get(table, key)? else { return Ok(None) };
+    let number = stored.strip_prefix(&[FORMAT]).and_then(keys::subkey_number);
+    number
+        .map(Some)
+        .ok_or_else(|| Fault("cannot read a stored floor or epoch: unknown format or damaged".into()))
+}
+
+fn write_number(store: &mut dyn StateStore, table: Table, key: &[u8], number: u64) -> Result<(), Fault> {
+    store.put(table, key, &keys::tagged(FORMAT, number)).map(drop)
 }
 
 #[cfg(test)]

@@ -6,21 +6,30 @@
 use super::compact;
 use super::record::Header;
 use crate::engine::context::{Context, Outcome, View};
-use crate::engine::recovery::{self, Gap};
+use crate::engine::recovery::{Gap, epoch};
 
 /// Skips the revisions that lost entries might have issued.
 pub(crate) fn skip_revisions(context: &mut Context<'_>, gap: Gap) -> Outcome<()> {
     // Without a limit on the work, one step is enough.
     super::long_write::step(context)?;
+    super::import::after_gap(context)?;
     let header = Header::read(&context.view())?;
-    let header = header.after_gap(gap.after(header.revision.unsigned_abs()), gap.after(header.auth_revision));
+    let revision = gap.after_revision(header.revision.unsigned_abs());
+    let header = header.after_gap(revision, gap.after_revision(header.auth_revision));
     if header.contents == 0 { header.write(context) } else { compact::start(context, header) }
+}
+
+/// A header of unknown age, after all revisions that can have followed it.
+pub(super) fn skipped(context: &mut Context<'_>, header: Header) -> Outcome<Header> {
+    let view = context.view();
+    let revision = epoch::bumped(&view, header.revision.unsigned_abs())?;
+    Ok(header.after_gap(revision, epoch::bumped(&view, header.auth_revision)?))
 }
 
 impl Header {
     /// The header of a keyspace that was never written.
     pub(super) fn unused(view: &View<'_>) -> Outcome<Self> {
-        let floor = recovery::floor(view)?;
+        let floor = epoch::revision_floor(view)?;
         Ok(Self::default().after_gap(floor, floor))
     }
 

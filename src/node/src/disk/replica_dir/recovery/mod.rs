@@ -26,6 +26,17 @@ impl ReplicaDir {
         node: &str,
         random: &mut dyn Random,
     ) -> Result<Identity, ReplicaDirError> {
+        self.recover_at(identity, node, 0, random)
+    }
+
+    /// As [`ReplicaDir::become_only_member`], with the wall time, or 0.
+    pub(crate) fn recover_at(
+        &self,
+        identity: &Identity,
+        node: &str,
+        now_ms: u64,
+        random: &mut dyn Random,
+    ) -> Result<Identity, ReplicaDirError> {
         let Opened { wal, mut machine, start, .. } = self.open(identity)?;
         drop(wal);
         for entry in &start.entries {
@@ -43,7 +54,7 @@ impl ReplicaDir {
         })?;
         let next = Identity { member: new_member_id(random), stage: Stage::Recovering, ..identity.clone() };
         member.id = next.member.get();
-        machine.recover_as_single_member(&member, term)?;
+        machine.recover_at(&member, term, now_ms)?;
         let (state, history) = (machine.store().snapshot(), machine.history().clone());
         self.save_snapshot(SnapshotJob { metadata: metadata_of(&machine), state, history }, || {})?;
         next.write(&*self.disk, &self.path)?;

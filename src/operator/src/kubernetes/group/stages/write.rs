@@ -60,6 +60,7 @@ impl Observed<'_> {
             let now_ms = u64::try_from(Timestamp::now().as_millisecond()).unwrap_or(0);
 
             let new = decide::bootstrap::configuration(spec, &members, &limits, restore.as_ref(), now_ms)?;
+            let new = new.with_first_level(spec, &observed.observation);
             let stored = store.create_or_read(partition.id, &new).await?;
             // Another operator might have decided first.
             (restore, has_begun) = (stored.restore.clone().or(restore.filter(|_| !decides)), true);
