@@ -162,8 +162,16 @@ mod tests {
             replica: match replica {
                 '-' => Replica::Unreachable,
                 '0' => Replica::Uninitialized,
-                'w' => Replica::Waiting { member: MemberId(id), problem: String::new() },
-                'n' => Replica::Waiting { member: MemberId(id + 10), problem: String::new() },
+                'w' => Replica::Waiting {
+                    member: MemberId(id),
+                    problem: String::new(),
+                    supported_level: Default::default(),
+                },
+                'n' => Replica::Waiting {
+                    member: MemberId(id + 10),
+                    problem: String::new(),
+                    supported_level: Default::default(),
+                },
                 'b' => running(id, 1),
                 'd' => running(id, 9),
                 _ => Replica::Failed { member: None, problem: String::new(), is_damaged: true },

@@ -15,6 +15,7 @@ pub(crate) mod driver;
 pub(crate) mod handle;
 mod identity;
 pub(crate) mod inbox;
+pub(crate) mod notice;
 mod planner;
 mod readiness;
 mod rebuild;
@@ -80,6 +81,7 @@ pub(crate) struct Host {
     peers: Arc<Peers>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) drain: Drain,
+    pub(crate) gateway_notice: notice::GatewayNotice,
     pub(crate) forwarder: Forwarder,
     pub(crate) buffers: Buffers,
     pub(crate) responses: Responses,
@@ -125,6 +127,7 @@ impl Host {
             peers,
             metrics,
             drain: Drain::default(),
+            gateway_notice: notice::GatewayNotice::default(),
             forwarder,
             responses: Responses::new(buffers.clone()),
             buffers,

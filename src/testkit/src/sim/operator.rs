@@ -235,7 +235,11 @@ fn status(node: &Node) -> Replica {
     match &node.stage {
         Stage::Down => Replica::Unreachable,
         Stage::Uninitialized => Replica::Uninitialized,
-        Stage::Waiting(identity) => Replica::Waiting { member: identity.member, problem: String::new() },
+        Stage::Waiting(identity) => Replica::Waiting {
+            member: identity.member,
+            problem: String::new(),
+            supported_level: Default::default(),
+        },
         Stage::Running(process) if process.failed.is_none() => {
             let swap = process.replica.current_swap();
             let swap =

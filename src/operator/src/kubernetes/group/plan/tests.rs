@@ -264,7 +264,11 @@ fn plan_never_bootstraps_a_partition_twice() {
         location: Default::default(),
         client_address: String::new(),
         desired: true,
-        replica: Replica::Waiting { member: MemberId(u64::from(ordinal) + 7), problem: String::new() },
+        replica: Replica::Waiting {
+            member: MemberId(u64::from(ordinal) + 7),
+            problem: String::new(),
+            supported_level: Default::default(),
+        },
     };
     let observation = Observation { nodes: (0..3).map(waiting).collect() };
     let replicas = [(true, Some(pod("new"))), (true, Some(pod("new"))), (true, Some(pod("new")))];

@@ -110,8 +110,11 @@ fn no_partition_is_bootstrapped_until_the_pods_on_unmarked_volumes_have_responde
     let bootstraps = |is_marked: bool| {
         let mut objects: Vec<_> = (0..2).map(|id| world.objects(id)).collect();
         let mut observed: Vec<_> = (0..2).map(|id| world.observe(id, &world, true)).collect();
-        observed[1].observation.nodes[0].replica =
-            Replica::Waiting { member: MemberId(1), problem: String::new() };
+        observed[1].observation.nodes[0].replica = Replica::Waiting {
+            member: MemberId(1),
+            problem: String::new(),
+            supported_level: Default::default(),
+        };
         objects[1].bootstrap_configuration = Ok(None);
         let claim = std::sync::Arc::make_mut(objects[0].replicas[0].claim.as_mut().unwrap());
         claim.metadata.annotations.take_if(|_| !is_marked);

@@ -503,7 +503,11 @@ impl World {
             let replica = match claim.map(|claim| claim.replicas.get(&id)) {
                 None => Replica::Unreachable,
                 Some(None) => Replica::Uninitialized,
-                Some(Some((member, false))) => Replica::Waiting { member: *member, problem: String::new() },
+                Some(Some((member, false))) => Replica::Waiting {
+                    member: *member,
+                    problem: String::new(),
+                    supported_level: Default::default(),
+                },
                 Some(Some((own, true)))
                     if self.failed == Some((id, ordinal, slot.pod.as_ref().unwrap().revision)) =>
                 {

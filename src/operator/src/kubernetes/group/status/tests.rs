@@ -625,7 +625,11 @@ fn degraded_reports_a_member_that_cannot_receive_a_snapshot() {
     };
     let new_member = |replica: &mut Replica| {
         let Replica::Running(running) = replica else { panic!("it runs") };
-        *replica = Replica::Waiting { member: running.member, problem: problem.to_owned() };
+        *replica = Replica::Waiting {
+            member: running.member,
+            problem: problem.to_owned(),
+            supported_level: Default::default(),
+        };
     };
     for set_problem in [&behind as &dyn Fn(&mut Replica), &new_member] {
         let (objects, mut observed) = (objects(true), observed(&[0, 1, 2], true, 5_000));
