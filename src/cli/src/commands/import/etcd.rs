@@ -1,14 +1,13 @@
 //! Imports a snapshot file of etcd. The keyspace shows it only after it is complete and equal to the file.
 
 use std::collections::VecDeque;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
-use prost::Message as _;
 use serde::Serialize;
 use synod_client::ErrorCode;
-use synod_client::internal::{export_page, import_step};
+use synod_client::internal::{export_page, import_step, keyspace_state};
 use synod_client::keyspace::Keyspace;
 use synod_etcd_file::{Checksum, Error, Snapshot, Summary};
 use synod_proto::keyspace::v1::import_request::{Abort, Add, Begin, Commit, Step};
@@ -16,55 +15,65 @@ use synod_proto::keyspace::v1::record::Item;
 use synod_proto::keyspace::v1::{ExportRequest, ImportRequest, ImportResponse, Record};
 use tokio::time::{Instant, sleep};
 
+use super::live;
+use super::steps::{STEP_BYTES, Steps, bytes};
 use crate::exit::{Exit, Failure};
 use crate::output::{Row, quoted};
 use crate::stop::Stop;
 use crate::target::{Owner, Target};
 use crate::{files, progress};
 
-/// Maximum size of a step, unless a single record is larger.
-const STEP_BYTES: usize = 768 << 10;
-
-/// Maximum number of records in a step.
-const STEP_RECORDS: usize = 2_000;
-
 /// Maximum time to wait for the feature level, which a new group gets shortly after it is ready.
-const LEVEL_WAIT: Duration = Duration::from_secs(20);
+pub(super) const LEVEL_WAIT: Duration = Duration::from_secs(20);
 
 /// After this many pages, the comparison tells the group that the import is not idle.
 const PAGES_PER_STEP: u64 = 16;
 
-/// Import a snapshot file of etcd 3.4 to 3.7, and compare the copy with the file.
+/// Import a snapshot file of etcd 3.4 to 3.7, or take over from a running etcd.
 ///
 /// Keys keep their revisions, their history and their leases. Users and roles keep their passwords and permissions. The keyspace
 /// must be unused, and stays empty unless the whole import succeeds. Then the TTLs of all leases start again.
+///
+/// With --from, the command copies etcd, follows its changes and compares both sides. After a confirmation, it freezes etcd, has
+/// it stopped, and takes over. Repeat the command to continue after an interruption.
 #[derive(clap::Args)]
-#[command(after_help = "Examples:\n  etcdctl snapshot save etcd.db\n  synod import etcd etcd.db")]
+#[command(after_help = "Examples:\n  etcdctl snapshot save etcd.db\n  synod import etcd etcd.db\n  \
+    synod import etcd --from http://etcd-1:2379 --check\n  \
+    synod import etcd --from http://etcd-1:2379 --yes --stop-command ./stop-etcd")]
 pub(super) struct Source {
     /// File that `etcdctl snapshot save` has written.
-    #[arg(value_name = "FILE")]
-    file: PathBuf,
+    #[arg(value_name = "FILE", required_unless_present = "from", conflicts_with = "live")]
+    file: Option<PathBuf>,
 
     /// Name of the keyspace, as in `spec.etcd.keyspace`.
     #[arg(long, value_name = "NAME", default_value = "etcd")]
     keyspace: String,
 
     /// Accept a file without a valid checksum, such as `member/snap/db` of a stopped etcd.
-    #[arg(long)]
+    #[arg(long, conflicts_with = "live")]
     skip_hash_check: bool,
+
+    /// Continue far above the revision of the file, with a new cluster ID and without history.
+    ///
+    /// Use this for a backup: running clients might have seen later revisions.
+    #[arg(long, conflicts_with = "live")]
+    bump_revision: bool,
+
+    #[command(flatten)]
+    options: live::Options,
 }
 
 /// An imported snapshot, for output.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Imported {
-    keyspace: String,
-    revision: i64,
-    keys: u64,
-    leases: u64,
-    users: u64,
-    roles: u64,
-    auth_enabled: bool,
+    pub(super) keyspace: String,
+    pub(super) revision: i64,
+    pub(super) keys: u64,
+    pub(super) leases: u64,
+    pub(super) users: u64,
+    pub(super) roles: u64,
+    pub(super) auth_enabled: bool,
 }
 
 impl Row for Imported {
@@ -79,7 +88,10 @@ impl Row for Imported {
 }
 
 impl Source {
-    pub(super) async fn import(self, target: &Target, owner: &Owner) -> Result<Imported, Failure> {
+    pub(super) async fn import(self, target: &Target, owner: &Owner) -> Result<Option<Imported>, Failure> {
+        if self.file.is_none() {
+            return live::run(&self.options, &self.keyspace, target, owner).await;
+        }
         let (snapshot, summary) = self.read()?;
         let importing = async |group: synod_client::Group| {
             let mut import =
@@ -89,20 +101,24 @@ impl Source {
         let revision = target.with_group(owner, None, importing).await?;
         let [keys, leases, users, roles] = summary.parts().map(|(_, part)| part.count);
         let auth_enabled = snapshot.users_enabled;
-        Ok(Imported { keyspace: self.keyspace, revision, keys, leases, users, roles, auth_enabled })
+        Ok(Some(Imported { keyspace: self.keyspace, revision, keys, leases, users, roles, auth_enabled }))
+    }
+
+    fn path(&self) -> &Path {
+        self.file.as_deref().unwrap_or(Path::new(""))
     }
 
     /// Checks the whole file.
     fn read(&self) -> Result<(Snapshot, Summary), Failure> {
         let not_regular = || {
-            Failure::usage(format!("cannot import \"{}\": it is not a regular file", self.file.display()))
+            Failure::usage(format!("cannot import \"{}\": it is not a regular file", self.path().display()))
                 .hint("a snapshot is read several times: save it to a file first")
         };
         // To open a named pipe would block.
-        if self.file.metadata().is_ok_and(|metadata| !metadata.is_file()) {
+        if self.path().metadata().is_ok_and(|metadata| !metadata.is_file()) {
             return Err(not_regular());
         }
-        let file = files::open(Some(&self.file))?;
+        let file = files::open(Some(self.path()))?;
         let metadata = file.metadata().ok().filter(std::fs::Metadata::is_file).ok_or_else(not_regular)?;
         let checksum = if self.skip_hash_check { Checksum::Ignored } else { Checksum::Required };
         let bar = progress::bytes(Some(metadata.len()));
@@ -116,7 +132,7 @@ impl Source {
     }
 
     fn unreadable(&self, error: &Error) -> Failure {
-        let message = format!("cannot import \"{}\": {error}", self.file.display());
+        let message = format!("cannot import \"{}\": {error}", self.path().display());
         match error {
             Error::Io(_) => Failure::new(Exit::FAULT, message),
             Error::NoChecksum => Failure::usage(message)
@@ -137,17 +153,22 @@ struct Import<'a> {
 impl Import<'_> {
     /// Returns the revision of the keyspace.
     async fn run(&mut self, snapshot: &Snapshot, summary: &Summary) -> Result<i64, Failure> {
-        let (mut stop, token_key) = (Stop::new()?, token_key(snapshot)?);
+        let (mut stop, token_key) = (Stop::new()?, token_key(snapshot.users_enabled)?);
+        let commit = Commit {
+            token_key,
+            auth_revision: snapshot.auth_revision,
+            skip_revisions: self.source.bump_revision,
+        };
+        if commit.skip_revisions {
+            stop.or(self.check_level()).await?;
+        }
         self.id = stop.or(self.begin(snapshot)).await?;
         let copying = async {
             self.add(snapshot, summary).await?;
             self.compare(summary).await
         };
         let failure = match stop.or(copying).await {
-            Ok(()) => match self
-                .step(Step::Commit(Commit { token_key, auth_revision: snapshot.auth_revision }))
-                .await
-            {
+            Ok(()) => match self.step(Step::Commit(commit)).await {
                 Ok(committed) => return Ok(committed.revision),
                 Err(error) if error.may_have_happened() => Failure::from(error)
                     .hint("the import is whole or absent: repeat the command, which overwrites nothing"),
@@ -158,6 +179,24 @@ impl Import<'_> {
         // If this fails too, the group discards the import by itself.
         let _ = stop.or(self.step(Step::Abort(Abort {}))).await;
         Err(failure)
+    }
+
+    /// A node of an earlier release would ignore the request to skip revisions.
+    async fn check_level(&self) -> Result<(), Failure> {
+        let deadline = Instant::now() + LEVEL_WAIT;
+        loop {
+            match keyspace_state(&self.keyspace).await {
+                Ok(state) if state.supports_moves => return Ok(()),
+                Err(error) if error.code() != ErrorCode::NotSupported => return Err(self.not_imported(error)),
+                _ if Instant::now() < deadline => sleep(Duration::from_millis(200)).await,
+                _ => {
+                    return Err(Failure::usage(
+                        "nothing was imported: --bump-revision needs feature level 4",
+                    )
+                    .hint("update all nodes, and remove or raise spec.featureLevel"));
+                }
+            }
+        }
     }
 
     /// Returns the ID of the import.
@@ -175,7 +214,7 @@ impl Import<'_> {
     }
 
     async fn step(&self, step: Step) -> synod_client::Result<ImportResponse> {
-        import_step(&self.keyspace, ImportRequest { import_id: self.id, step: Some(step) }).await
+        import_step(&self.keyspace, ImportRequest { import_id: self.id, run: 0, step: Some(step) }).await
     }
 
     /// An error before the commit. Whatever has happened to the step, nothing is visible.
@@ -206,7 +245,7 @@ impl Import<'_> {
         };
         let adding = async {
             while let records @ [first, ..] = &*steps.next().map_err(unreadable)? {
-                match self.step(Step::Add(Add { records: records.to_vec() })).await {
+                match self.step(Step::Add(Add { records: records.to_vec(), through_revision: 0 })).await {
                     Ok(ImportResponse { added, .. }) => {
                         steps.unsent.drain(..records.len().min(added as usize));
                         bar.inc(added);
@@ -264,38 +303,6 @@ impl Import<'_> {
     }
 }
 
-/// Groups the items of a snapshot into steps.
-struct Steps<I> {
-    items: I,
-    /// The records that were read, but not added yet.
-    unsent: VecDeque<Record>,
-    bytes_max: usize,
-}
-
-impl<I: Iterator<Item = Result<Item, Error>>> Steps<I> {
-    /// The records of the next step, which remain in `unsent`. None at the end.
-    fn next(&mut self) -> Result<Vec<Record>, Error> {
-        let (mut records, mut total) = (Vec::new(), 0);
-        while records.len() < STEP_RECORDS {
-            if records.len() == self.unsent.len() {
-                self.unsent.extend(self.items.next().transpose()?.map(|item| Record { item: Some(item) }));
-            }
-            let Some(record) = self.unsent.get(records.len()) else { break };
-            total += bytes(record);
-            if total > self.bytes_max && !records.is_empty() {
-                break;
-            }
-            records.push(record.clone());
-        }
-        Ok(records)
-    }
-}
-
-/// The size of a record in a step, at most.
-fn bytes(record: &Record) -> usize {
-    record.encoded_len() + 5
-}
-
 /// The failure for a record that exceeds a limit of the group.
 fn rejected(record: &Record, error: &synod_client::Error) -> Failure {
     let name = |name: &[u8]| quoted(&String::from_utf8_lossy(name.get(..100).unwrap_or(name)));
@@ -317,8 +324,8 @@ fn rejected(record: &Record, error: &synod_client::Error) -> Failure {
 }
 
 /// A new key for the tokens of users, if they are enabled.
-fn token_key(snapshot: &Snapshot) -> Result<Bytes, Failure> {
-    let mut key = vec![0; if snapshot.users_enabled { 32 } else { 0 }];
+pub(super) fn token_key(users_enabled: bool) -> Result<Bytes, Failure> {
+    let mut key = vec![0; if users_enabled { 32 } else { 0 }];
     getrandom::fill(&mut key)
         .map_err(|error| Failure::new(Exit::FAULT, format!("no random numbers: {error}")))?;
     Ok(key.into())

@@ -3,6 +3,8 @@
 mod atomix;
 mod copying;
 mod etcd;
+mod live;
+mod steps;
 
 use crate::exit::{Exit, Failure};
 use crate::output::Printing;
@@ -36,8 +38,9 @@ impl Arguments {
                 printing.printer().table(&copied, &copied)?;
             }
             System::Etcd(source) => {
-                let imported = source.import(&target, &owner).await?;
-                printing.printer().table(&imported, std::slice::from_ref(&imported))?;
+                if let Some(imported) = source.import(&target, &owner).await? {
+                    printing.printer().table(&imported, std::slice::from_ref(&imported))?;
+                }
             }
         }
         Ok(Exit::SUCCESS)

@@ -1,0 +1,265 @@
+//! The check before a move. It changes neither side.
+
+use std::collections::BTreeSet;
+
+use synod_etcd_file::Snapshot;
+use synod_proto::etcd::etcdserverpb::StatusResponse;
+use synod_proto::keyspace::v1::state_response::State;
+use synod_proto::keyspace::v1::{Move, StateResponse};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::findings::{Findings, note};
+use super::link::Link;
+use super::source::{ATTEMPT, GLANCE};
+use super::spool::unusable;
+use super::{Mover, OUTAGE_MAX, RETRY_PAUSE, snapshot};
+use crate::commands::import::etcd::LEVEL_WAIT;
+use crate::exit::{Exit, Failure};
+use crate::output::quoted;
+
+/// The freeze relies on behavior that etcd does not document.
+const TESTED: [&str; 4] = ["3.4", "3.5", "3.6", "3.7"];
+
+const NOTES: [&str; 3] = [
+    "the group needs etcd.awaitImport, and the certificates, access and advertised URLs that the clients of etcd expect",
+    "/health of etcd fails during the freeze: remove probes that restart members, and jobs that disarm alarms",
+    "tokens of etcd become invalid: restart clients that do not authenticate again by themselves",
+];
+
+type Statuses = [Result<StatusResponse, Failure>];
+
+impl Mover<'_> {
+    /// Lists all problems of a new move.
+    pub(super) async fn check(&mut self, state: StateResponse) -> Result<(), Failure> {
+        let mut findings = Findings::default();
+        self.check_group(state, &mut findings).await?;
+        if let Err(failure) = self.check_etcd(&mut findings).await {
+            findings.add(&failure);
+        }
+        NOTES.into_iter().for_each(note);
+        findings.verdict()
+    }
+
+    /// Checks that a move in progress has this source. Members can be stopped already.
+    pub(super) async fn recognize(&mut self, progress: &Move) -> Result<(), Failure> {
+        let expected = progress.source.as_ref().map_or(0, |source| source.cluster_id);
+        let statuses = self.etcd.statuses(ATTEMPT).await;
+        if let Some(other) = statuses.iter().flatten().map(cluster_id).find(|id| *id != expected) {
+            let urls = progress.source.as_ref().map(|source| source.endpoints.join(",")).unwrap_or_default();
+            return Err(Failure::new(
+                Exit::CONDITION,
+                format!("the keyspace follows another etcd: cluster {expected:x}, not {other:x}"),
+            )
+            .hint(format!("continue or abort that move with --from {urls}")));
+        }
+        self.etcd.cluster_id = expected;
+        if self.options.abort {
+            return Ok(());
+        }
+        let mut findings = Findings::default();
+        self.check_versions(&statuses, &mut findings);
+        // Without access, the command could not see that a sealed copy is out of date.
+        if let Some(denied) = denial(&statuses) {
+            findings.add(denied);
+        } else if statuses.iter().any(Result::is_ok) {
+            let answer = timeout(ATTEMPT, self.etcd.call(Link::has_accounts)).await;
+            if let Ok(Err(failure)) = answer {
+                findings.add(&failure);
+            }
+        }
+        findings.verdict()
+    }
+
+    /// After the commit, only the group itself can answer at the addresses of etcd.
+    pub(super) async fn check_moved(&self, before: &StateResponse) -> Result<(), Failure> {
+        for (member, status) in self.etcd.members.iter().zip(self.etcd.statuses(ATTEMPT).await) {
+            let (Ok(status), url) = (status, &member.url) else { continue };
+            if cluster_id(&status) == before.moved_from {
+                return Err(Failure::new(
+                    Exit::CONDITION,
+                    format!("the move is complete, but etcd still answers at {url}"),
+                )
+                .hint("stop it now, and do not disarm its alarm: its clients read old data"));
+            }
+            if let Ok(revision) = self.etcd.attempt(member, ATTEMPT, Link::revision).await
+                && !(before.revision..=self.group.state().await?.revision).contains(&revision)
+            {
+                return Err(Failure::new(
+                    Exit::CONDITION,
+                    format!("the keyspace was moved from another etcd than {url}"),
+                )
+                .hint("use a new group"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes a snapshot, and checks its data.
+    pub(super) async fn inspect(&self) -> Result<(Snapshot, Findings), Failure> {
+        let mut before = self.group.state().await?.used_bytes;
+        let taken = snapshot::take(&self.etcd, &self.options.temp_dir()).await?;
+        let (limits, start) = (self.group.limits, Instant::now());
+        // The group frees a discarded copy in the background.
+        let used_bytes = loop {
+            let used = self.group.state().await?.used_bytes;
+            if used >= std::mem::replace(&mut before, used) || start.elapsed() >= OUTAGE_MAX {
+                break used;
+            }
+            sleep(GLANCE).await;
+        };
+        snapshot::read(move || Findings::of_data(&taken, &limits, used_bytes).map(|found| (taken, found)))
+            .await
+    }
+
+    async fn check_group(&self, mut state: StateResponse, findings: &mut Findings) -> Result<(), Failure> {
+        let deadline = Instant::now() + LEVEL_WAIT;
+        while !state.supports_moves && Instant::now() < deadline {
+            sleep(GLANCE).await;
+            state = self.group.state().await?;
+        }
+        if !state.supports_moves {
+            findings.problem(
+                "a move needs feature level 4",
+                "update all nodes, and remove or raise spec.featureLevel",
+            );
+        }
+        let name = quoted(self.name);
+        if state.state() != State::Unused {
+            let remedy =
+                format!("use a new group, or delete all its data: synod primitive delete keyspace {name}");
+            findings.problem(format!("the keyspace {name} was already written"), &remedy);
+        }
+        Ok(())
+    }
+
+    async fn check_etcd(&mut self, findings: &mut Findings) -> Result<(), Failure> {
+        let statuses = self.survey().await?;
+        let is_tested = self.check_versions(&statuses, findings);
+        let clusters: BTreeSet<u64> = statuses.iter().flatten().map(cluster_id).collect();
+        if clusters.len() > 1 {
+            findings.problem(
+                "the URLs belong to different clusters",
+                "name only the members of one cluster in --from",
+            );
+        }
+        self.etcd.cluster_id = statuses.iter().flatten().next().map_or(0, cluster_id);
+        let has_space = self.check_space(&statuses, findings);
+        if self.etcd.call(Link::has_accounts).await? && !self.etcd.has_auth_status {
+            note(
+                "etcd 3.4 shows changes of users only in a snapshot: writes also pause while one is downloaded",
+            );
+            note(
+                "a frozen etcd 3.4 does not check who administers its users: admit only trusted clients during the move",
+            );
+        }
+        self.check_members(&statuses, findings).await?;
+        for alarm in self.etcd.call(Link::alarms).await? {
+            let message = format!(
+                "etcd has the alarm {} for member {:x}",
+                alarm.alarm().as_str_name(),
+                alarm.member_id
+            );
+            findings.problem(
+                message,
+                "unless it is from a move to another group, remove its cause and run `etcdctl alarm disarm`",
+            );
+        }
+        let state = self.group.state().await?;
+        if state.state() == State::Unused && state.revision > self.etcd.call(Link::revision).await? {
+            let message = format!("the keyspace starts at revision {}, above that of etcd", state.revision);
+            findings.problem(message, "use a new group without etcd.revisionsByClock");
+        }
+        // Otherwise, the copy checks its own snapshot.
+        if is_tested && has_space && (self.options.check || findings.verdict().is_err()) {
+            findings.extend(self.inspect().await?.1);
+        }
+        Ok(())
+    }
+
+    /// Waits until a member answers. The others get a second chance: a learner needs the token of another member.
+    async fn survey(&self) -> Result<Vec<Result<StatusResponse, Failure>>, Failure> {
+        let (start, mut has_answered) = (Instant::now(), false);
+        loop {
+            let statuses = self.etcd.statuses(ATTEMPT).await;
+            let Some(failure) = statuses.iter().find_map(|status| status.as_ref().err()) else {
+                return Ok(statuses);
+            };
+            if statuses.iter().any(Result::is_ok) {
+                if std::mem::replace(&mut has_answered, true) {
+                    return Ok(statuses);
+                }
+            } else if denial(&statuses).is_some() || start.elapsed() >= self.timeout {
+                return Err(denial(&statuses).unwrap_or(failure).clone());
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    /// Returns whether all versions are tested.
+    fn check_versions(&mut self, statuses: &Statuses, findings: &mut Findings) -> bool {
+        let versions: BTreeSet<&str> =
+            statuses.iter().flatten().map(|status| status.version.as_str()).collect();
+        let untested: Vec<&str> =
+            versions.iter().copied().filter(|version| !TESTED.contains(&minor(version))).collect();
+        for version in &untested {
+            let remedy = "use etcd 3.4 to 3.7, update Synod, or import a snapshot file";
+            findings.problem(format!("the move is not tested with etcd version {}", quoted(version)), remedy);
+        }
+        // This call goes through the log, where a member with 3.4 cannot apply it.
+        self.etcd.has_auth_status =
+            !versions.is_empty() && versions.iter().all(|version| minor(version) != "3.4");
+        untested.is_empty()
+    }
+
+    async fn check_members(&self, statuses: &Statuses, findings: &mut Findings) -> Result<(), Failure> {
+        let mut missing = self.etcd.call(Link::members).await?;
+        for (url, status) in self.options.from.iter().zip(statuses) {
+            match status {
+                Ok(status) => {
+                    missing.retain(|member| member.id != status.header.unwrap_or_default().member_id)
+                }
+                Err(failure) => match missing.iter().position(|member| member.client_ur_ls.contains(url)) {
+                    Some(index) => {
+                        missing.remove(index);
+                        note(&format!("{}; this member must not start after the move", failure.message));
+                    }
+                    None => findings.add(failure),
+                },
+            }
+        }
+        for member in missing {
+            let (name, urls) = (quoted(&member.name), quoted(&member.client_ur_ls.join(",")));
+            let remedy = "add its own URL, or remove the member from etcd";
+            findings.problem(format!("the member {name} ({urls}) is missing from --from"), remedy);
+        }
+        Ok(())
+    }
+
+    /// Returns whether a snapshot can be stored.
+    fn check_space(&self, statuses: &Statuses, findings: &mut Findings) -> bool {
+        let needed = statuses.iter().flatten().map(|status| status.db_size.unsigned_abs()).max().unwrap_or(0);
+        let directory = self.options.temp_dir();
+        let volume = tempfile::tempfile_in(&directory).and_then(|file| Ok(rustix::fs::fstatvfs(file)?));
+        let why = match volume.map(|volume| volume.f_bavail.saturating_mul(volume.f_frsize)) {
+            Ok(free) if free > needed => return true,
+            Ok(free) => format!("a snapshot needs {needed} bytes, and {free} are free"),
+            Err(error) => error.to_string(),
+        };
+        findings
+            .add(&Failure { exit: Exit::USAGE, ..unusable(format!("\"{}\": {why}", directory.display())) });
+        false
+    }
+}
+
+fn cluster_id(status: &StatusResponse) -> u64 {
+    status.header.unwrap_or_default().cluster_id
+}
+
+fn denial(statuses: &Statuses) -> Option<&Failure> {
+    statuses.iter().filter_map(|status| status.as_ref().err()).find(|failure| failure.exit == Exit::FORBIDDEN)
+}
+
+/// A version without its third part.
+fn minor(version: &str) -> &str {
+    version.match_indices('.').nth(1).and_then(|(end, _)| version.get(..end)).unwrap_or(version)
+}

@@ -1,0 +1,181 @@
+//! The pause of writes: from the freeze of etcd to the commit, or to the thaw.
+
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use synod_proto::keyspace::v1::import_request::{Commit, Step};
+use synod_proto::keyspace::v1::r#move::Stage;
+use tokio::time::sleep;
+use tonic::Status;
+
+use super::dialog::Phase;
+use super::findings::note;
+use super::hook::{check_gone, stop_members};
+use super::link::Link;
+use super::source::{ATTEMPT, is_denied};
+use super::{Halt, Mover, RETRY_PAUSE, SETBACKS_MAX};
+use crate::commands::import::etcd::token_key;
+use crate::exit::{Exit, Failure};
+
+const LIFTED: &str = "another program has lifted the freeze of etcd";
+const USERS_CHANGED: &str = "the users of etcd have changed during the freeze";
+const REMEDY: &str = "stop the programs that disarm alarms or change users";
+
+impl Mover<'_> {
+    pub(super) async fn freeze(&mut self) -> Result<(), Halt> {
+        self.dialog.enter(Phase::Freeze).await;
+        if self.feed.is_none() {
+            // The last command might have ended long ago, and before its alarm.
+            self.approach().await?;
+        }
+        let id = self.group.progress.freeze_id;
+        self.armed = Some(id);
+        self.etcd.call(move |link: Link| link.set_frozen(id, true)).await?;
+        self.dialog.enter(Phase::Finish).await;
+        self.catch_up().await?;
+        self.spot_check().await?;
+        let has_all_leases = self.copy_leases().await?;
+        if !self.has_current_users().await? {
+            return self.retreat(USERS_CHANGED).await;
+        }
+        let (alarms, is_frozen) =
+            tokio::try_join!(self.etcd.call(Link::alarms), self.etcd.call(Link::rejects_writes))?;
+        let has_held = has_all_leases && is_frozen && alarms.iter().any(|alarm| alarm.member_id == id);
+        if !has_held || self.etcd.call(Link::revision).await? != self.group.progress.revision {
+            return self.retreat(LIFTED).await;
+        }
+        self.group.advance(Stage::Sealed).await
+    }
+
+    pub(super) async fn take_over(&mut self) -> Result<(), Halt> {
+        self.dialog.enter(Phase::Stop).await;
+        // Fails if the commit would, before etcd is stopped for it.
+        self.group.advance(Stage::Sealed).await?;
+        let has_quorum = match self.look().await {
+            Ok(has_quorum) => has_quorum,
+            Err(change) => return self.retreat(change).await,
+        };
+        // An earlier command has sealed the copy, and a look does not see the users of etcd 3.4.
+        if has_quorum && self.armed.is_none() && !self.has_current_users().await? {
+            return self.retreat(USERS_CHANGED).await;
+        }
+        self.stop().await?;
+        self.dialog.enter(Phase::Commit).await;
+        let (users_enabled, auth_revision) = self.group.auth_status();
+        let commit = Commit { token_key: token_key(users_enabled)?, auth_revision, skip_revisions: false };
+        let revision = self.group.progress.revision;
+        self.group.step(Step::Commit(commit)).await?;
+        self.committed = Some(revision);
+        Ok(())
+    }
+
+    /// Watches etcd until it is gone.
+    async fn stop(&mut self) -> Result<(), Halt> {
+        let stopping = async {
+            stop_members(self.options).await?;
+            check_gone(self.options, &self.urls).await
+        };
+        let change = tokio::select! {
+            biased;
+            change = self.until_changed() => change,
+            stopped = stopping => {
+                if !self.has_seen_write() {
+                    return stopped.map_err(Halt::Failed);
+                }
+                LIFTED
+            }
+        };
+        // Once etcd is gone, a later command could not see this change, and would commit.
+        self.give_up_freeze().await?;
+        // Some members might be stopped.
+        self.etcd.patience = ATTEMPT;
+        let failure = Failure::new(Exit::CONDITION, format!("the stop was interrupted: {change}"));
+        Err(failure.hint(format!("{REMEDY}, and start all members of etcd again")).into())
+    }
+
+    async fn until_changed(&self) -> &'static str {
+        loop {
+            sleep(RETRY_PAUSE).await;
+            if let Err(change) = self.look().await {
+                return change;
+            }
+        }
+    }
+
+    fn has_seen_write(&self) -> bool {
+        self.feed.as_ref().is_some_and(|feed| feed.latest() > self.group.progress.revision)
+    }
+
+    /// Fails if a member shows a change since the seal. Returns whether a quorum has confirmed that there is none.
+    async fn look(&self) -> Result<bool, &'static str> {
+        if self.has_seen_write() {
+            return Err(LIFTED);
+        }
+        let (revision, users) =
+            (self.group.progress.revision, self.etcd.has_auth_status.then(|| self.group.auth_status()));
+        let call = move |link: Link| change_since(link, revision, users);
+        let mut looks: FuturesUnordered<_> =
+            self.etcd.members.iter().map(|member| self.etcd.attempt(member, ATTEMPT, call)).collect();
+        while let Some(look) = looks.next().await {
+            match look {
+                Ok(change) => return change.map_or(Ok(true), Err),
+                // This command had access when it froze etcd.
+                Err(status) if is_denied(&status) && self.armed.is_some() => return Err(USERS_CHANGED),
+                Err(_) => {}
+            }
+        }
+        Ok(false)
+    }
+
+    /// Ends this freeze, to try another one.
+    async fn retreat(&mut self, change: &str) -> Result<(), Halt> {
+        self.give_up_freeze().await?;
+        self.setbacks += 1;
+        if self.setbacks >= SETBACKS_MAX {
+            return Err(Failure::new(Exit::CONDITION, change).hint(REMEDY).into());
+        }
+        note(&format!("{change}; trying again"));
+        Ok(())
+    }
+
+    async fn give_up_freeze(&mut self) -> Result<(), Halt> {
+        self.given_up = Some(self.group.progress.freeze_id);
+        self.group.advance(Stage::Thawing).await
+    }
+
+    /// Makes etcd writable, after the group has excluded a commit.
+    pub(super) async fn thaw(&mut self) -> Result<(), Halt> {
+        self.dialog.enter(Phase::Thaw).await;
+        self.give_up_freeze().await?;
+        Ok(self.disarm(self.group.progress.freeze_id).await?)
+    }
+
+    pub(super) async fn disarm(&mut self, id: u64) -> Result<(), Failure> {
+        self.etcd.call(move |link: Link| link.set_frozen(id, false)).await?;
+        let alarms = self.etcd.call(Link::alarms).await?;
+        if alarms.iter().any(|alarm| alarm.member_id == id) {
+            return Err(Failure::new(Exit::UNAVAILABLE, "another command has frozen etcd again"));
+        }
+        if !alarms.is_empty() {
+            note("etcd has other alarms, which can reject writes: see `etcdctl alarm list`");
+        }
+        self.armed = None;
+        self.report_pause();
+        Ok(())
+    }
+}
+
+async fn change_since(
+    link: Link,
+    revision: i64,
+    users: Option<(bool, u64)>,
+) -> Result<Option<&'static str>, Status> {
+    // The first call also works without a quorum.
+    if link.clone().local_revision().await? > revision
+        || !link.clone().rejects_writes().await?
+        || link.clone().revision().await? != revision
+    {
+        return Ok(Some(LIFTED));
+    }
+    let Some(users) = users else { return Ok(None) };
+    Ok((link.auth_status().await? != users).then_some(USERS_CHANGED))
+}
