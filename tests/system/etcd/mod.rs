@@ -14,6 +14,7 @@ mod large;
 mod maintenance;
 mod members;
 mod metrics;
+mod moves;
 mod requests;
 mod server;
 mod snapshots;

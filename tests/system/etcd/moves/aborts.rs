@@ -1,0 +1,58 @@
+//! Moves that end before the commit.
+
+use super::load::Load;
+use super::site::{ABORT, CONFIRMED, Plan, Site, Version};
+
+#[tokio::test]
+async fn etcd_is_frozen_only_after_a_confirmation_and_an_abort_leaves_it_as_it_was() {
+    let Some(site) = Site::start(Plan::ONE).await else { return };
+    let mut load = Load::start(site.client()).await;
+    let unconfirmed = site.import(&[]).until("note: the copy equals etcd").await;
+    load.progresses().await;
+    unconfirmed.terminate();
+    assert!(!unconfirmed.ended().await.err.contains("step freeze"));
+    site.assert_etcd_serves("catching-up").await;
+
+    let interrupted = site.paused_at("finish", CONFIRMED).await;
+    site.assert_neither_is_writable().await;
+    interrupted.terminate();
+    assert_ne!(interrupted.until("step thaw").await.ended().await.code, Some(0));
+    site.assert_etcd_serves("catching-up").await;
+
+    site.import(&["--yes", "--stop-command", "false"]).exits(4, &["--yes", "--abort"]).await;
+    site.import(&[]).exits(2, &["--yes", "--abort"]).await;
+    site.assert_neither_is_writable().await;
+    site.import(ABORT).exits(0, &["aborted: etcd is writable"]).await;
+    site.import(ABORT).succeeds().await;
+    site.assert_etcd_serves("unused").await;
+    load.verify(1).await;
+}
+
+#[tokio::test]
+#[cfg_attr(short_effort, ignore = "needs the full effort")]
+async fn member_that_the_stop_command_has_missed_prevents_the_commit() {
+    let Some(site) = Site::start(Plan::THREE).await else { return };
+    let mut load = Load::start(site.client()).await;
+    let incomplete = ["--yes", "--stop-command", "kill -KILL $(cat m0.pid m1.pid)"];
+    site.import(&incomplete).exits(4, &["etcd still answers", &site.url(2)]).await;
+    assert_eq!(site.state().await["stage"], "sealed");
+    site.import(CONFIRMED).succeeds().await;
+    load.verify_move().await;
+}
+
+#[tokio::test]
+#[cfg_attr(short_effort, ignore = "needs the full effort")]
+async fn stopped_etcd_restarts_frozen_on_its_ports_and_an_abort_thaws_it() {
+    for version in Version::ALL {
+        let Some(mut site) = Site::start(Plan { version, ..Plan::ONE }).await else { return };
+        let mut load = Load::start(site.client()).await;
+        site.paused_at("commit", CONFIRMED).await.kill().await;
+        site.import(&["--abort", "--timeout", "5s"]).exits(5, &["start etcd"]).await;
+        assert_eq!(site.state().await["stage"], "thawing");
+        site.restart_etcd();
+        site.assert_neither_is_writable().await;
+        site.import(ABORT).succeeds().await;
+        site.assert_etcd_serves("unused").await;
+        load.verify(1).await;
+    }
+}

@@ -1,0 +1,90 @@
+//! Problems that end a move before the freeze, with their remedies.
+
+use synod_proto::etcd::etcdserverpb::alarm_request::AlarmAction;
+use synod_proto::etcd::etcdserverpb::{AlarmRequest, AlarmType, CompactionRequest};
+
+use super::client::put;
+use super::command::Running;
+use super::site::{ABORT, CONFIRMED, Plan, Site};
+
+async fn ends_before_the_freeze(site: &Site, command: Running, code: i32, texts: &[&str]) {
+    assert!(!command.exits(code, texts).await.err.contains("step freeze"));
+    site.assert_etcd_serves("unused").await;
+}
+
+#[tokio::test]
+async fn compaction_or_long_key_discards_the_copy_and_the_check_lists_all_problems() {
+    let Some(site) = Site::start(Plan { limits: "keyBytes: 256", ..Plan::ONE }).await else { return };
+    let mut client = site.client();
+    ends_before_the_freeze(&site, site.import(&["--check"]), 0, &[]).await;
+
+    site.paused_at("follow", CONFIRMED).await.kill().await;
+    client.call(put("key", "1")).await;
+    let revision = client.call(put("key", "2")).await.header.unwrap().revision;
+    client.call(CompactionRequest { revision, physical: true }).await;
+    ends_before_the_freeze(&site, site.import(CONFIRMED), 4, &["compaction", "repeat the command"]).await;
+
+    let command = site.paused_at("follow", CONFIRMED).await;
+    client.call(put(&"/long".repeat(60), "")).await;
+    ends_before_the_freeze(&site, command, 2, &["/long/long", "limits.keyBytes"]).await;
+    ends_before_the_freeze(&site, site.import(CONFIRMED), 2, &["/long/long", "limits.keyBytes"]).await;
+
+    client
+        .call(AlarmRequest {
+            action: AlarmAction::Activate.into(),
+            member_id: 1,
+            alarm: AlarmType::Nospace.into(),
+        })
+        .await;
+    site.import(&["--check"]).exits(2, &["NOSPACE", "limits.keyBytes"]).await;
+    site.synod("keyspace put etcd key 1").succeeds().await;
+    site.import(CONFIRMED).exits(2, &["already written", "NOSPACE", "limits.keyBytes"]).await;
+    assert_eq!(client.alarms().await.len(), 1);
+}
+
+#[tokio::test]
+async fn missing_or_wrong_password_ends_the_move() {
+    let Some(site) = Site::start(Plan { has_tls: true, ..Plan::ONE }).await else { return };
+    site.client().enable_users("secret").await;
+    ends_before_the_freeze(&site, site.import(CONFIRMED), 7, &["--from-user"]).await;
+    std::fs::write(site.path("password"), "wrong").unwrap();
+    let options = [CONFIRMED, &["--from-user=root", "--from-password-file=password"]].concat();
+    ends_before_the_freeze(
+        &site,
+        site.import(&options),
+        7,
+        &["authentication failed", "--from-password-file"],
+    )
+    .await;
+}
+
+#[tokio::test]
+#[cfg_attr(short_effort, ignore = "needs the full effort")]
+async fn data_that_outgrows_the_partition_ends_the_move() {
+    let Some(site) = Site::start(Plan { limits: "stateBytes: 16Mi", ..Plan::ONE }).await else { return };
+    let (mut client, command) = (site.client(), site.paused_at("follow", CONFIRMED).await);
+    for number in 0..40 {
+        client.call(put(&number.to_string(), &"v".repeat(500_000))).await;
+    }
+    ends_before_the_freeze(&site, command, 2, &["limits.stateBytes"]).await;
+    ends_before_the_freeze(&site, site.import(&["--check"]), 2, &["limits.stateBytes"]).await;
+}
+
+#[tokio::test]
+#[cfg_attr(short_effort, ignore = "needs the full effort")]
+async fn urls_must_name_all_members_of_the_same_etcd() {
+    let (Some(site), Some(other)) = tokio::join!(Site::start(Plan::THREE), Site::start(Plan::ONE)) else {
+        return;
+    };
+    let from = |urls: &[String]| {
+        site.synod(&format!("import etcd --yes --stop-command false --from {}", urls.join(",")))
+    };
+    let urls = [site.url(0), site.url(1), site.url(2), other.url(0)];
+    ends_before_the_freeze(&site, from(&urls[..2]), 2, &["missing from --from", &urls[2]]).await;
+    ends_before_the_freeze(&site, from(&urls), 2, &["different clusters"]).await;
+
+    site.paused_at("follow", CONFIRMED).await.kill().await;
+    from(&urls[3..]).exits(4, &["another etcd"]).await;
+    other.assert_etcd_serves("unused").await;
+    site.import(ABORT).exits(0, &["aborted"]).await;
+}

@@ -1,0 +1,114 @@
+//! The command, or the leader of either side, is killed at each step. `SYNOD_MOVE_SEED` shifts the moments within the steps.
+
+use std::time::Duration;
+
+use synod_effort::variable_or;
+use tokio::time::sleep;
+
+use super::command::Running;
+use super::load::Load;
+use super::site::{ABORT, CONFIRMED, Plan, Site, Version};
+
+const STEPS: [&str; 10] =
+    ["check", "copy", "follow", "verify", "freeze", "finish", "stop", "commit", "thaw", "abort"];
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Victim {
+    Command,
+    EtcdLeader,
+    SynodLeader,
+}
+
+/// Lets a paused command run for a moment, so that a kill can hit a request in flight.
+async fn enter_step(command: &mut Running, seed: u64) {
+    command.proceed();
+    sleep(Duration::from_millis(seed * 7 % 23)).await;
+}
+
+/// Kills the victim at a step of a command. Returns the command that must succeed.
+async fn kill(
+    site: &mut Site,
+    load: &mut Load,
+    victim: Victim,
+    step: &str,
+    options: &[&str],
+    seed: u64,
+) -> Running {
+    let mut command = site.paused_at(step, options).await;
+    if matches!(step, "follow" | "verify" | "freeze") {
+        load.progresses().await;
+    }
+    let is_within_step = seed % 2 == 1;
+    match victim {
+        Victim::Command => {
+            command.kill().await;
+            let mut second = site.paused_at(step, options).await;
+            enter_step(&mut second, seed).await;
+            second.kill().await;
+            return site.import(options);
+        }
+        Victim::EtcdLeader => {
+            let leader = site.leader_of_etcd().await;
+            if is_within_step {
+                enter_step(&mut command, seed).await;
+                // It stays down, because a restart could come after the stop command.
+                site.kill_member(leader);
+            } else {
+                site.restart_member(leader);
+            }
+        }
+        Victim::SynodLeader => {
+            let leader = site.leader_of_synod().await;
+            if is_within_step {
+                enter_step(&mut command, seed).await;
+            }
+            site.restart_node(leader);
+        }
+    }
+    command
+}
+
+async fn kill_at_each_step(version: Version, victim: Victim) {
+    let first_seed = variable_or::<u64>("SYNOD_MOVE_SEED", 0, 0) + version as u64;
+    for (step, seed) in STEPS.into_iter().zip(first_seed..) {
+        if (victim, step) == (Victim::EtcdLeader, "commit") {
+            // The step before has killed all members.
+            continue;
+        }
+        println!("== kill at the step {step}");
+        let Some(mut site) = Site::start(Plan { version, ..Plan::THREE }).await else { return };
+        let mut load = Load::start(site.client()).await;
+        if matches!(step, "thaw" | "abort") {
+            site.paused_at("stop", CONFIRMED).await.kill().await;
+            kill(&mut site, &mut load, victim, step, ABORT, seed).await.succeeds().await;
+            site.assert_etcd_serves("unused").await;
+            load.verify(1).await;
+        } else {
+            kill(&mut site, &mut load, victim, step, CONFIRMED, seed).await.succeeds().await;
+            site.assert_synod_serves().await;
+            load.verify_move().await;
+        }
+    }
+}
+
+macro_rules! matrix {
+    ($($name:ident: $version:ident, $victim:ident;)*) => {$(
+        #[tokio::test]
+        #[cfg_attr(short_effort, ignore = "needs the full effort")]
+        async fn $name() {
+            kill_at_each_step(Version::$version, Victim::$victim).await;
+        }
+    )*};
+}
+
+matrix! {
+    move_from_3_4_survives_killed_command: V34, Command;
+    move_from_3_4_survives_killed_etcd_leader: V34, EtcdLeader;
+    move_from_3_4_survives_killed_synod_leader: V34, SynodLeader;
+    move_from_3_5_survives_killed_command: V35, Command;
+    move_from_3_5_survives_killed_etcd_leader: V35, EtcdLeader;
+    move_from_3_5_survives_killed_synod_leader: V35, SynodLeader;
+    move_from_3_7_survives_killed_command: V37, Command;
+    move_from_3_7_survives_killed_etcd_leader: V37, EtcdLeader;
+    move_from_3_7_survives_killed_synod_leader: V37, SynodLeader;
+}

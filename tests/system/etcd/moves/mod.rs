@@ -1,0 +1,15 @@
+//! `synod import etcd --from`: a group takes over from a real etcd at the same addresses, while clients keep running.
+//!
+//! These tests need the variable `ETCD`. At full effort, they also run `ETCD34` and `ETCD35`, which default to the programs
+//! `etcd34` and `etcd35` in the same directory.
+
+mod aborts;
+mod bad_input;
+mod client;
+mod command;
+mod figures;
+mod kills;
+mod load;
+mod rivals;
+mod site;
+mod takeover;
