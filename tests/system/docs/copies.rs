@@ -51,7 +51,7 @@ fn figures_of_the_readme_are_those_of_the_performance_page() {
     assert_eq!(rows.len(), 4);
     for row in rows {
         // On the page, a heading names the client.
-        let row = row.replace(", both with the client of etcd", "");
+        let row = row.replace(", both with the etcd client", "");
         assert!(page.text.lines().any(|line| line.starts_with(&row)), "{row}");
     }
 }
