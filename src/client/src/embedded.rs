@@ -225,7 +225,7 @@ async fn bootstrap(node: &Embedded, partitions: u32) -> Result<()> {
                     slots,
                     limits: None,
                     bootstrapped_ms,
-                    accept_quorum: 0,
+                    ..BootstrapRequest::default()
                 })
                 .await?;
             loop {
