@@ -58,3 +58,11 @@ fn transactions_over_partitions_are_atomic() {
     summary.assert_no_violation();
     assert!(summary.answers > 3 * seeds, "only {} transactions have committed", summary.answers);
 }
+
+#[test]
+fn moved_keyspace_equals_its_source_and_does_not_change_while_frozen() {
+    let summary = run(Focus::KeyspaceMove, FeatureLevel::LATEST, 0..by_effort(2, 100));
+    summary.assert_no_violation();
+    assert!(summary.answers > 0, "no replaced run has sent a step");
+    assert!(summary.injected.len() >= by_effort(2, 5), "too few types of faults: {:?}", summary.injected);
+}

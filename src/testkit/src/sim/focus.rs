@@ -9,7 +9,7 @@ use super::plan::{Fault, Plan};
 use super::random::SeededRandom;
 use super::transactions::Group;
 use super::world::World;
-use super::{Report, Scenario, expensive, scripted};
+use super::{Report, Scenario, expensive, moves, scripted};
 
 /// The subject of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,6 +24,9 @@ pub enum Focus {
     /// The usual workload, while values are damaged on all replicas at once. [`Report::answers`] counts those that another one sent.
     #[doc(hidden)]
     DamagedValues,
+    /// A move from etcd into a keyspace, and a freeze. [`Report::answers`] counts the rejected steps of replaced runs.
+    #[doc(hidden)]
+    KeyspaceMove,
 }
 
 /// Runs a simulation whose partitions stay at this feature level. The invariants are those of the latest level, so a run at an
@@ -35,6 +38,7 @@ pub fn run_focused(focus: Focus, level: FeatureLevel, seed: u64) -> Report {
         Focus::ExpensiveCommand => expensive_command(level, seed, random),
         Focus::Transactions => transactions(level, random),
         Focus::DamagedValues => damaged_values(level, random),
+        Focus::KeyspaceMove => keyspace_move(level, random),
     };
     Report {
         seed,
@@ -81,6 +85,18 @@ fn expensive_command(level: FeatureLevel, seed: u64, random: SeededRandom) -> Re
     world.execute_expensive_command(seed)?;
     world.recover()?;
     Ok(world.report())
+}
+
+fn keyspace_move(level: FeatureLevel, mut random: SeededRandom) -> Result<Report, Violation> {
+    let scenario = Scenario { snapshot_log_bytes: random.between(500, 1_000), ..Scenario::default() };
+    // With an odd number of pages, snapshots refer to files.
+    let segment_bytes = 4_096 * random.between(4, 7);
+    let plan = Plan { clients: 0, level: Some(level), segment_bytes, ..scripted::plan(scenario) };
+    let mut world = World::of(plan, random, false)?;
+    world.begin()?;
+    let answers = moves::run(&mut world)?;
+    world.recover()?;
+    Ok(Report { answers, ..world.report() })
 }
 
 fn transactions(level: FeatureLevel, mut random: SeededRandom) -> Result<Report, Violation> {

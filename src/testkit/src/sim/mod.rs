@@ -52,6 +52,7 @@ pub mod kinds;
 mod library_client;
 mod lifecycle;
 mod lost_majority;
+mod moves;
 mod nemesis;
 mod network;
 mod node;

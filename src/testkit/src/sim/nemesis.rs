@@ -40,7 +40,7 @@ impl World {
     }
 
     /// Injects a fault if that is possible now.
-    fn inject(&mut self, fault: Fault) -> bool {
+    pub(super) fn inject(&mut self, fault: Fault) -> bool {
         let node = self.random.below(self.nodes.len() as u64) as usize;
         match fault {
             // The network and the clients inject these faults themselves.
