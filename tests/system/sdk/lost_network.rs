@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use serde_json::json;
+use synod_harness::soon;
 use synod_types::PrimitiveKind::{Queue, Stream};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use super::cluster::Cluster;
 use super::drivers::{self, Driver};
@@ -28,8 +29,9 @@ async fn lost_response_uses_no_delivery(cluster: &Cluster, inspector: &Inspector
         .await;
         cluster.proxies.send_replace(Mode::LoseReplies);
         join_all(workers.iter().map(|(source, _)| inspector.add(kind, &source.name, 0..1))).await;
-        // The length of the fault. The first withdrawals fail, too.
-        sleep(Duration::from_millis(200)).await;
+        // As many as the deliveries and the first withdrawals of all workers.
+        let has_lost = |mode: &Mode| matches!(mode, Mode::LostReplies(lost) if *lost >= 2 * drivers.len());
+        soon("the proxies drop replies", cluster.proxies.subscribe().wait_for(has_lost)).await.unwrap();
         cluster.proxies.send_replace(Mode::Pass);
         for (source, mut worker) in workers {
             assert_eq!(worker.next("done").await["deliveries"], 1, "{}", source.name);

@@ -12,6 +12,8 @@ pub(crate) enum Mode {
     Pass,
     /// Requests arrive. At the next response, the connection breaks.
     LoseReplies,
+    /// As `LoseReplies`, after this many lost responses. The proxies set it.
+    LostReplies(usize),
     /// Nothing moves, and the connections stay open.
     Stall,
     /// This many reads pass, over all connections and in both directions. Then nothing moves.
@@ -24,7 +26,17 @@ impl Mode {
         match self {
             Self::Stall | Self::Steps(0) => return false,
             Self::Steps(left) => *left -= 1,
-            Self::Pass | Self::LoseReplies => {}
+            Self::Pass | Self::LoseReplies | Self::LostReplies(_) => {}
+        }
+        true
+    }
+
+    /// Returns whether a response is lost, and counts it.
+    fn lose_reply(&mut self) -> bool {
+        match self {
+            Self::LoseReplies => *self = Self::LostReplies(1),
+            Self::LostReplies(lost) => *lost += 1,
+            Self::Pass | Self::Stall | Self::Steps(_) => return false,
         }
         true
     }
@@ -56,7 +68,7 @@ async fn relay(client: TcpStream, node: SocketAddr, mode: watch::Sender<Mode>) -
                     *mode == Mode::Steps(0) && passes
                 });
             }
-            if bytes == 0 || (is_reply && *mode.borrow() == Mode::LoseReplies) {
+            if bytes == 0 || (is_reply && mode.send_if_modified(Mode::lose_reply)) {
                 return Ok(());
             }
             to.write_all(&buffer[..bytes]).await?;
