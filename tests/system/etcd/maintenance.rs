@@ -1,8 +1,10 @@
 //! The service `Maintenance`.
 
-use synod_harness::eventually;
+use synod_harness::{check, eventually};
 use synod_proto::etcd::etcdserverpb::maintenance_client::MaintenanceClient;
 use synod_proto::etcd::etcdserverpb::*;
+use synod_tests::running::Dev;
+use synod_types::ErrorCode;
 use tonic::Code;
 
 use super::http::get;
@@ -74,6 +76,25 @@ async fn full_partition_raises_an_alarm() {
     for path in ["/health?exclude=NOSPACE", "/health?serializable=true", "/readyz"] {
         assert_eq!(get(port, path).await.0, 200, "{path}");
     }
+}
+
+#[tokio::test]
+async fn bug_full_set_raises_an_alarm() {
+    let dir = tempfile::tempdir().unwrap();
+    let spec = "partitions: 2, replicas: 1, sets: 1, etcd: {}, limits: {stateBytes: 16Mi}";
+    let dev = Dev::with_group(dir.path(), "store", spec, &[]).await;
+    let (client, port) = (dev.client().await, dev.state().groups[0].nodes[0].ports.etcd);
+    let ballast = client.group("store").await.unwrap().map("ballast");
+    for key in 0..80 {
+        if let Err(error) = ballast.put(key.to_string(), vec![7_u8; 256 << 10]).await {
+            assert_eq!(error.code(), ErrorCode::ResourceExhausted);
+        }
+    }
+    let health = async || check(get(port, "/health").await, |it| it.1.contains("ALARM NOSPACE"));
+    eventually("the node is unhealthy", health).await;
+    let mut maintenance = MaintenanceClient::new(Clients::connect(port).await.channel);
+    assert_eq!(maintenance.alarm(AlarmRequest::default()).await.unwrap().into_inner().alarms.len(), 1);
+    assert_eq!(maintenance.status(StatusRequest {}).await.unwrap().into_inner().errors.len(), 1);
 }
 
 #[tokio::test]

@@ -28,13 +28,17 @@ fn at_level(level: u32, now_ms: u64) -> BootstrapConfiguration {
     new
 }
 
+fn apply(machine: &mut Machine, batch: &Batch) -> Vec<Outcome> {
+    let (applied, data) = (machine.applied(), batch.encode_to_vec().into());
+    let entry = Entry { term: applied.term, index: applied.log_index.next(), kind: EntryKind::Normal, data };
+    machine.apply(&entry).unwrap().outcomes
+}
+
 /// Writes a key at this time, and returns the revision.
 fn put(machine: &mut Machine, name: &str, time_ms: u64) -> i64 {
     let proposals = vec![command(name, typical::commands(PrimitiveKind::Keyspace, 0).0)];
-    let data = Batch { time_ms, proposals, timers_max: 100, ..Batch::default() }.encode_to_vec().into();
-    let applied = machine.applied();
-    let entry = Entry { term: applied.term, index: applied.log_index.next(), kind: EntryKind::Normal, data };
-    let response = machine.apply(&entry).unwrap().outcomes.remove(0).result.unwrap();
+    let batch = Batch { time_ms, proposals, timers_max: 100, ..Batch::default() };
+    let response = apply(machine, &batch).remove(0).result.unwrap();
     TransactResponse::decode(response).unwrap().revision
 }
 
@@ -106,6 +110,20 @@ fn no_tree_of_restores_recoveries_and_bumps_repeats_an_epoch_or_a_revision() {
             assert!(changes_after(&machine, *seen).compacted_revision > seen + 1, "seed {seed}");
         }
     }
+}
+
+#[test]
+fn bug_restore_that_keeps_the_time_stays_below_a_later_one() {
+    // After such a restore, log time is behind wall time.
+    let (offset_ms, original) = (1_000 * HOUR_MS, state_of(&at_level(4, START_MS)));
+    let now_ms = START_MS + offset_ms;
+    let mut source = recovered(&original, now_ms);
+    let wall_offset_ms = Some(offset_ms.cast_signed());
+    apply(&mut source, &Batch { time_ms: START_MS, wall_offset_ms, ..Batch::default() });
+    let mut later = restored(&source, 4, now_ms + 2 * HOUR_MS);
+    source.keep_time();
+    source.start_new_group(&at_level(4, now_ms + HOUR_MS), 0).unwrap();
+    assert!(put(&mut source, "etcd", START_MS) < put(&mut later, "etcd", START_MS));
 }
 
 #[test]

@@ -65,7 +65,7 @@ table! {
         exit_code: 0,
         console: "warning",
         text: ["the state has reached the limit", "delete data"],
-        probes: Probes::Ready,
+        probes: Probes::Unhealthy("ALARM NOSPACE"),
         alerts: &[("SynodStateFull", "Delete data"), ("SynodStateNearLimit", "Delete data")],
         panel: (STATE, 0.99),
     };
@@ -73,7 +73,7 @@ table! {
         exit_code: 0,
         console: "warning",
         text: ["the state has reached the limit", "delete data"],
-        probes: Probes::Ready,
+        probes: Probes::Unhealthy("ALARM NOSPACE"),
         alerts: &[
             ("SynodStateFull", "Delete data"),
             ("SynodStateNearLimit", "Delete data"),
