@@ -68,8 +68,7 @@ async fn problem(gateway: &Gateway, without_leader: &str) -> Option<String> {
 
 async fn alarm(gateway: &Gateway) -> Option<String> {
     let keyspace = gateway.open().ok()?.with_new_deadline();
-    let progress = timeout(READ_TIMEOUT, keyspace.progress()).await.ok()?.ok()?;
-    is_full(&progress).then(|| "ALARM NOSPACE".to_owned())
+    timeout(READ_TIMEOUT, is_full(&keyspace)).await.ok()?.ok()?.then(|| "ALARM NOSPACE".to_owned())
 }
 
 fn has_parameter(uri: &Uri, parameter: &str) -> bool {

@@ -2,7 +2,7 @@
 
 use futures::stream::BoxStream;
 use prost::Message as _;
-use synod_node::ReplicaProgress;
+use synod_node::Primitive;
 use synod_proto::etcd::etcdserverpb::alarm_request::AlarmAction;
 use synod_proto::etcd::etcdserverpb::maintenance_server::Maintenance;
 use synod_proto::etcd::etcdserverpb::*;
@@ -20,8 +20,8 @@ use super::errors::{etcd, status, unsupported};
 use super::life::State;
 
 /// Whether the partition has the alarm `NOSPACE`: a large write no longer fits.
-pub(super) const fn is_full(progress: &ReplicaProgress) -> bool {
-    progress.state_bytes.saturating_add(1 << 20) > progress.state_bytes_max
+pub(super) async fn is_full(keyspace: &Primitive) -> Result<bool, Status> {
+    Ok(keyspace.free_state_bytes().await.map_err(status)? < (1 << 20))
 }
 
 impl Caller {
@@ -66,7 +66,7 @@ impl Maintenance for Gateway {
         if replica.leader.is_none() {
             errors.push("etcdserver: no leader".to_owned());
         }
-        if is_full(&progress) {
+        if is_full(&caller.keyspace).await? {
             errors.push(format!("memberID:{} alarm:NOSPACE", replica.member));
         }
         if self.state().await == State::Frozen {
@@ -98,10 +98,9 @@ impl Maintenance for Gateway {
         if request.get_ref().action == i32::from(AlarmAction::Activate) {
             return Err(unsupported("only a full partition raises an alarm"));
         }
-        let progress = caller.keyspace.progress().await.map_err(status)?;
         let member_id = caller.keyspace.replica().map_err(status)?.member;
         let full = AlarmMember { member_id, alarm: AlarmType::Nospace.into() };
-        let alarms = if is_full(&progress) { vec![full] } else { Vec::new() };
+        let alarms = if is_full(&caller.keyspace).await? { vec![full] } else { Vec::new() };
         Ok(Response::new(AlarmResponse { header, alarms }))
     }
 

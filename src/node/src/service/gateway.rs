@@ -186,6 +186,10 @@ impl Primitives {
     }
 }
 
+fn no_response() -> Error {
+    Error::new(ErrorCode::Unavailable, "the replica on this node does not respond")
+}
+
 fn no_memory() -> Error {
     let message = "no memory for the response: clients have too many unread responses";
     Reason::TooManyRequests.error(message)
@@ -365,8 +369,7 @@ impl Primitive {
         let running = self.0.client.host().running(self.0.client.group(), self.0.partition)?;
         let (answer, answered) = oneshot::channel();
         running.send(Mail::Status(answer));
-        let late = |_| Error::new(ErrorCode::Unavailable, "the replica on this node does not respond");
-        let status = timeout_at(self.0.client.deadline(), answered).await.map_err(late)?;
+        let status = timeout_at(self.0.client.deadline(), answered).await.map_err(|_| no_response())?;
         let gone = |_| Error::new(ErrorCode::Unavailable, "the replica on this node has stopped");
         let status = status.map_err(gone)?;
         Ok(ReplicaProgress {
@@ -390,6 +393,19 @@ impl Primitive {
             .unfit()
             .filter(|it| it.diverts_clients())
             .map(|it| format!("the replica is unfit, because {it}"))
+    }
+
+    /// How much of the limit of the state is left on this node. The partitions of a set share it.
+    ///
+    /// # Errors
+    /// As [`Primitive::progress`].
+    pub async fn free_state_bytes(&self) -> Result<u64, Error> {
+        let running = self.0.client.host().running(self.0.client.group(), self.0.partition)?;
+        let free = running.inspect(|core| {
+            let used = core.machine().store().bytes().saturating_add(core.neighbor_state_bytes());
+            core.machine().configuration().limits.state_bytes.saturating_sub(used)
+        });
+        timeout_at(self.0.client.deadline(), free).await.map_err(|_| no_response())?
     }
 
     /// Checks that the caller can administer the application of the primitive.
