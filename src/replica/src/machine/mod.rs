@@ -139,6 +139,8 @@ pub struct Machine {
     steps: Vec<TransactionStep>,
     features: Features,
     needs_migration: bool,
+    /// Set by [`Machine::keep_time`].
+    keeps_time: bool,
     /// The total of the meter when the last entry began.
     entry_start: u64,
     /// Whether the last entry says that the volume of its leader is full.
@@ -198,6 +200,7 @@ impl Machine {
             steps: Vec::new(),
             features,
             needs_migration,
+            keeps_time: false,
             entry_start: 0,
             is_volume_full: false,
             neighbors: crate::internal::Neighbors::default(),

@@ -129,6 +129,10 @@ impl Machine {
         self.context.configuration =
             Configuration { feature_level, placement, ..bootstrap.configuration.clone() };
         let applied = &mut self.context.applied;
+        if self.keeps_time {
+            // The first leader then measures the offset, and log time continues. The age above needs the old one.
+            applied.wall_offset_ms = None;
+        }
         let highest = highest.max(applied.index.get()).max(applied.position.get());
         let clock = now.get().saturating_mul(NUMBERS_PER_MS);
         let (floor, gap) = if level.has(Feature::NumbersByClock) && highest < number_by_clock(now) {
@@ -172,7 +176,6 @@ impl Machine {
 
     /// Call this before [`Self::start_new_group`], so that the time since this state does not count for its deadlines.
     pub const fn keep_time(&mut self) {
-        // The first leader then measures the offset, and log time continues.
-        self.context.applied.wall_offset_ms = None;
+        self.keeps_time = true;
     }
 }
