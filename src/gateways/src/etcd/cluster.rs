@@ -16,6 +16,11 @@ fn port_of(address: &str) -> Option<u16> {
     address.rsplit_once(':').and_then(|(_, port)| port.parse().ok())
 }
 
+/// An advertised URL of a node. On Kubernetes, its name is `NAMESPACE/POD`.
+fn url_of(template: &str, node: &str) -> String {
+    template.replace("{node}", node.rsplit_once('/').map_or(node, |(_, pod)| pod))
+}
+
 impl Gateway {
     fn members(&self, caller: &Caller, is_encrypted: bool) -> Result<Vec<Member>, Status> {
         let members = caller.keyspace.members().map_err(status)?;
@@ -32,7 +37,7 @@ impl Gateway {
         let distance = port.zip(own_port).map_or(0, |(port, own)| i32::from(port) - i32::from(own));
         let scheme = |has_tls| if has_tls { "https" } else { "http" };
         let url = format!("{}://{host}:{}", scheme(is_encrypted), i32::from(self.port) + distance);
-        let advertised = self.settings.advertise_urls.iter().map(|url| url.replace("{node}", &member.node));
+        let advertised = self.settings.advertise_urls.iter().map(|url| url_of(url, &member.node));
         Member {
             id: member.id,
             name: member.node.clone(),
@@ -84,5 +89,13 @@ impl Cluster for Gateway {
         _: Request<MemberPromoteRequest>,
     ) -> Result<Response<MemberPromoteResponse>, Status> {
         Err(unsupported(MEMBERSHIP))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn bug_advertised_url_has_the_pod_without_its_namespace() {
+        assert_eq!(super::url_of("http://{node}.db:2379", "shop/db-p0-1"), "http://db-p0-1.db:2379");
     }
 }
