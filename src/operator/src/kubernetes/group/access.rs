@@ -1,13 +1,17 @@
 //! The conditions that tell who can access the data of a group and administer it. Pure.
 
 use synod_api::conditions::{self, reasons};
-use synod_api::v1alpha1::{PartitionGroupSpec, SecuritySpec};
+use synod_api::v1alpha1::{EtcdAccess, EtcdSpec, PartitionGroupSpec, SecuritySpec};
 use synod_api::{AccessType, NetworkPolicyMode, TlsType};
 
 use super::super::condition::NewCondition;
 
 /// Whether clients need permissions.
-pub(super) fn access_controlled(security: &SecuritySpec, serves_atomix: bool) -> NewCondition {
+pub(super) fn access_controlled(
+    security: &SecuritySpec,
+    serves_atomix: bool,
+    etcd: Option<&EtcdSpec>,
+) -> NewCondition {
     let everyone = "every process that can reach the client port can read and change all data";
     let (is_true, reason, message) = match (security.tls.tls_type, security.access) {
         (TlsType::PlainText, _) => {
@@ -29,11 +33,15 @@ pub(super) fn access_controlled(security: &SecuritySpec, serves_atomix: bool) ->
                            permissions, because spec.atomix2019 is set";
             (false, reasons::OPEN_ACCESS, message.to_owned())
         }
-        (_, AccessType::Rbac) => (
-            true,
-            reasons::RECONCILED,
-            "clients need permissions for partitiongroups/data in RBAC".to_owned(),
-        ),
+        // The operator cannot see whether the users of etcd are enabled.
+        (_, AccessType::Rbac) => {
+            let mut message = "clients need permissions for partitiongroups/data in RBAC".to_owned();
+            if etcd.is_some_and(|etcd| etcd.access == Some(EtcdAccess::Open)) {
+                message += ", except on the etcd port, because spec.etcd.access is Open: check with `etcdctl auth status` \
+                            that its keys require passwords";
+            }
+            (true, reasons::RECONCILED, message)
+        }
     };
     NewCondition::new(conditions::ACCESS_CONTROLLED, is_true, reason, message)
 }
@@ -74,7 +82,7 @@ mod tests {
         ] {
             let mut security = SecuritySpec::default();
             (security.tls.tls_type, security.access) = (tls_type, access);
-            let condition = access_controlled(&security, false);
+            let condition = access_controlled(&security, false, None);
             let condition = merge(&[], vec![condition], None, Timestamp::UNIX_EPOCH).remove(0);
             assert_eq!(condition.reason, expected);
             assert_eq!(condition.status == "True", expected == reasons::RECONCILED);
@@ -89,7 +97,7 @@ mod tests {
         ] {
             let mut security = SecuritySpec::default();
             (security.tls.tls_type, security.network_policy) = (TlsType::PlainText, network_policy);
-            let condition = access_controlled(&security, false);
+            let condition = access_controlled(&security, false, None);
             let message = merge(&[], vec![condition], None, Timestamp::UNIX_EPOCH).remove(0).message;
             assert!(message.contains("port for administrators") && message.contains(fix), "{message}");
         }
@@ -114,8 +122,19 @@ mod tests {
     }
 
     #[test]
+    fn controlled_access_names_an_open_etcd_port() {
+        for access in [None, Some("Certificate"), Some("Open")] {
+            let etcd: EtcdSpec = serde_json::from_value(json!({"access": access})).unwrap();
+            let condition = access_controlled(&SecuritySpec::default(), false, Some(&etcd));
+            let condition = merge(&[], vec![condition], None, Timestamp::UNIX_EPOCH).remove(0);
+            assert_eq!(condition.status, "True");
+            assert_eq!(condition.message.contains("spec.etcd.access"), access == Some("Open"));
+        }
+    }
+
+    #[test]
     fn bug_access_is_not_controlled_with_atomix_clients() {
-        let condition = access_controlled(&SecuritySpec::default(), true);
+        let condition = access_controlled(&SecuritySpec::default(), true, None);
         let condition = merge(&[], vec![condition], None, Timestamp::UNIX_EPOCH).remove(0);
         assert_eq!(condition.status, "False");
         assert!(condition.message.contains("spec.atomix2019"), "{}", condition.message);

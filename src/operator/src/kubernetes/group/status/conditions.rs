@@ -56,7 +56,8 @@ impl Report<'_> {
             NewCondition::new(conditions::PAUSED, false, reasons::RECONCILED, "")
         };
         let certificates_ready = self.certificates_ready();
-        let access = access_controlled(&self.group.spec.security, self.group.spec.atomix_2019.is_some());
+        let spec = &self.group.spec;
+        let access = access_controlled(&spec.security, spec.atomix_2019.is_some(), spec.etcd.as_ref());
         let partitions_observed = self.objects.iter().zip(self.observed);
         let (pressure, advice) = state_pressure(
             partitions_observed
