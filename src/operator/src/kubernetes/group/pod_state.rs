@@ -1,7 +1,7 @@
 //! The state of a pod for a rolling update. Pure.
 
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::{Pod, PodCondition};
+use k8s_openapi::api::core::v1::{Pod, PodCondition, PodSpec};
 use kube::ResourceExt as _;
 
 use super::lookup::{PartitionObjects, ReplicaObjects};
@@ -57,6 +57,22 @@ pub(super) fn pod_state(scope: &Scope, objects: &PartitionObjects, replica: &Rep
     }
 }
 
+/// Whether an update gives a pod another image, which can have an older version.
+pub(super) fn changes_image(objects: &PartitionObjects) -> bool {
+    let mut pods = objects.replicas.iter().filter_map(|replica| replica.pod.as_deref());
+    objects.set.as_deref().is_some_and(|set| pods.any(|pod| has_outdated_image(pod, set)))
+}
+
+/// A webhook can also change the image of a pod that is up to date.
+fn has_outdated_image(pod: &Pod, set: &StatefulSet) -> bool {
+    let template = set.spec.as_ref().and_then(|spec| spec.template.spec.as_ref());
+    is_outdated(pod, set) && pod.spec.as_ref().and_then(image) != template.and_then(image)
+}
+
+fn image(pod: &PodSpec) -> Option<&str> {
+    pod.containers.iter().find(|it| it.name == CONTAINER)?.image.as_deref()
+}
+
 /// The condition `Ready` of a pod.
 pub(super) fn ready(pod: &Pod) -> Option<&PodCondition> {
     pod.status.as_ref()?.conditions.as_ref()?.iter().find(|condition| condition.type_ == "Ready")
@@ -88,4 +104,22 @@ fn is_outdated(pod: &Pod, set: &StatefulSet) -> bool {
     let current =
         status.update_revision.as_ref().filter(|_| status.observed_generation == set.metadata.generation);
     matches!((current, pod.labels().get(REVISION)), (Some(current), Some(created_from)) if current != created_from)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{from_value, json};
+
+    use super::*;
+
+    #[test]
+    fn image_is_outdated_only_if_an_update_replaces_it() {
+        let spec = |image: &str| json!({"containers": [{"name": CONTAINER, "image": image}]});
+        let set = json!({"spec": {"template": {"spec": spec("a")}}, "status": {"updateRevision": "new"}});
+        let set: StatefulSet = from_value(set).unwrap();
+        for (revision, image, expected) in [("old", "b", true), ("old", "a", false), ("new", "b", false)] {
+            let pod = json!({"metadata": {"labels": {REVISION: revision}}, "spec": spec(image)});
+            assert_eq!(has_outdated_image(&from_value(pod).unwrap(), &set), expected, "{revision} {image}");
+        }
+    }
 }

@@ -11,7 +11,9 @@ use crate::kubernetes::group::bootstrap::BootstrapStore;
 use crate::kubernetes::group::destroy::Destroyer;
 use crate::kubernetes::group::from_backup::{self, FromBackup};
 use crate::kubernetes::group::write::Writes;
-use crate::kubernetes::group::{Context, GroupError, act, generation, limits, owner, retention, volumes};
+use crate::kubernetes::group::{
+    Context, GroupError, act, generation, limits, owner, pod_state, retention, volumes,
+};
 
 impl Observed<'_> {
     /// Decides on the bootstrap configuration of new partitions and stores it. If the configuration of a running partition
@@ -36,6 +38,7 @@ impl Observed<'_> {
             (from_backup::decided(objects).cloned(), from_backup::has_begun(objects));
         let limits: Vec<_> =
             observed.iter().map(|it| limits::limits(spec, objects, &it.observation)).collect();
+        let holds_level = objects.iter().any(pod_state::changes_image);
         let unchanged = if has_begun { Vec::new() } else { objects.clone() };
         for (((partition, plan), observed), limits) in objects.iter_mut().zip(plans).zip(observed).zip(limits)
         {
@@ -60,7 +63,7 @@ impl Observed<'_> {
             let now_ms = u64::try_from(Timestamp::now().as_millisecond()).unwrap_or(0);
 
             let new = decide::bootstrap::configuration(spec, &members, &limits, restore.as_ref(), now_ms)?;
-            let new = new.with_first_level(spec, &observed.observation);
+            let new = if holds_level { new } else { new.with_first_level(spec, &observed.observation) };
             let stored = store.create_or_read(partition.id, &new).await?;
             // Another operator might have decided first.
             (restore, has_begun) = (stored.restore.clone().or(restore.filter(|_| !decides)), true);
