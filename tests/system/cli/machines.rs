@@ -355,9 +355,19 @@ async fn wiped_majority_forms_no_second_group() {
     assert_eq!(machines.ok("value get motto").await, "later\n");
 }
 
-/// The first node has the configuration of an earlier command, with another time and other limits.
 #[tokio::test]
 async fn interrupted_init_continues_with_the_same_initial_state() {
+    continue_init(None).await;
+}
+
+#[tokio::test]
+async fn interrupted_init_continues_with_the_same_epoch() {
+    continue_init(Some(4)).await;
+}
+
+/// The first node has the configuration of an earlier command, with another time and other limits.
+async fn continue_init(level: Option<u32>) {
+    use synod_proto::admin::v1::bootstrap_request::AtLevel;
     let mut machines = Machines::new(1).await;
     machines.start("abc").await;
     let (replica, mut members) =
@@ -369,6 +379,7 @@ async fn interrupted_init_continues_with_the_same_initial_state() {
     }
     let request = BootstrapRequest {
         group: replica.group.to_owned(),
+        at_level: level.map(|feature_level| AtLevel { feature_level, members: std::mem::take(&mut members) }),
         members,
         partitions: 1,
         slots: synod_types::slot_count(1).unwrap(),
