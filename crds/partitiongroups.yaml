@@ -447,6 +447,22 @@ spec:
               etcd:
                 description: The API of etcd v3, for existing programs. Disabled by default.
                 properties:
+                  access:
+                    description: Clients that can connect to the etcd port.
+                    enum:
+                    - Certificate
+                    - Open
+                    type: string
+                  advertiseUrls:
+                    description: Client URLs of each member in the member list, for example `https://etcd.shop.svc:2379`. `{node}` stands for the name of the member's pod or node. At most 32. Replicas restart when this changes. Defaults to the address of the member.
+                    items:
+                      maxLength: 300
+                      type: string
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-validations:
+                    - message: 'each URL must have http or https, a host and a port, and no path: use for example https://etcd.shop.svc:2379'
+                      rule: self.all(item, item.matches('^https?://(([A-Za-z0-9._-]|[{]node[}])+|\\[[0-9A-Fa-f.]*(:[0-9A-Fa-f.]*){2,7}\\]):([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5])$'))
                   allowedOrigins:
                     description: Origins of the web pages that can use the JSON gateway and its WebSockets, for example `https://shop.example`. `*` allows all, and an empty list none. At most 32. Replicas restart when this changes. Defaults to `*`, and in `synod dev` to none.
                     items:
@@ -457,6 +473,9 @@ spec:
                     x-kubernetes-validations:
                     - message: 'each origin must be * or a scheme and a host without a path: use for example https://shop.example:8443'
                       rule: self.all(origin, origin == '*' || origin.matches('^[a-z-]+://[^/,$ ]+$'))
+                  awaitImport:
+                    description: Whether etcd clients get `Unavailable` until `synod import etcd` has filled the keyspace. The field can stay set afterward. Replicas restart when this changes. Defaults to false.
+                    type: boolean
                   historyHours:
                     default: 24
                     description: Time for which clients can read and watch past revisions, in hours. At most 87600. 0 keeps them until a client compacts them. Replicas restart when this changes. Defaults to 24.
@@ -469,12 +488,33 @@ spec:
                     maxLength: 255
                     minLength: 1
                     type: string
+                  plainText:
+                    description: 'Whether the etcd port has no TLS, although the other ports have it. Passwords and data are then not encrypted. Requires `access: Open`. Replicas restart when this changes. Defaults to false.'
+                    type: boolean
                   progressIntervalMs:
                     description: Interval between the progress notifications of a watch without events, in milliseconds. 100 to 86400000. Replicas restart when this changes. Defaults to 600000 (10 minutes).
                     maximum: 86400000
                     minimum: 100
                     type: integer
+                  publicMemberList:
+                    description: Whether clients can list the members without a password while users are enabled, as Patroni 3.0 requires. Replicas restart when this changes. Defaults to false.
+                    type: boolean
+                  revisionsByClock:
+                    description: Whether the revisions of a new keyspace start at a number derived from the time, and not at 1. A group that is created again then repeats no revision. Requires feature level 4. Replicas restart when this changes. Defaults to false.
+                    type: boolean
+                  tlsSecretName:
+                    description: Name of a Secret with `tls.crt`, `tls.key` and `ca.crt` for the etcd port only, for example those of an existing etcd. The port accepts each client certificate that `ca.crt` has signed, and its common name is the etcd user. Replicas load new content without a restart, and restart when the name changes. Defaults to the certificates of the group.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
                 type: object
+                x-kubernetes-validations:
+                - fieldPath: .plainText
+                  message: 'a port without TLS has no certificates: use it with access Open, and without tlsSecretName'
+                  rule: '!has(self.plainText) || !self.plainText || (has(self.access) && self.access == ''Open'' && !has(self.tlsSecretName))'
+                - fieldPath: .revisionsByClock
+                  message: 'an import keeps the revisions of its source: remove revisionsByClock or awaitImport'
+                  rule: '!(has(self.awaitImport) && self.awaitImport && has(self.revisionsByClock) && self.revisionsByClock)'
               featureLevel:
                 description: Highest feature level to which the operator raises the partitions. At least 1. Defaults to the highest level that all replicas support. Set it to the current level before an upgrade to keep a rollback possible. A level is never lowered.
                 maximum: 1000
@@ -2094,6 +2134,12 @@ spec:
             - fieldPath: .maxSets
               messageExpression: '''use maxSets together with sets, and with a number from sets to the %d partitions''.format([self.partitions])'
               rule: '!has(self.maxSets) || (has(self.sets) && self.sets <= self.maxSets && self.maxSets <= self.partitions)'
+            - fieldPath: .etcd.access
+              message: 'client certificates need TLS, and the group has none: use Open, or set tlsSecretName'
+              rule: '!has(self.etcd) || !has(self.etcd.access) || self.etcd.access != ''Certificate'' || has(self.etcd.tlsSecretName) || self.security.tls.type != ''PlainText'''
+            - fieldPath: .etcd.revisionsByClock
+              message: 'this field needs feature level 4: remove it, or raise featureLevel'
+              rule: '!has(self.etcd) || !has(self.etcd.revisionsByClock) || !self.etcd.revisionsByClock || !has(self.featureLevel) || self.featureLevel >= 4'
           status:
             default:
               observedGeneration: -1
@@ -2174,7 +2220,7 @@ spec:
                 - image
                 type: object
               conditions:
-                description: Conditions of the group. Exactly one of `Ready`, `Reconciling` and `Stalled` is true. The others are `Progressing`, `Degraded`, `QuorumLost`, `StatePressure`, `StoragePressure`, `CertificatesReady`, `AccessControlled`, `SpecRejected` and `Paused`, and with `spec.backup` also `BackedUp`. The message of a condition describes the problem and what to do.
+                description: Conditions of the group. Exactly one of `Ready`, `Reconciling` and `Stalled` is true. The others are `Progressing`, `Degraded`, `QuorumLost`, `StatePressure`, `StoragePressure`, `CertificatesReady`, `AccessControlled`, `SpecRejected` and `Paused`, and with `spec.backup` also `BackedUp`. `EtcdExposed` is present only while it is true. The message of a condition describes the problem and what to do.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
