@@ -1,5 +1,10 @@
 //! Moves that end before the commit.
 
+use std::fs;
+
+use synod_harness::eventually;
+
+use super::client::Client;
 use super::load::Load;
 use super::site::{ABORT, CONFIRMED, Plan, Site, Version};
 
@@ -55,4 +60,26 @@ async fn stopped_etcd_restarts_frozen_on_its_ports_and_an_abort_thaws_it() {
         site.assert_etcd_serves("unused").await;
         load.verify(1).await;
     }
+}
+
+#[tokio::test]
+#[cfg_attr(short_effort, ignore = "needs the full effort")]
+async fn bug_node_that_has_missed_the_start_of_the_move_leaves_the_port_to_etcd() {
+    let Some(mut site) = Site::start(Plan::THREE).await else { return };
+    // Waits for the feature level, which needs all nodes.
+    site.import(&["--check"]).succeeds().await;
+    site.kill_node(0);
+    site.paused_at("commit", CONFIRMED).await.kill().await;
+    (1..3).for_each(|machine| site.kill_node(machine));
+    let log = site.path("n0.log");
+    fs::write(&log, "").unwrap();
+    site.restart_node(0);
+    eventually("the node waits", async || fs::read_to_string(&log).unwrap().contains("port stays closed"))
+        .await;
+    site.restart_node(1);
+    assert_eq!(site.state().await["stage"], "sealed");
+    site.restart_etcd();
+    Client::new(vec![site.channel(0, "root")]).header().await;
+    site.import(ABORT).succeeds().await;
+    site.assert_etcd_serves("unused").await;
 }

@@ -1,7 +1,10 @@
 //! Problems that end a move before the freeze, with their remedies.
 
+use rustix::process::Signal;
 use synod_proto::etcd::etcdserverpb::alarm_request::AlarmAction;
-use synod_proto::etcd::etcdserverpb::{AlarmRequest, AlarmType, CompactionRequest};
+use synod_proto::etcd::etcdserverpb::{AlarmRequest, AlarmType, CompactionRequest, StatusRequest};
+use tokio::io::{self, AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpListener, TcpStream};
 
 use super::client::put;
 use super::command::Running;
@@ -87,4 +90,55 @@ async fn urls_must_name_all_members_of_the_same_etcd() {
     from(&urls[3..]).exits(4, &["another etcd"]).await;
     other.assert_etcd_serves("unused").await;
     site.import(ABORT).exits(0, &["aborted"]).await;
+}
+
+#[tokio::test]
+#[cfg_attr(short_effort, ignore = "needs the full effort")]
+async fn compaction_that_overtakes_a_running_command_discards_the_copy() {
+    let Some(mut site) = Site::start(Plan::ONE).await else { return };
+    let (mut client, command) = (site.client(), site.paused_at("verify", CONFIRMED).await);
+    // Its watch ends, and cannot start again before the compaction.
+    command.signal(Signal::STOP);
+    site.restart_etcd();
+    client.call(put("key", "1")).await;
+    let revision = client.call(put("key", "2")).await.header.unwrap().revision;
+    client.call(CompactionRequest { revision, physical: true }).await;
+    command.signal(Signal::CONT);
+    ends_before_the_freeze(&site, command, 4, &["compaction has overtaken", "repeat the command"]).await;
+    site.import(CONFIRMED).succeeds().await;
+    assert_eq!(client.header().await.revision, revision + 1);
+}
+
+/// Relays a connection to etcd, and changes the major version in its responses to 9.
+async fn relay_as_version_9(client: TcpStream, address: String, version: String) -> io::Result<()> {
+    let (mut requests, mut to_client) = client.into_split();
+    let (mut responses, mut to_etcd) = TcpStream::connect(address).await?.into_split();
+    tokio::spawn(async move { io::copy(&mut requests, &mut to_etcd).await });
+    let mut bytes: Vec<u8> = Vec::with_capacity(64 << 10);
+    while responses.read_buf(&mut bytes).await? > 0 {
+        if let Some(start) = bytes.windows(version.len()).position(|found| found == version.as_bytes()) {
+            bytes[start] = b'9';
+        }
+        to_client.write_all(&bytes).await?;
+        bytes.clear();
+    }
+    Ok(())
+}
+
+#[tokio::test]
+#[cfg_attr(short_effort, ignore = "needs the full effort")]
+async fn untested_version_ends_the_move() {
+    let Some(site) = Site::start(Plan::ONE).await else { return };
+    let (address, version) =
+        (site.url(0).replace("http://", ""), site.client().call(StatusRequest {}).await.version);
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let line =
+        format!("import etcd --yes --stop-command false --from http://{}", listener.local_addr().unwrap());
+    tokio::spawn(async move {
+        while let Ok((client, _)) = listener.accept().await {
+            tokio::spawn(relay_as_version_9(client, address.clone(), version.clone()));
+        }
+    });
+    ends_before_the_freeze(&site, site.synod(&line), 2, &["not tested with etcd version", "snapshot file"])
+        .await;
 }

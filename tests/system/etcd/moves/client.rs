@@ -41,6 +41,8 @@ calls! {
     "Auth/UserDelete": AuthUserDeleteRequest => AuthUserDeleteResponse,
     "Auth/UserGrantRole": AuthUserGrantRoleRequest => AuthUserGrantRoleResponse,
     "Auth/UserList": AuthUserListRequest => AuthUserListResponse,
+    "Cluster/MemberAdd": MemberAddRequest => MemberAddResponse,
+    "Cluster/MemberRemove": MemberRemoveRequest => MemberRemoveResponse,
     "KV/Compact": CompactionRequest => CompactionResponse,
     "KV/DeleteRange": DeleteRangeRequest => DeleteRangeResponse,
     "KV/Put": PutRequest => PutResponse,

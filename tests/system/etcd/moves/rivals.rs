@@ -1,12 +1,15 @@
-//! A second command, or a job that disarms alarms, interferes with a move.
+//! A second command, or a job that disarms alarms or adds members, interferes with a move.
 
 use synod_proto::etcd::etcdserverpb::alarm_request::AlarmAction;
-use synod_proto::etcd::etcdserverpb::{AlarmRequest, AlarmType};
+use synod_proto::etcd::etcdserverpb::{AlarmRequest, AlarmType, MemberAddRequest, MemberRemoveRequest};
 
 use super::load::Load;
 use super::site::{ABORT, CONFIRMED, Plan, Site, Version};
 
 const REPLACED: &[&str] = &["another command has taken over"];
+
+/// The command ends before the deadline of a test only if it kills this script.
+const SLOW_STOP: &[&str] = &["--yes", "--stop-timeout=1h", "--stop-command", "echo stopping; sleep 600"];
 
 #[tokio::test]
 #[cfg_attr(short_effort, ignore = "needs the full effort")]
@@ -83,4 +86,76 @@ async fn writes_after_the_end_of_another_alarm_are_moved() {
         command.exits(0, &["has lifted the freeze"]).await;
         load.verify_move().await;
     }
+}
+
+#[tokio::test]
+#[cfg_attr(short_effort, ignore = "needs the full effort")]
+async fn change_during_the_stop_command_ends_it_and_is_moved_by_the_next_command() {
+    let Some(site) = Site::start(Plan::ONE).await else { return };
+    let mut load = Load::start(site.client()).await;
+    for is_rerun in [false, true] {
+        if is_rerun {
+            site.paused_at("stop", CONFIRMED).await.kill().await;
+        }
+        let command = site.import(SLOW_STOP).until("stopping").await;
+        site.client().disarm().await;
+        command.exits(4, &["the stop was interrupted", "has lifted the freeze"]).await;
+        assert_ne!(site.state().await["stage"], "sealed");
+        load.progresses().await;
+    }
+    site.import(CONFIRMED).succeeds().await;
+    load.verify_move().await;
+}
+
+#[tokio::test]
+#[cfg_attr(short_effort, ignore = "needs the full effort")]
+async fn bug_member_that_is_added_after_the_check_prevents_the_commit() {
+    let Some(site) = Site::start(Plan::ONE).await else { return };
+    let mut client = site.client();
+    for (step, is_killed) in [("verify", false), ("finish", false), ("stop", false), ("stop", true)] {
+        let mut command = site.paused_at(step, CONFIRMED).await;
+        let added =
+            client.call(MemberAddRequest { peer_ur_ls: vec![site.peer_url(1)], is_learner: true }).await;
+        if is_killed {
+            command.kill().await;
+            command = site.import(CONFIRMED);
+        }
+        let ended = command.exits(2, &["missing from --from"]).await;
+        assert_eq!(ended.err.contains("step thaw"), step != "verify", "{ended:?}");
+        site.assert_etcd_serves("catching-up").await;
+        client.call(MemberRemoveRequest { id: added.member.unwrap().id }).await;
+    }
+    site.import(CONFIRMED).succeeds().await;
+}
+
+#[tokio::test]
+#[cfg_attr(short_effort, ignore = "needs the full effort")]
+async fn bug_only_one_of_two_copies_of_an_etcd_is_committed() {
+    let Some(site) = Site::start(Plan::ONE).await else { return };
+    let mut load = Load::start(site.client()).await;
+    let other = [CONFIRMED, &["--keyspace=other"]].concat();
+    let second = site.paused_at("freeze", &other).await;
+    let first = site.paused_at("stop", CONFIRMED).await;
+    second.exits(2, &["alarm CORRUPT", "step thaw"]).await;
+    assert!(!site.import(&other).exits(2, &["alarm CORRUPT"]).await.err.contains("step freeze"));
+    site.assert_neither_is_writable().await;
+    first.succeeds().await;
+    load.verify_move().await;
+}
+
+#[tokio::test]
+#[cfg_attr(short_effort, ignore = "needs the full effort")]
+async fn bug_rerun_with_wrong_tls_options_does_not_take_etcd_for_stopped() {
+    let Some(site) = Site::start(Plan { has_tls: true, ..Plan::ONE }).await else { return };
+    let mut load = Load::start(site.client()).await;
+    site.paused_at("stop", CONFIRMED).await.kill().await;
+    site.client().disarm().await;
+    load.progresses().await;
+    // Without a client certificate.
+    let line =
+        format!("import etcd --yes --stop-command true --from-ca stranger/ca.crt --from {}", site.url(0));
+    site.synod(&line).exits(5, &["--from-cert"]).await;
+    site.assert_etcd_serves("catching-up").await;
+    site.import(CONFIRMED).succeeds().await;
+    load.verify_move().await;
 }

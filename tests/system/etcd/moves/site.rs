@@ -155,11 +155,11 @@ impl Site {
         format!("{}://{}", if self.plan.has_tls { "https" } else { "http" }, self.address(machine, ETCD_PORT))
     }
 
-    fn peer_url(&self, machine: usize) -> String {
+    pub(super) fn peer_url(&self, machine: usize) -> String {
         format!("http://{}", self.address(machine, ETCD_PEER_PORT))
     }
 
-    fn channel(&self, machine: usize, user: &str) -> Channel {
+    pub(super) fn channel(&self, machine: usize, user: &str) -> Channel {
         let address = self.address(machine, ETCD_PORT);
         if self.plan.has_tls {
             self.ca.endpoint(address, Some(&self.certificate(user))).connect_lazy()
@@ -251,9 +251,13 @@ impl Site {
         self.machines().for_each(|machine| self.restart_member(machine));
     }
 
+    pub(super) fn kill_node(&mut self, machine: usize) {
+        self.nodes.remove(&machine);
+    }
+
     /// Kills a Synod node if it runs, and starts it.
     pub(super) fn restart_node(&mut self, machine: usize) {
-        self.nodes.remove(&machine);
+        self.kill_node(machine);
         let line = format!("node --name n{machine} --data-dir n{machine} --listen {}", self.host);
         let mut command = self.command(binary(), &line);
         command.args(["--exit-with-parent", "--wal-segment-bytes=8Mi"]);

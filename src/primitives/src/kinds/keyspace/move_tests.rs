@@ -343,6 +343,8 @@ fn move_can_only_be_given_up_after_a_recovery_or_the_loss_of_a_version() {
             discard_lost(store, environment, &[lost], &mut Vec::new()).unwrap();
         }
         keyspace.send(Step::Resume(Resume {})).unwrap();
+        // The command repeats this step before it stops etcd.
+        assert_eq!(keyspace.send(advance(Sealed, 3)), Err(ErrorCode::Conflict));
         assert_eq!(keyspace.send(Step::Commit(Commit::default())), Err(ErrorCode::Conflict));
         keyspace.send(advance(Thawing, 0)).unwrap();
         assert_eq!(keyspace.send(advance(Following, 0)), Err(ErrorCode::Conflict));
