@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use synod_etcd_file::Snapshot;
-use synod_proto::etcd::etcdserverpb::StatusResponse;
+use synod_proto::etcd::etcdserverpb::{self as pb, AlarmType, StatusResponse};
 use synod_proto::keyspace::v1::state_response::State;
 use synod_proto::keyspace::v1::{Move, StateResponse};
 use tokio::time::{Instant, sleep, timeout};
@@ -38,6 +38,29 @@ impl Mover<'_> {
         }
         NOTES.into_iter().for_each(note);
         findings.verdict()
+    }
+
+    /// Finds what can appear after the check: a member that would keep running, real corruption, or the freeze of another move.
+    /// Of two moves that freeze the same etcd, at least one sees the other here. Returns whether etcd has the alarm of this freeze.
+    pub(super) async fn recheck(&self, freeze_id: Option<u64>) -> Result<bool, Failure> {
+        let (members, alarms) =
+            tokio::try_join!(self.etcd.call(Link::members), self.etcd.call(Link::alarms))?;
+        let (mut findings, mut is_armed) = (Findings::default(), false);
+        for member in members.iter().filter(|member| !self.has_url_of(member)) {
+            findings.add(&missing_member(member));
+        }
+        for alarm in alarms.iter().filter(|alarm| alarm.alarm() == AlarmType::Corrupt) {
+            if Some(alarm.member_id) == freeze_id {
+                is_armed = true;
+            } else {
+                findings.add(&foreign_alarm(alarm));
+            }
+        }
+        findings.verdict().map(|()| is_armed)
+    }
+
+    pub(super) fn has_url_of(&self, member: &pb::Member) -> bool {
+        self.etcd.has_reached(member.id) || member.client_ur_ls.iter().any(|url| self.urls.contains(url))
     }
 
     /// Checks that a move in progress has this source. Members can be stopped already.
@@ -154,15 +177,7 @@ impl Mover<'_> {
         }
         self.check_members(&statuses, findings).await?;
         for alarm in self.etcd.call(Link::alarms).await? {
-            let message = format!(
-                "etcd has the alarm {} for member {:x}",
-                alarm.alarm().as_str_name(),
-                alarm.member_id
-            );
-            findings.problem(
-                message,
-                "unless it is from a move to another group, remove its cause and run `etcdctl alarm disarm`",
-            );
+            findings.add(&foreign_alarm(&alarm));
         }
         let state = self.group.state().await?;
         if state.state() == State::Unused && state.revision > self.etcd.call(Link::revision).await? {
@@ -228,9 +243,7 @@ impl Mover<'_> {
             }
         }
         for member in missing {
-            let (name, urls) = (quoted(&member.name), quoted(&member.client_ur_ls.join(",")));
-            let remedy = "add its own URL, or remove the member from etcd";
-            findings.problem(format!("the member {name} ({urls}) is missing from --from"), remedy);
+            findings.add(&missing_member(&member));
         }
         Ok(())
     }
@@ -249,6 +262,18 @@ impl Mover<'_> {
             .add(&Failure { exit: Exit::USAGE, ..unusable(format!("\"{}\": {why}", directory.display())) });
         false
     }
+}
+
+fn foreign_alarm(alarm: &pb::AlarmMember) -> Failure {
+    let (name, id) = (alarm.alarm().as_str_name(), alarm.member_id);
+    Failure::usage(format!("etcd has the alarm {name} for member {id:x}"))
+        .hint("unless it is from a move to another group, remove its cause and run `etcdctl alarm disarm`")
+}
+
+fn missing_member(member: &pb::Member) -> Failure {
+    let (name, urls) = (quoted(&member.name), quoted(&member.client_ur_ls.join(",")));
+    Failure::usage(format!("the member {name} ({urls}) is missing from --from"))
+        .hint("add its own URL, or remove the member from etcd")
 }
 
 fn cluster_id(status: &StatusResponse) -> u64 {

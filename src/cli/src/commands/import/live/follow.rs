@@ -34,6 +34,7 @@ impl Mover<'_> {
         self.copy_leases().await?;
         self.repeat_compaction().await?;
         self.approach().await?;
+        self.recheck(None).await?;
         self.dialog.enter(Phase::Freeze).await;
         self.frozen_at = Some(Instant::now());
         self.group.advance(Stage::Freezing).await

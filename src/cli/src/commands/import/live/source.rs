@@ -1,5 +1,6 @@
 //! The etcd cluster that is moved: its connections, the token, and retries on other members.
 
+use std::collections::BTreeSet;
 use std::error::Error as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -91,6 +92,8 @@ pub(super) struct Etcd {
     token: Arc<Mutex<Option<AsciiMetadataValue>>>,
     /// The index of the member that gets the next call.
     preferred: Arc<AtomicUsize>,
+    /// The IDs of the members that have reported their status.
+    reached: Arc<Mutex<BTreeSet<u64>>>,
 }
 
 impl Etcd {
@@ -107,6 +110,7 @@ impl Etcd {
             login: options.login()?,
             token: Arc::default(),
             preferred: Arc::default(),
+            reached: Arc::default(),
         })
     }
 
@@ -167,15 +171,20 @@ impl Etcd {
     pub(super) async fn statuses(&self, limit: Duration) -> Vec<Result<StatusResponse, Failure>> {
         let asking = self.members.iter().enumerate().map(|(index, member)| async move {
             let status = self.attempt(member, limit, Link::status).await;
-            if status
-                .as_ref()
-                .is_ok_and(|status| status.header.unwrap_or_default().member_id == status.leader)
-            {
-                self.preferred.store(index, Ordering::Relaxed);
+            if let Ok(status) = &status {
+                let id = status.header.unwrap_or_default().member_id;
+                self.reached.lock().insert(id);
+                if id == status.leader {
+                    self.preferred.store(index, Ordering::Relaxed);
+                }
             }
             status.map_err(|status| failure(&member.url, &status))
         });
         join_all(asking).await
+    }
+
+    pub(super) fn has_reached(&self, member_id: u64) -> bool {
+        self.reached.lock().contains(&member_id)
     }
 }
 

@@ -2,6 +2,7 @@
 
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
+use synod_proto::etcd::etcdserverpb::Member;
 use synod_proto::keyspace::v1::import_request::{Commit, Step};
 use synod_proto::keyspace::v1::r#move::Stage;
 use tokio::time::sleep;
@@ -18,7 +19,8 @@ use crate::exit::{Exit, Failure};
 
 const LIFTED: &str = "another program has lifted the freeze of etcd";
 const USERS_CHANGED: &str = "the users of etcd have changed during the freeze";
-const REMEDY: &str = "stop the programs that disarm alarms or change users";
+const MEMBER_ADDED: &str = "a member was added to etcd during the freeze";
+const REMEDY: &str = "stop the programs that disarm alarms, change users or add members";
 
 impl Mover<'_> {
     pub(super) async fn freeze(&mut self) -> Result<(), Halt> {
@@ -37,9 +39,9 @@ impl Mover<'_> {
         if !self.has_current_users().await? {
             return self.retreat(USERS_CHANGED).await;
         }
-        let (alarms, is_frozen) =
-            tokio::try_join!(self.etcd.call(Link::alarms), self.etcd.call(Link::rejects_writes))?;
-        let has_held = has_all_leases && is_frozen && alarms.iter().any(|alarm| alarm.member_id == id);
+        let (is_armed, is_frozen) =
+            tokio::try_join!(self.recheck(Some(id)), self.etcd.call(Link::rejects_writes))?;
+        let has_held = has_all_leases && is_frozen && is_armed;
         if !has_held || self.etcd.call(Link::revision).await? != self.group.progress.revision {
             return self.retreat(LIFTED).await;
         }
@@ -112,18 +114,27 @@ impl Mover<'_> {
         }
         let (revision, users) =
             (self.group.progress.revision, self.etcd.has_auth_status.then(|| self.group.auth_status()));
-        let call = move |link: Link| change_since(link, revision, users);
+        let call = move |link: Link| members_if_unchanged(link, revision, users);
         let mut looks: FuturesUnordered<_> =
             self.etcd.members.iter().map(|member| self.etcd.attempt(member, ATTEMPT, call)).collect();
         while let Some(look) = looks.next().await {
             match look {
-                Ok(change) => return change.map_or(Ok(true), Err),
+                Ok(Ok(members)) if self.has_new_member(&members) => return Err(MEMBER_ADDED),
+                Ok(unchanged) => return unchanged.map(|_| true),
                 // This command had access when it froze etcd.
                 Err(status) if is_denied(&status) && self.armed.is_some() => return Err(USERS_CHANGED),
                 Err(_) => {}
             }
         }
         Ok(false)
+    }
+
+    /// A rerun can only count: it cannot ask a stopped member for its ID.
+    fn has_new_member(&self, members: &[Member]) -> bool {
+        match self.armed {
+            Some(_) => !members.iter().all(|member| self.has_url_of(member)),
+            None => members.len() > self.urls.len(),
+        }
     }
 
     /// Ends this freeze, to try another one.
@@ -164,18 +175,23 @@ impl Mover<'_> {
     }
 }
 
-async fn change_since(
+/// The inner error is the change.
+async fn members_if_unchanged(
     link: Link,
     revision: i64,
     users: Option<(bool, u64)>,
-) -> Result<Option<&'static str>, Status> {
+) -> Result<Result<Vec<Member>, &'static str>, Status> {
     // The first call also works without a quorum.
     if link.clone().local_revision().await? > revision
         || !link.clone().rejects_writes().await?
         || link.clone().revision().await? != revision
     {
-        return Ok(Some(LIFTED));
+        return Ok(Err(LIFTED));
     }
-    let Some(users) = users else { return Ok(None) };
-    Ok((link.auth_status().await? != users).then_some(USERS_CHANGED))
+    if let Some(users) = users
+        && link.clone().auth_status().await? != users
+    {
+        return Ok(Err(USERS_CHANGED));
+    }
+    link.members().await.map(Ok)
 }
