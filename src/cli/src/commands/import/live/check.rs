@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use synod_etcd_file::Snapshot;
 use synod_proto::etcd::etcdserverpb::{self as pb, AlarmType, StatusResponse};
+use synod_proto::keyspace::v1::r#move::Stage;
 use synod_proto::keyspace::v1::state_response::State;
 use synod_proto::keyspace::v1::{Move, StateResponse};
 use tokio::time::{Instant, sleep, timeout};
@@ -88,6 +89,15 @@ impl Mover<'_> {
             let answer = timeout(ATTEMPT, self.etcd.call(Link::has_accounts)).await;
             if let Ok(Err(failure)) = answer {
                 findings.add(&failure);
+            }
+        } else if progress.stage() == Stage::Sealed {
+            for member in &self.etcd.members {
+                if member.breaks_connections().await {
+                    let message =
+                        format!("etcd might still run: {} accepts connections, but no calls", member.url);
+                    let remedy = "check --from, --from-ca and --from-cert, or stop the proxy at this address";
+                    findings.add(&Failure::new(Exit::UNAVAILABLE, message).hint(remedy));
+                }
             }
         }
         findings.verdict()

@@ -67,16 +67,24 @@ impl Member {
 
     /// Whether an etcd might still serve at this address.
     pub(super) async fn is_running(&self) -> bool {
+        // A process that has the port and is silent can continue at any time.
+        self.is_open().await && self.error().await.is_none_or(|status| is_from_etcd(&status))
+    }
+
+    /// True for an etcd that needs other TLS options, and for a proxy without a server.
+    pub(super) async fn breaks_connections(&self) -> bool {
+        self.is_open().await && self.error().await.is_some_and(|status| status.source().is_some())
+    }
+
+    async fn is_open(&self) -> bool {
         let address = self.url.rsplit('/').next().unwrap_or_default();
-        if !matches!(timeout(GLANCE, TcpStream::connect(address)).await, Ok(Ok(_))) {
-            return false;
-        }
+        matches!(timeout(GLANCE, TcpStream::connect(address)).await, Ok(Ok(_)))
+    }
+
+    /// `None` if a call succeeds or has no response.
+    async fn error(&self) -> Option<Status> {
         let link = Link { channel: self.channel.clone(), token: None, cluster_id: 0 };
-        match timeout(ATTEMPT, link.status()).await {
-            Ok(Err(status)) => is_from_etcd(&status),
-            // A process that has the port and is silent can continue at any time.
-            _ => true,
-        }
+        timeout(ATTEMPT, link.status()).await.ok()?.err()
     }
 }
 

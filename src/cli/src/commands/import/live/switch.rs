@@ -9,6 +9,7 @@ use tokio::time::sleep;
 use tonic::Status;
 
 use super::dialog::Phase;
+use super::feed::Feed;
 use super::findings::note;
 use super::hook::{check_gone, stop_members};
 use super::link::Link;
@@ -56,15 +57,21 @@ impl Mover<'_> {
             Ok(has_quorum) => has_quorum,
             Err(change) => return self.retreat(change).await,
         };
-        // An earlier command has sealed the copy, and a look does not see the users of etcd 3.4.
-        if has_quorum && self.armed.is_none() && !self.has_current_users().await? {
-            return self.retreat(USERS_CHANGED).await;
+        let revision = self.group.progress.revision;
+        if !has_quorum {
+            note("etcd does not answer, so the command cannot check that it has stayed frozen");
+        } else if self.armed.is_none() {
+            // An earlier command has sealed the copy. Only a watch sees a write between the last look and the stop.
+            self.feed.get_or_insert_with(|| Feed::after(revision, &self.etcd, self.options.temp_dir()));
+            // A look does not see the users of etcd 3.4.
+            if !self.etcd.has_auth_status && !self.has_current_users().await? {
+                return self.retreat(USERS_CHANGED).await;
+            }
         }
         self.stop().await?;
         self.dialog.enter(Phase::Commit).await;
         let (users_enabled, auth_revision) = self.group.auth_status();
         let commit = Commit { token_key: token_key(users_enabled)?, auth_revision, skip_revisions: false };
-        let revision = self.group.progress.revision;
         self.group.step(Step::Commit(commit)).await?;
         self.committed = Some(revision);
         Ok(())
