@@ -24,8 +24,7 @@ const LEASES_AT_ONCE: usize = 64;
 impl Mover<'_> {
     pub(super) async fn copy(&mut self) -> Result<(), Halt> {
         self.dialog.enter(Phase::Copy).await;
-        let start = self.etcd.call(Link::revision).await?;
-        self.feed = Some(Feed::after(start, &self.etcd, self.options.temp_dir()));
+        self.feed = Some(Feed::from_now(&self.etcd, self.options.temp_dir()).await?);
         let (snapshot, findings) = self.inspect().await?;
         findings.verdict()?;
         let source = Some(Source { cluster_id: self.etcd.cluster_id, endpoints: self.urls.clone() });

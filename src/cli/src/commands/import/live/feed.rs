@@ -13,10 +13,10 @@ use synod_proto::keyspace::v1::Move;
 use synod_proto::keyspace::v1::import_request::Add;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::changes::{Changes, completed_by};
-use super::link::Link;
+use super::link::{Link, Watch};
 use super::source::Etcd;
 use super::spool::{Spool, unusable};
 use super::{Halt, OUTAGE_MAX, RETRY_PAUSE};
@@ -39,7 +39,18 @@ struct Inbox {
 }
 
 impl Feed {
+    /// etcd sends a watch that starts in the past only 1,000 revisions every 100 ms, which can be fewer than its clients write.
+    pub(super) async fn from_now(etcd: &Etcd, directory: PathBuf) -> Result<Self, Failure> {
+        let watch = etcd.call(|link: Link| link.watch(0)).await?;
+        let revision = watch.0.header.unwrap_or_default().revision;
+        Ok(Self::start(revision, Some(watch), etcd, directory))
+    }
+
     pub(super) fn after(revision: i64, etcd: &Etcd, directory: PathBuf) -> Self {
+        Self::start(revision, None, etcd, directory)
+    }
+
+    fn start(revision: i64, open: Option<Watch>, etcd: &Etcd, directory: PathBuf) -> Self {
         let spool = Spool::new(directory, SPOOL_BYTES_MAX);
         let inbox = Arc::new(Mutex::new(Inbox { spool, latest: revision, end: None }));
         let changed = Arc::new(Notify::new());
@@ -49,7 +60,7 @@ impl Feed {
             changed: changed.clone(),
             complete: revision,
         };
-        Self { inbox, changed, task: tokio::spawn(watcher.run()), changes: Changes::after(revision) }
+        Self { inbox, changed, task: tokio::spawn(watcher.run(open)), changes: Changes::after(revision) }
     }
 
     /// The latest revision that etcd has reported.
@@ -59,11 +70,13 @@ impl Feed {
 
     /// Waits for the next step toward a revision that etcd has reached.
     pub(super) async fn step(&mut self, progress: &Move, target: i64, bytes_max: usize) -> Result<Add, Halt> {
+        // A watch that fails and starts again forever also has responses.
+        let deadline = Instant::now() + OUTAGE_MAX;
         loop {
             if let Some(add) = self.ready_step(progress, target, bytes_max)? {
                 return Ok(add);
             }
-            timeout(OUTAGE_MAX, self.changed.notified()).await.map_err(|_| {
+            timeout_at(deadline, self.changed.notified()).await.map_err(|_| {
                 Failure::new(
                     Exit::UNAVAILABLE,
                     format!("etcd does not send revision {}", progress.revision + 1),
@@ -101,17 +114,20 @@ struct Watcher {
 }
 
 impl Watcher {
-    async fn run(mut self) {
-        let Err(halt) = self.watch().await;
+    async fn run(mut self, open: Option<Watch>) {
+        let Err(halt) = self.watch(open).await;
         self.inbox.lock().end = Some(halt);
         self.changed.notify_one();
     }
 
-    async fn watch(&mut self) -> Result<Infallible, Halt> {
+    async fn watch(&mut self, mut open: Option<Watch>) -> Result<Infallible, Halt> {
         loop {
             // One revision early: older versions of etcd silently omit the deletions of the compacted revision itself.
             let start = self.complete;
-            let (first, mut responses) = self.etcd.call(move |link: Link| link.watch(start)).await?;
+            let (first, mut responses) = match open.take() {
+                Some(watch) => watch,
+                None => self.etcd.call(move |link: Link| link.watch(start)).await?,
+            };
             self.store(&first)?;
             while let Ok(Some(response)) = responses.message().await {
                 self.store(&response)?;

@@ -17,6 +17,9 @@ use tonic::{Code, Request, Status, Streaming};
 
 const RESPONSE_BYTES_MAX: usize = 64 << 20;
 
+/// The first response and the rest.
+pub(super) type Watch = (pb::WatchResponse, Streaming<pb::WatchResponse>);
+
 /// As a key, the first one. As the end of a range, no end.
 pub(super) const fn zero() -> Bytes {
     Bytes::from_static(&[0])
@@ -172,11 +175,8 @@ impl Link {
         Ok((first, parts))
     }
 
-    /// The first response and the rest of a watch of all keys.
-    pub(super) async fn watch(
-        self,
-        start_revision: i64,
-    ) -> Result<(pb::WatchResponse, Streaming<pb::WatchResponse>), Status> {
+    /// Watches all keys. From revision 0, it has all changes after the revision of the first response.
+    pub(super) async fn watch(self, start_revision: i64) -> Result<Watch, Status> {
         let create = pb::WatchCreateRequest {
             key: zero(),
             range_end: zero(),

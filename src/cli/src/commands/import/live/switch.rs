@@ -5,7 +5,7 @@ use futures::stream::FuturesUnordered;
 use synod_proto::etcd::etcdserverpb::Member;
 use synod_proto::keyspace::v1::import_request::{Commit, Step};
 use synod_proto::keyspace::v1::r#move::Stage;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use tonic::Status;
 
 use super::dialog::Phase;
@@ -26,11 +26,12 @@ const REMEDY: &str = "stop the programs that disarm alarms, change users or add 
 impl Mover<'_> {
     pub(super) async fn freeze(&mut self) -> Result<(), Halt> {
         self.dialog.enter(Phase::Freeze).await;
-        if self.feed.is_none() {
-            // The last command might have ended long ago, and before its alarm.
-            self.approach().await?;
-        }
         let id = self.group.progress.freeze_id;
+        if self.armed != Some(id) {
+            // An outage of the group, or the end of the last command, can have left a lag of any size.
+            self.approach().await?;
+            self.frozen_at = self.frozen_at.map(|_| Instant::now());
+        }
         self.armed = Some(id);
         self.etcd.call(move |link: Link| link.set_frozen(id, true)).await?;
         self.dialog.enter(Phase::Finish).await;
