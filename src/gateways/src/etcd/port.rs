@@ -6,9 +6,13 @@ use std::time::Duration;
 
 use futures::{StreamExt as _, stream};
 use synod_node::internal::{GatewayPort, LateBind, PortTls};
+use synod_proto::keyspace::v1::state_response::State as Stored;
+use synod_proto::keyspace::v1::{StateRequest, StateResponse};
+use synod_proto::primitive::v1::query::Operation as Read;
+use tokio::time::{sleep, timeout};
 
 use super::caller::Gateway;
-use super::life::State;
+use super::life::{READ_TIMEOUT, State};
 
 /// Interval between the attempts to bind the port. It adds to the pause of a move.
 const BIND_INTERVAL: Duration = Duration::from_millis(50);
@@ -24,23 +28,32 @@ pub(super) async fn of(gateway: &Arc<Gateway>, address: SocketAddr) -> GatewayPo
     GatewayPort { address, name: "etcd", tls, access: settings.access, late }
 }
 
-/// Until the commit of a move, a member of etcd that restarts must get its port back.
+/// Until the commit of a move, a member of etcd that restarts must get its port back. So a node without data tries only once.
 async fn late_bind(gateway: Arc<Gateway>) -> LateBind {
-    if gateway.settings.await_import
-        && let Ok(keyspace) = gateway.open()
-    {
-        // After a restart, the replica might not have applied the start of a move. This waits briefly until it has caught up.
-        let _ = gateway.gate().admit(keyspace).await;
-    }
-    let tries_now = gateway.state().await != State::CatchingUp;
-    let attempts = stream::unfold(gateway, |gateway| async move {
+    let state = gateway.state().await;
+    // After a restart, the replica might not have applied the start of a move.
+    let is_unsure = gateway.settings.await_import && state == State::AwaitingImport;
+    let attempts = stream::unfold((gateway, is_unsure), |(gateway, mut is_unsure)| async move {
         loop {
-            tokio::time::sleep(BIND_INTERVAL).await;
-            let state = gateway.state().await;
-            if matches!(state, State::Serving | State::Frozen) {
-                return Some(((), gateway));
+            sleep(BIND_INTERVAL).await;
+            let mut tries = matches!(gateway.state().await, State::Serving | State::Frozen);
+            if !tries
+                && is_unsure
+                && let Some(stored) = state_of_leader(&gateway).await
+            {
+                (tries, is_unsure) = (stored != Stored::CatchingUp, false);
+            }
+            if tries {
+                return Some(((), (gateway, false)));
             }
         }
     });
-    LateBind { tries_now, attempts: attempts.boxed() }
+    LateBind { tries_now: !is_unsure && state != State::CatchingUp, attempts: attempts.boxed() }
+}
+
+async fn state_of_leader(gateway: &Gateway) -> Option<Stored> {
+    let keyspace = gateway.open().ok()?.with_new_deadline();
+    let reading = keyspace.read::<StateResponse>(Read::KeyspaceState(StateRequest {}));
+    let (response, _) = timeout(READ_TIMEOUT, reading).await.ok()?.ok()?;
+    Some(response.state())
 }
