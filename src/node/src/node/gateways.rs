@@ -31,10 +31,9 @@ use crate::service::{GatewayRoutes, Primitives};
 /// connection with about 33,000 unread small frames. So a client must have to wait before that.
 const GATEWAY_WINDOW_BYTES: u32 = 128 << 10;
 
-/// The defaults of etcd for a silent connection. A client that is paused, or reads only during its calls, answers no ping. Its
-/// operating system still answers the probes of TCP.
-const ETCD_PING_INTERVAL: Duration = Duration::from_secs(2 * 3_600);
-const ETCD_PING_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long etcd keeps a silent connection by default. A client that is paused, or reads only during its calls, answers no ping.
+/// The pings themselves stay frequent, because they keep connections open through proxies.
+const ETCD_PING_TIMEOUT: Duration = Duration::from_secs(2 * 3_600 + 20);
 const TCP_PROBE_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The port of a gateway. Nothing here affects another port.
@@ -165,9 +164,7 @@ impl Node {
         let incoming = incoming.flatten_stream().boxed();
         let (mut server, mut keeps_idle) = (server().initial_stream_window_size(GATEWAY_WINDOW_BYTES), None);
         if name == ETCD {
-            server = server
-                .http2_keepalive_interval(Some(ETCD_PING_INTERVAL))
-                .http2_keepalive_timeout(Some(ETCD_PING_TIMEOUT));
+            server = server.http2_keepalive_timeout(Some(ETCD_PING_TIMEOUT));
             keeps_idle = Some(self.host.responses.clone());
         }
         let (incoming, http1) =
