@@ -62,7 +62,7 @@ impl State {
 /// Keeps clients away from a keyspace that is not ready for them.
 #[derive(Default)]
 pub(super) struct Gate {
-    await_import: bool,
+    await_import: AtomicBool,
     revisions_by_clock: bool,
     is_closed: AtomicBool,
     /// The result of the last successful read.
@@ -72,15 +72,21 @@ pub(super) struct Gate {
 impl Gate {
     pub(super) fn new(settings: &Settings) -> Self {
         let Settings { await_import, revisions_by_clock, .. } = *settings;
-        let gate = Self { await_import, revisions_by_clock, ..Self::default() };
+        let gate = Self { await_import: await_import.into(), revisions_by_clock, ..Self::default() };
         if gate.can_close() {
             gate.remember(State::AwaitingImport);
         }
         gate
     }
 
-    const fn can_close(&self) -> bool {
-        self.await_import || self.revisions_by_clock
+    /// From now on, an unused keyspace awaits an import.
+    pub(super) fn expect_import(&self) {
+        self.await_import.store(true, Ordering::Relaxed);
+        self.remember(State::AwaitingImport);
+    }
+
+    fn can_close(&self) -> bool {
+        self.await_import.load(Ordering::Relaxed) || self.revisions_by_clock
     }
 
     /// Whether a request needs [`Gate::admit`].
@@ -119,7 +125,8 @@ impl Gate {
     /// Reads the state on this node, and opens or closes the gate.
     async fn read(&self, keyspace: &Primitive, seen: Index) -> Result<State, Error> {
         let stored = read_stored(keyspace, seen).await?;
-        let must_wait = self.await_import || (self.revisions_by_clock && stored.revision <= 1);
+        let must_wait =
+            self.await_import.load(Ordering::Relaxed) || (self.revisions_by_clock && stored.revision <= 1);
         let state = match stored.state() {
             Stored::Unused if must_wait => State::AwaitingImport,
             Stored::Unused | Stored::Serving => State::Serving,

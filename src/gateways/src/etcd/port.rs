@@ -28,15 +28,22 @@ pub(super) async fn of(gateway: &Arc<Gateway>, address: SocketAddr) -> GatewayPo
     GatewayPort { address, name: "etcd", tls, access: settings.access, late }
 }
 
-/// Until the commit of a move, a member of etcd that restarts must get its port back. So a node without data tries only once.
+/// Until the commit of a move, a member of etcd that restarts must get its port back. So with `await_import`, a node without data
+/// tries only once.
 async fn late_bind(gateway: Arc<Gateway>) -> LateBind {
     let state = gateway.state().await;
     // After a restart, the replica might not have applied the start of a move.
     let is_unsure = gateway.settings.await_import && state == State::AwaitingImport;
     let attempts = stream::unfold((gateway, is_unsure), |(gateway, mut is_unsure)| async move {
+        // The other server might be an etcd that only restarts. Its clients must not find an empty, writable keyspace.
+        gateway.gate().expect_import();
         loop {
             sleep(BIND_INTERVAL).await;
-            let mut tries = matches!(gateway.state().await, State::Serving | State::Frozen);
+            let mut tries = match gateway.state().await {
+                State::Serving | State::Frozen => true,
+                State::AwaitingImport => !gateway.settings.await_import,
+                State::CatchingUp | State::Draining => false,
+            };
             if !tries
                 && is_unsure
                 && let Some(stored) = state_of_leader(&gateway).await

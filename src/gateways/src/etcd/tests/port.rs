@@ -154,7 +154,7 @@ async fn requests_with_gzip_are_accepted_up_to_their_inflated_size() {
 }
 
 #[tokio::test]
-async fn bug_port_in_use_opens_when_it_is_free() {
+async fn bug_port_in_use_opens_when_it_is_free_but_serves_no_empty_keyspace() {
     let mut group = Server::start().await.group;
     let other = TcpListener::bind((group.address, 0)).unwrap();
     let port = other.local_addr().unwrap().port();
@@ -162,7 +162,12 @@ async fn bug_port_in_use_opens_when_it_is_free() {
     let late = Settings { binds_late: true, ..Settings::default() };
     let address = open(&mut group, 0, port, late.clone()).await.unwrap();
     drop(other);
-    eventually("the node has the port", async || clients(endpoint(address)).put("", "a").await).await;
+    eventually("the node has the port", async || TcpStream::connect(address).await).await;
+    let rejected = clients(endpoint(address)).put("", "a").await.unwrap_err();
+    assert!(format!("{rejected:?}").contains("awaiting an import"), "{rejected:?}");
+    let plain = open(&mut group, 0, 0, Settings::default()).await.unwrap();
+    clients(endpoint(plain)).put("", "a").await.unwrap();
+    clients(endpoint(address)).put("", "b").await.unwrap();
     open(&mut group, 0, port, late).await.unwrap();
     soon("a node stops while it waits for a port", group.stop(0)).await;
 }
