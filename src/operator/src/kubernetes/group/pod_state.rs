@@ -65,7 +65,7 @@ pub(super) fn changes_image(objects: &PartitionObjects) -> bool {
 
 /// A webhook can also change the image of a pod that is up to date.
 fn has_outdated_image(pod: &Pod, set: &StatefulSet) -> bool {
-    let template = set.spec.as_ref().and_then(|spec| spec.template.spec.as_ref());
+    let template = set.spec.template.spec.as_ref();
     is_outdated(pod, set) && pod.spec.as_ref().and_then(image) != template.and_then(image)
 }
 
