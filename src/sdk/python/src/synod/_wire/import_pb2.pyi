@@ -2,7 +2,9 @@
 from synod._wire import auth_pb2 as _auth_pb2
 from synod._wire import kv_pb2 as _kv_pb2
 from synod._wire import users_pb2 as _users_pb2
+from synod._wire import types_pb2 as _types_pb2
 from google.protobuf.internal import containers as _containers
+from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from collections.abc import Iterable as _Iterable, Mapping as _Mapping
@@ -30,7 +32,7 @@ class Record(_message.Message):
     def __init__(self, version: _Optional[_Union[_kv_pb2.KeyValue, _Mapping]] = ..., lease: _Optional[_Union[Record.Lease, _Mapping]] = ..., role: _Optional[_Union[_auth_pb2.Role, _Mapping]] = ..., user: _Optional[_Union[_auth_pb2.User, _Mapping]] = ...) -> None: ...
 
 class ImportRequest(_message.Message):
-    __slots__ = ("import_id", "begin", "add", "commit", "abort")
+    __slots__ = ("import_id", "begin", "add", "commit", "abort", "begin_move", "resume", "advance", "remove", "compact", "skip_revisions", "run")
     class Begin(_message.Message):
         __slots__ = ("revision", "compacted_revision")
         REVISION_FIELD_NUMBER: _ClassVar[int]
@@ -39,18 +41,58 @@ class ImportRequest(_message.Message):
         compacted_revision: int
         def __init__(self, revision: _Optional[int] = ..., compacted_revision: _Optional[int] = ...) -> None: ...
     class Add(_message.Message):
+        __slots__ = ("records", "through_revision")
+        RECORDS_FIELD_NUMBER: _ClassVar[int]
+        THROUGH_REVISION_FIELD_NUMBER: _ClassVar[int]
+        records: _containers.RepeatedCompositeFieldContainer[Record]
+        through_revision: int
+        def __init__(self, records: _Optional[_Iterable[_Union[Record, _Mapping]]] = ..., through_revision: _Optional[int] = ...) -> None: ...
+    class Commit(_message.Message):
+        __slots__ = ("token_key", "auth_revision", "skip_revisions")
+        TOKEN_KEY_FIELD_NUMBER: _ClassVar[int]
+        AUTH_REVISION_FIELD_NUMBER: _ClassVar[int]
+        SKIP_REVISIONS_FIELD_NUMBER: _ClassVar[int]
+        token_key: bytes
+        auth_revision: int
+        skip_revisions: bool
+        def __init__(self, token_key: _Optional[bytes] = ..., auth_revision: _Optional[int] = ..., skip_revisions: _Optional[bool] = ...) -> None: ...
+    class Abort(_message.Message):
+        __slots__ = ()
+        def __init__(self) -> None: ...
+    class BeginMove(_message.Message):
+        __slots__ = ("revision", "compacted_revision", "source")
+        REVISION_FIELD_NUMBER: _ClassVar[int]
+        COMPACTED_REVISION_FIELD_NUMBER: _ClassVar[int]
+        SOURCE_FIELD_NUMBER: _ClassVar[int]
+        revision: int
+        compacted_revision: int
+        source: Source
+        def __init__(self, revision: _Optional[int] = ..., compacted_revision: _Optional[int] = ..., source: _Optional[_Union[Source, _Mapping]] = ...) -> None: ...
+    class Resume(_message.Message):
+        __slots__ = ()
+        def __init__(self) -> None: ...
+    class Advance(_message.Message):
+        __slots__ = ("stage", "revision", "users_enabled", "auth_revision")
+        STAGE_FIELD_NUMBER: _ClassVar[int]
+        REVISION_FIELD_NUMBER: _ClassVar[int]
+        USERS_ENABLED_FIELD_NUMBER: _ClassVar[int]
+        AUTH_REVISION_FIELD_NUMBER: _ClassVar[int]
+        stage: Move.Stage
+        revision: int
+        users_enabled: bool
+        auth_revision: int
+        def __init__(self, stage: _Optional[_Union[Move.Stage, str]] = ..., revision: _Optional[int] = ..., users_enabled: _Optional[bool] = ..., auth_revision: _Optional[int] = ...) -> None: ...
+    class Remove(_message.Message):
         __slots__ = ("records",)
         RECORDS_FIELD_NUMBER: _ClassVar[int]
         records: _containers.RepeatedCompositeFieldContainer[Record]
         def __init__(self, records: _Optional[_Iterable[_Union[Record, _Mapping]]] = ...) -> None: ...
-    class Commit(_message.Message):
-        __slots__ = ("token_key", "auth_revision")
-        TOKEN_KEY_FIELD_NUMBER: _ClassVar[int]
-        AUTH_REVISION_FIELD_NUMBER: _ClassVar[int]
-        token_key: bytes
-        auth_revision: int
-        def __init__(self, token_key: _Optional[bytes] = ..., auth_revision: _Optional[int] = ...) -> None: ...
-    class Abort(_message.Message):
+    class Compact(_message.Message):
+        __slots__ = ("revision",)
+        REVISION_FIELD_NUMBER: _ClassVar[int]
+        revision: int
+        def __init__(self, revision: _Optional[int] = ...) -> None: ...
+    class SkipRevisions(_message.Message):
         __slots__ = ()
         def __init__(self) -> None: ...
     IMPORT_ID_FIELD_NUMBER: _ClassVar[int]
@@ -58,22 +100,38 @@ class ImportRequest(_message.Message):
     ADD_FIELD_NUMBER: _ClassVar[int]
     COMMIT_FIELD_NUMBER: _ClassVar[int]
     ABORT_FIELD_NUMBER: _ClassVar[int]
+    BEGIN_MOVE_FIELD_NUMBER: _ClassVar[int]
+    RESUME_FIELD_NUMBER: _ClassVar[int]
+    ADVANCE_FIELD_NUMBER: _ClassVar[int]
+    REMOVE_FIELD_NUMBER: _ClassVar[int]
+    COMPACT_FIELD_NUMBER: _ClassVar[int]
+    SKIP_REVISIONS_FIELD_NUMBER: _ClassVar[int]
+    RUN_FIELD_NUMBER: _ClassVar[int]
     import_id: int
     begin: ImportRequest.Begin
     add: ImportRequest.Add
     commit: ImportRequest.Commit
     abort: ImportRequest.Abort
-    def __init__(self, import_id: _Optional[int] = ..., begin: _Optional[_Union[ImportRequest.Begin, _Mapping]] = ..., add: _Optional[_Union[ImportRequest.Add, _Mapping]] = ..., commit: _Optional[_Union[ImportRequest.Commit, _Mapping]] = ..., abort: _Optional[_Union[ImportRequest.Abort, _Mapping]] = ...) -> None: ...
+    begin_move: ImportRequest.BeginMove
+    resume: ImportRequest.Resume
+    advance: ImportRequest.Advance
+    remove: ImportRequest.Remove
+    compact: ImportRequest.Compact
+    skip_revisions: ImportRequest.SkipRevisions
+    run: int
+    def __init__(self, import_id: _Optional[int] = ..., begin: _Optional[_Union[ImportRequest.Begin, _Mapping]] = ..., add: _Optional[_Union[ImportRequest.Add, _Mapping]] = ..., commit: _Optional[_Union[ImportRequest.Commit, _Mapping]] = ..., abort: _Optional[_Union[ImportRequest.Abort, _Mapping]] = ..., begin_move: _Optional[_Union[ImportRequest.BeginMove, _Mapping]] = ..., resume: _Optional[_Union[ImportRequest.Resume, _Mapping]] = ..., advance: _Optional[_Union[ImportRequest.Advance, _Mapping]] = ..., remove: _Optional[_Union[ImportRequest.Remove, _Mapping]] = ..., compact: _Optional[_Union[ImportRequest.Compact, _Mapping]] = ..., skip_revisions: _Optional[_Union[ImportRequest.SkipRevisions, _Mapping]] = ..., run: _Optional[int] = ...) -> None: ...
 
 class ImportResponse(_message.Message):
-    __slots__ = ("import_id", "added", "revision")
+    __slots__ = ("import_id", "added", "revision", "progress")
     IMPORT_ID_FIELD_NUMBER: _ClassVar[int]
     ADDED_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
+    PROGRESS_FIELD_NUMBER: _ClassVar[int]
     import_id: int
     added: int
     revision: int
-    def __init__(self, import_id: _Optional[int] = ..., added: _Optional[int] = ..., revision: _Optional[int] = ...) -> None: ...
+    progress: Move
+    def __init__(self, import_id: _Optional[int] = ..., added: _Optional[int] = ..., revision: _Optional[int] = ..., progress: _Optional[_Union[Move, _Mapping]] = ...) -> None: ...
 
 class ExportRequest(_message.Message):
     __slots__ = ("identity", "import_id", "revision", "start")
@@ -104,3 +162,91 @@ class ExportResponse(_message.Message):
     users_index: int
     first_write_index: int
     def __init__(self, records: _Optional[_Iterable[_Union[Record, _Mapping]]] = ..., next: _Optional[bytes] = ..., revision: _Optional[int] = ..., users_enabled: _Optional[bool] = ..., auth_revision: _Optional[int] = ..., users_index: _Optional[int] = ..., first_write_index: _Optional[int] = ...) -> None: ...
+
+class Source(_message.Message):
+    __slots__ = ("cluster_id", "endpoints")
+    CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
+    ENDPOINTS_FIELD_NUMBER: _ClassVar[int]
+    cluster_id: int
+    endpoints: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, cluster_id: _Optional[int] = ..., endpoints: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class Move(_message.Message):
+    __slots__ = ("import_id", "run", "stage", "source", "revision", "partial_versions", "freeze_id", "users_enabled", "auth_revision")
+    class Stage(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+        __slots__ = ()
+        COPYING: _ClassVar[Move.Stage]
+        FOLLOWING: _ClassVar[Move.Stage]
+        FREEZING: _ClassVar[Move.Stage]
+        SEALED: _ClassVar[Move.Stage]
+        THAWING: _ClassVar[Move.Stage]
+    COPYING: Move.Stage
+    FOLLOWING: Move.Stage
+    FREEZING: Move.Stage
+    SEALED: Move.Stage
+    THAWING: Move.Stage
+    IMPORT_ID_FIELD_NUMBER: _ClassVar[int]
+    RUN_FIELD_NUMBER: _ClassVar[int]
+    STAGE_FIELD_NUMBER: _ClassVar[int]
+    SOURCE_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    PARTIAL_VERSIONS_FIELD_NUMBER: _ClassVar[int]
+    FREEZE_ID_FIELD_NUMBER: _ClassVar[int]
+    USERS_ENABLED_FIELD_NUMBER: _ClassVar[int]
+    AUTH_REVISION_FIELD_NUMBER: _ClassVar[int]
+    import_id: int
+    run: int
+    stage: Move.Stage
+    source: Source
+    revision: int
+    partial_versions: int
+    freeze_id: int
+    users_enabled: bool
+    auth_revision: int
+    def __init__(self, import_id: _Optional[int] = ..., run: _Optional[int] = ..., stage: _Optional[_Union[Move.Stage, str]] = ..., source: _Optional[_Union[Source, _Mapping]] = ..., revision: _Optional[int] = ..., partial_versions: _Optional[int] = ..., freeze_id: _Optional[int] = ..., users_enabled: _Optional[bool] = ..., auth_revision: _Optional[int] = ...) -> None: ...
+
+class FreezeRequest(_message.Message):
+    __slots__ = ("frozen",)
+    FROZEN_FIELD_NUMBER: _ClassVar[int]
+    frozen: bool
+    def __init__(self, frozen: _Optional[bool] = ...) -> None: ...
+
+class FreezeResponse(_message.Message):
+    __slots__ = ("revision",)
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    revision: int
+    def __init__(self, revision: _Optional[int] = ...) -> None: ...
+
+class StateRequest(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class StateResponse(_message.Message):
+    __slots__ = ("state", "revision", "keys", "progress", "moved_from", "limits", "used_bytes", "supports_moves")
+    class State(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+        __slots__ = ()
+        UNUSED: _ClassVar[StateResponse.State]
+        CATCHING_UP: _ClassVar[StateResponse.State]
+        SERVING: _ClassVar[StateResponse.State]
+        FROZEN: _ClassVar[StateResponse.State]
+    UNUSED: StateResponse.State
+    CATCHING_UP: StateResponse.State
+    SERVING: StateResponse.State
+    FROZEN: StateResponse.State
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    KEYS_FIELD_NUMBER: _ClassVar[int]
+    PROGRESS_FIELD_NUMBER: _ClassVar[int]
+    MOVED_FROM_FIELD_NUMBER: _ClassVar[int]
+    LIMITS_FIELD_NUMBER: _ClassVar[int]
+    USED_BYTES_FIELD_NUMBER: _ClassVar[int]
+    SUPPORTS_MOVES_FIELD_NUMBER: _ClassVar[int]
+    state: StateResponse.State
+    revision: int
+    keys: int
+    progress: Move
+    moved_from: int
+    limits: _types_pb2.Limits
+    used_bytes: int
+    supports_moves: bool
+    def __init__(self, state: _Optional[_Union[StateResponse.State, str]] = ..., revision: _Optional[int] = ..., keys: _Optional[int] = ..., progress: _Optional[_Union[Move, _Mapping]] = ..., moved_from: _Optional[int] = ..., limits: _Optional[_Union[_types_pb2.Limits, _Mapping]] = ..., used_bytes: _Optional[int] = ..., supports_moves: _Optional[bool] = ...) -> None: ...

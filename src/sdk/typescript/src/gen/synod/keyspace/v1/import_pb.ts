@@ -2,21 +2,23 @@
 // @generated from file synod/keyspace/v1/import.proto (package synod.keyspace.v1, syntax proto3)
 /* eslint-disable */
 
-import type { GenFile, GenMessage } from "@bufbuild/protobuf/codegenv2";
-import { fileDesc, messageDesc } from "@bufbuild/protobuf/codegenv2";
+import type { GenEnum, GenFile, GenMessage } from "@bufbuild/protobuf/codegenv2";
+import { enumDesc, fileDesc, messageDesc } from "@bufbuild/protobuf/codegenv2";
 import type { Role, User } from "../../../etcd/auth_pb.js";
 import { file_etcd_auth } from "../../../etcd/auth_pb.js";
 import type { KeyValue } from "../../../etcd/kv_pb.js";
 import { file_etcd_kv } from "../../../etcd/kv_pb.js";
 import type { Identity } from "./users_pb.js";
 import { file_synod_keyspace_v1_users } from "./users_pb.js";
+import type { Limits } from "../../types/v1/types_pb.js";
+import { file_synod_types_v1_types } from "../../types/v1/types_pb.js";
 import type { Message } from "@bufbuild/protobuf";
 
 /**
  * Describes the file synod/keyspace/v1/import.proto.
  */
 export const file_synod_keyspace_v1_import: GenFile = /*@__PURE__*/
-  fileDesc("Ch5zeW5vZC9rZXlzcGFjZS92MS9pbXBvcnQucHJvdG8SEXN5bm9kLmtleXNwYWNlLnYxIsgBCgZSZWNvcmQSIwoHdmVyc2lvbhgBIAEoCzIQLm12Y2NwYi5LZXlWYWx1ZUgAEjAKBWxlYXNlGAIgASgLMh8uc3lub2Qua2V5c3BhY2UudjEuUmVjb3JkLkxlYXNlSAASHAoEcm9sZRgDIAEoCzIMLmF1dGhwYi5Sb2xlSAASHAoEdXNlchgEIAEoCzIMLmF1dGhwYi5Vc2VySAAaIwoFTGVhc2USCgoCaWQYASABKAMSDgoGdHRsX21zGAIgASgEQgYKBGl0ZW0iswMKDUltcG9ydFJlcXVlc3QSEQoJaW1wb3J0X2lkGAEgASgEEjcKBWJlZ2luGAIgASgLMiYuc3lub2Qua2V5c3BhY2UudjEuSW1wb3J0UmVxdWVzdC5CZWdpbkgAEjMKA2FkZBgDIAEoCzIkLnN5bm9kLmtleXNwYWNlLnYxLkltcG9ydFJlcXVlc3QuQWRkSAASOQoGY29tbWl0GAQgASgLMicuc3lub2Qua2V5c3BhY2UudjEuSW1wb3J0UmVxdWVzdC5Db21taXRIABI3CgVhYm9ydBgFIAEoCzImLnN5bm9kLmtleXNwYWNlLnYxLkltcG9ydFJlcXVlc3QuQWJvcnRIABo1CgVCZWdpbhIQCghyZXZpc2lvbhgBIAEoAxIaChJjb21wYWN0ZWRfcmV2aXNpb24YAiABKAMaMQoDQWRkEioKB3JlY29yZHMYASADKAsyGS5zeW5vZC5rZXlzcGFjZS52MS5SZWNvcmQaMgoGQ29tbWl0EhEKCXRva2VuX2tleRgBIAEoDBIVCg1hdXRoX3JldmlzaW9uGAIgASgEGgcKBUFib3J0QgYKBHN0ZXAiRAoOSW1wb3J0UmVzcG9uc2USEQoJaW1wb3J0X2lkGAEgASgEEg0KBWFkZGVkGAIgASgEEhAKCHJldmlzaW9uGAMgASgDInIKDUV4cG9ydFJlcXVlc3QSLQoIaWRlbnRpdHkYASABKAsyGy5zeW5vZC5rZXlzcGFjZS52MS5JZGVudGl0eRIRCglpbXBvcnRfaWQYAiABKAQSEAoIcmV2aXNpb24YAyABKAMSDQoFc3RhcnQYBCABKAwiugEKDkV4cG9ydFJlc3BvbnNlEioKB3JlY29yZHMYASADKAsyGS5zeW5vZC5rZXlzcGFjZS52MS5SZWNvcmQSDAoEbmV4dBgCIAEoDBIQCghyZXZpc2lvbhgDIAEoAxIVCg11c2Vyc19lbmFibGVkGAQgASgIEhUKDWF1dGhfcmV2aXNpb24YBSABKAQSEwoLdXNlcnNfaW5kZXgYBiABKAQSGQoRZmlyc3Rfd3JpdGVfaW5kZXgYByABKARiBnByb3RvMw", [file_etcd_auth, file_etcd_kv, file_synod_keyspace_v1_users]);
+  fileDesc("Ch5zeW5vZC9rZXlzcGFjZS92MS9pbXBvcnQucHJvdG8SEXN5bm9kLmtleXNwYWNlLnYxIsgBCgZSZWNvcmQSIwoHdmVyc2lvbhgBIAEoCzIQLm12Y2NwYi5LZXlWYWx1ZUgAEjAKBWxlYXNlGAIgASgLMh8uc3lub2Qua2V5c3BhY2UudjEuUmVjb3JkLkxlYXNlSAASHAoEcm9sZRgDIAEoCzIMLmF1dGhwYi5Sb2xlSAASHAoEdXNlchgEIAEoCzIMLmF1dGhwYi5Vc2VySAAaIwoFTGVhc2USCgoCaWQYASABKAMSDgoGdHRsX21zGAIgASgEQgYKBGl0ZW0iuwkKDUltcG9ydFJlcXVlc3QSEQoJaW1wb3J0X2lkGAEgASgEEjcKBWJlZ2luGAIgASgLMiYuc3lub2Qua2V5c3BhY2UudjEuSW1wb3J0UmVxdWVzdC5CZWdpbkgAEjMKA2FkZBgDIAEoCzIkLnN5bm9kLmtleXNwYWNlLnYxLkltcG9ydFJlcXVlc3QuQWRkSAASOQoGY29tbWl0GAQgASgLMicuc3lub2Qua2V5c3BhY2UudjEuSW1wb3J0UmVxdWVzdC5Db21taXRIABI3CgVhYm9ydBgFIAEoCzImLnN5bm9kLmtleXNwYWNlLnYxLkltcG9ydFJlcXVlc3QuQWJvcnRIABJACgpiZWdpbl9tb3ZlGAcgASgLMiouc3lub2Qua2V5c3BhY2UudjEuSW1wb3J0UmVxdWVzdC5CZWdpbk1vdmVIABI5CgZyZXN1bWUYCCABKAsyJy5zeW5vZC5rZXlzcGFjZS52MS5JbXBvcnRSZXF1ZXN0LlJlc3VtZUgAEjsKB2FkdmFuY2UYCSABKAsyKC5zeW5vZC5rZXlzcGFjZS52MS5JbXBvcnRSZXF1ZXN0LkFkdmFuY2VIABI5CgZyZW1vdmUYCiABKAsyJy5zeW5vZC5rZXlzcGFjZS52MS5JbXBvcnRSZXF1ZXN0LlJlbW92ZUgAEjsKB2NvbXBhY3QYCyABKAsyKC5zeW5vZC5rZXlzcGFjZS52MS5JbXBvcnRSZXF1ZXN0LkNvbXBhY3RIABJICg5za2lwX3JldmlzaW9ucxgMIAEoCzIuLnN5bm9kLmtleXNwYWNlLnYxLkltcG9ydFJlcXVlc3QuU2tpcFJldmlzaW9uc0gAEgsKA3J1bhgGIAEoBBo1CgVCZWdpbhIQCghyZXZpc2lvbhgBIAEoAxIaChJjb21wYWN0ZWRfcmV2aXNpb24YAiABKAMaSwoDQWRkEioKB3JlY29yZHMYASADKAsyGS5zeW5vZC5rZXlzcGFjZS52MS5SZWNvcmQSGAoQdGhyb3VnaF9yZXZpc2lvbhgCIAEoAxpKCgZDb21taXQSEQoJdG9rZW5fa2V5GAEgASgMEhUKDWF1dGhfcmV2aXNpb24YAiABKAQSFgoOc2tpcF9yZXZpc2lvbnMYAyABKAgaBwoFQWJvcnQaZAoJQmVnaW5Nb3ZlEhAKCHJldmlzaW9uGAEgASgDEhoKEmNvbXBhY3RlZF9yZXZpc2lvbhgCIAEoAxIpCgZzb3VyY2UYAyABKAsyGS5zeW5vZC5rZXlzcGFjZS52MS5Tb3VyY2UaCAoGUmVzdW1lGncKB0FkdmFuY2USLAoFc3RhZ2UYASABKA4yHS5zeW5vZC5rZXlzcGFjZS52MS5Nb3ZlLlN0YWdlEhAKCHJldmlzaW9uGAIgASgDEhUKDXVzZXJzX2VuYWJsZWQYAyABKAgSFQoNYXV0aF9yZXZpc2lvbhgEIAEoBBo0CgZSZW1vdmUSKgoHcmVjb3JkcxgBIAMoCzIZLnN5bm9kLmtleXNwYWNlLnYxLlJlY29yZBobCgdDb21wYWN0EhAKCHJldmlzaW9uGAEgASgDGg8KDVNraXBSZXZpc2lvbnNCBgoEc3RlcCJvCg5JbXBvcnRSZXNwb25zZRIRCglpbXBvcnRfaWQYASABKAQSDQoFYWRkZWQYAiABKAQSEAoIcmV2aXNpb24YAyABKAMSKQoIcHJvZ3Jlc3MYBCABKAsyFy5zeW5vZC5rZXlzcGFjZS52MS5Nb3ZlInIKDUV4cG9ydFJlcXVlc3QSLQoIaWRlbnRpdHkYASABKAsyGy5zeW5vZC5rZXlzcGFjZS52MS5JZGVudGl0eRIRCglpbXBvcnRfaWQYAiABKAQSEAoIcmV2aXNpb24YAyABKAMSDQoFc3RhcnQYBCABKAwiugEKDkV4cG9ydFJlc3BvbnNlEioKB3JlY29yZHMYASADKAsyGS5zeW5vZC5rZXlzcGFjZS52MS5SZWNvcmQSDAoEbmV4dBgCIAEoDBIQCghyZXZpc2lvbhgDIAEoAxIVCg11c2Vyc19lbmFibGVkGAQgASgIEhUKDWF1dGhfcmV2aXNpb24YBSABKAQSEwoLdXNlcnNfaW5kZXgYBiABKAQSGQoRZmlyc3Rfd3JpdGVfaW5kZXgYByABKAQiLwoGU291cmNlEhIKCmNsdXN0ZXJfaWQYASABKAQSEQoJZW5kcG9pbnRzGAIgAygJIrgCCgRNb3ZlEhEKCWltcG9ydF9pZBgBIAEoBBILCgNydW4YAiABKAQSLAoFc3RhZ2UYAyABKA4yHS5zeW5vZC5rZXlzcGFjZS52MS5Nb3ZlLlN0YWdlEikKBnNvdXJjZRgEIAEoCzIZLnN5bm9kLmtleXNwYWNlLnYxLlNvdXJjZRIQCghyZXZpc2lvbhgFIAEoAxIYChBwYXJ0aWFsX3ZlcnNpb25zGAYgASgEEhEKCWZyZWV6ZV9pZBgHIAEoBBIVCg11c2Vyc19lbmFibGVkGAggASgIEhUKDWF1dGhfcmV2aXNpb24YCSABKAQiSgoFU3RhZ2USCwoHQ09QWUlORxAAEg0KCUZPTExPV0lORxABEgwKCEZSRUVaSU5HEAISCgoGU0VBTEVEEAMSCwoHVEhBV0lORxAEIh8KDUZyZWV6ZVJlcXVlc3QSDgoGZnJvemVuGAEgASgIIiIKDkZyZWV6ZVJlc3BvbnNlEhAKCHJldmlzaW9uGAEgASgDIg4KDFN0YXRlUmVxdWVzdCK4AgoNU3RhdGVSZXNwb25zZRI1CgVzdGF0ZRgBIAEoDjImLnN5bm9kLmtleXNwYWNlLnYxLlN0YXRlUmVzcG9uc2UuU3RhdGUSEAoIcmV2aXNpb24YAiABKAMSDAoEa2V5cxgDIAEoBBIpCghwcm9ncmVzcxgEIAEoCzIXLnN5bm9kLmtleXNwYWNlLnYxLk1vdmUSEgoKbW92ZWRfZnJvbRgFIAEoBBImCgZsaW1pdHMYBiABKAsyFi5zeW5vZC50eXBlcy52MS5MaW1pdHMSEgoKdXNlZF9ieXRlcxgHIAEoBBIWCg5zdXBwb3J0c19tb3ZlcxgIIAEoCCI9CgVTdGF0ZRIKCgZVTlVTRUQQABIPCgtDQVRDSElOR19VUBABEgsKB1NFUlZJTkcQAhIKCgZGUk9aRU4QA2IGcHJvdG8z", [file_etcd_auth, file_etcd_kv, file_synod_keyspace_v1_users, file_synod_types_v1_types]);
 
 /**
  * One item of a keyspace.
@@ -91,6 +93,8 @@ export const Record_LeaseSchema: GenMessage<Record_Lease> = /*@__PURE__*/
  * A step of an import into a keyspace that was never written. Nothing is visible before the commit. An import is discarded
  * after 5 minutes without a step, and when another one begins.
  *
+ * A move is an import that follows a running etcd. It ends only with `commit` or `abort`, and needs feature level 4.
+ *
  * PERSISTED.
  *
  * @generated from message synod.keyspace.v1.ImportRequest
@@ -130,7 +134,50 @@ export type ImportRequest = Message<"synod.keyspace.v1.ImportRequest"> & {
      */
     value: ImportRequest_Abort;
     case: "abort";
+  } | {
+    /**
+     * @generated from field: synod.keyspace.v1.ImportRequest.BeginMove begin_move = 7;
+     */
+    value: ImportRequest_BeginMove;
+    case: "beginMove";
+  } | {
+    /**
+     * @generated from field: synod.keyspace.v1.ImportRequest.Resume resume = 8;
+     */
+    value: ImportRequest_Resume;
+    case: "resume";
+  } | {
+    /**
+     * @generated from field: synod.keyspace.v1.ImportRequest.Advance advance = 9;
+     */
+    value: ImportRequest_Advance;
+    case: "advance";
+  } | {
+    /**
+     * @generated from field: synod.keyspace.v1.ImportRequest.Remove remove = 10;
+     */
+    value: ImportRequest_Remove;
+    case: "remove";
+  } | {
+    /**
+     * @generated from field: synod.keyspace.v1.ImportRequest.Compact compact = 11;
+     */
+    value: ImportRequest_Compact;
+    case: "compact";
+  } | {
+    /**
+     * @generated from field: synod.keyspace.v1.ImportRequest.SkipRevisions skip_revisions = 12;
+     */
+    value: ImportRequest_SkipRevisions;
+    case: "skipRevisions";
   } | { case: undefined; value?: undefined };
+
+  /**
+   * For a move: `Move.run`. With another value, every step but `resume` returns CONFLICT.
+   *
+   * @generated from field: uint64 run = 6;
+   */
+  run: bigint;
 };
 
 /**
@@ -177,6 +224,13 @@ export type ImportRequest_Add = Message<"synod.keyspace.v1.ImportRequest.Add"> &
    * @generated from field: repeated synod.keyspace.v1.Record records = 1;
    */
   records: Record[];
+
+  /**
+   * For a move that has its copy: this revision is complete if all records are added. 0: the last one can continue.
+   *
+   * @generated from field: int64 through_revision = 2;
+   */
+  throughRevision: bigint;
 };
 
 /**
@@ -203,6 +257,13 @@ export type ImportRequest_Commit = Message<"synod.keyspace.v1.ImportRequest.Comm
    * @generated from field: uint64 auth_revision = 2;
    */
   authRevision: bigint;
+
+  /**
+   * Continue as after a restore: far above the revision, with all history compacted and a new cluster ID. Not for a move.
+   *
+   * @generated from field: bool skip_revisions = 3;
+   */
+  skipRevisions: boolean;
 };
 
 /**
@@ -226,6 +287,141 @@ export const ImportRequest_AbortSchema: GenMessage<ImportRequest_Abort> = /*@__P
   messageDesc(file_synod_keyspace_v1_import, 1, 3);
 
 /**
+ * As `Begin`, for a move. Both return CONFLICT while there is a move.
+ *
+ * @generated from message synod.keyspace.v1.ImportRequest.BeginMove
+ */
+export type ImportRequest_BeginMove = Message<"synod.keyspace.v1.ImportRequest.BeginMove"> & {
+  /**
+   * @generated from field: int64 revision = 1;
+   */
+  revision: bigint;
+
+  /**
+   * @generated from field: int64 compacted_revision = 2;
+   */
+  compactedRevision: bigint;
+
+  /**
+   * @generated from field: synod.keyspace.v1.Source source = 3;
+   */
+  source?: Source;
+};
+
+/**
+ * Describes the message synod.keyspace.v1.ImportRequest.BeginMove.
+ * Use `create(ImportRequest_BeginMoveSchema)` to create a new message.
+ */
+export const ImportRequest_BeginMoveSchema: GenMessage<ImportRequest_BeginMove> = /*@__PURE__*/
+  messageDesc(file_synod_keyspace_v1_import, 1, 4);
+
+/**
+ * Starts a new run of the move, which excludes all earlier ones.
+ *
+ * @generated from message synod.keyspace.v1.ImportRequest.Resume
+ */
+export type ImportRequest_Resume = Message<"synod.keyspace.v1.ImportRequest.Resume"> & {
+};
+
+/**
+ * Describes the message synod.keyspace.v1.ImportRequest.Resume.
+ * Use `create(ImportRequest_ResumeSchema)` to create a new message.
+ */
+export const ImportRequest_ResumeSchema: GenMessage<ImportRequest_Resume> = /*@__PURE__*/
+  messageDesc(file_synod_keyspace_v1_import, 1, 5);
+
+/**
+ * Enters a stage. Returns CONFLICT unless it can follow the current one, or is the current one.
+ *
+ * @generated from message synod.keyspace.v1.ImportRequest.Advance
+ */
+export type ImportRequest_Advance = Message<"synod.keyspace.v1.ImportRequest.Advance"> & {
+  /**
+   * @generated from field: synod.keyspace.v1.Move.Stage stage = 1;
+   */
+  stage: Move_Stage;
+
+  /**
+   * For SEALED: the final revision of the source, which must be that of the move.
+   *
+   * @generated from field: int64 revision = 2;
+   */
+  revision: bigint;
+
+  /**
+   * For FOLLOWING and SEALED: describe the users that the move has.
+   *
+   * @generated from field: bool users_enabled = 3;
+   */
+  usersEnabled: boolean;
+
+  /**
+   * @generated from field: uint64 auth_revision = 4;
+   */
+  authRevision: bigint;
+};
+
+/**
+ * Describes the message synod.keyspace.v1.ImportRequest.Advance.
+ * Use `create(ImportRequest_AdvanceSchema)` to create a new message.
+ */
+export const ImportRequest_AdvanceSchema: GenMessage<ImportRequest_Advance> = /*@__PURE__*/
+  messageDesc(file_synod_keyspace_v1_import, 1, 6);
+
+/**
+ * Removes leases, users and roles from a move, if it has them. Only IDs and names count. Keys keep their lease IDs.
+ *
+ * @generated from message synod.keyspace.v1.ImportRequest.Remove
+ */
+export type ImportRequest_Remove = Message<"synod.keyspace.v1.ImportRequest.Remove"> & {
+  /**
+   * @generated from field: repeated synod.keyspace.v1.Record records = 1;
+   */
+  records: Record[];
+};
+
+/**
+ * Describes the message synod.keyspace.v1.ImportRequest.Remove.
+ * Use `create(ImportRequest_RemoveSchema)` to create a new message.
+ */
+export const ImportRequest_RemoveSchema: GenMessage<ImportRequest_Remove> = /*@__PURE__*/
+  messageDesc(file_synod_keyspace_v1_import, 1, 7);
+
+/**
+ * Forgets the revisions of a move before this one, which is at most its current one. Idempotent.
+ *
+ * @generated from message synod.keyspace.v1.ImportRequest.Compact
+ */
+export type ImportRequest_Compact = Message<"synod.keyspace.v1.ImportRequest.Compact"> & {
+  /**
+   * @generated from field: int64 revision = 1;
+   */
+  revision: bigint;
+};
+
+/**
+ * Describes the message synod.keyspace.v1.ImportRequest.Compact.
+ * Use `create(ImportRequest_CompactSchema)` to create a new message.
+ */
+export const ImportRequest_CompactSchema: GenMessage<ImportRequest_Compact> = /*@__PURE__*/
+  messageDesc(file_synod_keyspace_v1_import, 1, 8);
+
+/**
+ * Starts the revisions of an unused keyspace as after a restore. Does nothing if its revision is above 1. Needs no import.
+ *
+ * @generated from message synod.keyspace.v1.ImportRequest.SkipRevisions
+ */
+export type ImportRequest_SkipRevisions = Message<"synod.keyspace.v1.ImportRequest.SkipRevisions"> & {
+};
+
+/**
+ * Describes the message synod.keyspace.v1.ImportRequest.SkipRevisions.
+ * Use `create(ImportRequest_SkipRevisionsSchema)` to create a new message.
+ */
+export const ImportRequest_SkipRevisionsSchema: GenMessage<ImportRequest_SkipRevisions> = /*@__PURE__*/
+  messageDesc(file_synod_keyspace_v1_import, 1, 9);
+
+/**
  * @generated from message synod.keyspace.v1.ImportResponse
  */
 export type ImportResponse = Message<"synod.keyspace.v1.ImportResponse"> & {
@@ -247,6 +443,13 @@ export type ImportResponse = Message<"synod.keyspace.v1.ImportResponse"> & {
    * @generated from field: int64 revision = 3;
    */
   revision: bigint;
+
+  /**
+   * The move after this step, unless it has ended.
+   *
+   * @generated from field: synod.keyspace.v1.Move progress = 4;
+   */
+  progress?: Move;
 };
 
 /**
@@ -350,4 +553,301 @@ export type ExportResponse = Message<"synod.keyspace.v1.ExportResponse"> & {
  */
 export const ExportResponseSchema: GenMessage<ExportResponse> = /*@__PURE__*/
   messageDesc(file_synod_keyspace_v1_import, 4);
+
+/**
+ * The etcd that a move follows.
+ *
+ * PERSISTED.
+ *
+ * @generated from message synod.keyspace.v1.Source
+ */
+export type Source = Message<"synod.keyspace.v1.Source"> & {
+  /**
+   * @generated from field: uint64 cluster_id = 1;
+   */
+  clusterId: bigint;
+
+  /**
+   * A URL of each member. At most 32, of at most 300 bytes.
+   *
+   * @generated from field: repeated string endpoints = 2;
+   */
+  endpoints: string[];
+};
+
+/**
+ * Describes the message synod.keyspace.v1.Source.
+ * Use `create(SourceSchema)` to create a new message.
+ */
+export const SourceSchema: GenMessage<Source> = /*@__PURE__*/
+  messageDesc(file_synod_keyspace_v1_import, 5);
+
+/**
+ * The progress of a move.
+ *
+ * PERSISTED.
+ *
+ * @generated from message synod.keyspace.v1.Move
+ */
+export type Move = Message<"synod.keyspace.v1.Move"> & {
+  /**
+   * @generated from field: uint64 import_id = 1;
+   */
+  importId: bigint;
+
+  /**
+   * The index of the last `begin_move` or `resume`.
+   *
+   * @generated from field: uint64 run = 2;
+   */
+  run: bigint;
+
+  /**
+   * @generated from field: synod.keyspace.v1.Move.Stage stage = 3;
+   */
+  stage: Move_Stage;
+
+  /**
+   * @generated from field: synod.keyspace.v1.Source source = 4;
+   */
+  source?: Source;
+
+  /**
+   * The last complete revision. While copying, that of the snapshot.
+   *
+   * @generated from field: int64 revision = 5;
+   */
+  revision: bigint;
+
+  /**
+   * How many versions of the next revision were added.
+   *
+   * @generated from field: uint64 partial_versions = 6;
+   */
+  partialVersions: bigint;
+
+  /**
+   * The index at which FREEZING began, and the member ID of the alarm in etcd. 0 in COPYING and FOLLOWING.
+   *
+   * @generated from field: uint64 freeze_id = 7;
+   */
+  freezeId: bigint;
+
+  /**
+   * @generated from field: bool users_enabled = 8;
+   */
+  usersEnabled: boolean;
+
+  /**
+   * @generated from field: uint64 auth_revision = 9;
+   */
+  authRevision: bigint;
+};
+
+/**
+ * Describes the message synod.keyspace.v1.Move.
+ * Use `create(MoveSchema)` to create a new message.
+ */
+export const MoveSchema: GenMessage<Move> = /*@__PURE__*/
+  messageDesc(file_synod_keyspace_v1_import, 6);
+
+/**
+ * @generated from enum synod.keyspace.v1.Move.Stage
+ */
+export enum Move_Stage {
+  /**
+   * Receives the snapshot. Next: FOLLOWING or `abort`.
+   *
+   * @generated from enum value: COPYING = 0;
+   */
+  COPYING = 0,
+
+  /**
+   * Receives changes. Next: FREEZING or `abort`.
+   *
+   * @generated from enum value: FOLLOWING = 1;
+   */
+  FOLLOWING = 1,
+
+  /**
+   * The source might be frozen. Next: SEALED or THAWING.
+   *
+   * @generated from enum value: FREEZING = 2;
+   */
+  FREEZING = 2,
+
+  /**
+   * Equal to the frozen source, which might be stopped. Accepts no data. Next: `commit` or THAWING.
+   *
+   * @generated from enum value: SEALED = 3;
+   */
+  SEALED = 3,
+
+  /**
+   * The source might be frozen, or writable again. Next: FOLLOWING or `abort`.
+   *
+   * @generated from enum value: THAWING = 4;
+   */
+  THAWING = 4,
+}
+
+/**
+ * Describes the enum synod.keyspace.v1.Move.Stage.
+ */
+export const Move_StageSchema: GenEnum<Move_Stage> = /*@__PURE__*/
+  enumDesc(file_synod_keyspace_v1_import, 6, 0);
+
+/**
+ * Stops or continues all changes of a keyspace, including the expiry of leases. Idempotent. Needs feature level 4.
+ *
+ * PERSISTED.
+ *
+ * @generated from message synod.keyspace.v1.FreezeRequest
+ */
+export type FreezeRequest = Message<"synod.keyspace.v1.FreezeRequest"> & {
+  /**
+   * False also restarts the TTLs of a frozen keyspace.
+   *
+   * @generated from field: bool frozen = 1;
+   */
+  frozen: boolean;
+};
+
+/**
+ * Describes the message synod.keyspace.v1.FreezeRequest.
+ * Use `create(FreezeRequestSchema)` to create a new message.
+ */
+export const FreezeRequestSchema: GenMessage<FreezeRequest> = /*@__PURE__*/
+  messageDesc(file_synod_keyspace_v1_import, 7);
+
+/**
+ * @generated from message synod.keyspace.v1.FreezeResponse
+ */
+export type FreezeResponse = Message<"synod.keyspace.v1.FreezeResponse"> & {
+  /**
+   * The current revision.
+   *
+   * @generated from field: int64 revision = 1;
+   */
+  revision: bigint;
+};
+
+/**
+ * Describes the message synod.keyspace.v1.FreezeResponse.
+ * Use `create(FreezeResponseSchema)` to create a new message.
+ */
+export const FreezeResponseSchema: GenMessage<FreezeResponse> = /*@__PURE__*/
+  messageDesc(file_synod_keyspace_v1_import, 8);
+
+/**
+ * Reads where a keyspace is in its life cycle. Works at every feature level, with the permission to read.
+ *
+ * @generated from message synod.keyspace.v1.StateRequest
+ */
+export type StateRequest = Message<"synod.keyspace.v1.StateRequest"> & {
+};
+
+/**
+ * Describes the message synod.keyspace.v1.StateRequest.
+ * Use `create(StateRequestSchema)` to create a new message.
+ */
+export const StateRequestSchema: GenMessage<StateRequest> = /*@__PURE__*/
+  messageDesc(file_synod_keyspace_v1_import, 9);
+
+/**
+ * @generated from message synod.keyspace.v1.StateResponse
+ */
+export type StateResponse = Message<"synod.keyspace.v1.StateResponse"> & {
+  /**
+   * @generated from field: synod.keyspace.v1.StateResponse.State state = 1;
+   */
+  state: StateResponse_State;
+
+  /**
+   * The current revision, and the number of keys.
+   *
+   * @generated from field: int64 revision = 2;
+   */
+  revision: bigint;
+
+  /**
+   * @generated from field: uint64 keys = 3;
+   */
+  keys: bigint;
+
+  /**
+   * Set in CATCHING_UP.
+   *
+   * @generated from field: synod.keyspace.v1.Move progress = 4;
+   */
+  progress?: Move;
+
+  /**
+   * The cluster ID of the etcd whose move has filled the keyspace, or 0.
+   *
+   * @generated from field: uint64 moved_from = 5;
+   */
+  movedFrom: bigint;
+
+  /**
+   * The limits of the partition, and how much of `state_bytes` it uses.
+   *
+   * @generated from field: synod.types.v1.Limits limits = 6;
+   */
+  limits?: Limits;
+
+  /**
+   * @generated from field: uint64 used_bytes = 7;
+   */
+  usedBytes: bigint;
+
+  /**
+   * Whether the feature level allows a move.
+   *
+   * @generated from field: bool supports_moves = 8;
+   */
+  supportsMoves: boolean;
+};
+
+/**
+ * Describes the message synod.keyspace.v1.StateResponse.
+ * Use `create(StateResponseSchema)` to create a new message.
+ */
+export const StateResponseSchema: GenMessage<StateResponse> = /*@__PURE__*/
+  messageDesc(file_synod_keyspace_v1_import, 10);
+
+/**
+ * @generated from enum synod.keyspace.v1.StateResponse.State
+ */
+export enum StateResponse_State {
+  /**
+   * Never written. A file might be being imported.
+   *
+   * @generated from enum value: UNUSED = 0;
+   */
+  UNUSED = 0,
+
+  /**
+   * A move is in progress.
+   *
+   * @generated from enum value: CATCHING_UP = 1;
+   */
+  CATCHING_UP = 1,
+
+  /**
+   * @generated from enum value: SERVING = 2;
+   */
+  SERVING = 2,
+
+  /**
+   * @generated from enum value: FROZEN = 3;
+   */
+  FROZEN = 3,
+}
+
+/**
+ * Describes the enum synod.keyspace.v1.StateResponse.State.
+ */
+export const StateResponse_StateSchema: GenEnum<StateResponse_State> = /*@__PURE__*/
+  enumDesc(file_synod_keyspace_v1_import, 10, 0);
 
