@@ -1,4 +1,4 @@
-//! Kubernetes moves its data from etcd to Synod and back, with the steps of `docs/etcd.md`.
+//! Kubernetes moves its data from etcd to Synod and back, with the steps of `docs/etcd-takeover.md`.
 
 use std::collections::BTreeMap;
 use std::path::Path;
