@@ -22,7 +22,7 @@ use crate::output::quoted;
 const TESTED: [&str; 4] = ["3.4", "3.5", "3.6", "3.7"];
 
 const NOTES: [&str; 3] = [
-    "the group needs etcd.awaitImport, and the certificates, access and advertised URLs that the clients of etcd expect",
+    "not checked: the group needs etcd.awaitImport, and the TLS settings, access and advertised URLs that the clients of etcd expect",
     "/health of etcd fails during the freeze: remove probes that restart members, and jobs that disarm alarms",
     "tokens of etcd become invalid: restart clients that do not authenticate again by themselves",
 ];

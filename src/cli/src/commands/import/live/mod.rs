@@ -181,6 +181,7 @@ impl Mover<'_> {
                 .hint("do not start the old etcd; to go back, run `synod keyspace freeze`, save a snapshot and restore it"));
         } else if state.moved_from != 0 {
             self.check_moved(&state).await?;
+            findings::note("the move is already complete");
             self.committed = Some(state.revision);
             return Ok(None);
         } else if let Some(progress) = state.progress.take() {
@@ -206,6 +207,7 @@ impl Mover<'_> {
             stage.as_str_name().to_lowercase()
         ));
         if self.options.check {
+            findings::note("during a move, --check skips the members, the alarms and the data of etcd");
             return Ok(());
         }
         if self.options.abort {
@@ -346,7 +348,7 @@ impl Mover<'_> {
                 "the copy is out of date, and must not be committed: start etcd, and use --abort"
             }
             Some(Stage::Sealed) => {
-                "etcd is frozen or stopped: repeat the command with --yes to finish, or start etcd and use --abort"
+                "etcd is frozen or stopped, so writes fail: repeat the command to finish (in a script, with --yes), or use --abort while etcd runs"
             }
             Some(Stage::Freezing | Stage::Thawing) => {
                 "etcd might be frozen until the command is repeated, with --yes or --abort"
