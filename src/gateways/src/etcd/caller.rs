@@ -199,6 +199,10 @@ impl Caller {
     /// Fails if the caller requires a leader and there is none.
     pub(super) fn check_leader(&self) -> Result<(), Status> {
         if self.requires_leader && !self.has_leader() {
+            // A stopped replica knows no leader. After "no leader", clients would not resume their watches on another node.
+            if self.keyspace.is_draining() {
+                return Err(super::errors::draining());
+            }
             return Err(etcd(Code::Unavailable, "no leader"));
         }
         Ok(())

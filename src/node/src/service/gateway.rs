@@ -386,6 +386,11 @@ impl Primitive {
 /// Internal methods.
 #[doc(hidden)]
 impl Primitive {
+    /// As [`Primitives::is_draining`].
+    pub fn is_draining(&self) -> bool {
+        self.0.client.host().drain.admit_receive().is_err()
+    }
+
     /// Why clients should use another node, although the replica on this one runs.
     pub fn unfit_message(&self) -> Option<String> {
         let running = self.0.client.host().running(self.0.client.group(), self.0.partition).ok()?;

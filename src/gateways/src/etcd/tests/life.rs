@@ -222,3 +222,17 @@ async fn draining_node_is_unhealthy_and_ends_idle_renewal_streams() {
     };
     tokio::join!(server.group.stop(0), client);
 }
+
+#[tokio::test]
+async fn bug_stopping_node_ends_a_watch_with_an_error_that_clients_retry() {
+    let mut server = Server::start().await;
+    let create = WatchCreateRequest { key: "a".into(), ..Default::default() };
+    let create = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
+    let mut request = tonic::Request::new(stream::iter([create]).chain(stream::pending()));
+    request.metadata_mut().insert("hasleader", "true".parse().unwrap());
+    let mut clients = server.clients();
+    let mut events = clients.watch.watch(request).await.unwrap().into_inner();
+    assert!(events.message().await.unwrap().unwrap().created);
+    let (_, ended) = tokio::join!(server.group.stop(0), events.message());
+    assert_unavailable(&ended.unwrap_err(), "etcdserver: leader changed");
+}
