@@ -289,6 +289,10 @@ impl Group {
         self.shared.grants.ready(&self.application, deadline).await
     }
 
+    pub(crate) fn grants(&self) -> &Grants {
+        &self.shared.grants
+    }
+
     pub(crate) fn rejects_omit_previous(&self) -> &AtomicBool {
         &self.shared.rejects_omit_previous
     }

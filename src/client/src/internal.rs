@@ -1,14 +1,25 @@
 //! The requests with which the command line copies and freezes a whole keyspace. They are not part of the API.
 
+use std::time::Duration;
+
+use futures::future::join_all;
+use synod_proto::GRANT_METADATA;
+use synod_proto::group::v1::group_client::GroupClient;
+use synod_proto::group::v1::{DescribeRequest, EtcdPort};
 use synod_proto::keyspace::v1::{
     ExportRequest, ExportResponse, FreezeRequest, FreezeResponse, ImportRequest, ImportResponse,
     StateRequest, StateResponse,
 };
 use synod_proto::primitive::v1::command::Operation as Write;
 use synod_proto::primitive::v1::query::Operation as Read;
+use tokio::time::timeout;
+use tonic::metadata::MetadataValue;
 
+use crate::connection::pool::channel_to_replica;
 use crate::partition::Consistency;
-use crate::{Keyspace, Result};
+use crate::{Error, ErrorCode, Group, Keyspace, Result};
+
+const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Executes a step of an import.
 pub async fn import_step(Keyspace { handle }: &Keyspace, request: ImportRequest) -> Result<ImportResponse> {
@@ -31,4 +42,25 @@ pub async fn keyspace_state(Keyspace { handle }: &Keyspace) -> Result<StateRespo
 pub async fn freeze_keyspace(Keyspace { handle }: &Keyspace, frozen: bool) -> Result<i64> {
     let freeze = Write::KeyspaceFreeze(FreezeRequest { frozen });
     Ok(handle.write::<FreezeResponse>(handle.name_partition(), freeze).await?.revision)
+}
+
+/// The address and the etcd port of each known node for a keyspace. Uses the grant of an earlier request.
+pub async fn etcd_ports(Keyspace { handle }: &Keyspace) -> Vec<(String, Result<Option<EtcdPort>>)> {
+    let addresses = handle.group.topology().partition(handle.name_partition()).endpoints;
+    let ports = join_all(addresses.iter().map(|address| etcd_port(&handle.group, address))).await;
+    addresses.into_iter().zip(ports).collect()
+}
+
+async fn etcd_port(group: &Group, address: &str) -> Result<Option<EtcdPort>> {
+    let topology = group.topology();
+    let mut request = tonic::Request::new(DescribeRequest { group: topology.full_name() });
+    if let Some(grant) = group.grants().signed() {
+        request.metadata_mut().insert_bin(GRANT_METADATA, MetadataValue::from_bytes(&grant));
+    }
+    let mut client = GroupClient::new(channel_to_replica(address, &topology.trust)?);
+    match timeout(DESCRIBE_TIMEOUT, client.describe(request)).await {
+        Ok(Ok(response)) => Ok(response.into_inner().etcd_port),
+        Ok(Err(status)) => Err(Error::from_status(&status)),
+        Err(_) => Err(Error::new(ErrorCode::Timeout, "no response")),
+    }
 }

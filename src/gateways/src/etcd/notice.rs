@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use futures::FutureExt as _;
 use synod_node::internal::set_gateway_notice;
+use synod_proto::keyspace::v1::r#move::Stage;
 
 use super::caller::Gateway;
 use super::life::State;
@@ -21,6 +22,7 @@ pub(super) fn publish(gateway: &Arc<Gateway>) {
 /// The text has no revision, because the operator stores each change of it.
 async fn notice(gateway: Arc<Gateway>) -> String {
     let Some(state) = gateway.known_state().await else { return String::new() };
+    let name = &gateway.name;
     let text = match state {
         State::AwaitingImport if gateway.settings.await_import => {
             "is awaiting an import, and rejects etcd clients: run `synod import etcd`"
@@ -29,12 +31,28 @@ async fn notice(gateway: Arc<Gateway>) -> String {
             "rejects etcd clients until the group has the feature level for revisionsByClock"
         }
         State::CatchingUp => {
-            "is catching up with an etcd, and rejects clients: finish or abort `synod import etcd`"
+            let progress = gateway.stored_state().await.ok().and_then(|stored| stored.progress);
+            let stage = progress.map_or("unknown", |progress| describe(progress.stage()));
+            return format!(
+                "keyspace {name:?} is catching up with an etcd (stage {stage}), and rejects clients: finish or abort `synod import etcd`"
+            );
         }
         State::Frozen => {
-            "is frozen, and rejects writes: unless an etcd has taken over, run `synod keyspace unfreeze`"
+            return format!(
+                "keyspace {name:?} is frozen, and rejects writes: unless an etcd has taken over, run `synod keyspace unfreeze {name:?}`"
+            );
         }
         State::Serving | State::Draining => return String::new(),
     };
-    format!("keyspace {:?} {text}", gateway.name)
+    format!("keyspace {name:?} {text}")
+}
+
+const fn describe(stage: Stage) -> &'static str {
+    match stage {
+        Stage::Copying => "copying",
+        Stage::Following => "following",
+        Stage::Freezing => "freezing: etcd might be frozen",
+        Stage::Sealed => "sealed: etcd is frozen or stopped, so all writes fail",
+        Stage::Thawing => "thawing: etcd might be frozen or stopped",
+    }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{StreamExt as _, stream};
-use synod_node::internal::{GatewayPort, LateBind, PortTls};
+use synod_node::internal::{GatewayPort, LateBind, PortTls, describe_etcd_port};
 use synod_proto::keyspace::v1::state_response::State as Stored;
 use synod_proto::keyspace::v1::{StateRequest, StateResponse};
 use synod_proto::primitive::v1::query::Operation as Read;
@@ -24,8 +24,10 @@ pub(super) async fn of(gateway: &Arc<Gateway>, address: SocketAddr) -> GatewayPo
         None if settings.plain_text => PortTls::PlainText,
         _ => PortTls::OfNode,
     };
+    let port = GatewayPort { address, name: "etcd", tls, access: settings.access, late: None };
+    describe_etcd_port(&gateway.primitives, &port, &gateway.name, settings.await_import);
     let late = if settings.binds_late { Some(late_bind(gateway.clone()).await) } else { None };
-    GatewayPort { address, name: "etcd", tls, access: settings.access, late }
+    GatewayPort { late, ..port }
 }
 
 /// Until the commit of a move, a member of etcd that restarts must get its port back. So with `await_import`, a node without data

@@ -1,4 +1,4 @@
-//! What a gateway adds to the status of a replica.
+//! What a gateway adds to the status of a replica, and to the description of the group.
 
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -6,9 +6,12 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use synod_proto::admin::v1::{Replica, Role};
+use synod_proto::group::v1::EtcdPort;
 use tokio::time::timeout;
 
+use crate::node::gateways::{GatewayPort, PortTls};
 use crate::service::Primitives;
+use crate::service::access::ClientAccess;
 
 /// Maximum time by which a gateway delays a status. After it, the previous notice applies.
 const TIMEOUT: Duration = Duration::from_millis(200);
@@ -20,6 +23,7 @@ type Source = Box<dyn Fn(u32) -> Option<BoxFuture<'static, String>> + Send + Syn
 pub(crate) struct GatewayNotice {
     source: OnceLock<Source>,
     last: Mutex<String>,
+    pub(crate) etcd_port: OnceLock<EtcdPort>,
 }
 
 impl GatewayNotice {
@@ -42,4 +46,17 @@ pub fn set_gateway_notice(
 ) {
     let source: Source = Box::new(source);
     primitives.0.gateway_notice.source.get_or_init(|| source);
+}
+
+/// Makes the node report the settings of its etcd port. Only the first call has an effect.
+pub fn describe_etcd_port(primitives: &Primitives, port: &GatewayPort, keyspace: &str, awaits_import: bool) {
+    let has_own_certificates = matches!(port.tls, PortTls::Own(_));
+    let of_clients = primitives.has_tls().then_some(primitives.0.config().client_access);
+    primitives.0.gateway_notice.etcd_port.get_or_init(|| EtcdPort {
+        keyspace: keyspace.to_owned(),
+        has_tls: has_own_certificates || (matches!(port.tls, PortTls::OfNode) && primitives.has_tls()),
+        has_own_certificates,
+        requires_certificate: port.access.or(of_clients) == Some(ClientAccess::Restricted),
+        awaits_import,
+    });
 }

@@ -24,7 +24,16 @@ async fn etcd_is_frozen_only_after_a_confirmation_and_an_abort_leaves_it_as_it_w
     assert_ne!(interrupted.until("step thaw").await.ended().await.code, Some(0));
     site.assert_etcd_serves("catching-up").await;
 
-    site.import(&["--yes", "--stop-command", "false"]).exits(4, &["--yes", "--abort"]).await;
+    site.import(&["--yes", "--stop-command", "false"]).exits(4, &["step thaw", "etcd is not frozen"]).await;
+    site.assert_etcd_serves("catching-up").await;
+    site.import(&["--check"]).exits(0, &["passed"]).await;
+
+    site.paused_at("stop", CONFIRMED).await.kill().await;
+    site.import(&["--check"]).exits(2, &["frozen", "--abort"]).await;
+    eventually("the status shows the freeze", async || {
+        site.synod("status -o json").ended().await.out.contains("stage sealed: etcd is frozen")
+    })
+    .await;
     site.import(&[]).exits(2, &["--yes", "--abort"]).await;
     site.assert_neither_is_writable().await;
     site.import(ABORT).exits(0, &["aborted: etcd is writable"]).await;
@@ -81,5 +90,37 @@ async fn bug_node_that_has_missed_the_start_of_the_move_leaves_the_port_to_etcd(
     site.restart_etcd();
     Client::new(vec![site.channel(0, "root")]).header().await;
     site.import(ABORT).succeeds().await;
+    site.assert_etcd_serves("unused").await;
+}
+
+#[tokio::test]
+#[cfg_attr(short_effort, ignore = "needs the full effort")]
+async fn mistyped_stop_command_thaws_etcd_while_it_has_a_quorum() {
+    let Some(mut site) = Site::start(Plan::THREE).await else { return };
+    let mut load = Load::start(site.client()).await;
+    let mistyped = ["--yes", "--stop-command", "./absent"];
+    let follower = (site.leader_of_etcd().await + 1) % 3;
+    site.kill_member(follower);
+    site.import(&mistyped).exits(4, &["127", "etcd is not frozen"]).await;
+    load.progresses().await;
+    site.import(&["--yes", "--stop-command", "false"]).exits(4, &["--yes", "--abort"]).await;
+    assert_eq!(site.state().await["stage"], "sealed");
+    (0..3).for_each(|machine| site.kill_member(machine));
+    site.import(&mistyped).exits(4, &["127", "--yes"]).await;
+    assert_eq!(site.state().await["stage"], "sealed");
+    site.import(&["--yes", "--stop-command", "true"]).succeeds().await;
+    load.verify_move().await;
+}
+
+#[tokio::test]
+async fn bug_abort_without_credentials_keeps_the_stage() {
+    let Some(site) = Site::start(Plan { has_tls: true, ..Plan::ONE }).await else { return };
+    site.client().enable_users("secret").await;
+    fs::write(site.path("password"), "secret").unwrap();
+    let login: &[&str] = &["--from-user=root", "--from-password-file=password"];
+    site.paused_at("stop", &[CONFIRMED, login].concat()).await.kill().await;
+    site.import(ABORT).exits(7, &["--from-user", "cannot be aborted"]).await;
+    assert_eq!(site.state().await["stage"], "sealed");
+    site.import(&[ABORT, login].concat()).succeeds().await;
     site.assert_etcd_serves("unused").await;
 }

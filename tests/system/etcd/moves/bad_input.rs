@@ -142,3 +142,15 @@ async fn untested_version_ends_the_move() {
     ends_before_the_freeze(&site, site.synod(&line), 2, &["not tested with etcd version", "snapshot file"])
         .await;
 }
+
+#[tokio::test]
+async fn bug_check_covers_the_etcd_port_and_the_syntax_of_the_stop_command() {
+    let Some(site) = Site::start(Plan { has_tls: true, ..Plan::ONE }).await else { return };
+    let wrong = ["--yes", "--keyspace=typo", "--application=shop", "--stop-command", "echo 'open"];
+    let texts = ["correct --keyspace", "default application", "--stop-command is invalid"];
+    ends_before_the_freeze(&site, site.import(&wrong), 2, &texts).await;
+    let plain = format!("import etcd --check --timeout 2s --from {}", site.url(0).replace("https", "http"));
+    site.synod(&plain).exits(2, &["requires TLS", "requires a client certificate"]).await;
+    let allowed = ["--check", "--keyspace=typo", "--allow-port-mismatch", "--stop-command", "sh stop"];
+    ends_before_the_freeze(&site, site.import(&allowed), 0, &["serves the keyspace", "passed"]).await;
+}

@@ -133,7 +133,7 @@ async fn bug_member_that_is_added_after_the_check_prevents_the_commit() {
 async fn bug_only_one_of_two_copies_of_an_etcd_is_committed() {
     let Some(site) = Site::start(Plan::ONE).await else { return };
     let mut load = Load::start(site.client()).await;
-    let other = [CONFIRMED, &["--keyspace=other"]].concat();
+    let other = [CONFIRMED, &["--keyspace=other", "--allow-port-mismatch"]].concat();
     let second = site.paused_at("freeze", &other).await;
     let first = site.paused_at("stop", CONFIRMED).await;
     second.exits(2, &["alarm CORRUPT", "step thaw"]).await;

@@ -88,7 +88,7 @@ impl AddressResolver {
 
     fn topology(
         &self,
-        DescribeResponse { group, partitions }: &DescribeResponse,
+        DescribeResponse { group, partitions, .. }: &DescribeResponse,
         trust: Trust,
     ) -> Result<Topology> {
         let slots = SlotTable::new(*partitions)?;

@@ -10,19 +10,20 @@ use synod_proto::keyspace::v1::{Move, StateResponse};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::findings::{Findings, note};
+use super::hook::check_syntax;
 use super::link::Link;
 use super::source::{ATTEMPT, GLANCE};
 use super::spool::unusable;
-use super::{Mover, OUTAGE_MAX, RETRY_PAUSE, snapshot};
+use super::{Mover, OUTAGE_MAX, RETRY_PAUSE, snapshot, unconfirmed};
 use crate::commands::import::etcd::LEVEL_WAIT;
 use crate::exit::{Exit, Failure};
 use crate::output::quoted;
 
 /// The freeze relies on behavior that etcd does not document.
-const TESTED: [&str; 4] = ["3.4", "3.5", "3.6", "3.7"];
+const SUPPORTED: [&str; 4] = ["3.4", "3.5", "3.6", "3.7"];
 
 const NOTES: [&str; 3] = [
-    "not checked: the group needs etcd.awaitImport, and the TLS settings, access and advertised URLs that the clients of etcd expect",
+    "not checked: the etcd port of the group needs the certificates and advertised URLs that the clients of etcd expect",
     "/health of etcd fails during the freeze: remove probes that restart members, and jobs that disarm alarms",
     "tokens of etcd become invalid: restart clients that do not authenticate again by themselves",
 ];
@@ -34,10 +35,24 @@ impl Mover<'_> {
     pub(super) async fn check(&mut self, state: StateResponse) -> Result<(), Failure> {
         let mut findings = Findings::default();
         self.check_group(state, &mut findings).await?;
+        check_syntax(self.options, &mut findings).await;
         if let Err(failure) = self.check_etcd(&mut findings).await {
             findings.add(&failure);
         }
         NOTES.into_iter().for_each(note);
+        findings.verdict()
+    }
+
+    /// The check of a move in progress. The copy itself checks the data.
+    pub(super) async fn check_during(&mut self, stage: Stage) -> Result<(), Failure> {
+        let mut findings = Findings::default();
+        self.check_ports(&mut findings).await;
+        if can_be_frozen(stage) {
+            return Err(unconfirmed());
+        }
+        self.etcd.patience = self.timeout;
+        self.recheck(None).await?;
+        note("during a move, --check skips the data of etcd");
         findings.verdict()
     }
 
@@ -77,12 +92,14 @@ impl Mover<'_> {
             .hint(format!("continue or abort that move with --from {urls}")));
         }
         self.etcd.cluster_id = expected;
-        if self.options.abort {
+        let mut findings = Findings::default();
+        if !self.options.abort {
+            self.check_versions(&statuses, &mut findings);
+            check_syntax(self.options, &mut findings).await;
+        } else if !can_be_frozen(progress.stage()) {
             return Ok(());
         }
-        let mut findings = Findings::default();
-        self.check_versions(&statuses, &mut findings);
-        // Without access, the command could not see that a sealed copy is out of date.
+        // Without access, the command could neither see that a sealed copy is out of date, nor thaw etcd.
         if let Some(denied) = denial(&statuses) {
             findings.add(denied);
         } else if statuses.iter().any(Result::is_ok) {
@@ -100,7 +117,12 @@ impl Mover<'_> {
                 }
             }
         }
-        findings.verdict()
+        findings.verdict().map_err(|mut failure| {
+            if self.options.abort {
+                failure.message = "the move cannot be aborted yet".into();
+            }
+            failure
+        })
     }
 
     /// After the commit, only the group itself can answer at the addresses of etcd.
@@ -150,7 +172,9 @@ impl Mover<'_> {
             sleep(GLANCE).await;
             state = self.group.state().await?;
         }
-        if !state.supports_moves {
+        if state.supports_moves {
+            self.check_ports(findings).await;
+        } else {
             findings.problem(
                 "a move needs feature level 4",
                 "update all nodes, and remove or raise spec.featureLevel",
@@ -220,15 +244,18 @@ impl Mover<'_> {
         }
     }
 
-    /// Returns whether all versions are tested.
+    /// Returns whether all versions are supported.
     fn check_versions(&mut self, statuses: &Statuses, findings: &mut Findings) -> bool {
         let versions: BTreeSet<&str> =
             statuses.iter().flatten().map(|status| status.version.as_str()).collect();
         let untested: Vec<&str> =
-            versions.iter().copied().filter(|version| !TESTED.contains(&minor(version))).collect();
+            versions.iter().copied().filter(|version| !SUPPORTED.contains(&minor(version))).collect();
         for version in &untested {
             let remedy = "use etcd 3.4 to 3.7, update Synod, or import a snapshot file";
             findings.problem(format!("the move is not tested with etcd version {}", quoted(version)), remedy);
+        }
+        if versions.iter().any(|version| minor(version) == "3.6") {
+            note("the move is tested with etcd 3.5 and 3.7, but not with 3.6: try it on a copy first");
         }
         // This call goes through the log, where a member with 3.4 cannot apply it.
         self.etcd.has_auth_status =
@@ -272,6 +299,10 @@ impl Mover<'_> {
             .add(&Failure { exit: Exit::USAGE, ..unusable(format!("\"{}\": {why}", directory.display())) });
         false
     }
+}
+
+const fn can_be_frozen(stage: Stage) -> bool {
+    matches!(stage, Stage::Freezing | Stage::Sealed | Stage::Thawing)
 }
 
 fn foreign_alarm(alarm: &pb::AlarmMember) -> Failure {

@@ -26,7 +26,7 @@ pub(super) const KEYS: u8 = 3;
 const FULL_WAIT: Duration = Duration::from_secs(5);
 
 pub(super) struct Destination {
-    keyspace: Keyspace,
+    pub(super) keyspace: Keyspace,
     pub(super) limits: Limits,
     /// After the last step of this run. Its ID is 0 if there is no move.
     pub(super) progress: Move,

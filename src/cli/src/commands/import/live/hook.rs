@@ -11,22 +11,52 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::RETRY_PAUSE;
 use super::dialog::confirms;
+use super::findings::Findings;
 use super::options::{Options, PASSWORD_VARIABLE};
 use super::source::Member;
 use crate::exit::{Exit, Failure};
-use crate::output::duration;
+use crate::output::{duration, quoted};
 
 /// Time in which a process that was killed releases its port.
 const EXIT_WAIT: Duration = Duration::from_secs(2);
 
-pub(super) async fn stop_members(options: &Options) -> Result<(), Failure> {
+/// Why etcd might still run.
+#[derive(Debug, PartialEq)]
+pub(super) struct Unstopped {
+    pub(super) failure: Failure,
+    /// The shell could not find or execute a program.
+    pub(super) is_mistyped: bool,
+}
+
+impl From<Failure> for Unstopped {
+    fn from(failure: Failure) -> Self {
+        Self { failure, is_mistyped: false }
+    }
+}
+
+/// Has the shell read the stop command without executing it.
+pub(super) async fn check_syntax(options: &Options, findings: &mut Findings) {
+    let Some(script) = options.stop_command.as_deref() else { return };
+    match Command::new("sh").args(["-n", "-c", script]).stdin(Stdio::null()).output().await {
+        Ok(output) if output.status.success() => {}
+        Ok(output) => {
+            let why = String::from_utf8_lossy(&output.stderr);
+            findings
+                .problem(format!("--stop-command is invalid: {}", quoted(why.trim())), "correct its syntax");
+        }
+        Err(error) => findings
+            .problem(format!("cannot start sh for --stop-command: {error}"), "use a host with a shell"),
+    }
+}
+
+pub(super) async fn stop_members(options: &Options) -> Result<(), Unstopped> {
     if let Some(script) = &options.stop_command {
         return run(script, options.stop_timeout).await;
     }
     if confirms("etcd is frozen. Stop all its members now. Are they stopped, and unable to restart?").await {
         return Ok(());
     }
-    Err(Failure::usage("the stop of etcd was not confirmed"))
+    Err(Failure::usage("the stop of etcd was not confirmed").into())
 }
 
 /// A frozen etcd still answers reads and renews leases. So its clients would keep locks that the group gives away.
@@ -48,7 +78,7 @@ pub(super) async fn check_gone(options: &Options, urls: &[String]) -> Result<(),
     }
 }
 
-async fn run(script: &str, limit: Duration) -> Result<(), Failure> {
+async fn run(script: &str, limit: Duration) -> Result<(), Unstopped> {
     let failed = |why: String| Failure::new(Exit::CONDITION, format!("--stop-command has failed: {why}"));
     let mut command = Command::new("sh");
     command.args(["-c", script]).env_remove(PASSWORD_VARIABLE).stdin(Stdio::null()).stdout(io::stderr());
@@ -56,9 +86,12 @@ async fn run(script: &str, limit: Duration) -> Result<(), Failure> {
         Shell(command.process_group(0).spawn().map_err(|error| failed(format!("cannot start sh: {error}")))?);
     match timeout(limit, shell.0.wait()).await {
         Ok(Ok(status)) if status.success() => Ok(()),
-        Ok(Ok(status)) => Err(failed(status.to_string())),
-        Ok(Err(error)) => Err(failed(error.to_string())),
-        Err(_) => Err(failed(format!("it has exceeded the --stop-timeout of {}", duration(limit)))),
+        Ok(Ok(status)) => Err(Unstopped {
+            failure: failed(status.to_string()),
+            is_mistyped: matches!(status.code(), Some(126 | 127)),
+        }),
+        Ok(Err(error)) => Err(failed(error.to_string()).into()),
+        Err(_) => Err(failed(format!("it has exceeded the --stop-timeout of {}", duration(limit))).into()),
     }
 }
 
@@ -82,8 +115,8 @@ mod tests {
     #[tokio::test]
     async fn script_succeeds_only_with_exit_code_0_in_time() {
         assert_eq!(run("cat", DEADLINE).await, Ok(()));
-        assert_eq!(run("exit 3", DEADLINE).await.unwrap_err().exit, Exit::CONDITION);
+        assert_eq!(run("exit 3", DEADLINE).await.unwrap_err().failure.exit, Exit::CONDITION);
         let late = run("sleep 60", Duration::from_millis(10)).await.unwrap_err();
-        assert!(late.message.contains("--stop-timeout"), "{late:?}");
+        assert!(late.failure.message.contains("--stop-timeout"), "{late:?}");
     }
 }

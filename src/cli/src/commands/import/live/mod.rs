@@ -15,6 +15,7 @@ mod follow;
 mod hook;
 mod link;
 mod options;
+mod port;
 mod snapshot;
 mod source;
 mod spool;
@@ -37,6 +38,7 @@ pub(super) use self::options::Options;
 use self::source::Etcd;
 use super::etcd::Imported;
 use crate::exit::{Exit, Failure};
+use crate::output::quoted;
 use crate::progress::notice;
 use crate::stop::Stop;
 use crate::target::{Owner, Target};
@@ -75,8 +77,7 @@ impl From<Halt> for Failure {
     fn from(halt: Halt) -> Self {
         match halt {
             Halt::Unknown(failure) | Halt::Unfit(failure) | Halt::Failed(failure) => failure,
-            Halt::Replaced => Self::new(Exit::CONDITION, "another command has taken over the move")
-                .hint("`synod keyspace state` shows its progress"),
+            Halt::Replaced => Self::new(Exit::CONDITION, "another command has taken over the move"),
         }
     }
 }
@@ -93,6 +94,7 @@ struct Mover<'a> {
     options: &'a Options,
     /// The name of the keyspace.
     name: &'a str,
+    application: String,
     /// How long to wait for an etcd that has not answered yet.
     timeout: Duration,
     etcd: Etcd,
@@ -130,6 +132,7 @@ pub(super) async fn run(
         let mut mover = Mover {
             options,
             name,
+            application: group.application().to_owned(),
             timeout: target.timeout(),
             etcd,
             group: Destination::new(group.keyspace(name)),
@@ -177,8 +180,11 @@ impl Mover<'_> {
         let mut state = self.group.state().await?;
         self.group.limits = state.limits.unwrap_or_default();
         if state.moved_from != 0 && options.abort {
-            return Err(Failure::new(Exit::CONDITION, "cannot abort: the move is complete")
-                .hint("do not start the old etcd; to go back, run `synod keyspace freeze`, save a snapshot and restore it"));
+            let hint = format!(
+                "do not start the old etcd; to go back, run `synod keyspace freeze {}`, save a snapshot and restore it",
+                quoted(self.name)
+            );
+            return Err(Failure::new(Exit::CONDITION, "cannot abort: the move is complete").hint(hint));
         } else if state.moved_from != 0 {
             self.check_moved(&state).await?;
             findings::note("the move is already complete");
@@ -207,8 +213,7 @@ impl Mover<'_> {
             stage.as_str_name().to_lowercase()
         ));
         if self.options.check {
-            findings::note("during a move, --check skips the members, the alarms and the data of etcd");
-            return Ok(());
+            return self.check_during(stage).await;
         }
         if self.options.abort {
             self.etcd.patience = self.timeout;
@@ -315,7 +320,8 @@ impl Mover<'_> {
             Err(Halt::Replaced) => {
                 self.group.progress = Move::default();
                 self.withdraw_alarm().await?;
-                return Err(Halt::Replaced.into());
+                let hint = format!("`synod keyspace state {}` shows its progress", quoted(self.name));
+                return Err(Failure::from(Halt::Replaced).hint(hint));
             }
             Err(other) => notice(&format!("cannot clean up: {}", Failure::from(other).message)),
         }

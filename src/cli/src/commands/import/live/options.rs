@@ -27,7 +27,7 @@ pub(crate) struct Options {
 
     /// PEM file of a client certificate for etcd.
     #[arg(long, value_name = "FILE", value_parser = input::text_of_file, requires_all = ["from_key", "from_ca"])]
-    from_cert: Option<String>,
+    pub(super) from_cert: Option<String>,
 
     /// PEM file of the private key for --from-cert.
     #[arg(long, value_name = "FILE", value_parser = input::text_of_file, requires = "from_cert")]
@@ -44,6 +44,10 @@ pub(crate) struct Options {
     /// List the problems that would stop the move, and change nothing.
     #[arg(long, conflicts_with_all = ["abort", "yes"])]
     pub(super) check: bool,
+
+    /// Continue although the etcd port of the group does not suit the current clients of etcd.
+    #[arg(long)]
+    pub(super) allow_port_mismatch: bool,
 
     /// End an unfinished move: make etcd writable again, and discard the copy.
     #[arg(long, conflicts_with = "yes")]

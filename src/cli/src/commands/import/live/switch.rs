@@ -5,13 +5,13 @@ use futures::stream::FuturesUnordered;
 use synod_proto::etcd::etcdserverpb::Member;
 use synod_proto::keyspace::v1::import_request::{Commit, Step};
 use synod_proto::keyspace::v1::r#move::Stage;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
 
 use super::dialog::Phase;
 use super::feed::Feed;
 use super::findings::note;
-use super::hook::{check_gone, stop_members};
+use super::hook::{Unstopped, check_gone, stop_members};
 use super::link::Link;
 use super::source::{ATTEMPT, is_denied};
 use super::{Halt, Mover, RETRY_PAUSE, SETBACKS_MAX};
@@ -82,17 +82,30 @@ impl Mover<'_> {
     async fn stop(&mut self) -> Result<(), Halt> {
         let stopping = async {
             stop_members(self.options).await?;
-            check_gone(self.options, &self.urls).await
+            check_gone(self.options, &self.urls).await.map_err(Unstopped::from)
         };
-        let change = tokio::select! {
+        let stopped = tokio::select! {
             biased;
-            change = self.until_changed() => change,
-            stopped = stopping => {
-                if !self.has_seen_write() {
-                    return stopped.map_err(Halt::Failed);
+            change = self.until_changed() => Err(change),
+            stopped = stopping => Ok(stopped),
+        };
+        let change = match stopped {
+            Err(change) => change,
+            Ok(_) if self.has_seen_write() => LIFTED,
+            Ok(Ok(())) => return Ok(()),
+            Ok(Err(Unstopped { failure, is_mistyped })) => match self.look().await {
+                Err(change) => change,
+                Ok(has_quorum) => {
+                    // Once members are stopped, finishing is the faster way to end the pause.
+                    if has_quorum && (is_mistyped || self.has_all_members().await) {
+                        note("etcd still runs, so the freeze ends: undo what was done to stop it");
+                        self.give_up_freeze().await?;
+                    } else if self.has_seen_write() {
+                        self.give_up_freeze().await?;
+                    }
+                    return Err(failure.into());
                 }
-                LIFTED
-            }
+            },
         };
         // Once etcd is gone, a later command could not see this change, and would commit.
         self.give_up_freeze().await?;
@@ -100,6 +113,14 @@ impl Mover<'_> {
         self.etcd.patience = ATTEMPT;
         let failure = Failure::new(Exit::CONDITION, format!("the stop was interrupted: {change}"));
         Err(failure.hint(format!("{REMEDY}, and start all members of etcd again")).into())
+    }
+
+    async fn has_all_members(&self) -> bool {
+        let Ok(Ok(members)) = timeout(ATTEMPT, self.etcd.call(Link::members)).await else { return false };
+        let statuses = self.etcd.statuses(ATTEMPT).await;
+        let running: Vec<u64> =
+            statuses.iter().flatten().map(|status| status.header.unwrap_or_default().member_id).collect();
+        members.iter().all(|member| running.contains(&member.id))
     }
 
     async fn until_changed(&self) -> &'static str {

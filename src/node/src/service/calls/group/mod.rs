@@ -45,7 +45,8 @@ impl Group for UnaryService {
 
     async fn describe(&self, request: Request<DescribeRequest>) -> Reply<DescribeResponse> {
         let (client, partitions) = request.group(self, &request.get_ref().group)?;
-        Ok(Response::new(DescribeResponse { group: client.group().to_owned(), partitions }))
+        let etcd_port = self.host.gateway_notice.etcd_port.get().cloned();
+        Ok(Response::new(DescribeResponse { group: client.group().to_owned(), partitions, etcd_port }))
     }
 
     async fn list_primitives(
