@@ -85,16 +85,25 @@ impl Authority {
 
     /// Takes the next part of the payload of any frame.
     pub(super) fn overwrite(&mut self, payload: &mut [u8]) {
-        for byte in payload {
-            let Some(left) = self.left.checked_sub(1) else { return };
-            self.left = left;
+        let mut next = 0;
+        while self.left > 0
+            && let Some(byte) = payload.get_mut(next)
+        {
+            let mut taken = 1;
             if std::mem::take(&mut self.is_at_padding_size) {
-                self.left = left.saturating_sub(usize::from(*byte));
+                self.left = self.left.saturating_sub(usize::from(*byte));
             } else if self.skipped > 0 {
                 self.skipped -= 1;
+            } else if let Position::Text { text, passed, length } = self.position
+                && !text.is_authority
+            {
+                taken = (length - passed).min(self.left).min(payload.len() - next);
+                self.position = Position::in_text(text, passed + taken, length);
             } else {
                 self.position = self.position.after(byte);
             }
+            self.left = self.left.saturating_sub(taken);
+            next += taken;
         }
     }
 }

@@ -121,6 +121,11 @@ impl Pings {
                 (self.delayed, self.written_bytes) = (Some(Box::pin(sleep(DELAY))), 0);
                 read.copy_within(next + PING.len()..end, next);
                 end -= PING.len();
+            } else if let (Position::Header(_, 0), Some(&header)) =
+                (&self.position, rest.first_chunk::<HEADER_BYTES>())
+            {
+                self.position = self.begin_frame(header);
+                next += HEADER_BYTES;
             } else {
                 let is_payload = matches!(self.position, Position::Payload(_));
                 let passed = self.advance(*first, rest.len());
@@ -133,6 +138,18 @@ impl Pings {
         end
     }
 
+    /// Returns the position after the header of a frame.
+    fn begin_frame(&mut self, [high, middle, low, kind, flags, ..]: [u8; HEADER_BYTES]) -> Position {
+        self.is_in_header_block = matches!(kind, HEADERS | CONTINUATION) && flags & END_HEADERS == 0;
+        let bytes = u32::from_be_bytes([0, high, middle, low]) as usize;
+        match kind {
+            HEADERS => self.authority.begin_block(flags, bytes),
+            CONTINUATION => self.authority.continue_block(bytes),
+            _ => {}
+        }
+        if bytes == 0 { NEXT_FRAME } else { Position::Payload(bytes) }
+    }
+
     /// Passes some of the `available` bytes that start with `first`, and returns their number.
     fn advance(&mut self, first: u8, available: usize) -> usize {
         let (position, passed) = match self.position {
@@ -143,16 +160,7 @@ impl Pings {
                 header.iter_mut().skip(seen).take(1).for_each(|byte| *byte = first);
                 (Position::Header(header, seen + 1), 1)
             }
-            Position::Header([high, middle, low, kind, flags, ..], _) => {
-                self.is_in_header_block = matches!(kind, HEADERS | CONTINUATION) && flags & END_HEADERS == 0;
-                let bytes = u32::from_be_bytes([0, high, middle, low]) as usize;
-                match kind {
-                    HEADERS => self.authority.begin_block(flags, bytes),
-                    CONTINUATION => self.authority.continue_block(bytes),
-                    _ => {}
-                }
-                (if bytes == 0 { NEXT_FRAME } else { Position::Payload(bytes) }, 1)
-            }
+            Position::Header(header, _) => (self.begin_frame(header), 1),
             Position::Payload(bytes) if bytes > available => {
                 (Position::Payload(bytes - available), available)
             }
