@@ -1,16 +1,19 @@
 //! Counts the calls of clients, with the metrics of a gRPC server in Go. Calls of the JSON gateway count, too.
 
 use std::collections::HashMap;
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Instant;
 
-use axum::Router;
-use axum::body::Body;
-use axum::extract::{Request, State};
-use axum::http::HeaderMap;
-use axum::middleware::{Next, from_fn_with_state};
+use axum::body::{Body, HttpBody};
+use axum::extract::Request;
+use axum::http::{HeaderMap, HeaderName};
 use axum::response::Response;
+use axum::routing::Route;
+use axum::{BoxError, Router};
 use bytes::Bytes;
+use futures::TryFutureExt as _;
+use futures::future::BoxFuture;
 use http_body_util::BodyExt as _;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -20,6 +23,8 @@ use prost_reflect::{DescriptorPool, MethodDescriptor};
 use synod_proto::ETCD_DESCRIPTORS;
 use synod_types::{Error, ErrorCode};
 use tonic::Code;
+use tower::layer::layer_fn;
+use tower::{Service, service_fn};
 
 type Labels = Vec<(&'static str, String)>;
 
@@ -28,6 +33,8 @@ const BUCKETS: [f64; 12] = [0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0
 
 /// Unary methods that wait for other clients. Their durations would look like those of a slow server.
 const WAITING: [&str; 2] = ["Lock", "Campaign"];
+
+static STATUS: HeaderName = HeaderName::from_static("grpc-status");
 
 /// The metrics of all calls.
 pub(super) struct Calls {
@@ -152,30 +159,37 @@ impl Drop for Unanswered<'_> {
 
 /// Counts the calls of the services.
 pub(super) fn counted(services: Router, calls: Arc<Calls>) -> Router {
-    services.layer(from_fn_with_state(calls, count))
+    services.layer(layer_fn(move |mut route: Route| {
+        let calls = calls.clone();
+        service_fn(move |request: Request| count(&calls, &mut route, request))
+    }))
 }
 
-async fn count(State(calls): State<Arc<Calls>>, request: Request, next: Next) -> Response {
+/// Calls a service that is always ready, and counts the call.
+pub(super) fn count<S, B>(
+    calls: &Arc<Calls>,
+    service: &mut S,
+    request: Request,
+) -> BoxFuture<'static, Result<Response, Infallible>>
+where
+    S: Service<Request, Response = Response<B>, Error = Infallible> + 'static,
+    S::Future: Send + 'static,
+    B: HttpBody<Data = Bytes> + Send + 'static,
+    B::Error: Into<BoxError>,
+{
     let Some(method) = calls.methods.get(request.uri().path()).cloned() else {
-        return next.run(request).await;
+        return Box::pin(service.call(request).map_ok(|response| response.map(Body::new)));
     };
     method.started.inc();
     let received = calls.received_bytes.clone();
-    let mut call = Call { calls, method, started: Instant::now(), code: Code::Cancelled };
+    let call = Call { calls: calls.clone(), method, started: Instant::now(), code: Code::Cancelled };
     let request = request.map(|body| {
         Body::new(body.map_frame(move |frame| {
             received.inc_by(frame.data_ref().map_or(0, Bytes::len) as u64);
             frame
         }))
     });
-    let response = next.run(request).await;
-    call.note(None, Some(response.headers()));
-    response.map(|body| {
-        Body::new(body.map_frame(move |frame| {
-            call.note(frame.data_ref(), frame.trailers_ref());
-            frame
-        }))
-    })
+    Box::pin(service.call(request).map_ok(move |response| call.follow(response)))
 }
 
 /// A call. It ends when it is dropped.
@@ -188,10 +202,25 @@ struct Call {
 }
 
 impl Call {
+    /// Continues the call until the body of its response is dropped.
+    fn follow<B>(mut self, response: Response<B>) -> Response
+    where
+        B: HttpBody<Data = Bytes> + Send + 'static,
+        B::Error: Into<BoxError>,
+    {
+        self.note(None, Some(response.headers()));
+        response.map(|body| {
+            Body::new(body.map_frame(move |frame| {
+                self.note(frame.data_ref(), frame.trailers_ref());
+                frame
+            }))
+        })
+    }
+
     /// Takes a part of the response.
     fn note(&mut self, data: Option<&Bytes>, headers: Option<&HeaderMap>) {
         self.calls.sent_bytes.inc_by(data.map_or(0, Bytes::len) as u64);
-        if let Some(code) = headers.and_then(|headers| headers.get("grpc-status")) {
+        if let Some(code) = headers.and_then(|headers| headers.get(&STATUS)) {
             self.code = Code::from_bytes(code.as_bytes());
         }
     }
