@@ -1,6 +1,7 @@
 //! Startup, servers and graceful shutdown of a node.
 
 pub(crate) mod gateways;
+mod guard;
 
 use std::io;
 use std::net::SocketAddr;

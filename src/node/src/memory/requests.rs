@@ -80,7 +80,12 @@ pub(crate) static REJECTED: LazyLock<Counter> = LazyLock::new(Counter::default);
 
 /// Applies the limits to the body of a call. Must follow the authentication, if the call needs one.
 pub(crate) fn limit(buffers: Buffers) -> impl Fn(Request) -> Request + Clone + Send + Sync {
-    move |request| limit_to(request, buffers.bytes(BYTES_MAX).max(BYTES_MIN))
+    move |request| limited(request, &buffers)
+}
+
+/// As [`limit`], for one call.
+pub(crate) fn limited(request: Request, buffers: &Buffers) -> Request {
+    limit_to(request, buffers.bytes(BYTES_MAX).max(BYTES_MIN))
 }
 
 fn limit_to(request: Request, bytes_max: usize) -> Request {

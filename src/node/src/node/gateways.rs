@@ -13,14 +13,14 @@ use futures::stream::BoxStream;
 use futures::{FutureExt as _, StreamExt as _};
 use rustix::net::sockopt::{set_tcp_keepidle, set_tcp_keepintvl};
 use tokio::net::TcpListener;
-use tonic::service::InterceptorLayer;
-use tower::util::{MapRequestLayer, MapResponseLayer};
+use tower::util::MapRequestLayer;
 
+use super::guard::Guard;
 use super::{
     CLIENTS_MAX, Node, PORTS, StartError, bound, listen, listen_on, serve, server, until_shutdown, within,
 };
 use crate::config::ListenError;
-use crate::memory::{requests, responses};
+use crate::memory::requests;
 use crate::net::accept::{Acceptor, connection_limit};
 use crate::net::gateway_server;
 use crate::net::tls::{self, ETCD, Port, Tls};
@@ -132,17 +132,20 @@ impl Node {
     ) -> Result<SocketAddr, StartError> {
         let listener = listen_on(address, name, true)?;
         let (address, everyone) = (bound(&listener), Authenticator::new(None, ClientAccess::Open));
-        let routes = self.guarded(routes(self.primitives()), everyone);
+        let routes = self.guarded(routes(self.primitives()), self.guard(everyone));
         self.serve_gateway(ready(listener).boxed(), name, None, gateway_server::without_web_pages(routes));
         Ok(address)
     }
 
+    fn guard(&self, authenticator: Authenticator) -> Guard {
+        Guard { authenticator, buffers: self.host.buffers.clone() }
+    }
+
     /// Adds the authentication, the limits of memory, and the health service.
-    fn guarded(&self, routes: GatewayRoutes, authenticator: Authenticator) -> axum::Router {
+    fn guarded(&self, routes: GatewayRoutes, guard: Guard) -> axum::Router {
         let GatewayRoutes { authenticated, open } = routes;
-        let limit = || MapRequestLayer::new(requests::limit(self.host.buffers.clone()));
-        let layers = (InterceptorLayer::new(authenticator), limit(), MapResponseLayer::new(responses::hold));
-        authenticated.layer(layers).merge(open.merge(self.health.clone()).layer(limit()))
+        let limit = MapRequestLayer::new(requests::limit(self.host.buffers.clone()));
+        guard.layer(authenticated).merge(open.merge(self.health.clone()).layer(limit))
     }
 
     fn serve_gateway(
@@ -210,9 +213,9 @@ impl Node {
         if let Some(own) = tls.clone().filter(|_| is_own) {
             self.servers.spawn(until_shutdown(own.watch_files(), self.shutdown.subscribe()));
         }
-        let authenticator = Authenticator::new(tls.as_ref(), access).for_gateway(name, is_own);
+        let guard = self.guard(Authenticator::new(tls.as_ref(), access).for_gateway(name, is_own));
         within(&runtime, || {
-            let routes = front(self.guarded(routes(self.primitives()), authenticator));
+            let routes = front(self.guarded(routes(self.primitives()), guard));
             self.serve_gateway(listener, name, tls, routes);
         });
         Ok(address)
