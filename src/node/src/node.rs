@@ -1,5 +1,6 @@
 //! Startup, servers and graceful shutdown of a node.
 
+pub(crate) mod dispatch;
 pub(crate) mod gateways;
 mod guard;
 
@@ -33,6 +34,7 @@ use tower::layer::layer_fn;
 use tower::util::{MapRequestLayer, MapResponseLayer};
 use tower::{ServiceExt as _, service_fn};
 
+use self::dispatch::Dispatch;
 use crate::config::{Config, FRAME_BYTES_MAX, Hosting, ListenError};
 use crate::host::Host;
 use crate::host::driver::Mail;
@@ -271,13 +273,19 @@ impl Node {
         let of_nodes = NODES_MAX.min(limit / PORTS / 2);
         let acceptor = accept(clients, "clients", CLIENTS_MAX).with_reserve(of_nodes);
         let from_clients = incoming(acceptor, Port::Clients, "clients");
-        within(&connections, || serve(&mut servers, server(), routes, from_clients, stopping.clone()));
+        within(&connections, || serve(&mut servers, server(), routes.into(), from_clients, stopping.clone()));
         let from_nodes = incoming(accept(peers, "nodes", of_nodes), Port::Nodes, "nodes");
-        serve(&mut servers, server(), peer_routes(&host, stopping.clone()), from_nodes, stopping.clone());
+        serve(
+            &mut servers,
+            server(),
+            peer_routes(&host, stopping.clone()).into(),
+            from_nodes,
+            stopping.clone(),
+        );
         let admin = AdminService { host: host.clone(), authenticator, tls: tls.clone() };
         let acceptor = accept(administrators, "administrators", ADMINISTRATORS_MAX);
         let callers = incoming(acceptor, Port::Administrators, "administrators");
-        serve(&mut servers, server(), Routes::new(AdminServer::new(admin)), callers, stopping.clone());
+        serve(&mut servers, server(), Routes::new(AdminServer::new(admin)).into(), callers, stopping.clone());
         if let Some(tls) = tls.clone() {
             servers.spawn(until_shutdown(tls.watch_files(), stopping));
         }
@@ -449,8 +457,8 @@ async fn until_shutdown(work: impl Future<Output = ()>, mut stopping: watch::Rec
 /// Not generic, so that the server is compiled once, and with the optimization level of this crate.
 fn serve(
     servers: &mut JoinSet<()>,
-    mut server: Server,
-    routes: Routes,
+    server: Server,
+    dispatch: Dispatch,
     incoming: BoxStream<'static, io::Result<ServerConnection>>,
     mut stopping: watch::Receiver<bool>,
 ) {
@@ -458,9 +466,8 @@ fn serve(
         let _ = stopping.wait_for(|stopping| *stopping).await;
     };
     servers.spawn(async move {
-        let served = server
-            .add_routes(routes)
-            .serve_with_incoming_shutdown(incoming.map_ok(ServerConnection::corked), end);
+        let served =
+            server.serve_with_incoming_shutdown(dispatch, incoming.map_ok(ServerConnection::corked), end);
         if let Err(error) = served.await {
             tracing::error!(%error, "gRPC server failed");
         }

@@ -26,7 +26,7 @@ pub(super) fn layer(routes: Router, mut allowed_origins: Vec<String>, is_loopbac
     routes.layer(from_fn_with_state((Arc::<[String]>::from(allowed_origins), is_private), handle))
 }
 
-fn is_grpc(request: &Request) -> bool {
+pub(super) fn is_grpc(request: &Request) -> bool {
     let kind = request.headers().get(header::CONTENT_TYPE);
     request.version() == Version::HTTP_2
         && kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))

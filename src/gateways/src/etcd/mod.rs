@@ -39,6 +39,7 @@ mod notice;
 mod outbox;
 mod port;
 mod queue;
+mod shortcut;
 mod snapshot;
 mod watch;
 mod watch_memory;
@@ -157,6 +158,10 @@ pub fn routes(primitives: Primitives, options: Options) -> GatewayRoutes {
     routes_of(Arc::new(Gateway::new(primitives, options.keyspace, options.port)), options.history)
 }
 
+fn kv_server(gateway: Arc<Gateway>) -> KvServer<Gateway> {
+    KvServer::from_arc(gateway).accept_compressed(Gzip).max_decoding_message_size(FRAME_BYTES_MAX)
+}
+
 fn routes_of(gateway: Arc<Gateway>, history: Option<Duration>) -> GatewayRoutes {
     notice::publish(&gateway);
     life::start(&gateway);
@@ -170,7 +175,8 @@ fn routes_of(gateway: Arc<Gateway>, history: Option<Duration>) -> GatewayRoutes 
             routes.add_service(server.max_decoding_message_size($bytes));
         )+};
     }
-    add!(FRAME_BYTES_MAX; KvServer, ClusterServer, MaintenanceServer, AuthServer, LockServer);
+    routes.add_service(kv_server(gateway.clone()));
+    add!(FRAME_BYTES_MAX; ClusterServer, MaintenanceServer, AuthServer, LockServer);
     add!(SMALL_FRAME_BYTES_MAX; LeaseServer);
     routes.add_service(ElectionServer::new(Elections(gateway.clone())).accept_compressed(Gzip));
     let progress_interval = gateway.settings.progress_interval.max(Duration::from_millis(100));

@@ -13,6 +13,7 @@ use tokio::time::{sleep, timeout};
 
 use super::caller::Gateway;
 use super::life::{READ_TIMEOUT, State};
+use super::shortcut::KvShortcut;
 
 /// Interval between the attempts to bind the port. It adds to the pause of a move.
 const BIND_INTERVAL: Duration = Duration::from_millis(50);
@@ -24,10 +25,11 @@ pub(super) async fn of(gateway: &Arc<Gateway>, address: SocketAddr) -> GatewayPo
         None if settings.plain_text => PortTls::PlainText,
         _ => PortTls::OfNode,
     };
-    let port = GatewayPort { address, name: "etcd", tls, access: settings.access, late: None };
+    let port =
+        GatewayPort { address, name: "etcd", tls, access: settings.access, late: None, shortcut: None };
     describe_etcd_port(&gateway.primitives, &port, &gateway.name, settings.await_import);
     let late = if settings.binds_late { Some(late_bind(gateway.clone()).await) } else { None };
-    GatewayPort { late, ..port }
+    GatewayPort { late, shortcut: Some(Box::new(KvShortcut(gateway.clone()))), ..port }
 }
 
 /// Until the commit of a move, a member of etcd that restarts must get its port back. So with `await_import`, a node without data

@@ -15,6 +15,7 @@ use rustix::net::sockopt::{set_tcp_keepidle, set_tcp_keepintvl};
 use tokio::net::TcpListener;
 use tower::util::MapRequestLayer;
 
+use super::dispatch::{Dispatch, Shortcut};
 use super::guard::Guard;
 use super::{
     CLIENTS_MAX, Node, PORTS, StartError, bound, listen, listen_on, serve, server, until_shutdown, within,
@@ -48,6 +49,8 @@ pub struct GatewayPort {
     pub access: Option<ClientAccess>,
     /// Without this, an address in use is an error.
     pub late: Option<LateBind>,
+    /// Serves some calls instead of the routes.
+    pub shortcut: Option<Box<dyn Shortcut>>,
 }
 
 /// The certificates of a port.
@@ -113,7 +116,8 @@ impl Node {
     ) -> Result<SocketAddr, StartError> {
         let tls =
             tls_dir.filter(|_| self.tls.is_none()).map_or(PortTls::OfNode, |dir| PortTls::Own(dir.into()));
-        self.add_gateway_on(GatewayPort { address, name, tls, access: None, late: None }, routes, front)
+        let port = GatewayPort { address, name, tls, access: None, late: None, shortcut: None };
+        self.add_gateway_on(port, routes, front)
     }
 
     /// As [`Node::add_gateway`], for clients without encryption: everyone who can reach the port has all permissions,
@@ -133,7 +137,8 @@ impl Node {
         let listener = listen_on(address, name, true)?;
         let (address, everyone) = (bound(&listener), Authenticator::new(None, ClientAccess::Open));
         let routes = self.guarded(routes(self.primitives()), self.guard(everyone));
-        self.serve_gateway(ready(listener).boxed(), name, None, gateway_server::without_web_pages(routes));
+        let routes = gateway_server::without_web_pages(routes);
+        self.serve_gateway(ready(listener).boxed(), name, None, routes, None);
         Ok(address)
     }
 
@@ -154,6 +159,7 @@ impl Node {
         name: &'static str,
         tls: Option<Arc<Tls>>,
         routes: axum::Router,
+        shortcut: Option<(Guard, Box<dyn Shortcut>)>,
     ) {
         let connections = CLIENTS_MAX.min(connection_limit() / PORTS);
         let (open, failures) =
@@ -173,7 +179,13 @@ impl Node {
         let (incoming, http1) =
             gateway_server::split(incoming, routes.clone(), keeps_idle, self.shutdown.subscribe());
         self.servers.spawn(http1);
-        serve(&mut self.servers, server, routes.into(), incoming, self.shutdown.subscribe());
+        serve(
+            &mut self.servers,
+            server,
+            Dispatch::new(routes, shortcut),
+            incoming,
+            self.shutdown.subscribe(),
+        );
     }
 }
 
@@ -195,7 +207,7 @@ impl Node {
         routes: impl FnOnce(Primitives) -> GatewayRoutes,
         front: impl FnOnce(axum::Router) -> axum::Router,
     ) -> Result<SocketAddr, StartError> {
-        let GatewayPort { address, name, tls, access, late } = port;
+        let GatewayPort { address, name, tls, access, late, shortcut } = port;
         let of_clients =
             if self.tls.is_some() { self.host.config().client_access } else { ClientAccess::Open };
         let (access, is_own) = (access.unwrap_or(of_clients), matches!(tls, PortTls::Own(_)));
@@ -215,8 +227,9 @@ impl Node {
         }
         let guard = self.guard(Authenticator::new(tls.as_ref(), access).for_gateway(name, is_own));
         within(&runtime, || {
+            let shortcut = shortcut.map(|shortcut| (guard.clone(), shortcut));
             let routes = front(self.guarded(routes(self.primitives()), guard));
-            self.serve_gateway(listener, name, tls, routes);
+            self.serve_gateway(listener, name, tls, routes, shortcut);
         });
         Ok(address)
     }
