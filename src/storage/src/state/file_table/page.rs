@@ -34,11 +34,26 @@ struct Entry<'a> {
 }
 
 impl<'a> Entry<'a> {
+    #[inline(always)]
     fn read(fields: &mut Fields<'a>) -> Option<Self> {
-        let mut length = || u32::try_from(fields.varint()?).ok();
-        let (shared, rest_bytes, place_bytes) = (length()?, length()?, length()?);
+        let ([shared, rest_bytes, place_bytes], after) = match fields.0.split_first_chunk::<3>()? {
+            // Most lengths have one byte.
+            (&[shared, rest, place], after) if (shared | rest | place) < 0x80 => {
+                ([u32::from(shared), u32::from(rest), u32::from(place)], Fields(after))
+            }
+            _ => Self::read_lengths(*fields)?,
+        };
+        *fields = after;
         let (rest, place) = (fields.bytes(rest_bytes)?, fields.bytes(place_bytes)?);
         Some(Self { shared: shared as usize, rest, place })
+    }
+
+    /// The lengths at the start of an entry, and the bytes after them.
+    #[cold]
+    fn read_lengths(mut fields: Fields<'a>) -> Option<([u32; 3], Fields<'a>)> {
+        let mut length = || u32::try_from(fields.varint()?).ok();
+        let lengths = [length()?, length()?, length()?];
+        Some((lengths, fields))
     }
 
     /// Replaces the previous key by that of this entry.
@@ -269,6 +284,20 @@ mod tests {
     use super::*;
 
     proptest! {
+        #[test]
+        fn entry_with_short_and_long_lengths_is_read_as_written(lengths in [120..136_usize, 120..136, 120..136]) {
+            let (shared, rest, place) = (lengths[0], vec![1_u8; lengths[1]], vec![2_u8; lengths[2]]);
+            let mut encoded = Encoded::new();
+            Entry { shared, rest: &rest, place: &place }.write(&mut encoded);
+            let mut fields = Fields(&encoded);
+            let entry = Entry::read(&mut fields).unwrap();
+            prop_assert_eq!((entry.shared, entry.rest, entry.place), (shared, &rest[..], &place[..]));
+            prop_assert!(fields.is_empty());
+            for end in (0..8).chain([encoded.len() - 1]) {
+                prop_assert!(Entry::read(&mut Fields(&encoded[..end])).is_none());
+            }
+        }
+
         #[test]
         fn changed_page_matches_its_model(
             writes in prop::collection::vec((prop::collection::vec(0u8..2, 0..5), any::<Option<u8>>()), 0..100),
