@@ -59,7 +59,9 @@ impl Sorted {
 
     /// Adds a pair at the position that a search has returned.
     pub(super) fn insert(&mut self, at: usize, pair: Pair) {
-        if pair.key_slice().starts_with(&self.prefix) {
+        // A root starts empty. Without a prefix, its heads would be the leading zeros of IDs.
+        let needs_prefix = self.pairs.len() == 1 && self.prefix.is_empty();
+        if !needs_prefix && pair.key_slice().starts_with(&self.prefix) {
             self.heads.insert(at, head(pair.key_slice(), self.prefix.len()));
             self.pairs.insert(at, pair);
         } else {
