@@ -39,17 +39,33 @@ impl Sorted {
 
     /// The position of a key, or where it would be.
     pub(super) fn search(&self, key: &[u8]) -> Result<usize, usize> {
-        match key.get(..self.prefix.len()).unwrap_or(key).cmp(&self.prefix) {
-            Ordering::Less => return Err(0),
-            Ordering::Greater => return Err(self.pairs.len()),
-            Ordering::Equal => {}
+        let (prefix, heads) = (self.prefix.as_slice(), self.heads.as_slice());
+        if !prefix.is_empty() {
+            match key.get(..prefix.len()).unwrap_or(key).cmp(prefix) {
+                Ordering::Less => return Err(0),
+                Ordering::Greater => return Err(heads.len()),
+                Ordering::Equal => {}
+            }
         }
-        let head = head(key, self.prefix.len());
-        let start = self.heads.partition_point(|other| *other < head);
-        let equal = self.heads.iter().skip(start).take_while(|other| **other == head).count();
-        let candidates = self.pairs.get(start..start + equal).unwrap_or_default();
-        let found = candidates.binary_search_by(|pair| pair.key_slice().cmp(key));
-        found.map(|at| start + at).map_err(|at| start + at)
+        let head = head(key, prefix.len());
+        let mut start = heads.partition_point(|other| *other < head);
+        let mut end = match heads.get(start..).unwrap_or_default() {
+            [_, second, later @ ..] if *second == head => {
+                start + 2 + later.partition_point(|other| *other == head)
+            }
+            [first, ..] if *first == head => start + 1,
+            _ => start,
+        };
+        // Unlike `binary_search_by`, this ends at a match and compares no key twice.
+        while start < end {
+            let middle = (start + end) / 2;
+            match self.pairs.get(middle).map(|pair| pair.key_slice().cmp(key)) {
+                Some(Ordering::Equal) => return Ok(middle),
+                Some(Ordering::Less) => start = middle + 1,
+                _ => end = middle,
+            }
+        }
+        Err(start)
     }
 
     /// Replaces the pair at a position by one with the same key.
@@ -77,8 +93,38 @@ impl Sorted {
 }
 
 /// The four bytes of a key after a prefix, filled with zeros. A smaller head means a smaller key.
+#[inline]
 fn head(key: &[u8], prefix_bytes: usize) -> u32 {
-    let rest = key.get(prefix_bytes..).unwrap_or_default();
-    let padded = || std::array::from_fn(|at| rest.get(at).copied().unwrap_or(0));
-    u32::from_be_bytes(rest.first_chunk().copied().unwrap_or_else(padded))
+    match *key.get(prefix_bytes..).unwrap_or_default() {
+        [a, b, c, d, ..] => u32::from_be_bytes([a, b, c, d]),
+        [a, b, c] => u32::from_be_bytes([a, b, c, 0]),
+        [a, b] => u32::from_be_bytes([a, b, 0, 0]),
+        [a] => u32::from_be_bytes([a, 0, 0, 0]),
+        [] => 0,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn search_matches_binary_search_of_whole_keys(
+            keys in prop::collection::vec((0..8_usize, prop::collection::vec(0..3_u8, 0..4)), 0..60),
+        ) {
+            let mut sorted = Sorted::default();
+            for (zeros, end) in keys {
+                let key = [vec![0; zeros], end].concat();
+                let found = sorted.search(&key);
+                prop_assert_eq!(found, sorted.pairs().binary_search_by(|pair| pair.key_slice().cmp(key.as_slice())));
+                match found {
+                    Ok(at) => drop(sorted.remove(at)),
+                    Err(at) => sorted.insert(at, Pair::new(&key, &[]).unwrap()),
+                }
+            }
+        }
+    }
 }
