@@ -9,6 +9,9 @@ use super::{Table, disk_bytes, memory_bytes};
 /// The length of the counted prefixes: a primitive or its contents, and the type of a record.
 const PREFIX_BYTES: usize = 9;
 
+/// The changes of this many prefixes are collected before the tree is written.
+const RECENT_MAX: usize = if cfg!(test) { 3 } else { 16 };
+
 /// The size of some pairs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Size {
@@ -42,38 +45,41 @@ impl Size {
 #[derive(Clone, Default)]
 pub(super) struct Sizes {
     tree: Tree,
-    /// The last prefix that has changed, and the difference that is not in the tree yet. Most changes have the same prefix.
-    recent: ([u8; PREFIX_BYTES], Size),
+    /// The last prefixes that have changed, each with the difference that is not in the tree yet.
+    recent: Vec<([u8; PREFIX_BYTES], Size)>,
 }
 
 impl Sizes {
     /// Counts a write. The last two arguments are the lengths of the value before and after it. A short key is not counted.
     pub(super) fn change(&mut self, table: Table, key: &[u8], before: Option<usize>, after: Option<usize>) {
-        let Some(prefix) = key.first_chunk().filter(|_| before != after) else { return };
-        if *prefix != self.recent.0 {
+        let Some(prefix) = key.first_chunk::<PREFIX_BYTES>().filter(|_| before != after) else { return };
+        let size = |value: Option<usize>| value.map(|it| Size::of_pair(table, key, it)).unwrap_or_default();
+        let difference = size(after).minus(size(before));
+        if let Some((_, sum)) = self.recent.iter_mut().rfind(|(other, _)| other == prefix) {
+            *sum = sum.plus(difference);
+            return;
+        }
+        if self.recent.len() == RECENT_MAX {
             self.store_recent();
         }
-        let size = |value: Option<usize>| value.map(|it| Size::of_pair(table, key, it)).unwrap_or_default();
-        self.recent = (*prefix, self.recent.1.plus(size(after)).minus(size(before)));
+        self.recent.push((*prefix, difference));
     }
 
     fn store_recent(&mut self) {
-        let (prefix, difference) = std::mem::take(&mut self.recent);
-        if difference == Size::default() {
-            return;
+        for (prefix, difference) in self.recent.drain(..).filter(|(_, sum)| *sum != Size::default()) {
+            let size = self.tree.get(&prefix).map(Size::decode).unwrap_or_default().plus(difference);
+            match Pair::new(&prefix, [size.pairs, size.bytes].map(u64::to_le_bytes).as_flattened()) {
+                Ok(pair) if size.pairs > 0 => self.tree.insert(pair),
+                _ => self.tree.remove(&prefix),
+            };
         }
-        let size = self.tree.get(&prefix).map(Size::decode).unwrap_or_default().plus(difference);
-        match Pair::new(&prefix, [size.pairs, size.bytes].map(u64::to_le_bytes).as_flattened()) {
-            Ok(pair) if size.pairs > 0 => self.tree.insert(pair),
-            _ => self.tree.remove(&prefix),
-        };
     }
 
     /// The size of the pairs with a prefix of up to [`PREFIX_BYTES`].
     pub(super) fn of(&self, prefix: &[u8]) -> Size {
         let stored = self.tree.ascending(prefix).take_while(|pair| pair.key_slice().starts_with(prefix));
-        let recent = if self.recent.0.starts_with(prefix) { self.recent.1 } else { Size::default() };
-        stored.map(Size::decode).fold(recent, Size::plus)
+        let recent = self.recent.iter().filter(|(other, _)| other.starts_with(prefix)).map(|(_, sum)| *sum);
+        stored.map(Size::decode).chain(recent).fold(Size::default(), Size::plus)
     }
 }
 
