@@ -1,5 +1,7 @@
 //! Sequential reader for the fields of persisted formats. All integers are little-endian.
 
+use smallvec::SmallVec;
+
 /// The unread bytes. Every read takes bytes from the front, and returns `None` if there are not enough.
 #[derive(Clone, Copy)]
 pub(crate) struct Fields<'a>(pub(crate) &'a [u8]);
@@ -53,12 +55,13 @@ impl<'a> Fields<'a> {
 }
 
 /// Appends a number for [`Fields::varint`].
-pub(crate) fn write_varint(mut number: u64, encoded: &mut impl Extend<u8>) {
+#[inline]
+pub(crate) fn write_varint<const N: usize>(mut number: u64, encoded: &mut SmallVec<[u8; N]>) {
     while number >= 0x80 {
-        encoded.extend([number as u8 | 0x80]);
+        encoded.push(number as u8 | 0x80);
         number >>= 7;
     }
-    encoded.extend([number as u8]);
+    encoded.push(number as u8);
 }
 
 /// The version in a header of magic (8), checksum (4), version (4) and more fields, if it is greater than `known`.

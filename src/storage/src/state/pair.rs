@@ -19,13 +19,20 @@ impl Pair {
     /// # Errors
     /// [`Fault`] for a key of 4 GiB or more.
     pub(super) fn new(key: &[u8], value: &[u8]) -> Result<Self, Fault> {
-        let length = u32::try_from(key.len())
-            .map_err(|_| Fault(format!("a key has {} bytes: use less than 4 GiB", key.len())))?;
+        if key.is_empty() || value.is_empty() {
+            return Self::from_joined(key.len(), if key.is_empty() { value } else { key });
+        }
         let mut joined = SmallVec::<[u8; 512]>::new();
         joined.reserve_exact(key.len() + value.len());
         joined.extend_from_slice(key);
         joined.extend_from_slice(value);
-        Ok(Self(ThinArc::from_header_and_slice(length, &joined)))
+        Self::from_joined(key.len(), &joined)
+    }
+
+    /// As [`Pair::new`], from a key that is followed by its value.
+    #[inline]
+    pub(super) fn from_joined(key_bytes: usize, joined: &[u8]) -> Result<Self, Fault> {
+        Ok(Self(ThinArc::from_header_and_slice(key_length(key_bytes)?, joined)))
     }
 
     /// A copy that does not keep the value in memory.
@@ -56,6 +63,11 @@ impl Pair {
     pub(super) fn value(&self) -> Blob {
         self.part(self.end_of_key()..self.0.slice.len())
     }
+}
+
+#[inline]
+fn key_length(bytes: usize) -> Result<u32, Fault> {
+    u32::try_from(bytes).map_err(|_| Fault(format!("a key has {bytes} bytes: use less than 4 GiB")))
 }
 
 /// The length of the common prefix of two keys.

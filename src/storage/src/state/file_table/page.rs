@@ -18,7 +18,7 @@ pub(super) const ENTRIES_MAX: usize = 32;
 /// Space for an entry with a typical key.
 const ENTRY_BYTES: usize = 96;
 
-/// The encoded entries of a page.
+/// The key of a page, followed by its encoded entries.
 type Encoded = SmallVec<[u8; 2_048]>;
 
 /// A decoded key.
@@ -72,9 +72,13 @@ impl<'a> Entry<'a> {
 
     /// Writes the entry after another key, with which it shares this many bytes. `previous` has the bytes that it omits now.
     fn write_sharing(self, shared: usize, previous: &[u8], into: &mut Encoded) {
-        let mut rest = Key::new();
-        rest.extend_from_slice(previous.get(shared..self.shared).unwrap_or_default());
-        rest.extend_from_slice(self.rest.get(shared.saturating_sub(self.shared)..).unwrap_or_default());
+        let restored = previous.get(shared..self.shared).unwrap_or_default();
+        let kept = self.rest.get(shared.saturating_sub(self.shared)..).unwrap_or_default();
+        if restored.is_empty() {
+            return Entry { shared, rest: kept, place: self.place }.write(into);
+        }
+        let mut rest = Key::from_slice(restored);
+        rest.extend_from_slice(kept);
         Entry { shared, rest: &rest, place: self.place }.write(into);
     }
 }
@@ -179,6 +183,7 @@ impl<'a, 'k> Cursor<'a, 'k> {
         let (mut encoded, mut before) = (Encoded::new(), Fields(self.before));
         // After the last entry, the key becomes that of the page.
         let page_key = if self.entry.is_some() { self.page.key_slice() } else { self.key };
+        encoded.extend_from_slice(page_key);
         if self.entry.is_none()
             && let Some(first) = Entry::read(&mut before)
         {
@@ -192,17 +197,19 @@ impl<'a, 'k> Cursor<'a, 'k> {
             next.write_sharing(self.shared, page_key, &mut encoded);
         }
         encoded.extend_from_slice(self.after);
-        Pair::new(page_key, &encoded)
+        Pair::from_joined(page_key.len(), &encoded)
     }
 
     /// The page without the key. `None` if the page does not have it, or ends with it.
     pub(super) fn remove(&self) -> Result<Option<Pair>, Fault> {
         let mut after = Fields(self.after);
         let Some((removed, next)) = self.found().zip(Entry::read(&mut after)) else { return Ok(None) };
-        let mut encoded = Encoded::from_slice(self.before);
+        let mut encoded = Encoded::new();
+        encoded.extend_from_slice(self.page.key_slice());
+        encoded.extend_from_slice(self.before);
         next.write_sharing(next.shared.min(removed.shared), self.key, &mut encoded);
         encoded.extend_from_slice(after.0);
-        Pair::new(self.page.key_slice(), &encoded).map(Some)
+        Pair::from_joined(self.page.key_slice().len(), &encoded).map(Some)
     }
 }
 
@@ -267,12 +274,13 @@ impl<'a> Page<'a> {
 pub(super) fn encode(entries: &[(&[u8], &[u8])]) -> Result<Option<Pair>, Fault> {
     let Some((last, _)) = entries.last() else { return Ok(None) };
     let (mut encoded, mut previous) = (Encoded::new(), *last);
+    encoded.extend_from_slice(last);
     for (key, place) in entries {
         let (shared, rest) = key.split_at(shared_bytes(key, previous));
         Entry { shared: shared.len(), rest, place }.write(&mut encoded);
         previous = key;
     }
-    Pair::new(last, &encoded).map(Some)
+    Pair::from_joined(last.len(), &encoded).map(Some)
 }
 
 #[cfg(test)]
