@@ -7,7 +7,7 @@ use super::sizes::{Size, Sizes};
 use super::tree::Tree;
 use super::{
     ArchivedPairs, Blob, ChunkDir, Fault, FileTables, KeyRange, Piece, Scan, StateHash, StateRead,
-    StateSnapshot, StateStore, Table, pair_bytes, read_and_write,
+    StateSnapshot, StateStore, Table, hash, pair_bytes, read_and_write,
 };
 
 /// A [`StateStore`] in memory. With a directory, it keeps the older values of [some tables](Table::is_in_files) in files. A
@@ -188,15 +188,17 @@ impl StateStore for MemoryStore {
         self.writes += 1;
         let old = match value {
             Some(value) => {
-                let old = tree.insert(Pair::new(key, value)?);
-                self.hash.add(table, key, value);
+                let added = hash::pair(table, key, value);
+                let old = tree.insert(Pair::with_hash(key, value, added)?);
+                self.hash.add_hash(added);
                 self.bytes += pair_bytes(table, key, value);
                 old
             }
             None => tree.remove(key),
         };
-        if let Some(value) = old.as_ref().map(Pair::value_slice) {
-            self.hash.remove(table, key, value);
+        if let Some(old) = &old {
+            let value = old.value_slice();
+            self.hash.remove_hash(old.kept_hash().unwrap_or_else(|| hash::pair(table, key, value)));
             self.bytes -= pair_bytes(table, key, value);
         }
         if table == Table::Data {

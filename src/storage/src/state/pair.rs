@@ -8,8 +8,17 @@ use triomphe::ThinArc;
 
 use super::Fault;
 
-/// The length of the key as the header, then the key and the value. The pointer takes one word.
-type Bytes = ThinArc<u32, u8>;
+/// A value of this size keeps its hash, which adds less than 2 % to it.
+const HASHED_BYTES_MIN: usize = 1_024;
+
+/// The key, the value and an optional hash. The pointer takes one word.
+type Bytes = ThinArc<Lengths, u8>;
+
+#[derive(Clone, Copy)]
+struct Lengths {
+    key: u32,
+    hash: u32,
+}
 
 /// A key and its value.
 #[derive(Clone)]
@@ -32,16 +41,37 @@ impl Pair {
     /// As [`Pair::new`], from a key that is followed by its value.
     #[inline]
     pub(super) fn from_joined(key_bytes: usize, joined: &[u8]) -> Result<Self, Fault> {
-        Ok(Self(ThinArc::from_header_and_slice(key_length(key_bytes)?, joined)))
+        Ok(Self(ThinArc::from_header_and_slice(Lengths { key: key_length(key_bytes)?, hash: 0 }, joined)))
+    }
+
+    /// As [`Pair::new`]. A large pair keeps its hash, so that its removal does not read the value.
+    #[inline]
+    pub(super) fn with_hash(key: &[u8], value: &[u8], hash: u128) -> Result<Self, Fault> {
+        if value.len() < HASHED_BYTES_MIN {
+            return Self::new(key, value);
+        }
+        let hash = hash.to_le_bytes();
+        let lengths = Lengths { key: key_length(key.len())?, hash: hash.len() as u32 };
+        let joined: Vec<u8> = [key, value, hash.as_slice()].concat();
+        Ok(Self(ThinArc::from_header_and_slice(lengths, &joined)))
+    }
+
+    /// The hash, if the pair has kept it.
+    pub(super) fn kept_hash(&self) -> Option<u128> {
+        self.0.slice.get(self.end_of_value()..)?.first_chunk().copied().map(u128::from_le_bytes)
     }
 
     /// A copy that does not keep the value in memory.
     pub(super) fn without_value(&self) -> Self {
-        Self(ThinArc::from_header_and_slice(self.0.header.header, self.key_slice()))
+        Self(ThinArc::from_header_and_slice(Lengths { hash: 0, ..self.0.header.header }, self.key_slice()))
     }
 
     fn end_of_key(&self) -> usize {
-        self.0.header.header as usize
+        self.0.header.header.key as usize
+    }
+
+    fn end_of_value(&self) -> usize {
+        self.0.slice.len() - self.0.header.header.hash as usize
     }
 
     fn part(&self, range: Range<usize>) -> Blob {
@@ -57,11 +87,11 @@ impl Pair {
     }
 
     pub(super) fn value_slice(&self) -> &[u8] {
-        self.0.slice.get(self.end_of_key()..).unwrap_or_default()
+        self.0.slice.get(self.end_of_key()..self.end_of_value()).unwrap_or_default()
     }
 
     pub(super) fn value(&self) -> Blob {
-        self.part(self.end_of_key()..self.0.slice.len())
+        self.part(self.end_of_key()..self.end_of_value())
     }
 }
 

@@ -101,6 +101,14 @@ proptest! {
         let (store, _dir) = on_disk();
         check(store, &writes);
     }
+
+    #[test]
+    fn pairs_with_and_without_kept_hash_match_the_model(
+        writes in prop::collection::vec((0..20_u8, prop::option::of(1_020..1_028_usize)), 0..100),
+    ) {
+        let writes = writes.into_iter().map(|(key, len)| (Table::Data as u8 - 1, vec![key], len.map(|len| vec![key; len])));
+        check(MemoryStore::default(), &writes.collect::<Vec<Write>>());
+    }
 }
 
 #[test]
