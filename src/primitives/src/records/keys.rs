@@ -249,14 +249,25 @@ pub(crate) fn registry_purge(primitive: PrimitiveId) -> [u8; 9] {
     tagged(b'p', primitive.get())
 }
 
-/// A key that usually needs no allocation.
-type InlineKey = SmallVec<[u8; 96]>;
+const INLINE_BYTES: usize = 96;
 
-#[inline]
-fn join<const N: usize>(parts: [&[u8]; N]) -> InlineKey {
-    let mut key = InlineKey::new();
-    for part in parts {
-        key.extend_from_slice(part);
+/// A key that usually needs no allocation.
+pub(crate) type InlineKey = SmallVec<[u8; INLINE_BYTES]>;
+
+/// Concatenates the parts of a key. Inlining turns the copy of a part with a fixed length into one instruction.
+#[inline(always)]
+pub(crate) fn join<const N: usize>(parts: [&[u8]; N]) -> InlineKey {
+    let length: usize = parts.iter().map(|part| part.len()).sum();
+    let mut key = if length <= INLINE_BYTES {
+        InlineKey::from_buf_and_len([0; INLINE_BYTES], length)
+    } else {
+        InlineKey::from_vec(vec![0; length])
+    };
+    let mut rest = key.as_mut_slice();
+    for part in &parts {
+        let (target, after) = rest.split_at_mut(part.len());
+        target.copy_from_slice(part);
+        rest = after;
     }
     key
 }
@@ -395,6 +406,15 @@ pub(crate) fn tagged(tag: u8, number: u64) -> [u8; 9] {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn join_concatenates_parts_of_any_length() {
+        let bytes = Vec::from_iter(1..=u8::MAX);
+        for length in 0..bytes.len() {
+            let (first, second) = bytes[..length].split_at(length / 3);
+            assert_eq!(join([first, b"", second]).as_slice(), &bytes[..length]);
+        }
+    }
 
     /// The layout is persisted: this test changes only together with a new format.
     #[test]
