@@ -160,7 +160,7 @@ impl<'a> View<'a> {
 
     /// Whether a record exists. Unlike a read, this does not depend on the size of the value.
     pub(crate) fn contains(&self, record: Record, subkey: &[u8]) -> bool {
-        let key = keys::data(self.primitive, record, subkey);
+        let key = keys::data_inline(self.primitive, record, subkey);
         self.store.keys(self.table, KeyRange::prefix(&key)).next().is_some_and(|first| *first == *key)
     }
 
@@ -191,17 +191,12 @@ impl<'a> View<'a> {
         &self,
         record: Record,
     ) -> impl Iterator<Item = Result<(Vec<u8>, Blob), Fault>> + use<'a> {
-        self.store
-            .scan(self.table, keys::data_range(self.primitive, record, b""))
-            .map(|pair| pair.map(|(key, value)| (keys::subkey(&key).to_vec(), value)))
+        self.scan_from(record, b"")
     }
 
     /// The first item whose subkey is at least `subkey`.
     pub(crate) fn item_from(&self, subkey: &[u8]) -> Result<Option<(Vec<u8>, Blob)>, Fault> {
-        let start = keys::data(self.primitive, Record::Item, subkey);
-        let range = keys::data_range(self.primitive, Record::Item, b"").starting_at(start);
-        let first = self.store.scan(self.table, range).next().transpose()?;
-        Ok(first.map(|(key, value)| (keys::subkey(&key).to_vec(), value)))
+        self.scan_from(Record::Item, subkey).next().transpose()
     }
 
     /// All structured records of one kind whose subkeys are numbers, in numeric order.
@@ -210,7 +205,7 @@ impl<'a> View<'a> {
         record: Record,
         name: &'static str,
     ) -> impl Iterator<Item = Outcome<(u64, M)>> + use<'a, M> {
-        let pairs = self.store.scan(self.table, keys::data_range(self.primitive, record, b""));
+        let pairs = self.store.scan(self.table, keys::data_from(self.primitive, record, b""));
         pairs.map(move |pair| {
             let (key, value) = pair?;
             let number = keys::subkey_number(keys::subkey(&key)).ok_or_else(|| Failure::unreadable(name))?;
@@ -225,8 +220,8 @@ impl<'a> View<'a> {
         before: &[u8],
     ) -> Result<Option<(Vec<u8>, Blob)>, Fault> {
         let range = KeyRange::between(
-            keys::data(self.primitive, record, b""),
-            keys::data(self.primitive, record, before),
+            keys::data_inline(self.primitive, record, b""),
+            keys::data_inline(self.primitive, record, before),
         );
         let last = self.store.scan_back(self.table, range).next().transpose()?;
         Ok(last.map(|(key, value)| (keys::subkey(&key).to_vec(), value)))
@@ -238,8 +233,7 @@ impl<'a> View<'a> {
         record: Record,
         from: &[u8],
     ) -> impl Iterator<Item = Result<(Vec<u8>, Blob), Fault>> + use<'a> {
-        let range = keys::data_range(self.primitive, record, b"");
-        let pairs = self.store.scan(self.table, range.starting_at(keys::data(self.primitive, record, from)));
+        let pairs = self.store.scan(self.table, keys::data_from(self.primitive, record, from));
         pairs.map(|pair| pair.map(|(key, value)| (keys::subkey(&key).to_vec(), value)))
     }
 

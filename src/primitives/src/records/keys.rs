@@ -375,6 +375,13 @@ pub(crate) fn data_range(primitive: PrimitiveId, record: Record, prefix: &[u8]) 
     KeyRange::prefix(data_inline(primitive, record, prefix))
 }
 
+/// The records of one kind in one primitive whose subkey is at least `from`.
+pub(crate) fn data_from(primitive: PrimitiveId, record: Record, from: &[u8]) -> KeyRange {
+    let mut end = [record as u8 + 1; 9];
+    end[..8].copy_from_slice(&primitive.get().to_be_bytes());
+    KeyRange::between(data_inline(primitive, record, from), end)
+}
+
 /// A key of `Chunks`.
 pub(crate) fn chunk(contents: PrimitiveId, content: u64, number: u64) -> Vec<u8> {
     [chunks_of(contents, content), number.to_be_bytes().to_vec()].concat()
@@ -429,6 +436,19 @@ mod tests {
         assert_eq!(data(primitive, Record::Item, b"k"), b"\x01\x02\x03\x04\x05\x06\x07\x08\x01k");
         let stored = timer(Timer { deadline: LogTime(1), index: Index(2) }, primitive, b"k");
         assert_eq!(stored, b"\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\x02\x01\x02\x03\x04\x05\x06\x07\x08k");
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn data_from_is_the_rest_of_the_records(id: u64, from: Vec<u8>) {
+            for primitive in [PrimitiveId(id), PrimitiveId(u64::MAX)] {
+                for record in [Record::Header, Record::Item, Record::Unused] {
+                    let all = data_range(primitive, record, b"");
+                    assert_eq!(data_from(primitive, record, b""), all);
+                    assert_eq!(data_from(primitive, record, &from), all.starting_at(data(primitive, record, &from)));
+                }
+            }
+        }
     }
 
     #[test]

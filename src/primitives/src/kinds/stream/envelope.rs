@@ -132,8 +132,7 @@ const fn has_suffixes(table: &View<'_>) -> bool {
 
 /// The subkeys in a table from a sequence number on.
 fn subkeys<'a>(table: &View<'a>, from: u64) -> impl Iterator<Item = Vec<u8>> + use<'a> {
-    let start = keys::data(table.primitive, Record::Item, &from.to_be_bytes());
-    let range = keys::data_range(table.primitive, Record::Item, b"").starting_at(start);
+    let range = keys::data_from(table.primitive, Record::Item, &from.to_be_bytes());
     table.store.keys(table.table, range).map(|key| keys::subkey(&key).to_vec())
 }
 
