@@ -9,7 +9,7 @@ use synod_types::LogTime;
 
 use crate::engine::context::{Context, Failure, Outcome, View};
 use crate::engine::timers::StoredTimer;
-use crate::records::keys::{Record, Timer};
+use crate::records::keys::{self, Record, Timer};
 
 const FORMAT: u8 = 1;
 
@@ -77,6 +77,6 @@ fn first(view: &View<'_>) -> Outcome<Option<(Timer, Vec<u8>)>> {
     Ok(Some((timer, subkey.to_vec())))
 }
 
-fn key(timer: Timer, subkey: &[u8]) -> Vec<u8> {
-    [&timer.deadline.get().to_be_bytes(), &timer.index.get().to_be_bytes(), subkey].concat()
+fn key(timer: Timer, subkey: &[u8]) -> keys::InlineKey {
+    keys::join([&timer.deadline.get().to_be_bytes(), &timer.index.get().to_be_bytes(), subkey])
 }

@@ -28,7 +28,7 @@ type Change = (i64, Vec<u8>);
 
 /// Records a change. `number` counts the changes of the revision.
 pub(super) fn add(contents: &mut Context<'_>, revision: i64, number: u32, key: &[u8]) -> Outcome<()> {
-    Ok(contents.put(Record::Change, &subkey(revision, number), &[&[SINGLE], key].concat())?)
+    Ok(contents.put(Record::Change, &subkey(revision, number), &keys::join([&[SINGLE], key]))?)
 }
 
 /// Packs the latest changes if that is due. Call it after the last of the `count` changes of each revision. Large revisions
@@ -46,12 +46,11 @@ pub(super) fn pack(contents: &mut Context<'_>) -> Outcome<()> {
     let latest = view.store.scan_back(Table::Data, keys::data_range(view.primitive, Record::Change, b""));
     let singles =
         latest.take_while(|pair| pair.as_ref().map_or(true, |(_, stored)| stored.first() == Some(&SINGLE)));
-    let mut records: Vec<_> = singles
-        .map(|pair| pair.map(|(key, stored)| (keys::subkey(&key).to_vec(), stored)))
-        .collect::<Result<_, _>>()?;
+    let mut records: Vec<_> = singles.collect::<Result<_, _>>()?;
     records.reverse();
     let (mut changes, mut key_bytes) = (Vec::with_capacity(PACKED_MAX), 0);
-    for (position, (subkey, stored)) in records.iter().enumerate() {
+    for (position, (key, stored)) in records.iter().enumerate() {
+        let subkey = keys::subkey(key);
         decode(subkey, stored, &mut changes).ok_or_else(unreadable)?;
         contents.delete(Record::Change, subkey)?;
         key_bytes += stored.len();
@@ -144,8 +143,8 @@ pub(super) fn take_before(contents: &mut Context<'_>, end: i64, count: usize) ->
     Ok(taken)
 }
 
-fn subkey(revision: i64, number: u32) -> Vec<u8> {
-    [&revision.to_be_bytes()[..], &number.to_be_bytes()].concat()
+fn subkey(revision: i64, number: u32) -> keys::InlineKey {
+    keys::join([&revision.to_be_bytes(), &number.to_be_bytes()])
 }
 
 /// The key of a record in `Archive`.

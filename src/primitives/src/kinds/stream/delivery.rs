@@ -70,8 +70,8 @@ impl Consumer {
     }
 
     /// The subkey of a pending message.
-    fn place(&self, receipt: &Receipt) -> Vec<u8> {
-        [&self.number.to_be_bytes()[..], &receipt.place()].concat()
+    fn place(&self, receipt: &Receipt) -> keys::InlineKey {
+        keys::join([&self.number.to_be_bytes(), &receipt.place()])
     }
 }
 

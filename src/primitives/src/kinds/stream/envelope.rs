@@ -17,6 +17,9 @@ use crate::records::keys::{self, Record};
 /// The store does not [count](synod_storage::state::pair_bytes) a suffix after this byte. No protobuf message starts with it.
 const UNCOUNTED: u8 = 0;
 
+/// Enough space for a subkey without its subject.
+const NUMBERS_BYTES: usize = 40;
+
 /// The end of a subkey. The tags are persisted: they and their meaning never change.
 #[derive(Clone, PartialEq, prost::Message)]
 struct Suffix {
@@ -48,7 +51,8 @@ pub(super) struct Envelope {
 
 /// The subkey of a new message.
 pub(super) fn subkey(contents: &View<'_>, sequence: u64, message: &Message) -> Vec<u8> {
-    let mut subkey = sequence.to_be_bytes().to_vec();
+    let mut subkey = Vec::with_capacity(NUMBERS_BYTES + message.subject.len());
+    subkey.extend_from_slice(&sequence.to_be_bytes());
     if contents.environment.has(Feature::UncountedEnvelopes) {
         subkey.push(UNCOUNTED);
     }

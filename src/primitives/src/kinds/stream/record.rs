@@ -238,8 +238,8 @@ impl Receipt {
 }
 
 /// The subkey of a message in the order of its subject. Subjects contain no 0 byte.
-pub(super) fn of_subject(subject: &str, sequence: u64) -> Vec<u8> {
-    [subject.as_bytes(), b"\0", &sequence.to_be_bytes()].concat()
+pub(super) fn of_subject(subject: &str, sequence: u64) -> keys::InlineKey {
+    keys::join([subject.as_bytes(), b"\0", &sequence.to_be_bytes()])
 }
 
 /// The size of a message in the stream.
