@@ -1,6 +1,6 @@
 //! The context of a running command: the environment, and the store limited to one primitive.
 
-use bytes::{Buf as _, Bytes};
+use bytes::{Buf, Bytes};
 use prost::Message;
 use synod_proto::map::v1::Transaction;
 use synod_proto::primitive::v1::FenceGuard;
@@ -276,10 +276,17 @@ pub(crate) fn encode(message: &impl Message) -> Vec<u8> {
 
 /// Decodes a structured record. `name` describes it in the fault that is returned if it cannot be decoded.
 pub(crate) fn decode<M: Message + Default>(stored: Blob, name: &str) -> Outcome<M> {
-    let mut message = Bytes::from_owner(stored);
-    let format = message.try_get_u8();
-    let message = if format == Ok(FORMAT) { M::decode(message).ok() } else { None };
+    // Sharing the stored bytes costs an allocation. A message without a destructor has no field that could share them.
+    let message: Option<M> = if const { std::mem::needs_drop::<M>() } {
+        decode_from(Bytes::from_owner(stored))
+    } else {
+        decode_from(&*stored)
+    };
     message.ok_or_else(|| Failure::unreadable(name))
+}
+
+fn decode_from<M: Message + Default>(mut stored: impl Buf) -> Option<M> {
+    if stored.try_get_u8() == Ok(FORMAT) { M::decode(stored).ok() } else { None }
 }
 
 /// Read and write access to one primitive while one command runs.
@@ -566,5 +573,26 @@ impl Context<'_> {
     /// Removes all records of `contents` in the table `Archive`, however many there are.
     pub(crate) fn discard_archived(&mut self, contents: u64) -> Result<(), Fault> {
         contents::discard_archived(self.store, &self.environment, contents.to_be_bytes().to_vec())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use synod_storage::state::MemoryStore;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn borrowed_record_decodes_like_a_shared_one(number: u64, format in 0u8..3, length in 0usize..16) {
+            let (mut store, mut value) = (MemoryStore::default(), encode(&number));
+            value[0] = format;
+            value.truncate(length);
+            store.put(Table::Data, b"k", &value).unwrap();
+            let stored = store.get(Table::Data, b"k").unwrap().unwrap();
+            let shared: Option<u64> = decode_from(Bytes::from(value));
+            prop_assert_eq!(decode::<u64>(stored, "number").ok(), shared);
+        }
     }
 }
