@@ -266,6 +266,15 @@ impl<'a> View<'a> {
     }
 }
 
+/// As [`encode`], for a record that is only borrowed. A small one needs no allocation.
+fn with_encoded<T>(message: &impl Message, write: impl FnOnce(&[u8]) -> T) -> T {
+    let mut buffer = [FORMAT; 512];
+    let Some(value) = buffer.get_mut(..1 + message.encoded_len()) else { return write(&encode(message)) };
+    let (_format, mut fields) = value.split_at_mut(1);
+    message.encode_raw(&mut fields);
+    write(value)
+}
+
 /// Encodes a structured record.
 pub(crate) fn encode(message: &impl Message) -> Vec<u8> {
     let mut value = Vec::with_capacity(1 + message.encoded_len());
@@ -411,7 +420,7 @@ impl<'a> Context<'a> {
         subkey: &[u8],
         message: &impl Message,
     ) -> Result<(), Fault> {
-        self.put(record, subkey, &encode(message))
+        with_encoded(message, |value| self.put(record, subkey, value))
     }
 
     /// Stores or removes the progress of a clear.
@@ -557,7 +566,7 @@ impl Context<'_> {
 
     /// Sets a structured record in the table `Archive`.
     pub(crate) fn archive(&mut self, key: &[u8], message: &impl Message) -> Result<(), Fault> {
-        self.put_archived(key, &encode(message))
+        with_encoded(message, |value| self.put_archived(key, value))
     }
 
     /// Sets a record in the table `Archive`. The value must start with a format byte.
@@ -582,6 +591,14 @@ mod tests {
     use synod_storage::state::MemoryStore;
 
     use super::*;
+
+    #[test]
+    fn borrowed_record_encodes_like_an_owned_one() {
+        for length in 0..1_024 {
+            let message = Bytes::from(vec![7_u8; length]);
+            with_encoded(&message, |value| assert_eq!(value, encode(&message)));
+        }
+    }
 
     proptest! {
         #[test]
