@@ -63,8 +63,11 @@ pub(crate) struct Metered<'a, S> {
     store: S,
     meter: &'a Meter,
     /// What the writes have replaced. `None` if they cannot be undone.
-    journal: Option<Vec<(Table, Key, Previous)>>,
+    journal: Option<Journal>,
 }
+
+/// Most commands have so few writes that they need no allocation.
+type Journal = SmallVec<[(Table, Key, Previous); 8]>;
 
 type Key = SmallVec<[u8; 48]>;
 
@@ -91,7 +94,7 @@ impl<'a, S> Metered<'a, S> {
 
     /// A store whose writes can be [undone](Self::undo).
     pub(crate) fn with_journal(store: S, meter: &'a Meter) -> Self {
-        Self { store, meter, journal: Some(Vec::new()) }
+        Self { store, meter, journal: Some(Journal::new()) }
     }
 
     fn charge(&self, work: u64) -> Result<(), Fault> {
