@@ -92,17 +92,18 @@ fn choose(
         succeeded = succeeded && compare::holds(view, compare, budget)?;
     }
     let operations = if succeeded { success } else { failure };
-    let step = |RequestOp { request }: RequestOp| {
-        Ok(match request {
+    let mut steps = Vec::with_capacity(operations.len());
+    for RequestOp { request } in operations {
+        steps.push(match request {
             Some(Request::RequestRange(range)) => Step::Range(range),
             Some(Request::RequestPut(put)) => Step::Put(put, None),
             Some(Request::RequestDeleteRange(delete)) => Step::Delete(delete),
             Some(Request::RequestTxn(nested)) => Step::Transaction(choose(view, nested, budget)?),
             // The validation has rejected it.
             None => Step::Range(RangeRequest::default()),
-        })
-    };
-    Ok(Branch { succeeded, steps: operations.into_iter().map(step).collect::<Outcome<_>>()? })
+        });
+    }
+    Ok(Branch { succeeded, steps })
 }
 
 impl Branch {
