@@ -12,7 +12,9 @@ use synod_proto::primitive::v1::command::Operation;
 use synod_proto::types::v1 as wire;
 use synod_storage::state::Fault;
 use synod_types::internal::{Feature, Reason};
-use synod_types::{Error, ErrorCode, FeatureLevel, Index, LogTime, PrimitiveId, Sequence, SessionId};
+use synod_types::{
+    Error, ErrorCode, FeatureLevel, Index, LogTime, PrimitiveId, PrimitiveKind, Sequence, SessionId,
+};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::chosen_sessions::{self, Name};
@@ -50,6 +52,11 @@ type Logged<'a> = Option<(Command, usize, Option<&'a Restriction>)>;
 /// Whether a full volume rejects a command at feature level 2.
 const fn fills_volume(operation: &Operation) -> bool {
     matches!(operation, Operation::StreamPublish(_) | Operation::QueuePush(_) | Operation::ObjectsAppend(_))
+}
+
+/// Whether the primitive of a command might have a type of release `cd5f0c6`.
+fn might_have_legacy_id(command: &Command) -> bool {
+    command.operation.as_ref().and_then(Operation::kind).is_none_or(|kind| kind <= PrimitiveKind::Election)
 }
 
 /// Whether a command was not executed, and must be sent again after another one has ended.
@@ -389,7 +396,8 @@ impl Machine {
         };
         let primitive = PrimitiveId(command.primitive);
         let is_configured = matches!(command.operation, Some(Operation::Create(_) | Operation::Delete(_)));
-        let (can_create, records) = (is_configured || command.first_use.is_some(), self.store.len());
+        let can_create = is_configured || (command.first_use.is_some() && might_have_legacy_id(&command));
+        let records = self.store.len();
         let observer = StepObserver::before(&*self.store, &environment, &command)?;
         let result = primitives::apply(&mut *self.store, environment, command, &mut self.changes)?;
         self.wait = self.settle()?;
