@@ -47,7 +47,7 @@ struct RequestId {
 }
 
 /// The command of a proposal, its size and its restriction. `None` if the log has only its hash.
-type Logged<'a> = Option<(Command, usize, Option<&'a Restriction>)>;
+type Logged<'a> = Option<(Box<Command>, usize, Option<&'a Restriction>)>;
 
 /// Whether a full volume rejects a command at feature level 2.
 const fn fills_volume(operation: &Operation) -> bool {
@@ -88,6 +88,7 @@ impl Machine {
         }
         self.fire_timers(time, batch.timers_max, effects)?;
         self.context.applied.time = time;
+        effects.outcomes.reserve(commands.len());
         for (proposal, command) in batch.proposals.into_iter().zip(commands) {
             self.context.applied.index = self.context.applied.index.next();
             let outcome = self.apply_proposal(proposal, command, effects)?;
@@ -127,7 +128,7 @@ impl Machine {
     fn apply_proposal(
         &mut self,
         proposal: Proposal,
-        command: Option<Command>,
+        command: Option<Box<Command>>,
         effects: &mut Effects,
     ) -> Result<Outcome, Fault> {
         let Proposal { session_id, sequence, acknowledged, body, user, restriction, chosen_session } =
@@ -399,7 +400,7 @@ impl Machine {
         let can_create = is_configured || (command.first_use.is_some() && might_have_legacy_id(&command));
         let records = self.store.len();
         let observer = StepObserver::before(&*self.store, &environment, &command)?;
-        let result = primitives::apply(&mut *self.store, environment, command, &mut self.changes)?;
+        let result = primitives::apply(&mut *self.store, environment, *command, &mut self.changes)?;
         self.wait = self.settle()?;
         if let Some(observer) = observer {
             self.steps.extend(observer.after(&*self.store)?);

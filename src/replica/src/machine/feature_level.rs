@@ -261,14 +261,15 @@ impl Features {
 /// A log entry that this version knows completely.
 pub(crate) struct DecodedBatch {
     pub(crate) batch: Batch,
-    /// The command of each proposal, if it has one.
-    pub(crate) commands: Vec<Option<Command>>,
+    /// The command of each proposal, if it has one. A command is large, and passes through many functions.
+    pub(crate) commands: Vec<Option<Box<Command>>>,
 }
 
 /// Decodes a command that this version knows completely. Decoding ignores unknown fields, but then the command is shorter
 /// than its encoding. Decoding keeps unknown enum values, so every enum of Synod in a command needs a check here.
-fn decode_command(encoded: &Bytes) -> Result<Command, Error> {
-    let command = Command::decode(encoded.clone())
+fn decode_command(encoded: &Bytes) -> Result<Box<Command>, Error> {
+    let (mut command, mut rest) = (Box::<Command>::default(), encoded.clone());
+    Command::merge(&mut command, &mut rest)
         .map_err(|_| Error::new(ErrorCode::Invalid, "invalid command: cannot be decoded"))?;
     let is_known = match &command.operation {
         None => false,
