@@ -17,7 +17,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use synod_primitives::{application_of, application_of_command, required_level, required_level_of_query};
-use synod_proto::log::v1::proposal::Body as ProposalBody;
 use synod_proto::log::v1::{Proposal, Restriction};
 use synod_proto::primitive::v1::command::Operation as Write;
 use synod_proto::primitive::v1::query::Operation as Query;
@@ -114,26 +113,24 @@ impl Callers {
         &self,
         client: ClientId,
         proposal: Proposal,
+        command: Option<&Command>,
         machine: &Machine,
     ) -> Result<Proposal, Error> {
         let Some(caller) = self.0.get(&client) else { return Ok(proposal) };
-        let restriction = match &proposal.body {
-            Some(ProposalBody::Command(command)) => {
-                let command = Command::decode(command.clone()).ok();
-                let unsupported = || Error::new(ErrorCode::NotSupported, "this command is not supported");
-                let command = command.filter(|it| it.operation.is_some()).ok_or_else(unsupported)?;
+        let restriction = match command {
+            Some(command) => {
                 let level = command.operation.as_ref().map_or(AccessLevel::Administer, required_level);
                 // The primitive stores the fencing token, also if the operation only reads.
                 let level = if command.guard.is_some() { level.max(AccessLevel::Write) } else { level };
                 let restriction = caller.restriction(level);
                 if let Some(nowhere) = restriction.as_ref().filter(|it| it.applications.is_empty()) {
-                    let application = application_of_command(machine.store(), &command).ok().flatten();
+                    let application = application_of_command(machine.store(), command).ok().flatten();
                     let group = &machine.configuration().group;
                     return Err(denial(nowhere, group, application.as_deref()));
                 }
                 restriction
             }
-            _ => None,
+            None => None,
         };
         Ok(Proposal { user: caller.id, restriction, ..proposal })
     }

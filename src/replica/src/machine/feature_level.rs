@@ -165,13 +165,13 @@ impl Features {
         Err(Error::new(ErrorCode::NotSupported, message))
     }
 
-    /// Checks that all members know everything in a proposal, before the leader of this term logs it.
+    /// Checks that all members know everything in a proposal, before the leader of this term logs it. Returns its command.
     pub(crate) fn check_for_log(
         &self,
         proposal: &Proposal,
         machine: &Machine,
         term: Term,
-    ) -> Result<(), Error> {
+    ) -> Result<Option<Box<Command>>, Error> {
         let checked = self.check_proposal(proposal, machine.configuration().feature_level);
         // Otherwise, the level might be higher, and an earlier attempt of the request might have been executed.
         let is_level_known = machine.applied().term == term;
@@ -181,15 +181,20 @@ impl Features {
         checked
     }
 
-    /// Checks that all members of a partition with this level know everything in a proposal.
+    /// Checks that all members of a partition with this level know everything in a proposal. Returns its command.
     ///
     /// # Errors
     /// [`ErrorCode::NotSupported`] if not, and [`ErrorCode::Invalid`] if the command cannot be decoded.
-    pub(crate) fn check_proposal(&self, proposal: &Proposal, level: FeatureLevel) -> Result<(), Error> {
-        if let Some(Body::Command(command)) = &proposal.body {
-            decode_command(command)?;
-        }
-        self.first_above(level, proposal).map_or(Ok(()), |feature| {
+    pub(crate) fn check_proposal(
+        &self,
+        proposal: &Proposal,
+        level: FeatureLevel,
+    ) -> Result<Option<Box<Command>>, Error> {
+        let command = match &proposal.body {
+            Some(Body::Command(command)) => Some(decode_command(command)?),
+            _ => None,
+        };
+        self.first_above(level, proposal).map_or(Ok(command), |feature| {
             let message = format!(
                 "{} requires feature level {}, but the partition has level {level}: update Synod on all replicas, and \
                  raise spec.featureLevel if it is set",

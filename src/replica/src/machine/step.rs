@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use synod_primitives as primitives;
 use synod_primitives::internal::{Completed, References};
 use synod_proto::log::v1::Proposal;
-use synod_proto::log::v1::proposal::Body;
 use synod_proto::primitive::v1::Command;
 use synod_protocol::Entry;
 use synod_storage::internal::PieceId;
@@ -116,19 +115,19 @@ impl Machine {
     pub(crate) fn read_ahead(
         &self,
         proposal: &Proposal,
+        command: Option<&Command>,
         lost: &BTreeMap<String, (PieceId, String)>,
     ) -> Result<(), Fault> {
-        let Some(Body::Command(encoded)) = &proposal.body else { return Ok(()) };
+        let Some(command) = command else { return Ok(()) };
         if !self.store.files().is_some_and(FileTables::has_files) {
             return Ok(());
         }
-        let Ok(command) = Command::decode(encoded.clone()) else { return Ok(()) };
         let (store, environment) = (&*self.store, self.query_environment());
         let stored = lost.values().map(|(id, _)| id).filter(|id| self.has_piece(id));
-        let needed = primitives::internal::might_need(store, environment, &command, stored);
+        let needed = primitives::internal::might_need(store, environment, command, stored);
         let loss = needed.and_then(|needed| lost.iter().find(|(_, (id, _))| id == needed));
         match loss.map_or_else(
-            || primitives::internal::read_ahead(store, environment, &command),
+            || primitives::internal::read_ahead(store, environment, command),
             |(fault, _)| Err(Fault(fault.clone())),
         ) {
             Err(fault) if !self.has_result_of(proposal)? => Err(fault),

@@ -176,13 +176,14 @@ impl Replica {
             let message = "this client has too many unread replies: read them, then try again";
             return Err(Reason::TooManyRequests.error(message));
         }
-        self.options.features.check_for_log(&proposal, &self.machine, self.protocol.leadership().term)?;
-        let proposal = self.callers.authorize(client, proposal, &self.machine)?;
+        let command =
+            self.options.features.check_for_log(&proposal, &self.machine, self.protocol.leadership().term)?;
+        let proposal = self.callers.authorize(client, proposal, command.as_deref(), &self.machine)?;
         self.check_space(&proposal)?;
         // An earlier attempt of the request might still be in the log.
         let has_session = proposal.session_id != 0 || proposal.chosen_session.is_some();
         self.check_not_stuck().map_err(|error| error.with_ambiguity(has_session))?;
-        if let Err(fault) = self.machine.read_ahead(&proposal, &self.repairs.lost) {
+        if let Err(fault) = self.machine.read_ahead(&proposal, command.as_deref(), &self.repairs.lost) {
             return Err(self.repairs.error_for(fault)?.with_ambiguity(has_session));
         }
         self.proposals.push(proposal, waiter);
