@@ -145,8 +145,11 @@ impl Machine {
                 ))
             }
             (Some(body @ (Body::Command(_) | Body::RejectedCommand(_))), command) => {
+                // Only a stored result needs the hash.
+                let has_session = session != SessionId::default() || chosen_session.is_some();
                 let (bytes, hash) = match body {
-                    Body::Command(encoded) => (encoded.len(), xxh3_64(&encoded)),
+                    Body::Command(encoded) if has_session => (encoded.len(), xxh3_64(&encoded)),
+                    Body::Command(encoded) => (encoded.len(), 0),
                     Body::RejectedCommand(hash) => (0, hash),
                     _ => (0, 0),
                 };
