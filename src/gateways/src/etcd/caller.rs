@@ -23,7 +23,7 @@ use super::Settings;
 use super::calls::Calls;
 use super::errors::{awaiting_import, etcd, status};
 use super::feed::Feed;
-use super::identity::{self, Credentials, TokenKey};
+use super::identity::{self, Credentials, TokenKey, rare_header};
 use super::life::Gate;
 use super::snapshot::Snapshots;
 use super::watch_memory::WatchMemory;
@@ -109,14 +109,13 @@ impl Gateway {
     /// As [`Gateway::caller`], also if the caller requires a leader and there is none.
     pub(super) fn caller_without_leader<T>(&self, request: &Request<T>) -> Result<Caller, Status> {
         let metadata = request.metadata();
-        if metadata
-            .get("client-api-version")
+        if rare_header(metadata, "client-api-version")
             .is_some_and(|version| str::from_utf8(version.as_bytes()).is_err())
         {
             return Err(etcd(Code::InvalidArgument, "invalid client api version"));
         }
         let keyspace = self.keyspace()?.for_call(metadata, request.extensions()).map_err(status)?;
-        let requires_leader = metadata.get("hasleader").is_some_and(|value| value == "true");
+        let requires_leader = rare_header(metadata, "hasleader").is_some_and(|value| value == "true");
         let credentials = Credentials::of(request, self.keyspace()?, &self.token_key);
         Ok(Caller {
             keyspace,

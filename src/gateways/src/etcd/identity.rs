@@ -11,6 +11,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
+use axum::http::HeaderMap;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use parking_lot::Mutex;
@@ -21,6 +22,7 @@ use synod_proto::primitive::v1::command::Operation as Write;
 use synod_proto::primitive::v1::query::Operation as Read;
 use synod_types::{Error, ErrorCode, Index};
 use tonic::Request;
+use tonic::metadata::{AsciiMetadataValue, MetadataMap};
 
 /// How long a token is valid on every node.
 const LIFETIME: Duration = Duration::from_secs(24 * 3_600);
@@ -120,12 +122,18 @@ impl TokenKey {
     }
 }
 
+/// A header that most calls lack, by its lowercase name. A pass over their few names costs less than parsing and hashing one.
+pub(super) fn rare_header<'a>(metadata: &'a MetadataMap, name: &str) -> Option<&'a AsciiMetadataValue> {
+    let headers: &HeaderMap = metadata.as_ref();
+    if headers.keys().any(|key| key.as_str() == name) { metadata.get(name) } else { None }
+}
+
 impl Credentials {
     /// The credentials of a call.
     pub(super) fn of<T>(request: &Request<T>, keyspace: &Primitive, key: &Arc<TokenKey>) -> Self {
         let metadata = request.metadata();
         // Clients of the JSON gateway use the second name.
-        let token = metadata.get("token").or_else(|| metadata.get("authorization"));
+        let token = rare_header(metadata, "token").or_else(|| rare_header(metadata, "authorization"));
         if let Some(token) = token.and_then(|token| token.to_str().ok()).filter(|token| !token.is_empty()) {
             let text = token.strip_prefix("Bearer ").unwrap_or(token).to_owned();
             let (key, keyspace) = (key.clone(), keyspace.clone());
@@ -222,6 +230,20 @@ mod tests {
         let other = URL_SAFE_NO_PAD.encode(b"x".repeat(60));
         for invalid in ["", "x", &token[1..], &other] {
             assert_eq!(key(b"one").verify(invalid, now()), None, "{invalid}");
+        }
+    }
+
+    #[test]
+    fn rare_header_equals_the_plain_lookup() {
+        let names = ["token", "authorization", "hasleader", "token", "tokens"];
+        for subset in 0..1_u32 << names.len() {
+            let mut metadata = MetadataMap::new();
+            for (bit, name) in (0_u32..).zip(names).filter(|(bit, _)| (subset >> *bit) & 1 == 1) {
+                metadata.append(name, AsciiMetadataValue::from(bit));
+            }
+            for name in names {
+                assert_eq!(rare_header(&metadata, name), metadata.get(name), "{name} in {subset:b}");
+            }
         }
     }
 

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use axum::http::{HeaderMap, HeaderName};
 use synod_proto::session::v1::in_chosen_session::Request as InSession;
 use synod_proto::session::v1::{InChosenSession, KeepAlive, Propose, Reply, Request, reply, request};
 use synod_proto::types::v1::Error as WireError;
@@ -525,7 +526,9 @@ fn no_answer() -> Error {
 
 /// The timeout of a call from the header `grpc-timeout`: a number of at most 8 digits and a unit.
 pub(super) fn timeout_of(metadata: &MetadataMap) -> Option<Duration> {
-    let text = metadata.get("grpc-timeout")?.to_str().ok()?;
+    static NAME: HeaderName = HeaderName::from_static("grpc-timeout");
+    let headers: &HeaderMap = metadata.as_ref();
+    let text = headers.get(&NAME)?.to_str().ok()?;
     let (number, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
     let number: u64 = number.parse().ok().filter(|_| number.len() <= 8)?;
     match unit {
