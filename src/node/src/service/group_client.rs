@@ -3,7 +3,7 @@
 //! A replica on this node knows the leader of its partition. For other partitions, the node asks the one that has answered last
 //! time, then the [`partition_addresses`](crate::Config::partition_addresses), and follows their hints.
 
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -223,9 +223,19 @@ impl GroupClient {
         body: request::Body,
         retry: Retry,
     ) -> Result<Reply, WireError> {
-        match self.call_leader(partition, &body, retry).await {
+        self.call_by_ref(partition, &body, retry).await
+    }
+
+    /// As [`GroupClient::call`], with a future that is cheaper to create.
+    pub(crate) async fn call_by_ref(
+        &self,
+        partition: u32,
+        body: &request::Body,
+        retry: Retry,
+    ) -> Result<Reply, WireError> {
+        match self.call_leader(partition, body, retry).await {
             Err(error) if is_in_progress(&error, retry) => {
-                let (client, body) = (self.for_long_request(), &body);
+                let client = self.for_long_request();
                 Box::pin(client.repeat(error, retry, || client.call_leader(partition, body, retry))).await
             }
             answered => answered,
@@ -281,9 +291,7 @@ impl GroupClient {
                 }
                 _ => None,
             };
-            let replaced =
-                until_replaced(summary.as_mut(), retry, silence_of_lost_leader(self.host.config()));
-            let error = match self.try_once(route, partition, body.clone(), replaced).await {
+            let error = match self.try_once(route, partition, body, summary.as_mut(), retry).await {
                 Ok(Reply { body: Some(reply::Body::Error(error)), .. }) if passes(&error) => error,
                 Ok(reply) => {
                     learns.into_iter().for_each(|leader| self.host.forwarder.note_leader(leader));
@@ -359,23 +367,26 @@ impl GroupClient {
         Destination { address, group: self.group.clone(), partition, grant: self.caller.signed_grant() }
     }
 
-    /// Sends the request once. Stops waiting for another node when `replaced` completes.
+    /// Sends the request once. Stops waiting for another node when `summary` shows a new leader.
     async fn try_once(
         &self,
         route: Route,
         partition: u32,
-        body: request::Body,
-        replaced: impl Future<Output = ()>,
+        body: &request::Body,
+        summary: Option<&mut watch::Receiver<Summary>>,
+        retry: Retry,
     ) -> Result<Reply, Error> {
-        let answer = async {
+        // Pinned here, so that the timeout does not copy it.
+        let answer = pin!(async move {
             match route {
                 Route::Local(running) => self.ask(running, body).await,
                 Route::Remote(address) => {
+                    let replaced = until_replaced(summary, retry, silence_of_lost_leader(self.host.config()));
                     let is_read = matches!(body, request::Body::Query(_));
                     let destination = self.destination(address, partition);
                     tokio::select! {
                         biased;
-                        answer = self.host.forwarder.forward(destination, body, self.trace_id) => answer,
+                        answer = self.host.forwarder.forward(destination, body.clone(), self.trace_id) => answer,
                         () = replaced => {
                             let message = "no response from the previous leader";
                             Err(Error::new(ErrorCode::Unavailable, message).with_ambiguity(!is_read))
@@ -386,7 +397,7 @@ impl GroupClient {
                     Err(Error::new(ErrorCode::NotLeader, "no leader known: an election might be in progress"))
                 }
             }
-        };
+        });
         timeout_at(self.deadline, answer).await.unwrap_or_else(|_| Err(no_answer()))
     }
 
@@ -410,7 +421,7 @@ impl GroupClient {
         let local = tokio::select! {
             biased;
             () = until_moved(running.summary(), None) => None,
-            answer = timeout_at(self.deadline, self.ask(running.clone(), body.clone())) => Some(answer),
+            answer = timeout_at(self.deadline, self.ask(running.clone(), &body)) => Some(answer),
         };
         let answer = match local {
             Some(answer) => answer.unwrap_or_else(|_| Err(no_answer()))?,
@@ -445,9 +456,9 @@ impl GroupClient {
 
     /// Sends a request with one response to a replica on this node. As for a forwarded request, the grant can have expired a moment
     /// ago. Its expiry does not end the wait, because the replica still executes the request.
-    async fn ask(&self, running: Arc<Running>, body: request::Body) -> Result<Reply, Error> {
+    async fn ask(&self, running: Arc<Running>, body: &request::Body) -> Result<Reply, Error> {
         self.caller.check_cleanup_time()?;
-        let reply = self.begin(running, body)?.next().await?.replies.pop();
+        let reply = self.begin(running, body.clone())?.next().await?.replies.pop();
         reply.ok_or_else(|| Error::new(ErrorCode::Internal, "the replica sent an empty response"))
     }
 

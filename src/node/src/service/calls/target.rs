@@ -271,7 +271,7 @@ impl Target {
 
     /// Reads the description of the primitive from the leader.
     pub(super) async fn reach_leader(&self) -> Result<Reply, WireError> {
-        self.query(self.partition, query::Operation::Describe(Describe::default()), false).await
+        self.query(self.partition, query::Operation::Describe(Describe::default())).await
     }
 
     /// Checks a primitive that this partition does not know: the name must not belong to another type, and the partition of the
@@ -281,7 +281,7 @@ impl Target {
         if self.client.locate(self.name_partition).is_ok() {
             let Create { application, name, .. } = self.description();
             let describe = query::Operation::Describe(Describe { application, name, ..Describe::default() });
-            exists = is_described(&self.query(self.name_partition, describe, false).await?);
+            exists = is_described(&self.query(self.name_partition, describe).await?);
         }
         if self.existing && !exists {
             let message = format!("{} \"{}\" not found", self.kind, self.name);
@@ -291,21 +291,18 @@ impl Target {
     }
 
     /// Proposes a command. A command of a session can be retried, because it is executed only once.
-    pub(crate) async fn propose(
+    pub(crate) fn propose(
         &self,
         id: RequestId,
         operation: command::Operation,
-    ) -> Result<Reply, WireError> {
+    ) -> impl Future<Output = Result<Reply, WireError>> {
         let retry = if id.has_session() { Retry::Always } else { Retry::IfNotExecuted };
-        let patient = can_take_long(&operation).then(|| self.client.for_long_request());
-        self.send(
-            patient.as_ref().unwrap_or(&self.client),
-            self.partition,
-            id,
-            self.command(operation),
-            retry,
-        )
-        .await
+        // An operation is large, so the future holds only its encoding.
+        let (is_long, command) = (can_take_long(&operation), self.command(operation));
+        async move {
+            let patient = is_long.then(|| self.client.for_long_request());
+            self.send(patient.as_ref().unwrap_or(&self.client), self.partition, id, command, retry).await
+        }
     }
 
     /// Sends a command, and confirms its fencing token if the primitive requires that.
@@ -317,9 +314,9 @@ impl Target {
         command: Bytes,
         retry: Retry,
     ) -> Result<Reply, WireError> {
-        let mut is_uncertain = false;
+        let (body, mut is_uncertain) = (id.propose(command.clone()), false);
         loop {
-            let mut error = match client.call(partition, id.propose(command.clone()), retry).await {
+            let mut error = match client.call_by_ref(partition, &body, retry).await {
                 Ok(reply) => return Ok(reply),
                 Err(error) => error,
             };
@@ -407,22 +404,20 @@ impl Target {
 
     /// Executes a linearizable read. Reads a missing primitive as an empty one, unless it must exist.
     pub(crate) async fn read(&self, operation: query::Operation) -> Result<Reply, WireError> {
-        match self.query(self.partition, operation.clone(), true).await {
+        let mut query =
+            Query { primitive: self.primitive.get(), must_exist: true, operation: Some(operation) };
+        match self.send_query(self.partition, query.encode_to_vec().into()).await {
             Err(error) if self.should_create(&error) => {
                 Box::pin(self.check_name()).await?;
-                self.query(self.partition, operation, false).await
+                query.must_exist = false;
+                self.send_query(self.partition, query.encode_to_vec().into()).await
             }
             answered => answered,
         }
     }
 
-    async fn query(
-        &self,
-        partition: u32,
-        operation: query::Operation,
-        must_exist: bool,
-    ) -> Result<Reply, WireError> {
-        let query = Query { primitive: self.primitive.get(), must_exist, operation: Some(operation) };
+    async fn query(&self, partition: u32, operation: query::Operation) -> Result<Reply, WireError> {
+        let query = Query { primitive: self.primitive.get(), must_exist: false, operation: Some(operation) };
         self.send_query(partition, query.encode_to_vec().into()).await
     }
 
@@ -432,7 +427,7 @@ impl Target {
             seen_index: 0,
             query,
         });
-        self.client.call(partition, body, Retry::Always).await
+        self.client.call_by_ref(partition, &body, Retry::Always).await
     }
 }
 
