@@ -208,9 +208,9 @@ impl Caller {
     }
 
     pub(super) fn header(&self, revision: i64) -> Option<ResponseHeader> {
-        let replica = self.keyspace.replica().ok();
+        let (cluster_id, replica) = self.keyspace.group_id_and_replica();
         Some(ResponseHeader {
-            cluster_id: self.keyspace.group_id(),
+            cluster_id,
             member_id: replica.map_or(0, |replica| replica.member),
             revision,
             raft_term: replica.map_or(0, |replica| replica.term),

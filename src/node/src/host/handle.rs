@@ -112,7 +112,7 @@ impl ReplicaHandle {
         match &*self.state.lock() {
             State::Uninitialized => ReplicaStatus::Uninitialized,
             State::Waiting(identity) => ReplicaStatus::Waiting(identity.member),
-            State::Running(running) => match running.summary().borrow().failed.clone() {
+            State::Running(running) => match running.current_summary().failed.clone() {
                 Some(error) => ReplicaStatus::Failed(Some(running.member), error),
                 None => ReplicaStatus::Running(running.clone()),
             },
@@ -310,6 +310,11 @@ impl Running {
     /// The state that is visible without asking the replica.
     pub(crate) fn summary(&self) -> watch::Receiver<Summary> {
         self.driver.summary.clone()
+    }
+
+    /// As [`Running::summary`], without a subscription. The replica cannot publish a new one until this is dropped.
+    pub(crate) fn current_summary(&self) -> watch::Ref<'_, Summary> {
+        self.driver.summary.borrow()
     }
 
     /// See [`Summary::epoch`].

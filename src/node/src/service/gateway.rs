@@ -26,6 +26,7 @@ use super::calls::{Filter, RequestId, Target, UnaryService, Watching};
 use super::group_client::GroupClient;
 use super::session::SessionService;
 use crate::host::driver::Mail;
+use crate::host::handle::Running;
 use crate::host::{Host, group_hash};
 use crate::memory::buffers::Buffers;
 use crate::memory::outbox::Outgoing;
@@ -229,6 +230,19 @@ pub struct ReplicaView {
     pub is_learner: bool,
 }
 
+impl ReplicaView {
+    fn of(running: &Running) -> Self {
+        let summary = running.current_summary();
+        Self {
+            member: running.member.get(),
+            leader: summary.leadership.leader.map(|leader| leader.get()),
+            term: summary.leadership.term.get(),
+            leader_changes: summary.leader_changes,
+            is_learner: summary.leadership.role == synod_protocol::Role::Learner,
+        }
+    }
+}
+
 /// The size and progress of the replica on this node.
 #[derive(Clone, Copy, Debug)]
 pub struct ReplicaProgress {
@@ -281,9 +295,7 @@ impl Primitive {
 
     /// A number that identifies the group. It changes when history might have been lost. Never 0.
     pub fn group_id(&self) -> u64 {
-        let group = self.0.client.group();
-        let epoch = self.0.client.host().running(group, self.0.partition).map_or(0, |it| it.epoch());
-        (group_hash(group) ^ epoch).max(1)
+        self.group_id_and_replica().0
     }
 
     /// Executes a write and returns the response and its index. Creates the primitive if it does not exist.
@@ -340,15 +352,7 @@ impl Primitive {
     /// [`ErrorCode::Unavailable`] if the replica is not running.
     pub fn replica(&self) -> Result<ReplicaView, Error> {
         let running = self.0.client.host().running(self.0.client.group(), self.0.partition)?;
-        let summary = running.summary();
-        let summary = summary.borrow();
-        Ok(ReplicaView {
-            member: running.member.get(),
-            leader: summary.leadership.leader.map(|leader| leader.get()),
-            term: summary.leadership.term.get(),
-            leader_changes: summary.leader_changes,
-            is_learner: summary.leadership.role == synod_protocol::Role::Learner,
-        })
+        Ok(ReplicaView::of(&running))
     }
 
     /// The members of the partition.
@@ -389,6 +393,14 @@ impl Primitive {
     /// As [`Primitives::is_draining`].
     pub fn is_draining(&self) -> bool {
         self.0.client.host().drain.admit_receive().is_err()
+    }
+
+    /// [`Primitive::group_id`] and [`Primitive::replica`], with one search for the replica.
+    pub fn group_id_and_replica(&self) -> (u64, Option<ReplicaView>) {
+        let group = self.0.client.group();
+        let running = self.0.client.host().running(group, self.0.partition).ok();
+        let epoch = running.as_deref().map_or(0, Running::epoch);
+        ((group_hash(group) ^ epoch).max(1), running.as_deref().map(ReplicaView::of))
     }
 
     /// Why clients should use another node, although the replica on this one runs.

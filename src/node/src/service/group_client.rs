@@ -478,8 +478,7 @@ impl GroupClient {
 }
 
 fn route(running: &Arc<Running>) -> Route {
-    let summary = running.summary();
-    let summary = summary.borrow();
+    let summary = running.current_summary();
     if summary.leadership.role == Role::Leader {
         return Route::Local(running.clone());
     }
