@@ -275,13 +275,7 @@ impl Node {
         let from_clients = incoming(acceptor, Port::Clients, "clients");
         within(&connections, || serve(&mut servers, server(), routes.into(), from_clients, stopping.clone()));
         let from_nodes = incoming(accept(peers, "nodes", of_nodes), Port::Nodes, "nodes");
-        serve(
-            &mut servers,
-            server(),
-            peer_routes(&host, stopping.clone()).into(),
-            from_nodes,
-            stopping.clone(),
-        );
+        serve(&mut servers, server(), peer_routes(&host, stopping.clone()), from_nodes, stopping.clone());
         let admin = AdminService { host: host.clone(), authenticator, tls: tls.clone() };
         let acceptor = accept(administrators, "administrators", ADMINISTRATORS_MAX);
         let callers = incoming(acceptor, Port::Administrators, "administrators");
@@ -422,10 +416,10 @@ fn client_routes(
     router.layer((limit, MapResponseLayer::new(responses::hold))).into()
 }
 
-fn peer_routes(host: &Arc<Host>, stopping: watch::Receiver<bool>) -> Routes {
+fn peer_routes(host: &Arc<Host>, stopping: watch::Receiver<bool>) -> Dispatch {
     let peer = PeerServer::new(PeerService { host: host.clone(), stopping })
         .max_decoding_message_size(MESSAGE_BYTES_MAX);
-    Routes::new(peer)
+    Routes::new(peer).into()
 }
 
 /// Starts the tasks that restart, check and repair replicas, watch their volume, and balance their leaders.

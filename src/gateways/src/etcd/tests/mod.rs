@@ -6,9 +6,11 @@ mod faults;
 mod life;
 mod port;
 mod queue;
+mod shortcut;
 mod tls;
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use futures::StreamExt as _;
 use synod_harness::{Group, endpoint, soon};
@@ -25,7 +27,7 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::{Options, routes};
+use super::{Gateway, Options, routes_of};
 
 /// A node with one replica that serves clients of etcd.
 struct Server {
@@ -49,14 +51,12 @@ impl Server {
         let mut group = group.started(1).await.bootstrapped(1).await;
         group.raise_feature_level().await;
         let (node, any) = (group.nodes.get_mut(&0).unwrap(), SocketAddr::from((group.address, 0)));
-        let mut found = None;
-        let gateway = |primitives: Primitives| {
-            found = Some(primitives.clone());
-            routes(primitives, options())
-        };
+        let primitives = node.primitives();
+        let gateway = Arc::new(Gateway::new(primitives.clone(), options().keyspace, options().port));
+        let port = super::port::of(&gateway, any).await;
         let front = |routes| super::front::layer(routes, Vec::new(), false);
-        let address = node.add_gateway_with_front(any, "etcd", None, gateway, front).await.unwrap();
-        Self { group, address, primitives: found.unwrap() }
+        let address = node.add_gateway_on(port, |_| routes_of(gateway, None), front).unwrap();
+        Self { group, address, primitives }
     }
 
     fn clients(&self) -> Clients {
