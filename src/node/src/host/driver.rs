@@ -207,8 +207,18 @@ impl EventLoop {
     async fn run(self) {
         let mut mail = Vec::new();
         let mut deadline = SystemClock.now();
+        // Most steps leave the deadline unchanged, so they share the timer.
+        let mut timer = std::pin::pin!(tokio::time::sleep(Duration::ZERO));
+        let mut set_for = None;
         loop {
-            self.inbox.take(&mut mail, deadline.since(SystemClock.now())).await;
+            if set_for != Some(deadline) || timer.is_elapsed() {
+                let wait = deadline.since(SystemClock.now());
+                set_for = (!wait.is_zero()).then_some(deadline);
+                if set_for.is_some() {
+                    timer.as_mut().reset(tokio::time::Instant::now() + wait);
+                }
+            }
+            self.inbox.take(&mut mail, set_for.is_some().then_some(timer.as_mut())).await;
             if self.inbox.is_closed() {
                 return;
             }

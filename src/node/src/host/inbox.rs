@@ -3,8 +3,6 @@
 //! Any thread can add items. The first item wakes the consumer, which runs after all tasks that are ready already. So
 //! the requests that arrive on several connections at the same time are processed together.
 
-use std::time::Duration;
-
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -53,15 +51,19 @@ impl<T> Inbox<T> {
         true
     }
 
-    /// Waits for an item, the timeout or `abandon`, and takes all items. Always yields to other tasks.
-    pub(crate) async fn take(&self, into: &mut Vec<T>, timeout: Duration) {
+    /// Waits for an item, the timer or `abandon`, and takes all items. Without a timer, it only yields to other tasks.
+    pub(crate) async fn take(&self, into: &mut Vec<T>, timer: Option<impl Future<Output = ()>>) {
         let sleeps = {
             let mut state = self.state.lock();
-            state.asleep = state.mail.is_empty() && !state.closed && !timeout.is_zero();
+            state.asleep = state.mail.is_empty() && !state.closed && timer.is_some();
             state.asleep
         };
-        if sleeps {
-            let _ = tokio::time::timeout(timeout, self.arrived.notified()).await;
+        if sleeps && let Some(timer) = timer {
+            tokio::select! {
+                biased;
+                () = self.arrived.notified() => {}
+                () = timer => {}
+            }
         } else {
             tokio::task::yield_now().await;
         }
@@ -98,6 +100,9 @@ impl<T> Inbox<T> {
 mod tests {
     use std::sync::Arc;
     use std::thread;
+    use std::time::Duration;
+
+    use tokio::time::sleep;
 
     use super::*;
 
@@ -122,7 +127,7 @@ mod tests {
         };
         let (mut seen, mut batch) = (Vec::new(), Vec::new());
         while seen.len() < 10_000 {
-            inbox.take(&mut batch, LONG).await;
+            inbox.take(&mut batch, Some(sleep(LONG))).await;
             seen.append(&mut batch);
         }
         sender.join().unwrap();
@@ -134,7 +139,7 @@ mod tests {
         let inbox = Arc::new(Inbox::<u8>::default());
         let owner = {
             let inbox = inbox.clone();
-            tokio::spawn(async move { inbox.take(&mut Vec::new(), LONG).await })
+            tokio::spawn(async move { inbox.take(&mut Vec::new(), Some(sleep(LONG))).await })
         };
         inbox.abandon();
         owner.await.unwrap();
@@ -144,7 +149,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn take_returns_after_timeout() {
         let begin = tokio::time::Instant::now();
-        Inbox::<u8>::default().take(&mut Vec::new(), LONG).await;
+        Inbox::<u8>::default().take(&mut Vec::new(), Some(sleep(LONG))).await;
         assert!(begin.elapsed() >= LONG);
     }
 
@@ -155,7 +160,7 @@ mod tests {
             inbox.push_sized("item", bytes);
         }
         assert_eq!(inbox.load(), (3, 123));
-        inbox.take(&mut Vec::new(), LONG).await;
+        inbox.take(&mut Vec::new(), Some(sleep(LONG))).await;
         assert_eq!(inbox.load(), (0, 0));
     }
 }
