@@ -156,6 +156,7 @@ impl Driver {
             last_admin: 0,
             summary: summary.clone(),
             unapplied: VecDeque::new(),
+            epoch_read_at: None,
             next_count: Monotonic::default(),
             state_pressure: StatePressure::default(),
         };
@@ -280,6 +281,8 @@ struct Worker {
     summary: watch::Sender<Summary>,
     /// Log entries that are not applied yet: the last index of each write, and the time when it arrived.
     unapplied: VecDeque<(LogIndex, Monotonic)>,
+    /// The applied entry whose epoch is published.
+    epoch_read_at: Option<LogIndex>,
     next_count: Monotonic,
     state_pressure: StatePressure,
 }
@@ -307,10 +310,14 @@ impl Worker {
         self.measure(begin, allowance.volume);
     }
 
-    fn publish_epoch(&self) {
-        let published = self.summary.borrow().epoch;
-        if let Some(new) = epoch(self.replica.machine().store()).ok().filter(|it| *it != published) {
-            self.summary.send_modify(|summary| summary.epoch = new);
+    fn publish_epoch(&mut self) {
+        let machine = self.replica.machine();
+        let applied = Some(machine.applied().log_index);
+        if self.epoch_read_at != applied
+            && let Ok(new) = epoch(machine.store())
+        {
+            self.epoch_read_at = applied;
+            self.summary.send_if_modified(|summary| std::mem::replace(&mut summary.epoch, new) != new);
         }
     }
 
@@ -428,6 +435,9 @@ impl Worker {
     }
 
     fn carry_out(&mut self, effects: Vec<Effect>) {
+        if effects.is_empty() && !self.has_failed {
+            return;
+        }
         let mut outgoing: BTreeMap<ClientId, Outgoing> = BTreeMap::new();
         for effect in effects {
             match effect {

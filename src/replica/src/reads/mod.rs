@@ -151,6 +151,9 @@ impl Reads {
 
     /// The clients with postponed reads, beginning after the one whose read was taken last.
     pub(crate) fn postponed_clients(&self) -> VecDeque<ClientId> {
+        if self.postponed.is_empty() {
+            return VecDeque::new();
+        }
         let mut clients: VecDeque<_> = self.postponed.keys().copied().collect();
         clients.rotate_left(clients.partition_point(|client| *client <= self.last_served));
         clients
@@ -209,6 +212,9 @@ impl Reads {
 
     /// Takes the sequential reads that can be served now, by index and then in order of arrival.
     pub(crate) fn take_sequential(&mut self, applied: Index) -> Vec<Waiting> {
+        if self.sequential.is_empty() {
+            return Vec::new();
+        }
         let later = self.sequential.split_off(&(applied.next(), 0));
         let ready = std::mem::replace(&mut self.sequential, later).into_values().collect();
         self.taken(ready)
