@@ -69,10 +69,10 @@ impl Host {
         message: &Message,
     ) -> Result<Arc<ReplicaHandle>, Error> {
         let handles = self.handles.read();
-        let fits = |handle: &&Arc<ReplicaHandle>| {
-            handle.partition() == message.partition && group_hash(handle.group()) == message.group
-        };
-        let handle = handles.values().find(fits).ok_or_else(|| {
+        let found = handles.iter().find(|((group, partition), _)| {
+            *partition == message.partition && group_hash(group) == message.group
+        });
+        let (_, handle) = found.ok_or_else(|| {
             Error::new(
                 ErrorCode::NotFound,
                 format!("partition {} is not hosted on this node", message.partition),

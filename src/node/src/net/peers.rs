@@ -139,20 +139,15 @@ pub(crate) fn client(channel: Channel) -> PeerClient<Channel> {
     PeerClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }
 
-/// Splits messages into frames that the receiver accepts. A message above the frame size gets its own frame.
-fn in_frames(batch: Vec<Message>) -> Vec<Vec<Message>> {
-    let (mut frames, mut bytes) = (vec![Vec::new()], 0);
-    for message in batch {
-        bytes += message.encoded_len();
-        match frames.last_mut() {
-            Some(frame) if frame.is_empty() || bytes <= FRAME_BYTES => frame.push(message),
-            _ => {
-                bytes = message.encoded_len();
-                frames.push(vec![message]);
-            }
-        }
-    }
-    frames
+/// Takes the messages for one frame that the receiver accepts, and their space. A message above the frame size gets its own frame.
+fn take_frame(batch: &mut Vec<Queued>) -> (Vec<Message>, Vec<OwnedSemaphorePermit>) {
+    let mut bytes = 0;
+    let too_many = batch.iter().position(|(_, space)| {
+        bytes += space.num_permits();
+        bytes > FRAME_BYTES
+    });
+    let count = too_many.map_or(batch.len(), |fitting| fitting.max(1));
+    batch.drain(..count).unzip()
 }
 
 /// A stream that the other node has accepted. A proxy accepts connections also for a node that is down.
@@ -276,8 +271,8 @@ impl Link {
     /// Sends messages until the connection breaks. Returns `None` if there will be no more messages.
     async fn transmit(&self, accepted: Accepted, messages: &mut mpsc::Receiver<Queued>) -> Option<()> {
         let Accepted { frames, mut end, .. } = accepted;
+        let mut batch = Vec::new();
         loop {
-            let mut batch = Vec::new();
             tokio::select! {
                 // The peer never sends anything: any event means that the stream has ended.
                 _ = end.next() => return Some(()),
@@ -285,10 +280,10 @@ impl Link {
                     if received == 0 {
                         return None;
                     }
-                    let (batch, space): (Vec<_>, Vec<_>) = batch.into_iter().unzip();
-                    let bytes: usize = space.iter().map(OwnedSemaphorePermit::num_permits).sum();
+                    let bytes: usize = batch.iter().map(|(_, space)| space.num_permits()).sum();
                     self.metrics.peer_traffic.sent_bytes.inc_by(bytes as u64);
-                    for messages in in_frames(batch) {
+                    while !batch.is_empty() {
+                        let (messages, _space) = take_frame(&mut batch);
                         if frames.send(Frame { hello: None, messages }).await.is_err() {
                             return Some(());
                         }
@@ -327,7 +322,13 @@ mod tests {
         for sizes in [vec![10; 300], vec![700_000; 5], vec![9 << 20, 10, 9 << 20, 10, 10], vec![10, 9 << 20]]
         {
             let batch: Vec<_> = sizes.iter().map(|bytes| message(*bytes)).collect();
-            let frames = in_frames(batch.clone());
+            let (queue, mut messages) = Queue::new();
+            assert!(batch.iter().all(|message| queue.push(message.clone())));
+            let mut queued: Vec<_> = std::iter::from_fn(|| messages.try_recv().ok()).collect();
+            let mut frames = Vec::new();
+            while !queued.is_empty() {
+                frames.push(take_frame(&mut queued).0);
+            }
             assert!(frames.iter().all(|frame| {
                 let bytes: usize = frame.iter().map(Message::encoded_len).sum();
                 bytes <= FRAME_BYTES || frame.len() == 1
