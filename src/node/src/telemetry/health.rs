@@ -145,7 +145,12 @@ impl Families {
     /// The series of one replica.
     pub(crate) fn of(&self, group: &str, partition: u32) -> Health {
         let labels = vec![("group", group.to_owned()), ("partition", partition.to_string())];
-        let series = || Series { families: self.clone(), labels: labels.clone(), shown: HashSet::new() };
+        let series = || Series {
+            families: self.clone(),
+            labels: labels.clone(),
+            values: Vec::new(),
+            shown: HashSet::new(),
+        };
         Health {
             of_status: series(),
             of_disk: series(),
@@ -175,6 +180,8 @@ type Value = (Metric, Labels, u64);
 struct Series {
     families: Families,
     labels: Labels,
+    /// The values that were last shown.
+    values: Vec<Value>,
     shown: HashSet<(Metric, Labels)>,
 }
 
@@ -201,11 +208,8 @@ impl Health {
                 self.sampling = None;
                 self.next_sample = Instant::now() + SAMPLE_INTERVAL.max(took * PAUSE_FACTOR);
             }
-            None if Instant::now() < self.next_sample => {}
-            None => {
-                self.sampling =
-                    Some(start_sample(is_leader.then(|| replica.machine()), replica.query_time()));
-            }
+            None if !is_leader || Instant::now() < self.next_sample => {}
+            None => self.sampling = Some(start_sample(replica.machine(), replica.query_time())),
         }
         if !is_leader {
             self.of_backlogs.show(Vec::new());
@@ -241,6 +245,10 @@ impl Health {
 impl Series {
     /// Shows exactly these values.
     fn show(&mut self, values: Vec<Value>) {
+        if values == self.values {
+            return;
+        }
+        self.values.clone_from(&values);
         let before = std::mem::take(&mut self.shown);
         for (metric, own, value) in values {
             let labels: Labels = self.labels.iter().cloned().chain(own).collect();
@@ -268,12 +276,12 @@ fn cpu_time() -> Duration {
     clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default()
 }
 
-fn start_sample(leader: Option<&Machine>, now: LogTime) -> Receiver<Sample> {
-    let count = leader.map(|machine| backlogs::count_later(machine, now));
+fn start_sample(machine: &Machine, now: LogTime) -> Receiver<Sample> {
+    let count = backlogs::count_later(machine, now);
     let (sender, receiver) = mpsc::channel();
     tokio::task::spawn_blocking(move || {
         let begin = cpu_time();
-        let backlogs = count.map(|count| count());
+        let backlogs = Some(count());
         let took = cpu_time().saturating_sub(begin);
         // The replica might have stopped.
         let _ = sender.send(Sample { backlogs, took });
