@@ -324,8 +324,9 @@ impl Machine {
         }
         let limits = &self.context.configuration.limits;
         let RequestId { session, sequence, acknowledged, user, is_chosen } = *request_id;
+        let record = self.open_sessions.record(&*self.store, session, user)?;
         let (store, results) = (&mut *self.store, &mut self.results);
-        match sessions::admit(store, results, session, sequence, acknowledged, user, hash, limits)? {
+        match sessions::admit(store, results, session, sequence, acknowledged, record, hash, limits)? {
             Admission::Execute(slot) => {
                 let result = self.execute(request_id, command)?;
                 // A node removes these causes, and sends the command again with the same number.

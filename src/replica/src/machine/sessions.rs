@@ -84,11 +84,13 @@ pub(crate) fn check_open(open: &OpenSession) -> Result<(), Error> {
     check_client_name(&open.client)
 }
 
-/// The number of open sessions. Derived from the state.
+/// The number of open sessions, and the one that has written last. Derived from the state.
 #[derive(Debug, Default)]
 pub(super) struct OpenSessions {
     total: u64,
     by_user: BTreeMap<u64, u64>,
+    /// Equal to the stored record. The commands of a session arrive in runs.
+    last: Option<(SessionId, SessionRecord)>,
 }
 
 impl OpenSessions {
@@ -106,12 +108,26 @@ impl OpenSessions {
         self.total
     }
 
+    /// The record of an open session that a user can use, for [`admit`], which stores its changes.
+    pub(super) fn record(
+        &mut self,
+        store: &dyn StateRead,
+        session: SessionId,
+        user: u64,
+    ) -> Result<Option<&mut SessionRecord>, Fault> {
+        if self.last.as_ref().is_none_or(|(last, _)| *last != session) {
+            self.last = load(store, session)?.map(|record| (session, record));
+        }
+        Ok(self.last.as_mut().map(|(_, record)| record).filter(|record| is_usable(record, user)))
+    }
+
     pub(super) fn opened(&mut self, user: u64) {
         self.total += 1;
         *self.by_user.entry(user).or_default() += 1;
     }
 
     pub(super) fn closed(&mut self, user: u64) {
+        self.last = None;
         self.total = self.total.saturating_sub(1);
         if let Entry::Occupied(mut of_user) = self.by_user.entry(user) {
             *of_user.get_mut() -= 1;
@@ -179,17 +195,17 @@ pub(super) fn admit(
     session: SessionId,
     sequence: Sequence,
     acknowledged: Sequence,
-    user: u64,
+    record: Option<&mut SessionRecord>,
     command_hash: u64,
     limits: &Limits,
 ) -> Result<Admission, Fault> {
-    let Some(mut record) = load(store, session)?.filter(|record| is_usable(record, user)) else {
+    let Some(record) = record else {
         return Ok(Admission::Reject(not_found()));
     };
     if acknowledged.get() > record.floor {
         results.delete(store, session, Sequence(record.floor), acknowledged)?;
         record.floor = acknowledged.get();
-        store.put(Table::Sessions, &session_key(session), &encode(&record))?;
+        store.put(Table::Sessions, &session_key(session), &encode(&*record))?;
     }
     if sequence.get() <= record.floor {
         let message = format!(
@@ -202,7 +218,7 @@ pub(super) fn admit(
     if let Some(kept) = Results::get(store, session, sequence)? {
         return replay(&kept, sequence, command_hash);
     }
-    Ok(match results.check_space(store, session, sequence, &record, limits) {
+    Ok(match results.check_space(store, session, sequence, record, limits) {
         Ok(()) => Admission::Execute(ResultSlot { session, sequence, command_hash }),
         Err(error) => Admission::Reject(error),
     })
@@ -254,4 +270,36 @@ pub(super) fn timeouts(store: &dyn StateRead) -> Result<Vec<(SessionId, u64)>, F
 
 fn session_key(session: SessionId) -> [u8; 8] {
     session.get().to_be_bytes()
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::vec;
+    use proptest::{prop_assert_eq, proptest};
+    use synod_storage::state::MemoryStore;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn remembered_session_equals_stored_one(steps in vec((0..5_u8, 1..3_u64, 0..3_u64, 0..20_u64), 0..40)) {
+            let (mut store, mut results) = (MemoryStore::default(), Results::default());
+            let (mut sessions, limits) = (OpenSessions::default(), Limits::default());
+            let request = OpenSession { timeout_ms: TIMEOUT_MS_MIN, client: String::new() };
+            for (action, session, user, number) in steps {
+                let (session, number) = (SessionId(session), Sequence(number));
+                let stored = load(&store, session).unwrap();
+                let record = sessions.record(&store, session, user).unwrap();
+                prop_assert_eq!(record.as_deref(), stored.as_ref().filter(|it| is_usable(it, user)));
+                if stored.is_none() {
+                    open(&mut store, session, &request, Bytes::new(), user, &sessions, &limits).unwrap().unwrap();
+                    sessions.opened(user);
+                } else if action > 0 {
+                    admit(&mut store, &mut results, session, Sequence(20), number, record, 0, &limits).unwrap();
+                } else if let Some(closed) = close(&mut store, &mut results, session, user).unwrap() {
+                    sessions.closed(closed.user);
+                }
+            }
+        }
+    }
 }
