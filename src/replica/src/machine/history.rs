@@ -22,7 +22,7 @@
 //! Events and results [refer](References) to the payloads of messages. The history keeps these for as long as the event or the
 //! result exists, also if the message is removed. Its limits count them, and snapshots have their content.
 
-use bytes::{Bytes, BytesMut};
+use bytes::{BufMut as _, Bytes, BytesMut};
 use imbl::{OrdMap, Vector};
 use prost::Message as _;
 use synod_primitives::Change;
@@ -93,16 +93,21 @@ impl Recorded {
             primitive: primitive.get(),
             event: Some(event),
         };
-        let mut content = Vec::with_capacity(key.len() + event.encoded_len());
-        content.extend_from_slice(&key);
-        event.encode_raw(&mut content);
-        let content = if content.len() <= SMALL_BYTES {
-            if block.capacity() < content.len() {
+        let bytes = key.len() + event.encoded_len();
+        let content = if bytes <= SMALL_BYTES {
+            if block.capacity() < bytes {
                 *block = BytesMut::with_capacity(BLOCK_BYTES);
             }
-            block.extend_from_slice(&content);
+            // Encoding is fastest into a slice, which cannot grow.
+            block.resize(bytes, 0);
+            let mut rest: &mut [u8] = block;
+            rest.put_slice(&key);
+            event.encode_raw(&mut rest);
             block.split().freeze()
         } else {
+            let mut content = Vec::with_capacity(bytes);
+            content.extend_from_slice(&key);
+            event.encode_raw(&mut content);
             content.into()
         };
         Self { position, primitive, time, key_bytes: key.len(), content, references }
@@ -388,6 +393,24 @@ mod tests {
             push(&mut history, 111);
         }
         assert_eq!(history.len(), 127, "the limit applies to recent changes, too");
+    }
+
+    #[test]
+    fn changes_of_each_size_keep_their_key_and_encoding() {
+        let (mut history, mut expected) = (History::default(), Vec::new());
+        for bytes in 0..=SMALL_BYTES {
+            let stored = value::Versioned { value: vec![7; bytes].into(), ..Default::default() };
+            let deleted = value::event::Deleted { value: Some(stored), ..Default::default() };
+            let event = Event::Value(value::Event { event: Some(value::event::Event::Deleted(deleted)) });
+            let (position, key) = (history.last().next(), Bytes::from(bytes.to_string()));
+            let plain =
+                wire::Event { position: position.get(), index: 1, primitive: 2, event: Some(event.clone()) };
+            expected.push((key.to_vec(), plain.encode_to_vec()));
+            let change = Change { index: Index(1), primitive: PrimitiveId(2), key, event };
+            history.push(position, LogTime(0), change, None);
+        }
+        let found = history.since(Position(0)).map(|it| (it.key().to_vec(), it.encoded().to_vec()));
+        assert!(found.eq(expected));
     }
 
     #[test]
