@@ -112,9 +112,23 @@ pub(super) fn entries(page: &Pair) -> Entries<'_> {
     Entries { key: Key::from_slice(page.key_slice()), rest: Fields(page.value_slice()) }
 }
 
+/// The encoded entries before the last one, and the last one.
+fn split_last(page: &Pair) -> Option<(&[u8], Entry<'_>)> {
+    let all = page.value_slice();
+    let mut fields = Fields(all);
+    loop {
+        let start = all.len() - fields.0.len();
+        let entry = Entry::read(&mut fields)?;
+        if fields.0.is_empty() {
+            return Some((all.split_at(start).0, entry));
+        }
+    }
+}
+
 /// The last entry of a page that is before a key, or the last of all.
 pub(super) fn last<'a>(page: &'a Pair, before: Option<&[u8]>) -> Option<(Blob, &'a [u8])> {
-    let mut fields = Fields(before.map_or(page.value_slice(), |key| Cursor::seek(page, key).before));
+    let Some(before) = before else { return split_last(page).map(|(_, last)| (page.key(), last.place)) };
+    let mut fields = Fields(Cursor::seek(page, before).before);
     let mut key = Key::from_slice(page.key_slice());
     let entries = std::iter::from_fn(|| Entry::read(&mut fields));
     let last = entries.inspect(|entry| entry.decode_key(&mut key)).last()?;
@@ -319,6 +333,7 @@ mod tests {
                 let mut earlier = model.clone();
                 prop_assert!(Cursor::seek(&page, &key).into_entries().map(copy).eq(earlier.split_off(&key)));
                 prop_assert_eq!(last(&page, Some(&key)).map(copy), earlier.pop_last());
+                prop_assert_eq!(last(&page, None).map(copy), model.clone().pop_last());
                 if let Some(place) = place {
                     page = cursor.set(&[place]).unwrap();
                     model.insert(key, vec![place]);
