@@ -135,6 +135,14 @@ pub(super) fn last<'a>(page: &'a Pair, before: Option<&[u8]>) -> Option<(Blob, &
     Some((Pair::new(&key, &[]).ok()?.key(), last.place))
 }
 
+/// Compares `key[..start]`, followed by `rest`, with `key`. Returns the length of their common prefix and the order.
+#[inline]
+fn compare(key: &[u8], start: usize, rest: &[u8]) -> (usize, Ordering) {
+    let own = key.get(start..).unwrap_or_default();
+    let shared = shared_bytes(rest, own);
+    (start + shared, rest.get(shared).cmp(&own.get(shared)))
+}
+
 /// Where a key is in a page, or would be. Neither the search nor a change decodes the other keys.
 pub(super) struct Cursor<'a, 'k> {
     page: &'a Pair,
@@ -150,19 +158,32 @@ pub(super) struct Cursor<'a, 'k> {
 
 impl<'a, 'k> Cursor<'a, 'k> {
     pub(super) fn seek(page: &'a Pair, key: &'k [u8]) -> Self {
-        let compare = |start: usize, rest: &[u8]| {
-            let own = key.get(start..).unwrap_or_default();
-            let shared = shared_bytes(rest, own);
-            (start + shared, rest.get(shared).cmp(&own.get(shared)))
+        let (shared, order) = compare(key, 0, page.key_slice());
+        // Ascending keys are written at the end, which the key of the page identifies.
+        let (before, shared_before, entry) = if order == Ordering::Less {
+            (page.value_slice(), shared, None)
+        } else if order == Ordering::Equal
+            && let Some((before, last)) = split_last(page)
+            && !before.is_empty()
+        {
+            (before, last.shared, Some(last))
+        } else {
+            return Self::search(page, key, (shared, order));
         };
-        let ((mut shared, mut order), all) = (compare(0, page.key_slice()), page.value_slice());
+        Self { page, key, before, shared_before, entry, shared, after: &[] }
+    }
+
+    /// Passes the entries in order. Starts with the result of [`compare`] for the key of the page.
+    #[inline]
+    fn search(page: &'a Pair, key: &'k [u8], (mut shared, mut order): (usize, Ordering)) -> Self {
+        let all = page.value_slice();
         let mut fields = Fields(all);
         loop {
             let (before, shared_before) = (all.split_at(all.len() - fields.0.len()).0, shared);
             let entry = Entry::read(&mut fields);
             // An entry that repeats the byte in which the previous key differs from this one has the same order.
             if let Some(entry) = entry.filter(|entry| entry.shared <= shared) {
-                (shared, order) = compare(entry.shared, entry.rest);
+                (shared, order) = compare(key, entry.shared, entry.rest);
             }
             if entry.is_none() || order != Ordering::Less {
                 return Self { page, key, before, shared_before, entry, shared, after: fields.0 };
@@ -328,6 +349,8 @@ mod tests {
             let mut page = encode(&[(&[0, 1], &[7])]).unwrap().unwrap();
             for (key, place) in writes {
                 let cursor = Cursor::seek(&page, &key);
+                let searched = Cursor::search(&page, &key, compare(&key, 0, page.key_slice()));
+                prop_assert_eq!(cursor.set(&[9]).unwrap().value(), searched.set(&[9]).unwrap().value());
                 prop_assert_eq!(cursor.place(), model.get(&key).map(Vec::as_slice));
                 let copy = |(key, place): (Blob, &[u8])| (key.to_vec(), place.to_vec());
                 let mut earlier = model.clone();
