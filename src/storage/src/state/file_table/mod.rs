@@ -115,9 +115,9 @@ impl FileTable {
 
     /// As [`FileTable::ascending`], in reverse order.
     pub(super) fn descending(&self, range: KeyRange) -> impl Iterator<Item = Result<(Blob, Blob), Fault>> {
-        // Most scans end after one pair.
+        // Most scans end after one pair. The box saves them from copying the large iterator of the others.
         let last = self.index.last(&range);
-        let others = std::iter::once_with(move || self.index.descending(range).skip(1)).flatten();
+        let others = std::iter::once_with(move || Box::new(self.index.descending(range).skip(1))).flatten();
         last.into_iter().chain(others).map(|(key, place)| self.value(&key, place).map(|value| (key, value)))
     }
 
