@@ -31,7 +31,7 @@ impl KeyRange {
     /// The keys that start with `prefix`.
     pub fn prefix(prefix: impl AsRef<[u8]>) -> Self {
         let start = Key::from_slice(prefix.as_ref());
-        let mut end = start.clone();
+        let mut end = Key::from_slice(&start);
         while let Some(last) = end.pop() {
             if last < u8::MAX {
                 end.push(last + 1);
