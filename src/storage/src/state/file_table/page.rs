@@ -64,10 +64,7 @@ impl<'a> Entry<'a> {
 
     fn write(self, into: &mut Encoded) {
         for length in [self.shared, self.rest.len(), self.place.len()] {
-            match u8::try_from(length) {
-                Ok(byte) if byte < 0x80 => into.push(byte),
-                _ => write_varint(length as u64, into),
-            }
+            write_varint(length as u64, into);
         }
         into.extend_from_slice(self.rest);
         into.extend_from_slice(self.place);
