@@ -26,6 +26,7 @@ mod space;
 mod start;
 mod volume;
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -86,7 +87,7 @@ pub(crate) struct Host {
     pub(crate) buffers: Buffers,
     pub(crate) responses: Responses,
     runtime: tokio::runtime::Handle,
-    handles: RwLock<BTreeMap<(String, u32), Arc<ReplicaHandle>>>,
+    handles: RwLock<Handles>,
     /// Notified when a replica is added or its state changes.
     changed: watch::Sender<()>,
     clients: AtomicU64,
@@ -192,7 +193,7 @@ impl Host {
 
     /// The handle of a replica. The first call opens the replica's directory and starts the replica if it has data.
     pub(crate) fn handle(self: &Arc<Self>, group: &str, partition: u32) -> Result<Arc<ReplicaHandle>, Error> {
-        let key = (group.to_owned(), partition);
+        let key = (Cow::Owned(group.to_owned()), partition);
         let mut handles = self.handles.write();
         if let Some(handle) = handles.get(&key) {
             return Ok(handle.clone());
@@ -309,7 +310,7 @@ impl Host {
     pub(crate) fn running(&self, group: &str, partition: u32) -> Result<Arc<Running>, Error> {
         let status_in = |group: &str| {
             let handles = self.handles.read();
-            handles.get(&(group.to_owned(), partition)).map(|handle| handle.status())
+            handles.get(&(Cow::Borrowed(group), partition)).map(|handle| handle.status())
         };
         // Most callers have the full name. To resolve a name takes a pass over all replicas.
         let status = match status_in(group) {
@@ -344,7 +345,7 @@ impl Host {
     /// [`ErrorCode::Unavailable`] if no replica of the group is running on this node.
     pub(crate) fn placement(&self, group: &str) -> Result<SlotTable, Error> {
         let handles = self.handles.read();
-        let of_group = handles.range((group.to_owned(), 0)..=(group.to_owned(), u32::MAX));
+        let of_group = handles.range((Cow::Borrowed(group), 0)..=(Cow::Borrowed(group), u32::MAX));
         let mut placements = of_group.filter_map(|(_, handle)| match handle.status() {
             ReplicaStatus::Running(running) => Some(running.slots.clone()),
             _ => None,
@@ -369,19 +370,19 @@ impl Host {
     /// The full name of a group that this node hosts.
     pub(crate) fn resolve(&self, group: &str) -> Result<String, Error> {
         let handles = self.handles.read();
-        let fits = |name: &&String| {
+        let fits = |name: &&str| {
             group.is_empty() || *name == group || name.split_once('/').is_some_and(|(_, name)| name == group)
         };
-        let mut found: Vec<_> = handles.keys().map(|(name, _)| name).filter(fits).collect();
+        let mut found: Vec<_> = handles.keys().map(|(name, _)| &**name).filter(fits).collect();
         found.dedup();
         match found.as_slice() {
-            [one] => Ok((*one).clone()),
+            [one] => Ok((*one).to_owned()),
             [] => {
                 let message = format!("group \"{}\" is not hosted on this node", shortened(group));
                 Err(Error::new(ErrorCode::NotFound, message))
             }
             _ => {
-                let all = found.iter().map(|name| name.as_str()).collect::<Vec<_>>().join(", ");
+                let all = found.join(", ");
                 Err(Error::new(ErrorCode::Invalid, format!("the group is ambiguous: use one of {all}")))
             }
         }
@@ -538,6 +539,9 @@ impl Host {
         }
     }
 }
+
+/// The replicas by group and partition. With a `Cow`, a search can borrow the name.
+type Handles = BTreeMap<(Cow<'static, str>, u32), Arc<ReplicaHandle>>;
 
 /// The hash of a group's name that identifies the group in peer messages.
 pub(crate) fn group_hash(group: &str) -> u64 {

@@ -107,7 +107,7 @@ impl Host {
                 let has_data =
                     matches!(handle.status(), ReplicaStatus::Running(_) | ReplicaStatus::Failed(..));
                 self.started_with_data.fetch_or(has_data, Ordering::Relaxed);
-                self.handles.write().insert((group.clone(), *partition), handle);
+                self.handles.write().insert((group.clone().into(), *partition), handle);
             }
             Ok(())
         };
