@@ -3,6 +3,7 @@
 use std::fmt;
 use std::num::NonZeroU128;
 
+use axum::http::{HeaderMap, HeaderName};
 use bytes::Bytes;
 use tonic::Extensions;
 use tonic::metadata::MetadataMap;
@@ -14,7 +15,9 @@ pub(crate) struct TraceId(NonZeroU128);
 impl TraceId {
     /// The ID of a call in a batch, or the one in the metadata `traceparent`.
     pub(crate) fn of_call(metadata: &MetadataMap, extensions: &Extensions) -> Option<Self> {
-        extensions.get().copied().or_else(|| Self::of_header(metadata.get("traceparent")?.to_str().ok()?))
+        static NAME: HeaderName = HeaderName::from_static("traceparent");
+        let headers: &HeaderMap = metadata.as_ref();
+        extensions.get().copied().or_else(|| Self::of_header(headers.get(&NAME)?.to_str().ok()?))
     }
 
     fn of_header(header: &str) -> Option<Self> {
