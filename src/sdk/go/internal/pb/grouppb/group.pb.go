@@ -80,7 +80,7 @@ func (x CombineRequest_Operation) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use CombineRequest_Operation.Descriptor instead.
 func (CombineRequest_Operation) EnumDescriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{17, 0}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{18, 0}
 }
 
 type DescribeRequest struct {
@@ -131,6 +131,7 @@ type DescribeResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
 	Partitions    uint32                 `protobuf:"varint,2,opt,name=partitions,proto3" json:"partitions,omitempty"`
+	EtcdPort      *EtcdPort              `protobuf:"bytes,3,opt,name=etcd_port,json=etcdPort,proto3" json:"etcd_port,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -179,6 +180,89 @@ func (x *DescribeResponse) GetPartitions() uint32 {
 	return 0
 }
 
+func (x *DescribeResponse) GetEtcdPort() *EtcdPort {
+	if x != nil {
+		return x.EtcdPort
+	}
+	return nil
+}
+
+type EtcdPort struct {
+	state               protoimpl.MessageState `protogen:"open.v1"`
+	Keyspace            string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	HasTls              bool                   `protobuf:"varint,2,opt,name=has_tls,json=hasTls,proto3" json:"has_tls,omitempty"`
+	HasOwnCertificates  bool                   `protobuf:"varint,3,opt,name=has_own_certificates,json=hasOwnCertificates,proto3" json:"has_own_certificates,omitempty"`
+	RequiresCertificate bool                   `protobuf:"varint,4,opt,name=requires_certificate,json=requiresCertificate,proto3" json:"requires_certificate,omitempty"`
+	AwaitsImport        bool                   `protobuf:"varint,5,opt,name=awaits_import,json=awaitsImport,proto3" json:"awaits_import,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
+}
+
+func (x *EtcdPort) Reset() {
+	*x = EtcdPort{}
+	mi := &file_synod_group_v1_group_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EtcdPort) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EtcdPort) ProtoMessage() {}
+
+func (x *EtcdPort) ProtoReflect() protoreflect.Message {
+	mi := &file_synod_group_v1_group_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EtcdPort.ProtoReflect.Descriptor instead.
+func (*EtcdPort) Descriptor() ([]byte, []int) {
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *EtcdPort) GetKeyspace() string {
+	if x != nil {
+		return x.Keyspace
+	}
+	return ""
+}
+
+func (x *EtcdPort) GetHasTls() bool {
+	if x != nil {
+		return x.HasTls
+	}
+	return false
+}
+
+func (x *EtcdPort) GetHasOwnCertificates() bool {
+	if x != nil {
+		return x.HasOwnCertificates
+	}
+	return false
+}
+
+func (x *EtcdPort) GetRequiresCertificate() bool {
+	if x != nil {
+		return x.RequiresCertificate
+	}
+	return false
+}
+
+func (x *EtcdPort) GetAwaitsImport() bool {
+	if x != nil {
+		return x.AwaitsImport
+	}
+	return false
+}
+
 type ListPrimitivesRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
@@ -190,7 +274,7 @@ type ListPrimitivesRequest struct {
 
 func (x *ListPrimitivesRequest) Reset() {
 	*x = ListPrimitivesRequest{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[2]
+	mi := &file_synod_group_v1_group_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -202,7 +286,7 @@ func (x *ListPrimitivesRequest) String() string {
 func (*ListPrimitivesRequest) ProtoMessage() {}
 
 func (x *ListPrimitivesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[2]
+	mi := &file_synod_group_v1_group_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -215,7 +299,7 @@ func (x *ListPrimitivesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPrimitivesRequest.ProtoReflect.Descriptor instead.
 func (*ListPrimitivesRequest) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{2}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ListPrimitivesRequest) GetGroup() string {
@@ -248,7 +332,7 @@ type ListPrimitivesResponse struct {
 
 func (x *ListPrimitivesResponse) Reset() {
 	*x = ListPrimitivesResponse{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[3]
+	mi := &file_synod_group_v1_group_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -260,7 +344,7 @@ func (x *ListPrimitivesResponse) String() string {
 func (*ListPrimitivesResponse) ProtoMessage() {}
 
 func (x *ListPrimitivesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[3]
+	mi := &file_synod_group_v1_group_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -273,7 +357,7 @@ func (x *ListPrimitivesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPrimitivesResponse.ProtoReflect.Descriptor instead.
 func (*ListPrimitivesResponse) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{3}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ListPrimitivesResponse) GetPrimitives() []*commandpb.Description {
@@ -293,7 +377,7 @@ type WholeRequest struct {
 
 func (x *WholeRequest) Reset() {
 	*x = WholeRequest{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[4]
+	mi := &file_synod_group_v1_group_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -305,7 +389,7 @@ func (x *WholeRequest) String() string {
 func (*WholeRequest) ProtoMessage() {}
 
 func (x *WholeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[4]
+	mi := &file_synod_group_v1_group_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -318,7 +402,7 @@ func (x *WholeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WholeRequest.ProtoReflect.Descriptor instead.
 func (*WholeRequest) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{4}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *WholeRequest) GetPrimitive() *primitivepb.PrimitiveReference {
@@ -346,7 +430,7 @@ type TtlRequest struct {
 
 func (x *TtlRequest) Reset() {
 	*x = TtlRequest{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[5]
+	mi := &file_synod_group_v1_group_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -358,7 +442,7 @@ func (x *TtlRequest) String() string {
 func (*TtlRequest) ProtoMessage() {}
 
 func (x *TtlRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[5]
+	mi := &file_synod_group_v1_group_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -371,7 +455,7 @@ func (x *TtlRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TtlRequest.ProtoReflect.Descriptor instead.
 func (*TtlRequest) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{5}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *TtlRequest) GetPrimitive() *primitivepb.PrimitiveReference {
@@ -406,7 +490,7 @@ type ConfigureRequest struct {
 
 func (x *ConfigureRequest) Reset() {
 	*x = ConfigureRequest{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[6]
+	mi := &file_synod_group_v1_group_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -418,7 +502,7 @@ func (x *ConfigureRequest) String() string {
 func (*ConfigureRequest) ProtoMessage() {}
 
 func (x *ConfigureRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[6]
+	mi := &file_synod_group_v1_group_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -431,7 +515,7 @@ func (x *ConfigureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureRequest.ProtoReflect.Descriptor instead.
 func (*ConfigureRequest) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{6}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ConfigureRequest) GetPrimitive() *primitivepb.PrimitiveReference {
@@ -464,7 +548,7 @@ type ConfigureResponse struct {
 
 func (x *ConfigureResponse) Reset() {
 	*x = ConfigureResponse{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[7]
+	mi := &file_synod_group_v1_group_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -476,7 +560,7 @@ func (x *ConfigureResponse) String() string {
 func (*ConfigureResponse) ProtoMessage() {}
 
 func (x *ConfigureResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[7]
+	mi := &file_synod_group_v1_group_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -489,7 +573,7 @@ func (x *ConfigureResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureResponse.ProtoReflect.Descriptor instead.
 func (*ConfigureResponse) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{7}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ConfigureResponse) GetCreated() bool {
@@ -508,7 +592,7 @@ type GetOptionsResponse struct {
 
 func (x *GetOptionsResponse) Reset() {
 	*x = GetOptionsResponse{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[8]
+	mi := &file_synod_group_v1_group_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -520,7 +604,7 @@ func (x *GetOptionsResponse) String() string {
 func (*GetOptionsResponse) ProtoMessage() {}
 
 func (x *GetOptionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[8]
+	mi := &file_synod_group_v1_group_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -533,7 +617,7 @@ func (x *GetOptionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetOptionsResponse.ProtoReflect.Descriptor instead.
 func (*GetOptionsResponse) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{8}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *GetOptionsResponse) GetOptions() *commandpb.Options {
@@ -552,7 +636,7 @@ type DeleteResponse struct {
 
 func (x *DeleteResponse) Reset() {
 	*x = DeleteResponse{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[9]
+	mi := &file_synod_group_v1_group_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -564,7 +648,7 @@ func (x *DeleteResponse) String() string {
 func (*DeleteResponse) ProtoMessage() {}
 
 func (x *DeleteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[9]
+	mi := &file_synod_group_v1_group_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -577,7 +661,7 @@ func (x *DeleteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteResponse.ProtoReflect.Descriptor instead.
 func (*DeleteResponse) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{9}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *DeleteResponse) GetDeleted() bool {
@@ -596,7 +680,7 @@ type LenResponse struct {
 
 func (x *LenResponse) Reset() {
 	*x = LenResponse{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[10]
+	mi := &file_synod_group_v1_group_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -608,7 +692,7 @@ func (x *LenResponse) String() string {
 func (*LenResponse) ProtoMessage() {}
 
 func (x *LenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[10]
+	mi := &file_synod_group_v1_group_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -621,7 +705,7 @@ func (x *LenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LenResponse.ProtoReflect.Descriptor instead.
 func (*LenResponse) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{10}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *LenResponse) GetLen() uint64 {
@@ -640,7 +724,7 @@ type ClearResponse struct {
 
 func (x *ClearResponse) Reset() {
 	*x = ClearResponse{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[11]
+	mi := &file_synod_group_v1_group_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -652,7 +736,7 @@ func (x *ClearResponse) String() string {
 func (*ClearResponse) ProtoMessage() {}
 
 func (x *ClearResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[11]
+	mi := &file_synod_group_v1_group_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -665,7 +749,7 @@ func (x *ClearResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClearResponse.ProtoReflect.Descriptor instead.
 func (*ClearResponse) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{11}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ClearResponse) GetRemoved() uint64 {
@@ -690,7 +774,7 @@ type ListRequest struct {
 
 func (x *ListRequest) Reset() {
 	*x = ListRequest{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[12]
+	mi := &file_synod_group_v1_group_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -702,7 +786,7 @@ func (x *ListRequest) String() string {
 func (*ListRequest) ProtoMessage() {}
 
 func (x *ListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[12]
+	mi := &file_synod_group_v1_group_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -715,7 +799,7 @@ func (x *ListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRequest.ProtoReflect.Descriptor instead.
 func (*ListRequest) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{12}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ListRequest) GetPrimitive() *primitivepb.PrimitiveReference {
@@ -777,7 +861,7 @@ type ListResponse struct {
 
 func (x *ListResponse) Reset() {
 	*x = ListResponse{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[13]
+	mi := &file_synod_group_v1_group_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -789,7 +873,7 @@ func (x *ListResponse) String() string {
 func (*ListResponse) ProtoMessage() {}
 
 func (x *ListResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[13]
+	mi := &file_synod_group_v1_group_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -802,7 +886,7 @@ func (x *ListResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListResponse.ProtoReflect.Descriptor instead.
 func (*ListResponse) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{13}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ListResponse) GetEntries() []*mappb.Entry {
@@ -828,7 +912,7 @@ type Cursor struct {
 
 func (x *Cursor) Reset() {
 	*x = Cursor{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[14]
+	mi := &file_synod_group_v1_group_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -840,7 +924,7 @@ func (x *Cursor) String() string {
 func (*Cursor) ProtoMessage() {}
 
 func (x *Cursor) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[14]
+	mi := &file_synod_group_v1_group_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -853,7 +937,7 @@ func (x *Cursor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cursor.ProtoReflect.Descriptor instead.
 func (*Cursor) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{14}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Cursor) GetPositions() map[uint32]uint64 {
@@ -876,7 +960,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[15]
+	mi := &file_synod_group_v1_group_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -888,7 +972,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[15]
+	mi := &file_synod_group_v1_group_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -901,7 +985,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{15}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *WatchRequest) GetPrimitive() *primitivepb.PrimitiveReference {
@@ -951,7 +1035,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[16]
+	mi := &file_synod_group_v1_group_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -963,7 +1047,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[16]
+	mi := &file_synod_group_v1_group_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -976,7 +1060,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{16}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *WatchResponse) GetCursor() *Cursor {
@@ -1019,7 +1103,7 @@ type CombineRequest struct {
 
 func (x *CombineRequest) Reset() {
 	*x = CombineRequest{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[17]
+	mi := &file_synod_group_v1_group_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1031,7 +1115,7 @@ func (x *CombineRequest) String() string {
 func (*CombineRequest) ProtoMessage() {}
 
 func (x *CombineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[17]
+	mi := &file_synod_group_v1_group_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1044,7 +1128,7 @@ func (x *CombineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CombineRequest.ProtoReflect.Descriptor instead.
 func (*CombineRequest) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{17}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *CombineRequest) GetPrimitive() *primitivepb.PrimitiveReference {
@@ -1084,7 +1168,7 @@ type CombineResponse struct {
 
 func (x *CombineResponse) Reset() {
 	*x = CombineResponse{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[18]
+	mi := &file_synod_group_v1_group_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1096,7 +1180,7 @@ func (x *CombineResponse) String() string {
 func (*CombineResponse) ProtoMessage() {}
 
 func (x *CombineResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[18]
+	mi := &file_synod_group_v1_group_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1109,7 +1193,7 @@ func (x *CombineResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CombineResponse.ProtoReflect.Descriptor instead.
 func (*CombineResponse) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{18}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *CombineResponse) GetValues() []string {
@@ -1132,7 +1216,7 @@ type FollowRequest struct {
 
 func (x *FollowRequest) Reset() {
 	*x = FollowRequest{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[19]
+	mi := &file_synod_group_v1_group_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1144,7 +1228,7 @@ func (x *FollowRequest) String() string {
 func (*FollowRequest) ProtoMessage() {}
 
 func (x *FollowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[19]
+	mi := &file_synod_group_v1_group_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1157,7 +1241,7 @@ func (x *FollowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowRequest.ProtoReflect.Descriptor instead.
 func (*FollowRequest) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{19}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *FollowRequest) GetPrimitive() *primitivepb.PrimitiveReference {
@@ -1210,7 +1294,7 @@ type AcquireAllRequest struct {
 
 func (x *AcquireAllRequest) Reset() {
 	*x = AcquireAllRequest{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[20]
+	mi := &file_synod_group_v1_group_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1222,7 +1306,7 @@ func (x *AcquireAllRequest) String() string {
 func (*AcquireAllRequest) ProtoMessage() {}
 
 func (x *AcquireAllRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[20]
+	mi := &file_synod_group_v1_group_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1235,7 +1319,7 @@ func (x *AcquireAllRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcquireAllRequest.ProtoReflect.Descriptor instead.
 func (*AcquireAllRequest) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{20}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *AcquireAllRequest) GetPrimitive() *primitivepb.PrimitiveReference {
@@ -1296,7 +1380,7 @@ type AcquireAllResponse struct {
 
 func (x *AcquireAllResponse) Reset() {
 	*x = AcquireAllResponse{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[21]
+	mi := &file_synod_group_v1_group_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1308,7 +1392,7 @@ func (x *AcquireAllResponse) String() string {
 func (*AcquireAllResponse) ProtoMessage() {}
 
 func (x *AcquireAllResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[21]
+	mi := &file_synod_group_v1_group_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1321,7 +1405,7 @@ func (x *AcquireAllResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcquireAllResponse.ProtoReflect.Descriptor instead.
 func (*AcquireAllResponse) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{21}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *AcquireAllResponse) GetFences() []uint64 {
@@ -1342,7 +1426,7 @@ type PutObjectRequest struct {
 
 func (x *PutObjectRequest) Reset() {
 	*x = PutObjectRequest{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[22]
+	mi := &file_synod_group_v1_group_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1354,7 +1438,7 @@ func (x *PutObjectRequest) String() string {
 func (*PutObjectRequest) ProtoMessage() {}
 
 func (x *PutObjectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[22]
+	mi := &file_synod_group_v1_group_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1367,7 +1451,7 @@ func (x *PutObjectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutObjectRequest.ProtoReflect.Descriptor instead.
 func (*PutObjectRequest) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{22}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *PutObjectRequest) GetObject() *objectspb.CommitRequest {
@@ -1401,7 +1485,7 @@ type GetObjectRequest struct {
 
 func (x *GetObjectRequest) Reset() {
 	*x = GetObjectRequest{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[23]
+	mi := &file_synod_group_v1_group_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1413,7 +1497,7 @@ func (x *GetObjectRequest) String() string {
 func (*GetObjectRequest) ProtoMessage() {}
 
 func (x *GetObjectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[23]
+	mi := &file_synod_group_v1_group_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1426,7 +1510,7 @@ func (x *GetObjectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetObjectRequest.ProtoReflect.Descriptor instead.
 func (*GetObjectRequest) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{23}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *GetObjectRequest) GetPrimitive() *primitivepb.PrimitiveReference {
@@ -1453,7 +1537,7 @@ type GetObjectResponse struct {
 
 func (x *GetObjectResponse) Reset() {
 	*x = GetObjectResponse{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[24]
+	mi := &file_synod_group_v1_group_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1465,7 +1549,7 @@ func (x *GetObjectResponse) String() string {
 func (*GetObjectResponse) ProtoMessage() {}
 
 func (x *GetObjectResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[24]
+	mi := &file_synod_group_v1_group_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1478,7 +1562,7 @@ func (x *GetObjectResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetObjectResponse.ProtoReflect.Descriptor instead.
 func (*GetObjectResponse) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{24}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *GetObjectResponse) GetObject() *objectspb.Object {
@@ -1510,7 +1594,7 @@ type ConsumeRequest struct {
 
 func (x *ConsumeRequest) Reset() {
 	*x = ConsumeRequest{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[25]
+	mi := &file_synod_group_v1_group_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1522,7 +1606,7 @@ func (x *ConsumeRequest) String() string {
 func (*ConsumeRequest) ProtoMessage() {}
 
 func (x *ConsumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[25]
+	mi := &file_synod_group_v1_group_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1535,7 +1619,7 @@ func (x *ConsumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsumeRequest.ProtoReflect.Descriptor instead.
 func (*ConsumeRequest) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{25}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ConsumeRequest) GetSource() isConsumeRequest_Source {
@@ -1603,7 +1687,7 @@ type ConsumeResponse struct {
 
 func (x *ConsumeResponse) Reset() {
 	*x = ConsumeResponse{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[26]
+	mi := &file_synod_group_v1_group_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1615,7 +1699,7 @@ func (x *ConsumeResponse) String() string {
 func (*ConsumeResponse) ProtoMessage() {}
 
 func (x *ConsumeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[26]
+	mi := &file_synod_group_v1_group_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1628,7 +1712,7 @@ func (x *ConsumeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsumeResponse.ProtoReflect.Descriptor instead.
 func (*ConsumeResponse) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{26}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ConsumeResponse) GetMessages() []*queuepb.Message {
@@ -1655,7 +1739,7 @@ type KeepAliveRequest struct {
 
 func (x *KeepAliveRequest) Reset() {
 	*x = KeepAliveRequest{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[27]
+	mi := &file_synod_group_v1_group_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1667,7 +1751,7 @@ func (x *KeepAliveRequest) String() string {
 func (*KeepAliveRequest) ProtoMessage() {}
 
 func (x *KeepAliveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[27]
+	mi := &file_synod_group_v1_group_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1680,7 +1764,7 @@ func (x *KeepAliveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepAliveRequest.ProtoReflect.Descriptor instead.
 func (*KeepAliveRequest) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{27}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *KeepAliveRequest) GetPrimitive() *primitivepb.PrimitiveReference {
@@ -1705,7 +1789,7 @@ type KeepAliveResponse struct {
 
 func (x *KeepAliveResponse) Reset() {
 	*x = KeepAliveResponse{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[28]
+	mi := &file_synod_group_v1_group_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1717,7 +1801,7 @@ func (x *KeepAliveResponse) String() string {
 func (*KeepAliveResponse) ProtoMessage() {}
 
 func (x *KeepAliveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[28]
+	mi := &file_synod_group_v1_group_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1730,7 +1814,7 @@ func (x *KeepAliveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepAliveResponse.ProtoReflect.Descriptor instead.
 func (*KeepAliveResponse) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{28}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{29}
 }
 
 type CloseSessionRequest struct {
@@ -1743,7 +1827,7 @@ type CloseSessionRequest struct {
 
 func (x *CloseSessionRequest) Reset() {
 	*x = CloseSessionRequest{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[29]
+	mi := &file_synod_group_v1_group_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1755,7 +1839,7 @@ func (x *CloseSessionRequest) String() string {
 func (*CloseSessionRequest) ProtoMessage() {}
 
 func (x *CloseSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[29]
+	mi := &file_synod_group_v1_group_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1768,7 +1852,7 @@ func (x *CloseSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSessionRequest.ProtoReflect.Descriptor instead.
 func (*CloseSessionRequest) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{29}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *CloseSessionRequest) GetPrimitive() *primitivepb.PrimitiveReference {
@@ -1793,7 +1877,7 @@ type CloseSessionResponse struct {
 
 func (x *CloseSessionResponse) Reset() {
 	*x = CloseSessionResponse{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[30]
+	mi := &file_synod_group_v1_group_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1805,7 +1889,7 @@ func (x *CloseSessionResponse) String() string {
 func (*CloseSessionResponse) ProtoMessage() {}
 
 func (x *CloseSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[30]
+	mi := &file_synod_group_v1_group_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1818,7 +1902,7 @@ func (x *CloseSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSessionResponse.ProtoReflect.Descriptor instead.
 func (*CloseSessionResponse) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{30}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{31}
 }
 
 type BatchRequest struct {
@@ -1831,7 +1915,7 @@ type BatchRequest struct {
 
 func (x *BatchRequest) Reset() {
 	*x = BatchRequest{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[31]
+	mi := &file_synod_group_v1_group_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1843,7 +1927,7 @@ func (x *BatchRequest) String() string {
 func (*BatchRequest) ProtoMessage() {}
 
 func (x *BatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[31]
+	mi := &file_synod_group_v1_group_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1856,7 +1940,7 @@ func (x *BatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchRequest.ProtoReflect.Descriptor instead.
 func (*BatchRequest) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{31}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *BatchRequest) GetCalls() []*Call {
@@ -1890,7 +1974,7 @@ type Call struct {
 
 func (x *Call) Reset() {
 	*x = Call{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[32]
+	mi := &file_synod_group_v1_group_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1902,7 +1986,7 @@ func (x *Call) String() string {
 func (*Call) ProtoMessage() {}
 
 func (x *Call) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[32]
+	mi := &file_synod_group_v1_group_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1915,7 +1999,7 @@ func (x *Call) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Call.ProtoReflect.Descriptor instead.
 func (*Call) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{32}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Call) GetTag() uint64 {
@@ -1990,7 +2074,7 @@ type BatchResponse struct {
 
 func (x *BatchResponse) Reset() {
 	*x = BatchResponse{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[33]
+	mi := &file_synod_group_v1_group_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2002,7 +2086,7 @@ func (x *BatchResponse) String() string {
 func (*BatchResponse) ProtoMessage() {}
 
 func (x *BatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[33]
+	mi := &file_synod_group_v1_group_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2015,7 +2099,7 @@ func (x *BatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchResponse.ProtoReflect.Descriptor instead.
 func (*BatchResponse) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{33}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *BatchResponse) GetResults() []*CallResult {
@@ -2036,7 +2120,7 @@ type CallResult struct {
 
 func (x *CallResult) Reset() {
 	*x = CallResult{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[34]
+	mi := &file_synod_group_v1_group_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2048,7 +2132,7 @@ func (x *CallResult) String() string {
 func (*CallResult) ProtoMessage() {}
 
 func (x *CallResult) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[34]
+	mi := &file_synod_group_v1_group_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2061,7 +2145,7 @@ func (x *CallResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallResult.ProtoReflect.Descriptor instead.
 func (*CallResult) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{34}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *CallResult) GetTag() uint64 {
@@ -2095,7 +2179,7 @@ type AcquireAllRequest_Wanted struct {
 
 func (x *AcquireAllRequest_Wanted) Reset() {
 	*x = AcquireAllRequest_Wanted{}
-	mi := &file_synod_group_v1_group_proto_msgTypes[36]
+	mi := &file_synod_group_v1_group_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2107,7 +2191,7 @@ func (x *AcquireAllRequest_Wanted) String() string {
 func (*AcquireAllRequest_Wanted) ProtoMessage() {}
 
 func (x *AcquireAllRequest_Wanted) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_group_v1_group_proto_msgTypes[36]
+	mi := &file_synod_group_v1_group_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2120,7 +2204,7 @@ func (x *AcquireAllRequest_Wanted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcquireAllRequest_Wanted.ProtoReflect.Descriptor instead.
 func (*AcquireAllRequest_Wanted) Descriptor() ([]byte, []int) {
-	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{20, 0}
+	return file_synod_group_v1_group_proto_rawDescGZIP(), []int{21, 0}
 }
 
 func (x *AcquireAllRequest_Wanted) GetName() string {
@@ -2143,12 +2227,19 @@ const file_synod_group_v1_group_proto_rawDesc = "" +
 	"\n" +
 	"\x1asynod/group/v1/group.proto\x12\x0esynod.group.v1\x1a synod/keyspace/v1/keyspace.proto\x1a\x18synod/lock/v1/lock.proto\x1a\x16synod/map/v1/map.proto\x1a\x1esynod/objects/v1/objects.proto\x1a\x1esynod/primitive/v1/cache.proto\x1a synod/primitive/v1/command.proto\x1a\"synod/primitive/v1/reference.proto\x1a\x1asynod/queue/v1/queue.proto\x1a\x1csynod/stream/v1/stream.proto\x1a\x1asynod/types/v1/types.proto\"'\n" +
 	"\x0fDescribeRequest\x12\x14\n" +
-	"\x05group\x18\x01 \x01(\tR\x05group\"H\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\"\x7f\n" +
 	"\x10DescribeResponse\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1e\n" +
 	"\n" +
 	"partitions\x18\x02 \x01(\rR\n" +
-	"partitions\"n\n" +
+	"partitions\x125\n" +
+	"\tetcd_port\x18\x03 \x01(\v2\x18.synod.group.v1.EtcdPortR\betcdPort\"\xc9\x01\n" +
+	"\bEtcdPort\x12\x1a\n" +
+	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x17\n" +
+	"\ahas_tls\x18\x02 \x01(\bR\x06hasTls\x120\n" +
+	"\x14has_own_certificates\x18\x03 \x01(\bR\x12hasOwnCertificates\x121\n" +
+	"\x14requires_certificate\x18\x04 \x01(\bR\x13requiresCertificate\x12#\n" +
+	"\rawaits_import\x18\x05 \x01(\bR\fawaitsImport\"n\n" +
 	"\x15ListPrimitivesRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12 \n" +
 	"\vapplication\x18\x02 \x01(\tR\vapplication\x12\x1d\n" +
@@ -2331,150 +2422,152 @@ func file_synod_group_v1_group_proto_rawDescGZIP() []byte {
 }
 
 var file_synod_group_v1_group_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_synod_group_v1_group_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
+var file_synod_group_v1_group_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
 var file_synod_group_v1_group_proto_goTypes = []any{
 	(CombineRequest_Operation)(0),          // 0: synod.group.v1.CombineRequest.Operation
 	(*DescribeRequest)(nil),                // 1: synod.group.v1.DescribeRequest
 	(*DescribeResponse)(nil),               // 2: synod.group.v1.DescribeResponse
-	(*ListPrimitivesRequest)(nil),          // 3: synod.group.v1.ListPrimitivesRequest
-	(*ListPrimitivesResponse)(nil),         // 4: synod.group.v1.ListPrimitivesResponse
-	(*WholeRequest)(nil),                   // 5: synod.group.v1.WholeRequest
-	(*TtlRequest)(nil),                     // 6: synod.group.v1.TtlRequest
-	(*ConfigureRequest)(nil),               // 7: synod.group.v1.ConfigureRequest
-	(*ConfigureResponse)(nil),              // 8: synod.group.v1.ConfigureResponse
-	(*GetOptionsResponse)(nil),             // 9: synod.group.v1.GetOptionsResponse
-	(*DeleteResponse)(nil),                 // 10: synod.group.v1.DeleteResponse
-	(*LenResponse)(nil),                    // 11: synod.group.v1.LenResponse
-	(*ClearResponse)(nil),                  // 12: synod.group.v1.ClearResponse
-	(*ListRequest)(nil),                    // 13: synod.group.v1.ListRequest
-	(*ListResponse)(nil),                   // 14: synod.group.v1.ListResponse
-	(*Cursor)(nil),                         // 15: synod.group.v1.Cursor
-	(*WatchRequest)(nil),                   // 16: synod.group.v1.WatchRequest
-	(*WatchResponse)(nil),                  // 17: synod.group.v1.WatchResponse
-	(*CombineRequest)(nil),                 // 18: synod.group.v1.CombineRequest
-	(*CombineResponse)(nil),                // 19: synod.group.v1.CombineResponse
-	(*FollowRequest)(nil),                  // 20: synod.group.v1.FollowRequest
-	(*AcquireAllRequest)(nil),              // 21: synod.group.v1.AcquireAllRequest
-	(*AcquireAllResponse)(nil),             // 22: synod.group.v1.AcquireAllResponse
-	(*PutObjectRequest)(nil),               // 23: synod.group.v1.PutObjectRequest
-	(*GetObjectRequest)(nil),               // 24: synod.group.v1.GetObjectRequest
-	(*GetObjectResponse)(nil),              // 25: synod.group.v1.GetObjectResponse
-	(*ConsumeRequest)(nil),                 // 26: synod.group.v1.ConsumeRequest
-	(*ConsumeResponse)(nil),                // 27: synod.group.v1.ConsumeResponse
-	(*KeepAliveRequest)(nil),               // 28: synod.group.v1.KeepAliveRequest
-	(*KeepAliveResponse)(nil),              // 29: synod.group.v1.KeepAliveResponse
-	(*CloseSessionRequest)(nil),            // 30: synod.group.v1.CloseSessionRequest
-	(*CloseSessionResponse)(nil),           // 31: synod.group.v1.CloseSessionResponse
-	(*BatchRequest)(nil),                   // 32: synod.group.v1.BatchRequest
-	(*Call)(nil),                           // 33: synod.group.v1.Call
-	(*BatchResponse)(nil),                  // 34: synod.group.v1.BatchResponse
-	(*CallResult)(nil),                     // 35: synod.group.v1.CallResult
-	nil,                                    // 36: synod.group.v1.Cursor.PositionsEntry
-	(*AcquireAllRequest_Wanted)(nil),       // 37: synod.group.v1.AcquireAllRequest.Wanted
-	(*commandpb.Description)(nil),          // 38: synod.primitive.v1.Description
-	(*primitivepb.PrimitiveReference)(nil), // 39: synod.primitive.v1.PrimitiveReference
-	(typespb.Kind)(0),                      // 40: synod.types.v1.Kind
-	(*primitivepb.TtlRequest)(nil),         // 41: synod.primitive.v1.TtlRequest
-	(*commandpb.Options)(nil),              // 42: synod.primitive.v1.Options
-	(*mappb.Entry)(nil),                    // 43: synod.map.v1.Entry
-	(*commandpb.Event)(nil),                // 44: synod.primitive.v1.Event
-	(*objectspb.CommitRequest)(nil),        // 45: synod.objects.v1.CommitRequest
-	(*objectspb.Object)(nil),               // 46: synod.objects.v1.Object
-	(*queuepb.ReceiveRequest)(nil),         // 47: synod.queue.v1.ReceiveRequest
-	(*streampb.FetchRequest)(nil),          // 48: synod.stream.v1.FetchRequest
-	(*queuepb.Message)(nil),                // 49: synod.queue.v1.Message
-	(*streampb.Delivery)(nil),              // 50: synod.stream.v1.Delivery
-	(*typespb.Error)(nil),                  // 51: synod.types.v1.Error
-	(lockpb.Mode)(0),                       // 52: synod.lock.v1.Mode
-	(*primitivepb.StatsResponse)(nil),      // 53: synod.primitive.v1.StatsResponse
-	(*primitivepb.TtlResponse)(nil),        // 54: synod.primitive.v1.TtlResponse
-	(*keyspacepb.ChangesResponse)(nil),     // 55: synod.keyspace.v1.ChangesResponse
-	(*objectspb.CommitResponse)(nil),       // 56: synod.objects.v1.CommitResponse
+	(*EtcdPort)(nil),                       // 3: synod.group.v1.EtcdPort
+	(*ListPrimitivesRequest)(nil),          // 4: synod.group.v1.ListPrimitivesRequest
+	(*ListPrimitivesResponse)(nil),         // 5: synod.group.v1.ListPrimitivesResponse
+	(*WholeRequest)(nil),                   // 6: synod.group.v1.WholeRequest
+	(*TtlRequest)(nil),                     // 7: synod.group.v1.TtlRequest
+	(*ConfigureRequest)(nil),               // 8: synod.group.v1.ConfigureRequest
+	(*ConfigureResponse)(nil),              // 9: synod.group.v1.ConfigureResponse
+	(*GetOptionsResponse)(nil),             // 10: synod.group.v1.GetOptionsResponse
+	(*DeleteResponse)(nil),                 // 11: synod.group.v1.DeleteResponse
+	(*LenResponse)(nil),                    // 12: synod.group.v1.LenResponse
+	(*ClearResponse)(nil),                  // 13: synod.group.v1.ClearResponse
+	(*ListRequest)(nil),                    // 14: synod.group.v1.ListRequest
+	(*ListResponse)(nil),                   // 15: synod.group.v1.ListResponse
+	(*Cursor)(nil),                         // 16: synod.group.v1.Cursor
+	(*WatchRequest)(nil),                   // 17: synod.group.v1.WatchRequest
+	(*WatchResponse)(nil),                  // 18: synod.group.v1.WatchResponse
+	(*CombineRequest)(nil),                 // 19: synod.group.v1.CombineRequest
+	(*CombineResponse)(nil),                // 20: synod.group.v1.CombineResponse
+	(*FollowRequest)(nil),                  // 21: synod.group.v1.FollowRequest
+	(*AcquireAllRequest)(nil),              // 22: synod.group.v1.AcquireAllRequest
+	(*AcquireAllResponse)(nil),             // 23: synod.group.v1.AcquireAllResponse
+	(*PutObjectRequest)(nil),               // 24: synod.group.v1.PutObjectRequest
+	(*GetObjectRequest)(nil),               // 25: synod.group.v1.GetObjectRequest
+	(*GetObjectResponse)(nil),              // 26: synod.group.v1.GetObjectResponse
+	(*ConsumeRequest)(nil),                 // 27: synod.group.v1.ConsumeRequest
+	(*ConsumeResponse)(nil),                // 28: synod.group.v1.ConsumeResponse
+	(*KeepAliveRequest)(nil),               // 29: synod.group.v1.KeepAliveRequest
+	(*KeepAliveResponse)(nil),              // 30: synod.group.v1.KeepAliveResponse
+	(*CloseSessionRequest)(nil),            // 31: synod.group.v1.CloseSessionRequest
+	(*CloseSessionResponse)(nil),           // 32: synod.group.v1.CloseSessionResponse
+	(*BatchRequest)(nil),                   // 33: synod.group.v1.BatchRequest
+	(*Call)(nil),                           // 34: synod.group.v1.Call
+	(*BatchResponse)(nil),                  // 35: synod.group.v1.BatchResponse
+	(*CallResult)(nil),                     // 36: synod.group.v1.CallResult
+	nil,                                    // 37: synod.group.v1.Cursor.PositionsEntry
+	(*AcquireAllRequest_Wanted)(nil),       // 38: synod.group.v1.AcquireAllRequest.Wanted
+	(*commandpb.Description)(nil),          // 39: synod.primitive.v1.Description
+	(*primitivepb.PrimitiveReference)(nil), // 40: synod.primitive.v1.PrimitiveReference
+	(typespb.Kind)(0),                      // 41: synod.types.v1.Kind
+	(*primitivepb.TtlRequest)(nil),         // 42: synod.primitive.v1.TtlRequest
+	(*commandpb.Options)(nil),              // 43: synod.primitive.v1.Options
+	(*mappb.Entry)(nil),                    // 44: synod.map.v1.Entry
+	(*commandpb.Event)(nil),                // 45: synod.primitive.v1.Event
+	(*objectspb.CommitRequest)(nil),        // 46: synod.objects.v1.CommitRequest
+	(*objectspb.Object)(nil),               // 47: synod.objects.v1.Object
+	(*queuepb.ReceiveRequest)(nil),         // 48: synod.queue.v1.ReceiveRequest
+	(*streampb.FetchRequest)(nil),          // 49: synod.stream.v1.FetchRequest
+	(*queuepb.Message)(nil),                // 50: synod.queue.v1.Message
+	(*streampb.Delivery)(nil),              // 51: synod.stream.v1.Delivery
+	(*typespb.Error)(nil),                  // 52: synod.types.v1.Error
+	(lockpb.Mode)(0),                       // 53: synod.lock.v1.Mode
+	(*primitivepb.StatsResponse)(nil),      // 54: synod.primitive.v1.StatsResponse
+	(*primitivepb.TtlResponse)(nil),        // 55: synod.primitive.v1.TtlResponse
+	(*keyspacepb.ChangesResponse)(nil),     // 56: synod.keyspace.v1.ChangesResponse
+	(*objectspb.CommitResponse)(nil),       // 57: synod.objects.v1.CommitResponse
 }
 var file_synod_group_v1_group_proto_depIdxs = []int32{
-	38, // 0: synod.group.v1.ListPrimitivesResponse.primitives:type_name -> synod.primitive.v1.Description
-	39, // 1: synod.group.v1.WholeRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	40, // 2: synod.group.v1.WholeRequest.kind:type_name -> synod.types.v1.Kind
-	39, // 3: synod.group.v1.TtlRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	40, // 4: synod.group.v1.TtlRequest.kind:type_name -> synod.types.v1.Kind
-	41, // 5: synod.group.v1.TtlRequest.ttl:type_name -> synod.primitive.v1.TtlRequest
-	39, // 6: synod.group.v1.ConfigureRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	40, // 7: synod.group.v1.ConfigureRequest.kind:type_name -> synod.types.v1.Kind
-	42, // 8: synod.group.v1.ConfigureRequest.options:type_name -> synod.primitive.v1.Options
-	42, // 9: synod.group.v1.GetOptionsResponse.options:type_name -> synod.primitive.v1.Options
-	39, // 10: synod.group.v1.ListRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	40, // 11: synod.group.v1.ListRequest.kind:type_name -> synod.types.v1.Kind
-	43, // 12: synod.group.v1.ListResponse.entries:type_name -> synod.map.v1.Entry
-	15, // 13: synod.group.v1.ListResponse.cursor:type_name -> synod.group.v1.Cursor
-	36, // 14: synod.group.v1.Cursor.positions:type_name -> synod.group.v1.Cursor.PositionsEntry
-	39, // 15: synod.group.v1.WatchRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	40, // 16: synod.group.v1.WatchRequest.kind:type_name -> synod.types.v1.Kind
-	15, // 17: synod.group.v1.WatchRequest.after:type_name -> synod.group.v1.Cursor
-	15, // 18: synod.group.v1.WatchResponse.cursor:type_name -> synod.group.v1.Cursor
-	44, // 19: synod.group.v1.WatchResponse.events:type_name -> synod.primitive.v1.Event
-	39, // 20: synod.group.v1.CombineRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	0,  // 21: synod.group.v1.CombineRequest.operation:type_name -> synod.group.v1.CombineRequest.Operation
-	39, // 22: synod.group.v1.FollowRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	39, // 23: synod.group.v1.AcquireAllRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	37, // 24: synod.group.v1.AcquireAllRequest.locks:type_name -> synod.group.v1.AcquireAllRequest.Wanted
-	45, // 25: synod.group.v1.PutObjectRequest.object:type_name -> synod.objects.v1.CommitRequest
-	39, // 26: synod.group.v1.GetObjectRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	46, // 27: synod.group.v1.GetObjectResponse.object:type_name -> synod.objects.v1.Object
-	47, // 28: synod.group.v1.ConsumeRequest.queue:type_name -> synod.queue.v1.ReceiveRequest
-	48, // 29: synod.group.v1.ConsumeRequest.stream:type_name -> synod.stream.v1.FetchRequest
-	49, // 30: synod.group.v1.ConsumeResponse.messages:type_name -> synod.queue.v1.Message
-	50, // 31: synod.group.v1.ConsumeResponse.deliveries:type_name -> synod.stream.v1.Delivery
-	39, // 32: synod.group.v1.KeepAliveRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	39, // 33: synod.group.v1.CloseSessionRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	33, // 34: synod.group.v1.BatchRequest.calls:type_name -> synod.group.v1.Call
-	35, // 35: synod.group.v1.BatchResponse.results:type_name -> synod.group.v1.CallResult
-	51, // 36: synod.group.v1.CallResult.error:type_name -> synod.types.v1.Error
-	52, // 37: synod.group.v1.AcquireAllRequest.Wanted.mode:type_name -> synod.lock.v1.Mode
-	1,  // 38: synod.group.v1.Group.Describe:input_type -> synod.group.v1.DescribeRequest
-	3,  // 39: synod.group.v1.Group.ListPrimitives:input_type -> synod.group.v1.ListPrimitivesRequest
-	7,  // 40: synod.group.v1.Group.Configure:input_type -> synod.group.v1.ConfigureRequest
-	5,  // 41: synod.group.v1.Group.GetOptions:input_type -> synod.group.v1.WholeRequest
-	5,  // 42: synod.group.v1.Group.Delete:input_type -> synod.group.v1.WholeRequest
-	5,  // 43: synod.group.v1.Group.Len:input_type -> synod.group.v1.WholeRequest
-	5,  // 44: synod.group.v1.Group.Clear:input_type -> synod.group.v1.WholeRequest
-	5,  // 45: synod.group.v1.Group.Stats:input_type -> synod.group.v1.WholeRequest
-	6,  // 46: synod.group.v1.Group.Ttl:input_type -> synod.group.v1.TtlRequest
-	13, // 47: synod.group.v1.Group.List:input_type -> synod.group.v1.ListRequest
-	16, // 48: synod.group.v1.Group.Watch:input_type -> synod.group.v1.WatchRequest
-	18, // 49: synod.group.v1.Group.Combine:input_type -> synod.group.v1.CombineRequest
-	20, // 50: synod.group.v1.Group.Follow:input_type -> synod.group.v1.FollowRequest
-	21, // 51: synod.group.v1.Group.AcquireAll:input_type -> synod.group.v1.AcquireAllRequest
-	23, // 52: synod.group.v1.Group.PutObject:input_type -> synod.group.v1.PutObjectRequest
-	24, // 53: synod.group.v1.Group.GetObject:input_type -> synod.group.v1.GetObjectRequest
-	26, // 54: synod.group.v1.Group.Consume:input_type -> synod.group.v1.ConsumeRequest
-	28, // 55: synod.group.v1.Group.KeepAlive:input_type -> synod.group.v1.KeepAliveRequest
-	30, // 56: synod.group.v1.Group.CloseSession:input_type -> synod.group.v1.CloseSessionRequest
-	32, // 57: synod.group.v1.Group.Batch:input_type -> synod.group.v1.BatchRequest
-	2,  // 58: synod.group.v1.Group.Describe:output_type -> synod.group.v1.DescribeResponse
-	4,  // 59: synod.group.v1.Group.ListPrimitives:output_type -> synod.group.v1.ListPrimitivesResponse
-	8,  // 60: synod.group.v1.Group.Configure:output_type -> synod.group.v1.ConfigureResponse
-	9,  // 61: synod.group.v1.Group.GetOptions:output_type -> synod.group.v1.GetOptionsResponse
-	10, // 62: synod.group.v1.Group.Delete:output_type -> synod.group.v1.DeleteResponse
-	11, // 63: synod.group.v1.Group.Len:output_type -> synod.group.v1.LenResponse
-	12, // 64: synod.group.v1.Group.Clear:output_type -> synod.group.v1.ClearResponse
-	53, // 65: synod.group.v1.Group.Stats:output_type -> synod.primitive.v1.StatsResponse
-	54, // 66: synod.group.v1.Group.Ttl:output_type -> synod.primitive.v1.TtlResponse
-	14, // 67: synod.group.v1.Group.List:output_type -> synod.group.v1.ListResponse
-	17, // 68: synod.group.v1.Group.Watch:output_type -> synod.group.v1.WatchResponse
-	19, // 69: synod.group.v1.Group.Combine:output_type -> synod.group.v1.CombineResponse
-	55, // 70: synod.group.v1.Group.Follow:output_type -> synod.keyspace.v1.ChangesResponse
-	22, // 71: synod.group.v1.Group.AcquireAll:output_type -> synod.group.v1.AcquireAllResponse
-	56, // 72: synod.group.v1.Group.PutObject:output_type -> synod.objects.v1.CommitResponse
-	25, // 73: synod.group.v1.Group.GetObject:output_type -> synod.group.v1.GetObjectResponse
-	27, // 74: synod.group.v1.Group.Consume:output_type -> synod.group.v1.ConsumeResponse
-	29, // 75: synod.group.v1.Group.KeepAlive:output_type -> synod.group.v1.KeepAliveResponse
-	31, // 76: synod.group.v1.Group.CloseSession:output_type -> synod.group.v1.CloseSessionResponse
-	34, // 77: synod.group.v1.Group.Batch:output_type -> synod.group.v1.BatchResponse
-	58, // [58:78] is the sub-list for method output_type
-	38, // [38:58] is the sub-list for method input_type
-	38, // [38:38] is the sub-list for extension type_name
-	38, // [38:38] is the sub-list for extension extendee
-	0,  // [0:38] is the sub-list for field type_name
+	3,  // 0: synod.group.v1.DescribeResponse.etcd_port:type_name -> synod.group.v1.EtcdPort
+	39, // 1: synod.group.v1.ListPrimitivesResponse.primitives:type_name -> synod.primitive.v1.Description
+	40, // 2: synod.group.v1.WholeRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	41, // 3: synod.group.v1.WholeRequest.kind:type_name -> synod.types.v1.Kind
+	40, // 4: synod.group.v1.TtlRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	41, // 5: synod.group.v1.TtlRequest.kind:type_name -> synod.types.v1.Kind
+	42, // 6: synod.group.v1.TtlRequest.ttl:type_name -> synod.primitive.v1.TtlRequest
+	40, // 7: synod.group.v1.ConfigureRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	41, // 8: synod.group.v1.ConfigureRequest.kind:type_name -> synod.types.v1.Kind
+	43, // 9: synod.group.v1.ConfigureRequest.options:type_name -> synod.primitive.v1.Options
+	43, // 10: synod.group.v1.GetOptionsResponse.options:type_name -> synod.primitive.v1.Options
+	40, // 11: synod.group.v1.ListRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	41, // 12: synod.group.v1.ListRequest.kind:type_name -> synod.types.v1.Kind
+	44, // 13: synod.group.v1.ListResponse.entries:type_name -> synod.map.v1.Entry
+	16, // 14: synod.group.v1.ListResponse.cursor:type_name -> synod.group.v1.Cursor
+	37, // 15: synod.group.v1.Cursor.positions:type_name -> synod.group.v1.Cursor.PositionsEntry
+	40, // 16: synod.group.v1.WatchRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	41, // 17: synod.group.v1.WatchRequest.kind:type_name -> synod.types.v1.Kind
+	16, // 18: synod.group.v1.WatchRequest.after:type_name -> synod.group.v1.Cursor
+	16, // 19: synod.group.v1.WatchResponse.cursor:type_name -> synod.group.v1.Cursor
+	45, // 20: synod.group.v1.WatchResponse.events:type_name -> synod.primitive.v1.Event
+	40, // 21: synod.group.v1.CombineRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	0,  // 22: synod.group.v1.CombineRequest.operation:type_name -> synod.group.v1.CombineRequest.Operation
+	40, // 23: synod.group.v1.FollowRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	40, // 24: synod.group.v1.AcquireAllRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	38, // 25: synod.group.v1.AcquireAllRequest.locks:type_name -> synod.group.v1.AcquireAllRequest.Wanted
+	46, // 26: synod.group.v1.PutObjectRequest.object:type_name -> synod.objects.v1.CommitRequest
+	40, // 27: synod.group.v1.GetObjectRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	47, // 28: synod.group.v1.GetObjectResponse.object:type_name -> synod.objects.v1.Object
+	48, // 29: synod.group.v1.ConsumeRequest.queue:type_name -> synod.queue.v1.ReceiveRequest
+	49, // 30: synod.group.v1.ConsumeRequest.stream:type_name -> synod.stream.v1.FetchRequest
+	50, // 31: synod.group.v1.ConsumeResponse.messages:type_name -> synod.queue.v1.Message
+	51, // 32: synod.group.v1.ConsumeResponse.deliveries:type_name -> synod.stream.v1.Delivery
+	40, // 33: synod.group.v1.KeepAliveRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	40, // 34: synod.group.v1.CloseSessionRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	34, // 35: synod.group.v1.BatchRequest.calls:type_name -> synod.group.v1.Call
+	36, // 36: synod.group.v1.BatchResponse.results:type_name -> synod.group.v1.CallResult
+	52, // 37: synod.group.v1.CallResult.error:type_name -> synod.types.v1.Error
+	53, // 38: synod.group.v1.AcquireAllRequest.Wanted.mode:type_name -> synod.lock.v1.Mode
+	1,  // 39: synod.group.v1.Group.Describe:input_type -> synod.group.v1.DescribeRequest
+	4,  // 40: synod.group.v1.Group.ListPrimitives:input_type -> synod.group.v1.ListPrimitivesRequest
+	8,  // 41: synod.group.v1.Group.Configure:input_type -> synod.group.v1.ConfigureRequest
+	6,  // 42: synod.group.v1.Group.GetOptions:input_type -> synod.group.v1.WholeRequest
+	6,  // 43: synod.group.v1.Group.Delete:input_type -> synod.group.v1.WholeRequest
+	6,  // 44: synod.group.v1.Group.Len:input_type -> synod.group.v1.WholeRequest
+	6,  // 45: synod.group.v1.Group.Clear:input_type -> synod.group.v1.WholeRequest
+	6,  // 46: synod.group.v1.Group.Stats:input_type -> synod.group.v1.WholeRequest
+	7,  // 47: synod.group.v1.Group.Ttl:input_type -> synod.group.v1.TtlRequest
+	14, // 48: synod.group.v1.Group.List:input_type -> synod.group.v1.ListRequest
+	17, // 49: synod.group.v1.Group.Watch:input_type -> synod.group.v1.WatchRequest
+	19, // 50: synod.group.v1.Group.Combine:input_type -> synod.group.v1.CombineRequest
+	21, // 51: synod.group.v1.Group.Follow:input_type -> synod.group.v1.FollowRequest
+	22, // 52: synod.group.v1.Group.AcquireAll:input_type -> synod.group.v1.AcquireAllRequest
+	24, // 53: synod.group.v1.Group.PutObject:input_type -> synod.group.v1.PutObjectRequest
+	25, // 54: synod.group.v1.Group.GetObject:input_type -> synod.group.v1.GetObjectRequest
+	27, // 55: synod.group.v1.Group.Consume:input_type -> synod.group.v1.ConsumeRequest
+	29, // 56: synod.group.v1.Group.KeepAlive:input_type -> synod.group.v1.KeepAliveRequest
+	31, // 57: synod.group.v1.Group.CloseSession:input_type -> synod.group.v1.CloseSessionRequest
+	33, // 58: synod.group.v1.Group.Batch:input_type -> synod.group.v1.BatchRequest
+	2,  // 59: synod.group.v1.Group.Describe:output_type -> synod.group.v1.DescribeResponse
+	5,  // 60: synod.group.v1.Group.ListPrimitives:output_type -> synod.group.v1.ListPrimitivesResponse
+	9,  // 61: synod.group.v1.Group.Configure:output_type -> synod.group.v1.ConfigureResponse
+	10, // 62: synod.group.v1.Group.GetOptions:output_type -> synod.group.v1.GetOptionsResponse
+	11, // 63: synod.group.v1.Group.Delete:output_type -> synod.group.v1.DeleteResponse
+	12, // 64: synod.group.v1.Group.Len:output_type -> synod.group.v1.LenResponse
+	13, // 65: synod.group.v1.Group.Clear:output_type -> synod.group.v1.ClearResponse
+	54, // 66: synod.group.v1.Group.Stats:output_type -> synod.primitive.v1.StatsResponse
+	55, // 67: synod.group.v1.Group.Ttl:output_type -> synod.primitive.v1.TtlResponse
+	15, // 68: synod.group.v1.Group.List:output_type -> synod.group.v1.ListResponse
+	18, // 69: synod.group.v1.Group.Watch:output_type -> synod.group.v1.WatchResponse
+	20, // 70: synod.group.v1.Group.Combine:output_type -> synod.group.v1.CombineResponse
+	56, // 71: synod.group.v1.Group.Follow:output_type -> synod.keyspace.v1.ChangesResponse
+	23, // 72: synod.group.v1.Group.AcquireAll:output_type -> synod.group.v1.AcquireAllResponse
+	57, // 73: synod.group.v1.Group.PutObject:output_type -> synod.objects.v1.CommitResponse
+	26, // 74: synod.group.v1.Group.GetObject:output_type -> synod.group.v1.GetObjectResponse
+	28, // 75: synod.group.v1.Group.Consume:output_type -> synod.group.v1.ConsumeResponse
+	30, // 76: synod.group.v1.Group.KeepAlive:output_type -> synod.group.v1.KeepAliveResponse
+	32, // 77: synod.group.v1.Group.CloseSession:output_type -> synod.group.v1.CloseSessionResponse
+	35, // 78: synod.group.v1.Group.Batch:output_type -> synod.group.v1.BatchResponse
+	59, // [59:79] is the sub-list for method output_type
+	39, // [39:59] is the sub-list for method input_type
+	39, // [39:39] is the sub-list for extension type_name
+	39, // [39:39] is the sub-list for extension extendee
+	0,  // [0:39] is the sub-list for field type_name
 }
 
 func init() { file_synod_group_v1_group_proto_init() }
@@ -2482,11 +2575,11 @@ func file_synod_group_v1_group_proto_init() {
 	if File_synod_group_v1_group_proto != nil {
 		return
 	}
-	file_synod_group_v1_group_proto_msgTypes[12].OneofWrappers = []any{}
-	file_synod_group_v1_group_proto_msgTypes[15].OneofWrappers = []any{}
-	file_synod_group_v1_group_proto_msgTypes[19].OneofWrappers = []any{}
+	file_synod_group_v1_group_proto_msgTypes[13].OneofWrappers = []any{}
+	file_synod_group_v1_group_proto_msgTypes[16].OneofWrappers = []any{}
 	file_synod_group_v1_group_proto_msgTypes[20].OneofWrappers = []any{}
-	file_synod_group_v1_group_proto_msgTypes[25].OneofWrappers = []any{
+	file_synod_group_v1_group_proto_msgTypes[21].OneofWrappers = []any{}
+	file_synod_group_v1_group_proto_msgTypes[26].OneofWrappers = []any{
 		(*ConsumeRequest_Queue)(nil),
 		(*ConsumeRequest_Stream)(nil),
 	}
@@ -2498,7 +2591,7 @@ func file_synod_group_v1_group_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_synod_group_v1_group_proto_rawDesc), len(file_synod_group_v1_group_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   37,
+			NumMessages:   38,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

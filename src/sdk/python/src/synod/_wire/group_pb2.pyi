@@ -25,12 +25,28 @@ class DescribeRequest(_message.Message):
     def __init__(self, group: _Optional[str] = ...) -> None: ...
 
 class DescribeResponse(_message.Message):
-    __slots__ = ("group", "partitions")
+    __slots__ = ("group", "partitions", "etcd_port")
     GROUP_FIELD_NUMBER: _ClassVar[int]
     PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    ETCD_PORT_FIELD_NUMBER: _ClassVar[int]
     group: str
     partitions: int
-    def __init__(self, group: _Optional[str] = ..., partitions: _Optional[int] = ...) -> None: ...
+    etcd_port: EtcdPort
+    def __init__(self, group: _Optional[str] = ..., partitions: _Optional[int] = ..., etcd_port: _Optional[_Union[EtcdPort, _Mapping]] = ...) -> None: ...
+
+class EtcdPort(_message.Message):
+    __slots__ = ("keyspace", "has_tls", "has_own_certificates", "requires_certificate", "awaits_import")
+    KEYSPACE_FIELD_NUMBER: _ClassVar[int]
+    HAS_TLS_FIELD_NUMBER: _ClassVar[int]
+    HAS_OWN_CERTIFICATES_FIELD_NUMBER: _ClassVar[int]
+    REQUIRES_CERTIFICATE_FIELD_NUMBER: _ClassVar[int]
+    AWAITS_IMPORT_FIELD_NUMBER: _ClassVar[int]
+    keyspace: str
+    has_tls: bool
+    has_own_certificates: bool
+    requires_certificate: bool
+    awaits_import: bool
+    def __init__(self, keyspace: _Optional[str] = ..., has_tls: _Optional[bool] = ..., has_own_certificates: _Optional[bool] = ..., requires_certificate: _Optional[bool] = ..., awaits_import: _Optional[bool] = ...) -> None: ...
 
 class ListPrimitivesRequest(_message.Message):
     __slots__ = ("group", "application", "with_usage")

@@ -30,7 +30,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file synod/group/v1/group.proto.
  */
 export const file_synod_group_v1_group: GenFile = /*@__PURE__*/
-  fileDesc("ChpzeW5vZC9ncm91cC92MS9ncm91cC5wcm90bxIOc3lub2QuZ3JvdXAudjEiIAoPRGVzY3JpYmVSZXF1ZXN0Eg0KBWdyb3VwGAEgASgJIjUKEERlc2NyaWJlUmVzcG9uc2USDQoFZ3JvdXAYASABKAkSEgoKcGFydGl0aW9ucxgCIAEoDSJPChVMaXN0UHJpbWl0aXZlc1JlcXVlc3QSDQoFZ3JvdXAYASABKAkSEwoLYXBwbGljYXRpb24YAiABKAkSEgoKd2l0aF91c2FnZRgDIAEoCCJNChZMaXN0UHJpbWl0aXZlc1Jlc3BvbnNlEjMKCnByaW1pdGl2ZXMYASADKAsyHy5zeW5vZC5wcmltaXRpdmUudjEuRGVzY3JpcHRpb24ibQoMV2hvbGVSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USIgoEa2luZBgCIAEoDjIULnN5bm9kLnR5cGVzLnYxLktpbmQimAEKClR0bFJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRIiCgRraW5kGAIgASgOMhQuc3lub2QudHlwZXMudjEuS2luZBIrCgN0dGwYAyABKAsyHi5zeW5vZC5wcmltaXRpdmUudjEuVHRsUmVxdWVzdCKfAQoQQ29uZmlndXJlUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEiIKBGtpbmQYAiABKA4yFC5zeW5vZC50eXBlcy52MS5LaW5kEiwKB29wdGlvbnMYAyABKAsyGy5zeW5vZC5wcmltaXRpdmUudjEuT3B0aW9ucyIkChFDb25maWd1cmVSZXNwb25zZRIPCgdjcmVhdGVkGAEgASgIIkIKEkdldE9wdGlvbnNSZXNwb25zZRIsCgdvcHRpb25zGAEgASgLMhsuc3lub2QucHJpbWl0aXZlLnYxLk9wdGlvbnMiIQoORGVsZXRlUmVzcG9uc2USDwoHZGVsZXRlZBgBIAEoCCIaCgtMZW5SZXNwb25zZRILCgNsZW4YASABKAQiIAoNQ2xlYXJSZXNwb25zZRIPCgdyZW1vdmVkGAEgASgEIsMBCgtMaXN0UmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEiIKBGtpbmQYAiABKA4yFC5zeW5vZC50eXBlcy52MS5LaW5kEg4KBnByZWZpeBgDIAEoCRINCgVzdGFydBgEIAEoCRIQCgNlbmQYBSABKAlIAIgBARINCgVhZnRlchgGIAEoCRINCgVsaW1pdBgHIAEoDUIGCgRfZW5kIlwKDExpc3RSZXNwb25zZRIkCgdlbnRyaWVzGAEgAygLMhMuc3lub2QubWFwLnYxLkVudHJ5EiYKBmN1cnNvchgCIAEoCzIWLnN5bm9kLmdyb3VwLnYxLkN1cnNvciJ0CgZDdXJzb3ISOAoJcG9zaXRpb25zGAEgAygLMiUuc3lub2QuZ3JvdXAudjEuQ3Vyc29yLlBvc2l0aW9uc0VudHJ5GjAKDlBvc2l0aW9uc0VudHJ5EgsKA2tleRgBIAEoDRINCgV2YWx1ZRgCIAEoBDoCOAEizgEKDFdhdGNoUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEiIKBGtpbmQYAiABKA4yFC5zeW5vZC50eXBlcy52MS5LaW5kEiUKBWFmdGVyGAMgASgLMhYuc3lub2QuZ3JvdXAudjEuQ3Vyc29yEhAKA2tleRgEIAEoCUgAiAEBEhMKBnByZWZpeBgFIAEoCUgBiAEBQgYKBF9rZXlCCQoHX3ByZWZpeCKHAQoNV2F0Y2hSZXNwb25zZRImCgZjdXJzb3IYASABKAsyFi5zeW5vZC5ncm91cC52MS5DdXJzb3ISEQoJcGFydGl0aW9uGAIgASgNEikKBmV2ZW50cxgDIAMoCzIZLnN5bm9kLnByaW1pdGl2ZS52MS5FdmVudBIQCghwb3NpdGlvbhgEIAEoBCKYAgoOQ29tYmluZVJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRI7CglvcGVyYXRpb24YAiABKA4yKC5zeW5vZC5ncm91cC52MS5Db21iaW5lUmVxdWVzdC5PcGVyYXRpb24SDAoEa2V5cxgDIAMoCRINCgVhZnRlchgEIAEoCSJxCglPcGVyYXRpb24SGQoVT1BFUkFUSU9OX1VOU1BFQ0lGSUVEEAASEwoPT1BFUkFUSU9OX1VOSU9OEAESGgoWT1BFUkFUSU9OX0lOVEVSU0VDVElPThACEhgKFE9QRVJBVElPTl9ESUZGRVJFTkNFEAMiIQoPQ29tYmluZVJlc3BvbnNlEg4KBnZhbHVlcxgBIAMoCSK1AQoNRm9sbG93UmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEgsKA2tleRgCIAEoDBIRCglyYW5nZV9lbmQYAyABKAwSGwoOYWZ0ZXJfcmV2aXNpb24YBCABKANIAIgBARIZChFmaXJzdF93cml0ZV9pbmRleBgFIAEoBEIRCg9fYWZ0ZXJfcmV2aXNpb24iuwIKEUFjcXVpcmVBbGxSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USNwoFbG9ja3MYAiADKAsyKC5zeW5vZC5ncm91cC52MS5BY3F1aXJlQWxsUmVxdWVzdC5XYW50ZWQSEgoKcmVxdWVzdF9pZBgDIAEoCRIYCgttYXhfd2FpdF9tcxgEIAEoBEgAiAEBEhAKCGxlYXNlX21zGAUgASgEEhAKCG1ldGFkYXRhGAYgASgJEhUKDWxvY2tfZGVsYXlfbXMYByABKAQaOQoGV2FudGVkEgwKBG5hbWUYASABKAkSIQoEbW9kZRgCIAEoDjITLnN5bm9kLmxvY2sudjEuTW9kZUIOCgxfbWF4X3dhaXRfbXMiJAoSQWNxdWlyZUFsbFJlc3BvbnNlEg4KBmZlbmNlcxgBIAMoBCJfChBQdXRPYmplY3RSZXF1ZXN0Ei8KBm9iamVjdBgBIAEoCzIfLnN5bm9kLm9iamVjdHMudjEuQ29tbWl0UmVxdWVzdBIMCgRkYXRhGAIgASgMEgwKBGxhc3QYAyABKAgiWwoQR2V0T2JqZWN0UmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEgwKBG5hbWUYAiABKAkiSwoRR2V0T2JqZWN0UmVzcG9uc2USKAoGb2JqZWN0GAEgASgLMhguc3lub2Qub2JqZWN0cy52MS5PYmplY3QSDAoEZGF0YRgCIAEoDCKaAQoOQ29uc3VtZVJlcXVlc3QSLwoFcXVldWUYASABKAsyHi5zeW5vZC5xdWV1ZS52MS5SZWNlaXZlUmVxdWVzdEgAEi8KBnN0cmVhbRgCIAEoCzIdLnN5bm9kLnN0cmVhbS52MS5GZXRjaFJlcXVlc3RIABIOCgZjcmVkaXQYAyABKAQSDAoEc3RvcBgEIAEoCEIICgZzb3VyY2UiawoPQ29uc3VtZVJlc3BvbnNlEikKCG1lc3NhZ2VzGAEgAygLMhcuc3lub2QucXVldWUudjEuTWVzc2FnZRItCgpkZWxpdmVyaWVzGAIgAygLMhkuc3lub2Quc3RyZWFtLnYxLkRlbGl2ZXJ5Il4KEEtlZXBBbGl2ZVJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRIPCgdzZXNzaW9uGAIgASgMIhMKEUtlZXBBbGl2ZVJlc3BvbnNlImEKE0Nsb3NlU2Vzc2lvblJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRIPCgdzZXNzaW9uGAIgASgMIhYKFENsb3NlU2Vzc2lvblJlc3BvbnNlIkUKDEJhdGNoUmVxdWVzdBIjCgVjYWxscxgBIAMoCzIULnN5bm9kLmdyb3VwLnYxLkNhbGwSEAoIY2FuY2VsZWQYAiADKAQirwEKBENhbGwSCwoDdGFnGAEgASgEEg4KBm1ldGhvZBgCIAEoCRIPCgdyZXF1ZXN0GAMgASgMEhIKCnRpbWVvdXRfbXMYBCABKAQSDwoHc2Vzc2lvbhgFIAEoDBIQCghzZXF1ZW5jZRgGIAEoBBIUCgxhY2tub3dsZWRnZWQYByABKAQSGgoSc2Vzc2lvbl90aW1lb3V0X21zGAggASgEEhAKCHRyYWNlX2lkGAkgASgMIjwKDUJhdGNoUmVzcG9uc2USKwoHcmVzdWx0cxgBIAMoCzIaLnN5bm9kLmdyb3VwLnYxLkNhbGxSZXN1bHQiUQoKQ2FsbFJlc3VsdBILCgN0YWcYASABKAQSEAoIcmVzcG9uc2UYAiABKAwSJAoFZXJyb3IYAyABKAsyFS5zeW5vZC50eXBlcy52MS5FcnJvcjKmDAoFR3JvdXASTQoIRGVzY3JpYmUSHy5zeW5vZC5ncm91cC52MS5EZXNjcmliZVJlcXVlc3QaIC5zeW5vZC5ncm91cC52MS5EZXNjcmliZVJlc3BvbnNlEmEKDkxpc3RQcmltaXRpdmVzEiUuc3lub2QuZ3JvdXAudjEuTGlzdFByaW1pdGl2ZXNSZXF1ZXN0GiYuc3lub2QuZ3JvdXAudjEuTGlzdFByaW1pdGl2ZXNSZXNwb25zZTABElAKCUNvbmZpZ3VyZRIgLnN5bm9kLmdyb3VwLnYxLkNvbmZpZ3VyZVJlcXVlc3QaIS5zeW5vZC5ncm91cC52MS5Db25maWd1cmVSZXNwb25zZRJOCgpHZXRPcHRpb25zEhwuc3lub2QuZ3JvdXAudjEuV2hvbGVSZXF1ZXN0GiIuc3lub2QuZ3JvdXAudjEuR2V0T3B0aW9uc1Jlc3BvbnNlEkYKBkRlbGV0ZRIcLnN5bm9kLmdyb3VwLnYxLldob2xlUmVxdWVzdBoeLnN5bm9kLmdyb3VwLnYxLkRlbGV0ZVJlc3BvbnNlEkAKA0xlbhIcLnN5bm9kLmdyb3VwLnYxLldob2xlUmVxdWVzdBobLnN5bm9kLmdyb3VwLnYxLkxlblJlc3BvbnNlEkQKBUNsZWFyEhwuc3lub2QuZ3JvdXAudjEuV2hvbGVSZXF1ZXN0Gh0uc3lub2QuZ3JvdXAudjEuQ2xlYXJSZXNwb25zZRJICgVTdGF0cxIcLnN5bm9kLmdyb3VwLnYxLldob2xlUmVxdWVzdBohLnN5bm9kLnByaW1pdGl2ZS52MS5TdGF0c1Jlc3BvbnNlEkIKA1R0bBIaLnN5bm9kLmdyb3VwLnYxLlR0bFJlcXVlc3QaHy5zeW5vZC5wcmltaXRpdmUudjEuVHRsUmVzcG9uc2USQwoETGlzdBIbLnN5bm9kLmdyb3VwLnYxLkxpc3RSZXF1ZXN0Ghwuc3lub2QuZ3JvdXAudjEuTGlzdFJlc3BvbnNlMAESRgoFV2F0Y2gSHC5zeW5vZC5ncm91cC52MS5XYXRjaFJlcXVlc3QaHS5zeW5vZC5ncm91cC52MS5XYXRjaFJlc3BvbnNlMAESTAoHQ29tYmluZRIeLnN5bm9kLmdyb3VwLnYxLkNvbWJpbmVSZXF1ZXN0Gh8uc3lub2QuZ3JvdXAudjEuQ29tYmluZVJlc3BvbnNlMAESTQoGRm9sbG93Eh0uc3lub2QuZ3JvdXAudjEuRm9sbG93UmVxdWVzdBoiLnN5bm9kLmtleXNwYWNlLnYxLkNoYW5nZXNSZXNwb25zZTABElMKCkFjcXVpcmVBbGwSIS5zeW5vZC5ncm91cC52MS5BY3F1aXJlQWxsUmVxdWVzdBoiLnN5bm9kLmdyb3VwLnYxLkFjcXVpcmVBbGxSZXNwb25zZRJRCglQdXRPYmplY3QSIC5zeW5vZC5ncm91cC52MS5QdXRPYmplY3RSZXF1ZXN0GiAuc3lub2Qub2JqZWN0cy52MS5Db21taXRSZXNwb25zZSgBElIKCUdldE9iamVjdBIgLnN5bm9kLmdyb3VwLnYxLkdldE9iamVjdFJlcXVlc3QaIS5zeW5vZC5ncm91cC52MS5HZXRPYmplY3RSZXNwb25zZTABEk4KB0NvbnN1bWUSHi5zeW5vZC5ncm91cC52MS5Db25zdW1lUmVxdWVzdBofLnN5bm9kLmdyb3VwLnYxLkNvbnN1bWVSZXNwb25zZSgBMAESUAoJS2VlcEFsaXZlEiAuc3lub2QuZ3JvdXAudjEuS2VlcEFsaXZlUmVxdWVzdBohLnN5bm9kLmdyb3VwLnYxLktlZXBBbGl2ZVJlc3BvbnNlElkKDENsb3NlU2Vzc2lvbhIjLnN5bm9kLmdyb3VwLnYxLkNsb3NlU2Vzc2lvblJlcXVlc3QaJC5zeW5vZC5ncm91cC52MS5DbG9zZVNlc3Npb25SZXNwb25zZRJICgVCYXRjaBIcLnN5bm9kLmdyb3VwLnYxLkJhdGNoUmVxdWVzdBodLnN5bm9kLmdyb3VwLnYxLkJhdGNoUmVzcG9uc2UoATABYgZwcm90bzM", [file_synod_keyspace_v1_keyspace, file_synod_lock_v1_lock, file_synod_map_v1_map, file_synod_objects_v1_objects, file_synod_primitive_v1_cache, file_synod_primitive_v1_command, file_synod_primitive_v1_reference, file_synod_queue_v1_queue, file_synod_stream_v1_stream, file_synod_types_v1_types]);
+  fileDesc("ChpzeW5vZC9ncm91cC92MS9ncm91cC5wcm90bxIOc3lub2QuZ3JvdXAudjEiIAoPRGVzY3JpYmVSZXF1ZXN0Eg0KBWdyb3VwGAEgASgJImIKEERlc2NyaWJlUmVzcG9uc2USDQoFZ3JvdXAYASABKAkSEgoKcGFydGl0aW9ucxgCIAEoDRIrCglldGNkX3BvcnQYAyABKAsyGC5zeW5vZC5ncm91cC52MS5FdGNkUG9ydCKAAQoIRXRjZFBvcnQSEAoIa2V5c3BhY2UYASABKAkSDwoHaGFzX3RscxgCIAEoCBIcChRoYXNfb3duX2NlcnRpZmljYXRlcxgDIAEoCBIcChRyZXF1aXJlc19jZXJ0aWZpY2F0ZRgEIAEoCBIVCg1hd2FpdHNfaW1wb3J0GAUgASgIIk8KFUxpc3RQcmltaXRpdmVzUmVxdWVzdBINCgVncm91cBgBIAEoCRITCgthcHBsaWNhdGlvbhgCIAEoCRISCgp3aXRoX3VzYWdlGAMgASgIIk0KFkxpc3RQcmltaXRpdmVzUmVzcG9uc2USMwoKcHJpbWl0aXZlcxgBIAMoCzIfLnN5bm9kLnByaW1pdGl2ZS52MS5EZXNjcmlwdGlvbiJtCgxXaG9sZVJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRIiCgRraW5kGAIgASgOMhQuc3lub2QudHlwZXMudjEuS2luZCKYAQoKVHRsUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEiIKBGtpbmQYAiABKA4yFC5zeW5vZC50eXBlcy52MS5LaW5kEisKA3R0bBgDIAEoCzIeLnN5bm9kLnByaW1pdGl2ZS52MS5UdGxSZXF1ZXN0Ip8BChBDb25maWd1cmVSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USIgoEa2luZBgCIAEoDjIULnN5bm9kLnR5cGVzLnYxLktpbmQSLAoHb3B0aW9ucxgDIAEoCzIbLnN5bm9kLnByaW1pdGl2ZS52MS5PcHRpb25zIiQKEUNvbmZpZ3VyZVJlc3BvbnNlEg8KB2NyZWF0ZWQYASABKAgiQgoSR2V0T3B0aW9uc1Jlc3BvbnNlEiwKB29wdGlvbnMYASABKAsyGy5zeW5vZC5wcmltaXRpdmUudjEuT3B0aW9ucyIhCg5EZWxldGVSZXNwb25zZRIPCgdkZWxldGVkGAEgASgIIhoKC0xlblJlc3BvbnNlEgsKA2xlbhgBIAEoBCIgCg1DbGVhclJlc3BvbnNlEg8KB3JlbW92ZWQYASABKAQiwwEKC0xpc3RSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USIgoEa2luZBgCIAEoDjIULnN5bm9kLnR5cGVzLnYxLktpbmQSDgoGcHJlZml4GAMgASgJEg0KBXN0YXJ0GAQgASgJEhAKA2VuZBgFIAEoCUgAiAEBEg0KBWFmdGVyGAYgASgJEg0KBWxpbWl0GAcgASgNQgYKBF9lbmQiXAoMTGlzdFJlc3BvbnNlEiQKB2VudHJpZXMYASADKAsyEy5zeW5vZC5tYXAudjEuRW50cnkSJgoGY3Vyc29yGAIgASgLMhYuc3lub2QuZ3JvdXAudjEuQ3Vyc29yInQKBkN1cnNvchI4Cglwb3NpdGlvbnMYASADKAsyJS5zeW5vZC5ncm91cC52MS5DdXJzb3IuUG9zaXRpb25zRW50cnkaMAoOUG9zaXRpb25zRW50cnkSCwoDa2V5GAEgASgNEg0KBXZhbHVlGAIgASgEOgI4ASLOAQoMV2F0Y2hSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USIgoEa2luZBgCIAEoDjIULnN5bm9kLnR5cGVzLnYxLktpbmQSJQoFYWZ0ZXIYAyABKAsyFi5zeW5vZC5ncm91cC52MS5DdXJzb3ISEAoDa2V5GAQgASgJSACIAQESEwoGcHJlZml4GAUgASgJSAGIAQFCBgoEX2tleUIJCgdfcHJlZml4IocBCg1XYXRjaFJlc3BvbnNlEiYKBmN1cnNvchgBIAEoCzIWLnN5bm9kLmdyb3VwLnYxLkN1cnNvchIRCglwYXJ0aXRpb24YAiABKA0SKQoGZXZlbnRzGAMgAygLMhkuc3lub2QucHJpbWl0aXZlLnYxLkV2ZW50EhAKCHBvc2l0aW9uGAQgASgEIpgCCg5Db21iaW5lUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEjsKCW9wZXJhdGlvbhgCIAEoDjIoLnN5bm9kLmdyb3VwLnYxLkNvbWJpbmVSZXF1ZXN0Lk9wZXJhdGlvbhIMCgRrZXlzGAMgAygJEg0KBWFmdGVyGAQgASgJInEKCU9wZXJhdGlvbhIZChVPUEVSQVRJT05fVU5TUEVDSUZJRUQQABITCg9PUEVSQVRJT05fVU5JT04QARIaChZPUEVSQVRJT05fSU5URVJTRUNUSU9OEAISGAoUT1BFUkFUSU9OX0RJRkZFUkVOQ0UQAyIhCg9Db21iaW5lUmVzcG9uc2USDgoGdmFsdWVzGAEgAygJIrUBCg1Gb2xsb3dSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USCwoDa2V5GAIgASgMEhEKCXJhbmdlX2VuZBgDIAEoDBIbCg5hZnRlcl9yZXZpc2lvbhgEIAEoA0gAiAEBEhkKEWZpcnN0X3dyaXRlX2luZGV4GAUgASgEQhEKD19hZnRlcl9yZXZpc2lvbiK7AgoRQWNxdWlyZUFsbFJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRI3CgVsb2NrcxgCIAMoCzIoLnN5bm9kLmdyb3VwLnYxLkFjcXVpcmVBbGxSZXF1ZXN0LldhbnRlZBISCgpyZXF1ZXN0X2lkGAMgASgJEhgKC21heF93YWl0X21zGAQgASgESACIAQESEAoIbGVhc2VfbXMYBSABKAQSEAoIbWV0YWRhdGEYBiABKAkSFQoNbG9ja19kZWxheV9tcxgHIAEoBBo5CgZXYW50ZWQSDAoEbmFtZRgBIAEoCRIhCgRtb2RlGAIgASgOMhMuc3lub2QubG9jay52MS5Nb2RlQg4KDF9tYXhfd2FpdF9tcyIkChJBY3F1aXJlQWxsUmVzcG9uc2USDgoGZmVuY2VzGAEgAygEIl8KEFB1dE9iamVjdFJlcXVlc3QSLwoGb2JqZWN0GAEgASgLMh8uc3lub2Qub2JqZWN0cy52MS5Db21taXRSZXF1ZXN0EgwKBGRhdGEYAiABKAwSDAoEbGFzdBgDIAEoCCJbChBHZXRPYmplY3RSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USDAoEbmFtZRgCIAEoCSJLChFHZXRPYmplY3RSZXNwb25zZRIoCgZvYmplY3QYASABKAsyGC5zeW5vZC5vYmplY3RzLnYxLk9iamVjdBIMCgRkYXRhGAIgASgMIpoBCg5Db25zdW1lUmVxdWVzdBIvCgVxdWV1ZRgBIAEoCzIeLnN5bm9kLnF1ZXVlLnYxLlJlY2VpdmVSZXF1ZXN0SAASLwoGc3RyZWFtGAIgASgLMh0uc3lub2Quc3RyZWFtLnYxLkZldGNoUmVxdWVzdEgAEg4KBmNyZWRpdBgDIAEoBBIMCgRzdG9wGAQgASgIQggKBnNvdXJjZSJrCg9Db25zdW1lUmVzcG9uc2USKQoIbWVzc2FnZXMYASADKAsyFy5zeW5vZC5xdWV1ZS52MS5NZXNzYWdlEi0KCmRlbGl2ZXJpZXMYAiADKAsyGS5zeW5vZC5zdHJlYW0udjEuRGVsaXZlcnkiXgoQS2VlcEFsaXZlUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEg8KB3Nlc3Npb24YAiABKAwiEwoRS2VlcEFsaXZlUmVzcG9uc2UiYQoTQ2xvc2VTZXNzaW9uUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEg8KB3Nlc3Npb24YAiABKAwiFgoUQ2xvc2VTZXNzaW9uUmVzcG9uc2UiRQoMQmF0Y2hSZXF1ZXN0EiMKBWNhbGxzGAEgAygLMhQuc3lub2QuZ3JvdXAudjEuQ2FsbBIQCghjYW5jZWxlZBgCIAMoBCKvAQoEQ2FsbBILCgN0YWcYASABKAQSDgoGbWV0aG9kGAIgASgJEg8KB3JlcXVlc3QYAyABKAwSEgoKdGltZW91dF9tcxgEIAEoBBIPCgdzZXNzaW9uGAUgASgMEhAKCHNlcXVlbmNlGAYgASgEEhQKDGFja25vd2xlZGdlZBgHIAEoBBIaChJzZXNzaW9uX3RpbWVvdXRfbXMYCCABKAQSEAoIdHJhY2VfaWQYCSABKAwiPAoNQmF0Y2hSZXNwb25zZRIrCgdyZXN1bHRzGAEgAygLMhouc3lub2QuZ3JvdXAudjEuQ2FsbFJlc3VsdCJRCgpDYWxsUmVzdWx0EgsKA3RhZxgBIAEoBBIQCghyZXNwb25zZRgCIAEoDBIkCgVlcnJvchgDIAEoCzIVLnN5bm9kLnR5cGVzLnYxLkVycm9yMqYMCgVHcm91cBJNCghEZXNjcmliZRIfLnN5bm9kLmdyb3VwLnYxLkRlc2NyaWJlUmVxdWVzdBogLnN5bm9kLmdyb3VwLnYxLkRlc2NyaWJlUmVzcG9uc2USYQoOTGlzdFByaW1pdGl2ZXMSJS5zeW5vZC5ncm91cC52MS5MaXN0UHJpbWl0aXZlc1JlcXVlc3QaJi5zeW5vZC5ncm91cC52MS5MaXN0UHJpbWl0aXZlc1Jlc3BvbnNlMAESUAoJQ29uZmlndXJlEiAuc3lub2QuZ3JvdXAudjEuQ29uZmlndXJlUmVxdWVzdBohLnN5bm9kLmdyb3VwLnYxLkNvbmZpZ3VyZVJlc3BvbnNlEk4KCkdldE9wdGlvbnMSHC5zeW5vZC5ncm91cC52MS5XaG9sZVJlcXVlc3QaIi5zeW5vZC5ncm91cC52MS5HZXRPcHRpb25zUmVzcG9uc2USRgoGRGVsZXRlEhwuc3lub2QuZ3JvdXAudjEuV2hvbGVSZXF1ZXN0Gh4uc3lub2QuZ3JvdXAudjEuRGVsZXRlUmVzcG9uc2USQAoDTGVuEhwuc3lub2QuZ3JvdXAudjEuV2hvbGVSZXF1ZXN0Ghsuc3lub2QuZ3JvdXAudjEuTGVuUmVzcG9uc2USRAoFQ2xlYXISHC5zeW5vZC5ncm91cC52MS5XaG9sZVJlcXVlc3QaHS5zeW5vZC5ncm91cC52MS5DbGVhclJlc3BvbnNlEkgKBVN0YXRzEhwuc3lub2QuZ3JvdXAudjEuV2hvbGVSZXF1ZXN0GiEuc3lub2QucHJpbWl0aXZlLnYxLlN0YXRzUmVzcG9uc2USQgoDVHRsEhouc3lub2QuZ3JvdXAudjEuVHRsUmVxdWVzdBofLnN5bm9kLnByaW1pdGl2ZS52MS5UdGxSZXNwb25zZRJDCgRMaXN0Ehsuc3lub2QuZ3JvdXAudjEuTGlzdFJlcXVlc3QaHC5zeW5vZC5ncm91cC52MS5MaXN0UmVzcG9uc2UwARJGCgVXYXRjaBIcLnN5bm9kLmdyb3VwLnYxLldhdGNoUmVxdWVzdBodLnN5bm9kLmdyb3VwLnYxLldhdGNoUmVzcG9uc2UwARJMCgdDb21iaW5lEh4uc3lub2QuZ3JvdXAudjEuQ29tYmluZVJlcXVlc3QaHy5zeW5vZC5ncm91cC52MS5Db21iaW5lUmVzcG9uc2UwARJNCgZGb2xsb3cSHS5zeW5vZC5ncm91cC52MS5Gb2xsb3dSZXF1ZXN0GiIuc3lub2Qua2V5c3BhY2UudjEuQ2hhbmdlc1Jlc3BvbnNlMAESUwoKQWNxdWlyZUFsbBIhLnN5bm9kLmdyb3VwLnYxLkFjcXVpcmVBbGxSZXF1ZXN0GiIuc3lub2QuZ3JvdXAudjEuQWNxdWlyZUFsbFJlc3BvbnNlElEKCVB1dE9iamVjdBIgLnN5bm9kLmdyb3VwLnYxLlB1dE9iamVjdFJlcXVlc3QaIC5zeW5vZC5vYmplY3RzLnYxLkNvbW1pdFJlc3BvbnNlKAESUgoJR2V0T2JqZWN0EiAuc3lub2QuZ3JvdXAudjEuR2V0T2JqZWN0UmVxdWVzdBohLnN5bm9kLmdyb3VwLnYxLkdldE9iamVjdFJlc3BvbnNlMAESTgoHQ29uc3VtZRIeLnN5bm9kLmdyb3VwLnYxLkNvbnN1bWVSZXF1ZXN0Gh8uc3lub2QuZ3JvdXAudjEuQ29uc3VtZVJlc3BvbnNlKAEwARJQCglLZWVwQWxpdmUSIC5zeW5vZC5ncm91cC52MS5LZWVwQWxpdmVSZXF1ZXN0GiEuc3lub2QuZ3JvdXAudjEuS2VlcEFsaXZlUmVzcG9uc2USWQoMQ2xvc2VTZXNzaW9uEiMuc3lub2QuZ3JvdXAudjEuQ2xvc2VTZXNzaW9uUmVxdWVzdBokLnN5bm9kLmdyb3VwLnYxLkNsb3NlU2Vzc2lvblJlc3BvbnNlEkgKBUJhdGNoEhwuc3lub2QuZ3JvdXAudjEuQmF0Y2hSZXF1ZXN0Gh0uc3lub2QuZ3JvdXAudjEuQmF0Y2hSZXNwb25zZSgBMAFiBnByb3RvMw", [file_synod_keyspace_v1_keyspace, file_synod_lock_v1_lock, file_synod_map_v1_map, file_synod_objects_v1_objects, file_synod_primitive_v1_cache, file_synod_primitive_v1_command, file_synod_primitive_v1_reference, file_synod_queue_v1_queue, file_synod_stream_v1_stream, file_synod_types_v1_types]);
 
 /**
  * @generated from message synod.group.v1.DescribeRequest
@@ -66,6 +66,13 @@ export type DescribeResponse = Message<"synod.group.v1.DescribeResponse"> & {
    * @generated from field: uint32 partitions = 2;
    */
   partitions: number;
+
+  /**
+   * Set if this node has a port for etcd clients, even if it is not open yet.
+   *
+   * @generated from field: synod.group.v1.EtcdPort etcd_port = 3;
+   */
+  etcdPort?: EtcdPort;
 };
 
 /**
@@ -74,6 +81,47 @@ export type DescribeResponse = Message<"synod.group.v1.DescribeResponse"> & {
  */
 export const DescribeResponseSchema: GenMessage<DescribeResponse> = /*@__PURE__*/
   messageDesc(file_synod_group_v1_group, 1);
+
+/**
+ * @generated from message synod.group.v1.EtcdPort
+ */
+export type EtcdPort = Message<"synod.group.v1.EtcdPort"> & {
+  /**
+   * The keyspace that it serves, in the application "default".
+   *
+   * @generated from field: string keyspace = 1;
+   */
+  keyspace: string;
+
+  /**
+   * @generated from field: bool has_tls = 2;
+   */
+  hasTls: boolean;
+
+  /**
+   * Whether its certificates are not those of the node.
+   *
+   * @generated from field: bool has_own_certificates = 3;
+   */
+  hasOwnCertificates: boolean;
+
+  /**
+   * @generated from field: bool requires_certificate = 4;
+   */
+  requiresCertificate: boolean;
+
+  /**
+   * @generated from field: bool awaits_import = 5;
+   */
+  awaitsImport: boolean;
+};
+
+/**
+ * Describes the message synod.group.v1.EtcdPort.
+ * Use `create(EtcdPortSchema)` to create a new message.
+ */
+export const EtcdPortSchema: GenMessage<EtcdPort> = /*@__PURE__*/
+  messageDesc(file_synod_group_v1_group, 2);
 
 /**
  * @generated from message synod.group.v1.ListPrimitivesRequest
@@ -104,7 +152,7 @@ export type ListPrimitivesRequest = Message<"synod.group.v1.ListPrimitivesReques
  * Use `create(ListPrimitivesRequestSchema)` to create a new message.
  */
 export const ListPrimitivesRequestSchema: GenMessage<ListPrimitivesRequest> = /*@__PURE__*/
-  messageDesc(file_synod_group_v1_group, 2);
+  messageDesc(file_synod_group_v1_group, 3);
 
 /**
  * @generated from message synod.group.v1.ListPrimitivesResponse
@@ -121,7 +169,7 @@ export type ListPrimitivesResponse = Message<"synod.group.v1.ListPrimitivesRespo
  * Use `create(ListPrimitivesResponseSchema)` to create a new message.
  */
 export const ListPrimitivesResponseSchema: GenMessage<ListPrimitivesResponse> = /*@__PURE__*/
-  messageDesc(file_synod_group_v1_group, 3);
+  messageDesc(file_synod_group_v1_group, 4);
 
 /**
  * A request about a whole primitive.
@@ -145,7 +193,7 @@ export type WholeRequest = Message<"synod.group.v1.WholeRequest"> & {
  * Use `create(WholeRequestSchema)` to create a new message.
  */
 export const WholeRequestSchema: GenMessage<WholeRequest> = /*@__PURE__*/
-  messageDesc(file_synod_group_v1_group, 4);
+  messageDesc(file_synod_group_v1_group, 5);
 
 /**
  * @generated from message synod.group.v1.TtlRequest
@@ -172,7 +220,7 @@ export type TtlRequest = Message<"synod.group.v1.TtlRequest"> & {
  * Use `create(TtlRequestSchema)` to create a new message.
  */
 export const TtlRequestSchema: GenMessage<TtlRequest> = /*@__PURE__*/
-  messageDesc(file_synod_group_v1_group, 5);
+  messageDesc(file_synod_group_v1_group, 6);
 
 /**
  * @generated from message synod.group.v1.ConfigureRequest
@@ -201,7 +249,7 @@ export type ConfigureRequest = Message<"synod.group.v1.ConfigureRequest"> & {
  * Use `create(ConfigureRequestSchema)` to create a new message.
  */
 export const ConfigureRequestSchema: GenMessage<ConfigureRequest> = /*@__PURE__*/
-  messageDesc(file_synod_group_v1_group, 6);
+  messageDesc(file_synod_group_v1_group, 7);
 
 /**
  * @generated from message synod.group.v1.ConfigureResponse
@@ -220,7 +268,7 @@ export type ConfigureResponse = Message<"synod.group.v1.ConfigureResponse"> & {
  * Use `create(ConfigureResponseSchema)` to create a new message.
  */
 export const ConfigureResponseSchema: GenMessage<ConfigureResponse> = /*@__PURE__*/
-  messageDesc(file_synod_group_v1_group, 7);
+  messageDesc(file_synod_group_v1_group, 8);
 
 /**
  * @generated from message synod.group.v1.GetOptionsResponse
@@ -239,7 +287,7 @@ export type GetOptionsResponse = Message<"synod.group.v1.GetOptionsResponse"> & 
  * Use `create(GetOptionsResponseSchema)` to create a new message.
  */
 export const GetOptionsResponseSchema: GenMessage<GetOptionsResponse> = /*@__PURE__*/
-  messageDesc(file_synod_group_v1_group, 8);
+  messageDesc(file_synod_group_v1_group, 9);
 
 /**
  * @generated from message synod.group.v1.DeleteResponse
@@ -258,7 +306,7 @@ export type DeleteResponse = Message<"synod.group.v1.DeleteResponse"> & {
  * Use `create(DeleteResponseSchema)` to create a new message.
  */
 export const DeleteResponseSchema: GenMessage<DeleteResponse> = /*@__PURE__*/
-  messageDesc(file_synod_group_v1_group, 9);
+  messageDesc(file_synod_group_v1_group, 10);
 
 /**
  * @generated from message synod.group.v1.LenResponse
@@ -275,7 +323,7 @@ export type LenResponse = Message<"synod.group.v1.LenResponse"> & {
  * Use `create(LenResponseSchema)` to create a new message.
  */
 export const LenResponseSchema: GenMessage<LenResponse> = /*@__PURE__*/
-  messageDesc(file_synod_group_v1_group, 10);
+  messageDesc(file_synod_group_v1_group, 11);
 
 /**
  * @generated from message synod.group.v1.ClearResponse
@@ -292,7 +340,7 @@ export type ClearResponse = Message<"synod.group.v1.ClearResponse"> & {
  * Use `create(ClearResponseSchema)` to create a new message.
  */
 export const ClearResponseSchema: GenMessage<ClearResponse> = /*@__PURE__*/
-  messageDesc(file_synod_group_v1_group, 11);
+  messageDesc(file_synod_group_v1_group, 12);
 
 /**
  * @generated from message synod.group.v1.ListRequest
@@ -349,7 +397,7 @@ export type ListRequest = Message<"synod.group.v1.ListRequest"> & {
  * Use `create(ListRequestSchema)` to create a new message.
  */
 export const ListRequestSchema: GenMessage<ListRequest> = /*@__PURE__*/
-  messageDesc(file_synod_group_v1_group, 12);
+  messageDesc(file_synod_group_v1_group, 13);
 
 /**
  * A chunk of a listing. There is at least one.
@@ -377,7 +425,7 @@ export type ListResponse = Message<"synod.group.v1.ListResponse"> & {
  * Use `create(ListResponseSchema)` to create a new message.
  */
 export const ListResponseSchema: GenMessage<ListResponse> = /*@__PURE__*/
-  messageDesc(file_synod_group_v1_group, 13);
+  messageDesc(file_synod_group_v1_group, 14);
 
 /**
  * A position in the changes of a primitive. As text: "partition:position" pairs with commas between them, such as "0:17,2:9".
@@ -398,7 +446,7 @@ export type Cursor = Message<"synod.group.v1.Cursor"> & {
  * Use `create(CursorSchema)` to create a new message.
  */
 export const CursorSchema: GenMessage<Cursor> = /*@__PURE__*/
-  messageDesc(file_synod_group_v1_group, 14);
+  messageDesc(file_synod_group_v1_group, 15);
 
 /**
  * @generated from message synod.group.v1.WatchRequest
@@ -442,7 +490,7 @@ export type WatchRequest = Message<"synod.group.v1.WatchRequest"> & {
  * Use `create(WatchRequestSchema)` to create a new message.
  */
 export const WatchRequestSchema: GenMessage<WatchRequest> = /*@__PURE__*/
-  messageDesc(file_synod_group_v1_group, 15);
+  messageDesc(file_synod_group_v1_group, 16);
 
 /**
  * Events of one partition, in order. Without events, it reports progress.
@@ -482,7 +530,7 @@ export type WatchResponse = Message<"synod.group.v1.WatchResponse"> & {
  * Use `create(WatchResponseSchema)` to create a new message.
  */
 export const WatchResponseSchema: GenMessage<WatchResponse> = /*@__PURE__*/
-  messageDesc(file_synod_group_v1_group, 16);
+  messageDesc(file_synod_group_v1_group, 17);
 
 /**
  * @generated from message synod.group.v1.CombineRequest
@@ -518,7 +566,7 @@ export type CombineRequest = Message<"synod.group.v1.CombineRequest"> & {
  * Use `create(CombineRequestSchema)` to create a new message.
  */
 export const CombineRequestSchema: GenMessage<CombineRequest> = /*@__PURE__*/
-  messageDesc(file_synod_group_v1_group, 17);
+  messageDesc(file_synod_group_v1_group, 18);
 
 /**
  * @generated from enum synod.group.v1.CombineRequest.Operation
@@ -555,7 +603,7 @@ export enum CombineRequest_Operation {
  * Describes the enum synod.group.v1.CombineRequest.Operation.
  */
 export const CombineRequest_OperationSchema: GenEnum<CombineRequest_Operation> = /*@__PURE__*/
-  enumDesc(file_synod_group_v1_group, 17, 0);
+  enumDesc(file_synod_group_v1_group, 18, 0);
 
 /**
  * @generated from message synod.group.v1.CombineResponse
@@ -572,7 +620,7 @@ export type CombineResponse = Message<"synod.group.v1.CombineResponse"> & {
  * Use `create(CombineResponseSchema)` to create a new message.
  */
 export const CombineResponseSchema: GenMessage<CombineResponse> = /*@__PURE__*/
-  messageDesc(file_synod_group_v1_group, 18);
+  messageDesc(file_synod_group_v1_group, 19);
 
 /**
  * @generated from message synod.group.v1.FollowRequest
@@ -615,7 +663,7 @@ export type FollowRequest = Message<"synod.group.v1.FollowRequest"> & {
  * Use `create(FollowRequestSchema)` to create a new message.
  */
 export const FollowRequestSchema: GenMessage<FollowRequest> = /*@__PURE__*/
-  messageDesc(file_synod_group_v1_group, 19);
+  messageDesc(file_synod_group_v1_group, 20);
 
 /**
  * @generated from message synod.group.v1.AcquireAllRequest
@@ -672,7 +720,7 @@ export type AcquireAllRequest = Message<"synod.group.v1.AcquireAllRequest"> & {
  * Use `create(AcquireAllRequestSchema)` to create a new message.
  */
 export const AcquireAllRequestSchema: GenMessage<AcquireAllRequest> = /*@__PURE__*/
-  messageDesc(file_synod_group_v1_group, 20);
+  messageDesc(file_synod_group_v1_group, 21);
 
 /**
  * @generated from message synod.group.v1.AcquireAllRequest.Wanted
@@ -696,7 +744,7 @@ export type AcquireAllRequest_Wanted = Message<"synod.group.v1.AcquireAllRequest
  * Use `create(AcquireAllRequest_WantedSchema)` to create a new message.
  */
 export const AcquireAllRequest_WantedSchema: GenMessage<AcquireAllRequest_Wanted> = /*@__PURE__*/
-  messageDesc(file_synod_group_v1_group, 20, 0);
+  messageDesc(file_synod_group_v1_group, 21, 0);
 
 /**
  * @generated from message synod.group.v1.AcquireAllResponse
@@ -715,7 +763,7 @@ export type AcquireAllResponse = Message<"synod.group.v1.AcquireAllResponse"> & 
  * Use `create(AcquireAllResponseSchema)` to create a new message.
  */
 export const AcquireAllResponseSchema: GenMessage<AcquireAllResponse> = /*@__PURE__*/
-  messageDesc(file_synod_group_v1_group, 21);
+  messageDesc(file_synod_group_v1_group, 22);
 
 /**
  * @generated from message synod.group.v1.PutObjectRequest
@@ -749,7 +797,7 @@ export type PutObjectRequest = Message<"synod.group.v1.PutObjectRequest"> & {
  * Use `create(PutObjectRequestSchema)` to create a new message.
  */
 export const PutObjectRequestSchema: GenMessage<PutObjectRequest> = /*@__PURE__*/
-  messageDesc(file_synod_group_v1_group, 22);
+  messageDesc(file_synod_group_v1_group, 23);
 
 /**
  * @generated from message synod.group.v1.GetObjectRequest
@@ -771,7 +819,7 @@ export type GetObjectRequest = Message<"synod.group.v1.GetObjectRequest"> & {
  * Use `create(GetObjectRequestSchema)` to create a new message.
  */
 export const GetObjectRequestSchema: GenMessage<GetObjectRequest> = /*@__PURE__*/
-  messageDesc(file_synod_group_v1_group, 23);
+  messageDesc(file_synod_group_v1_group, 24);
 
 /**
  * @generated from message synod.group.v1.GetObjectResponse
@@ -797,7 +845,7 @@ export type GetObjectResponse = Message<"synod.group.v1.GetObjectResponse"> & {
  * Use `create(GetObjectResponseSchema)` to create a new message.
  */
 export const GetObjectResponseSchema: GenMessage<GetObjectResponse> = /*@__PURE__*/
-  messageDesc(file_synod_group_v1_group, 24);
+  messageDesc(file_synod_group_v1_group, 25);
 
 /**
  * @generated from message synod.group.v1.ConsumeRequest
@@ -843,7 +891,7 @@ export type ConsumeRequest = Message<"synod.group.v1.ConsumeRequest"> & {
  * Use `create(ConsumeRequestSchema)` to create a new message.
  */
 export const ConsumeRequestSchema: GenMessage<ConsumeRequest> = /*@__PURE__*/
-  messageDesc(file_synod_group_v1_group, 25);
+  messageDesc(file_synod_group_v1_group, 26);
 
 /**
  * @generated from message synod.group.v1.ConsumeResponse
@@ -869,7 +917,7 @@ export type ConsumeResponse = Message<"synod.group.v1.ConsumeResponse"> & {
  * Use `create(ConsumeResponseSchema)` to create a new message.
  */
 export const ConsumeResponseSchema: GenMessage<ConsumeResponse> = /*@__PURE__*/
-  messageDesc(file_synod_group_v1_group, 26);
+  messageDesc(file_synod_group_v1_group, 27);
 
 /**
  * @generated from message synod.group.v1.KeepAliveRequest
@@ -895,7 +943,7 @@ export type KeepAliveRequest = Message<"synod.group.v1.KeepAliveRequest"> & {
  * Use `create(KeepAliveRequestSchema)` to create a new message.
  */
 export const KeepAliveRequestSchema: GenMessage<KeepAliveRequest> = /*@__PURE__*/
-  messageDesc(file_synod_group_v1_group, 27);
+  messageDesc(file_synod_group_v1_group, 28);
 
 /**
  * @generated from message synod.group.v1.KeepAliveResponse
@@ -908,7 +956,7 @@ export type KeepAliveResponse = Message<"synod.group.v1.KeepAliveResponse"> & {
  * Use `create(KeepAliveResponseSchema)` to create a new message.
  */
 export const KeepAliveResponseSchema: GenMessage<KeepAliveResponse> = /*@__PURE__*/
-  messageDesc(file_synod_group_v1_group, 28);
+  messageDesc(file_synod_group_v1_group, 29);
 
 /**
  * @generated from message synod.group.v1.CloseSessionRequest
@@ -933,7 +981,7 @@ export type CloseSessionRequest = Message<"synod.group.v1.CloseSessionRequest"> 
  * Use `create(CloseSessionRequestSchema)` to create a new message.
  */
 export const CloseSessionRequestSchema: GenMessage<CloseSessionRequest> = /*@__PURE__*/
-  messageDesc(file_synod_group_v1_group, 29);
+  messageDesc(file_synod_group_v1_group, 30);
 
 /**
  * @generated from message synod.group.v1.CloseSessionResponse
@@ -946,7 +994,7 @@ export type CloseSessionResponse = Message<"synod.group.v1.CloseSessionResponse"
  * Use `create(CloseSessionResponseSchema)` to create a new message.
  */
 export const CloseSessionResponseSchema: GenMessage<CloseSessionResponse> = /*@__PURE__*/
-  messageDesc(file_synod_group_v1_group, 30);
+  messageDesc(file_synod_group_v1_group, 31);
 
 /**
  * @generated from message synod.group.v1.BatchRequest
@@ -970,7 +1018,7 @@ export type BatchRequest = Message<"synod.group.v1.BatchRequest"> & {
  * Use `create(BatchRequestSchema)` to create a new message.
  */
 export const BatchRequestSchema: GenMessage<BatchRequest> = /*@__PURE__*/
-  messageDesc(file_synod_group_v1_group, 31);
+  messageDesc(file_synod_group_v1_group, 32);
 
 /**
  * @generated from message synod.group.v1.Call
@@ -1039,7 +1087,7 @@ export type Call = Message<"synod.group.v1.Call"> & {
  * Use `create(CallSchema)` to create a new message.
  */
 export const CallSchema: GenMessage<Call> = /*@__PURE__*/
-  messageDesc(file_synod_group_v1_group, 32);
+  messageDesc(file_synod_group_v1_group, 33);
 
 /**
  * @generated from message synod.group.v1.BatchResponse
@@ -1056,7 +1104,7 @@ export type BatchResponse = Message<"synod.group.v1.BatchResponse"> & {
  * Use `create(BatchResponseSchema)` to create a new message.
  */
 export const BatchResponseSchema: GenMessage<BatchResponse> = /*@__PURE__*/
-  messageDesc(file_synod_group_v1_group, 33);
+  messageDesc(file_synod_group_v1_group, 34);
 
 /**
  * @generated from message synod.group.v1.CallResult
@@ -1085,7 +1133,7 @@ export type CallResult = Message<"synod.group.v1.CallResult"> & {
  * Use `create(CallResultSchema)` to create a new message.
  */
 export const CallResultSchema: GenMessage<CallResult> = /*@__PURE__*/
-  messageDesc(file_synod_group_v1_group, 34);
+  messageDesc(file_synod_group_v1_group, 35);
 
 /**
  * Operations on whole primitives, and those with several steps. Any node of the group serves them, and sends their steps to the
