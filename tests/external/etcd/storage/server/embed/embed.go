@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"time"
 )
 
@@ -94,10 +95,10 @@ func (g *group) ReadyNotify() <-chan struct{} { return g.ready }
 func (g *group) Cluster() *group              { return g }
 func (g *group) ClientURLs() []string         { return g.urls }
 
-// Stop repeats Ctrl-C, which kills the nodes. A graceful stop takes longer than most tests.
+// Stop repeats its signal, which kills the nodes. A graceful stop takes longer than most tests. A background job ignores SIGINT.
 func (g *group) Stop() {
 	for {
-		_ = g.process.Signal(os.Interrupt)
+		_ = g.process.Signal(syscall.SIGTERM)
 		select {
 		case <-g.ended:
 			return
