@@ -27,7 +27,7 @@ pub(super) const IDLE: Duration = Duration::from_millis(20);
 /// After this time without writes, the log leaves the journal. So damage of old copies cannot fail it after a crash.
 const LEAVE_AFTER: Duration = Duration::from_secs(5);
 
-/// Interval for measuring and freeing space while the thread has nothing to write, until it [rests](State::is_resting).
+/// Interval for measuring the free space while there is nothing to write.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A sync that takes longer than this is logged.
@@ -57,7 +57,6 @@ impl Writer {
             writer: LogWriter::new(wal),
             written_at: Instant::now(),
             is_in_rounds: false,
-            is_resting: false,
             failure: None,
         };
         let (queue, reported) = Default::default();
@@ -151,8 +150,6 @@ pub(super) struct State {
     written_at: Instant,
     /// Whether a round has taken the last write.
     is_in_rounds: bool,
-    /// Whether the thread has no periodic work, and waits without a timeout.
-    is_resting: bool,
     /// An error that the thread of the log must report.
     failure: Option<WalError>,
 }
@@ -203,7 +200,7 @@ impl Log {
         self.metrics.synced(took);
         self.metrics.log_bytes(state.writer.size_bytes());
         state.written_at = Instant::now();
-        if std::mem::take(&mut state.is_resting) || state.spares.is_due(&state.writer) {
+        if state.spares.is_due(&state.writer) {
             self.wake(Wake::Write);
         }
         state.writer.take_durable()
@@ -243,7 +240,6 @@ impl Worker {
                 self.woken.recv_timeout(timeout).into_iter().chain(self.woken.try_iter()).collect();
             let mut held = self.log.state.lock();
             let Some(state) = held.as_mut() else { return Ok(()) };
-            state.is_resting = false;
             let is_space_short = self.log.is_space_short.load(Ordering::Relaxed);
             // Before the writes, which might need a segment.
             state.writer.set_space_short(is_space_short)?;
@@ -275,16 +271,7 @@ impl Worker {
             *self.log.space.lock() = state.writer.space();
             // If a round wrote last, it wakes this thread when the log is idle.
             let is_done = (is_idle || state.is_in_rounds) && !state.spares.is_filling();
-            let has_duties =
-                is_space_short || state.writer.wal.is_in_journal() || state.writer.wal.needs_spare();
-            state.is_resting = is_idle && is_done && !has_duties;
-            timeout = if state.is_resting {
-                Duration::MAX
-            } else if is_done {
-                MEASURE_INTERVAL
-            } else {
-                IDLE
-            };
+            timeout = if is_done { MEASURE_INTERVAL } else { IDLE };
             drop(held);
             if is_space_short {
                 self.rounds.free_space();

@@ -12,8 +12,8 @@ use super::Host;
 use crate::config::{Config, Hosting};
 use crate::disk::gauge::Gauge;
 
-/// Interval for measuring the volume, also while no replica writes.
-const WATCH_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval for measuring the volume, also while no replica runs.
+const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 
 /// How many snapshots a node in a set saves at a time, and how many it receives. Other nodes have no real limit.
 const SET_SNAPSHOTS_MAX: u32 = 2;
