@@ -35,6 +35,8 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     pub(crate) async fn start() -> Self {
+        // The first call builds the driver. Later, that would block the proxies, and cut off the replicas.
+        synod_tests::running::rust_driver();
         let mut group = ProcessGroup::default().with_tls(&format!("synod://{GROUP}/0"));
         group.settings.partitions = PARTITIONS;
         let peer_proxies = NODES.map(|_| watch::Sender::new(Mode::Pass)).collect();
