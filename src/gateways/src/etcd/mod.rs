@@ -101,18 +101,25 @@ pub struct Settings {
     pub allowed_origins: Vec<String>,
     /// Who can use this port. `None` follows the port for clients. Restricted access requires TLS; with `tls_dir`, it admits
     /// every certificate of that CA.
+    #[doc(hidden)]
     pub access: Option<ClientAccess>,
     /// Do not use the certificates of the node. Requires open access.
+    #[doc(hidden)]
     pub plain_text: bool,
     /// The client URLs of each member, in which `{node}` stands for its name. Without any, they follow from its address.
+    #[doc(hidden)]
     pub advertise_urls: Vec<String>,
     /// Clients can list the members without a user.
+    #[doc(hidden)]
     pub public_member_list: bool,
     /// Reject all calls until the keyspace has been imported.
+    #[doc(hidden)]
     pub await_import: bool,
     /// Start the revisions of a new keyspace above those of all earlier ones.
+    #[doc(hidden)]
     pub revisions_by_clock: bool,
     /// If the address is in use, or a move from etcd is in progress, bind it when it is free and the keyspace is served.
+    #[doc(hidden)]
     pub binds_late: bool,
 }
 
@@ -134,7 +141,7 @@ impl Default for Settings {
     }
 }
 
-/// Serves a keyspace on a port of the node. Returns the address, which is bound unless [`Settings::binds_late`] applies.
+/// Serves a keyspace on a port of the node. Returns the address of the port.
 ///
 /// # Errors
 /// [`StartError::Listen`] and [`StartError::Tls`].

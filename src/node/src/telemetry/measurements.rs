@@ -31,10 +31,13 @@ pub struct Measurements {
     /// Resident memory of the process.
     pub resident_bytes: u64,
     /// CPU time of the process.
+    #[doc(hidden)]
     pub cpu_time: Duration,
     /// Open file descriptors of the process.
+    #[doc(hidden)]
     pub open_files: u64,
     /// Their limit.
+    #[doc(hidden)]
     pub open_files_max: u64,
 }
 
