@@ -8,7 +8,10 @@ use std::sync::OnceLock;
 
 use anyhow::{Context as _, bail};
 use serde::{Deserialize, Serialize};
-use synod_harness::{Bootstrap, Certificates, Contact, Process, endpoint, eventually_blocking, http, ports};
+use synod_harness::{
+    Bootstrap, Certificates, Contact, Process, endpoint, eventually, eventually_blocking, http, ports,
+};
+use synod_proto::admin::v1::RaiseFeatureLevelRequest;
 use synod_tests::running::Register;
 use synod_types::Limits;
 
@@ -305,7 +308,7 @@ impl Servers {
         eventually_blocking("the members are ready", || self.members.iter().all(&condition));
     }
 
-    /// Bootstraps all partitions on all nodes, at the latest feature level.
+    /// Bootstraps all partitions on all nodes, at the highest feature level that their program supports.
     async fn bootstrap(&self) {
         let settings = Bootstrap {
             group: format!("{NAMESPACE}/{GROUP}"),
@@ -322,7 +325,13 @@ impl Servers {
         let nodes: Vec<_> = self.members.iter().map(contact).collect();
         for partition in 0..self.partitions {
             settings.run(&nodes, partition).await;
-            settings.raise_feature_level(&nodes, partition).await;
+            let replica =
+                eventually("the replica runs", async || nodes[0].running_replica(partition).await).await;
+            let level = replica.supported_feature_level;
+            let request = RaiseFeatureLevelRequest { group: settings.group.clone(), partition, level };
+            let mut admins = nodes.iter().map(|node| node.admin.clone()).cycle();
+            let raise = async || admins.next().unwrap().raise_feature_level(request.clone()).await;
+            eventually("the leader raises the feature level", raise).await;
         }
     }
 
