@@ -78,7 +78,7 @@ mutants: ## Insert known bugs into a copy and check that the tests find them.
 	cargo xtask mutants
 
 bench: ## Compare the performance with etcd and NATS (needs Go): make bench ARGUMENTS="--rounds 1 --keys 10000"
-	cargo build --profile dist --package synod
+	cargo build --profile dist --package synod --bin synod --example etcd_floor
 	cargo bench --profile dev --package synod-tests --bench etcd -- $(ARGUMENTS)
 
 cost: ## Check the cost of a request against its budget (needs micromamba), or record it: make cost ARGUMENTS=record

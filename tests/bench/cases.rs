@@ -18,7 +18,7 @@ pub(crate) enum Set {
     Partitions,
     /// How long clients of Synod and etcd wait after the leader is killed or paused.
     Failover,
-    /// The API of etcd v3 on both systems, with the same client.
+    /// The API of etcd v3 on both systems and on servers that answer with constants, with the same client.
     Etcd,
     /// The requests of kube-apiserver on Synod and etcd, with the same client and TLS.
     Kubernetes,
@@ -69,9 +69,10 @@ impl Set {
     /// The systems that the set measures.
     pub(crate) const fn systems(self) -> &'static [System] {
         match self {
-            Self::Compare | Self::Failover | Self::Etcd | Self::Kubernetes | Self::Memory | Self::Sdks => {
+            Self::Compare | Self::Failover | Self::Kubernetes | Self::Memory | Self::Sdks => {
                 &[System::Synod, System::Baseline, System::Etcd]
             }
+            Self::Etcd => &[System::Synod, System::Baseline, System::Constant, System::Etcd],
             Self::Streams => &[System::Synod, System::Baseline, System::Nats, System::NatsNoSync],
             Self::Protocols => &[System::Synod, System::Baseline, System::Log],
             Self::Partitions | Self::Types | Self::Growth | Self::Bad | Self::Floor => {
@@ -142,7 +143,7 @@ pub(crate) struct Case {
     watchers: u32,
     watch_prefix: &'static str,
     /// Number of idle sessions. Synod only.
-    pub(crate) sessions: u32,
+    sessions: u32,
     /// Operations per second; 0 for no limit.
     pub(crate) rate: u32,
     /// The disturbance during the load.
@@ -214,12 +215,15 @@ const COMPARE: &[Case] = &[
     Case { sessions: 100_000, rate: 10, ..case("100000 sessions", "put", 1) },
 ];
 
+const ETCD_PUT: &str = "etcd API: put, 64 clients";
+const ETCD_GET: &str = "etcd API: range, 1 key";
+
 /// The leases are last, because they expire only after the load.
 const ETCD: &[Case] = &[
     case("etcd API: memory of all keys", "put", 0),
-    steady("etcd API: put, 64 clients", "put", 64),
+    steady(ETCD_PUT, "put", 64),
     case("etcd API: put, 256 clients", "put", 256),
-    case("etcd API: range, 1 key", "get", 64),
+    case(ETCD_GET, "get", 64),
     Case { etcd: &["--range", "100"], ..case("etcd API: range, 100 keys", "get", 64) },
     Case {
         watch_prefix: "0",
@@ -329,6 +333,14 @@ impl Case {
     /// The load that is compared with the limits of the host.
     pub(crate) const FLOOR: Self = case("floor: put, 1 client", "put", 1);
 
+    /// Whether a system of its set can run this load.
+    pub(crate) fn runs_on(&self, system: System) -> bool {
+        match system {
+            System::Constant => [ETCD_PUT, ETCD_GET].contains(&self.name),
+            _ => system.is_synod() || (self.sessions == 0 && self.name != RUST_PUT),
+        }
+    }
+
     fn client(&self) -> Client {
         match self.name.split_once(": ") {
             Some(("etcd API" | "failover", _)) => Client::Etcd,
@@ -359,7 +371,7 @@ impl<'a> Load<'a> {
     const fn connections(system: System) -> u32 {
         match system {
             System::Synod | System::Baseline | System::Log | System::Nats | System::NatsNoSync => 4,
-            System::Etcd => 16,
+            System::Etcd | System::Constant => 16,
         }
     }
 

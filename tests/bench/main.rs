@@ -24,7 +24,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, bail, ensure};
-use cases::{Case, MAP_PUT, ONE_PARTITION, PARTITIONS, RUST_PUT, Set, TYPE, Turn};
+use cases::{Case, MAP_PUT, ONE_PARTITION, PARTITIONS, Set, TYPE, Turn};
 use clap::Parser;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -221,8 +221,7 @@ fn measure(
     let partitions = turn.loads.iter().find_map(|load| load.case.partitions).unwrap_or(arguments.partitions);
     let servers = Servers::start(binaries, system, &arguments.dir, partitions, turn.client)?;
     let mut measurements = Vec::new();
-    let is_for_all = |case: &Case| case.sessions == 0 && case.name != RUST_PUT;
-    for load in turn.loads.iter().filter(|load| is_for_all(load.case) || system.is_synod()) {
+    for load in turn.loads.iter().filter(|load| load.case.runs_on(system)) {
         let case = load.case;
         let running = case.disturbance.begin(binaries, &servers)?;
         let before = servers.store_writes_and_commands();

@@ -22,6 +22,9 @@ use crate::cases::{Client, Set, Turn};
 pub(crate) const NAMESPACE: &str = "default";
 pub(crate) const GROUP: &str = "bench";
 
+/// The server of [`System::Constant`], relative to the directory of `synod`.
+const FLOOR_PROGRAM: &str = "examples/etcd_floor";
+
 /// The measured system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -32,6 +35,8 @@ pub(crate) enum System {
     /// Synod with protocol `Log` and two members.
     Log,
     Etcd,
+    /// The floor of the etcd API: servers that answer with constants.
+    Constant,
     /// NATS with a sync for every write.
     Nats,
     /// NATS with its default: it acknowledges writes before they are synced.
@@ -64,12 +69,21 @@ impl<'a> Binaries<'a> {
             System::Baseline,
             System::Log,
             System::Etcd,
+            System::Constant,
             System::Nats,
             System::NatsNoSync,
         ];
         systems.retain(|system| turns.iter().any(|turn| turn.set.systems().contains(system)));
         systems.retain(|&system| system != System::Baseline || arguments.baseline.is_some());
         systems.retain(|system| system.is_synod() || !arguments.alone);
+        let floor = arguments.synod.with_file_name(FLOOR_PROGRAM);
+        if systems.contains(&System::Constant) && !floor.exists() {
+            println!(
+                "Skipping the floor of the etcd API: build {} with `--example etcd_floor`",
+                floor.display()
+            );
+            systems.retain(|&system| system != System::Constant);
+        }
         let has_go = Command::new("go").arg("version").output().is_ok();
         let with_etcd = systems.contains(&System::Etcd);
         let with_nats = systems.contains(&System::Nats);
@@ -111,6 +125,7 @@ impl<'a> Binaries<'a> {
     fn server(&self, system: System) -> PathBuf {
         match (system, &self.arguments.baseline) {
             (System::Etcd, _) => self.arguments.dir.join("bin/server"),
+            (System::Constant, _) => self.arguments.synod.with_file_name(FLOOR_PROGRAM),
             (System::Nats | System::NatsNoSync, _) => self.arguments.dir.join("bin/nats-server"),
             // With a directory, a name is not searched in the PATH.
             (System::Baseline, Some(baseline)) => Path::new(".").join(baseline),
@@ -122,7 +137,7 @@ impl<'a> Binaries<'a> {
     pub(crate) fn load(&self, system: System) -> PathBuf {
         match system {
             System::Synod | System::Baseline | System::Log => self.server(system),
-            System::Etcd => self.arguments.dir.join("bin/load"),
+            System::Etcd | System::Constant => self.arguments.dir.join("bin/load"),
             System::Nats | System::NatsNoSync => self.arguments.dir.join("bin/nats-load"),
         }
     }
@@ -132,7 +147,7 @@ impl<'a> Binaries<'a> {
         match system {
             System::Synod | System::Log => &self.arguments.node_argument,
             System::Baseline => &self.arguments.baseline_argument,
-            System::Etcd | System::Nats | System::NatsNoSync => &[],
+            System::Etcd | System::Constant | System::Nats | System::NatsNoSync => &[],
         }
     }
 
@@ -176,6 +191,7 @@ impl MemberConfig {
                 format!("--metrics-listen=127.0.0.1:{metrics}"),
                 format!("--etcd-listen=127.0.0.1:{etcd}"),
             ],
+            System::Constant => vec![format!("127.0.0.1:{client}")],
             System::Etcd => {
                 let peers = all
                     .iter()
@@ -291,6 +307,7 @@ impl Servers {
         servers.wait_until(|member| match system {
             System::Synod | System::Baseline | System::Log => has("synod_replica_leader{", partitions),
             System::Etcd => has("etcd_server_has_leader ", 1),
+            System::Constant => true,
             System::Nats | System::NatsNoSync => {
                 get(member.metrics, "/healthz").is_ok_and(|response| response.status == 200)
             }

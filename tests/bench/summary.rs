@@ -97,6 +97,7 @@ pub(crate) fn comparisons(measurements: &[Measurement]) -> String {
     let mut tables = String::new();
     for (systems, [first, second]) in [
         ([System::Synod, System::Etcd], ["Synod (minimum-maximum)", "etcd (minimum-maximum)"]),
+        ([System::Synod, System::Constant], ["Synod", "floor of the etcd API"]),
         ([System::Synod, System::Nats], ["Synod", "NATS, sync always"]),
         ([System::Synod, System::NatsNoSync], ["Synod", "NATS, no sync"]),
         ([System::Log, System::Synod], ["Log, 2 replicas", "Raft, 3 replicas"]),
