@@ -236,6 +236,15 @@ const ETCD: &[Case] = &[
     Case { etcd: &["--leases", "100000"], ..case("etcd API: 100000 leases", "put", 0) },
 ];
 
+/// Loads that differ only in the client for Synod. etcd runs one of each pair in a round, and the result counts for both.
+pub(crate) const SAME_ON_ETCD: [[&str; 2]; 5] = [
+    ["put, 64 clients", ETCD_PUT],
+    ["put, 256 clients", "etcd API: put, 256 clients"],
+    ["get, 64 clients", ETCD_GET],
+    ["put, 1000 watch these", "etcd API: 1000 watchers"],
+    ["put, 1000 a second", "etcd API: put, 1000 a second"],
+];
+
 /// Conditional updates of 2 KiB objects, with a watch on every member and periodic compaction.
 const fn kubernetes(name: &'static str, clients: u32) -> Case {
     let etcd = &["--watch-members", "--compact-every", "2s"];

@@ -24,7 +24,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, bail, ensure};
-use cases::{Case, MAP_PUT, ONE_PARTITION, PARTITIONS, Set, TYPE, Turn};
+use cases::{Case, MAP_PUT, ONE_PARTITION, PARTITIONS, SAME_ON_ETCD, Set, TYPE, Turn};
 use clap::Parser;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -103,12 +103,12 @@ struct Arguments {
     bench: bool,
 }
 
-/// The sets of loads of `make bench`.
+/// The sets of loads of `make bench`. The first two are adjacent, because they share results of etcd.
 const DEFAULT_SETS: [Set; 10] = [
     Set::Compare,
+    Set::Etcd,
     Set::Partitions,
     Set::Failover,
-    Set::Etcd,
     Set::Kubernetes,
     Set::Memory,
     Set::Streams,
@@ -186,7 +186,7 @@ fn main() -> anyhow::Result<()> {
         results.probes.push(probe::probe(&arguments.dir)?);
         for turn in &turns {
             for system in binaries.order(turn.set, round) {
-                let measured = measure(&arguments, &binaries, turn, system, round);
+                let measured = measure(&arguments, &binaries, turn, system, round, &results.measurements);
                 results.measurements.extend(measured.with_context(|| format!("{system:?}, round {round}"))?);
             }
         }
@@ -215,6 +215,7 @@ fn measure(
     turn: &Turn,
     system: System,
     round: u32,
+    earlier: &[Measurement],
 ) -> anyhow::Result<Vec<Measurement>> {
     let set = turn.set;
     println!("round {round}: {system:?}, set {set:?}");
@@ -223,6 +224,12 @@ fn measure(
     let mut measurements = Vec::new();
     for load in turn.loads.iter().filter(|load| load.case.runs_on(system)) {
         let case = load.case;
+        if system == System::Etcd
+            && let Some(same) = same_on_etcd(earlier, case, round)
+        {
+            measurements.push(Measurement { case: case.name.to_owned(), ..same.clone() });
+            continue;
+        }
         let running = case.disturbance.begin(binaries, &servers)?;
         let before = servers.store_writes_and_commands();
         let incomplete_polls = || servers.register.as_ref().map(|register| register.incomplete_polls());
@@ -256,6 +263,14 @@ fn measure(
     }
     servers.stop()?;
     Ok(measurements)
+}
+
+/// The result of etcd for this load under another name, in this round.
+fn same_on_etcd<'a>(earlier: &'a [Measurement], case: &Case, round: u32) -> Option<&'a Measurement> {
+    let names = SAME_ON_ETCD.into_iter().find(|names| names.contains(&case.name))?;
+    earlier
+        .iter()
+        .find(|one| one.system == System::Etcd && one.round == round && names.contains(&one.case.as_str()))
 }
 
 /// Runs a load generator and parses its output.
