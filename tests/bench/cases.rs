@@ -42,8 +42,8 @@ pub(crate) enum Set {
 }
 
 impl Set {
-    /// The loads of the set whose name contains a text, in order.
-    fn cases(self, only: &str) -> Vec<&'static Case> {
+    /// The selected loads of the set, in order.
+    fn cases(self, arguments: &Arguments) -> Vec<&'static Case> {
         let all = match self {
             Self::Compare => COMPARE,
             Self::Partitions => PARTITION_COUNTS,
@@ -59,7 +59,10 @@ impl Set {
             Self::Bad => BAD,
             Self::Floor => &[Case::FLOOR],
         };
-        let is_selected = |case: &&Case| case.name.contains(only);
+        let is_selected = |case: &&Case| {
+            let has_any = |texts: &[String]| texts.iter().any(|text| case.name.contains(text.as_str()));
+            (arguments.only.is_empty() || has_any(&arguments.only)) && !has_any(&arguments.skip)
+        };
         let any = all.iter().any(|case| is_selected(&case));
         // The other rates of their sets are compared with these.
         let is_needed = |case: &&Case| any && [MAP_PUT, RUST_PUT, ONE_PARTITION].contains(&case.name);
@@ -83,7 +86,7 @@ impl Set {
 
     /// The turns with the selected loads.
     pub(crate) fn turns(self, arguments: &Arguments) -> Vec<Turn> {
-        let cases = self.cases(&arguments.only).into_iter();
+        let cases = self.cases(arguments).into_iter();
         let mut loads = cases.map(|case| Load::of(case, arguments.seconds, arguments.keys)).peekable();
         if matches!(self, Self::Partitions | Self::Failover | Self::Kubernetes | Self::Memory | Self::Streams)
         {

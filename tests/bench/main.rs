@@ -58,9 +58,13 @@ struct Arguments {
     )]
     set: Vec<Set>,
 
-    /// Run only loads whose name contains this text.
-    #[arg(long, value_name = "TEXT", default_value = "")]
-    only: String,
+    /// Run only loads whose name contains this text. Can be repeated.
+    #[arg(long, value_name = "TEXT")]
+    only: Vec<String>,
+
+    /// Leave out the loads whose name contains this text. Can be repeated.
+    #[arg(long, value_name = "TEXT")]
+    skip: Vec<String>,
 
     /// Number of partitions of the Synod group.
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=64))]
@@ -164,7 +168,7 @@ fn main() -> anyhow::Result<()> {
         ensure!(synod.exists(), "{} not found: run `make build`", synod.display());
     }
     let mut turns: Vec<_> = arguments.set.iter().flat_map(|set| set.turns(&arguments)).collect();
-    ensure!(!turns.is_empty(), "no load matches \"{}\"", arguments.only);
+    ensure!(!turns.is_empty(), "no load matches --set, --only and --skip");
     turns.insert(0, Turn::floor());
     let binaries = Binaries::new(&arguments, &turns)?;
     turns.retain(|turn| binaries.has_go || !turn.needs_go());
@@ -177,11 +181,12 @@ fn main() -> anyhow::Result<()> {
         keys: arguments.keys,
         partitions: arguments.partitions,
         seconds: arguments.seconds,
-        rounds: arguments.rounds,
+        rounds: 0,
         configurations: binaries.configurations(),
         probes: Vec::new(),
         measurements: Vec::new(),
     };
+    let file = dir.join(format!("{}-{}.json", results.date, results.commit));
     for round in 1..=arguments.rounds {
         results.probes.push(probe::probe(&arguments.dir)?);
         for turn in &turns {
@@ -189,6 +194,12 @@ fn main() -> anyhow::Result<()> {
                 let measured = measure(&arguments, &binaries, turn, system, round, &results.measurements);
                 results.measurements.extend(measured.with_context(|| format!("{system:?}, round {round}"))?);
             }
+        }
+        // A later round can fail or be interrupted.
+        results.rounds = round;
+        if !arguments.no_file {
+            std::fs::create_dir_all(&dir)?;
+            std::fs::write(&file, serde_json::to_string(&results)? + "\n")?;
         }
     }
     print!("{}", summary::comparisons(&results.measurements));
@@ -198,9 +209,6 @@ fn main() -> anyhow::Result<()> {
     print!("{}", summary::baseline(&results.measurements));
     print!("{}", summary::floor(&results.probes, &results.measurements));
     if !arguments.no_file {
-        std::fs::create_dir_all(&dir)?;
-        let file = dir.join(format!("{}-{}.json", results.date, results.commit));
-        std::fs::write(&file, serde_json::to_string(&results)? + "\n")?;
         page::write(&dir)?;
         chart::write(&file.with_extension("svg"), &results.measurements)?;
         println!("\nResults saved to {}; charts are in index.html in the same directory", file.display());
