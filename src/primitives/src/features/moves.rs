@@ -62,7 +62,7 @@ pub(crate) fn apply(
     let Some(Move { value, remove }) = planned else { return nothing() };
     let add = transfers::addition(kind, value.clone(), request.to_front);
     let create = Create { application, kind: kind.number(), name, options: None };
-    run(store, environment, destination, (Some(create), guard), add, changes)?;
+    run(store, environment, destination, (Some(&create), guard), add, changes)?;
     expect_no_rejection(run(store, environment, source, (None, guard), remove, changes).map(drop))?;
     encode(Ok(MoveResponse { value: Some(value.value) }))
 }

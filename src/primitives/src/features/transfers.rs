@@ -256,7 +256,7 @@ impl Transfers<'_> {
     ) -> Outcome<()> {
         let (id, kind) = identify(into)?;
         let add = addition(kind, value, front);
-        run(self.store, self.environment, id, (Some(into.clone()), guard), add, self.changes).map(drop)
+        run(self.store, self.environment, id, (Some(into), guard), add, self.changes).map(drop)
     }
 
     /// Stores a transfer, and restarts its timer.

@@ -47,7 +47,7 @@ struct RequestId {
 }
 
 /// The command of a proposal, its size and its restriction. `None` if the log has only its hash.
-type Logged<'a> = Option<(Box<Command>, usize, Option<&'a Restriction>)>;
+type Logged<'a> = Option<(&'a mut Command, usize, Option<&'a Restriction>)>;
 
 /// Whether a full volume rejects a command at feature level 2.
 const fn fills_volume(operation: &Operation) -> bool {
@@ -89,9 +89,9 @@ impl Machine {
         self.fire_timers(time, batch.timers_max, effects)?;
         self.context.applied.time = time;
         effects.outcomes.reserve(commands.len());
-        for (proposal, command) in batch.proposals.into_iter().zip(commands) {
+        for (proposal, mut command) in batch.proposals.into_iter().zip(commands) {
             self.context.applied.index = self.context.applied.index.next();
-            let outcome = self.apply_proposal(proposal, command, effects)?;
+            let outcome = self.apply_proposal(proposal, command.as_deref_mut(), effects)?;
             self.record_changes()?;
             self.waits.extend(self.wait.take().map(|wait| (effects.outcomes.len(), wait)));
             effects.outcomes.push(outcome);
@@ -128,7 +128,7 @@ impl Machine {
     fn apply_proposal(
         &mut self,
         proposal: Proposal,
-        command: Option<Box<Command>>,
+        command: Option<&mut Command>,
         effects: &mut Effects,
     ) -> Result<Outcome, Fault> {
         let Proposal { session_id, sequence, acknowledged, body, user, restriction, chosen_session } =
@@ -384,7 +384,7 @@ impl Machine {
         }
         if let Some(restriction) = restriction {
             let group = &self.context.configuration.group;
-            if let Err(error) = access::check_command(&*self.store, group, restriction, &command)? {
+            if let Err(error) = access::check_command(&*self.store, group, restriction, command)? {
                 return Ok(Err(error));
             }
         }
@@ -401,10 +401,11 @@ impl Machine {
         };
         let primitive = PrimitiveId(command.primitive);
         let is_configured = matches!(command.operation, Some(Operation::Create(_) | Operation::Delete(_)));
-        let can_create = is_configured || (command.first_use.is_some() && might_have_legacy_id(&command));
+        let can_create = is_configured || (command.first_use.is_some() && might_have_legacy_id(command));
         let records = self.store.len();
-        let observer = StepObserver::before(&*self.store, &environment, &command)?;
-        let result = primitives::apply(&mut *self.store, environment, *command, &mut self.changes)?;
+        let observer = StepObserver::before(&*self.store, &environment, command)?;
+        let result =
+            primitives::internal::apply_in_place(&mut *self.store, environment, command, &mut self.changes)?;
         self.wait = self.settle()?;
         if let Some(observer) = observer {
             self.steps.extend(observer.after(&*self.store)?);

@@ -51,7 +51,21 @@ pub(crate) trait Apply: Sized {
 pub fn apply(
     store: &mut dyn StateStore,
     environment: Environment<'_>,
-    command: Command,
+    mut command: Command,
+    changes: &mut Vec<Change>,
+) -> Result<Result<Bytes, Error>, Fault> {
+    apply_in_place(store, environment, &mut command, changes)
+}
+
+/// As [`apply`], without moving the command, which is large. Takes its operation, and leaves its other fields as they are.
+///
+/// # Errors
+/// [`Fault`] if the store fails: the replica must stop.
+#[doc(hidden)]
+pub fn apply_in_place(
+    store: &mut dyn StateStore,
+    environment: Environment<'_>,
+    command: &mut Command,
     changes: &mut Vec<Change>,
 ) -> Result<Result<Bytes, Error>, Fault> {
     let (meter, is_limited, seen) = (environment.meter, environment.has(Feature::WorkBudget), changes.len());
@@ -64,7 +78,7 @@ pub fn apply(
         command.operation,
         Some(Operation::StreamFetch(_) | Operation::QueueReceive(_) | Operation::QueuePop(_))
     );
-    let outcome = Quota::admit(&store, &environment, &command).and_then(|quota| {
+    let outcome = Quota::admit(&store, &environment, command).and_then(|quota| {
         let response = dispatch(&mut store, environment, command, changes)?;
         meter.charge(metered::copying(response.len()));
         quota.check_effect(&store, &environment, response.len())?;
@@ -92,32 +106,33 @@ pub fn apply(
 fn dispatch(
     store: &mut dyn StateStore,
     environment: Environment<'_>,
-    Command { primitive, first_use, guard, expected_version, operation }: Command,
+    command: &mut Command,
     changes: &mut Vec<Change>,
 ) -> Outcome<Bytes> {
-    let primitive = PrimitiveId(primitive);
-    if let Some(Operation::ConfirmFence(request)) = &operation {
+    let Command { primitive, ref first_use, guard, expected_version, ref mut operation } = *command;
+    let (primitive, first_use) = (PrimitiveId(primitive), first_use.as_ref());
+    if let Some(Operation::ConfirmFence(request)) = operation.as_ref() {
         return fences::confirm(store, &environment, primitive, guard, request).map(|()| Bytes::new());
     }
     if let Some(guard) = &guard {
         fences::check(&*store, &environment, primitive, guard)?;
     }
     let mut expected = None;
-    if let (Some(version), Some(operation)) = (expected_version, &operation) {
+    if let (Some(version), Some(operation)) = (expected_version, operation.as_ref()) {
         expected = versions::check(&View::new(&*store, environment, primitive), operation, version)?;
     }
-    let response = match operation.ok_or_else(not_supported)? {
+    let response = match operation.take().ok_or_else(not_supported)? {
         // With `first_use`, the permission for any application would allow it.
         operation if primitive == TRANSFERS && first_use.is_none() && environment.has(Feature::Transfers) => {
             Transfers { store, environment, changes }.finish(operation)
         }
         Operation::ListTransfer(request) => {
             let list = (primitive, PrimitiveKind::List);
-            Transfers { store, environment, changes }.step(list, (first_use, guard), request)
+            Transfers { store, environment, changes }.step(list, (first_use.cloned(), guard), request)
         }
         Operation::QueueTransfer(request) => {
             let queue = (primitive, PrimitiveKind::Queue);
-            Transfers { store, environment, changes }.step(queue, (first_use, guard), request)
+            Transfers { store, environment, changes }.step(queue, (first_use.cloned(), guard), request)
         }
         Operation::Create(create) => {
             let created =
@@ -150,7 +165,7 @@ pub(crate) fn run(
     store: &mut dyn StateStore,
     environment: Environment<'_>,
     primitive: PrimitiveId,
-    (first_use, guard): (Option<Create>, Option<FenceGuard>),
+    (first_use, guard): (Option<&Create>, Option<FenceGuard>),
     command: Operation,
     changes: &mut Vec<Change>,
 ) -> Outcome<Bytes> {
@@ -194,7 +209,7 @@ fn create_on_first_use(
     store: &mut dyn StateStore,
     environment: Environment<'_>,
     (primitive, kind): (PrimitiveId, PrimitiveKind),
-    first_use: Option<Create>,
+    first_use: Option<&Create>,
     changes: &mut Vec<Change>,
 ) -> Outcome<()> {
     let create = first_use.filter(|create| create.kind == kind.number());
@@ -207,7 +222,7 @@ fn create_on_first_use(
     if kind == PrimitiveKind::Counter || kind.is_keyed() {
         quota::check_space(store, &environment, || create.encoded_len())?;
     }
-    registry::create(store, &environment, primitive, create, Lifetime::WhileInUse, changes)?;
+    registry::create(store, &environment, primitive, create.clone(), Lifetime::WhileInUse, changes)?;
     Ok(())
 }
 
@@ -216,7 +231,7 @@ fn move_value(
     store: &mut dyn StateStore,
     environment: Environment<'_>,
     (source, kind): (PrimitiveId, PrimitiveKind),
-    (first_use, guard): (Option<Create>, Option<FenceGuard>),
+    (first_use, guard): (Option<&Create>, Option<FenceGuard>),
     request: &MoveRequest,
     changes: &mut Vec<Change>,
 ) -> Outcome<Bytes> {
