@@ -89,9 +89,11 @@ impl Machine {
         self.fire_timers(time, batch.timers_max, effects)?;
         self.context.applied.time = time;
         effects.outcomes.reserve(commands.len());
-        for (proposal, mut command) in batch.proposals.into_iter().zip(commands) {
+        let mut previous = None;
+        for (proposal, command) in batch.proposals.into_iter().zip(commands) {
             self.context.applied.index = self.context.applied.index.next();
-            let outcome = self.apply_proposal(proposal, command.as_deref_mut(), effects)?;
+            let command = command.map(|it| it.complete(&mut previous));
+            let outcome = self.apply_proposal(proposal, command, effects)?;
             self.record_changes()?;
             self.waits.extend(self.wait.take().map(|wait| (effects.outcomes.len(), wait)));
             effects.outcomes.push(outcome);

@@ -35,6 +35,7 @@ use synod_types::internal::Feature;
 use synod_types::{Error, ErrorCode, FeatureLevel, LogIndex, PrimitiveKind, Term};
 
 use super::Machine;
+use super::commands::{self, Decoder, Partial};
 
 /// The level at which a partition is bootstrapped, whatever the versions of its members. The controller then raises it.
 pub const FIRST_LEVEL: FeatureLevel = FeatureLevel::FIRST;
@@ -229,13 +230,16 @@ impl Features {
         if batch.encoded_len() != data.len() {
             return Err(unknown());
         }
-        let mut commands = Vec::with_capacity(batch.proposals.len());
+        let (mut commands, mut decoder) = (Vec::with_capacity(batch.proposals.len()), Decoder::default());
         for proposal in &batch.proposals {
             if self.first_above(self.supported, proposal).is_some() {
                 return Err(unknown());
             }
             commands.push(match &proposal.body {
-                Some(Body::Command(command)) => Some(decode_command(command).map_err(|_| unknown())?),
+                Some(Body::Command(encoded)) => match decoder.decode(encoded) {
+                    Ok(it) if knows_command(&it.command, encoded.len() - it.skipped_bytes) => Some(it),
+                    _ => return Err(unknown()),
+                },
                 Some(Body::RaiseFeatureLevel(raise)) => {
                     self.check_level(FeatureLevel(raise.level))?;
                     None
@@ -266,16 +270,25 @@ impl Features {
 /// A log entry that this version knows completely.
 pub(crate) struct DecodedBatch {
     pub(crate) batch: Batch,
-    /// The command of each proposal, if it has one. A command is large, and passes through many functions.
-    pub(crate) commands: Vec<Option<Box<Command>>>,
+    /// The command of each proposal, if it has one.
+    pub(crate) commands: Vec<Option<Partial>>,
 }
 
-/// Decodes a command that this version knows completely. Decoding ignores unknown fields, but then the command is shorter
-/// than its encoding. Decoding keeps unknown enum values, so every enum of Synod in a command needs a check here.
+/// Decodes a command that this version knows completely.
 fn decode_command(encoded: &Bytes) -> Result<Box<Command>, Error> {
-    let (mut command, mut rest) = (Box::<Command>::default(), encoded.clone());
-    Command::merge(&mut command, &mut rest)
+    let command = commands::decode(encoded)
         .map_err(|_| Error::new(ErrorCode::Invalid, "invalid command: cannot be decoded"))?;
+    if knows_command(&command, encoded.len()) {
+        return Ok(command);
+    }
+    let message =
+        "this version of Synod does not know the command, or a part of it: update Synod on all replicas";
+    Err(Error::new(ErrorCode::NotSupported, message))
+}
+
+/// Whether this version knows a command completely. Decoding ignores unknown fields, but then the command is shorter
+/// than its encoding. Decoding keeps unknown enum values, so every enum of Synod in a command needs a check here.
+fn knows_command(command: &Command, encoded_bytes: usize) -> bool {
     let is_known = match &command.operation {
         None => false,
         Some(Operation::Create(create)) => {
@@ -294,12 +307,7 @@ fn decode_command(encoded: &Bytes) -> Result<Box<Command>, Error> {
         })) => Stage::try_from(advance.stage).is_ok(),
         Some(_) => true,
     };
-    if is_known && command.encoded_len() == encoded.len() {
-        return Ok(command);
-    }
-    let message =
-        "this version of Synod does not know the command, or a part of it: update Synod on all replicas";
-    Err(Error::new(ErrorCode::NotSupported, message))
+    is_known && command.encoded_len() == encoded_bytes
 }
 
 fn knows_options(options: &OfType) -> bool {

@@ -22,6 +22,7 @@
 
 mod batch;
 pub(crate) mod chosen_sessions;
+pub(crate) mod commands;
 pub(crate) mod feature_level;
 mod history;
 mod meta;

@@ -96,7 +96,7 @@ impl Machine {
         let might_read = has_timers
             || commands
                 .iter()
-                .any(|command| command.as_deref().is_none_or(primitives::internal::might_read_files));
+                .any(|it| it.as_ref().is_none_or(|it| primitives::internal::might_read_files(&it.command)));
         if !might_read || !self.store.files()?.has_files() {
             return None;
         }
