@@ -6,8 +6,6 @@
 //! That record stays until the message has left and the duplicate window has ended. The push sets the deadline of the window,
 //! so the removal of a message never needs space.
 
-use std::fmt::Write as _;
-
 use super::record::{self, ID, MIDDLE, Stored};
 use super::transition::Transition;
 use crate::engine::context::{Outcome, View};
@@ -39,8 +37,21 @@ pub(super) fn of(message: &Stored, contents: u64) -> String {
         return message.id.clone();
     }
     let (mut id, order) = (String::with_capacity(40), message.order() ^ MIDDLE);
-    let _ = write!(id, "@{:x}-{contents:x}-{:x}-{order:x}", message.pushed_ms, message.priority);
+    for (mark, number) in
+        [('@', message.pushed_ms), ('-', contents), ('-', u64::from(message.priority)), ('-', order)]
+    {
+        id.push(mark);
+        push_hex(&mut id, number);
+    }
     id
+}
+
+/// As the format `{:x}`, which is slower.
+fn push_hex(text: &mut String, number: u64) {
+    for place in (0..=(number | 1).ilog2() / 4).rev() {
+        let digit = (number >> (4 * place)) as u8 & 0xf;
+        text.push(char::from(if digit < 10 { b'0' + digit } else { b'a' + digit - 10 }));
+    }
 }
 
 /// The contents and the place in an assigned ID.
@@ -119,5 +130,17 @@ impl Transition<'_, '_> {
             self.contents().write(ID, id, entry)?;
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn hex_digits_equal_the_formatted_ones() {
+        for number in (0..64).map(|shift| 0xfedc_ba98_7654_3210_u64 >> shift).chain(0..300) {
+            let mut text = String::new();
+            super::push_hex(&mut text, number);
+            assert_eq!(text, format!("{number:x}"));
+        }
     }
 }
