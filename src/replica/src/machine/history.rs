@@ -22,7 +22,9 @@
 //! Events and results [refer](References) to the payloads of messages. The history keeps these for as long as the event or the
 //! result exists, also if the message is removed. Its limits count them, and snapshots have their content.
 
-use bytes::{BufMut as _, Bytes, BytesMut};
+use std::ops::Range;
+
+use bytes::{Bytes, BytesMut};
 use imbl::{OrdMap, Vector};
 use prost::Message as _;
 use synod_primitives::Change;
@@ -61,6 +63,12 @@ const BLOCK_BYTES: usize = 32 << 10;
 /// Maximum size of a change in a block.
 const SMALL_BYTES: usize = BLOCK_BYTES / 16;
 
+/// Where the first field of a primitive's event usually begins in the encoding. Only the sizes of the numbers before it vary.
+const FIRST_FIELD: Range<u8> = 18..32;
+
+/// A shorter key saves too little memory to search for it.
+const SHARED_KEY_BYTES_MIN: usize = 16;
+
 /// What refers to payloads: the result of a request in a session, or with session 0 the event at a position.
 type Referrer = (SessionId, u64);
 
@@ -72,8 +80,10 @@ pub struct Recorded {
     /// The primitive that changed.
     pub primitive: PrimitiveId,
     time: LogTime,
-    key_bytes: usize,
-    /// The key and the encoded event.
+    key_bytes: u32,
+    /// Where the encoded event contains the key.
+    key_at: Option<u8>,
+    /// The encoded event. Without `key_at`, the key follows it.
     content: Bytes,
     references: Option<References>,
 }
@@ -93,29 +103,42 @@ impl Recorded {
             primitive: primitive.get(),
             event: Some(event),
         };
-        let bytes = key.len() + event.encoded_len();
-        let content = if bytes <= SMALL_BYTES {
+        let event_bytes = event.encoded_len();
+        let bytes = key.len() + event_bytes;
+        let (content, key_at) = if bytes <= SMALL_BYTES {
             if block.capacity() < bytes {
                 *block = BytesMut::with_capacity(BLOCK_BYTES);
             }
             // Encoding is fastest into a slice, which cannot grow.
-            block.resize(bytes, 0);
+            block.resize(event_bytes, 0);
             let mut rest: &mut [u8] = block;
-            rest.put_slice(&key);
             event.encode_raw(&mut rest);
-            block.split().freeze()
+            let key_at = find_key(block, &key);
+            if key_at.is_none() {
+                block.extend_from_slice(&key);
+            }
+            (block.split().freeze(), key_at)
         } else {
             let mut content = Vec::with_capacity(bytes);
-            content.extend_from_slice(&key);
             event.encode_raw(&mut content);
-            content.into()
+            content.extend_from_slice(&key);
+            (Bytes::from(content), None)
         };
-        Self { position, primitive, time, key_bytes: key.len(), content, references }
+        Self { position, primitive, time, key_bytes: key.len() as u32, key_at, content, references }
     }
 
     /// The key by which watches filter.
     pub fn key(&self) -> &[u8] {
-        self.content.get(..self.key_bytes).unwrap_or_default()
+        let at = self.key_at.map_or(self.event_bytes(), usize::from);
+        self.content.get(at..at + self.key_bytes as usize).unwrap_or_default()
+    }
+
+    fn event_bytes(&self) -> usize {
+        self.content.len() - if self.key_at.is_some() { 0 } else { self.key_bytes as usize }
+    }
+
+    fn event(&self) -> &[u8] {
+        self.content.get(..self.event_bytes()).unwrap_or_default()
     }
 
     /// The encoded event. A small one is a copy, so that a slow client does not keep a whole block in memory.
@@ -134,14 +157,30 @@ impl Recorded {
     }
 
     fn without_payloads(&self) -> Bytes {
-        let event = self.content.slice(self.key_bytes..);
-        if self.content.len() <= SMALL_BYTES { Bytes::copy_from_slice(&event) } else { event }
+        if self.content.len() <= SMALL_BYTES {
+            Bytes::copy_from_slice(self.event())
+        } else {
+            self.content.slice(..self.event_bytes())
+        }
     }
 
-    /// The size that counts toward the limit.
+    /// The size that counts toward the limit. It does not depend on where the key is, so it is the same after a restore.
     fn bytes(&self) -> u64 {
-        self.content.len() as u64 + self.references.as_ref().map_or(0, References::bytes) + OVERHEAD_BYTES
+        let payloads = self.references.as_ref().map_or(0, References::bytes);
+        u64::from(self.key_bytes) + self.event_bytes() as u64 + payloads + OVERHEAD_BYTES
     }
+}
+
+/// Finds the key in an encoded event that has it as its first field, like the event of a map.
+fn find_key(event: &[u8], key: &[u8]) -> Option<u8> {
+    let start = key.first_chunk::<SHARED_KEY_BYTES_MIN>()?;
+    for at in FIRST_FIELD {
+        let rest = event.get(usize::from(at)..)?;
+        if rest.first_chunk::<SHARED_KEY_BYTES_MIN>()? == start && rest.starts_with(key) {
+            return Some(at);
+        }
+    }
+    None
 }
 
 /// The latest changes of a partition, oldest first, without gaps. Cheap to clone.
@@ -282,9 +321,8 @@ impl History {
     /// The newest changes as snapshot records (key, value), oldest first.
     pub fn records(&self) -> impl Iterator<Item = ([u8; 8], Vec<u8>)> + '_ {
         self.recent().map(|recorded| {
-            let mut value = vec![FORMAT];
-            value.extend_from_slice(&(recorded.key_bytes as u32).to_le_bytes());
-            value.extend_from_slice(&recorded.content);
+            let length = recorded.key_bytes.to_le_bytes();
+            let value = [[FORMAT].as_slice(), length.as_slice(), recorded.key(), recorded.event()].concat();
             (recorded.position.get().to_be_bytes(), value)
         })
     }
@@ -306,16 +344,24 @@ impl History {
         let unreadable = || Fault("cannot read a stored change: unknown format or corrupt data".to_owned());
         let Some((&FORMAT, rest)) = value.split_first() else { return Err(unreadable()) };
         let (length, content) = rest.split_first_chunk::<4>().ok_or_else(unreadable)?;
-        let key_bytes = usize::try_from(u32::from_le_bytes(*length)).map_err(|_| unreadable())?;
-        let (_, event) = content.split_at_checked(key_bytes).ok_or_else(unreadable)?;
-        let event = wire::Event::decode(event).map_err(|_| unreadable())?;
+        let key_bytes = u32::from_le_bytes(*length);
+        let (key, encoded) = content.split_at_checked(key_bytes as usize).ok_or_else(unreadable)?;
+        let event = wire::Event::decode(encoded).map_err(|_| unreadable())?;
         let (position, primitive) = (Position(event.position), PrimitiveId(event.primitive));
         if event.event.is_none() || (!self.changes.is_empty() && position != self.last.next()) {
             return Err(unreadable());
         }
         // Restored changes are the newest of their time, and the first to go when there are enough new ones.
-        let (time, content) = (LogTime::default(), Bytes::copy_from_slice(content));
-        self.append(Recorded { position, primitive, time, key_bytes, content, references: None });
+        let (time, content) = (LogTime::default(), Bytes::from([encoded, key].concat()));
+        self.append(Recorded {
+            position,
+            primitive,
+            time,
+            key_bytes,
+            key_at: None,
+            content,
+            references: None,
+        });
         Ok(())
     }
 }
@@ -354,6 +400,7 @@ impl History {
 
 #[cfg(test)]
 mod tests {
+    use synod_proto::map::v1 as map;
     use synod_proto::primitive::v1::event::Event;
     use synod_proto::value::v1 as value;
     use synod_types::Index;
@@ -411,6 +458,37 @@ mod tests {
         }
         let found = history.since(Position(0)).map(|it| (it.key().to_vec(), it.encoded().to_vec()));
         assert!(found.eq(expected));
+    }
+
+    #[test]
+    fn key_inside_event_is_kept_once_and_changes_no_record_or_size() {
+        for (length, is_same) in (0..SMALL_BYTES).flat_map(|length| [(length, true), (length, false)]) {
+            let stem = "k".repeat(length);
+            let key = Bytes::from(format!("{stem}{}", if is_same { 'a' } else { 'b' }));
+            let event = Event::Map(map::Event { key: format!("{stem}a"), event: None });
+            let number = 1_u64 << (length % 40);
+            let plain =
+                wire::Event { position: number, index: number, primitive: 2, event: Some(event.clone()) };
+            let plain = plain.encode_to_vec();
+            let bytes = key.len() + plain.len();
+            let mut record = vec![FORMAT];
+            record.extend_from_slice(&(key.len() as u32).to_le_bytes());
+            record.extend_from_slice(&key);
+            record.extend_from_slice(&plain);
+
+            let (mut pushed, mut restored) = (History::default(), History::default());
+            let change = Change { index: Index(number), primitive: PrimitiveId(2), key: key.clone(), event };
+            pushed.push(Position(number), LogTime(0), change, None);
+            restored.restore(&record).unwrap();
+            let is_shared = is_same && key.len() >= SHARED_KEY_BYTES_MIN && bytes <= SMALL_BYTES;
+            assert_eq!(pushed.changes[0].content.len(), if is_shared { plain.len() } else { bytes });
+            for history in [pushed, restored] {
+                assert_eq!(history.changes[0].key().to_vec(), key.to_vec());
+                assert_eq!(history.changes[0].encoded().to_vec(), plain);
+                assert_eq!(history.bytes, bytes as u64 + OVERHEAD_BYTES);
+                assert_eq!(history.records().next().unwrap().1, record);
+            }
+        }
     }
 
     #[test]
