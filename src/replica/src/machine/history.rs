@@ -85,7 +85,8 @@ pub struct Recorded {
     key_at: Option<u8>,
     /// The encoded event. Without `key_at`, the key follows it.
     content: Bytes,
-    references: Option<References>,
+    /// Boxed, because most changes have none.
+    references: Option<Box<References>>,
 }
 
 impl Recorded {
@@ -124,6 +125,7 @@ impl Recorded {
             content.extend_from_slice(&key);
             (Bytes::from(content), None)
         };
+        let references = references.map(Box::new);
         Self { position, primitive, time, key_bytes: key.len() as u32, key_at, content, references }
     }
 
@@ -166,7 +168,7 @@ impl Recorded {
 
     /// The size that counts toward the limit. It does not depend on where the key is, so it is the same after a restore.
     fn bytes(&self) -> u64 {
-        let payloads = self.references.as_ref().map_or(0, References::bytes);
+        let payloads = self.references.as_deref().map_or(0, References::bytes);
         u64::from(self.key_bytes) + self.event_bytes() as u64 + payloads + OVERHEAD_BYTES
     }
 }
@@ -390,7 +392,7 @@ impl History {
             let first = self.changes.front().map_or(u64::MAX, |first| first.position.get());
             let at = number.checked_sub(first).and_then(|at| usize::try_from(at).ok());
             let recorded = at.and_then(|at| self.changes.get_mut(at)).filter(|it| it.references.is_none());
-            recorded.ok_or_else(unreadable)?.references = Some(references.clone());
+            recorded.ok_or_else(unreadable)?.references = Some(Box::new(references.clone()));
             self.bytes += references.bytes();
         }
         self.references.insert((session, number), references);
