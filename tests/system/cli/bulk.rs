@@ -103,3 +103,41 @@ async fn export_of_every_emptied_collection_replaces_the_file() {
         assert_eq!((output.code, std::fs::read(&file).unwrap()), (0, vec![]), "{kind}: {output:?}");
     }
 }
+
+#[tokio::test]
+async fn settings_files_import_and_resume_as_the_hint_says() {
+    let synod = Synod::start(1, 1).await;
+    let expected = "{\"key\":\"color\",\"value\":\"blue\"}\n{\"key\":\"size\",\"value\":\"1.10\"}\n";
+    for (name, text) in [
+        ("object.json", r#"{"color": "blue", "size": 1.10}"#),
+        ("mapping.yaml", "# Settings\rcolor: blue\rsize: 1.10\r"),
+        ("flow.YML", "[{key: color, value: blue}, {key: size, value: 1.10}]\n"),
+        ("exported.yaml", expected),
+        ("table.json", "key,value\ncolor,blue\nsize,1.10\n"),
+    ] {
+        let (map, file) = (name.to_lowercase(), synod.dir.path().join(name));
+        std::fs::write(&file, text).unwrap();
+        let output = synod.run(&["map", "import", &map, file.to_str().unwrap()]).await;
+        assert!(output.code == 0 && !output.err.contains("warning"), "{name}: {output:?}");
+        assert_eq!(synod.ok(&["map", "export", &map]).await, expected, "{name}");
+    }
+    let stopped = synod.run_with_input(&words("map import m"), br#"{"color":"blue","size":null}"#).await;
+    assert!(stopped.code == 2 && stopped.err.contains("item 2: field \"size\" is null"), "{stopped:?}");
+    let resume = format!("map import m {}", stopped.err.split_once("resume with ").unwrap().1.trim());
+    synod.run_with_input(&words(&resume), br#"{"color":"skipped","size":1.10}"#).await;
+    assert_eq!(synod.line("map export m").await, expected);
+}
+
+#[tokio::test]
+async fn export_to_a_json_file_is_an_array_or_warns() {
+    let synod = Synod::start(1, 1).await;
+    let file = synod.dir.path().join("steps.json");
+    for count in 0..3 {
+        let array = synod.run(&words("list export steps --format json")).await;
+        assert_eq!(serde_json::from_str::<Vec<serde_json::Value>>(&array.out).unwrap().len(), count);
+        synod.line("list append steps a").await;
+    }
+    let output = synod.run(&["list", "export", "steps", file.to_str().unwrap()]).await;
+    assert!(output.code == 0 && output.err.contains("--format json "), "{output:?}");
+    assert_eq!(std::fs::read_to_string(&file).unwrap(), "{\"value\":\"a\"}\n".repeat(3));
+}
