@@ -45,6 +45,11 @@ pub(crate) const fn comparing(bytes: usize) -> u64 {
     bytes as u64 / BYTES_COMPARED
 }
 
+/// The work of finding the first key of a range, if it has this size.
+pub(crate) const fn finding(key_bytes: usize) -> u64 {
+    LOOKUP + ITEM + copying(key_bytes)
+}
+
 /// Turns the outcome of an operation that is over its budget into its rejection.
 pub(crate) fn check_budget<T>(meter: &Meter, outcome: Outcome<T>) -> Outcome<T> {
     match outcome {

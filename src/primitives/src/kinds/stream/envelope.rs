@@ -11,6 +11,7 @@ use synod_types::internal::Feature;
 
 use super::record::{self, Stored};
 use crate::engine::context::{Failure, Outcome, View, decode};
+use crate::engine::metered;
 use crate::engine::references::Payloads;
 use crate::records::keys::{self, Record};
 
@@ -165,6 +166,17 @@ pub(super) fn get(contents: &View<'_>, sequence: u64) -> Outcome<Option<Envelope
             .map(|stored| Envelope::of_value(table.table, subkey.to_vec(), stored))
             .transpose()
     })
+}
+
+/// As [`get`] for a message that a command has just found. Results depend on the work, so it charges the search that it skips.
+pub(super) fn get_again(contents: &View<'_>, found: Envelope) -> Outcome<Option<Envelope>> {
+    if found.message.is_some() {
+        return get(contents, found.sequence);
+    }
+    contents.in_table(Table::Data).get(Record::Item, &found.sequence.to_be_bytes())?;
+    let key = keys::data_inline(contents.primitive, Record::Item, &found.subkey);
+    contents.environment.meter.charge(metered::finding(key.len()));
+    Ok(Some(found))
 }
 
 /// The messages from a sequence number on.

@@ -140,7 +140,8 @@ impl Transition<'_, '_> {
                 break;
             }
             let Some(first) = envelope::next(&self.log_view(), 0)? else { break };
-            self.remove(first.sequence)?;
+            let found = envelope::get_again(&self.log_view(), first)?;
+            self.remove_found(found)?;
         }
         let expires =
             self.options.max_age_ms > 0 && self.header.removal.is_none() && self.header.messages > 0;

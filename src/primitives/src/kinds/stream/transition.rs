@@ -2,7 +2,7 @@
 
 use synod_proto::stream::v1::{Message, Options, Retention};
 
-use super::envelope;
+use super::envelope::{self, Envelope};
 use super::interest::Interests;
 use super::record::{self, Header, OfSubject, Stored, of_subject};
 use crate::engine::context::{Context, Outcome, View};
@@ -112,8 +112,14 @@ impl<'c, 'a> Transition<'c, 'a> {
 
     /// Removes a message. Returns whether there was one. Consumers forget it at the end of the transition.
     pub(super) fn remove(&mut self, sequence: u64) -> Outcome<bool> {
-        let view = self.log_view();
-        let Some(message) = envelope::get(&view, sequence)? else { return Ok(false) };
+        let found = envelope::get(&self.log_view(), sequence)?;
+        self.remove_found(found)
+    }
+
+    /// As [`Transition::remove`], after the search.
+    pub(super) fn remove_found(&mut self, found: Option<Envelope>) -> Outcome<bool> {
+        let Some(message) = found else { return Ok(false) };
+        let (view, sequence) = (self.log_view(), message.sequence);
         let (last, table) = (record::last_of(&view, &message.subject)?, record::table_of(&view, sequence));
         self.header.messages = self.header.messages.saturating_sub(1);
         self.header.bytes = self.header.bytes.saturating_sub(message.size as u64);

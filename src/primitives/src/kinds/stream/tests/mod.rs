@@ -423,3 +423,33 @@ fn message_shows_wall_time_and_ages_in_log_time() {
         assert!(stream.list("").is_empty());
     }
 }
+
+#[test]
+fn message_that_was_found_costs_the_work_of_a_search() {
+    use synod_types::FeatureLevel;
+
+    use super::{envelope, record};
+    use crate::engine::context::View;
+    use crate::engine::metered::Metered;
+
+    let mut stream = Stream::new();
+    for level in 1..=FeatureLevel::LATEST.get() {
+        stream.machine.level = FeatureLevel(level);
+        stream.publish(&["a", "a.longer.subject"]).unwrap();
+        let meter = stream.machine.meter;
+        let store = Metered::new(&stream.machine.store, meter);
+        let view = View::new(&store, stream.machine.environment(), stream.id);
+        let log = view.within(record::Header::read(&view).unwrap().log());
+        for sequence in 1..=2 * u64::from(level) {
+            let found = envelope::next(&log, sequence).unwrap().unwrap();
+            let start = meter.total();
+            let searched = envelope::get(&log, sequence).unwrap().unwrap();
+            let work = meter.since(start);
+            let again = envelope::get_again(&log, found).unwrap().unwrap();
+            assert_eq!(
+                (again.table, again.subkey, meter.since(start)),
+                (searched.table, searched.subkey, 2 * work)
+            );
+        }
+    }
+}
