@@ -10,7 +10,7 @@ use synod_types::PrimitiveId;
 use super::interval::{Interval, successor};
 use super::record::key_value;
 use crate::engine::context::{Context, Outcome, View};
-use crate::records::keys::Record;
+use crate::records::keys::{self, InlineKey, Record};
 
 /// The parts of a keyspace in `Archive`. The numbers are persisted: they never change.
 #[derive(Clone, Copy)]
@@ -32,18 +32,25 @@ impl Section {
 
 /// The key of a version in `Archive`: prefix, key and revision. 0 bytes of the key are escaped, and another one ends it. So the
 /// versions of a key are neighbors, and keys are in their own order. The first byte of a revision is never 255.
-pub(super) fn version(contents: PrimitiveId, key: &[u8], revision: i64) -> Vec<u8> {
-    let mut version = Vec::with_capacity(Section::PREFIX_BYTES + key.len() + 9);
-    version.extend_from_slice(&Section::Versions.prefix(contents));
+pub(super) fn version(contents: PrimitiveId, key: &[u8], revision: i64) -> InlineKey {
+    let escaped = key.contains(&0).then(|| escape(key));
+    keys::join([
+        &Section::Versions.prefix(contents),
+        escaped.as_deref().unwrap_or(key),
+        &[0],
+        &revision.to_be_bytes(),
+    ])
+}
+
+fn escape(key: &[u8]) -> Vec<u8> {
+    let mut escaped = Vec::with_capacity(2 * key.len());
     for part in key.split_inclusive(|byte| *byte == 0) {
-        version.extend_from_slice(part);
+        escaped.extend_from_slice(part);
         if part.ends_with(&[0]) {
-            version.push(u8::MAX);
+            escaped.push(u8::MAX);
         }
     }
-    version.push(0);
-    version.extend_from_slice(&revision.to_be_bytes());
-    version
+    escaped
 }
 
 /// The earlier versions of a key that were written before a revision.
@@ -231,12 +238,20 @@ mod tests {
     use super::*;
 
     #[test]
+    fn version_layout_is_stable() {
+        for (key, escaped) in [(&b"ab"[..], &b"ab"[..]), (&b"\0a\0"[..], &b"\0\xffa\0\xff"[..])] {
+            let expected: [&[u8]; 5] = [&7_u64.to_be_bytes(), &[2], escaped, &[0], &9_i64.to_be_bytes()];
+            assert_eq!(version(PrimitiveId(7), key, 9).to_vec(), expected.concat());
+        }
+    }
+
+    #[test]
     fn versions_keep_the_order_of_the_keys_and_of_their_revisions() {
         let keys: [&[u8]; 7] = [b"\0", b"\0\0", b"a", b"a\0", b"a\0\xff", b"a\x01", b"b"];
         let mut last = Vec::new();
         for key in keys {
             for revision in [0, 1, 256, i64::MAX] {
-                let version = version(PrimitiveId(7), key, revision);
+                let version = version(PrimitiveId(7), key, revision).to_vec();
                 assert!(version > last, "{key:?} {revision}");
                 assert_eq!((key_of(&version), revision_of(&version)), (key.to_vec(), revision));
                 last = version;
