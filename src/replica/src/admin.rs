@@ -138,7 +138,12 @@ impl Administration<'_> {
             return Err(not_leader(self.protocol, self.member));
         }
         let proposal = Proposal { body: Some(body), ..Proposal::default() };
-        self.options.features.check_for_log(&proposal, self.machine, self.protocol.leadership().term)?;
+        self.options.features.check_for_log(
+            &proposal,
+            None,
+            self.machine,
+            self.protocol.leadership().term,
+        )?;
         self.proposals.push(proposal, Waiter::Admin(request));
         Ok(())
     }

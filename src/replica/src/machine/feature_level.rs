@@ -166,14 +166,16 @@ impl Features {
         Err(Error::new(ErrorCode::NotSupported, message))
     }
 
-    /// Checks that all members know everything in a proposal, before the leader of this term logs it. Returns its command.
+    /// Checks that all members know everything in a proposal, before the leader of this term logs it. Returns its command,
+    /// which the caller might have `decoded` already.
     pub(crate) fn check_for_log(
         &self,
         proposal: &Proposal,
+        decoded: Option<Box<Command>>,
         machine: &Machine,
         term: Term,
     ) -> Result<Option<Box<Command>>, Error> {
-        let checked = self.check_proposal(proposal, machine.configuration().feature_level);
+        let checked = self.check_proposal(proposal, decoded, machine.configuration().feature_level);
         // Otherwise, the level might be higher, and an earlier attempt of the request might have been executed.
         let is_level_known = machine.applied().term == term;
         if checked.is_err() && !is_level_known {
@@ -189,10 +191,11 @@ impl Features {
     pub(crate) fn check_proposal(
         &self,
         proposal: &Proposal,
+        decoded: Option<Box<Command>>,
         level: FeatureLevel,
     ) -> Result<Option<Box<Command>>, Error> {
         let command = match &proposal.body {
-            Some(Body::Command(command)) => Some(decode_command(command)?),
+            Some(Body::Command(command)) => Some(decode_command(command, decoded)?),
             _ => None,
         };
         self.first_above(level, proposal).map_or(Ok(command), |feature| {
@@ -275,8 +278,9 @@ pub(crate) struct DecodedBatch {
 }
 
 /// Decodes a command that this version knows completely.
-fn decode_command(encoded: &Bytes) -> Result<Box<Command>, Error> {
-    let command = commands::decode(encoded)
+fn decode_command(encoded: &Bytes, decoded: Option<Box<Command>>) -> Result<Box<Command>, Error> {
+    let command = decoded
+        .map_or_else(|| commands::decode(encoded), Ok)
         .map_err(|_| Error::new(ErrorCode::Invalid, "invalid command: cannot be decoded"))?;
     if knows_command(&command, encoded.len()) {
         return Ok(command);
@@ -378,7 +382,7 @@ mod tests {
     fn is_rejected(operation: &Operation, level: u32) -> bool {
         let command = Command { operation: Some(operation.clone()), ..Default::default() }.encode_to_vec();
         let proposal = Proposal { body: Some(Body::Command(command.into())), ..Proposal::default() };
-        Features::default().check_proposal(&proposal, FeatureLevel(level)).is_err()
+        Features::default().check_proposal(&proposal, None, FeatureLevel(level)).is_err()
     }
 
     #[test]

@@ -17,25 +17,27 @@ use synod_proto::primitive::v1::{Command, Create, Query};
 use synod_proto::session::v1::{Watch, watch};
 use synod_types::{Error, ErrorCode, PrimitiveId, PrimitiveKind};
 
-use crate::machine::Machine;
+use crate::machine::{Machine, commands};
 
-/// Checks an encoded command. The state machine rejects one that is invalid.
-pub(super) fn check_command(machine: &Machine, command: &Bytes) -> Result<(), Error> {
+/// Checks an encoded command. The state machine rejects one that is invalid. Returns the command if it was decoded.
+pub(super) fn check_command(machine: &Machine, command: &Bytes) -> Result<Option<Box<Command>>, Error> {
     if machine.configuration().placement.slots.partitions() == 1 {
-        return Ok(());
+        return Ok(None);
     }
-    let Ok(Command { primitive, first_use, operation: Some(operation), .. }) =
-        Command::decode(command.clone())
-    else {
-        return Ok(());
-    };
+    let Ok(command) = commands::decode(command) else { return Ok(None) };
+    check_decoded(machine, &command)?;
+    Ok(Some(command))
+}
+
+fn check_decoded(machine: &Machine, command: &Command) -> Result<(), Error> {
+    let Command { primitive, first_use, operation: Some(operation), .. } = command else { return Ok(()) };
     let named = match operation {
         Write::Delete(_) => return Ok(()),
         Write::Create(create) => Some(create),
         operation if operation.kind().is_some_and(PrimitiveKind::is_keyed) => return Ok(()),
-        _ => first_use,
+        _ => first_use.as_ref(),
     };
-    identify(machine, PrimitiveId(primitive), named)?
+    identify(machine, PrimitiveId(*primitive), named)?
         .map_or(Ok(()), |(kind, name)| check_name(machine, kind, &name))
 }
 
@@ -57,7 +59,7 @@ pub(super) fn check_query(machine: &Machine, query: &Query) -> Result<(), Error>
 
 /// Checks that the changes which a watch selects happen on this partition. `id` is the current ID of its primitive.
 pub(super) fn check_watch(machine: &Machine, id: PrimitiveId, watch: &Watch) -> Result<(), Error> {
-    let checked = match (identify(machine, id, watch.description.clone())?, &watch.filter) {
+    let checked = match (identify(machine, id, watch.description.as_ref())?, &watch.filter) {
         (Some((kind, _)), Some(watch::Filter::Key(key))) if kind.is_keyed() && !key.is_empty() => {
             check(machine, "key", kind, key)
         }
@@ -72,10 +74,10 @@ pub(super) fn check_watch(machine: &Machine, id: PrimitiveId, watch: &Watch) -> 
 fn identify(
     machine: &Machine,
     id: PrimitiveId,
-    named: Option<Create>,
+    named: Option<&Create>,
 ) -> Result<Option<(PrimitiveKind, String)>, Error> {
     let found = match named.filter(|named| is_hash_of(id, named)) {
-        Some(named) => Some((named.kind, named.name)),
+        Some(named) => Some((named.kind, named.name.clone())),
         None => description_of(machine.store(), id)?.map(|stored| (stored.kind, stored.name)),
     };
     Ok(found.and_then(|(kind, name)| Some((PrimitiveKind::from_number(kind)?, name))))

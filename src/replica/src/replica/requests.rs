@@ -137,7 +137,6 @@ impl Replica {
         if command.len() > REQUEST_PARTS_MAX {
             decode_request::<Command>(command.clone()).map(drop)?;
         }
-        placement::check_command(&self.machine, &command)?;
         let body = Some(ProposalBody::Command(command));
         let proposal =
             Proposal { session_id, sequence, acknowledged, body, chosen_session, ..Proposal::default() };
@@ -161,6 +160,10 @@ impl Replica {
     }
 
     fn queue(&mut self, client: ClientId, proposal: Proposal, waiter: Waiter) -> Result<(), Error> {
+        let decoded = match &proposal.body {
+            Some(ProposalBody::Command(command)) => placement::check_command(&self.machine, command)?,
+            _ => None,
+        };
         proposal.body.as_ref().map_or(Ok(()), |body| self.check_body(body))?;
         if self.protocol.leadership().role != Role::Leader {
             return Err(self.not_leader());
@@ -176,8 +179,8 @@ impl Replica {
             let message = "this client has too many unread replies: read them, then try again";
             return Err(Reason::TooManyRequests.error(message));
         }
-        let command =
-            self.options.features.check_for_log(&proposal, &self.machine, self.protocol.leadership().term)?;
+        let term = self.protocol.leadership().term;
+        let command = self.options.features.check_for_log(&proposal, decoded, &self.machine, term)?;
         let proposal = self.callers.authorize(client, proposal, command.as_deref(), &self.machine)?;
         self.check_space(&proposal)?;
         // An earlier attempt of the request might still be in the log.
