@@ -41,6 +41,7 @@ mod port;
 mod queue;
 mod shortcut;
 mod snapshot;
+mod unary;
 mod watch;
 mod watch_memory;
 mod websocket;
