@@ -3,15 +3,13 @@
 pub(crate) mod dispatch;
 pub(crate) mod gateways;
 mod guard;
+mod http2;
 
-use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::routing::{Route, post};
-use futures::TryStreamExt as _;
-use futures::stream::BoxStream;
 use synod_proto::DESCRIPTORS;
 use synod_proto::admin::v1::admin_server::AdminServer;
 use synod_proto::peer::v1::Hello;
@@ -27,7 +25,6 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tonic::service::{InterceptorLayer, Routes, RoutesBuilder};
-use tonic::transport::Server;
 use tonic_health::pb::health_server::HealthServer;
 use tonic_reflection::server as reflection;
 use tower::layer::layer_fn;
@@ -35,6 +32,7 @@ use tower::util::{MapRequestLayer, MapResponseLayer};
 use tower::{ServiceExt as _, service_fn};
 
 use self::dispatch::Dispatch;
+use self::http2::{serve, server};
 use crate::config::{Config, FRAME_BYTES_MAX, Hosting, ListenError};
 use crate::host::Host;
 use crate::host::driver::Mail;
@@ -43,9 +41,9 @@ use crate::memory::{requests, responses, streams};
 use crate::net::accept::{Acceptor, connection_limit};
 use crate::net::dialer::Dialer;
 use crate::net::peers::{MESSAGE_BYTES_MAX, Peers};
-use crate::net::tls::{self, Port, ServerConnection, Tls, TlsError};
+use crate::net::tls::{self, Port, Tls, TlsError};
 use crate::service::access::{Authenticator, mark_session_stream};
-use crate::service::waiting_calls::{STREAMS_MAX, WaitingCalls};
+use crate::service::waiting_calls::WaitingCalls;
 use crate::service::{
     AdminService, PeerService, SERVICE_NAMES, SessionService, UnaryService, add_services, health,
     reject_on_client_port, run_command, serve_batch,
@@ -357,15 +355,6 @@ fn bound(listener: &TcpListener) -> SocketAddr {
     listener.local_addr().unwrap_or_else(|_| SocketAddr::from(([0, 0, 0, 0], 0)))
 }
 
-fn server() -> Server {
-    crate::grpc_server()
-        .initial_stream_window_size(1 << 20)
-        .initial_connection_window_size(16 << 20)
-        .max_concurrent_streams(STREAMS_MAX)
-        .http2_keepalive_interval(Some(Duration::from_secs(10)))
-        .http2_keepalive_timeout(Some(Duration::from_secs(5)))
-}
-
 fn client_routes(
     host: &Arc<Host>,
     authenticator: Authenticator,
@@ -446,24 +435,4 @@ async fn until_shutdown(work: impl Future<Output = ()>, mut stopping: watch::Rec
         () = work => {}
         _ = stopping.wait_for(|stopping| *stopping) => {}
     }
-}
-
-/// Not generic, so that the server is compiled once, and with the optimization level of this crate.
-fn serve(
-    servers: &mut JoinSet<()>,
-    server: Server,
-    dispatch: Dispatch,
-    incoming: BoxStream<'static, io::Result<ServerConnection>>,
-    mut stopping: watch::Receiver<bool>,
-) {
-    let end = async move {
-        let _ = stopping.wait_for(|stopping| *stopping).await;
-    };
-    servers.spawn(async move {
-        let served =
-            server.serve_with_incoming_shutdown(dispatch, incoming.map_ok(ServerConnection::corked), end);
-        if let Err(error) = served.await {
-            tracing::error!(%error, "gRPC server failed");
-        }
-    });
 }

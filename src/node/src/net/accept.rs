@@ -266,9 +266,9 @@ impl Connected for Connection {
 
 /// How many calls of one connection can be canceled before the server has started them. More close the connection, which bounds
 /// their memory. While a server pauses, all calls of a client can reach their deadlines.
-const CANCELED_CALLS_MAX: usize = 4_096;
+pub(crate) const CANCELED_CALLS_MAX: usize = 4_096;
 
-/// The start of every gRPC server for clients.
+/// The start of every gRPC server for clients that is not a port of a node.
 pub fn grpc_server() -> tonic::transport::Server {
     tonic::transport::Server::builder().http2_max_pending_accept_reset_streams(Some(CANCELED_CALLS_MAX))
 }

@@ -17,9 +17,8 @@ use tower::util::MapRequestLayer;
 
 use super::dispatch::{Dispatch, Shortcut};
 use super::guard::Guard;
-use super::{
-    CLIENTS_MAX, Node, PORTS, StartError, bound, listen, listen_on, serve, server, until_shutdown, within,
-};
+use super::http2::{serve, server};
+use super::{CLIENTS_MAX, Node, PORTS, StartError, bound, listen, listen_on, until_shutdown, within};
 use crate::config::ListenError;
 use crate::memory::requests;
 use crate::net::accept::{Acceptor, connection_limit};
@@ -171,9 +170,10 @@ impl Node {
             tls::serve(Acceptor::new(listener, connections, open), tls, Port::Gateway, failures)
         });
         let incoming = incoming.flatten_stream().boxed();
-        let (mut server, mut keeps_idle) = (server().initial_stream_window_size(GATEWAY_WINDOW_BYTES), None);
+        let (mut server, mut keeps_idle) = (server(), None);
+        server.initial_stream_window_size(GATEWAY_WINDOW_BYTES);
         if name == ETCD {
-            server = server.http2_keepalive_timeout(Some(ETCD_PING_TIMEOUT));
+            server.keep_alive_timeout(ETCD_PING_TIMEOUT);
             keeps_idle = Some(self.host.responses.clone());
         }
         let (incoming, http1) =

@@ -536,8 +536,12 @@ fn no_answer() -> Error {
 
 /// The timeout of a call from the header `grpc-timeout`: a number of at most 8 digits and a unit.
 pub(super) fn timeout_of(metadata: &MetadataMap) -> Option<Duration> {
+    timeout_in(metadata.as_ref())
+}
+
+/// As [`timeout_of`], for an HTTP request.
+pub(crate) fn timeout_in(headers: &HeaderMap) -> Option<Duration> {
     static NAME: HeaderName = HeaderName::from_static("grpc-timeout");
-    let headers: &HeaderMap = metadata.as_ref();
     let text = headers.get(&NAME)?.to_str().ok()?;
     let (number, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
     let number: u64 = number.parse().ok().filter(|_| number.len() <= 8)?;
