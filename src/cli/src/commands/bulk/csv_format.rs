@@ -22,6 +22,9 @@ const EXPORTED: [&str; 5] = ["key", "field", "value", "element", "subject"];
 /// The delimiters that are recognized in a header.
 const DELIMITERS: [u8; 4] = *b",;\t|";
 
+/// Maximum number of cells in a row. Even an empty one takes memory.
+const CELLS_MAX: usize = 1_000_000;
+
 fn is_like_formula(cell: &[u8]) -> bool {
     cell.iter().find(|byte| **byte != b'\'').is_some_and(|byte| b"=+-@\t\r\n".contains(byte))
 }
@@ -64,8 +67,20 @@ pub(super) fn row(columns: &[Column], cells: &Cells, escapes_formulas: bool) -> 
     row
 }
 
+fn has_too_many_cells(row: &[u8], delimiter: u8) -> bool {
+    let (mut is_quoted, mut can_open) = (false, true);
+    let mut delimiters = row.iter().filter(|&&byte| {
+        let ends_cell = !is_quoted && byte == delimiter;
+        (is_quoted, can_open) =
+            if is_quoted { (byte != b'"', true) } else { (can_open && byte == b'"', ends_cell) };
+        ends_cell
+    });
+    row.len() >= CELLS_MAX && delimiters.nth(CELLS_MAX - 1).is_some()
+}
+
 /// Splits rows into cells.
 struct Splitter {
+    delimiter: u8,
     parser: csv::Reader<VecDeque<u8>>,
     cells: csv::ByteRecord,
 }
@@ -77,10 +92,13 @@ impl Splitter {
             .has_headers(false)
             .flexible(true)
             .from_reader(VecDeque::new());
-        Self { parser, cells: csv::ByteRecord::new() }
+        Self { delimiter, parser, cells: csv::ByteRecord::new() }
     }
 
     fn split(&mut self, row: &[u8]) -> Result<&csv::ByteRecord, String> {
+        if has_too_many_cells(row, self.delimiter) {
+            return Err(format!("the row has more than {CELLS_MAX} cells: check its quotes and line ends"));
+        }
         self.parser.get_mut().extend(row.iter().chain(b"\n"));
         self.parser.read_byte_record(&mut self.cells).map_err(|error| format!("invalid CSV: {error}"))?;
         Ok(&self.cells)
@@ -123,13 +141,16 @@ impl Rows {
         line: &[u8],
     ) -> Result<Option<Self>, String> {
         let split = |delimiter| {
-            let cells = Splitter::new(delimiter).split(line).ok()?.clone();
+            let cells = match Splitter::new(delimiter).split(line) {
+                Ok(cells) => cells.clone(),
+                Err(problem) => return Some(Err(problem)),
+            };
             let has_all =
                 required(columns).iter().all(|column| cells.iter().any(|cell| is_named(cell, &column.name)));
-            has_all.then_some((delimiter, cells))
+            has_all.then_some(Ok((delimiter, cells)))
         };
         let found = delimiter.map_or_else(|| DELIMITERS.into_iter().find_map(split), split);
-        let Some((delimiter, header)) = found else { return Ok(None) };
+        let Some((delimiter, header)) = found.transpose()? else { return Ok(None) };
         if header.iter().skip(1).any(|cell| cell.starts_with(b" ") && !is_blank(cell)) {
             return Err(
                 "a space follows a delimiter, and would become a part of each value: remove these spaces"

@@ -7,8 +7,9 @@ use futures::TryStreamExt as _;
 use indicatif::ProgressBar;
 use synod_client::ErrorCode;
 
+use super::format::{Format, Written, of_export};
 use super::lines::BYTE_ORDER_MARK;
-use super::{Cells, Collection, Column, Format, Scope, csv_format, delimiter, json_format};
+use super::{Cells, Collection, Column, Scope, csv_format, delimiter, json_format};
 use crate::exit::Failure;
 use crate::files::Destination;
 use crate::progress;
@@ -37,15 +38,8 @@ pub(in crate::commands) struct Export {
 
 impl Export {
     pub(in crate::commands) async fn run(self, collection: Collection) -> Result<(), Failure> {
-        let extension = self.file.as_ref().and_then(|file| file.extension());
-        let has_extension = |name| extension.is_some_and(|extension| extension.eq_ignore_ascii_case(name));
-        let has_csv_options = self.delimiter.is_some() || self.verbatim;
-        let is_like_csv = has_extension("csv") || has_extension("tsv") || has_csv_options;
-        let format = self.format.unwrap_or(if is_like_csv { Format::Csv } else { Format::Jsonl });
-        if format == Format::Jsonl && has_csv_options {
-            return Err(Failure::usage("--verbatim and --delimiter are only for CSV"));
-        }
-        let delimiter = self.delimiter.unwrap_or(if has_extension("tsv") { b'\t' } else { b',' });
+        let Written { format, delimiter, is_misnamed } =
+            of_export(self.file.as_deref(), self.format, self.delimiter, self.verbatim)?;
         let mut columns = collection.columns();
         // Programs rely on the positions of the columns.
         let omits_records = format == Format::Csv && matches!(collection, Collection::Queue(_, Scope::Ready));
@@ -76,10 +70,15 @@ impl Export {
                     destination.write(&encoder.take()?).await?;
                 }
             }
-            destination.write(&encoder.take()?).await?;
+            destination.write(&encoder.finish()?).await?;
             destination.finish().await
         };
         stop.or(export).await?;
+        if is_misnamed {
+            progress::notice(
+                "warning: the file has one JSON object in each line: use --format json for one array, or --format jsonl to hide this warning",
+            );
+        }
         if omitted > 0 {
             progress::notice(&format!(
                 "warning: the CSV lacks the IDs, headers or errors of {omitted} messages: use --all or JSON lines"
@@ -95,9 +94,11 @@ impl Export {
 /// Encodes entries into a buffer.
 pub(super) struct Encoder {
     columns: Vec<Column>,
-    /// The settings for CSV, and the rows that are not encoded yet. `None` for JSON lines.
+    /// The settings for CSV, and the rows that are not encoded yet. `None` for JSON.
     csv: Option<(csv::WriterBuilder, Vec<Vec<Vec<u8>>>)>,
     escapes_formulas: bool,
+    is_array: bool,
+    has_entries: bool,
     output: Vec<u8>,
     /// Approximate size of the buffered entries.
     bytes: usize,
@@ -108,20 +109,44 @@ impl Encoder {
         let mut settings = csv::WriterBuilder::new();
         settings.delimiter(delimiter);
         let csv = (format == Format::Csv).then(|| (settings, vec![csv_format::header(&columns)]));
-        Self { columns, csv, escapes_formulas, output: Vec::new(), bytes: 0 }
+        Self {
+            columns,
+            csv,
+            escapes_formulas,
+            is_array: format == Format::Json,
+            has_entries: false,
+            output: Vec::new(),
+            bytes: 0,
+        }
     }
 
     pub(super) fn push(&mut self, cells: &Cells) -> io::Result<()> {
         self.bytes += size_of::<Cells>() + cells.iter().map(bytes::Bytes::len).sum::<usize>();
         match &mut self.csv {
             Some((_, rows)) => rows.push(csv_format::row(&self.columns, cells, self.escapes_formulas)),
-            None => json_format::write(&self.columns, cells, &mut self.output)?,
+            None if self.is_array => {
+                self.output.extend_from_slice(if self.has_entries { b",\n" } else { b"[\n" });
+                json_format::write(&self.columns, cells, &mut self.output)?;
+            }
+            None => {
+                json_format::write(&self.columns, cells, &mut self.output)?;
+                self.output.push(b'\n');
+            }
         }
+        self.has_entries = true;
         Ok(())
     }
 
+    /// Returns the rest of the file.
+    pub(super) fn finish(&mut self) -> io::Result<Vec<u8>> {
+        if self.is_array {
+            self.output.extend_from_slice(if self.has_entries { b"\n]\n" } else { b"[]\n" });
+        }
+        self.take()
+    }
+
     /// Returns the entries since the last call.
-    pub(super) fn take(&mut self) -> io::Result<Vec<u8>> {
+    fn take(&mut self) -> io::Result<Vec<u8>> {
         if let Some((settings, rows)) = &mut self.csv {
             let mut writer = settings.from_writer(&mut self.output);
             rows.drain(..).try_for_each(|row| writer.write_record(row))?;

@@ -13,7 +13,8 @@ use serde::Serialize;
 use synod_client::ErrorCode;
 use tokio::sync::mpsc;
 
-use super::reader::{Layout, Reader};
+use super::format::{Layout, named};
+use super::reader::{Numbering, Reader};
 use super::{BadLine, Collection, Record};
 use crate::exit::{Exit, Failure};
 use crate::output::Printing;
@@ -36,7 +37,7 @@ pub(in crate::commands) struct Import {
     file: Option<PathBuf>,
     #[command(flatten)]
     layout: Layout,
-    /// Skip the entries before this line, to resume an import or to skip a title. In a JSON array, the number of an item.
+    /// Skip the entries before this line, to resume an import or to skip a title. In a JSON array or with --format document, the number of an item.
     #[arg(long, value_name = "NUMBER", default_value_t = 1, hide_default_value = true)]
     from_line: u64,
 }
@@ -53,8 +54,7 @@ struct Interruption {
     failure: Failure,
 }
 
-/// What the numbers of the entries count, and the entries.
-type Batch = (&'static str, Result<Vec<Record>, BadLine>);
+type Batch = (Numbering, Result<Vec<Record>, BadLine>);
 
 impl Import {
     pub(in crate::commands) async fn run(
@@ -62,18 +62,20 @@ impl Import {
         collection: Collection,
         printing: Printing,
     ) -> Result<(), Failure> {
-        let Self { file, layout, from_line, .. } = self;
+        let Self { file, mut layout, from_line, .. } = self;
+        layout.named = named(file.as_deref());
         let (columns, file) = (layout.rename(collection.columns())?, files::open(file.as_deref())?);
         let (sender, mut batches) = mpsc::channel(1);
         let reading = std::thread::spawn(move || {
-            let reader = Reader::new(file, layout, columns, from_line);
-            let unit = reader.as_ref().map_or("line", Reader::unit);
-            let read = reader.and_then(|reader| read_batches(reader, &sender));
+            let read = match Reader::new(file, layout, columns, from_line) {
+                Ok(mut reader) => read_batches(&mut reader, &sender).map_err(|bad| (reader.numbering(), bad)),
+                Err(bad) => Err((Numbering::LINES, bad)),
+            };
             // An error means that the import has ended.
-            let _ = read.map_err(|bad| sender.blocking_send((unit, Err(bad))));
+            let _ = read.map_err(|(numbering, bad)| sender.blocking_send((numbering, Err(bad))));
         });
         let (mut stop, progress) = (Stop::new()?, progress::entries());
-        let (mut imported, mut next_line, mut unit) = (0, from_line, "line");
+        let (mut imported, mut next_line, mut numbering) = (0, from_line, Numbering::LINES);
         let duplicates = Cell::new(0);
         let interruption = loop {
             let batch = tokio::select! {
@@ -82,7 +84,7 @@ impl Import {
                 batch = batches.recv() => batch,
             };
             let Some(batch) = batch else { break None };
-            unit = batch.0;
+            numbering = batch.0;
             let records = match batch.1 {
                 Err(BadLine { line, problem }) => {
                     break Some(Interruption { line, failure: Failure::usage(problem) });
@@ -108,23 +110,31 @@ impl Import {
         let stored = imported - skipped;
         let printed =
             printing.printer().result(&Imported { imported: stored }, &format!("imported {stored} entries"));
-        interruption
-            .map_or(printed, |interruption| Err(interruption.explain(unit, imported, from_line, &collection)))
+        interruption.map_or(printed, |interruption| {
+            Err(interruption.explain(numbering, imported, from_line, &collection))
+        })
     }
 }
 
 impl Interruption {
-    fn explain(self, unit: &str, imported: u64, from_line: u64, collection: &Collection) -> Failure {
+    fn explain(
+        self,
+        numbering: Numbering,
+        imported: u64,
+        from_line: u64,
+        collection: &Collection,
+    ) -> Failure {
         let Self { line, failure: Failure { exit, message, hint } } = self;
+        let Numbering { unit, resume } = numbering;
         let message = format!("{unit} {line}: {message}");
         let hint = if exit == Exit::AMBIGUOUS && collection.appends() {
             format!(
                 "all entries before {unit} {line} were written, and up to {REQUEST_ENTRIES} more might be: check the last ones, then \
-                 resume with --from-line"
+                 resume with {resume}"
             )
         } else if imported > 0 {
             format!(
-                "all entries before {unit} {line} were written: resume with --from-line {}",
+                "all entries before {unit} {line} were written: resume with {resume} {}",
                 line.max(from_line)
             )
         } else {
@@ -135,7 +145,7 @@ impl Interruption {
 }
 
 /// Sends the entries of a file, up to its first bad line.
-fn read_batches(mut reader: Reader<File>, sender: &mpsc::Sender<Batch>) -> Result<(), BadLine> {
+fn read_batches(reader: &mut Reader<File>, sender: &mpsc::Sender<Batch>) -> Result<(), BadLine> {
     let (mut batch, mut bytes) = (Vec::new(), 0);
     loop {
         let has_more = reader.next().map(|record| {
@@ -143,10 +153,10 @@ fn read_batches(mut reader: Reader<File>, sender: &mpsc::Sender<Batch>) -> Resul
             record.map(|record| batch.push(record)).is_some()
         });
         let is_full = batch.len() >= BATCH_ENTRIES || bytes >= BATCH_BYTES;
-        if has_more == Ok(true) && !is_full && !reader.lines.is_drained() {
+        if has_more == Ok(true) && !is_full && !reader.is_drained() {
             continue;
         }
-        if sender.blocking_send((reader.unit(), Ok(std::mem::take(&mut batch)))).is_err() || !has_more? {
+        if sender.blocking_send((reader.numbering(), Ok(std::mem::take(&mut batch)))).is_err() || !has_more? {
             return Ok(());
         }
         bytes = 0;

@@ -8,7 +8,10 @@ use super::{Cells, Column, Skipped, excerpt, names, required};
 use crate::input;
 use crate::output::{self, Encoding};
 
-/// Adds the line of an entry.
+/// The name in `--columns` for the whole object, unless that has such a field.
+const WHOLE: &str = ".";
+
+/// Adds the object of an entry.
 pub(super) fn write(columns: &[Column], cells: &Cells, to: &mut Vec<u8>) -> std::io::Result<()> {
     let field = |(column, cell): (&Column, &Bytes)| match std::str::from_utf8(cell) {
         Ok(text) if column.optional.is_some() => {
@@ -18,7 +21,7 @@ pub(super) fn write(columns: &[Column], cells: &Cells, to: &mut Vec<u8>) -> std:
         Err(_) => Some((format!("{}Base64", column.name), Encoding { base64: true }.text(cell).into())),
     };
     let fields: Vec<_> = columns.iter().zip(cells).filter_map(field).collect();
-    to.extend(output::json_line(&Object(fields))?.bytes().chain([b'\n']));
+    to.extend(output::json_line(&Object(fields))?.bytes());
     Ok(())
 }
 
@@ -36,8 +39,8 @@ fn invalid(error: &serde_json::Error) -> String {
 }
 
 /// Removes the first JSON value from a text, with the punctuation before it. Returns it as it is written.
-fn take_value<'a>(text: &mut &'a str) -> Option<&'a str> {
-    let start = text.trim_ascii_start().strip_prefix(['{', ':', ','])?.trim_ascii_start();
+pub(super) fn take_value<'a>(text: &mut &'a str) -> Option<&'a str> {
+    let start = text.trim_ascii_start().strip_prefix(['{', '[', ':', ','])?.trim_ascii_start();
     let mut values = serde_json::Deserializer::from_str(start).into_iter::<IgnoredAny>();
     values.next()?.ok()?;
     let (value, rest) = start.split_at_checked(values.byte_offset())?;
@@ -53,7 +56,7 @@ pub(super) fn read(columns: &[Column], skipped: &mut Skipped, item: &[u8]) -> Re
         .map_err(|error| format!("{}: use an array, or put one object in each line", invalid(&error)))?;
     match required(columns) {
         _ if item.starts_with('{') => read_object(columns, skipped, item),
-        [column] if !item.starts_with('[') => {
+        [column] if column.name == WHOLE || !item.starts_with('[') => {
             Ok([text_of(&column.name, item)?.into(), Bytes::new(), Bytes::new()])
         }
         _ => {
@@ -62,13 +65,50 @@ pub(super) fn read(columns: &[Column], skipped: &mut Skipped, item: &[u8]) -> Re
     }
 }
 
+/// Returns the name and the value of a field as cells.
+pub(super) fn read_setting(field: &[u8]) -> Result<Cells, String> {
+    let mut field = std::str::from_utf8(field).map_err(|error| error.to_string())?;
+    let (name, value) = take_value(&mut field).zip(take_value(&mut field)).ok_or("invalid JSON")?;
+    let name: String = serde_json::from_str(name).map_err(|error| invalid(&error))?;
+    let value = text_of(&output::excerpt(name.as_bytes()), value)?;
+    Ok([name.into(), value.into(), Bytes::new()])
+}
+
+fn without_base64(name: &str) -> Option<&str> {
+    name.strip_suffix("Base64").or(name.strip_suffix("_base64"))
+}
+
+/// Whether a field of an object is named like a column, in upper or lower case.
+pub(super) fn has_any_column(columns: &[Column], mut object: &str) -> bool {
+    while let Some((name, _)) = take_value(&mut object).zip(take_value(&mut object)) {
+        let name = name.trim_matches('"');
+        let name = without_base64(name).unwrap_or(name);
+        if columns.iter().any(|column| column.name.eq_ignore_ascii_case(name)) {
+            return true;
+        }
+    }
+    false
+}
+
+fn missing(columns: &[Column], name: &str) -> String {
+    let other = match required(columns) {
+        [_] => ", take each object whole with `--columns .`, or take each line as it is with --format lines",
+        [key, _] if key.name == "key" => {
+            ", store each object under one of its fields with `--columns FIELD,.`, or read settings with --format document"
+        }
+        _ => "",
+    };
+    format!("field {name:?} is missing: name another field with --columns{other}")
+}
+
 /// The object must be valid JSON.
-fn read_object(columns: &[Column], skipped: &mut Skipped, mut object: &str) -> Result<Cells, String> {
+fn read_object(columns: &[Column], skipped: &mut Skipped, whole: &str) -> Result<Cells, String> {
+    let mut object = whole;
     // For each column: the cell as text, and from base64.
     let mut found: [[Option<Bytes>; 2]; 3] = Default::default();
     while let Some((name, value)) = take_value(&mut object).zip(take_value(&mut object)) {
         let name: String = serde_json::from_str(name).map_err(|error| invalid(&error))?;
-        let encoded = name.strip_suffix("Base64").or(name.strip_suffix("_base64"));
+        let encoded = without_base64(&name);
         let place =
             columns.iter().zip(&mut found).find_map(|(column, [plain, decoded])| match &column.name {
                 of_column if *of_column == name => Some((plain, false)),
@@ -88,13 +128,13 @@ fn read_object(columns: &[Column], skipped: &mut Skipped, mut object: &str) -> R
         }
     }
     let mut cells = Cells::default();
-    let or_lines =
-        if required(columns).len() == 1 { ", or take each line as it is with --format lines" } else { "" };
     for ((column, [plain, decoded]), cell) in columns.iter().zip(found).zip(&mut cells) {
         // A listing of a keyspace has both, of which the text is escaped.
-        *cell = decoded.or(plain).or(column.optional.map(|_| Bytes::new())).ok_or_else(|| {
-            format!("field {:?} is missing: name another field with --columns{or_lines}", column.name)
-        })?;
+        *cell = decoded
+            .or(plain)
+            .or_else(|| (column.name == WHOLE).then(|| Bytes::copy_from_slice(whole.as_bytes())))
+            .or(column.optional.map(|_| Bytes::new()))
+            .ok_or_else(|| missing(columns, &column.name))?;
     }
     Ok(cells)
 }

@@ -6,9 +6,12 @@
 use std::io::{self, BufRead as _, BufReader, Read};
 
 use super::BadLine;
+use super::replay::Replay;
 
 /// Maximum size of a line or row. In JSON, a value can be 6 times as large as its bytes.
 const LINE_BYTES_MAX: usize = 32 << 20;
+
+const BUFFER_BYTES: usize = 256 << 10;
 
 const TOO_LARGE: &str = "the entry is larger than 32 MiB: check its quotes and line ends";
 
@@ -33,7 +36,11 @@ enum Array {
 }
 
 pub(super) struct Lines<R> {
-    reader: BufReader<R>,
+    reader: BufReader<Replay<R>>,
+    /// Size of the byte order mark.
+    mark: usize,
+    /// The byte that ends a plain line.
+    end: u8,
     /// The number of the line that the next byte is in, or of the next JSON item.
     line: u64,
     previous: u8,
@@ -43,7 +50,8 @@ pub(super) struct Lines<R> {
 impl<R: Read> Lines<R> {
     /// Skips the byte order mark.
     pub(super) fn new(reader: R) -> Result<Self, BadLine> {
-        let mut reader = BufReader::with_capacity(256 << 10, reader);
+        let reader = Replay::new(reader, LINE_BYTES_MAX + 2 * BUFFER_BYTES);
+        let mut reader = BufReader::with_capacity(BUFFER_BYTES, reader);
         let start = reader.fill_buf().map_err(|error| unreadable(1, &error))?;
         let problem = match start {
             [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [_, 0, _, 0, ..] | [0, _, 0, ..] => {
@@ -54,10 +62,38 @@ impl<R: Read> Lines<R> {
             _ => {
                 let mark = if start.starts_with(BYTE_ORDER_MARK) { BYTE_ORDER_MARK.len() } else { 0 };
                 reader.consume(mark);
-                return Ok(Self { reader, line: 1, previous: 0, array: Array::Outside });
+                return Ok(Self { reader, mark, end: b'\n', line: 1, previous: 0, array: Array::Outside });
             }
         };
         Err(BadLine { line: 1, problem: problem.to_owned() })
+    }
+
+    /// Goes back to the first line. Returns `false` if too much was read, or after [`Self::forget_start`].
+    pub(super) fn rewind(&mut self) -> bool {
+        if !self.reader.get_mut().rewind(self.mark) {
+            return false;
+        }
+        let buffered = self.reader.buffer().len();
+        self.reader.consume(buffered);
+        (self.line, self.previous, self.array) = (1, 0, Array::Outside);
+        true
+    }
+
+    pub(super) fn forget_start(&mut self) {
+        self.reader.get_mut().forget();
+    }
+
+    /// Reads again up to the first line that is no comment, separator of YAML or blank, and returns it.
+    pub(super) fn first_content(&mut self) -> Result<Vec<u8>, BadLine> {
+        if !self.rewind() {
+            return Err(BadLine { line: 1, problem: TOO_LARGE.to_owned() });
+        }
+        while let Some((_, text)) = self.next(None)? {
+            if !matches!(text.trim_ascii(), [] | [b'#', ..] | b"---") {
+                return Ok(text);
+            }
+        }
+        Ok(Vec::new())
     }
 
     /// Whether the next line might have to wait for the writer of a pipe.
@@ -78,15 +114,20 @@ impl<R: Read> Lines<R> {
         self.reader.buffer().split(|byte| b"\r\n".contains(byte)).next().unwrap_or_default()
     }
 
-    /// Returns the next line without its LF or CRLF, also if it is empty, and its number.
+    /// Returns the next line without its end, also if it is empty, and its number. In a file with LF, a lone CR is data.
     pub(super) fn next_plain(&mut self) -> Result<Option<(u64, Vec<u8>)>, BadLine> {
         let (line, mut text) = (self.line, Vec::new());
-        let read = self.reader.by_ref().take(LINE_BYTES_MAX as u64 + 1).read_until(b'\n', &mut text);
+        let read = self.reader.by_ref().take(LINE_BYTES_MAX as u64 + 1).read_until(self.end, &mut text);
         let read = read.map_err(|error| unreadable(line, &error))?;
+        let has_only_cr = line == 1 && text.last() != Some(&self.end) && text.contains(&b'\r');
+        if has_only_cr && self.rewind() {
+            self.end = b'\r';
+            return self.next_plain();
+        }
         if read > LINE_BYTES_MAX {
             return Err(BadLine { line, problem: TOO_LARGE.to_owned() });
         }
-        if text.pop_if(|byte| *byte == b'\n').is_some() {
+        if text.pop_if(|byte| *byte == self.end).is_some() {
             text.pop_if(|byte| *byte == b'\r');
         }
         self.line += 1;

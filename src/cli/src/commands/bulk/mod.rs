@@ -2,12 +2,15 @@
 
 mod collection;
 mod csv_format;
+mod document;
 mod export;
+mod format;
 mod import;
 mod json_format;
 mod lines;
 mod message_record;
 mod reader;
+mod replay;
 mod yaml_format;
 
 use bytes::Bytes;
@@ -84,15 +87,6 @@ struct BadLine {
     problem: String,
 }
 
-/// The format of an export.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-enum Format {
-    /// One JSON object in each line.
-    Jsonl,
-    /// A header, then one row for each entry.
-    Csv,
-}
-
 /// The columns of listings that the group assigns. An import skips them without a warning.
 const ASSIGNED: [&str; 10] = [
     "version",
@@ -114,24 +108,32 @@ const WARNINGS_MAX: usize = 16;
 struct Skipped {
     /// The user has selected the others, and needs no warning.
     is_intended: bool,
-    reported: Vec<String>,
+    names: Vec<String>,
+    /// How many of the names have had their warning.
+    reported: usize,
 }
 
 impl Skipped {
-    /// Warns about a name when it first occurs.
     fn add(&mut self, name: &[u8]) {
         let is_assigned =
             || ASSIGNED.iter().any(|known| name.trim_ascii().eq_ignore_ascii_case(known.as_bytes()));
-        if self.is_intended || self.reported.len() >= WARNINGS_MAX || is_assigned() {
+        if self.is_intended || self.names.len() >= WARNINGS_MAX || is_assigned() {
             return;
         }
         let name = excerpt(name);
-        if !self.reported.contains(&name) {
+        if !self.names.contains(&name) {
+            self.names.push(name);
+        }
+    }
+
+    /// Warns about the names that are new.
+    fn report(&mut self) {
+        for name in self.names.iter().skip(self.reported) {
             progress::notice(&format!(
                 "warning: skipped the column {name}; --columns selects columns without a warning"
             ));
-            self.reported.push(name);
         }
+        self.reported = self.names.len();
     }
 }
 

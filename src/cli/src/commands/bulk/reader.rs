@@ -1,88 +1,29 @@
-//! Reads the entries of a file in any format. Unless an option names the format, the start of the file shows it.
+//! Reads the entries of a file in any format.
 
 use std::io::Read;
 
 use bytes::Bytes;
 
 use super::csv_format::{Rows, has_one_cell};
+use super::format::{self, Layout, State};
 use super::lines::Lines;
-use super::{
-    BadLine, Cells, Column, Record, Skipped, delimiter, excerpt, json_format, names, required, yaml_format,
-};
-use crate::exit::Failure;
+use super::{BadLine, Cells, Column, Record, Skipped, excerpt, json_format, names, required, yaml_format};
 
-/// The format of an import.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-enum Syntax {
-    /// One JSON object in each line, or a JSON array.
-    #[value(alias = "json")]
-    Jsonl,
-    /// A header, then one row for each entry.
-    Csv,
-    /// A list of objects, or one in each document.
-    Yaml,
-    /// Each line is one value as it is. For lists, queues and sets.
-    Lines,
+/// How a message refers to an entry.
+#[derive(Clone, Copy)]
+pub(super) struct Numbering {
+    /// What the numbers count. A line of a JSON array can have many entries.
+    pub(super) unit: &'static str,
+    /// The options that resume at a number.
+    pub(super) resume: &'static str,
 }
 
-/// The options that describe a file.
-#[derive(Clone, Debug, Default, clap::Args)]
-#[group(skip)]
-pub(super) struct Layout {
-    /// Format of the file [default: jsonl if it starts with { or [, yaml with "- " or ---, otherwise csv].
-    #[arg(long = "format", id = "file_format", value_name = "FORMAT")]
-    format: Option<Syntax>,
-    /// Names of the columns or fields to read instead of the usual ones, for example id,email.
-    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
-    columns: Vec<String>,
-    /// The CSV has no header, and its columns are in the usual order.
-    #[arg(long, conflicts_with = "columns")]
-    no_header: bool,
-    /// Delimiter of CSV, or "tab" [default: that of the header; without one, a comma].
-    #[arg(long, value_name = "CHARACTER", value_parser = delimiter)]
-    delimiter: Option<u8>,
-}
-
-impl Layout {
-    /// Returns the columns of a collection with their names in the file.
-    pub(super) fn rename(&self, usual: Vec<Column>) -> Result<Vec<Column>, Failure> {
-        if self.format.is_some_and(|format| format != Syntax::Csv)
-            && (self.no_header || self.delimiter.is_some())
-        {
-            return Err(Failure::usage("--no-header and --delimiter are only for CSV"));
-        }
-        if self.format == Some(Syntax::Lines) && (required(&usual).len() > 1 || !self.columns.is_empty()) {
-            return Err(Failure::usage(format!(
-                "--format lines has no columns: use JSON or CSV with {}",
-                names(&usual)
-            )));
-        }
-        if self.columns.is_empty() {
-            return Ok(usual);
-        }
-        if self.columns.len() != required(&usual).len() {
-            return Err(Failure::usage(format!("--columns needs one name for each of {}", names(&usual))));
-        }
-        Ok(usual
-            .into_iter()
-            .zip(&self.columns)
-            .map(|(column, name)| Column { name: name.clone(), ..column })
-            .collect())
-    }
-}
-
-enum State {
-    /// Before the first entry or the header. Has the error for the first skipped line, in case no header follows.
-    Start(Option<BadLine>),
-    JsonLines,
-    JsonItems,
-    Csv(Box<Rows>),
-    Yaml(yaml_format::Items),
-    Plain,
+impl Numbering {
+    pub(super) const LINES: Self = Self { unit: "line", resume: "--from-line" };
 }
 
 pub(super) struct Reader<R> {
-    pub(super) lines: Lines<R>,
+    lines: Lines<R>,
     layout: Layout,
     columns: Vec<Column>,
     skipped: Skipped,
@@ -91,6 +32,8 @@ pub(super) struct Reader<R> {
     first_line: u64,
     /// Neither an option nor a header names the delimiter, and no row has been read.
     is_delimiter_in_doubt: bool,
+    /// No entry has been read or skipped, so the file can still have another format.
+    is_format_in_doubt: bool,
 }
 
 impl<R: Read> Reader<R> {
@@ -100,39 +43,60 @@ impl<R: Read> Reader<R> {
         columns: Vec<Column>,
         first_line: u64,
     ) -> Result<Self, BadLine> {
-        let lines = Lines::new(file)?;
-        let state = match layout.format {
-            _ if layout.no_header => State::Csv(Rows::without_header(&columns, layout.delimiter).into()),
-            Some(Syntax::Lines) => State::Plain,
-            Some(Syntax::Yaml) => State::Yaml(Default::default()),
-            // A title that is skipped can look like YAML.
-            None if layout.delimiter.is_none()
-                && first_line <= 1
-                && yaml_format::is_start(&columns, lines.first_line()) =>
-            {
-                State::Yaml(Default::default())
-            }
-            None | Some(Syntax::Jsonl) if layout.delimiter.is_none() && lines.has_json_items() => {
-                State::JsonItems
-            }
-            Some(Syntax::Jsonl) => State::JsonLines,
-            None | Some(Syntax::Csv) => State::Start(None),
-        };
+        let mut lines = Lines::new(file)?;
+        let state = format::first_choice(&layout, &columns, &mut lines, first_line)?;
         let is_delimiter_in_doubt =
             layout.no_header && layout.delimiter.is_none() && required(&columns).len() > 1;
-        let skipped = Skipped { is_intended: !layout.columns.is_empty(), reported: Vec::new() };
-        Ok(Self { lines, layout, columns, skipped, state, first_line, is_delimiter_in_doubt })
+        let skipped = Skipped { is_intended: !layout.columns.is_empty(), names: Vec::new(), reported: 0 };
+        Ok(Self {
+            lines,
+            layout,
+            columns,
+            skipped,
+            state,
+            first_line,
+            is_delimiter_in_doubt,
+            is_format_in_doubt: first_line <= 1,
+        })
     }
 
-    /// What the numbers of the entries count. A line of a JSON array can have many entries.
-    pub(super) const fn unit(&self) -> &'static str {
-        if matches!(self.state, State::JsonItems) { "item" } else { "line" }
+    pub(super) fn numbering(&self) -> Numbering {
+        match self.state {
+            State::JsonItems => Numbering { unit: "item", ..Numbering::LINES },
+            // `--from-line` skips the start of the file, which shows these formats.
+            State::Document(_) => Numbering { unit: "item", resume: "--format document --from-line" },
+            State::Yaml(_) if self.layout.format.is_none() => {
+                Numbering { unit: "line", resume: "--format yaml --from-line" }
+            }
+            _ => Numbering::LINES,
+        }
+    }
+
+    /// Whether the next entry might have to wait for the writer of a pipe.
+    pub(super) fn is_drained(&self) -> bool {
+        !matches!(self.state, State::Document(_)) && self.lines.is_drained()
     }
 
     pub(super) fn next(&mut self) -> Result<Option<Record>, BadLine> {
+        let mut next = self.next_in_format();
+        if std::mem::take(&mut self.is_format_in_doubt)
+            && next.is_err()
+            && let Some(state) = format::second_choice(&self.layout, &self.columns, &mut self.lines)
+        {
+            self.state = state;
+            self.skipped.names.clear();
+            next = self.next_in_format();
+        }
+        self.lines.forget_start();
+        self.skipped.report();
+        next
+    }
+
+    fn next_in_format(&mut self) -> Result<Option<Record>, BadLine> {
         loop {
             let next = match &mut self.state {
-                State::Yaml(items) => items.next(&mut self.lines),
+                State::Yaml(items) => items.next(&mut self.lines, self.first_line),
+                State::Document(document) => Ok(document.next()),
                 State::Start(_) | State::JsonLines => self.lines.next(None),
                 State::JsonItems => self.lines.next_item(),
                 State::Csv(rows) => self.lines.next(Some(rows.delimiter)),
@@ -173,9 +137,8 @@ impl<R: Read> Reader<R> {
     }
 
     fn read(&mut self, line: u64, text: &[u8]) -> Result<Option<Cells>, String> {
-        let can_be_json = self.layout.format.is_none() && self.layout.delimiter.is_none();
         let cells = match &mut self.state {
-            State::Start(_) if can_be_json && text.trim_ascii_start().starts_with(b"{") => {
+            State::Start(_) if format::starts_json_lines(&self.layout, text) => {
                 self.state = State::JsonLines;
                 return self.read(line, text);
             }
@@ -183,7 +146,8 @@ impl<R: Read> Reader<R> {
             _ if line < self.first_line => None,
             State::Plain => Some([Bytes::copy_from_slice(text), Bytes::new(), Bytes::new()]),
             _ if text.trim_ascii().is_empty() => None,
-            State::JsonLines | State::JsonItems => {
+            State::Document(document) if document.is_object() => Some(json_format::read_setting(text)?),
+            State::JsonLines | State::JsonItems | State::Document(_) => {
                 Some(json_format::read(&self.columns, &mut self.skipped, text)?)
             }
             State::Yaml(_) => {
@@ -242,8 +206,8 @@ fn no_header(columns: &[Column], line: &[u8]) -> (String, bool) {
 
 #[cfg(test)]
 mod tests {
-    use super::super::Format;
     use super::super::export::Encoder;
+    use super::super::format::{Format, Syntax};
     use super::*;
 
     fn columns() -> Vec<Column> {
@@ -329,6 +293,84 @@ mod tests {
     }
 
     #[test]
+    fn settings_have_the_same_entries_with_any_line_end_and_in_any_two_reads() {
+        let expected: [Cells; 2] =
+            [("a", "1.10"), ("b", "[1,2]")].map(|(key, value)| [key.into(), value.into(), Bytes::new()]);
+        let yaml = Some(Syntax::Yaml);
+        for (named, file) in [
+            (None, r#"{"a":1.10,"b":[1,2]}"#),
+            (None, "\u{feff}{\n  \"a\": 1.10,\n  \"b\": [1,2]\n}\n"),
+            (None, "# One, two\n\n---\na: 1.10\nb:\n- 1\n- 2\n"),
+            (None, "\n# List\n- key: a\n  value: 1.10\n- key: b\n  value: [1, 2]"),
+            (yaml, "{a: 1.10, b: [1, 2]}\n"),
+            (yaml, "[{key: a, value: 1.10},\n {key: b, value: [1, 2]}]\n"),
+            (yaml, "Report: May\nkey,value\na,1.10\nb,\"[1,2]\"\n"),
+        ] {
+            for file in ["\n", "\r\n", "\r"].map(|end| file.replace('\n', end)) {
+                for (start, rest) in (3..=file.len()).map(|at| file.as_bytes().split_at(at)) {
+                    let layout = Layout { named, ..Layout::default() };
+                    let mut reader = Reader::new(start.chain(rest), layout, columns(), 1).unwrap();
+                    let read = std::iter::from_fn(|| reader.next().expect(&file)).map(|record| record.cells);
+                    assert_eq!(Vec::from_iter(read), expected, "{file:?}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn entries_with_wrong_fields_are_not_taken_for_settings() {
+        for file in [
+            "{\"id\":1}\n{\"id\":2}\n",
+            "id: 1\n---\nid: 2\n",
+            r#"[{"id":1}]"#,
+            r#"{"Key":"a","Value":1}"#,
+            r#"{"a":1 2}"#,
+            "Report: May\nid,mail\n1,a\n",
+        ] {
+            assert!(read_with(Layout::default(), file.as_bytes()).is_err(), "{file}");
+        }
+        let document = Layout { format: Some(Syntax::Document), ..Layout::default() };
+        assert!(values(document.clone(), 1, "a: 1\n").is_err());
+        assert_eq!(entries(document, "key: a\nvalue: b\n").len(), 2);
+    }
+
+    #[test]
+    fn column_named_dot_is_the_whole_object() {
+        let layout = Layout { columns: vec!["id".into(), ".".into()], ..Layout::default() };
+        let expected: [Cells; 1] = [["7".into(), r#"{"id":7,"value":1.0}"#.into(), Bytes::new()]];
+        for file in [r#"[{"id":7,"value":1.0}]"#, "- id: 7\n  value: 1.0\n"] {
+            assert_eq!(entries(layout.clone(), file), expected);
+        }
+        assert!(values(Layout::default(), 1, r#"[{"id":7}]"#).unwrap_err().problem.contains("--columns ."));
+    }
+
+    #[test]
+    fn cr_ends_plain_lines_only_in_a_file_without_lf() {
+        let plain = Layout { format: Some(Syntax::Lines), ..Layout::default() };
+        assert_eq!(values(plain.clone(), 2, "\u{feff}a\rb\r\rc\r").unwrap(), ["b", "", "c"]);
+        assert_eq!(values(plain, 1, "a\rb\nc\rd").unwrap(), ["a\rb", "c\rd"]);
+    }
+
+    #[test]
+    fn large_yaml_entry_is_rejected_before_its_end_and_can_be_skipped() {
+        let file = format!("- |\n{}- b\n", format!("  {}\n", "a".repeat(1_000)).repeat(2_000));
+        let mut unread = file.as_bytes();
+        let bad = Reader::new(&mut unread, Layout::default(), columns(), 1).unwrap().next().unwrap_err();
+        assert!(bad.problem.contains("256 KiB") && unread.len() > file.len() / 2, "{bad:?}");
+        let yaml = Layout { format: Some(Syntax::Yaml), ..Layout::default() };
+        assert_eq!(values(yaml, 2, &file).unwrap(), ["b"]);
+    }
+
+    #[test]
+    fn cells_of_a_row_are_limited_but_quoted_delimiters_are_not() {
+        let commas = ",".repeat(1_000_000);
+        for file in [format!("value{commas}\n"), format!("value\na\"{commas}\n")] {
+            assert!(values(Layout::default(), 1, &file).unwrap_err().problem.contains("1000000 cells"));
+        }
+        assert_eq!(values(Layout::default(), 1, &format!("value\n\"\"\"{commas}\"\n")).unwrap().len(), 1);
+    }
+
+    #[test]
     fn endless_line_is_rejected() {
         let layout = Layout { format: Some(Syntax::Lines), ..Layout::default() };
         let mut reader = Reader::new(std::io::repeat(b'a'), layout, columns().split_off(1), 1).unwrap();
@@ -411,11 +453,12 @@ mod tests {
         let entries =
             cells.iter().flat_map(|key| cells.map(|value| [Bytes::from(*key), value.into(), Bytes::new()]));
         let entries: Vec<_> = entries.collect();
-        for (format, escapes_formulas) in [(Format::Jsonl, false), (Format::Csv, true), (Format::Csv, false)]
+        for (format, escapes_formulas) in
+            [(Format::Jsonl, false), (Format::Json, false), (Format::Csv, true), (Format::Csv, false)]
         {
             let mut encoder = Encoder::new(columns(), format, b',', escapes_formulas);
             entries.iter().for_each(|cells| encoder.push(cells).unwrap());
-            let file = encoder.take().unwrap();
+            let file = encoder.finish().unwrap();
             let read = read_with(Layout::default(), &file).unwrap();
             assert_eq!(Vec::from_iter(read.into_iter().map(|record| record.cells)), entries);
             if escapes_formulas {

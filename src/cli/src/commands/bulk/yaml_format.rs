@@ -31,6 +31,12 @@ pub(super) fn is_start(columns: &[Column], line: &[u8]) -> bool {
     item_at(line).is_some() || is_separator(line) || columns.iter().any(is_field)
 }
 
+/// Whether a line is like `name: value` or `name:`, outside of brackets.
+pub(super) fn is_setting(line: &[u8]) -> bool {
+    !matches!(line.trim_ascii_start(), [b'{' | b'[', ..])
+        && (line.ends_with(b":") || line.windows(2).any(|pair| pair == b": "))
+}
+
 /// Splits a file into entries.
 #[derive(Default)]
 pub(super) struct Items {
@@ -39,8 +45,12 @@ pub(super) struct Items {
 }
 
 impl Items {
-    /// Returns the next entry, and the line on which it starts.
-    pub(super) fn next(&mut self, lines: &mut Lines<impl Read>) -> Result<Option<(u64, Vec<u8>)>, BadLine> {
+    /// Returns the next entry, and the line on which it starts. One before `first_line` can be too large, and is then cut off.
+    pub(super) fn next(
+        &mut self,
+        lines: &mut Lines<impl Read>,
+        first_line: u64,
+    ) -> Result<Option<(u64, Vec<u8>)>, BadLine> {
         let (mut start, mut text, mut indentation) = (None, Vec::new(), None);
         while let Some((line, next)) =
             self.ahead.take().map_or_else(|| lines.next_plain(), |ahead| Ok(Some(ahead)))?
@@ -57,20 +67,21 @@ impl Items {
                 }
                 (start, indentation) = (Some(line), item_at(&next));
             }
-            // An entry that is too large is rejected later.
             if text.len() <= DOCUMENT_BYTES_MAX {
                 text.extend(next.into_iter().chain([b'\n']));
+            }
+            if let Some(line) = start.filter(|start| *start >= first_line && text.len() > DOCUMENT_BYTES_MAX)
+            {
+                let problem = "the entry has more than 256 KiB of YAML: use JSON or CSV".to_owned();
+                return Err(BadLine { line, problem });
             }
         }
         Ok(start.map(|start| (start, text)))
     }
 }
 
-/// Returns an entry as JSON.
-pub(super) fn to_json(entry: &[u8]) -> Result<String, String> {
-    if entry.len() > DOCUMENT_BYTES_MAX {
-        return Err("the entry has more than 256 KiB of YAML: use JSON or CSV".to_owned());
-    }
+/// Returns the value of a text, and its JSON with the numbers as they are written.
+pub(super) fn parse(entry: &[u8]) -> Result<(Value, String), String> {
     let text = std::str::from_utf8(entry).map_err(|_| "the text is not UTF-8: save the file as UTF-8")?;
     // In YAML 1.1, these end a line.
     if text.contains(['\u{85}', '\u{2028}', '\u{2029}']) {
@@ -84,6 +95,12 @@ pub(super) fn to_json(entry: &[u8]) -> Result<String, String> {
     let json = AsWritten(&parsed)
         .deserialize(serde_yaml::Deserializer::from_str(text))
         .map_err(|error| invalid(&error))?;
+    Ok((parsed, json))
+}
+
+/// Returns an entry as JSON.
+pub(super) fn to_json(entry: &[u8]) -> Result<String, String> {
+    let (parsed, json) = parse(entry)?;
     match (parsed, json.strip_prefix('[').and_then(|json| json.strip_suffix(']'))) {
         (Value::Array(items), Some(item)) if items.len() == 1 => Ok(item.to_owned()),
         (Value::Object(_), _) => Ok(json),
