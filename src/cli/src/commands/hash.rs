@@ -97,9 +97,9 @@ pub(super) enum Verb {
     Stats,
     /// Remove all keys.
     Clear,
-    /// Create or replace fields from JSON or CSV with the columns key, field and value.
+    /// Create or replace fields from JSON, YAML or CSV with the columns key, field and value.
     Import(Import),
-    /// Write all fields as JSON lines or CSV, for import.
+    /// Write all fields as JSON lines, JSON or CSV, for import.
     Export(Export),
     /// Print every change until Ctrl-C.
     Watch {

@@ -71,9 +71,9 @@ pub(super) enum Verb {
     #[command(mut_arg("max_len", collections::max_len_help("entries")))]
     #[command(mut_arg("default_ttl", collections::default_ttl_help("entry")))]
     Configure(Configure<Limits>),
-    /// Append entries from JSON or CSV with the columns key and value.
+    /// Append entries from JSON, YAML or CSV with the columns key and value.
     Import(Import),
-    /// Write all entries as JSON lines or CSV, for import.
+    /// Write all entries as JSON lines, JSON or CSV, for import.
     Export(Export),
     /// Print every change until Ctrl-C.
     Watch {

@@ -75,9 +75,9 @@ pub(super) enum Verb {
         /// The oldest revision to keep.
         revision: i64,
     },
-    /// Create or replace keys from JSON or CSV with the columns key and value.
+    /// Create or replace keys from JSON, YAML or CSV with the columns key and value, or from a settings file.
     Import(Import),
-    /// Write all keys as JSON lines or CSV, for import.
+    /// Write all keys as JSON lines, JSON or CSV, for import.
     Export(Export),
     /// Print every change until Ctrl-C.
     Watch {

@@ -98,9 +98,9 @@ pub(super) enum Verb {
         #[arg(value_parser = input::duration)]
         ttl: Option<Duration>,
     },
-    /// Append values from JSON or CSV with the column value.
+    /// Append values from JSON, YAML or CSV with the column value.
     Import(Import),
-    /// Write all values as JSON lines or CSV, for import.
+    /// Write all values as JSON lines, JSON or CSV, for import.
     Export(Export),
     /// Print every change until Ctrl-C.
     Watch(Since),

@@ -82,9 +82,9 @@ pub(super) enum Verb {
         #[arg(value_parser = input::duration)]
         ttl: Option<Duration>,
     },
-    /// Add values from JSON or CSV with the columns key and value.
+    /// Add values from JSON, YAML or CSV with the columns key and value.
     Import(Import),
-    /// Write all values as JSON lines or CSV, for import.
+    /// Write all values as JSON lines, JSON or CSV, for import.
     Export(Export),
     /// Print every change until Ctrl-C.
     Watch {

@@ -50,9 +50,9 @@ pub(super) enum Verb {
     Version(ElementArguments),
     /// Create the set with options, or replace its options.
     Configure(Configure<Settings>),
-    /// Add elements from JSON or CSV with the column element.
+    /// Add elements from JSON, YAML or CSV with the column element.
     Import(Import),
-    /// Write all elements as JSON lines or CSV, for import.
+    /// Write all elements as JSON lines, JSON or CSV, for import.
     Export(Export),
     /// Print every change until Ctrl-C.
     Watch {

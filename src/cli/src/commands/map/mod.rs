@@ -67,9 +67,9 @@ pub(super) enum Verb {
     Stats,
     /// Remove all entries.
     Clear,
-    /// Create or replace entries from JSON or CSV with the columns key and value.
+    /// Create or replace entries from JSON, YAML or CSV with the columns key and value, or from a settings file.
     Import(Import),
-    /// Write all entries as JSON lines or CSV, for import.
+    /// Write all entries as JSON lines, JSON or CSV, for import.
     Export(Export),
     /// Print every change until Ctrl-C.
     Watch(watch::Arguments),

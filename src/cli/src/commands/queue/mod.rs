@@ -117,7 +117,7 @@ pub(super) enum Verb {
     },
     /// Add messages at the end, from plain lines, or from JSON, YAML or CSV with the column value, and optionally priority.
     Import(Import),
-    /// Write the messages that are ready as JSON lines or CSV, for import. They stay in the queue.
+    /// Write the messages that are ready as JSON lines, JSON or CSV, for import. They stay in the queue.
     Export {
         #[command(flatten)]
         arguments: Export,

@@ -73,9 +73,9 @@ pub(super) enum Verb {
         #[arg(long, value_name = "NUMBER", default_value_t = 0, hide_default_value = true)]
         keep: u64,
     },
-    /// Add messages at the end, from JSON or CSV with the columns subject and value.
+    /// Add messages at the end, from JSON, YAML or CSV with the columns subject and value.
     Import(Import),
-    /// Write the subject, value and headers of all messages as JSON lines or CSV, for import.
+    /// Write the subject, value and headers of all messages as JSON lines, JSON or CSV, for import.
     Export(Export),
     Follow(follow::Arguments),
     #[command(flatten)]
