@@ -15,6 +15,7 @@ mod manifests;
 mod message_records;
 mod messaging;
 mod primitives;
+mod removals;
 mod rules;
 mod run;
 mod synod;

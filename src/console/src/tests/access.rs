@@ -48,6 +48,11 @@ async fn data_needs_the_permission_for_its_application_also_in_an_open_group() {
             for (user, application) in [("cart", "till"), ("viewer", "cart")] {
                 let (status, message) = served.error(user, &of(route, application)).await;
                 assert!(status == 403 && message.contains("/data"), "{user} {route}: {message}");
+                let rule = format!(
+                    "--verb=get --resource=partitiongroups.synod.dev/data --resource-name=orders/{application}`"
+                );
+                assert!(message.contains(&rule) && !message.contains("--clusterrole"), "{message}");
+                assert!(message.contains("synod-data-reader"), "{message}");
             }
         }
 

@@ -100,6 +100,12 @@ def test_address_in_a_pod_gets_the_ca_and_the_grant(node: Node, controller: Cont
     assert controller.grants == 1
 
 
+@pytest.mark.parametrize("service", ["a-p1x", "a-p1x-p0", "a-p1x-p12-peers", "a-p1x-p0-2.a-p1x-p0-peers"])
+def test_service_or_pod_names_its_group(controller: Controller, service: str) -> None:
+    found = settings.resolve(f"{service}.bank.svc:5678", None, None, None, None, None, None, None, None, None, 1)
+    assert (found.namespace, found.group) == ("bank", "a-p1x")
+
+
 @pytest.mark.parametrize("namespace", ["shop", "default"], ids=["other group", "no group"])
 def test_plain_text_group_works_in_a_pod(controller: Controller, synod_group: Group, namespace: str) -> None:
     (settings.SERVICE_ACCOUNT / "namespace").write_text(namespace)

@@ -326,5 +326,9 @@ test("settings have the variables of the command line", (context) => {
   pod.write(`${ACCOUNT}/namespace`, "default");
   const inPod = { SYNOD_ADDRESSES: "main.shop.svc", KUBERNETES_SERVICE_HOST: "api", KUBERNETES_SERVICE_PORT: "443" };
   assert.deepEqual(resolve(inPod).controller?.tentative, { namespace: "shop", name: "main" });
+  for (const service of ["main-p0", "main-p12-peers", "main-p0-2.main-p0-peers"]) {
+    const found = resolve({ ...inPod, SYNOD_ADDRESSES: `${service}.shop.svc.cluster.local` });
+    assert.deepEqual(found.controller?.tentative, { namespace: "shop", name: "main" }, service);
+  }
   assert.equal(resolve(inPod, { ca: cert }).controller, undefined);
 });

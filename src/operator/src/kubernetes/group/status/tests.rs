@@ -213,6 +213,8 @@ fn group_is_degraded_if_the_leader_reports_different_states() {
     assert_eq!(message(&status, "Ready").matches(difference).count(), 1);
     let message = message(&status, "Degraded");
     assert!(message.contains(difference) && message.contains("which data is right"), "{message}");
+    let (precautions, _) = message.split_once("move the data directory").unwrap();
+    assert!(precautions.contains("the leader") && precautions.contains("majority"), "{message}");
 }
 
 #[test]
