@@ -20,7 +20,7 @@ import {
   GetGrantResponseSchema,
   GroupSchema,
 } from "#internal/gen/synod/controller/v1/controller_pb.js";
-import { resolveSettings } from "#internal/protocol/settings.js";
+import { isHostOf, resolveSettings } from "#internal/protocol/settings.js";
 import { fails, group, Log, PATIENCE_MS, pluck, some, take, unavailable, until } from "./group.js";
 import { Proxy } from "./proxy.js";
 
@@ -331,4 +331,10 @@ test("settings have the variables of the command line", (context) => {
     assert.deepEqual(found.controller?.tentative, { namespace: "shop", name: "main" }, service);
   }
   assert.equal(resolve(inPod, { ca: cert }).controller, undefined);
+});
+
+test("the Services and pods of the operator belong to their group", () => {
+  for (const host of ["main", "main-synod", "main-p0", "main-p12.shop", "main-p0-peers", "main-p0-2.main-p0-peers"])
+    assert.ok(isHostOf("main", host), host);
+  for (const host of ["mainly", "main-prod", "main-2-p0", "other-p0"]) assert.ok(!isHostOf("main", host), host);
 });

@@ -9,7 +9,7 @@ import { Controller } from "./controller.js";
 import { Failure } from "./failure.js";
 import { Metadata } from "./grpc.js";
 import { encode } from "./messages.js";
-import { endpoint, identity, type Endpoint, type Settings } from "./settings.js";
+import { endpoint, identity, isHostOf, type Endpoint, type Settings } from "./settings.js";
 import type { Trace } from "./tracing.js";
 import { now, within } from "./waiting.js";
 
@@ -49,9 +49,7 @@ async function groupAt(
   try {
     const group = await answer;
     const members = group.partitions.flatMap(({ members }) => members.map((member) => member.endpoint));
-    // The Services and pods of a group have names that start with its own.
-    const isItsNode = ({ host, target }: Endpoint): boolean =>
-      members.includes(target) || (host.startsWith(group.name) && /^(-\d+)*(\.|$)/.test(host.slice(group.name.length)));
+    const isItsNode = ({ host, target }: Endpoint): boolean => members.includes(target) || isHostOf(group.name, host);
     return isNamed || addresses.some(isItsNode) ? group : undefined;
   } catch (error) {
     const answers = ["NOT_FOUND", "FORBIDDEN", "UNAUTHENTICATED", "INVALID"];

@@ -9,6 +9,9 @@ import { bounded, invalid } from "./messages.js";
 import { checkNames } from "./options.js";
 import type { Tracer } from "./tracing.js";
 
+/** Captures the group and the namespace. The name of a group never ends like that of a partition. */
+const SERVICE_OR_POD = /^(?:[^.]+\.(?=[^.]+-p\d+-peers\.))?([^.]+?)(?:-p\d+(?:-peers)?)?\.([^.]+)\.svc(?:\.|$)/;
+
 /** Options of `connect`. An option overrides its environment variable. */
 export interface ConnectOptions {
   /**
@@ -151,7 +154,7 @@ export function resolveSettings(options: ConnectOptions, env = process.env, secr
   if (addresses.length === 0 || (options.controller ?? options.token ?? options.tokenFile) !== undefined) {
     found = controller(options, variables, pod);
   } else if (pod.inPod && hasToken && ca === undefined) {
-    const [, name, space] = /^([^.]+)\.([^.]+)\.svc(\.|$)/.exec(addresses[0]?.host ?? "") ?? [];
+    const [, name, space] = SERVICE_OR_POD.exec(addresses[0]?.host ?? "") ?? [];
     found = { ...controller(options, variables, pod), tentative: name && !group ? { namespace: space, name } : {} };
   }
   const ignoresConfig = variables.SYNOD_CONFIG !== undefined && addresses.length === 0 && !hasController && !group;
@@ -265,4 +268,9 @@ function readCa(variable: string, path: string): string {
       cause,
     });
   }
+}
+
+/** Whether the host is named like a Service or a pod of the group. */
+export function isHostOf(group: string, host: string): boolean {
+  return host.startsWith(group) && /^(-synod|-p\d+-peers|(-p\d+)?(-\d+)*)(\.|$)/.test(host.slice(group.length));
 }

@@ -270,7 +270,9 @@ def resolve(
         raise SynodError(Code.INVALID, "a token and controller_ca are only for a controller: also pass `controller`")
     if plain or not nodes or ca is not None or tls_dir is not None or (access := _pod_controller()) is None:
         return read(None)
-    service = re.fullmatch(rf"({_LABEL})\.({_LABEL})\.svc(?:\..*)?:\d+", nodes[0].target)
+    # The name of a group never ends like that of a partition.
+    target = re.sub(r"^(?:[^.]+\.)?([^.]+)-p\d+(?:-peers)?(?=\.[^.]+\.svc[.:])", r"\1", nodes[0].target)
+    service = re.fullmatch(rf"({_LABEL})\.({_LABEL})\.svc(?:\..*)?:\d+", target)
     named = group is not None or _variable("SYNOD_GROUP")
     asking = read(access, f"{service[2]}/{service[1]}" if service and not named else group)
     return asking if asking.ca == "" else dataclasses.replace(asking, fallback=read(None))
