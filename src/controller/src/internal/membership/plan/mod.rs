@@ -258,8 +258,9 @@ const FIX_SNAPSHOTS: &str = "it retries automatically: if the disk is full, rais
                              storage class supports volume expansion, or free disk space on the volume";
 
 /// What to do about members with different states.
-const FIX_STATES: &str = "find out which data is right, and move the data directory of the other member to a safe place: it \
-                          returns with the data of the leader";
+const FIX_STATES: &str = "find out which data is right, and make a member with that data the leader. Only if a majority is \
+                          ready without the other member, move the data directory of that member to a safe place: it \
+                          returns with the data of the leader. Otherwise, restore a backup";
 
 /// Maximum length of a replica's error in a message, in bytes. Leaves space for the instructions.
 const PROBLEM_BYTES_MAX: usize = 200;
