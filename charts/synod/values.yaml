@@ -163,7 +163,7 @@ test:
   group: ""
 
 userRoles:
-  # Install the ClusterRoles synod-client, synod-viewer, synod-editor, synod-admin and synod-login.
+  # Install the ClusterRoles synod-client, synod-data-reader, synod-viewer, synod-editor, synod-admin and synod-login.
   install: true
 
 crds:

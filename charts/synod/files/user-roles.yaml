@@ -13,6 +13,20 @@ rules:
   resources: [partitiongroups/data]
   verbs: [get, update]
 ---
+# Permissions for reading the data of all groups in the namespace, for example in the console.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: synod-data-reader
+  labels: {}
+rules:
+- apiGroups: [synod.dev]
+  resources: [partitiongroups, primitives]
+  verbs: [get, list, watch]
+- apiGroups: [synod.dev]
+  resources: [partitiongroups/data]
+  verbs: [get]
+---
 # Permissions for inspecting groups and primitives, but not their data. The role `view` includes it.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole

@@ -49,18 +49,49 @@ impl AccessLevel {
             }
             None => ("all applications of group".to_owned(), name.to_owned()),
         };
-        let (verb, object) = (self.verb(), Quoted(&object));
         let role =
             format!("synod-{self}:{name}{}", application.map(|it| format!(":{it}")).unwrap_or_default());
-        let (binding, role) = (role_binding(&role, user), Quoted(&object_name(&role)).to_string());
+        let rule = Rule {
+            verb: self.verb(),
+            resource: "partitiongroups.synod.dev/data",
+            namespace,
+            object: &object,
+        };
+        let commands = rule.commands(&role, user);
         Error::new(
             ErrorCode::Forbidden,
-            format!(
-                "\"{user}\" cannot {self} {what} \"{group}\": ask an administrator to run \
-                 `kubectl --namespace {namespace} create role {role} --verb={verb} \
-                 --resource=partitiongroups.synod.dev/data --resource-name={object}` and \
-                 `kubectl --namespace {namespace} create rolebinding {binding} --role={role}`"
-            ),
+            format!("\"{user}\" cannot {self} {what} \"{group}\": ask an administrator to run {commands}"),
+        )
+    }
+}
+
+/// One permission in RBAC.
+#[derive(Clone, Copy, Debug)]
+pub struct Rule<'a> {
+    /// The operation.
+    pub verb: &'a str,
+    /// The type of object, with its API group and subresource.
+    pub resource: &'a str,
+    /// Empty for all namespaces.
+    pub namespace: &'a str,
+    /// The name of the object. Empty for all objects.
+    pub object: &'a str,
+}
+
+impl Rule<'_> {
+    /// The commands that create a role with only this permission, and bind it to the user.
+    pub fn commands(self, role: &str, user: &str) -> String {
+        let Self { verb, resource, namespace, object } = self;
+        let (scope, kind) = match namespace {
+            "" => (String::new(), "clusterrole"),
+            _ => (format!(" --namespace {}", Quoted(namespace)), "role"),
+        };
+        let only =
+            if object.is_empty() { String::new() } else { format!(" --resource-name={}", Quoted(object)) };
+        let (binding, role) = (role_binding(role, user), Quoted(&object_name(role)).to_string());
+        format!(
+            "`kubectl{scope} create {kind} {role} --verb={verb} --resource={resource}{only}` and \
+             `kubectl{scope} create {kind}binding {binding} --{kind}={role}`"
         )
     }
 }

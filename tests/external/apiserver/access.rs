@@ -67,11 +67,12 @@ fn is<T>(code: ErrorCode) -> impl Fn(&Result<T, Error>) -> bool {
     move |result| result.as_ref().is_err_and(|error| error.code() == code)
 }
 
-/// Runs the command in an error message that grants the missing permission.
+/// Runs the commands in an error message that grant the missing permission.
 fn run_fix(plane: &ControlPlane, error: &Error) {
-    let command = error.message().split('`').nth(1).expect("the error has a command");
-    let arguments: Vec<_> = command.strip_prefix("kubectl ").unwrap().split(' ').collect();
-    plane.kubectl(&arguments);
+    for command in error.message().split('`').skip(1).step_by(2) {
+        let arguments: Vec<_> = command.strip_prefix("kubectl ").unwrap().split(' ').collect();
+        plane.kubectl(&arguments);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -92,7 +93,10 @@ async fn client_finds_groups_that_rbac_allows_and_errors_contain_the_fix() {
     run_fix(&plane, &denied);
     let found = until(async || till.group("shop", "").await, Result::is_ok).await.unwrap();
     assert_eq!(found.name, "orders");
-    assert_eq!(till.groups("shop").await.unwrap().len(), 1);
+    let listing = till.groups("shop").await.unwrap_err();
+    assert_eq!(listing.code(), ErrorCode::Forbidden, "the fix allows only the denied call: {listing}");
+    run_fix(&plane, &listing);
+    assert_eq!(until(async || till.groups("shop").await, Result::is_ok).await.unwrap().len(), 1);
     let elsewhere = till.group("bank", "books").await.unwrap_err();
     assert_eq!(elsewhere.code(), ErrorCode::Forbidden, "{elsewhere}");
     let all = till.groups("").await.unwrap_err();

@@ -1,6 +1,6 @@
 //! Permissions, and the error message if one is missing.
 
-use synod_types::role_binding;
+use synod_types::internal::Rule;
 
 /// An operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -92,32 +92,31 @@ impl Permission {
         Self { name: name.to_owned(), ..self }
     }
 
-    /// The ClusterRole of the Helm chart that grants the operation.
-    const fn role(&self) -> &'static str {
-        match (self.resource, self.verb) {
-            (Resource::GroupAdministration, _) => "synod-admin",
-            (Resource::GroupData, Verb::Get | Verb::Update) => "synod-client",
-            (_, Verb::Get | Verb::List | Verb::Watch) => "synod-viewer",
-            (_, Verb::Create | Verb::Update | Verb::Delete) => "synod-editor",
-        }
-    }
-
-    /// The error message for a user without this permission. It names the user and the permission, and the command
-    /// with which an administrator grants it.
+    /// The error message for a user without this permission. It names the user and the permission, and the commands
+    /// with which an administrator grants it and nothing else.
     pub(super) fn denial_message(&self, user: &str) -> String {
-        let (verb, resource, role) = (self.verb.as_str(), self.resource, self.role());
-        let binding = format!("{} --clusterrole={role}", role_binding(role, user));
-        if self.namespace.is_empty() {
+        let Self { namespace, name, .. } = self;
+        let (verb, resource) = (self.verb.as_str(), self.resource.to_string());
+        let (plural, subresource) = self.resource.parts();
+        let separator = if name.is_empty() { "" } else { ":" };
+        let role = format!("synod-{verb}-{}{separator}{name}", subresource.unwrap_or(plural));
+        let commands = Rule { verb, resource: &resource, namespace, object: name }.commands(&role, user);
+        if namespace.is_empty() {
             return format!(
                 "\"{user}\" cannot {verb} {resource} in all namespaces: specify a namespace \
-                 that it can access, or ask an administrator to run `kubectl create clusterrolebinding {binding}`"
+                 that it can access, or ask an administrator to run {commands}"
             );
         }
-        let Self { namespace, name, .. } = self;
         let object = if name.is_empty() { String::new() } else { format!(" \"{name}\"") };
+        let note = match (self.resource, self.verb) {
+            (Resource::GroupData, Verb::Get) => {
+                "; the ClusterRole synod-data-reader is for users who must read the data of all groups"
+            }
+            _ => "",
+        };
         format!(
             "\"{user}\" cannot {verb} {resource}{object} in namespace \"{namespace}\": \
-             ask an administrator to run `kubectl --namespace {namespace} create rolebinding {binding}`"
+             ask an administrator to run {commands}{note}"
         )
     }
 }

@@ -192,28 +192,36 @@ fn denial_message_names_user_permission_and_command() {
         (
             read_permission("shop").named("orders").denial_message(ALICE),
             "\"system:serviceaccount:shop:alice\" cannot get partitiongroups.synod.dev \"orders\" in namespace \
-             \"shop\": ask an administrator to run `kubectl --namespace shop create rolebinding \
-             synod-viewer:shop:alice --serviceaccount=shop:alice --clusterrole=synod-viewer`",
+             \"shop\": ask an administrator to run `kubectl --namespace shop create role \
+             synod-get-partitiongroups:orders --verb=get --resource=partitiongroups.synod.dev --resource-name=orders` \
+             and `kubectl --namespace shop create rolebinding synod-get-partitiongroups:orders:shop:alice \
+             --serviceaccount=shop:alice --role=synod-get-partitiongroups:orders`",
         ),
         (
             permission.denial_message("bob@example.org"),
             "\"bob@example.org\" cannot create primitives.synod.dev in namespace \"shop\": ask an administrator to run \
-             `kubectl --namespace shop create rolebinding synod-editor:bob@example.org --user=bob@example.org \
-             --clusterrole=synod-editor`",
+             `kubectl --namespace shop create role \
+             synod-create-primitives --verb=create --resource=primitives.synod.dev` \
+             and `kubectl --namespace shop create rolebinding synod-create-primitives:bob@example.org \
+             --user=bob@example.org --role=synod-create-primitives`",
         ),
         (
             Permission::new(Verb::List, Resource::PartitionGroups, "").denial_message(ALICE),
             "\"system:serviceaccount:shop:alice\" cannot list partitiongroups.synod.dev in all namespaces: specify \
-             a namespace that it can access, or ask an administrator to run `kubectl create \
-             clusterrolebinding synod-viewer:shop:alice --serviceaccount=shop:alice --clusterrole=synod-viewer`",
+             a namespace that it can access, or ask an administrator to run `kubectl create clusterrole \
+             synod-list-partitiongroups --verb=list --resource=partitiongroups.synod.dev` \
+             and `kubectl create clusterrolebinding synod-list-partitiongroups:shop:alice \
+             --serviceaccount=shop:alice --clusterrole=synod-list-partitiongroups`",
         ),
         (
             Permission::new(Verb::Get, Resource::GroupAdministration, "shop")
                 .named("orders")
                 .denial_message(ALICE),
             "\"system:serviceaccount:shop:alice\" cannot get partitiongroups.synod.dev/admin \"orders\" in namespace \
-             \"shop\": ask an administrator to run `kubectl --namespace shop create rolebinding \
-             synod-admin:shop:alice --serviceaccount=shop:alice --clusterrole=synod-admin`",
+             \"shop\": ask an administrator to run `kubectl --namespace shop create role \
+             synod-get-admin:orders --verb=get --resource=partitiongroups.synod.dev/admin --resource-name=orders` \
+             and `kubectl --namespace shop create rolebinding synod-get-admin:orders:shop:alice \
+             --serviceaccount=shop:alice --role=synod-get-admin:orders`",
         ),
     ];
     for (message, expected) in cases {
