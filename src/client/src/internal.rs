@@ -1,5 +1,6 @@
 //! The requests with which the command line copies and freezes a whole keyspace. They are not part of the API.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -17,9 +18,14 @@ use tonic::metadata::MetadataValue;
 
 use crate::connection::pool::channel_to_replica;
 use crate::partition::Consistency;
-use crate::{Error, ErrorCode, Group, Keyspace, Result};
+use crate::{Error, ErrorCode, Group, Keyspace, List, Result};
 
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// As [`List::trim`]. Returns the number of removed values.
+pub async fn trim_list(list: &List, range: Range<u64>) -> Result<u64> {
+    list.trim_and_count(range).await
+}
 
 /// Executes a step of an import.
 pub async fn import_step(Keyspace { handle }: &Keyspace, request: ImportRequest) -> Result<ImportResponse> {

@@ -95,7 +95,10 @@ impl Synod {
     /// Runs the binary, which must succeed without messages on standard error. Returns its standard output.
     pub async fn ok(&self, arguments: &[&str]) -> String {
         let output = self.run(arguments).await;
-        assert_eq!((output.code, output.err.as_str()), (0, ""), "{arguments:?}: {output:?}");
+        let deletes = ["clear", "compact", "delete", "purge", "replace", "reset", "trim", "--discard"];
+        let deletes = arguments.iter().any(|it| deletes.contains(it));
+        let reports = usize::from(deletes && output.err.starts_with("removed "));
+        assert_eq!((output.code, output.err.lines().count()), (0, reports), "{arguments:?}: {output:?}");
         output.out
     }
 

@@ -104,7 +104,7 @@ impl Verbs for Verb {
                     .await?;
             }
             Self::Removal(Removal::Expire { ttl, .. }) => bloom.expire(ttl).await?,
-            Self::Removal(Removal::Reset { .. }) => bloom.reset().await?,
+            Self::Removal(Removal::Reset { .. }) => sketches::reset(call, bloom.reset()).await?,
             Self::Merge { other, .. } => bloom.merge(&call.named(&other).bloom()).await?,
             Self::Version(_) => versions::print(bloom.version().await?, printing)?,
             Self::Watch(from) => from.watch(bloom.events(), printing, sketches::report).await?,

@@ -78,7 +78,7 @@ impl Verbs for Verb {
                     .await?;
             }
             Self::Removal(Removal::Expire { ttl, .. }) => sketch.expire(ttl).await?,
-            Self::Removal(Removal::Reset { .. }) => sketch.reset().await?,
+            Self::Removal(Removal::Reset { .. }) => sketches::reset(call, sketch.reset()).await?,
             Self::Version(_) => versions::print(sketch.version().await?, printing)?,
             Self::Watch(from) => from.watch(sketch.events(), printing, sketches::report).await?,
         }

@@ -2,6 +2,7 @@
 
 use super::description::Group;
 use super::machines::GroupVerb;
+use super::removed;
 use crate::exit::{Exit, Failure};
 use crate::manifests::ManifestArgument;
 use crate::output::Printing;
@@ -90,9 +91,10 @@ impl Arguments {
                 let target = target.with_group_name(Some(name));
                 let name = target.group_name();
                 let delete = async |controller: &synod_client::controller::Controller, namespace: &str| {
-                    controller.delete_group(namespace, &name).await
+                    let what = removed::describe_group(controller, namespace, &name).await;
+                    controller.delete_group(namespace, &name).await.map(|()| what)
                 };
-                target.query(delete).await?;
+                removed::report(&target.query(delete).await?);
             }
             Verb::OnMachines(verb) => verb.run(&target, printing).await?,
         }

@@ -11,6 +11,7 @@ use super::caches::{self, Limits};
 use super::collections::Part;
 use super::configure::Configure;
 use super::records::{self, Added, Cleared, Condition, Count, Number, Text};
+use super::removed;
 use super::show::Show;
 use super::ttls::Ttls;
 use super::verbs::{Call, Verbs};
@@ -202,7 +203,7 @@ impl Verbs for Verb {
                 }
             }
             Self::Delete(at) => {
-                printer.result(&Cleared { removed: hash.delete(at.key).await? }, "")?;
+                removed::print(hash.delete(at.key).await?, "field", printing)?;
             }
             Self::Keys(part) => records::list(printing, hash.keys_in(part.span()), Text).await?,
             Self::Len => Count::print(hash.len().await?, printing)?,
@@ -210,7 +211,7 @@ impl Verbs for Verb {
             Self::Stats => {
                 caches::print(printing, hash.stored_options().await?, hash.stats(), hash.len()).await?
             }
-            Self::Clear => printer.result(&Cleared { removed: hash.clear().await? }, "")?,
+            Self::Clear => removed::print(hash.clear().await?, "key", printing)?,
             Self::Watch { key, from } => {
                 let mut events = hash.events();
                 if let Some(key) = key {

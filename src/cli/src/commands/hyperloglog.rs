@@ -63,7 +63,7 @@ impl Verbs for Verb {
             Self::Count => Count::print(sketch.count().await?, printing)?,
             Self::Merge { other, .. } => sketch.merge(&call.named(&other).hyperloglog()).await?,
             Self::Removal(Removal::Expire { ttl, .. }) => sketch.expire(ttl).await?,
-            Self::Removal(Removal::Reset { .. }) => sketch.reset().await?,
+            Self::Removal(Removal::Reset { .. }) => sketches::reset(call, sketch.reset()).await?,
             Self::Version(_) => versions::print(sketch.version().await?, printing)?,
             Self::Configure(options) => {
                 options.apply(call, |Settings { precision }| sketch.configure(Options { precision })).await?;

@@ -8,6 +8,7 @@ use super::bulk::{Collection, Export, Import};
 use super::collections::{self, Limits, Part};
 use super::configure::Configure;
 use super::records::{Cleared, Condition, Count};
+use super::removed;
 use super::show::Show;
 use super::ttls::Ttls;
 use super::verbs::{Call, Verbs};
@@ -195,7 +196,7 @@ impl Verbs for Verb {
             }
             Self::Configure(options) => options.apply(call, |limits| map.configure(limits.into())).await?,
             Self::Len => Count::print(map.len().await?, printing)?,
-            Self::Clear => printer.result(&Cleared { removed: map.clear().await? }, "")?,
+            Self::Clear => removed::print(map.clear().await?, "entry", printing)?,
             Self::Watch { key, from } => {
                 let mut events = map.events();
                 if let Some(key) = key {

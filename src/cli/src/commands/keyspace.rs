@@ -10,11 +10,13 @@ use synod_proto::keyspace::v1::StateResponse;
 use super::bulk::{Collection, Export, Import};
 use super::configure::Configure;
 use super::records::{self, Cleared};
+use super::removed;
 use super::show::Show;
 use super::verbs::{Call, Verbs};
 use crate::exit::{Exit, Failure};
 use crate::input::{self, ValueArgument};
 use crate::output::{Encoding, Row, Versioned};
+use crate::progress::notice;
 use crate::stop::Stop;
 
 /// Read and change keyspaces, which keep the history of their keys.
@@ -51,14 +53,17 @@ pub(super) enum Verb {
         #[arg(long, value_name = "NUMBER")]
         limit: Option<usize>,
     },
-    /// Delete a key, or all keys with a prefix.
+    /// Delete a key, all keys with a prefix, or all keys.
     Delete {
         /// The key.
-        #[arg(required_unless_present = "prefix")]
+        #[arg(required_unless_present_any = ["prefix", "all"])]
         key: Option<String>,
-        /// Delete all keys with this prefix.
+        /// Delete all keys with this prefix. An empty prefix is deprecated: use --all.
         #[arg(long, conflicts_with = "key")]
         prefix: Option<String>,
+        /// Delete all keys.
+        #[arg(long, conflicts_with_all = ["key", "prefix"])]
+        all: bool,
     },
     /// List the stored versions of a key, the newest first.
     History {
@@ -275,9 +280,12 @@ impl Verbs for Verb {
                 let found = keyspace.range_at(Keys::prefix(keys.prefix), at.revision);
                 records::list(printing, records::limited(found, limit), Entry::from).await?;
             }
-            Self::Delete { key, prefix } => {
-                let keys = prefix.map_or_else(|| Keys::one(key.unwrap_or_default()), Keys::prefix);
-                printer.result(&Cleared { removed: keyspace.delete(keys).await? }, "")?;
+            Self::Delete { key, prefix: None, all: false } => {
+                let key = Keys::one(key.unwrap_or_default());
+                printer.result(&Cleared { removed: keyspace.delete(key).await? }, "")?;
+            }
+            Self::Delete { prefix, .. } => {
+                removed::print(keyspace.delete(keys_to_delete(prefix)).await?, "key", printing)?;
             }
             Self::History { key, limit } => {
                 records::list(printing, records::limited(keyspace.history(key), limit), Version::from)
@@ -295,7 +303,10 @@ impl Verbs for Verb {
                 };
                 options.merging().apply(call, store).await?;
             }
-            Self::Compact { revision } => keyspace.compact(revision).await?,
+            Self::Compact { revision } => {
+                keyspace.compact(revision).await?;
+                removed::report(&format!("the history before revision {revision}"));
+            }
             Self::State => {
                 let found = LifeCycle::from(keyspace_state(&keyspace).await?);
                 printer.table(&found, std::slice::from_ref(&found))?;
@@ -315,6 +326,14 @@ impl Verbs for Verb {
         }
         Ok(Exit::SUCCESS)
     }
+}
+
+/// The keys of `delete --prefix`, or without a prefix those of `delete --all`.
+fn keys_to_delete(prefix: Option<String>) -> Keys {
+    if prefix.as_deref() == Some("") {
+        notice("warning: an empty --prefix deletes all keys, and is deprecated: use --all");
+    }
+    Keys::prefix(prefix.unwrap_or_default())
 }
 
 #[derive(Serialize)]

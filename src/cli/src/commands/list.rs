@@ -4,13 +4,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde::Serialize;
+use synod_client::internal::trim_list;
 use synod_client::list::Change;
 use synod_client::{List, Version};
 
 use super::bulk::{Collection, Export, Import};
 use super::collections::{self, Limits, Part, Route};
 use super::configure::Configure;
-use super::records::{self, Cleared, Condition, Count, Value};
+use super::records::{self, Condition, Count, Value};
+use super::removed;
 use super::show::Show;
 use super::ttls::Ttls;
 use super::verbs::{Call, Verbs};
@@ -174,9 +176,11 @@ impl Verbs for Verb {
                     .await?;
             }
             Self::Remove { position, .. } => drop(list.remove(position).await?),
-            Self::Trim { start, end, .. } => list.trim(start..end).await?,
+            Self::Trim { start, end, .. } => {
+                removed::report_count(trim_list(&list, start..end).await?, "value")
+            }
             Self::Len => Count::print(list.len().await?, printing)?,
-            Self::Clear(_) => printer.result(&Cleared { removed: list.clear().await? }, "")?,
+            Self::Clear(_) => removed::print(list.clear().await?, "value", printing)?,
             Self::Move { name, route, .. } => {
                 let (from, to) = route.ends();
                 route.print(&name, list.move_to(&route.destination, from, to).await?, printing)?;

@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep};
 
 use super::description::Group;
 use super::machines::MemberVerb;
+use super::removed;
 use crate::exit::{Exit, Failure};
 use crate::output::{Printing, Row};
 use crate::progress;
@@ -323,6 +324,9 @@ async fn run(target: &Target, printing: Printing, verb: Verb) -> Result<(), Fail
             };
             let found = with_leader(target, partition, discard).await?;
             let lost = Lost { discarded: !dry_run && found.count > 0, lost: found.lost, count: found.count };
+            if !dry_run {
+                removed::report_count(lost.count, "lost value");
+            }
             printer.result(&lost, &lost.text())
         }
         Verb::OnMachines(verb) => verb.run(target, printing).await,

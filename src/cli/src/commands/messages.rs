@@ -9,6 +9,7 @@ use synod_client::stream::{Consumer, ConsumerInfo};
 use synod_client::{Queue, Result, Stream, queue, stream};
 
 use super::message_state::is_chosen;
+use super::removed;
 use super::show::{Show, Shown};
 use crate::exit::Failure;
 use crate::output::{Encoding, Printing, RecordValue};
@@ -195,6 +196,7 @@ struct Moved {
 /// Redrives failed messages one by one, and prints their number. Fails after that if some of them do not exist.
 pub(super) async fn redrive_each(
     ids: &[u64],
+    discard: bool,
     redrive: impl AsyncFn(u64) -> Result<bool>,
     printing: Printing,
 ) -> Result<(), Failure> {
@@ -211,13 +213,16 @@ pub(super) async fn redrive_each(
             }
         }
     }
-    print_redriven(moved, printing)?;
+    print_redriven(moved, discard, printing)?;
     if missing.is_empty() {
         return Ok(());
     }
     Err(Failure::not_found(format!("not among the failed messages: {}", missing.join(", "))))
 }
 
-pub(super) fn print_redriven(moved: u64, printing: Printing) -> Result<(), Failure> {
+pub(super) fn print_redriven(moved: u64, discard: bool, printing: Printing) -> Result<(), Failure> {
+    if discard {
+        removed::report_count(moved, "failed message");
+    }
     printing.printer().result(&Moved { moved }, "")
 }

@@ -35,6 +35,7 @@ mod primitive;
 mod queue;
 mod receipts;
 mod records;
+mod removed;
 mod semaphore;
 mod set;
 mod show;

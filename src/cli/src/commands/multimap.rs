@@ -11,6 +11,7 @@ use super::bulk::{Collection, Export, Import};
 use super::collections::{self, Limits, Part};
 use super::configure::Configure;
 use super::records::{self, Added, Cleared, Contained, Count, Text};
+use super::removed;
 use super::show::Show;
 use super::verbs::{Call, Verbs};
 use super::versions::{self, Expected};
@@ -135,7 +136,7 @@ impl Verbs for Verb {
                 printer.result(&Cleared { removed: map.remove(key, values).await? }, "")?;
             }
             Self::Replace(Values { key, values }) => {
-                printer.result(&Cleared { removed: map.replace(key, values).await? }, "")?;
+                removed::print(map.replace(key, values).await?, "previous value", printing)?;
             }
             Self::Get { key, part } => records::list(printing, map.get_in(key, part.span()), Text).await?,
             Self::Contains { key, value } => {
@@ -152,7 +153,7 @@ impl Verbs for Verb {
             Self::Difference(Keys { keys }) => print_values(map.difference(keys).await?, printing).await?,
             Self::Keys(part) => records::list(printing, map.keys_in(part.span()), Text).await?,
             Self::Len => Count::print(map.len().await?, printing)?,
-            Self::Clear => printer.result(&Cleared { removed: map.clear().await? }, "")?,
+            Self::Clear => removed::print(map.clear().await?, "key", printing)?,
             Self::Version { key, .. } => versions::print(map.version(key).await?, printing)?,
             Self::Configure(options) => options.apply(call, |limits| map.configure(limits.into())).await?,
             Self::Expire { key, ttl } => {

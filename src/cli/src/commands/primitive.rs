@@ -9,6 +9,7 @@ use synod_client::controller::{self, Options, PrimitiveAddress};
 use synod_client::{PrimitiveDetails, PrimitiveKind, PrimitiveUsage as Usage};
 use synod_types::DEFAULT_APPLICATION;
 
+use super::removed;
 use super::ttls::Expiring;
 use crate::exit::{Exit, Failure};
 use crate::output::{self, Encoding, Printing, Row};
@@ -257,13 +258,24 @@ impl Arguments {
                 target.with_group(&owner, None, create).await?;
             }
             Verb::Delete { kind, name } => {
-                let delete = async |group: synod_client::Group| Ok(group.delete(kind, name).await?);
+                let delete = async |group| delete_and_report(&group, kind, &name).await;
                 let deleted = target.with_group(&owner, None, delete).await?;
                 printer.result(&Deleted { deleted }, "")?;
             }
         }
         Ok(Exit::SUCCESS)
     }
+}
+
+async fn delete_and_report(
+    group: &synod_client::Group,
+    kind: PrimitiveKind,
+    name: &str,
+) -> Result<bool, Failure> {
+    let what = removed::describe_primitive(group, kind, name).await;
+    let deleted = group.delete(kind, name.to_owned()).await?;
+    removed::report(&if deleted { what } else { format!("nothing: {kind} {name:?} does not exist") });
+    Ok(deleted)
 }
 
 async fn print_ttl(

@@ -9,7 +9,8 @@ use synod_client::set::{Change as SetChange, Options};
 use super::bulk::{Collection, Export, Import};
 use super::collections::Part;
 use super::configure::Configure;
-use super::records::{self, Cleared, Contained, Count};
+use super::records::{self, Contained, Count};
+use super::removed;
 use super::verbs::{Call, Verbs};
 use super::versions::{self, Expected};
 use super::watching::{self, Report, Since};
@@ -148,7 +149,7 @@ impl Verbs for Verb {
                     .await?;
             }
             Self::Len => Count::print(set.len().await?, printing)?,
-            Self::Clear => printer.result(&Cleared { removed: set.clear().await? }, "")?,
+            Self::Clear => removed::print(set.clear().await?, "element", printing)?,
             Self::Watch { initial: true, .. } => {
                 let present = |element| reported("present", element);
                 watching::state(set.watch(), printing, present, report).await?;

@@ -5,7 +5,10 @@ use std::time::Duration;
 use serde::Serialize;
 use synod_client::bloom::Change;
 
+use super::removed;
+use super::verbs::Call;
 use super::watching::Report;
+use crate::exit::Failure;
 use crate::input;
 
 /// The commands that remove all data.
@@ -24,6 +27,17 @@ pub(super) enum Removal {
         /// Name of the primitive.
         name: String,
     },
+}
+
+/// Awaits the reset of a sketch, and reports its previous size.
+pub(super) async fn reset(
+    call: Call<'_>,
+    reset: impl Future<Output = synod_client::Result<()>>,
+) -> Result<(), Failure> {
+    let what = removed::describe_primitive(call.group, call.kind, call.name).await;
+    reset.await?;
+    removed::report(&format!("all data of {what}"));
+    Ok(())
 }
 
 /// A change, for output.

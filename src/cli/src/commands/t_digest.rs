@@ -137,7 +137,7 @@ impl Verbs for Verb {
                     .await?;
             }
             Self::Removal(Removal::Expire { ttl, .. }) => digest.expire(ttl).await?,
-            Self::Removal(Removal::Reset { .. }) => digest.reset().await?,
+            Self::Removal(Removal::Reset { .. }) => sketches::reset(call, digest.reset()).await?,
             Self::Version(_) => versions::print(digest.version().await?, printing)?,
             Self::Watch(from) => from.watch(digest.events(), printing, sketches::report).await?,
         }

@@ -119,7 +119,7 @@ impl Verbs for Verb {
                     .await?;
             }
             Self::Removal(Removal::Expire { ttl, .. }) => top.expire(ttl).await?,
-            Self::Removal(Removal::Reset { .. }) => top.reset().await?,
+            Self::Removal(Removal::Reset { .. }) => sketches::reset(call, top.reset()).await?,
             Self::Merge { other, .. } => top.merge(&call.named(&other).top_k()).await?,
             Self::Version(_) => versions::print(top.version().await?, printing)?,
             Self::Watch(from) => from.watch(top.events(), printing, sketches::report).await?,

@@ -141,9 +141,15 @@ impl List {
     /// # Errors
     /// See [`Error`](crate::Error).
     pub async fn trim(&self, range: Range<u64>) -> Result<()> {
+        self.trim_and_count(range).await.map(drop)
+    }
+
+    pub(crate) async fn trim_and_count(&self, range: Range<u64>) -> Result<u64> {
         let trim =
             Write::ListTrim(wire::TrimRequest { primitive: None, start: range.start, end: Some(range.end) });
-        self.handle.write_if_exists::<wire::TrimResponse>(self.handle.name_partition(), trim).await.map(drop)
+        let response: Option<wire::TrimResponse> =
+            self.handle.write_if_exists(self.handle.name_partition(), trim).await?;
+        Ok(response.unwrap_or_default().removed)
     }
 
     /// Removes all values after this time, 1 millisecond to 10 years, or never. The last call counts. The TTL ends when the last

@@ -12,7 +12,8 @@ use super::bulk::{Collection, Export, Import};
 use super::caches::{self, Limits};
 use super::collections::Part;
 use super::configure::Configure;
-use super::records::{Cleared, Count, Number};
+use super::records::{Count, Number};
+use super::removed;
 use super::show::Show;
 use super::ttls::Ttls;
 use super::verbs::{Call, Verbs};
@@ -141,7 +142,7 @@ impl Verbs for Verb {
             Self::Stats => {
                 caches::print(printing, map.stored_options().await?, map.stats(), map.len()).await?
             }
-            Self::Clear => printer.result(&Cleared { removed: map.clear().await? }, "")?,
+            Self::Clear => removed::print(map.clear().await?, "entry", printing)?,
             Self::Transaction(transaction) => transaction.run(&map, printing).await?,
             Self::Watch(watch) => watch.run(&map, printing).await?,
         }

@@ -16,7 +16,7 @@ use super::collections::{self, Limits, Route};
 use super::configure::Configure;
 use super::messages::{self, Source, Take};
 use super::receipts::{self, Rejection};
-use super::records::Cleared;
+use super::removed;
 use super::show::{Show, Shown};
 use super::verbs::{Call, Verbs};
 use super::versions::{self, Expected};
@@ -238,7 +238,7 @@ impl Verbs for Verb {
             Self::Export { arguments, all: false } => export_ready(queue, arguments).await?,
             Self::Status => list::status(&queue, printing).await?,
             Self::Redrive { ids, discard } => redrive(&queue, &ids, discard, printing).await?,
-            Self::Clear => printer.result(&Cleared { removed: queue.clear().await? }, "")?,
+            Self::Clear => removed::print(queue.clear().await?, "message", printing)?,
             Self::Version(_) => versions::print(queue.version().await?, printing)?,
             Self::Move { name, route } => {
                 let (from, to) = route.ends();
@@ -308,11 +308,14 @@ fn dead_letter_id(text: &str) -> Result<u64, &'static str> {
 
 async fn redrive(queue: &Queue, ids: &[u64], discard: bool, printing: Printing) -> Result<(), Failure> {
     match (ids, discard) {
-        ([], false) => messages::print_redriven(queue.redrive().await?, printing),
-        ([], true) => messages::print_redriven(queue.discard_dead_letters().await?, printing),
-        (_, false) => messages::redrive_each(ids, async |id| queue.redrive_one(id).await, printing).await,
+        ([], false) => messages::print_redriven(queue.redrive().await?, discard, printing),
+        ([], true) => messages::print_redriven(queue.discard_dead_letters().await?, discard, printing),
+        (_, false) => {
+            messages::redrive_each(ids, discard, async |id| queue.redrive_one(id).await, printing).await
+        }
         (_, true) => {
-            messages::redrive_each(ids, async |id| queue.discard_dead_letter(id).await, printing).await
+            messages::redrive_each(ids, discard, async |id| queue.discard_dead_letter(id).await, printing)
+                .await
         }
     }
 }

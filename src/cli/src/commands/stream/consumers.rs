@@ -246,7 +246,7 @@ impl Verb {
                         consumer.redrive(sequence).await
                     }
                 };
-                messages::redrive_each(&sequences, redrive, printing).await
+                messages::redrive_each(&sequences, discard, redrive, printing).await
             }
         }
     }

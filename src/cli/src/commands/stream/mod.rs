@@ -15,6 +15,7 @@ pub(super) use self::receipts::receipt_of;
 use super::bulk::{Collection, Export, Import};
 use super::configure::Configure;
 use super::records::Cleared;
+use super::removed;
 use super::show::Show;
 use super::verbs::{Call, Verbs};
 use super::watching::{Report, Since};
@@ -217,6 +218,7 @@ impl Verbs for Verb {
             }
             Self::Purge { filter, before, keep } => {
                 let removed = purge(stream.purge().keep(keep), filter, before).await?;
+                removed::report_count(removed, "message");
                 printer.result(&Cleared { removed }, &removed.to_string())?;
             }
             Self::Import(import) => import.run(Collection::Stream(stream), printing).await?,

@@ -1,0 +1,57 @@
+//! The line on standard error with which a command reports how much it has deleted in bulk.
+
+use std::time::Duration;
+
+use indicatif::HumanBytes;
+use synod_client::controller::Controller;
+use synod_client::{Group, PrimitiveKind};
+use tokio::time::timeout;
+
+use super::records::Cleared;
+use crate::exit::Failure;
+use crate::output::Printing;
+use crate::progress::notice;
+
+/// Maximum time by which reading a size delays a deletion.
+const MEASURE_TIME: Duration = Duration::from_secs(2);
+
+fn counted(count: u64, noun: &str) -> String {
+    match (count, noun) {
+        (1, _) => format!("1 {noun}"),
+        (_, "entry") => format!("{count} entries"),
+        _ => format!("{count} {noun}s"),
+    }
+}
+
+pub(super) fn report(what: &str) {
+    notice(&format!("removed {what}"));
+}
+
+/// `noun` is in the singular.
+pub(super) fn report_count(count: u64, noun: &str) {
+    report(&counted(count, noun));
+}
+
+/// Reports the count, and prints it as the result for JSON and YAML.
+pub(super) fn print(removed: u64, noun: &str, printing: Printing) -> Result<(), Failure> {
+    report_count(removed, noun);
+    printing.printer().result(&Cleared { removed }, "")
+}
+
+/// Describes a primitive before a deletion that returns no count. A size that cannot be read is left out.
+pub(super) async fn describe_primitive(group: &Group, kind: PrimitiveKind, name: &str) -> String {
+    let all = timeout(MEASURE_TIME, group.primitive_details(Some(group.application()))).await;
+    let all = all.ok().and_then(Result::ok).unwrap_or_default();
+    let found = all.into_iter().find(|it| it.description.kind == kind && it.description.name == name);
+    let Some(usage) = found.and_then(|it| it.usage) else { return format!("{kind} {name:?}") };
+    let items = usage.length.map(|length| format!("{} in ", counted(length, "item"))).unwrap_or_default();
+    format!("{kind} {name:?}, which had {items}{}", HumanBytes(usage.bytes))
+}
+
+/// As [`describe_primitive`], for a group.
+pub(super) async fn describe_group(controller: &Controller, namespace: &str, name: &str) -> String {
+    match timeout(MEASURE_TIME, controller.primitives(namespace, name, "")).await {
+        Ok(Ok(all)) => format!("group {name:?}, which had {}", counted(all.len() as u64, "primitive")),
+        _ => format!("group {name:?}"),
+    }
+}
