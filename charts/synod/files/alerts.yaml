@@ -123,7 +123,7 @@ groups:
       runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synoddegraded
 - name: synod-capacity
   rules:
-  # Earlier versions do not report the state that the partitions of a set share.
+  # Earlier versions do not report the state that the partitions of a node set share.
   - alert: SynodStateFull
     expr: |
       group by (group) (
@@ -159,7 +159,7 @@ groups:
     for: 5m
     labels: {severity: warning}
     annotations:
-      summary: The partitions of a set of {{ $labels.group }} together use more than 85 % of its memory.
+      summary: The partitions of a node set of {{ $labels.group }} together use more than 85 % of its memory.
       description: Delete data, raise spec.sets, or give the nodes more memory.
       runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodsetnearlimit
   # The first part is the share that `synod status` warns of. On a large volume, the others warn earlier. Earlier versions report no reserve.
@@ -346,5 +346,5 @@ groups:
     for: 5m
     labels: {severity: warning}
     annotations:
-      summary: The move of partition {{ $labels.partition }} of {{ $labels.group }} to another set makes no progress.
+      summary: The move of partition {{ $labels.partition }} of {{ $labels.group }} to another node set makes no progress.
       runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodmovestuck

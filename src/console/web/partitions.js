@@ -80,7 +80,7 @@ function memberRow(member) {
 function details(partition, sizes) {
   const [health, state] = [healthOf(partition), sizes[partition.id]];
   const meter = state && { value: state.shared, max: state.limit, low: 0.7 * state.limit, high: 0.85 * state.limit };
-  const own = state && state.shared > state.bytes ? `${size(state.bytes)}, with its set ` : "";
+  const own = state && state.shared > state.bytes ? `${size(state.bytes)}, with its node set ` : "";
   return h(
     "div",
     { class: `partition ${health}` },

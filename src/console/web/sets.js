@@ -1,4 +1,4 @@
-// Where the partitions of a group live, if they share sets.
+// Where the partitions of a group live, if they share node sets.
 
 import { badge, card, h, note, table } from "./dom.js";
 import { count, counted, size } from "./format.js";
@@ -25,7 +25,7 @@ import { count, counted, size } from "./format.js";
  */
 function move({ movingTo, movedMembers = 0, message, stuck }, replicas) {
   if (movingTo === undefined) return "";
-  const progress = badge(stuck ? "warning" : "changing", `${stuck ? "Stuck" : "Moving"} to set ${movingTo}`);
+  const progress = badge(stuck ? "warning" : "changing", `${stuck ? "Stuck" : "Moving"} to node set ${movingTo}`);
   return [progress, h("span", { class: "quiet" }, ` ${movedMembers} of ${replicas} members; ${message ?? ""}`)];
 }
 
@@ -45,11 +45,11 @@ export function setTable({ desired, current, moving, message, partitions }, repl
       count(it.requestsPerSecond),
       move(it, replicas),
     ]);
-  const state = `${counted(current, "set")} in use, ${count(desired)} desired`;
+  const state = `${counted(current, "node set")} in use, ${count(desired)} desired`;
   return card(
-    "Sets",
+    "Node sets",
     note(moving > 0 ? `${state}; ${counted(moving, "partition")} to move` : state),
     message && note(message),
-    table(["Set", "Partition", "State", "On disk", "Requests per second", "Move"], rows, "No partitions."),
+    table(["Node set", "Partition", "State", "On disk", "Requests per second", "Move"], rows, "No partitions."),
   );
 }

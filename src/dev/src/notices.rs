@@ -63,10 +63,10 @@ impl Notices {
         let (moving, message) = std::mem::replace(&mut self.sets, (sets.moving, sets.message.clone()));
         match sets.moving {
             same if same == moving => {}
-            0 => console::info(format_args!("all partitions of {label} are on their sets")),
-            count => {
-                console::info(format_args!("partitions of {label} that must move to another set: {count}"))
-            }
+            0 => console::info(format_args!("all partitions of {label} are on their node sets")),
+            count => console::info(format_args!(
+                "partitions of {label} that must move to another node set: {count}"
+            )),
         }
         if sets.message != message && !sets.message.is_empty() {
             console::warn(format_args!("group {label}: {}", sets.message));

@@ -253,14 +253,14 @@ fn sets(field: &Value, nodes: &BTreeMap<String, Address>) -> Result<Vec<Vec<Stri
     };
     if let Some(other) = sets.iter().find(|set| set.len() != replicas) {
         return wrong(format!(
-            "one set has {replicas} nodes, and another one {}: use the same number",
+            "one node set has {replicas} nodes, and another one {}: use the same number",
             other.len()
         ));
     }
     let mut known = BTreeSet::new();
     match sets.iter().flatten().find(|name| !nodes.contains_key(*name) || !known.insert(*name)) {
         Some(name) if nodes.contains_key(name) => {
-            wrong(format!("node {name} is listed twice: put it into one set"))
+            wrong(format!("node {name} is listed twice: put it into one node set"))
         }
         Some(name) => wrong(format!("there is no node \"{}\": add it to `nodes`", shortened(name))),
         None => Ok(sets),

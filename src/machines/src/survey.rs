@@ -202,7 +202,7 @@ impl Machines {
             for partition in 0..machines.partitions {
                 let own = replicas().filter(|it| it.partition == partition && !it.members.is_empty());
                 known.push(own.max_by_key(|it| it.applied_log_index).ok_or_else(|| {
-                    let next = "use the file of the group with --config, or name a node of each set";
+                    let next = "use the file of the group with --config, or name a node of each node set";
                     Error::new(
                         ErrorCode::Unavailable,
                         format!("none of these nodes hosts partition {partition}: {next}"),

@@ -55,23 +55,23 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "ADDRESS", env = "SYNOD_METRICS_LISTEN", default_value = "[::]:9090")]
     metrics_listen: SocketAddr,
 
-    /// Listen address for clients of etcd v3 [default: disabled].
+    /// Listen address for etcd v3 clients [default: disabled].
     #[arg(long, value_name = "ADDRESS", env = "SYNOD_ETCD_LISTEN")]
     etcd_listen: Option<SocketAddr>,
 
-    /// Directory with ca.crt, tls.crt and tls.key for the port for etcd clients only [default: as --tls-dir].
+    /// Directory with ca.crt, tls.crt and tls.key for the etcd port only [default: as --tls-dir].
     ///
     /// With restricted access, this port admits every client with a certificate of that CA. Its common name is the etcd user.
     #[arg(long, value_name = "DIR", env = "SYNOD_ETCD_TLS_DIR")]
     etcd_tls_dir: Option<PathBuf>,
 
-    /// Access control of the port for etcd clients only [default: as the port for clients].
+    /// Access control of the etcd port only [default: as the client port].
     ///
     /// Use open for clients that have passwords instead of certificates.
     #[arg(long, value_name = "MODE", env = "SYNOD_ETCD_ACCESS")]
     etcd_access: Option<Access>,
 
-    /// Do not encrypt the port for etcd clients. Requires --etcd-access open.
+    /// Do not encrypt the etcd port. Requires --etcd-access open.
     #[arg(long, env = "SYNOD_ETCD_PLAIN_TEXT")]
     etcd_plain_text: bool,
 
@@ -95,7 +95,7 @@ pub(crate) struct Arguments {
     #[arg(long, env = "SYNOD_ETCD_REVISIONS_BY_CLOCK")]
     etcd_revisions_by_clock: bool,
 
-    /// Name of the keyspace that clients of etcd v3 use.
+    /// Name of the keyspace that etcd v3 clients use.
     #[arg(long, value_name = "NAME", env = "SYNOD_ETCD_KEYSPACE", default_value = "etcd")]
     etcd_keyspace: String,
 
@@ -107,7 +107,7 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "MS", env = "SYNOD_ETCD_PROGRESS_INTERVAL_MS", default_value_t = 600_000, value_parser = clap::value_parser!(u64).range(100..=86_400_000))]
     etcd_progress_interval_ms: u64,
 
-    /// Origins of the web pages that can use the port for etcd clients, as SCHEME://HOST:PORT. * allows all, and "" none.
+    /// Origins of the web pages that can use the etcd port, as SCHEME://HOST:PORT. * allows all, and "" none.
     #[arg(
         long,
         value_name = "ORIGIN",
@@ -145,12 +145,12 @@ pub(crate) struct Arguments {
     /// partition as the certificate of this node: synod://NAMESPACE/GROUP/PARTITION. Administrators must present a
     /// certificate with the URI synod://NAMESPACE/GROUP/admin. Changed files are loaded without a restart.
     ///
-    /// Without this option, nothing is encrypted. Every process that can reach the port for nodes can impersonate a
-    /// node, and every process that can reach the port for administrators can change and delete the group.
+    /// Without this option, nothing is encrypted. Every process that can reach the peer port can impersonate a
+    /// node, and every process that can reach the admin port can change and delete the group.
     #[arg(long, value_name = "DIR", env = "SYNOD_TLS_DIR")]
     tls_dir: Option<PathBuf>,
 
-    /// Access control of the port for clients. Without --tls-dir, the port is always open.
+    /// Access control of the client port. Without --tls-dir, the port is always open.
     #[arg(long, value_name = "MODE", env = "SYNOD_CLIENT_ACCESS", default_value = "restricted")]
     client_access: Access,
 
@@ -165,12 +165,12 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "N", env = "SYNOD_CONNECTION_THREADS", value_parser = clap::value_parser!(u8).range(..=64))]
     connection_threads: Option<u8>,
 
-    /// Number of threads for the replicas, 0 to 64 [default: in a set with 3 or more cores, half of them, at most 8; otherwise 0]
+    /// Number of threads for the replicas, 0 to 64 [default: in a node set with 3 or more cores, half of them, at most 8; otherwise 0]
     ///
     /// With 0, the replicas run on the thread of the connections between nodes, which is fastest for few of them.
     #[arg(long, value_name = "N", env = "SYNOD_REPLICA_THREADS", value_parser = clap::value_parser!(u8).range(..=64))]
     replica_threads: Option<u8>,
-    /// Host several partitions as the node of a set.
+    /// Host several partitions as part of a node set.
     ///
     /// The replicas divide the buffers and the reserve of the volume, and their logs have segments of at most 8 MiB. Partitions can
     /// arrive, leave and fail while the node stays ready.
@@ -179,7 +179,7 @@ pub(crate) struct Arguments {
     /// With --in-set: apply the limit of the state to all replicas of this node together.
     #[arg(long, env = "SYNOD_SHARED_STATE_LIMIT", requires = "in_set")]
     shared_state_limit: bool,
-    /// Hand over leadership while this node leads two more partitions than another one [default: true in a set, and with --config].
+    /// Hand over leadership while this node leads two more partitions than another one [default: true in a node set, and with --config].
     #[arg(long, value_name = "BOOL", env = "SYNOD_BALANCE_LEADERS")]
     balance_leaders: Option<bool>,
     /// Size of a segment of the write-ahead log, in bytes.
@@ -251,7 +251,7 @@ impl From<Access> for ClientAccess {
 enum Protocol {
     /// A write needs a majority
     Raft,
-    /// A primary with backups; requires the operator or `synod dev`
+    /// A primary with followers; requires the operator or `synod dev`
     Log,
     /// A write needs the accept quorum of the partition
     Paxos,

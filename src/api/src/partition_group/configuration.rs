@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// The primary of a partition and its backups.
+/// The primary of a partition and its followers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Configuration {
     /// Number of the partition.
@@ -18,7 +18,7 @@ pub struct Configuration {
     /// Member ID of the primary.
     pub primary: u64,
 
-    /// Member IDs of the primary and its backups. Each of them has all acknowledged writes.
+    /// Member IDs of the primary and its followers. Each of them has all acknowledged writes.
     #[schemars(length(max = super::status::MEMBERS_PER_PARTITION_MAX))]
     pub members: Vec<u64>,
 }

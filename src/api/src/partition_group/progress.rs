@@ -15,7 +15,7 @@ pub struct ProgressStatus {
     /// Since when a known obstacle has prevented progress, such as a denial or a pod that cannot run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub blocked_since: Option<Time>,
-    /// The number of spare pods that a set has, or had, for a change of the storage class.
+    /// The number of spare pods that a node set has, or had, for a change of the storage class.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub spare_pods: Option<u32>,
     /// Whether volumes change their storage class without spare pods, because the cluster had no room for them.

@@ -21,7 +21,7 @@ use super::rules::{
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct ProtocolSpec {
-    /// Replication protocol. `Raft`: a write needs a majority of the replicas. `Log`: a primary with backups, so two
+    /// Replication protocol. `Raft`: a write needs a majority of the replicas. `Log`: a primary with followers, so two
     /// replicas tolerate the loss of one; a failover needs the operator and the API server. `Paxos`: a write needs
     /// `acceptQuorum` replicas. Defaults to Raft. Immutable.
     #[serde(rename = "type", default)]
@@ -43,7 +43,7 @@ pub struct ProtocolSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub raft: Option<ProtocolOptions>,
 
-    /// Options of Log. A backup that delays writes for `electionTimeoutMs` is excluded. Only allowed with type `Log`.
+    /// Options of Log. A follower that delays writes for `electionTimeoutMs` is excluded. Only allowed with type `Log`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub log: Option<ProtocolOptions>,
 
@@ -69,7 +69,7 @@ pub enum ProtocolType {
     /// A majority elects a leader. A write is committed when a majority has stored it.
     #[default]
     Raft,
-    /// A primary with backups. A write is committed when all of them have stored it.
+    /// A primary with followers. A write is committed when all of them have stored it.
     Log,
     /// Multi-Paxos. A write is committed when `acceptQuorum` replicas have stored it.
     Paxos,

@@ -23,7 +23,7 @@ pub struct RecoverySpec {
     pub survivor: String,
 
     /// Must be `AcknowledgedWritesMayBeLost`. Acknowledged writes that the survivor does not have are lost. If such a
-    /// write granted a lock or a leadership, another client can get it, with a larger fencing token. Before you set
+    /// write acquired a lock or a leadership, another client can get it, with a larger fencing token. Before you set
     /// this, make sure that the hosts of the other members are permanently off or have lost their volumes.
     pub accept_data_loss: DataLoss,
 }

@@ -73,7 +73,7 @@ pub(super) fn member_count_is_limited() -> Rule {
 pub(super) fn sets_fit_partitions() -> Rule {
     rule_with(
         "!has(self.sets) || self.sets <= self.partitions",
-        "%d sets are more than the %d partitions: use 1 to %d, or restore a backup into more partitions",
+        "%d node sets are more than the %d partitions: use 1 to %d, or restore a backup into more partitions",
         &["self.sets", "self.partitions", "self.partitions"],
     )
     .field_path(".sets")
@@ -101,7 +101,7 @@ pub(super) fn sets_limit_partitions() -> Rule {
     rule_with(
         format!("!has(self.sets) || self.partitions <= {SET_PARTITIONS_MAX}"),
         &format!(
-            "sets are for at most {SET_PARTITIONS_MAX} partitions, but the group has %d: remove this field"
+            "node sets are for at most {SET_PARTITIONS_MAX} partitions, but the group has %d: remove this field"
         ),
         &["self.partitions"],
     )

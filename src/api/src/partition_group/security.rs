@@ -38,7 +38,7 @@ pub struct SecuritySpec {
     pub clients: Option<Vec<NetworkPolicyPeer>>,
 
     /// Whether NetworkPolicies restrict connections to the replicas. `Enabled`: the client port accepts `clients`, the
-    /// port for replicas accepts the replicas of the partition, and the port for administrators accepts the operator.
+    /// peer port accepts the replicas of the partition, and the admin port accepts the operator.
     /// `Disabled`: all ports accept connections from everywhere. Not allowed without TLS, because every pod could then
     /// delete the data of the group. Has an effect only if the network plugin of the cluster enforces NetworkPolicies.
     /// Defaults to Enabled.

@@ -7,23 +7,23 @@ use serde::{Deserialize, Serialize};
 /// Maximum number of partitions in a group with `spec.sets`. One node can host all of them.
 pub const SET_PARTITIONS_MAX: u32 = 128;
 
-/// The sets of a group.
+/// The node sets of a group.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct SetsStatus {
-    /// Number of sets in the spec, or `grownTo` if that is higher.
+    /// Number of node sets in the spec, or `grownTo` if that is higher.
     pub desired: u32,
-    /// Number of sets that host a partition.
+    /// Number of node sets that host a partition.
     pub current: u32,
-    /// Number of partitions that are not on their set yet.
+    /// Number of partitions that are not on their node set yet.
     pub moving: u32,
     /// For display, for example `3` or `2/3, 5 to move`.
     pub summary: String,
-    /// The smallest number of sets that has enough space. Set only if the memory or the volume of a set is more than 70 % full.
+    /// The smallest number of node sets that has enough space. Set only if the memory or the volume of a node set is more than 70 % full.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recommended: Option<u32>,
-    /// Why the desired number is refused, or which set is nearly full.
+    /// Why the desired number is refused, or which node set is nearly full.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub message: String,
     /// Place, size and load of each partition, ordered by ID.
@@ -34,7 +34,7 @@ pub struct SetsStatus {
     /// With `spec.maxSets`: since when `recommended` has been higher than `desired`, in RFC 3339.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recommended_since: Option<String>,
-    /// With `spec.maxSets`: the number of sets to which the group has grown by itself.
+    /// With `spec.maxSets`: the number of node sets to which the group has grown by itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub grown_to: Option<u32>,
 }
@@ -46,9 +46,9 @@ pub struct SetsStatus {
 pub struct Placement {
     /// Number of the partition.
     pub id: u32,
-    /// Its set. Set N is the StatefulSet `<group>-pN`.
+    /// Its node set. Node set N is the StatefulSet `<group>-pN`.
     pub set: u32,
-    /// The set to which it moves, or will move.
+    /// The node set to which it moves, or will move.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub moving_to: Option<u32>,
     /// Number of its voters that have arrived there.

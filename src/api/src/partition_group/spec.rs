@@ -103,7 +103,7 @@ const FEATURE_LEVEL_MAX: u32 = 1_000;
         name = "Sets",
         type_ = "string",
         json_path = ".status.sets.summary",
-        description = "Sets that host partitions, and partitions that must still move",
+        description = "Node sets that host partitions, and partitions that must still move",
         priority = 1
     ),
     printcolumn(
@@ -137,8 +137,8 @@ const FEATURE_LEVEL_MAX: u32 = 1_000;
 #[non_exhaustive]
 pub struct PartitionGroupSpec {
     /// Number of partitions. 1 to 1024, with protocol `Log` to 128; `partitions` times `replicas` must not exceed 4096. Immutable, because it
-    /// determines the partition of each key. Each partition has its own leader, so more partitions allow more writes
-    /// in parallel.
+    /// determines the partition of each key. Partitions let a group spread its data and load over more pods. On the same
+    /// pods, more partitions lower the write throughput.
     #[schemars(range(min = 1, max = PARTITIONS_MAX))]
     #[x_kube(validation = partitions_are_immutable())]
     pub partitions: u32,
@@ -223,19 +223,19 @@ pub struct PartitionGroupSpec {
     #[serde(default)]
     pub paused: bool,
 
-    /// Number of sets that the partitions share. A set is one StatefulSet with `replicas` pods. 1 to `partitions`, which must then
-    /// be at most 128. Can be changed at any time: whole partitions move while the group serves. The partitions of a set share
+    /// Number of node sets that the partitions share. A node set is one StatefulSet with `replicas` pods. 1 to `partitions`, which must then
+    /// be at most 128. Can be changed at any time: whole partitions move while the group serves. The partitions of a node set share
     /// `limits.stateBytes`. Replicas restart when the field is added or removed. By default, each partition has its own pods.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = SET_PARTITIONS_MAX))]
     pub sets: Option<u32>,
-    /// Whether the nodes of a set hand over leadership until each leads as many partitions as the others. Replicas of sets
+    /// Whether the nodes of a node set hand over leadership until each leads as many partitions as the others. Replicas of node sets
     /// restart when this changes. Defaults to true.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub balance_leaders: Option<bool>,
 
-    /// Number of sets to which the group grows by itself, when `status.sets.recommended` stays higher for 5 minutes. From `sets` to
-    /// `partitions`. To remove the added sets, lower or remove this field. Only the operator uses it. By default, the group does
+    /// Number of node sets to which the group grows by itself, when `status.sets.recommended` stays higher for 5 minutes. From `sets` to
+    /// `partitions`. To remove the added node sets, lower or remove this field. Only the operator uses it. By default, the group does
     /// not grow.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = SET_PARTITIONS_MAX))]

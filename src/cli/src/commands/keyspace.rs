@@ -21,7 +21,7 @@ use crate::stop::Stop;
 
 /// Read and change keyspaces, which keep the history of their keys.
 ///
-/// Each write has a revision. Clients of etcd use the keyspace "etcd" if the group allows it with spec.etcd.
+/// Each write has a revision. If the group has spec.etcd, etcd clients use the keyspace "etcd".
 #[derive(clap::Subcommand)]
 pub(super) enum Verb {
     /// Set a key and print the new revision.

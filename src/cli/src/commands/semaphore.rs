@@ -22,7 +22,7 @@ Examples:
 
 /// Hold, inspect and release the permits of semaphores.
 ///
-/// A semaphore allows only a certain number of processes at the same time. Permits are granted in the order of the requests.
+/// A semaphore allows only a certain number of processes at the same time. They acquire permits in the order of their requests.
 #[derive(clap::Subcommand)]
 pub(super) enum Verb {
     /// Run a command while holding permits.
@@ -53,7 +53,7 @@ pub(super) enum Verb {
         /// Fencing token.
         fence: u64,
     },
-    /// Force the release of the grant with this fencing token; exit code 4 if there is none.
+    /// Force the release of the permits that are held with this fencing token; exit code 4 if there is none.
     Release {
         /// Fencing token.
         fence: u64,

@@ -151,7 +151,7 @@ impl Call {
             // Another grant of the same session is not for this caller.
             _ => {
                 let message =
-                    "the lock was granted, but lost before the node could confirm it: lock it again";
+                    "the lock was acquired, but lost before the node could confirm it: lock it again";
                 Err(status(Error::new(ErrorCode::Unavailable, message)))
             }
         }
@@ -165,7 +165,12 @@ impl Call {
             match acquired {
                 Ok(acquired) => match acquired.into_inner().outcome {
                     Some(Outcome::Granted(granted)) => return Ok(Some(granted)),
-                    _ => return Err(status(Error::new(ErrorCode::Internal, "the lock returned no grant"))),
+                    _ => {
+                        return Err(status(Error::new(
+                            ErrorCode::Internal,
+                            "the lock returned no fencing token",
+                        )));
+                    }
                 },
                 Err(status) if code(&status) == ErrorCode::Expired => return Ok(None),
                 // The replica on this node has stopped. The request keeps its place, and the same ID continues to wait.

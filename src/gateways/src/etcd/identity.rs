@@ -210,7 +210,7 @@ pub(super) fn add_to_read(read: &mut Read, identity: Identity) -> Result<(), Err
 
 /// The keyspace does not check the permissions of other operations, so clients must not use them.
 fn unchecked() -> Error {
-    Error::new(ErrorCode::NotSupported, "this operation is not supported for clients of etcd")
+    Error::new(ErrorCode::NotSupported, "this operation is not supported for etcd clients")
 }
 
 #[cfg(test)]

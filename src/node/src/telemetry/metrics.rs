@@ -155,7 +155,7 @@ of_each_replica! {
     keys: IntGauge = IntGauge::default, "replica_keys", "Keys in the state of the partition, of all primitive types";
     state_bytes: IntGauge = IntGauge::default, "replica_state" (Bytes), "Size of the state of the partition";
     state_limit_bytes: IntGauge = IntGauge::default, "replica_state_limit" (Bytes), "Maximum size of the state of the partition; beyond it, writes that add data are rejected";
-    shared_state_bytes: IntGauge = IntGauge::default, "replica_shared_state" (Bytes), "Size of the state of the partition, and of what the others of its set take of the same limit";
+    shared_state_bytes: IntGauge = IntGauge::default, "replica_shared_state" (Bytes), "Size of the state of the partition, and of what the others of its node set take of the same limit";
     shared_state_limit_bytes: IntGauge = IntGauge::default, "replica_shared_state_limit" (Bytes), "Maximum of that size; beyond it, writes that add data are rejected";
     object_bytes: IntGauge = IntGauge::default, "replica_object" (Bytes), "Size of the objects of the partition, which are on disk";
     object_limit_bytes: IntGauge = IntGauge::default, "replica_object_limit" (Bytes), "Maximum size of these objects; beyond it, uploads are rejected";

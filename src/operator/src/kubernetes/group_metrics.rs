@@ -23,8 +23,7 @@ impl GroupMetrics {
         let help =
             "On the active operator: 1 if the partition has a leader; missing until it had its first one";
         registry.register("partition_has_leader", help, self.has_leader.clone());
-        let help =
-            "On the active operator, for a partition that must move to another set: 1 if the move is stuck";
+        let help = "On the active operator, for a partition that must move to another node set: 1 if the move is stuck";
         registry.register("partition_move_stuck", help, self.move_stuck.clone());
     }
 

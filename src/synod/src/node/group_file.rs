@@ -218,7 +218,10 @@ impl Declared {
         if self.file.sets.is_empty() {
             tracing::info!(group, "no usable data, waiting for `synod group init` or `synod member replace`");
         } else {
-            tracing::info!(group, "waiting for data; only the set with the keyspace of etcd opens its port");
+            tracing::info!(
+                group,
+                "waiting for data; only the node set with the keyspace of etcd opens its port"
+            );
         }
         let [terminate, interrupt] = signals;
         Ok(tokio::select! {

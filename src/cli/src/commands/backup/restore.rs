@@ -41,7 +41,7 @@ pub(super) struct Arguments {
     #[arg(long, value_name = "NUMBER", default_value_t = 3)]
     replicas: u32,
 
-    /// Number of sets that the partitions share [default: on Kubernetes, pods for each partition].
+    /// Number of node sets that the partitions share [default: on Kubernetes, pods for each partition].
     #[arg(long, value_name = "NUMBER")]
     sets: Option<u32>,
     /// Number of partitions: that of the backup, or a multiple. With it, this command does not read the store [default: that of the backup].

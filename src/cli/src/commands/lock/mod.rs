@@ -31,7 +31,7 @@ Examples:
 
 /// Hold, inspect and release read-write locks.
 ///
-/// Locks are granted in the order of the requests. Each grant has a fencing token, a number greater than all earlier
+/// Clients acquire a lock in the order of their requests. Each acquisition has a fencing token, a number greater than all earlier
 /// ones. Pass it to the protected resource, and let the resource reject tokens smaller than the largest that it has
 /// seen. This protects the resource even from a paused client that has lost the lock.
 #[derive(clap::Subcommand)]
@@ -63,7 +63,7 @@ pub(super) enum Verb {
         /// Fencing token.
         fence: u64,
     },
-    /// Force the release of the grant with this fencing token; exit code 4 if there is none.
+    /// Force the release of the lock that is held with this fencing token; exit code 4 if there is none.
     ///
     /// Other clients can acquire the lock after the lock delay of its holder.
     Release {

@@ -445,7 +445,7 @@ pub(super) fn lock_event(event: Option<WireEvent>) -> Option<Event> {
 }
 
 fn expired() -> Error {
-    Error::new(ErrorCode::Expired, "the lock was not granted within the maximum waiting time")
+    Error::new(ErrorCode::Expired, "the lock was not acquired within the maximum waiting time")
 }
 
 fn no_session() -> Error {

@@ -15,7 +15,7 @@ use crate::message::{Problem, join_names, truncated};
 const LOST_BYTES_MAX: usize = 400;
 
 const REDUCE_OWN_STATE: &str = "delete data, or raise the memory of the nodes or spec.limits.stateBytes";
-const REDUCE_SHARED_STATE: &str = "delete data of any partition of the set, or raise spec.sets, the memory of the nodes or spec.limits.stateBytes";
+const REDUCE_SHARED_STATE: &str = "delete data of any partition of the node set, or raise spec.sets, the memory of the nodes or spec.limits.stateBytes";
 const REDUCE_OBJECTS: &str = "delete objects, or raise spec.limits.objectBytes";
 const REDUCE_MESSAGES: &str = "consume or purge messages, or raise spec.limits.messageBytes (spec.limits.objectBytes below feature level 3)";
 const REDUCE_LIMITED_MESSAGES: &str =

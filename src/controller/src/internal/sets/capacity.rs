@@ -51,7 +51,7 @@ impl Placement {
         let [needed, room] = [needed, room].map(|bytes| super::status::rounded(bytes >> 20, 2));
         Some(Obstacle::NoSpace(format!(
             "the partition does not fit on the volume of {node}: it needs about {needed} MiB, and about {room} MiB are free beyond the \
-             reserve; enlarge that volume, delete data, or undo the change of the sets"
+             reserve; enlarge that volume, delete data, or undo the change of the node sets"
         )))
     }
 }
@@ -181,8 +181,8 @@ impl<'a> Capacity<'a> {
         (
             count,
             count.map_or_else(
-                || format!("no number of sets would fit: delete data, or {raise}"),
-                |count| format!("{count} sets would fit: set spec.sets to {count}, or {raise}"),
+                || format!("no number of node sets would fit: delete data, or {raise}"),
+                |count| format!("{count} node sets would fit: set spec.sets to {count}, or {raise}"),
             ),
         )
     }
@@ -202,7 +202,7 @@ impl<'a> Capacity<'a> {
         });
         let fill = too_full.max_by_key(|it| it.millionths())?;
         Some(format!(
-            "spec.sets: the data does not fit into {}, so no partition moves: set {} would need {} MiB, which is more than 85 % \
+            "spec.sets: the data does not fit into {}, so no partition moves: node set {} would need {} MiB, which is more than 85 % \
              of {} ({} MiB); {}",
             self.sets.count,
             fill.set,
@@ -230,7 +230,7 @@ impl<'a> Capacity<'a> {
         };
         let (sets, remedy) = self.remedy(fill, StatePressure::Low);
         let (set, name, limit) = (fill.set, fill.names().0, fill.limit >> 20);
-        let message = format!("the partitions of set {set} {used} of {name} ({limit} MiB); {remedy}");
+        let message = format!("the partitions of node set {set} {used} of {name} ({limit} MiB); {remedy}");
         Some(Advice { resource: fill.resource, pressure, sets, message })
     }
 }

@@ -261,12 +261,15 @@ impl Placement {
             .filter(|it| (arrives(it) || self.hosts.contains(&it.1.set)) && it.1.is_in_set == Some(false));
         let alone: Vec<_> = alone.map(|(node, _)| &node.name).collect();
         if !known.into_iter().any(|it| arrives(&it)) {
-            Some(format!("waiting for the nodes of set {}", self.target))
+            Some(format!("waiting for the nodes of node set {}", self.target))
         } else if !silent.is_empty() {
             Some(format!("waiting for {} to respond", join_names(&silent)))
         } else {
             (!alone.is_empty()).then(|| {
-                format!("waiting for {} to restart with sets, in a version that has them", join_names(&alone))
+                format!(
+                    "waiting for {} to restart with node sets, in a version that has them",
+                    join_names(&alone)
+                )
             })
         }
     }

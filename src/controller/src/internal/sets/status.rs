@@ -103,8 +103,12 @@ pub fn add_to_wire(status: &SetsStatus, group: &mut wire::Group) {
     if let Some(next) = status.partitions.iter().find(|it| it.progressed_at.is_some()).filter(|_| group.ready)
     {
         group.ready = false;
-        group.message =
-            format!("partition {} moves to set {}: {}", next.id, next.moving_to.unwrap_or(0), next.message);
+        group.message = format!(
+            "partition {} moves to node set {}: {}",
+            next.id,
+            next.moving_to.unwrap_or(0),
+            next.message
+        );
     }
     for (partition, placement) in group.partitions.iter_mut().zip(&status.partitions) {
         partition.placement = Some(wire::Placement {

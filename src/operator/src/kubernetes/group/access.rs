@@ -20,8 +20,8 @@ pub(super) fn access_controlled(
                 NetworkPolicyMode::Disabled => "set spec.security.networkPolicy to Enabled",
             };
             let message = format!(
-                "{everyone}, because spec.security.tls.type is PlainText. Every process that can reach the port for \
-                 administrators can also remove members and delete their data: {fix}, or use a group with TLS"
+                "{everyone}, because spec.security.tls.type is PlainText. Every process that can reach the admin \
+                 port can also remove members and delete their data: {fix}, or use a group with TLS"
             );
             (false, reasons::PLAIN_TEXT, message)
         }

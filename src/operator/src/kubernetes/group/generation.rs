@@ -40,7 +40,10 @@ pub(super) fn pending(scope: &Scope, group: &PartitionGroup, tasks: &[Task<'_>])
         if let Some(placement) = &partition.observed.placement
             && let Some(activity) = placement.activity(&plan.step)
         {
-            return Some(format!("partition {} moves to set {}: {activity}", objects.id, placement.target));
+            return Some(format!(
+                "partition {} moves to node set {}: {activity}",
+                objects.id, placement.target
+            ));
         }
         // The leader hears from a new pod at once, but a DNS cache can delay the other direction.
         let mut running = partition.observed.observation.running();
@@ -79,5 +82,5 @@ pub(super) fn pending(scope: &Scope, group: &PartitionGroup, tasks: &[Task<'_>])
         Some(format!("{} does not run with the current spec yet", pod.node))
     });
     let leaves_sets = group.spec.sets.is_none() && sets::of(group).is_some();
-    of_sets.or_else(|| leaves_sets.then(|| "the pods still run as those of sets".to_owned()))
+    of_sets.or_else(|| leaves_sets.then(|| "the pods still run as those of node sets".to_owned()))
 }

@@ -151,7 +151,7 @@ impl<'a> Register<'a> {
                 // The next poll reads the group again.
                 Err(kube::Error::Api(response)) if matches!(response.code, 404 | 409) => {}
                 Err(error) => {
-                    tracing::warn!(group, %error, "cannot change primaries or backups, will retry");
+                    tracing::warn!(group, %error, "cannot change primaries or followers, will retry");
                     sleep(PAUSE).await;
                 }
             }
@@ -198,7 +198,7 @@ impl<'a> Register<'a> {
             return Err(kube::Error::Service(OUTDATED_CRD.into()));
         }
         for configuration in next.iter().filter(|it| !self.stored.contains(it)) {
-            tracing::info!(group = self.scope.label(), ?configuration, "changed primary or backups");
+            tracing::info!(group = self.scope.label(), ?configuration, "changed primary or followers");
         }
         Ok(next)
     }

@@ -18,7 +18,7 @@ pub(super) fn next(set: Partition<'_>) -> Option<Rollout> {
             (Some(lost), true) => format!("gets a new volume, because Kubernetes node {lost} was deleted"),
             (None, true) => "gets a volume of the new storage class".to_owned(),
             _ if set.hides_partition(&pod) => {
-                "has the data of a set, and must restart with its settings".to_owned()
+                "has the data of a node set, and must restart with its settings".to_owned()
             }
             _ => return None,
         };

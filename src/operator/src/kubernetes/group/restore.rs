@@ -97,7 +97,7 @@ pub(super) fn shared_data(scope: &Scope, observed: &[ObservedPartition]) -> Opti
             own.into_iter().find(|(_, it)| it.partition != set && lacks_data(it.partition))?;
         let claim = names::volume_claim(&scope.name, PartitionId(set), *ordinal);
         Some(format!(
-            "{claim} also has the data of partition {}: restarting the pods as those of a set",
+            "{claim} also has the data of partition {}: restarting the pods as those of a node set",
             stored.partition
         ))
     })

@@ -23,7 +23,8 @@ pub(super) fn of(group: &PartitionGroup) -> Option<Sets> {
 
 /// The port for Atomix clients of 2019 serves the partition after which a set is named. The rules of the resource see only the spec.
 pub(super) fn atomix_problem(group: &PartitionGroup) -> Option<String> {
-    let problem = "spec.atomix2019: partitions still share sets: remove this field until status.sets is gone";
+    let problem =
+        "spec.atomix2019: partitions still share node sets: remove this field until status.sets is gone";
     (group.spec.atomix_2019.is_some() && of(group).is_some()).then(|| problem.to_owned())
 }
 

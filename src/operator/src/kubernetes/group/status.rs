@@ -313,7 +313,11 @@ impl Report<'_> {
             moves.min_by_key(|(_, it, _)| matches!(it.obstacle, Some(Obstacle::Queued(_))))?;
         let target = self.objects.get(placement.target as usize)?;
         let pod_problem = target.replicas.iter().find_map(|replica| self.problem_of_pod(target, replica));
-        Some(format!("partition {id} moves to set {}: {}", placement.target, pod_problem.unwrap_or(activity)))
+        Some(format!(
+            "partition {id} moves to node set {}: {}",
+            placement.target,
+            pod_problem.unwrap_or(activity)
+        ))
     }
 
     /// The first problem of a pod, if a member is not ready.
