@@ -91,7 +91,7 @@ impl Arguments {
                 let target = target.with_group_name(Some(name));
                 let name = target.group_name();
                 let delete = async |controller: &synod_client::controller::Controller, namespace: &str| {
-                    let what = removed::describe_group(controller, namespace, &name).await;
+                    let what = removed::describe_group(controller, namespace, &name, target.timeout()).await;
                     controller.delete_group(namespace, &name).await.map(|()| what)
                 };
                 removed::report(&target.query(delete).await?);

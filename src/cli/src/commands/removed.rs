@@ -48,9 +48,14 @@ pub(super) async fn describe_primitive(group: &Group, kind: PrimitiveKind, name:
     format!("{kind} {name:?}, which had {items}{}", HumanBytes(usage.bytes))
 }
 
-/// As [`describe_primitive`], for a group.
-pub(super) async fn describe_group(controller: &Controller, namespace: &str, name: &str) -> String {
-    match timeout(MEASURE_TIME, controller.primitives(namespace, name, "")).await {
+/// As [`describe_primitive`], for a group. Leaves most of the time until `limit` for the deletion.
+pub(super) async fn describe_group(
+    controller: &Controller,
+    namespace: &str,
+    name: &str,
+    limit: Duration,
+) -> String {
+    match timeout(MEASURE_TIME.min(limit / 4), controller.primitives(namespace, name, "")).await {
         Ok(Ok(all)) => format!("group {name:?}, which had {}", counted(all.len() as u64, "primitive")),
         _ => format!("group {name:?}"),
     }

@@ -204,7 +204,6 @@ impl Verbs for Verb {
         let Call { expected, printing, .. } = call;
         let unconditional = call.queue();
         let queue = expected.apply(unconditional.clone(), Queue::if_version);
-        let mut printer = printing.printer();
         match self {
             Self::Push(push) => push.run(&queue, printing).await?,
             Self::Receive { max, wait, no_ack, visibility, show } => {
