@@ -1,6 +1,6 @@
 apiVersion: v2
 name: synod
-description: Operator of Synod, a coordination service with replicated maps, sets, queues, counters, locks, elections and the API of etcd
+description: Operator of Synod, a coordination service with replicated maps, sets, queues, counters, locks, elections and the etcd API
 type: application
 version: 0.1.2
 appVersion: 0.1.2

@@ -728,7 +728,7 @@
   rejects:
     - spec: {partitions: 3, sets: 4}
       path: spec.sets
-      message: "4 sets are more than the 3 partitions: use 1 to 3, or restore a backup into more partitions"
+      message: "4 node sets are more than the 3 partitions: use 1 to 3, or restore a backup into more partitions"
 
 - rule: one set can host all partitions
   accepts:
@@ -736,7 +736,7 @@
   rejects:
     - spec: {partitions: 129, sets: 3}
       path: spec.sets
-      message: "sets are for at most 128 partitions, but the group has 129: remove this field"
+      message: "node sets are for at most 128 partitions, but the group has 129: remove this field"
 
 - rule: the partitions of Atomix clients of 2019 have their own pods
   accepts:

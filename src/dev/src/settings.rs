@@ -14,7 +14,7 @@ use super::ports::Scheme;
 /// skipped with a note, for example a RoleBinding. Without files, a group named "sample" with 3 partitions and 3 replicas is started.
 ///
 /// Each replica of a group runs as a node, a separate process that hosts one replica of every partition. With spec.sets, each
-/// set has such nodes for its partitions. A node that crashes is restarted. A node that loses its data rejoins the group as a new member.
+/// node set has such nodes for its partitions. A node that crashes is restarted. A node that loses its data rejoins the group as a new member.
 ///
 /// All data is in the data directory and survives restarts. Connections are not encrypted, even if the manifests
 /// configure TLS, except with --etcd-tls-dir. Press Ctrl-C to stop all groups.

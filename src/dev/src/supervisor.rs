@@ -232,7 +232,7 @@ fn banner(
         let (namespace, name) = group.key();
         let spec = &group.manifest.spec;
         let (partitions, replicas) = (count(spec.partitions, "partition"), count(spec.replicas, "replica"));
-        let sets = spec.sets.map(|sets| format!(", on {}", count(sets, "set"))).unwrap_or_default();
+        let sets = spec.sets.map(|sets| format!(", on {}", count(sets, "node set"))).unwrap_or_default();
         // Writing to a string cannot fail.
         let _ = writeln!(text, "  group       {namespace}/{name}: {partitions}, {replicas} each{sets}");
         let nodes = group.nodes.iter().map(|node| settings.address(node.ports.client));

@@ -72,7 +72,7 @@ async fn full_set_names_the_sets_that_fit_and_refuses_fewer() {
     assert_eq!(error.code(), ErrorCode::ResourceExhausted, "{error}");
     assert!((230..=260).contains(&keys), "{keys} values of 64 KiB: {error}");
     map.remove("0").await.unwrap();
-    dev.wait_for_stderr("2 sets would fit").await;
+    dev.wait_for_stderr("2 node sets would fit").await;
     dev.stop().await;
 
     let (dev, map) = start(dir.path(), &spec(2)).await;

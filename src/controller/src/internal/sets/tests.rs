@@ -114,8 +114,8 @@ fn each_set_receives_one_partition_and_a_silent_set_delays_no_other() {
 fn number_of_sets_that_does_not_fit_is_refused_with_the_figures() {
     let layout = Group::new(&[(0, 30), (1, 30), (2, 30), (3, 30)]).plan(1);
     assert_eq!(destinations(&layout), [0, 1, 2, 3]);
-    let expected = "spec.sets: the data does not fit into 1, so no partition moves: set 0 would need 120 MiB, which is more than \
-                    85 % of the limit of the state (100 MiB); 2 sets would fit: set spec.sets to 2, or raise";
+    let expected = "spec.sets: the data does not fit into 1, so no partition moves: node set 0 would need 120 MiB, which is more than \
+                    85 % of the limit of the state (100 MiB); 2 node sets would fit: set spec.sets to 2, or raise";
     assert!(layout.refusal.as_ref().unwrap().starts_with(expected), "{layout:?}");
     assert!(layout.placements.iter().all(Placement::has_arrived));
 }

@@ -99,7 +99,7 @@ mod tests {
             (security.tls.tls_type, security.network_policy) = (TlsType::PlainText, network_policy);
             let condition = access_controlled(&security, false, None);
             let message = merge(&[], vec![condition], None, Timestamp::UNIX_EPOCH).remove(0).message;
-            assert!(message.contains("port for administrators") && message.contains(fix), "{message}");
+            assert!(message.contains("admin port") && message.contains(fix), "{message}");
         }
     }
 
