@@ -72,7 +72,7 @@ const ALLOWED: [(&str, &[&str]); 32] = [
         "synod",
         &[
             "api", "backup", "types", "protocol", "replica", "node", "gateways", "client", "operator", "dev",
-            "commands", "machines", "signals",
+            "commands", "machines", "signals", "proto",
         ],
     ),
     ("harness", &["types", "proto", "node"]),
