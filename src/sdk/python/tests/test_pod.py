@@ -104,6 +104,8 @@ def test_address_in_a_pod_gets_the_ca_and_the_grant(node: Node, controller: Cont
 def test_service_or_pod_names_its_group(controller: Controller, service: str) -> None:
     found = settings.resolve(f"{service}.bank.svc:5678", None, None, None, None, None, None, None, None, None, 1)
     assert (found.namespace, found.group) == ("bank", "a-p1x")
+    assert settings.is_address_of("a-p1x", f"{service}:5678")
+    assert not settings.is_address_of("a", f"{service}:5678")
 
 
 @pytest.mark.parametrize("namespace", ["shop", "default"], ids=["other group", "no group"])

@@ -15,7 +15,7 @@ from synod._core import settings, transport
 from synod._core.failure import Failure
 from synod._core.runtime import Shared, Tasks, log, now, within
 from synod._core.schema import R, Request
-from synod._core.settings import ControllerSettings, Settings
+from synod._core.settings import ControllerSettings, Settings, is_address_of
 from synod._core.transport import Metadata
 from synod._errors import Code, SynodError
 from synod._wire import rpc
@@ -159,8 +159,8 @@ class Directory:
         members = [(member.id != part.leader, member.endpoint) for part in group.partitions for member in part.members]
         members.sort(key=lambda member: (member[0], random.random()))
         addresses = list(options.addresses or dict.fromkeys(endpoint for _, endpoint in members if endpoint))
-        hosts = {address.partition(".")[0].partition(":")[0] for address in addresses}
-        self._unrelated = not name and group.name not in hosts and not any(end in addresses for _, end in members)
+        has_its_name = any(is_address_of(group.name, address) for address in addresses)
+        self._unrelated = not name and not has_its_name and not any(end in addresses for _, end in members)
         if not addresses:
             raise SynodError(Code.UNAVAILABLE, f'group "{group.name}" has no nodes yet: {group.message}')
         if options.ca == "" and not group.ca_pem:

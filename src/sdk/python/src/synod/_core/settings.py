@@ -212,6 +212,11 @@ class Settings:
         return dataclasses.replace(self, addresses=tuple(node.target for node in _nodes(addresses)), ca=self.ca or "")
 
 
+def is_address_of(group: str, address: str) -> bool:
+    """Returns whether the host is named like a Service or a pod of the group."""
+    return re.match(rf"{re.escape(group)}(-synod|-p\d+(-peers|-\d+)?)?([.:]|$)", address) is not None
+
+
 def listed_addresses() -> list[str] | None:
     """Returns the addresses in `SYNOD_ADDRESSES`."""
     listed = _variable("SYNOD_ADDRESSES")
