@@ -1,6 +1,6 @@
 //! Serves the HTTP/2 connections of a port.
 //!
-//! The server of the gRPC library would clone and box several layers for each call, and add a date to each response.
+//! The server of the gRPC library would clone and box several layers for each call.
 
 use std::convert::Infallible;
 use std::io;
@@ -36,7 +36,6 @@ pub(super) fn server() -> Builder<TokioExecutor> {
     let mut server = Builder::new(TokioExecutor::new());
     server
         .timer(TokioTimer::new())
-        .auto_date_header(false)
         .initial_stream_window_size(1_u32 << 20)
         .initial_connection_window_size(16_u32 << 20)
         .max_concurrent_streams(STREAMS_MAX)
@@ -157,18 +156,19 @@ mod tests {
             handshake::<_, _, Body>(TokioExecutor::new(), TokioIo::new(client)).await.unwrap();
         tokio::spawn(connection);
         let request = Request::post("http://node/").header("grpc-timeout", "5m").body(Body::empty()).unwrap();
-        soon("response", sender.send_request(request)).await.unwrap().headers().clone()
+        let mut headers = soon("response", sender.send_request(request)).await.unwrap().headers().clone();
+        assert!(headers.remove(DATE).is_some());
+        headers
     }
 
     #[tokio::test]
     async fn call_times_out_as_in_the_grpc_library() {
         let router: Router = Router::new().fallback(pending::<()>);
         let (client, incoming) = connection();
-        let mut expected = tokio::select! {
+        let expected = tokio::select! {
             headers = call_with_timeout(client) => headers,
             ended = crate::grpc_server().serve_with_incoming(router.clone(), incoming) => panic!("{ended:?}"),
         };
-        expected.remove(DATE);
         let ((client, incoming), (stop, stopping)) = (connection(), watch::channel(false));
         let mut servers = JoinSet::new();
         serve(&mut servers, server(), Dispatch::new(router, None), incoming, stopping);
