@@ -42,12 +42,22 @@ fn state_limit_counts_the_effect_only_at_the_latest_level() {
 
 #[test]
 fn values_that_are_intact_on_any_replica_are_repaired_on_all() {
-    let seeds = by_effort(3, 30);
+    const SEEDS_MAX: u64 = 30;
+    let seeds = by_effort(3, SEEDS_MAX);
     // At level 2, log entries read payloads.
     for level in [FeatureLevel(2), FeatureLevel::LATEST] {
         let summary = run(Focus::DamagedValues, level, 0..seeds);
         summary.assert_no_violation();
-        assert!(summary.answers > by_effort(0, 5 * seeds), "only {} values were repaired", summary.answers);
+        let (mut repaired, mut further) = (summary.answers, seeds..SEEDS_MAX);
+        // The schedule decides whether a run needs a value of another replica.
+        while repaired == 0
+            && let Some(seed) = further.next()
+        {
+            let summary = run(Focus::DamagedValues, level, seed..seed + 1);
+            summary.assert_no_violation();
+            repaired = summary.answers;
+        }
+        assert!(repaired > by_effort(0, 5 * seeds), "only {repaired} values were repaired");
     }
 }
 
