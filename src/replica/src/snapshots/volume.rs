@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use synod_storage::state::FileTables;
+use synod_types::internal::next_multiple;
 use synod_types::internal::space::Space;
 use synod_types::{MemberId, Monotonic};
 
@@ -16,6 +17,9 @@ const GRACE: Duration = Duration::from_secs(6);
 /// The time between two segments whose space is reclaimed, and until the next search if there was none.
 const RECLAIM_PAUSE: Duration = Duration::from_millis(10);
 const RECLAIM_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Searches are due at multiples of the default tick, so they need no wake-up of their own.
+const RECLAIM_GRID: Duration = Duration::from_millis(50);
 
 /// The size of a snapshot that saves space, according to the counted size of the state.
 pub(super) fn snapshot_bytes(machine: &Machine) -> u64 {
@@ -55,7 +59,11 @@ impl Volume {
 
     /// Records a search for unused space, and whether it has moved values.
     pub(crate) fn reclaimed(&mut self, now: Monotonic, has_moved: bool) {
-        self.next_reclaim = now + if has_moved { RECLAIM_PAUSE } else { RECLAIM_INTERVAL };
+        self.next_reclaim = if has_moved {
+            now + RECLAIM_PAUSE
+        } else {
+            next_multiple(now + RECLAIM_INTERVAL.saturating_sub(RECLAIM_GRID), RECLAIM_GRID)
+        };
     }
 
     pub(crate) const fn set_free_bytes(&mut self, bytes: u64) {
