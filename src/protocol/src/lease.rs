@@ -133,6 +133,12 @@ impl Promise {
         now < self.until
     }
 
+    /// The time at which this much of the promise is left.
+    pub(crate) fn before_end(&self, left: Duration) -> Monotonic {
+        let left = u64::try_from(left.as_nanos()).unwrap_or(u64::MAX);
+        Monotonic::from_nanos(self.until.as_nanos().saturating_sub(left))
+    }
+
     /// If the promise forbids supporting `candidate`, returns when the promise expires.
     pub(crate) fn blocks(&self, candidate: MemberId, now: Monotonic) -> Option<Monotonic> {
         (now < self.until && self.to != Some(candidate)).then_some(self.until)

@@ -293,7 +293,13 @@ impl Protocol for Raft {
 
     fn deadline(&self) -> Monotonic {
         let others = [self.election.deadline(), self.commit_broadcast.due()].into_iter().flatten();
-        others.fold(self.next_tick, Monotonic::min)
+        let tick = if self.node.raft.state == StateRole::Follower {
+            // Ticks have no effect during a promise. The last of them schedules the first one that counts.
+            self.next_tick.max(self.promise.before_end(self.options.tick))
+        } else {
+            self.next_tick
+        };
+        others.fold(tick, Monotonic::min)
     }
 
     fn persisted(&mut self, now: Monotonic, token: Token) {

@@ -714,3 +714,31 @@ fn followers_stay_active_across_quorum_checks_until_they_are_silent() {
     group.run(tick * (u32::try_from(election_ticks).unwrap() + 2));
     assert_eq!(active(&mut group), 2);
 }
+
+#[test]
+fn ticks_that_followers_skip_change_no_message_of_a_failover() {
+    for crash_ms in (300..350).step_by(7) {
+        let [plain, skipping] = [true, false].map(|takes_all_ticks| {
+            let mut group = Group::new(&[1, 2, 3]);
+            let leader = group.elect();
+            let mut skipped = 0;
+            for passed_ms in 0..3_000 {
+                if passed_ms == crash_ms {
+                    group.crash(leader);
+                }
+                group.run(ms(1));
+                let now = group.now;
+                for member in group.members.values_mut().filter(|it| it.raft.next_tick <= now) {
+                    skipped += 1;
+                    if takes_all_ticks {
+                        member.raft.tick(now);
+                    }
+                }
+            }
+            assert!(skipped > 0);
+            group.run_until("a new leader", |group| group.members.values().any(|it| it.raft.is_leader()));
+            group.trace
+        });
+        assert_eq!(plain, skipping, "crash after {crash_ms} ms");
+    }
+}
