@@ -32,6 +32,8 @@ pub(super) struct Rebuilds {
     is_running: AtomicBool,
     /// The size of the data that was set aside, once it was measured.
     aside_bytes: Mutex<Option<u64>>,
+    /// Whether a search has found no such data. Changes only under the lock of `aside_bytes`.
+    has_nothing_aside: AtomicBool,
 }
 
 impl Rebuilds {
@@ -99,6 +101,7 @@ impl Host {
         handle.rebuilds.recent().clear();
         let mut aside_bytes = handle.rebuilds.aside_bytes.lock();
         *aside_bytes = None;
+        handle.rebuilds.has_nothing_aside.store(false, Ordering::Relaxed);
         if self.disk.exists(dir)? {
             // If anything remains, the rename reports it.
             let _ = std::fs::remove_dir_all(&aside);
@@ -111,9 +114,14 @@ impl Host {
 
     /// Deletes data that was set aside, unless the disk has space for as much again. A majority has had the data since.
     fn free_space(&self, handle: &ReplicaHandle) {
-        let aside = aside_of(handle);
         let mut aside_bytes = handle.rebuilds.aside_bytes.lock();
-        if aside.exists()
+        if handle.rebuilds.has_nothing_aside.load(Ordering::Relaxed) {
+            return;
+        }
+        let aside = aside_of(handle);
+        let Ok(exists) = aside.try_exists() else { return };
+        handle.rebuilds.has_nothing_aside.store(!exists, Ordering::Relaxed);
+        if exists
             && !self.has_space_beyond(*aside_bytes.get_or_insert_with(|| size_of(&aside)))
             && std::fs::remove_dir_all(&aside).is_ok()
         {
