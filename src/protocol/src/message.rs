@@ -42,7 +42,7 @@ pub struct Message {
     pub reject: bool,
     /// In a rejected append: the last index at which the logs might match.
     pub reject_hint: LogIndex,
-    /// The number of a read round, or the marker of a leadership transfer.
+    /// The number of a read round, or the marker of a leadership transfer or of a commit broadcast.
     pub context: Bytes,
     /// The sender's election priority.
     pub priority: i64,

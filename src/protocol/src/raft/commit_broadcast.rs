@@ -3,13 +3,14 @@
 //! Every append and every heartbeat carries the commit index. By default, the crate also sends an extra append
 //! whenever that index advances, and every follower responds. That would be more messages than the entries themselves
 //! need. Here, the next append carries the new commit index. An empty append is sent only if no other one follows
-//! within [`DELAY`] after all entries are committed.
+//! within [`DELAY`] after all entries are committed. A follower that has acknowledged all of them does not respond to it.
 //!
 //! In a heartbeat, the crate limits the commit index to the entries that the follower has. So that a follower can tell
 //! that it lags, heartbeats also carry the leader's own commit index, in the field `index`, which the crate ignores.
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use raft::eraftpb::MessageType;
 use synod_types::{LogIndex, Monotonic};
 
@@ -19,6 +20,9 @@ use crate::{Message, Protocol as _};
 /// Maximum extra delay until followers learn that the last entry is committed. Their watches and sequential reads see the
 /// entry that much later.
 const DELAY: Duration = Duration::from_millis(1);
+
+/// The context of an append that needs a response only if it is rejected. Earlier releases always respond.
+const COMMIT_ONLY: &[u8] = b"commit";
 
 /// The commit index that was last sent to the followers, and when to send a newer one.
 #[derive(Debug, Default)]
@@ -74,7 +78,31 @@ impl Raft {
     pub(super) fn broadcast_commit_if_due(&mut self) {
         if self.commit_broadcast.due().is_some_and(|due| due <= self.now) {
             self.commit_broadcast.sent(self.commit());
-            self.node.raft.bcast_append();
+            let raft = &mut self.node.raft;
+            let earlier = raft.msgs.len();
+            raft.bcast_append();
+            for mut message in raft.msgs.split_off(earlier) {
+                if message.msg_type == MessageType::MsgAppend
+                    && message.entries.is_empty()
+                    && raft.prs().get(message.to).is_some_and(|it| it.matched == message.index)
+                {
+                    message.context = Bytes::from_static(COMMIT_ONLY);
+                }
+                raft.msgs.push(message);
+            }
+        }
+    }
+
+    /// Passes a message to the crate, and drops an acknowledgment that the leader already has.
+    pub(super) fn step_crate(&mut self, message: Message, kind: MessageType) {
+        // A leader of an earlier term learns the current one from the response.
+        let is_commit_only =
+            kind == MessageType::MsgAppend && message.context == COMMIT_ONLY && message.term == self.term();
+        let earlier = self.node.raft.msgs.len();
+        // A message that the crate rejects here is outdated. The network could have lost it, too.
+        let _ = self.node.step(message.into_raft(kind));
+        if is_commit_only && self.node.raft.msgs.get(earlier).is_some_and(|response| !response.reject) {
+            self.node.raft.msgs.truncate(earlier);
         }
     }
 }

@@ -229,8 +229,7 @@ impl Raft {
         let heartbeat = kind == MessageType::MsgHeartbeat;
         let (from, term) = (message.from, message.term);
         self.commit_broadcast.received(&message);
-        // A message that the crate rejects here is outdated. The network could have lost it, too.
-        let _ = self.node.step(message.into_raft(kind));
+        self.step_crate(message, kind);
         if heartbeat && self.term() == term && self.leader() == Some(from) {
             self.promise.renew(from, self.now + self.options.lease);
         }

@@ -6,7 +6,11 @@ use super::*;
 
 /// The number of appends that a member has received.
 fn appends(group: &Group, member: u64) -> usize {
-    let (to, kind) = (format!(" {} ", id(member)), format!("kind: {},", MessageType::MsgAppend as i32));
+    received(group, member, MessageType::MsgAppend)
+}
+
+fn received(group: &Group, member: u64, kind: MessageType) -> usize {
+    let (to, kind) = (format!(" {} ", id(member)), format!("kind: {},", kind as i32));
     group.trace.iter().filter(|line| line.contains(&to) && line.contains(&kind)).count()
 }
 
@@ -20,6 +24,28 @@ fn followers_learn_the_commit_index_within_4_ms_without_further_entries() {
     let took =
         group.run_until("applied on all members", |group| (1..=3).all(|member| group.has(member, "a")));
     assert!(took <= ms(4), "{took:?}");
+}
+
+#[test]
+fn follower_responds_to_a_broadcast_only_if_its_acknowledgment_is_missing() {
+    for is_lost in [false, true] {
+        let mut group = Group::new(&[1, 2, 3]);
+        let leader = group.elect();
+        group.run(ms(500));
+        // No heartbeat is in flight during the rest of the test.
+        group.run_until("10 ms after a tick", |group| group.now.as_nanos() / 1_000_000 % 50 == 10);
+        group.trace.clear();
+        let follower = leader % 3 + 1;
+        group.cuts.extend(is_lost.then_some((id(follower), id(leader))));
+        let index = group.propose(leader, "a").unwrap();
+        group.run_until("committed on the leader", |group| group.has(leader, "a"));
+        group.cuts.clear();
+        group.run(ms(10));
+        assert!((1..=3).all(|member| group.has(member, "a")));
+        assert!(group.get(leader).raft.status().progress.iter().all(|it| it.matched == index));
+        assert_eq!(appends(&group, follower), 2);
+        assert_eq!(received(&group, leader, MessageType::MsgAppendResponse), 2, "lost: {is_lost}");
+    }
 }
 
 #[test]
