@@ -121,10 +121,15 @@ async fn settings_files_import_and_resume_as_the_hint_says() {
         assert!(output.code == 0 && !output.err.contains("warning"), "{name}: {output:?}");
         assert_eq!(synod.ok(&["map", "export", &map]).await, expected, "{name}");
     }
-    let stopped = synod.run_with_input(&words("map import m"), br#"{"color":"blue","size":null}"#).await;
-    assert!(stopped.code == 2 && stopped.err.contains("item 2: field \"size\" is null"), "{stopped:?}");
+    let stopped = synod
+        .run_with_input(&words("map import m"), br#"{"color":"blue","unset":null,"size":"\ud800"}"#)
+        .await;
+    assert!(stopped.code == 2 && stopped.err.contains("item 3: invalid JSON"), "{stopped:?}");
+    assert!(stopped.err.contains("skipped the setting \"unset\""), "{stopped:?}");
+    let title = synod.run_with_input(&words("map import m --from-line 2"), br#"{"day":1,"count":0}"#).await;
+    assert!(title.code == 0 && title.err.contains("--format document"), "{title:?}");
     let resume = format!("map import m {}", stopped.err.split_once("resume with ").unwrap().1.trim());
-    synod.run_with_input(&words(&resume), br#"{"color":"skipped","size":1.10}"#).await;
+    synod.run_with_input(&words(&resume), br#"{"color":"skipped","unset":null,"size":1.10}"#).await;
     assert_eq!(synod.line("map export m").await, expected);
 }
 

@@ -22,9 +22,6 @@ const EXPORTED: [&str; 5] = ["key", "field", "value", "element", "subject"];
 /// The delimiters that are recognized in a header.
 const DELIMITERS: [u8; 4] = *b",;\t|";
 
-/// Maximum number of cells in a row. Even an empty one takes memory.
-const CELLS_MAX: usize = 1_000_000;
-
 fn is_like_formula(cell: &[u8]) -> bool {
     cell.iter().find(|byte| **byte != b'\'').is_some_and(|byte| b"=+-@\t\r\n".contains(byte))
 }
@@ -67,38 +64,27 @@ pub(super) fn row(columns: &[Column], cells: &Cells, escapes_formulas: bool) -> 
     row
 }
 
-fn has_too_many_cells(row: &[u8], delimiter: u8) -> bool {
-    let (mut is_quoted, mut can_open) = (false, true);
-    let mut delimiters = row.iter().filter(|&&byte| {
-        let ends_cell = !is_quoted && byte == delimiter;
-        (is_quoted, can_open) =
-            if is_quoted { (byte != b'"', true) } else { (can_open && byte == b'"', ends_cell) };
-        ends_cell
-    });
-    row.len() >= CELLS_MAX && delimiters.nth(CELLS_MAX - 1).is_some()
+/// Keeps only one of the empty cells at the end of a line.
+fn without_padding(line: &[u8], delimiter: u8) -> &[u8] {
+    line.iter().rposition(|byte| *byte != delimiter).and_then(|last| line.get(..last + 2)).unwrap_or(line)
 }
 
 /// Splits rows into cells.
 struct Splitter {
-    delimiter: u8,
     parser: csv::Reader<VecDeque<u8>>,
     cells: csv::ByteRecord,
 }
 
 impl Splitter {
     fn new(delimiter: u8) -> Self {
-        let parser = csv::ReaderBuilder::new()
-            .delimiter(delimiter)
-            .has_headers(false)
-            .flexible(true)
-            .from_reader(VecDeque::new());
-        Self { delimiter, parser, cells: csv::ByteRecord::new() }
+        let mut parser =
+            csv::ReaderBuilder::new().delimiter(delimiter).flexible(true).from_reader(VecDeque::new());
+        // Without a header, the parser would keep two copies of the first row.
+        parser.set_byte_headers(csv::ByteRecord::new());
+        Self { parser, cells: csv::ByteRecord::new() }
     }
 
     fn split(&mut self, row: &[u8]) -> Result<&csv::ByteRecord, String> {
-        if has_too_many_cells(row, self.delimiter) {
-            return Err(format!("the row has more than {CELLS_MAX} cells: check its quotes and line ends"));
-        }
         self.parser.get_mut().extend(row.iter().chain(b"\n"));
         self.parser.read_byte_record(&mut self.cells).map_err(|error| format!("invalid CSV: {error}"))?;
         Ok(&self.cells)
@@ -108,8 +94,8 @@ impl Splitter {
 /// What a column of a file contains.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Content {
-    /// The cell with this number.
-    Cell(usize),
+    /// The cell with this number. The type is small because a header can have millions of cells.
+    Cell(u8),
     Encoding,
     Skipped,
     /// It has no name, so it must be empty.
@@ -129,7 +115,7 @@ impl Rows {
         Self {
             delimiter,
             splitter: Splitter::new(delimiter),
-            contents: (0..required(columns).len()).map(Content::Cell).collect(),
+            contents: (0..u8::MAX).take(required(columns).len()).map(Content::Cell).collect(),
         }
     }
 
@@ -141,16 +127,16 @@ impl Rows {
         line: &[u8],
     ) -> Result<Option<Self>, String> {
         let split = |delimiter| {
-            let cells = match Splitter::new(delimiter).split(line) {
-                Ok(cells) => cells.clone(),
-                Err(problem) => return Some(Err(problem)),
-            };
+            let mut splitter = Splitter::new(delimiter);
+            // A column without a name equals no column, except with `--columns`.
+            splitter.split(if skipped.is_intended { line } else { without_padding(line, delimiter) }).ok()?;
+            let cells = splitter.cells;
             let has_all =
                 required(columns).iter().all(|column| cells.iter().any(|cell| is_named(cell, &column.name)));
-            has_all.then_some(Ok((delimiter, cells)))
+            has_all.then_some((delimiter, cells))
         };
         let found = delimiter.map_or_else(|| DELIMITERS.into_iter().find_map(split), split);
-        let Some((delimiter, header)) = found.transpose()? else { return Ok(None) };
+        let Some((delimiter, header)) = found else { return Ok(None) };
         if header.iter().skip(1).any(|cell| cell.starts_with(b" ") && !is_blank(cell)) {
             return Err(
                 "a space follows a delimiter, and would become a part of each value: remove these spaces"
@@ -162,8 +148,8 @@ impl Rows {
             .all(|column| EXPORTED.iter().any(|name| is_named(column.name.as_bytes(), name)));
         let mut contents = Vec::new();
         for cell in &header {
-            let content = match columns.iter().position(|column| is_named(cell, &column.name)) {
-                Some(number) => Content::Cell(number),
+            let content = match columns.iter().zip(0_u8..).find(|(column, _)| is_named(cell, &column.name)) {
+                Some((_, number)) => Content::Cell(number),
                 None if is_like_export && is_named(cell, ENCODING) => Content::Encoding,
                 None if is_blank(cell) && !skipped.is_intended => Content::Nothing,
                 None => {
@@ -192,9 +178,11 @@ impl Rows {
         let contents = self.contents.iter().chain(std::iter::repeat(&Content::Nothing));
         for ((cell, content), number) in found.iter().zip(contents).zip(1_usize..) {
             match content {
-                Content::Cell(at) => {
-                    cells.iter_mut().skip(*at).take(1).for_each(|it| *it = Bytes::copy_from_slice(cell))
-                }
+                Content::Cell(at) => cells
+                    .iter_mut()
+                    .skip(usize::from(*at))
+                    .take(1)
+                    .for_each(|it| *it = Bytes::copy_from_slice(cell)),
                 Content::Encoding => encoding = cell,
                 Content::Nothing if !cell.is_empty() => {
                     return Err(format!(

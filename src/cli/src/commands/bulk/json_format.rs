@@ -5,8 +5,8 @@ use serde::de::IgnoredAny;
 use serde_json::Value;
 
 use super::{Cells, Column, Skipped, excerpt, names, required};
-use crate::input;
 use crate::output::{self, Encoding};
+use crate::{input, progress};
 
 /// The name in `--columns` for the whole object, unless that has such a field.
 const WHOLE: &str = ".";
@@ -65,13 +65,20 @@ pub(super) fn read(columns: &[Column], skipped: &mut Skipped, item: &[u8]) -> Re
     }
 }
 
-/// Returns the name and the value of a field as cells.
-pub(super) fn read_setting(field: &[u8]) -> Result<Cells, String> {
+/// Returns the name and the value of a field as cells, or `None` if it has no value.
+pub(super) fn read_setting(field: &[u8]) -> Result<Option<Cells>, String> {
     let mut field = std::str::from_utf8(field).map_err(|error| error.to_string())?;
     let (name, value) = take_value(&mut field).zip(take_value(&mut field)).ok_or("invalid JSON")?;
     let name: String = serde_json::from_str(name).map_err(|error| invalid(&error))?;
-    let value = text_of(&output::excerpt(name.as_bytes()), value)?;
-    Ok([name.into(), value.into(), Bytes::new()])
+    if value == "null" {
+        progress::notice(&format!(
+            "warning: skipped the setting {}, which is null",
+            excerpt(name.as_bytes())
+        ));
+        return Ok(None);
+    }
+    let value = text_of(&name, value)?;
+    Ok(Some([name.into(), value.into(), Bytes::new()]))
 }
 
 fn without_base64(name: &str) -> Option<&str> {

@@ -7,6 +7,7 @@ use std::io::{self, BufRead as _, BufReader, Read};
 
 use super::BadLine;
 use super::replay::Replay;
+use crate::progress;
 
 /// Maximum size of a line or row. In JSON, a value can be 6 times as large as its bytes.
 const LINE_BYTES_MAX: usize = 32 << 20;
@@ -114,15 +115,29 @@ impl<R: Read> Lines<R> {
         self.reader.buffer().split(|byte| b"\r\n".contains(byte)).next().unwrap_or_default()
     }
 
-    /// Returns the next line without its end, also if it is empty, and its number. In a file with LF, a lone CR is data.
+    /// Returns the next line without its LF or CRLF, also if it is empty, and its number.
     pub(super) fn next_plain(&mut self) -> Result<Option<(u64, Vec<u8>)>, BadLine> {
+        self.next_line(false)
+    }
+
+    /// Like [`Self::next_plain`], but in a file without LF, CR ends a line.
+    pub(super) fn next_of_yaml(&mut self) -> Result<Option<(u64, Vec<u8>)>, BadLine> {
+        self.next_line(true)
+    }
+
+    fn next_line(&mut self, can_end_with_cr: bool) -> Result<Option<(u64, Vec<u8>)>, BadLine> {
         let (line, mut text) = (self.line, Vec::new());
         let read = self.reader.by_ref().take(LINE_BYTES_MAX as u64 + 1).read_until(self.end, &mut text);
         let read = read.map_err(|error| unreadable(line, &error))?;
         let has_only_cr = line == 1 && text.last() != Some(&self.end) && text.contains(&b'\r');
-        if has_only_cr && self.rewind() {
+        if has_only_cr && can_end_with_cr && self.rewind() {
             self.end = b'\r';
-            return self.next_plain();
+            return self.next_of_yaml();
+        }
+        if has_only_cr {
+            progress::notice(
+                r"warning: the file has no LF, so it is one line: to split it at each CR, pipe it through `tr '\r' '\n'`",
+            );
         }
         if read > LINE_BYTES_MAX {
             return Err(BadLine { line, problem: TOO_LARGE.to_owned() });

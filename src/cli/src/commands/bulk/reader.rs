@@ -8,6 +8,7 @@ use super::csv_format::{Rows, has_one_cell};
 use super::format::{self, Layout, State};
 use super::lines::Lines;
 use super::{BadLine, Cells, Column, Record, Skipped, excerpt, json_format, names, required, yaml_format};
+use crate::progress;
 
 /// How a message refers to an entry.
 #[derive(Clone, Copy)]
@@ -32,7 +33,7 @@ pub(super) struct Reader<R> {
     first_line: u64,
     /// Neither an option nor a header names the delimiter, and no row has been read.
     is_delimiter_in_doubt: bool,
-    /// No entry has been read or skipped, so the file can still have another format.
+    /// No entry has been returned, so the file can still have another format.
     is_format_in_doubt: bool,
 }
 
@@ -56,7 +57,7 @@ impl<R: Read> Reader<R> {
             state,
             first_line,
             is_delimiter_in_doubt,
-            is_format_in_doubt: first_line <= 1,
+            is_format_in_doubt: true,
         })
     }
 
@@ -79,7 +80,12 @@ impl<R: Read> Reader<R> {
 
     pub(super) fn next(&mut self) -> Result<Option<Record>, BadLine> {
         let mut next = self.next_in_format();
-        if std::mem::take(&mut self.is_format_in_doubt)
+        let is_first = std::mem::take(&mut self.is_format_in_doubt);
+        if is_first && self.first_line > 1 {
+            if matches!(next, Ok(None)) || matches!(self.state, State::Start(_)) {
+                self.warn_of_skipped_document();
+            }
+        } else if is_first
             && next.is_err()
             && let Some(state) = format::second_choice(&self.layout, &self.columns, &mut self.lines)
         {
@@ -90,6 +96,16 @@ impl<R: Read> Reader<R> {
         self.lines.forget_start();
         self.skipped.report();
         next
+    }
+
+    /// Only warns, because a skipped object can also be the title of a file without entries.
+    fn warn_of_skipped_document(&mut self) {
+        if let Some(State::Document(_)) = format::second_choice(&self.layout, &self.columns, &mut self.lines)
+        {
+            progress::notice(
+                "warning: --from-line skipped the only document of the file: use --format document to skip items within it",
+            );
+        }
     }
 
     fn next_in_format(&mut self) -> Result<Option<Record>, BadLine> {
@@ -146,7 +162,7 @@ impl<R: Read> Reader<R> {
             _ if line < self.first_line => None,
             State::Plain => Some([Bytes::copy_from_slice(text), Bytes::new(), Bytes::new()]),
             _ if text.trim_ascii().is_empty() => None,
-            State::Document(document) if document.is_object() => Some(json_format::read_setting(text)?),
+            State::Document(document) if document.is_object() => json_format::read_setting(text)?,
             State::JsonLines | State::JsonItems | State::Document(_) => {
                 Some(json_format::read(&self.columns, &mut self.skipped, text)?)
             }
@@ -345,9 +361,9 @@ mod tests {
     }
 
     #[test]
-    fn cr_ends_plain_lines_only_in_a_file_without_lf() {
+    fn lone_cr_is_a_part_of_a_plain_line() {
         let plain = Layout { format: Some(Syntax::Lines), ..Layout::default() };
-        assert_eq!(values(plain.clone(), 2, "\u{feff}a\rb\r\rc\r").unwrap(), ["b", "", "c"]);
+        assert_eq!(values(plain.clone(), 1, "a\rb\r").unwrap(), ["a\rb\r"]);
         assert_eq!(values(plain, 1, "a\rb\nc\rd").unwrap(), ["a\rb", "c\rd"]);
     }
 
@@ -362,12 +378,10 @@ mod tests {
     }
 
     #[test]
-    fn cells_of_a_row_are_limited_but_quoted_delimiters_are_not() {
+    fn row_can_have_any_number_of_cells() {
         let commas = ",".repeat(1_000_000);
-        for file in [format!("value{commas}\n"), format!("value\na\"{commas}\n")] {
-            assert!(values(Layout::default(), 1, &file).unwrap_err().problem.contains("1000000 cells"));
-        }
-        assert_eq!(values(Layout::default(), 1, &format!("value\n\"\"\"{commas}\"\n")).unwrap().len(), 1);
+        assert_eq!(values(Layout::default(), 1, &format!("value{commas}\na{commas}\n")).unwrap(), ["a"]);
+        assert!(values(Layout::default(), 1, "value,,,\na,,b,\n").unwrap_err().problem.contains("no column"));
     }
 
     #[test]

@@ -53,7 +53,7 @@ impl Items {
     ) -> Result<Option<(u64, Vec<u8>)>, BadLine> {
         let (mut start, mut text, mut indentation) = (None, Vec::new(), None);
         while let Some((line, next)) =
-            self.ahead.take().map_or_else(|| lines.next_plain(), |ahead| Ok(Some(ahead)))?
+            self.ahead.take().map_or_else(|| lines.next_of_yaml(), |ahead| Ok(Some(ahead)))?
         {
             if start.is_some()
                 && (is_separator(&next) || (indentation.is_some() && item_at(&next) == indentation))
