@@ -51,8 +51,7 @@ pub(super) fn pack(contents: &mut Context<'_>) -> Outcome<()> {
     let (mut changes, mut key_bytes) = (Vec::with_capacity(PACKED_MAX), 0);
     for (position, (key, stored)) in records.iter().enumerate() {
         let subkey = keys::subkey(key);
-        let revision = i64::from_be_bytes(*subkey.first_chunk().ok_or_else(unreadable)?);
-        changes.push((revision, stored.get(1..).unwrap_or_default()));
+        decode(subkey, stored, &mut changes).ok_or_else(unreadable)?;
         contents.delete(Record::Change, subkey)?;
         key_bytes += stored.len();
         if changes.len() == PACKED_MAX || key_bytes >= PACKED_KEY_BYTES || position + 1 == records.len() {
@@ -174,11 +173,10 @@ fn unreadable() -> Failure {
     Failure::unreadable("change of a keyspace")
 }
 
-fn encode(changes: &[(i64, impl AsRef<[u8]>)]) -> Vec<u8> {
+fn encode(changes: &[Change]) -> Vec<u8> {
     let last = changes.last().map_or(0, |(revision, _)| *revision);
     let (mut stored, mut previous) = (vec![PACKED], &[][..]);
     for (revision, key) in changes {
-        let key = key.as_ref();
         let shared = key.iter().zip(previous).take_while(|(own, other)| own == other).count();
         let rest = key.get(shared..).unwrap_or_default();
         for number in [last.abs_diff(*revision), shared as u64, rest.len() as u64] {
