@@ -173,6 +173,7 @@ pub(super) fn get_again(contents: &View<'_>, found: Envelope) -> Outcome<Option<
     if found.message.is_some() {
         return get(contents, found.sequence);
     }
+    // The message is in `Payloads`, so a search misses in `Data` first. That can exceed the budget.
     contents.in_table(Table::Data).get(Record::Item, &found.sequence.to_be_bytes())?;
     let key = keys::data_inline(contents.primitive, Record::Item, &found.subkey);
     contents.environment.meter.charge(metered::finding(key.len()));
