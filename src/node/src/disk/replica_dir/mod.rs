@@ -480,6 +480,8 @@ impl ReplicaDir {
             let (key, value) = record.map_err(SnapshotError::from)?;
             writer.section(PAYLOADS_SECTION, &key, &value)?;
         }
+        // It would keep all changes in memory that expire during the slow part.
+        drop(history);
         while writer.step(SNAPSHOT_STEP_BYTES)? == Progress::More {
             pause();
         }
