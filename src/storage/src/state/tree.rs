@@ -9,10 +9,7 @@ use smallvec::SmallVec;
 use triomphe::Arc;
 
 use super::pair::Pair;
-use super::sorted::{PAIRS_MAX, Sorted};
-
-/// A node with fewer pairs is merged with a neighbor, unless it is the root.
-const PAIRS_MIN: usize = PAIRS_MAX / 4;
+use super::sorted::{PAIRS_MAX, PAIRS_MIN, Sorted};
 
 /// The set.
 #[derive(Clone, Default)]
@@ -39,10 +36,11 @@ impl Tree {
 
     pub(super) fn get(&self, key: &[u8]) -> Option<&Pair> {
         let mut node = &self.root;
-        while !node.is_leaf() {
-            node = node.children.get(node.position(key))?;
+        loop {
+            let found @ (Ok(at) | Err(at)) = node.sorted.search(key);
+            let Some(child) = node.children.get(at) else { return node.sorted.pairs().get(found.ok()?) };
+            node = child;
         }
-        node.sorted.pairs().get(node.sorted.search(key).ok()?)
     }
 
     /// Returns the previous pair with this key.
@@ -134,6 +132,7 @@ impl Node {
     }
 
     /// The number of pairs before a key. In a branch, that is the position of the key's child.
+    #[inline]
     fn position(&self, key: &[u8]) -> usize {
         self.sorted.search(key).unwrap_or_else(|at| at)
     }
@@ -143,7 +142,9 @@ impl Node {
         match self.children.get_mut(at) {
             Some(child) => {
                 let old = Arc::make_mut(child).insert(pair);
-                self.split_if_large(at);
+                if old.is_none() {
+                    self.split_if_large(at);
+                }
                 old
             }
             None if found.is_ok() => self.sorted.replace(at, pair),
