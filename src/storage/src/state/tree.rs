@@ -29,6 +29,9 @@ struct Node {
 /// The children that an iteration has not visited yet, for each branch from the root down.
 type Path<'a> = SmallVec<[Iter<'a, Arc<Node>>; 4]>;
 
+/// The position of a pair in each node from the root down, until the tree changes.
+pub(super) type Position = SmallVec<[u8; 16]>;
+
 impl Tree {
     pub(super) const fn len(&self) -> usize {
         self.len
@@ -41,6 +44,21 @@ impl Tree {
             let Some(child) = node.children.get(at) else { return node.sorted.pairs().get(found.ok()?) };
             node = child;
         }
+    }
+
+    /// The first pair from a key on. Appends its position to an empty one.
+    pub(super) fn first_from(&self, key: &[u8], position: &mut Position) -> Option<&Pair> {
+        self.root.first_from(key, position)
+    }
+
+    /// Replaces the pair at a position by one with the same key.
+    pub(super) fn replace(&mut self, position: &Position, pair: Pair) -> Option<Pair> {
+        let (last, branches) = position.split_last()?;
+        let mut node = Arc::make_mut(&mut self.root);
+        for at in branches {
+            node = Arc::make_mut(node.children.get_mut(usize::from(*at))?);
+        }
+        node.sorted.replace(usize::from(*last), pair)
     }
 
     /// Returns the previous pair with this key.
@@ -135,6 +153,22 @@ impl Node {
     #[inline]
     fn position(&self, key: &[u8]) -> usize {
         self.sorted.search(key).unwrap_or_else(|at| at)
+    }
+
+    fn first_from(&self, key: &[u8], position: &mut Position) -> Option<&Pair> {
+        // A bound can be greater than the last key of its child.
+        for at in self.position(key)..self.len() + 1 {
+            position.push(at as u8);
+            let first = match self.children.get(at) {
+                Some(child) => child.first_from(key, position),
+                None => self.sorted.pairs().get(at),
+            };
+            if first.is_some() {
+                return first;
+            }
+            position.pop();
+        }
+        None
     }
 
     fn insert(&mut self, pair: Pair) -> Option<Pair> {
@@ -236,6 +270,11 @@ mod tests {
         assert!(tree.clone().into_pairs().map(|pair| decode(&pair)).eq(model.iter().map(copy)));
         for key in (0..=u8::MAX).map(key).chain([vec![], vec![1; 7], vec![9]]) {
             assert_eq!(tree.get(&key).map(decode), model.get_key_value(&key).map(copy));
+            let mut position = Position::new();
+            let first = tree.first_from(&key, &mut position);
+            assert_eq!(first.map(decode), model.range(key.clone()..).next().map(copy));
+            let replaced = first.and_then(|first| tree.clone().replace(&position, first.clone()));
+            assert_eq!(replaced.as_ref().map(decode), first.map(decode));
             assert!(tree.ascending(&key).map(decode).eq(model.range(key.clone()..).map(copy)));
             assert!(tree.descending(Some(&key)).map(decode).eq(model.range(..key).rev().map(copy)));
         }

@@ -6,7 +6,7 @@
 use super::page::{self, Cursor, Page};
 use super::place::Encoded;
 use crate::state::pair::Pair;
-use crate::state::tree::Tree;
+use crate::state::tree::{Position, Tree};
 use crate::state::{Blob, Fault, KeyRange};
 
 /// A page is split if it would have more entries, or more bytes in its keys.
@@ -32,24 +32,31 @@ impl Index {
 
     /// Sets or removes the place of a key. Returns the previous one.
     pub(super) fn set(&mut self, key: &[u8], place: Option<&[u8]>) -> Result<Option<Encoded>, Fault> {
-        let stored = self.page_from(key).or_else(|| self.pages.descending(None).next()).cloned();
-        let cursor = stored.as_ref().map(|stored| Cursor::seek(stored, key));
+        let mut position = Position::new();
+        let around = self.pages.first_from(key, &mut position);
+        let stored = around.or_else(|| self.pages.descending(None).next());
+        let cursor = stored.map(|stored| Cursor::seek(stored, key));
         let old = cursor.as_ref().and_then(Cursor::place).map(Encoded::from_slice);
         let has_space = |(entries, bytes)| entries < SPLIT_ENTRIES && bytes + key.len() <= SPLIT_KEY_BYTES;
         let changed = match (cursor, place) {
             (_, None) if old.is_none() => return Ok(None),
             (Some(cursor), None) => cursor.remove()?,
-            (Some(cursor), Some(place))
-                if old.is_some() || stored.as_ref().map(page::size).is_some_and(has_space) =>
-            {
+            (Some(cursor), Some(place)) if old.is_some() || stored.map(page::size).is_some_and(has_space) => {
                 Some(cursor.set(place)?)
             }
             _ => None,
         };
-        let pages = match changed {
-            Some(changed) => [None, Some(changed)],
-            None => rebuild(stored.as_ref(), key, place)?,
-        };
+        match changed {
+            // The key of the page stays.
+            Some(changed) if around.is_some() => drop(self.pages.replace(&position, changed)),
+            Some(changed) => self.replace_page(stored.cloned(), [None, Some(changed)]),
+            None => self.replace_page(stored.cloned(), rebuild(stored, key, place)?),
+        }
+        self.len = self.len + usize::from(place.is_some()) - usize::from(old.is_some());
+        Ok(old)
+    }
+
+    fn replace_page(&mut self, stored: Option<Pair>, pages: [Option<Pair>; 2]) {
         let [_, last] = pages.each_ref().map(|page| page.as_ref().map(Pair::key_slice));
         if let Some(outdated) = stored.as_ref().map(Pair::key_slice).filter(|key| Some(*key) != last) {
             self.pages.remove(outdated);
@@ -57,8 +64,6 @@ impl Index {
         for page in pages.into_iter().flatten() {
             self.pages.insert(page);
         }
-        self.len = self.len + usize::from(place.is_some()) - usize::from(old.is_some());
-        Ok(old)
     }
 
     /// The entries in a range, in ascending order.
@@ -101,7 +106,7 @@ impl Index {
 
     /// The first page that does not end before a key.
     fn page_from(&self, key: &[u8]) -> Option<&Pair> {
-        self.pages.ascending(key).next()
+        self.pages.first_from(key, &mut Position::new())
     }
 }
 
