@@ -10,6 +10,7 @@
 //! - Taking a snapshot is O(1), and a snapshot never changes.
 //! - Every access can [`Fault`], because the state is not necessarily in memory.
 
+mod buffer;
 mod chunk_dir;
 pub(crate) mod file_table;
 mod hash;

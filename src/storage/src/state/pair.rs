@@ -3,10 +3,10 @@
 use std::fmt;
 use std::ops::{Deref, Range};
 
-use smallvec::SmallVec;
 use triomphe::ThinArc;
 
 use super::Fault;
+use super::buffer::Buffer;
 
 /// A value of this size keeps its hash, which adds less than 2 % to it.
 const HASHED_BYTES_MIN: usize = 1_024;
@@ -31,8 +31,7 @@ impl Pair {
         if key.is_empty() || value.is_empty() {
             return Self::from_joined(key.len(), if key.is_empty() { value } else { key });
         }
-        let mut joined = SmallVec::<[u8; 512]>::new();
-        joined.reserve_exact(key.len() + value.len());
+        let mut joined = Buffer::<512>::new();
         joined.extend_from_slice(key);
         joined.extend_from_slice(value);
         Self::from_joined(key.len(), &joined)

@@ -9,6 +9,7 @@ use std::ops::Range;
 use smallvec::SmallVec;
 
 use crate::fields::{Fields, write_varint};
+use crate::state::buffer::Buffer;
 use crate::state::pair::{Pair, shared_bytes};
 use crate::state::{Blob, Fault, KeyRange};
 
@@ -19,7 +20,7 @@ pub(super) const ENTRIES_MAX: usize = 32;
 const ENTRY_BYTES: usize = 96;
 
 /// The key of a page, followed by its encoded entries.
-type Encoded = SmallVec<[u8; 2_048]>;
+type Encoded = Buffer<1_536>;
 
 /// A decoded key.
 type Key = SmallVec<[u8; ENTRY_BYTES]>;
@@ -63,8 +64,15 @@ impl<'a> Entry<'a> {
     }
 
     fn write(self, into: &mut Encoded) {
-        for length in [self.shared, self.rest.len(), self.place.len()] {
-            write_varint(length as u64, into);
+        let (shared, rest, place) = (self.shared, self.rest.len(), self.place.len());
+        if (shared | rest | place) < 0x80 {
+            into.extend_from_slice(&[shared as u8, rest as u8, place as u8]);
+        } else {
+            let mut lengths = SmallVec::<[u8; 16]>::new();
+            for length in [shared, rest, place] {
+                write_varint(length as u64, &mut lengths);
+            }
+            into.extend_from_slice(&lengths);
         }
         into.extend_from_slice(self.rest);
         into.extend_from_slice(self.place);
@@ -215,7 +223,8 @@ impl<'a, 'k> Cursor<'a, 'k> {
 
     /// The page with this place for the key.
     pub(super) fn set(&self, place: &[u8]) -> Result<Pair, Fault> {
-        let (mut encoded, mut before) = (Encoded::new(), Fields(self.before));
+        let mut encoded = Encoded::new();
+        let mut before = Fields(self.before);
         // After the last entry, the key becomes that of the page.
         let page_key = if self.entry.is_some() { self.page.key_slice() } else { self.key };
         encoded.extend_from_slice(page_key);
@@ -308,7 +317,8 @@ impl<'a> Page<'a> {
 /// The page with these entries, unless there are none.
 pub(super) fn encode(entries: &[(&[u8], &[u8])]) -> Result<Option<Pair>, Fault> {
     let Some((last, _)) = entries.last() else { return Ok(None) };
-    let (mut encoded, mut previous) = (Encoded::new(), *last);
+    let mut encoded = Encoded::new();
+    let mut previous = *last;
     encoded.extend_from_slice(last);
     for (key, place) in entries {
         let (shared, rest) = key.split_at(shared_bytes(key, previous));
