@@ -113,9 +113,14 @@ impl Index {
 /// The pages that replace a page: its halves with a new key, or what is left without a key.
 fn rebuild(stored: Option<&Pair>, key: &[u8], place: Option<&[u8]>) -> Result<[Option<Pair>; 2], Fault> {
     let decoded = stored.map(Page::decode);
-    let mut entries: Vec<_> = decoded.iter().flat_map(Page::entries).filter(|(own, _)| *own != key).collect();
-    if let Some(place) = place {
-        entries.insert(entries.partition_point(|(own, _)| *own < key), (key, place));
+    let mut entries = Vec::with_capacity(page::ENTRIES_MAX + 1);
+    if let Some(decoded) = &decoded {
+        entries.extend(decoded.entries());
+    }
+    let at = entries.partition_point(|(own, _)| *own < key);
+    match place {
+        Some(place) => entries.insert(at, (key, place)),
+        None => entries.retain(|(own, _)| *own != key),
     }
     let (first, second) = entries.split_at(place.map_or(0, |_| entries.len() / 2));
     Ok([page::encode(first)?, page::encode(second)?])

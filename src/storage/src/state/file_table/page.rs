@@ -57,6 +57,19 @@ impl<'a> Entry<'a> {
         Some((lengths, fields))
     }
 
+    /// Passes entries with short lengths, but not the last one, while a condition holds for the number of shared bytes and the first
+    /// other byte. This costs half as much as to read them.
+    #[inline(always)]
+    fn skip(fields: &mut Fields<'a>, skips: impl Fn(usize, Option<u8>) -> bool) {
+        while let &[shared, rest, place, first, ..] = fields.0
+            && (shared | rest | place) < 0x80
+            && skips(shared.into(), (rest > 0).then_some(first))
+            && let Some(after @ [_, ..]) = fields.0.get(3 + usize::from(rest) + usize::from(place)..)
+        {
+            fields.0 = after;
+        }
+    }
+
     /// Replaces the previous key by that of this entry.
     fn decode_key(self, key: &mut Key) {
         key.truncate(self.shared);
@@ -125,6 +138,7 @@ fn split_last(page: &Pair) -> Option<(&[u8], Entry<'_>)> {
     let all = page.value_slice();
     let mut fields = Fields(all);
     loop {
+        Entry::skip(&mut fields, |_, _| true);
         let start = all.len() - fields.0.len();
         let entry = Entry::read(&mut fields)?;
         if fields.0.is_empty() {
@@ -196,6 +210,8 @@ impl<'a, 'k> Cursor<'a, 'k> {
             if entry.is_none() || order != Ordering::Less {
                 return Self { page, key, before, shared_before, entry, shared, after: fields.0 };
             }
+            let own = key.get(shared).copied();
+            Entry::skip(&mut fields, |same, first| same > shared || (same == shared && first < own));
         }
     }
 
