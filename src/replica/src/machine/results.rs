@@ -179,15 +179,13 @@ impl Results {
         range: KeyRange,
     ) -> Result<(), Fault> {
         let Some(bytes) = self.bytes.get_mut(&session) else { return Ok(()) };
-        let deleted: Vec<_> = store.scan(Table::Results, range).collect::<Result<_, _>>()?;
-        for (key, value) in deleted {
-            store.delete(Table::Results, &key)?;
-            let referenced = request_of(&key).and_then(|request| self.referenced.remove_entry(&request));
+        store.delete_pairs(Table::Results, range, &mut |key, value| {
+            let referenced = request_of(key).and_then(|request| self.referenced.remove_entry(&request));
             let referenced_bytes = referenced.map_or(0, |(_, bytes)| bytes);
             self.released.extend(referenced.map(|(request, _)| request));
             self.referenced_bytes -= referenced_bytes;
-            *bytes = bytes.saturating_sub(pair_bytes(Table::Results, &key, &value) + referenced_bytes);
-        }
+            *bytes = bytes.saturating_sub(pair_bytes(Table::Results, key, value) + referenced_bytes);
+        })?;
         if *bytes == 0 {
             self.bytes.remove(&session);
         }

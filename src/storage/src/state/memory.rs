@@ -6,8 +6,8 @@ use super::pair::Pair;
 use super::sizes::{Size, Sizes};
 use super::tree::Tree;
 use super::{
-    ArchivedPairs, Blob, ChunkDir, Fault, FileTables, KeyRange, Piece, Scan, StateHash, StateRead,
-    StateSnapshot, StateStore, Table, hash, pair_bytes, read_and_write,
+    ArchivedPairs, Blob, ChunkDir, Deleted, Fault, FileTables, KeyRange, Piece, Scan, StateHash, StateRead,
+    StateSnapshot, StateStore, Table, hash, pair_bytes, read_and_write, scan_and_delete,
 };
 
 /// A [`StateStore`] in memory. With a directory, it keeps the older values of [some tables](Table::is_in_files) in files. A
@@ -72,6 +72,14 @@ impl MemoryStore {
     /// Creates an empty store that keeps objects, past versions and messages in a directory.
     pub fn with_chunks_in(dir: Arc<ChunkDir>) -> Self {
         Self { files: FileTables::new(Some(dir)), ..Self::default() }
+    }
+
+    /// Removes a pair from the hash and the size.
+    #[inline(always)]
+    fn subtract(&mut self, table: Table, old: &Pair) {
+        let (key, value) = (old.key_slice(), old.value_slice());
+        self.hash.remove_hash(old.kept_hash().unwrap_or_else(|| hash::pair(table, key, value)));
+        self.bytes -= pair_bytes(table, key, value);
     }
 }
 
@@ -197,9 +205,7 @@ impl StateStore for MemoryStore {
             None => tree.remove(key),
         };
         if let Some(old) = &old {
-            let value = old.value_slice();
-            self.hash.remove_hash(old.kept_hash().unwrap_or_else(|| hash::pair(table, key, value)));
-            self.bytes -= pair_bytes(table, key, value);
+            self.subtract(table, old);
         }
         if table == Table::Data {
             self.sizes.change(
@@ -210,6 +216,22 @@ impl StateStore for MemoryStore {
             );
         }
         Ok(old.as_ref().map(Pair::value))
+    }
+
+    fn delete_pairs(&mut self, table: Table, range: KeyRange, deleted: Deleted<'_>) -> Result<(), Fault> {
+        let Some(tree) = self.tables.get_mut(table) else {
+            return scan_and_delete(self, table, range, deleted);
+        };
+        for old in tree.remove_range(&range) {
+            let (key, value) = (old.key_slice(), old.value_slice());
+            self.writes += 1;
+            self.subtract(table, &old);
+            if table == Table::Data {
+                self.sizes.change(table, key, Some(value.len()), None);
+            }
+            deleted(key, value);
+        }
+        Ok(())
     }
 
     fn writes(&self) -> u64 {

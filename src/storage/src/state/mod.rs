@@ -257,6 +257,15 @@ pub trait StateStore: StateRead + Send {
         read_and_write(self, table, key, value)
     }
 
+    /// Internal: removes the pairs in a range, and passes each key and value to `deleted`, in key order.
+    ///
+    /// # Errors
+    /// [`Fault`] if the engine cannot read or write.
+    #[doc(hidden)]
+    fn delete_pairs(&mut self, table: Table, range: KeyRange, deleted: Deleted<'_>) -> Result<(), Fault> {
+        scan_and_delete(self, table, range, deleted)
+    }
+
     /// Ends an atomic step. After a crash, a persistent engine contains all writes since the previous commit, or none
     /// of them.
     ///
@@ -313,6 +322,24 @@ fn read_and_write(
         None => store.delete(table, key)?,
     };
     Ok(old)
+}
+
+/// Receives the key and the value of a deleted pair.
+type Deleted<'a> = &'a mut dyn FnMut(&[u8], &[u8]);
+
+/// [`StateStore::delete_pairs`] with a search for each pair.
+fn scan_and_delete(
+    store: &mut (impl StateStore + ?Sized),
+    table: Table,
+    range: KeyRange,
+    deleted: Deleted<'_>,
+) -> Result<(), Fault> {
+    let pairs: Vec<_> = store.scan(table, range).collect::<Result<_, _>>()?;
+    for (key, value) in pairs {
+        store.delete(table, &key)?;
+        deleted(&key, &value);
+    }
+    Ok(())
 }
 
 /// The content of a store at one moment.

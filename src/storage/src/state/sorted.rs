@@ -4,6 +4,7 @@
 //! bytes of each key after the prefix that all keys share.
 
 use std::cmp::Ordering;
+use std::ops::Range;
 
 use smallvec::SmallVec;
 
@@ -113,6 +114,12 @@ impl Sorted {
             self.pairs.insert(at, pair);
             *self = Self::new(std::mem::take(&mut self.pairs));
         }
+    }
+
+    pub(super) fn drain(&mut self, range: Range<usize>) -> impl Iterator<Item = Pair> {
+        self.heads.copy_within(range.end.., range.start);
+        self.heads.split_at_mut(HEADS - range.len()).1.fill(u32::MAX);
+        self.pairs.drain(range)
     }
 
     pub(super) fn remove(&mut self, at: usize) -> Pair {

@@ -8,6 +8,7 @@ use std::slice::Iter;
 use smallvec::SmallVec;
 use triomphe::Arc;
 
+use super::KeyRange;
 use super::pair::Pair;
 use super::sorted::{PAIRS_MAX, PAIRS_MIN, Sorted};
 
@@ -74,12 +75,38 @@ impl Tree {
     }
 
     pub(super) fn remove(&mut self, key: &[u8]) -> Option<Pair> {
-        let old = Arc::make_mut(&mut self.root).remove(key)?;
+        let old = self.shrink_leaf(key, |leaf, found| Some(leaf.remove(found.ok()?)))?;
+        self.len -= 1;
+        Some(old)
+    }
+
+    /// Removes the pairs in a range, and returns them in ascending order.
+    pub(super) fn remove_range(&mut self, range: &KeyRange) -> Vec<Pair> {
+        let mut removed = Vec::new();
+        while let Some(first) = self.first_from(range.start(), &mut Position::new()).cloned()
+            && range.ends_after(first.key_slice())
+        {
+            self.shrink_leaf(first.key_slice(), |leaf, (Ok(start) | Err(start))| {
+                let end =
+                    range.end().map_or(leaf.pairs().len(), |end| leaf.search(end).unwrap_or_else(|at| at));
+                removed.extend(leaf.drain(start..end));
+            });
+        }
+        self.len -= removed.len();
+        removed
+    }
+
+    /// Calls `remove` with the leaf of a key and the result of the search in it. Then merges small nodes.
+    fn shrink_leaf<T>(
+        &mut self,
+        key: &[u8],
+        remove: impl FnOnce(&mut Sorted, Result<usize, usize>) -> T,
+    ) -> T {
+        let old = Arc::make_mut(&mut self.root).shrink_leaf(key, remove);
         if let [only] = self.root.children.as_slice() {
             self.root = only.clone();
         }
-        self.len -= 1;
-        Some(old)
+        old
     }
 
     /// The pairs from a key on, in ascending order.
@@ -189,10 +216,14 @@ impl Node {
         }
     }
 
-    fn remove(&mut self, key: &[u8]) -> Option<Pair> {
+    fn shrink_leaf<T>(
+        &mut self,
+        key: &[u8],
+        remove: impl FnOnce(&mut Sorted, Result<usize, usize>) -> T,
+    ) -> T {
         let found @ (Ok(at) | Err(at)) = self.sorted.search(key);
-        let Some(child) = self.children.get_mut(at) else { return Some(self.sorted.remove(found.ok()?)) };
-        let old = Arc::make_mut(child).remove(key);
+        let Some(child) = self.children.get_mut(at) else { return remove(&mut self.sorted, found) };
+        let old = Arc::make_mut(child).shrink_leaf(key, remove);
         if child.len() < PAIRS_MIN {
             self.merge_with_next(at.min(self.len() - 1));
         }

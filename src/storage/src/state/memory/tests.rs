@@ -112,6 +112,31 @@ proptest! {
 }
 
 #[test]
+fn deletion_of_a_range_equals_that_of_each_pair() {
+    let (mut full, table, key) = (MemoryStore::default(), Table::Data, u128::to_be_bytes);
+    for number in 0..200 {
+        full.put(table, &key(number * 77 % 200), &key(number)).unwrap();
+    }
+    let bounds = [0, 1, 9, 60, 130, 199, 200].map(key);
+    let ranges = bounds.into_iter().flat_map(|start| bounds.map(|end| KeyRange::between(start, end)));
+    for range in ranges.chain([KeyRange::all()]) {
+        let [fast, plain] = [true, false].map(|is_fast| {
+            let (mut store, mut pairs) = (full.clone(), Vec::new());
+            let deleted: Deleted<'_> = &mut |key, value| pairs.push([key, value].concat());
+            if is_fast {
+                store.delete_pairs(table, range.clone(), deleted).unwrap();
+            } else {
+                scan_and_delete(&mut store, table, range.clone(), deleted).unwrap();
+            }
+            let sums = (store.hash(), store.len(), store.bytes(), store.writes(), store.size(table, &[]));
+            let left: Vec<_> = (0..200).map(|number| store.replace(table, &key(number), None)).collect();
+            (pairs, sums, left)
+        });
+        assert_eq!(fast, plain, "{range:?}");
+    }
+}
+
+#[test]
 fn snapshot_is_isolated_from_later_writes() {
     for table in [Table::Data, Table::Chunks] {
         let (mut store, dir) = on_disk();
