@@ -17,7 +17,14 @@ type Bytes = ThinArc<Lengths, u8>;
 #[derive(Clone, Copy)]
 struct Lengths {
     key: u32,
-    hash: u32,
+    hash: u8,
+    /// For a page of an index: its entries and the bytes of their keys. No entries if they are not known.
+    entries: u8,
+    entry_keys: u16,
+}
+
+impl Lengths {
+    const NONE: Self = Self { key: 0, hash: 0, entries: 0, entry_keys: 0 };
 }
 
 /// A key and its value.
@@ -39,8 +46,11 @@ impl Pair {
 
     /// As [`Pair::new`], from a key that is followed by its value.
     #[inline]
-    pub(super) fn from_joined(key_bytes: usize, joined: &[u8]) -> Result<Self, Fault> {
-        Ok(Self(ThinArc::from_header_and_slice(Lengths { key: key_length(key_bytes)?, hash: 0 }, joined)))
+    fn from_joined(key_bytes: usize, joined: &[u8]) -> Result<Self, Fault> {
+        Ok(Self(ThinArc::from_header_and_slice(
+            Lengths { key: key_length(key_bytes)?, ..Lengths::NONE },
+            joined,
+        )))
     }
 
     /// As [`Pair::new`]. A large pair keeps its hash, so that its removal does not read the value.
@@ -50,9 +60,23 @@ impl Pair {
             return Self::new(key, value);
         }
         let hash = hash.to_le_bytes();
-        let lengths = Lengths { key: key_length(key.len())?, hash: hash.len() as u32 };
+        let lengths = Lengths { key: key_length(key.len())?, hash: hash.len() as u8, ..Lengths::NONE };
         let joined: Vec<u8> = [key, value, hash.as_slice()].concat();
         Ok(Self(ThinArc::from_header_and_slice(lengths, &joined)))
+    }
+
+    /// As [`Pair::from_joined`], for a page of an index. Keeps the number of its entries and the bytes of their keys, if they fit.
+    pub(super) fn page(key_bytes: usize, joined: &[u8], size: (usize, usize)) -> Result<Self, Fault> {
+        let (entries, entry_keys) =
+            u8::try_from(size.0).ok().zip(u16::try_from(size.1).ok()).unwrap_or_default();
+        let lengths = Lengths { key: key_length(key_bytes)?, hash: 0, entries, entry_keys };
+        Ok(Self(ThinArc::from_header_and_slice(lengths, joined)))
+    }
+
+    /// The size of a page, if it has kept it.
+    pub(super) fn kept_size(&self) -> Option<(usize, usize)> {
+        let Lengths { entries, entry_keys, .. } = self.0.header.header;
+        (entries > 0).then_some((entries.into(), entry_keys.into()))
     }
 
     /// The hash, if the pair has kept it.
@@ -62,7 +86,10 @@ impl Pair {
 
     /// A copy that does not keep the value in memory.
     pub(super) fn without_value(&self) -> Self {
-        Self(ThinArc::from_header_and_slice(Lengths { hash: 0, ..self.0.header.header }, self.key_slice()))
+        Self(ThinArc::from_header_and_slice(
+            Lengths { key: self.0.header.header.key, ..Lengths::NONE },
+            self.key_slice(),
+        ))
     }
 
     fn end_of_key(&self) -> usize {

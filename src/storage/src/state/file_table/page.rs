@@ -106,6 +106,11 @@ impl<'a> Entry<'a> {
 
 /// The number of entries in a page, and the size of their whole keys.
 pub(super) fn size(page: &Pair) -> (usize, usize) {
+    page.kept_size().unwrap_or_else(|| count(page))
+}
+
+#[cold]
+fn count(page: &Pair) -> (usize, usize) {
     let mut fields = Fields(page.value_slice());
     let entries = std::iter::from_fn(|| Entry::read(&mut fields));
     entries.fold((0, 0), |(count, bytes), entry| (count + 1, bytes + entry.shared + entry.rest.len()))
@@ -257,7 +262,8 @@ impl<'a, 'k> Cursor<'a, 'k> {
             next.write_sharing(self.shared, page_key, &mut encoded);
         }
         encoded.extend_from_slice(self.after);
-        Pair::from_joined(page_key.len(), &encoded)
+        let ((entries, bytes), added) = (size(self.page), usize::from(self.found().is_none()));
+        Pair::page(page_key.len(), &encoded, (entries + added, bytes + added * self.key.len()))
     }
 
     /// The page without the key. `None` if the page does not have it, or ends with it.
@@ -269,7 +275,8 @@ impl<'a, 'k> Cursor<'a, 'k> {
         encoded.extend_from_slice(self.before);
         next.write_sharing(next.shared.min(removed.shared), self.key, &mut encoded);
         encoded.extend_from_slice(after.0);
-        Pair::from_joined(self.page.key_slice().len(), &encoded).map(Some)
+        let (entries, bytes) = size(self.page);
+        Pair::page(self.page.key_slice().len(), &encoded, (entries - 1, bytes - self.key.len())).map(Some)
     }
 }
 
@@ -341,7 +348,8 @@ pub(super) fn encode(entries: &[(&[u8], &[u8])]) -> Result<Option<Pair>, Fault> 
         Entry { shared: shared.len(), rest, place }.write(&mut encoded);
         previous = key;
     }
-    Pair::from_joined(last.len(), &encoded).map(Some)
+    let size = (entries.len(), entries.iter().map(|(key, _)| key.len()).sum());
+    Pair::page(last.len(), &encoded, size).map(Some)
 }
 
 #[cfg(test)]
@@ -394,6 +402,7 @@ mod tests {
                 }
                 let expected = model.iter().map(|(key, place)| (key.as_slice(), place.as_slice()));
                 prop_assert!(Page::checked(&page, None).unwrap().entries().eq(expected));
+                prop_assert_eq!(size(&page), count(&page));
                 prop_assert_eq!(size(&page), (model.len(), model.keys().map(Vec::len).sum()));
             }
         }
