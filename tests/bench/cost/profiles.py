@@ -12,7 +12,7 @@ CLOCKS = "libfaketime"
 # The store is a trait object, so the compiler does not inline the calls from other crates.
 STORE = re.compile(r"<?synod_storage::")
 STORE_READ = re.compile(r"<?synod_storage::.*StateRead>?::(get|scan|scan_back|keys|last_archived|last_key|piece)")
-STORE_WRITE = re.compile(r"<?synod_storage::.*StateStore>?::(put|delete|replace)")
+STORE_WRITE = re.compile(r"<?synod_storage::.*StateStore>?::(put|delete|delete_pairs|replace)")
 
 
 @dataclass
