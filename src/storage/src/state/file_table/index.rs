@@ -110,18 +110,13 @@ impl Index {
     }
 }
 
-/// The pages that replace a page: its halves with a new key, or what is left without a key.
+/// The pages that replace a page: its halves with a new key, or what is left without its last key.
 fn rebuild(stored: Option<&Pair>, key: &[u8], place: Option<&[u8]>) -> Result<[Option<Pair>; 2], Fault> {
-    let decoded = stored.map(Page::decode);
-    let mut entries = Vec::with_capacity(page::ENTRIES_MAX + 1);
-    if let Some(decoded) = &decoded {
-        entries.extend(decoded.entries());
-    }
-    let at = entries.partition_point(|(own, _)| *own < key);
-    match place {
-        Some(place) => entries.insert(at, (key, place)),
-        None => entries.retain(|(own, _)| *own != key),
-    }
-    let (first, second) = entries.split_at(place.map_or(0, |_| entries.len() / 2));
-    Ok([page::encode(first)?, page::encode(second)?])
+    let Some(stored) = stored else {
+        return Ok([None, page::encode(place.map(|place| (key, place)).as_slice())?]);
+    };
+    let (entries, _) = page::size(stored);
+    let Some(place) = place else { return Ok([None, page::part(stored, 0..entries - 1)?]) };
+    let (whole, entries) = (Cursor::seek(stored, key).set(place)?, entries + 1);
+    Ok([page::part(&whole, 0..entries / 2)?, page::part(&whole, entries / 2..entries)?])
 }

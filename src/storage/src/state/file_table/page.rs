@@ -23,7 +23,7 @@ const ENTRY_BYTES: usize = 96;
 type Encoded = Buffer<1_536>;
 
 /// A decoded key.
-type Key = SmallVec<[u8; ENTRY_BYTES]>;
+type Key = Buffer<ENTRY_BYTES>;
 
 /// An entry as it is stored.
 #[derive(Clone, Copy)]
@@ -71,11 +71,13 @@ impl<'a> Entry<'a> {
     }
 
     /// Replaces the previous key by that of this entry.
+    #[inline(always)]
     fn decode_key(self, key: &mut Key) {
         key.truncate(self.shared);
         key.extend_from_slice(self.rest);
     }
 
+    #[inline(always)]
     fn write(self, into: &mut Encoded) {
         let (shared, rest, place) = (self.shared, self.rest.len(), self.place.len());
         if (shared | rest | place) < 0x80 {
@@ -123,13 +125,22 @@ pub(super) struct Entries<'a> {
     rest: Fields<'a>,
 }
 
+impl<'a> Entries<'a> {
+    /// Decodes the next key, and returns its place.
+    #[inline(always)]
+    fn advance(&mut self) -> Option<&'a [u8]> {
+        let entry = Entry::read(&mut self.rest)?;
+        entry.decode_key(&mut self.key);
+        Some(entry.place)
+    }
+}
+
 impl<'a> Iterator for Entries<'a> {
     type Item = (Blob, &'a [u8]);
 
     fn next(&mut self) -> Option<Self::Item> {
-        let entry = Entry::read(&mut self.rest)?;
-        entry.decode_key(&mut self.key);
-        Some((Pair::new(&self.key, &[]).ok()?.key(), entry.place))
+        let place = self.advance()?;
+        Some((Pair::new(&self.key, &[]).ok()?.key(), place))
     }
 }
 
@@ -280,6 +291,25 @@ impl<'a, 'k> Cursor<'a, 'k> {
     }
 }
 
+/// The page with the entries at these positions of another one, unless there are none. Encodes only the first one anew.
+pub(super) fn part(page: &Pair, positions: Range<usize>) -> Result<Option<Pair>, Fault> {
+    let mut entries = entries(page);
+    let first = std::iter::from_fn(|| entries.advance()).take(positions.end).nth(positions.start);
+    let Some(place) = first else { return Ok(None) };
+    let (first, later) = (Key::from_slice(&entries.key), entries.rest.0);
+    let mut key_bytes = first.len();
+    for _ in 1..positions.len() {
+        entries.advance();
+        key_bytes += entries.key.len();
+    }
+    let (shared, rest) = first.split_at(shared_bytes(&first, &entries.key));
+    let mut encoded = Encoded::new();
+    encoded.extend_from_slice(&entries.key);
+    Entry { shared: shared.len(), rest, place }.write(&mut encoded);
+    encoded.extend_from_slice(later.split_at(later.len() - entries.rest.0.len()).0);
+    Pair::page(entries.key.len(), &encoded, (positions.len(), key_bytes)).map(Some)
+}
+
 /// A decoded page.
 pub(super) struct Page<'a> {
     keys: Vec<u8>,
@@ -404,6 +434,20 @@ mod tests {
                 prop_assert!(Page::checked(&page, None).unwrap().entries().eq(expected));
                 prop_assert_eq!(size(&page), count(&page));
                 prop_assert_eq!(size(&page), (model.len(), model.keys().map(Vec::len).sum()));
+            }
+        }
+    }
+
+    #[test]
+    fn part_equals_the_page_of_its_entries() {
+        let content = |page: Pair| (page.key(), page.value(), size(&page));
+        for step in [1, 20, 70] {
+            let keys: Vec<_> = (0..12).map(|at| vec![at / 4; usize::from(at % 4 + 1) * step]).collect();
+            let entries: Vec<_> = keys.iter().map(|key| (&key[..], &key[1..])).collect();
+            let page = encode(&entries).unwrap().unwrap();
+            for positions in (0..=12).flat_map(|end| (0..=end).map(move |start| start..end)) {
+                let plain = encode(&entries[positions.clone()]).unwrap();
+                assert_eq!(part(&page, positions).unwrap().map(content), plain.map(content));
             }
         }
     }
