@@ -23,7 +23,7 @@ use crate::output::quoted;
 const SUPPORTED: [&str; 4] = ["3.4", "3.5", "3.6", "3.7"];
 
 const NOTES: [&str; 3] = [
-    "not checked: the etcd port of the group needs the certificates and advertised URLs that the clients of etcd expect",
+    "not checked: the etcd port of the group needs the certificates and advertised URLs that the etcd clients expect",
     "/health of etcd fails during the freeze: remove probes that restart members, and jobs that disarm alarms",
     "tokens of etcd become invalid: restart clients that do not authenticate again by themselves",
 ];
