@@ -52,7 +52,7 @@ spec:
       name: Version
       priority: 1
       type: string
-    - description: Sets that host partitions, and partitions that must still move
+    - description: Node sets that host partitions, and partitions that must still move
       jsonPath: .status.sets.summary
       name: Sets
       priority: 1
@@ -249,7 +249,7 @@ spec:
                 - destination
                 type: object
               balanceLeaders:
-                description: Whether the nodes of a set hand over leadership until each leads as many partitions as the others. Replicas of sets restart when this changes. Defaults to true.
+                description: Whether the nodes of a node set hand over leadership until each leads as many partitions as the others. Replicas of node sets restart when this changes. Defaults to true.
                 type: boolean
               bootstrap:
                 description: The first data of a new group. Cannot be added to an existing group. Can be removed after the group has become ready. Defaults to no data.
@@ -626,12 +626,12 @@ spec:
                   messageExpression: '''%d bytes are too few for the longest key and value: increase requestBytes to at least %d, or reduce valueBytes''.format([(has(self.requestBytes) ? (self.requestBytes != string(self.requestBytes) ? int(self.requestBytes) : int(quantity(self.requestBytes.replace('' '', '''').replace(''KB'', ''k'').replace(''B'', '''')).asApproximateFloat())) : 1572864), (has(self.keyBytes) ? (self.keyBytes != string(self.keyBytes) ? int(self.keyBytes) : int(quantity(self.keyBytes.replace('' '', '''').replace(''KB'', ''k'').replace(''B'', '''')).asApproximateFloat())) : 4096) + (has(self.valueBytes) ? (self.valueBytes != string(self.valueBytes) ? int(self.valueBytes) : int(quantity(self.valueBytes.replace('' '', '''').replace(''KB'', ''k'').replace(''B'', '''')).asApproximateFloat())) : 1048576) + 1024])'
                   rule: '(has(self.requestBytes) ? (self.requestBytes != string(self.requestBytes) ? int(self.requestBytes) : int(quantity(self.requestBytes.replace('' '', '''').replace(''KB'', ''k'').replace(''B'', '''')).asApproximateFloat())) : 1572864) >= (has(self.keyBytes) ? (self.keyBytes != string(self.keyBytes) ? int(self.keyBytes) : int(quantity(self.keyBytes.replace('' '', '''').replace(''KB'', ''k'').replace(''B'', '''')).asApproximateFloat())) : 4096) + (has(self.valueBytes) ? (self.valueBytes != string(self.valueBytes) ? int(self.valueBytes) : int(quantity(self.valueBytes.replace('' '', '''').replace(''KB'', ''k'').replace(''B'', '''')).asApproximateFloat())) : 1048576) + 1024'
               maxSets:
-                description: Number of sets to which the group grows by itself, when `status.sets.recommended` stays higher for 5 minutes. From `sets` to `partitions`. To remove the added sets, lower or remove this field. Only the operator uses it. By default, the group does not grow.
+                description: Number of node sets to which the group grows by itself, when `status.sets.recommended` stays higher for 5 minutes. From `sets` to `partitions`. To remove the added node sets, lower or remove this field. Only the operator uses it. By default, the group does not grow.
                 maximum: 128
                 minimum: 1
                 type: integer
               partitions:
-                description: Number of partitions. 1 to 1024, with protocol `Log` to 128; `partitions` times `replicas` must not exceed 4096. Immutable, because it determines the partition of each key. Each partition has its own leader, so more partitions allow more writes in parallel.
+                description: Number of partitions. 1 to 1024, with protocol `Log` to 128; `partitions` times `replicas` must not exceed 4096. Immutable, because it determines the partition of each key. Partitions let a group spread its data and load over more pods. On the same pods, more partitions lower the write throughput.
                 maximum: 1024
                 minimum: 1
                 type: integer
@@ -1605,7 +1605,7 @@ spec:
                     minimum: 2
                     type: integer
                   log:
-                    description: Options of Log. A backup that delays writes for `electionTimeoutMs` is excluded. Only allowed with type `Log`.
+                    description: Options of Log. A follower that delays writes for `electionTimeoutMs` is excluded. Only allowed with type `Log`.
                     properties:
                       electionTimeoutMs:
                         default: 1000
@@ -1732,7 +1732,7 @@ spec:
                     type: string
                   type:
                     default: Raft
-                    description: 'Replication protocol. `Raft`: a write needs a majority of the replicas. `Log`: a primary with backups, so two replicas tolerate the loss of one; a failover needs the operator and the API server. `Paxos`: a write needs `acceptQuorum` replicas. Defaults to Raft. Immutable.'
+                    description: 'Replication protocol. `Raft`: a write needs a majority of the replicas. `Log`: a primary with followers, so two replicas tolerate the loss of one; a failover needs the operator and the API server. `Paxos`: a write needs `acceptQuorum` replicas. Defaults to Raft. Immutable.'
                     enum:
                     - Raft
                     - Log
@@ -1764,7 +1764,7 @@ spec:
                   description: Recovery of a partition that has permanently lost its majority. The partition continues with one surviving member and loses the writes that this member does not have.
                   properties:
                     acceptDataLoss:
-                      description: Must be `AcknowledgedWritesMayBeLost`. Acknowledged writes that the survivor does not have are lost. If such a write granted a lock or a leadership, another client can get it, with a larger fencing token. Before you set this, make sure that the hosts of the other members are permanently off or have lost their volumes.
+                      description: Must be `AcknowledgedWritesMayBeLost`. Acknowledged writes that the survivor does not have are lost. If such a write acquired a lock or a leadership, another client can get it, with a larger fencing token. Before you set this, make sure that the hosts of the other members are permanently off or have lost their volumes.
                       enum:
                       - AcknowledgedWritesMayBeLost
                       type: string
@@ -1910,7 +1910,7 @@ spec:
                     type: array
                   networkPolicy:
                     default: Enabled
-                    description: 'Whether NetworkPolicies restrict connections to the replicas. `Enabled`: the client port accepts `clients`, the port for replicas accepts the replicas of the partition, and the port for administrators accepts the operator. `Disabled`: all ports accept connections from everywhere. Not allowed without TLS, because every pod could then delete the data of the group. Has an effect only if the network plugin of the cluster enforces NetworkPolicies. Defaults to Enabled.'
+                    description: 'Whether NetworkPolicies restrict connections to the replicas. `Enabled`: the client port accepts `clients`, the peer port accepts the replicas of the partition, and the admin port accepts the operator. `Disabled`: all ports accept connections from everywhere. Not allowed without TLS, because every pod could then delete the data of the group. Has an effect only if the network plugin of the cluster enforces NetworkPolicies. Defaults to Enabled.'
                     enum:
                     - Enabled
                     - Disabled
@@ -2004,7 +2004,7 @@ spec:
                     type: string
                 type: object
               sets:
-                description: 'Number of sets that the partitions share. A set is one StatefulSet with `replicas` pods. 1 to `partitions`, which must then be at most 128. Can be changed at any time: whole partitions move while the group serves. The partitions of a set share `limits.stateBytes`. Replicas restart when the field is added or removed. By default, each partition has its own pods.'
+                description: 'Number of node sets that the partitions share. A node set is one StatefulSet with `replicas` pods. 1 to `partitions`, which must then be at most 128. Can be changed at any time: whole partitions move while the group serves. The partitions of a node set share `limits.stateBytes`. Replicas restart when the field is added or removed. By default, each partition has its own pods.'
                 maximum: 128
                 minimum: 1
                 type: integer
@@ -2123,10 +2123,10 @@ spec:
               message: 'a group starts from a backup or from kept volumes: remove this field or spec.bootstrap'
               rule: '!has(self.bootstrap) || !has(self.storage) || !has(self.storage.restoreFrom)'
             - fieldPath: .sets
-              messageExpression: '''%d sets are more than the %d partitions: use 1 to %d, or restore a backup into more partitions''.format([self.sets, self.partitions, self.partitions])'
+              messageExpression: '''%d node sets are more than the %d partitions: use 1 to %d, or restore a backup into more partitions''.format([self.sets, self.partitions, self.partitions])'
               rule: '!has(self.sets) || self.sets <= self.partitions'
             - fieldPath: .sets
-              messageExpression: '''sets are for at most 128 partitions, but the group has %d: remove this field''.format([self.partitions])'
+              messageExpression: '''node sets are for at most 128 partitions, but the group has %d: remove this field''.format([self.partitions])'
               rule: '!has(self.sets) || self.partitions <= 128'
             - fieldPath: .sets
               message: 'Atomix clients of 2019 need pods for each partition: remove sets or atomix2019'
@@ -2259,14 +2259,14 @@ spec:
               configurations:
                 description: 'With protocol `Log`: the replicas that have all acknowledged writes. Never edit this list or restore it from a backup. If it is missing, the operator rebuilds it when all replicas respond.'
                 items:
-                  description: The primary of a partition and its backups.
+                  description: The primary of a partition and its followers.
                   properties:
                     epoch:
                       description: Version of the configuration. Grows with every change.
                       minimum: 0
                       type: integer
                     members:
-                      description: Member IDs of the primary and its backups. Each of them has all acknowledged writes.
+                      description: Member IDs of the primary and its followers. Each of them has all acknowledged writes.
                       items:
                         minimum: 0
                         type: integer
@@ -2411,7 +2411,7 @@ spec:
                     description: Whether volumes change their storage class without spare pods, because the cluster had no room for them.
                     type: boolean
                   sparePods:
-                    description: The number of spare pods that a set has, or had, for a change of the storage class.
+                    description: The number of spare pods that a node set has, or had, for a change of the storage class.
                     minimum: 0
                     type: integer
                 type: object
@@ -2466,22 +2466,22 @@ spec:
                 description: Where the partitions live. Missing if each has its own pods.
                 properties:
                   current:
-                    description: Number of sets that host a partition.
+                    description: Number of node sets that host a partition.
                     minimum: 0
                     type: integer
                   desired:
-                    description: Number of sets in the spec, or `grownTo` if that is higher.
+                    description: Number of node sets in the spec, or `grownTo` if that is higher.
                     minimum: 0
                     type: integer
                   grownTo:
-                    description: 'With `spec.maxSets`: the number of sets to which the group has grown by itself.'
+                    description: 'With `spec.maxSets`: the number of node sets to which the group has grown by itself.'
                     minimum: 0
                     type: integer
                   message:
-                    description: Why the desired number is refused, or which set is nearly full.
+                    description: Why the desired number is refused, or which node set is nearly full.
                     type: string
                   moving:
-                    description: Number of partitions that are not on their set yet.
+                    description: Number of partitions that are not on their node set yet.
                     minimum: 0
                     type: integer
                   partitions:
@@ -2506,7 +2506,7 @@ spec:
                           minimum: 0
                           type: integer
                         movingTo:
-                          description: The set to which it moves, or will move.
+                          description: The node set to which it moves, or will move.
                           minimum: 0
                           type: integer
                         progressedAt:
@@ -2517,7 +2517,7 @@ spec:
                           minimum: 0
                           type: integer
                         set:
-                          description: Its set. Set N is the StatefulSet `<group>-pN`.
+                          description: Its node set. Node set N is the StatefulSet `<group>-pN`.
                           minimum: 0
                           type: integer
                         stateBytes:
@@ -2538,7 +2538,7 @@ spec:
                     type: array
                     x-kubernetes-list-type: atomic
                   recommended:
-                    description: The smallest number of sets that has enough space. Set only if the memory or the volume of a set is more than 70 % full.
+                    description: The smallest number of node sets that has enough space. Set only if the memory or the volume of a node set is more than 70 % full.
                     minimum: 0
                     type: integer
                   recommendedSince:
