@@ -146,3 +146,12 @@ async fn export_to_a_json_file_is_an_array_or_warns() {
     assert!(output.code == 0 && output.err.contains("--format json "), "{output:?}");
     assert_eq!(std::fs::read_to_string(&file).unwrap(), "{\"value\":\"a\"}\n".repeat(3));
 }
+
+#[tokio::test]
+async fn only_record_of_a_jsonl_file_is_not_read_as_settings() {
+    let synod = Synod::start(1, 1).await;
+    let file = synod.dir.path().join("users.jsonl");
+    std::fs::write(&file, "{\"id\":\"a\",\"email\":\"b\"}\n").unwrap();
+    let output = synod.run(&["map", "import", "users", file.to_str().unwrap()]).await;
+    assert!(output.code == 2 && output.err.contains("--columns"), "{output:?}");
+}
