@@ -57,9 +57,18 @@ pub(super) struct Layout {
     /// The format that the name of the file suggests.
     #[arg(skip)]
     pub(super) named: Option<Syntax>,
+    /// The name promises a record in each line, so a single object is not a settings file.
+    #[arg(skip)]
+    pub(super) has_records: bool,
 }
 
 impl Layout {
+    /// Stores what the name of the file suggests.
+    pub(super) fn set_file(&mut self, file: Option<&Path>) {
+        self.named = named(file);
+        self.has_records = matches!(extension(file).as_str(), "jsonl" | "ndjson");
+    }
+
     /// Returns the columns of a collection with their names in the file.
     pub(super) fn rename(&self, usual: Vec<Column>) -> Result<Vec<Column>, Failure> {
         if self.format.is_some_and(|format| format != Syntax::Csv)
@@ -104,7 +113,7 @@ fn extension(file: Option<&Path>) -> String {
 }
 
 /// Returns the format that the name of a file suggests.
-pub(super) fn named(file: Option<&Path>) -> Option<Syntax> {
+fn named(file: Option<&Path>) -> Option<Syntax> {
     match extension(file).as_str() {
         "csv" | "tsv" => Some(Syntax::Csv),
         "json" | "jsonl" | "ndjson" => Some(Syntax::Jsonl),
@@ -190,6 +199,7 @@ pub(super) fn second_choice(
     // Invalid JSON is often valid YAML with another meaning, so brackets alone do not show YAML.
     let can_be_yaml = is_yaml || (declared.is_none() && yaml_format::is_setting(&start));
     if !has_yaml_entries
+        && !layout.has_records
         && let Ok(document) = Document::read(lines, columns, can_be_yaml)
         && !document.is_like_entry(columns)
     {

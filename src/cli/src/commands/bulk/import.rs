@@ -13,7 +13,7 @@ use serde::Serialize;
 use synod_client::ErrorCode;
 use tokio::sync::mpsc;
 
-use super::format::{Layout, named};
+use super::format::Layout;
 use super::reader::{Numbering, Reader};
 use super::{BadLine, Collection, Record};
 use crate::exit::{Exit, Failure};
@@ -63,7 +63,7 @@ impl Import {
         printing: Printing,
     ) -> Result<(), Failure> {
         let Self { file, mut layout, from_line, .. } = self;
-        layout.named = named(file.as_deref());
+        layout.set_file(file.as_deref());
         let (columns, file) = (layout.rename(collection.columns())?, files::open(file.as_deref())?);
         let (sender, mut batches) = mpsc::channel(1);
         let reading = std::thread::spawn(move || {
