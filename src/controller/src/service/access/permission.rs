@@ -112,6 +112,7 @@ impl Permission {
             (Resource::GroupData, Verb::Get) => {
                 "; the ClusterRole synod-data-reader is for users who must read the data of all groups"
             }
+            (Resource::GroupAdministration, _) => "; this permission also allows changing the group",
             _ => "",
         };
         format!(

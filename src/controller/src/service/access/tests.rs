@@ -221,7 +221,8 @@ fn denial_message_names_user_permission_and_command() {
              \"shop\": ask an administrator to run `kubectl --namespace shop create role \
              synod-get-admin:orders --verb=get --resource=partitiongroups.synod.dev/admin --resource-name=orders` \
              and `kubectl --namespace shop create rolebinding synod-get-admin:orders:shop:alice \
-             --serviceaccount=shop:alice --role=synod-get-admin:orders`",
+             --serviceaccount=shop:alice --role=synod-get-admin:orders`; \
+             this permission also allows changing the group",
         ),
     ];
     for (message, expected) in cases {
