@@ -50,7 +50,12 @@ impl Group {
     /// # Errors
     /// Fails if a partition does not respond within the request timeout.
     pub async fn primitives(&self, application: Option<&str>) -> Result<Vec<PrimitiveDescription>> {
-        Ok(self.describe(application, false).await?.into_iter().map(|found| found.description).collect())
+        Ok(self
+            .describe(application, None, false)
+            .await?
+            .into_iter()
+            .map(|found| found.description)
+            .collect())
     }
 
     /// As [`Group::primitives`], with the size and the backlog of each primitive.
@@ -58,13 +63,27 @@ impl Group {
     /// # Errors
     /// As [`Group::primitives`].
     pub async fn primitive_details(&self, application: Option<&str>) -> Result<Vec<PrimitiveDetails>> {
-        match self.describe(application, true).await {
-            Err(error) if error.code() == ErrorCode::NotSupported => self.describe(application, false).await,
+        match self.describe(application, None, true).await {
+            Err(error) if error.code() == ErrorCode::NotSupported => {
+                self.describe(application, None, false).await
+            }
             found => found,
         }
     }
 
-    async fn describe(&self, application: Option<&str>, with_usage: bool) -> Result<Vec<PrimitiveDetails>> {
+    /// The size of one primitive of this application, if it exists.
+    #[doc(hidden)]
+    pub async fn primitive_usage(&self, kind: PrimitiveKind, name: &str) -> Result<Option<PrimitiveUsage>> {
+        let id = PrimitiveId::of(self.application(), kind, name);
+        Ok(self.describe(Some(self.application()), Some(id), true).await?.pop().and_then(|found| found.usage))
+    }
+
+    async fn describe(
+        &self,
+        application: Option<&str>,
+        only: Option<PrimitiveId>,
+        with_usage: bool,
+    ) -> Result<Vec<PrimitiveDetails>> {
         let deadline = clock::now() + self.request_timeout();
         self.authorized(deadline).await?;
         let application = application.unwrap_or_default();
@@ -74,8 +93,8 @@ impl Group {
             loop {
                 let describe =
                     Describe { application: application.to_owned(), name: String::new(), page, with_usage };
-                let query =
-                    Query { operation: Some(Read::Describe(describe)), ..Default::default() }.encode_to_vec();
+                let (primitive, operation) = (only.unwrap_or_default().get(), Some(Read::Describe(describe)));
+                let query = Query { primitive, operation, ..Default::default() }.encode_to_vec();
                 let answer = partition.read(query.into(), Consistency::Linearizable, deadline).await?;
                 let described: DescribeResponse = decode(answer.result)?;
                 primitives.extend(described.primitives);

@@ -47,7 +47,9 @@ async fn deletions_without_a_count_report_the_previous_size() {
         ("group delete sample", "removed group \"sample\", which had "),
     ] {
         let output = synod.run(&words(line)).await;
-        assert!(output.code == 0 && output.out.is_empty() && output.err.starts_with(start), "{output:?}");
+        // A slow command first reports its progress.
+        let last = output.err.lines().last().unwrap_or_default();
+        assert!(output.code == 0 && output.out.is_empty() && last.starts_with(start), "{output:?}");
     }
 }
 

@@ -40,10 +40,9 @@ pub(super) fn print(removed: u64, noun: &str, printing: Printing) -> Result<(), 
 
 /// Describes a primitive before a deletion that returns no count. A size that cannot be read is left out.
 pub(super) async fn describe_primitive(group: &Group, kind: PrimitiveKind, name: &str) -> String {
-    let all = timeout(MEASURE_TIME, group.primitive_details(Some(group.application()))).await;
-    let all = all.ok().and_then(Result::ok).unwrap_or_default();
-    let found = all.into_iter().find(|it| it.description.kind == kind && it.description.name == name);
-    let Some(usage) = found.and_then(|it| it.usage) else { return format!("{kind} {name:?}") };
+    let Ok(Ok(Some(usage))) = timeout(MEASURE_TIME, group.primitive_usage(kind, name)).await else {
+        return format!("{kind} {name:?}");
+    };
     let items = usage.length.map(|length| format!("{} in ", counted(length, "item"))).unwrap_or_default();
     format!("{kind} {name:?}, which had {items}{}", HumanBytes(usage.bytes))
 }
