@@ -373,9 +373,11 @@ pub(crate) struct Load<'a> {
 
 impl<'a> Load<'a> {
     /// A load with its own number of keys, or the default.
-    pub(crate) const fn of(case: &'a Case, seconds: u32, keys: u64) -> Self {
+    pub(crate) fn of(case: &'a Case, seconds: u32, keys: u64) -> Self {
         let keys = if case.keys == 0 { keys } else { case.keys };
         let seconds = if case.is_steady { seconds } else { seconds.div_ceil(6) };
+        // The client renews each lease every 20 seconds. A shorter load would see only a part of that work.
+        let seconds = if case.etcd.contains(&"--leases") { 20 } else { seconds };
         Self { case, seconds, keys, fill: case.keys > 0 && case.rate == 0 }
     }
 
