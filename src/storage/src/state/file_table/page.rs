@@ -291,7 +291,7 @@ impl<'a, 'k> Cursor<'a, 'k> {
     }
 }
 
-/// The page with the entries at these positions of another one, unless there are none. Encodes only the first one anew.
+/// The page with the entries at these positions of another one, unless there are none. Encodes only the first one again.
 pub(super) fn part(page: &Pair, positions: Range<usize>) -> Result<Option<Pair>, Fault> {
     let mut entries = entries(page);
     let first = std::iter::from_fn(|| entries.advance()).take(positions.end).nth(positions.start);
