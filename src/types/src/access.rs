@@ -111,7 +111,7 @@ impl fmt::Display for AccessLevel {
 pub fn role_binding(role: &str, user: &str) -> String {
     let account = user.strip_prefix("system:serviceaccount:").filter(|account| account.contains(':'));
     let subject = match account {
-        Some(account) => format!("--serviceaccount={account}"),
+        Some(account) => format!("--serviceaccount={}", Quoted(account)),
         None => format!("--user={}", Quoted(user)),
     };
     let name = object_name(&format!("{role}:{}", account.unwrap_or(user)));
@@ -166,6 +166,7 @@ mod tests {
         ] {
             assert!(denial.message().contains(expected), "{denial}");
         }
+        assert_eq!(role_binding("r", "system:serviceaccount:a:$(b)"), "'r:a:$(b)' --serviceaccount='a:$(b)'");
     }
 
     #[test]
