@@ -89,28 +89,26 @@ pub(super) fn api_message(error: &kube::Error) -> String {
     }
 }
 
-/// A namespaced object that the operator writes.
-pub(super) trait ManagedObject:
-    Resource<DynamicType = (), Scope = NamespaceResourceScope>
-    + Clone
-    + Debug
-    + Serialize
-    + DeserializeOwned
-    + Send
-    + Sync
+/// A namespaced object that the operator reads and patches.
+pub(super) trait NamespacedObject:
+    Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + DeserializeOwned + Send + Sync
 {
 }
 
-impl<K> ManagedObject for K where
+impl<K> NamespacedObject for K where
     K: Resource<DynamicType = (), Scope = NamespaceResourceScope>
         + Clone
         + Debug
-        + Serialize
         + DeserializeOwned
         + Send
         + Sync
 {
 }
+
+/// An object that the operator writes as a whole.
+pub(super) trait ManagedObject: NamespacedObject + Serialize {}
+
+impl<K: NamespacedObject + Serialize> ManagedObject for K {}
 
 /// Writes the objects of one owner in its namespace.
 pub(super) struct Writer<'a> {
@@ -174,7 +172,7 @@ impl Writer<'_> {
         Ok(())
     }
 
-    pub(super) fn note_difference<K: ManagedObject>(&mut self, object: &K) {
+    pub(super) fn note_difference<K: NamespacedObject>(&mut self, object: &K) {
         self.differed.get_or_insert_with(|| format!("{} {}", K::kind(&()), object.name_any()));
     }
 

@@ -11,8 +11,7 @@ use std::sync::Arc;
 use futures::{Stream, StreamExt as _};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{
-    ConfigMap, Container, LimitRange, Node, NodeSpec, PersistentVolumeClaim, Pod, PodSpec, Secret, Service,
-    ServiceAccount,
+    ConfigMap, LimitRange, Node, NodeSpec, PersistentVolumeClaim, Secret, Service, ServiceAccount,
 };
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
@@ -30,6 +29,7 @@ use tokio::task::JoinSet;
 use super::directory::ClusterDirectory;
 use super::group_changes::GroupChanges;
 use super::namespaces::watch_each;
+use super::pod::Pod;
 use super::primitive::standing::declares_too;
 use super::unreadable::{Unreadable, without_unreadable};
 use super::work_queue::WorkQueue;
@@ -203,18 +203,7 @@ where
 /// Drops fields that the operator does not read, to save memory. Managed fields are the larger part of an object.
 fn drop_unused_fields<K: Resource + 'static>(object: &mut K) {
     object.meta_mut().managed_fields = None;
-    let object = object as &mut dyn Any;
-    if let Some(spec) = object.downcast_mut::<Pod>().and_then(|pod| pod.spec.as_mut()) {
-        let PodSpec { node_name, readiness_gates, containers, .. } = std::mem::take(spec);
-        let with_resources = containers.into_iter().filter(|container| container.resources.is_some());
-        let containers = with_resources.map(|Container { name, resources, .. }| Container {
-            name,
-            resources,
-            ..Container::default()
-        });
-        *spec =
-            PodSpec { node_name, readiness_gates, containers: containers.collect(), ..PodSpec::default() };
-    } else if let Some(node) = object.downcast_mut::<Node>() {
+    if let Some(node) = (object as &mut dyn Any).downcast_mut::<Node>() {
         node.labels_mut().retain(|label, _| label == ZONE);
         let ObjectMeta { name, labels, .. } = std::mem::take(&mut node.metadata);
         let spec =
@@ -366,15 +355,18 @@ mod tests {
         }))
         .unwrap();
         drop_unused_fields(&mut pod);
-        let left = json!({
-            "apiVersion": "v1", "kind": "Pod", "metadata": {"name": "a"},
-            "spec": {
-                "containers": [{"name": "synod", "resources": resources}],
-                "nodeName": "m", "readinessGates": [{"conditionType": "c"}],
-            },
-            "status": {"podIP": "10.0.0.1"},
-        });
-        assert_eq!(serde_json::to_value(&pod).unwrap(), left);
+        assert_eq!(json!(pod.metadata), json!({"name": "a"}));
+        assert_eq!(json!(pod.status), json!({"podIP": "10.0.0.1"}));
+        assert_eq!(
+            json!((pod.spec.node_name, pod.spec.readiness_gates)),
+            json!(["m", [{"conditionType": "c"}]])
+        );
+        let container = &pod.spec.containers[0];
+        assert_eq!(
+            json!([container.name, container.image, container.resources]),
+            json!(["synod", "i", resources])
+        );
+        assert_eq!(pod.spec.volumes[0].name, "data");
 
         let spec = json!({"selector": {"a": "b"}});
         let service = json!({"metadata": metadata, "spec": spec});

@@ -36,6 +36,7 @@ mod lease;
 mod logins;
 mod metrics;
 mod namespaces;
+mod pod;
 mod primitive;
 mod reviews;
 mod settings;

@@ -10,7 +10,6 @@
 
 use std::sync::Arc;
 
-use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use kube::runtime::reflector::ObjectRef;
@@ -18,6 +17,7 @@ use synod_api::v1alpha1::PartitionGroup;
 use synod_api::{CanaryStatus, UpdateType, conditions, labels, names};
 use synod_types::PartitionId;
 
+use super::super::pod::Pod;
 use super::lookup::PartitionObjects;
 use super::observe::ObservedPartition;
 use super::plan::{Plan, Rollout};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::api::policy::v1::Eviction;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{self as meta, DeleteOptions, ObjectMeta};
 use kube::api::{DeleteParams, ListParams, PostParams, Preconditions};
@@ -14,6 +14,7 @@ use synod_api::{labels, names};
 use synod_controller::internal::membership::Action;
 use synod_types::PartitionId;
 
+use super::super::pod::Pod;
 use super::guard::{Destruction, Partition, permit};
 use super::lookup::{PartitionObjects, ReplicaObjects, belongs_to, has_same_spec};
 use super::pod_state::pod_state;

@@ -6,13 +6,14 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use k8s_openapi::api::core::v1::{Event, Pod};
+use k8s_openapi::api::core::v1::Event;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt as _};
 use parking_lot::Mutex;
 use synod_api::names;
 
+use super::super::pod::Pod;
 use super::lookup::PartitionObjects;
 use super::{ETCD_TLS_VOLUME, Scope};
 
@@ -156,9 +157,8 @@ fn subject(scope: &Scope, partition: &PartitionObjects) -> Option<(usize, Subjec
 }
 
 fn can_wait_for_etcd_secret(pod: &Pod) -> bool {
-    let mut volumes = pod.spec.iter().flat_map(|spec| &spec.volumes).flatten();
     pod.status.as_ref().is_some_and(|status| status.phase.as_deref() == Some("Pending"))
-        && volumes.any(|volume| volume.name == ETCD_TLS_VOLUME)
+        && pod.spec.volumes.iter().any(|volume| volume.name == ETCD_TLS_VOLUME)
 }
 
 /// The latest event of an object, if it is a warning.

@@ -150,7 +150,7 @@ pub(super) fn advice(spec: &PartitionGroupSpec, objects: &PartitionObjects) -> O
 /// The resources of the Synod container. While it is resized in place, the smaller ones.
 fn resources_of(replica: &ReplicaObjects) -> Option<Resources> {
     let pod = replica.pod.as_deref()?;
-    let containers = pod.spec.iter().flat_map(|spec| &spec.containers);
+    let containers = pod.spec.containers.iter();
     let statuses = pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
     let all =
         containers.map(|it| (&it.name, &it.resources)).chain(statuses.map(|it| (&it.name, &it.resources)));

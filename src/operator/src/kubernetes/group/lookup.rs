@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::runtime::reflector::ObjectRef;
 use kube::{Resource, ResourceExt as _};
 use synod_api::names;
@@ -11,6 +11,7 @@ use synod_api::v1alpha1::PartitionGroup;
 use synod_types::PartitionId;
 
 use super::super::cache::{Cache, ZONE};
+use super::super::pod::Pod;
 use super::bootstrap::read_configuration;
 use super::spares::Spares;
 use super::stored_layout::StoredLayout;
@@ -70,7 +71,7 @@ pub(super) struct ReplicaObjects {
 impl ReplicaObjects {
     /// The Kubernetes node of its pod.
     pub(super) fn host(&self) -> Option<&str> {
-        self.pod.as_ref()?.spec.as_ref()?.node_name.as_deref()
+        self.pod.as_ref()?.spec.node_name.as_deref()
     }
 
     /// Whether its pod is missing or terminates.
@@ -80,10 +81,10 @@ impl ReplicaObjects {
 
     /// Whether the replica cannot have data, because no pod has ever run with a volume.
     pub(super) fn is_empty(&self) -> bool {
-        let never_ran = self.pod.as_ref().is_none_or(|pod| {
-            pod.spec.as_ref().is_none_or(|spec| spec.node_name.is_none())
-                && pod.metadata.deletion_timestamp.is_none()
-        });
+        let never_ran = self
+            .pod
+            .as_ref()
+            .is_none_or(|pod| pod.spec.node_name.is_none() && pod.metadata.deletion_timestamp.is_none());
         never_ran && self.claim.as_deref().is_none_or(was_never_bound)
     }
 
@@ -146,7 +147,7 @@ pub(super) fn find_objects(cache: &Cache, group: &PartitionGroup) -> Vec<Partiti
             let pod_name = names::pod(&name, id, ordinal);
             // The pods of a bootstrapped partition continue while their StatefulSet is replaced.
             let pod = pod(ordinal).filter(|pod| config_map.is_some() || belongs_to(&**pod, &set_uid));
-            let node = pod.as_ref().and_then(|pod| cache.node(pod.spec.as_ref()?.node_name.as_ref()?));
+            let node = pod.as_ref().and_then(|pod| cache.node(pod.spec.node_name.as_ref()?));
             ReplicaObjects {
                 ordinal,
                 pod,

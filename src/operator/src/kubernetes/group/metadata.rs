@@ -12,7 +12,7 @@ use synod_api::names;
 use synod_api::v1alpha1::{PartitionGroup, StorageSpec};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::super::apply::{APPLIED, ApplyError, ManagedObject, Writer};
+use super::super::apply::{APPLIED, ApplyError, NamespacedObject, Writer};
 use super::super::cache::Cache;
 use super::super::common_metadata;
 use super::act::Task;
@@ -59,7 +59,7 @@ pub(super) async fn apply(
     Ok(())
 }
 
-async fn update<K: ManagedObject + 'static>(
+async fn update<K: NamespacedObject + 'static>(
     writer: &mut Writer<'_>,
     cache: &Store<K>,
     name: &str,
@@ -70,7 +70,7 @@ async fn update<K: ManagedObject + 'static>(
     merge(writer, &*object, patch).await
 }
 
-pub(super) async fn merge<K: ManagedObject>(
+pub(super) async fn merge<K: NamespacedObject>(
     writer: &mut Writer<'_>,
     object: &K,
     patch: Option<Value>,
@@ -98,7 +98,7 @@ async fn apply_storage(
 }
 
 /// Returns the answer, unless this is a dry run or the object is gone.
-async fn send<K: ManagedObject>(
+async fn send<K: NamespacedObject>(
     writer: &mut Writer<'_>,
     object: &K,
     parameters: &PatchParams,

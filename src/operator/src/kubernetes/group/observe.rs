@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};
 
 use futures::StreamExt as _;
-use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
 use parking_lot::Mutex;
 use synod_api::names;
@@ -12,6 +11,7 @@ use synod_controller::internal::sets::Placement;
 use synod_proto::admin::v1::{BackupStatus, StatusResponse, StoredReplica};
 use synod_types::PartitionId;
 
+use super::super::pod::Pod;
 use super::certificates::Certificates;
 use super::lookup::{PartitionObjects, ReplicaObjects};
 use super::{ADMIN_PORT, CLIENT_PORT, Context, PEER_PORT, Scope};

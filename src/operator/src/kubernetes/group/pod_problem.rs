@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
+use k8s_openapi::api::core::v1::ContainerStatus;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 
+use super::super::pod::Pod;
 use super::CONTAINER;
 use super::lookup::ReplicaObjects;
 use synod_controller::message::join_names;
@@ -67,7 +68,7 @@ pub(super) fn deleted_claim(replica: &ReplicaObjects, pod: &Pod, replace: Option
 /// A pod whose Kubernetes node is not responding, or that does not terminate in time. Only the user can know whether
 /// the node is powered off. If it is not, the old pod might still write to the volume.
 fn unresponsive_node(pod: &Pod, now: Timestamp) -> Option<String> {
-    let node = pod.spec.as_ref()?.node_name.as_deref()?;
+    let node = pod.spec.node_name.as_deref()?;
     let name = pod.name_any();
     let is_overdue = is_overdue(pod, now);
     if let Some(problem) = kept_by_finalizers(pod).filter(|_| is_overdue) {
@@ -103,9 +104,8 @@ fn is_node_silent(pod: &Pod) -> bool {
         let mut conditions = status.conditions.iter().flatten();
         conditions.any(|condition| condition.type_ == type_ && condition.status == value)
     };
-    let gates = pod.spec.as_ref().and_then(|spec| spec.readiness_gates.as_ref());
     let is_overridden =
-        is("Ready", "False") && is("ContainersReady", "True") && gates.is_none_or(Vec::is_empty);
+        is("Ready", "False") && is("ContainersReady", "True") && pod.spec.readiness_gates.is_empty();
     is_overridden || status.reason.as_deref() == Some("NodeLost")
 }
 

@@ -1,9 +1,10 @@
 //! The state of a pod for a rolling update. Pure.
 
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::{Pod, PodCondition, PodSpec};
+use k8s_openapi::api::core::v1::PodCondition;
 use kube::ResourceExt as _;
 
+use super::super::pod::Pod;
 use super::lookup::{PartitionObjects, ReplicaObjects};
 use super::{CONTAINER, Scope, storage_class};
 
@@ -65,12 +66,10 @@ pub(super) fn changes_image(objects: &PartitionObjects) -> bool {
 
 /// A webhook can also change the image of a pod that is up to date.
 fn has_outdated_image(pod: &Pod, set: &StatefulSet) -> bool {
-    let template = set.spec.template.spec.as_ref();
-    is_outdated(pod, set) && pod.spec.as_ref().and_then(image) != template.and_then(image)
-}
-
-fn image(pod: &PodSpec) -> Option<&str> {
-    pod.containers.iter().find(|it| it.name == CONTAINER)?.image.as_deref()
+    let mut template = set.spec.template.spec.iter().flat_map(|spec| &spec.containers);
+    let desired = template.find(|it| it.name == CONTAINER).map(|it| &it.image);
+    let current = pod.spec.containers.iter().find(|it| it.name == CONTAINER).map(|it| &it.image);
+    is_outdated(pod, set) && current != desired
 }
 
 /// The condition `Ready` of a pod.

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use k8s_openapi::api::apps::v1::{StatefulSet, StatefulSetStatus};
-use k8s_openapi::api::core::v1::{Pod, PodCondition, PodStatus};
+use k8s_openapi::api::core::v1::{PodCondition, PodStatus};
 use kube::api::ObjectMeta;
 use serde_json::json;
 use synod_types::{Limits, LogIndex, MemberId, PartitionId, Term};
 
+use super::super::super::pod::Pod;
 use super::super::pod_state::REVISION;
 use super::*;
 use synod_controller::internal::membership::{Member, Node, Role, Running, Stall};

@@ -425,7 +425,7 @@ impl World {
         }
     }
 
-    fn pod(&self, id: usize, ordinal: usize) -> Option<Arc<kubernetes::Pod>> {
+    fn pod(&self, id: usize, ordinal: usize) -> Option<Arc<crate::kubernetes::pod::Pod>> {
         let slot = &self.sets[id].slots[ordinal];
         let pod = slot.pod.as_ref()?;
         let status = |is_true| if is_true { "True" } else { "False" };

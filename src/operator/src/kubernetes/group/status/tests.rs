@@ -1,10 +1,11 @@
 //! Tests of the status and its conditions.
 
-use k8s_openapi::api::core::v1::{ContainerState, ContainerStateWaiting, ContainerStatus, Pod, PodStatus};
+use k8s_openapi::api::core::v1::{ContainerState, ContainerStateWaiting, ContainerStatus, PodStatus};
 use kube::api::ObjectMeta;
 use synod_api::v1alpha1::manifest::{self, Object};
 use synod_types::{Limits, LogIndex, MemberId, PartitionId, StatePressure, Term};
 
+use super::super::super::pod::Pod;
 use super::super::plan::Rollout;
 use super::*;
 use synod_controller::internal::membership::{
