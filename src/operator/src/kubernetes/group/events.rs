@@ -121,7 +121,7 @@ enum Subject {
     EtcdSecret(String),
 }
 
-/// Adds the warning event to the first replica of each partition that has no pod or no volume. If events cannot be
+/// Adds the warning event to each replica that waits for its pod, its volume or a Secret. If events cannot be
 /// listed, the status is reported without them.
 pub(super) async fn add_warnings(
     client: &Client,
@@ -130,34 +130,23 @@ pub(super) async fn add_warnings(
     objects: &mut [PartitionObjects],
 ) {
     for partition in objects {
-        let Some((position, subject)) = subject(scope, partition) else { continue };
-        let warning = newest_warning(client, events, scope, &subject).await;
-        if let Some(replica) = partition.replicas.get_mut(position) {
-            replica.warning = warning;
+        let Some(set) = &partition.set else { continue };
+        for replica in &mut partition.replicas {
+            let name = names::pod(&scope.name, partition.id, replica.ordinal);
+            let subject = match (&replica.pod, replica.claim_in("Pending")) {
+                (None, _) => Subject::Pod { set: set.name_any(), pod: name },
+                (_, Some(claim)) => Subject::Claim(claim.name_any()),
+                (Some(pod), None) if can_wait_for_etcd_secret(pod) => Subject::EtcdSecret(name),
+                _ => continue,
+            };
+            replica.warning = newest_warning(client, events, scope, &subject).await;
         }
     }
 }
 
-fn subject(scope: &Scope, partition: &PartitionObjects) -> Option<(usize, Subject)> {
-    let set = partition.set.as_ref()?;
-    let mut replicas = partition.replicas.iter().enumerate();
-    replicas.find_map(|(position, replica)| {
-        let subject = match &replica.pod {
-            None => Subject::Pod {
-                set: set.name_any(),
-                pod: names::pod(&scope.name, partition.id, replica.ordinal),
-            },
-            Some(pod) if replica.claim_in("Pending").is_none() && can_wait_for_etcd_secret(pod) => {
-                Subject::EtcdSecret(pod.name_any())
-            }
-            Some(_) => Subject::Claim(replica.claim_in("Pending")?.name_any()),
-        };
-        Some((position, subject))
-    })
-}
-
 fn can_wait_for_etcd_secret(pod: &Pod) -> bool {
     pod.status.as_ref().is_some_and(|status| status.phase.as_deref() == Some("Pending"))
+        && pod.spec.node_name.is_some()
         && pod.spec.volumes.iter().any(|volume| volume.name == ETCD_TLS_VOLUME)
 }
 
@@ -199,6 +188,10 @@ fn time(event: &Event) -> Option<Timestamp> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::{from_value, json};
+    use synod_types::PartitionId;
+
+    use super::super::lookup::ReplicaObjects;
     use super::*;
 
     fn event(second: i64, is_warning: bool, message: &str) -> ObjectEvent {
@@ -225,5 +218,40 @@ mod tests {
             assert_eq!(newest(&events, Some("a-p0-1")), expected, "{events:?}");
         }
         assert_eq!(newest(&[failed], None), Some(quota));
+    }
+
+    #[tokio::test]
+    async fn waiting_replica_does_not_hide_the_warnings_of_later_ones() {
+        let (mount, quota) = ("cannot mount etcd-tls", "create Pod a-p0-2 failed: exceeded quota");
+        let events = [("a-p0-0", mount), ("a-p0-1", mount), ("a-p0", quota)].map(
+            |(name, message)| json!({"involvedObject": {"name": name}, "type": "Warning", "message": message}),
+        );
+        let server = tower::service_fn(move |_| {
+            let body =
+                kube::client::Body::from(json!({"metadata": {}, "items": events}).to_string().into_bytes());
+            futures::future::ok::<_, std::convert::Infallible>(axum::http::Response::new(body))
+        });
+        let pending = |name: &str, node: Option<&str>| {
+            let spec = json!({"nodeName": node, "volumes": [{"name": ETCD_TLS_VOLUME}]});
+            let pod = json!({"metadata": {"name": name}, "spec": spec, "status": {"phase": "Pending"}});
+            Some(Arc::new(from_value(pod).unwrap()))
+        };
+        // The first pod is not scheduled, so its event is about an earlier pod with that name.
+        let pods = (0..).zip([pending("a-p0-0", None), pending("a-p0-1", Some("m")), None]);
+        let mut objects = [PartitionObjects {
+            id: PartitionId(0),
+            set: Some(Arc::new(from_value(json!({"metadata": {"name": "a-p0"}})).unwrap())),
+            replicas: pods
+                .map(|(ordinal, pod)| ReplicaObjects { ordinal, pod, ..Default::default() })
+                .collect(),
+            bootstrap_configuration: Ok(None),
+            replaces_in_place: false,
+            spares: None,
+        }];
+        let scope = Scope { namespace: "default".into(), name: "a".into(), ..Scope::default() };
+        add_warnings(&Client::new(server, "default"), &EventCache::default(), &scope, &mut objects).await;
+        let warnings: Vec<_> = objects[0].replicas.iter().map(|replica| replica.warning.as_deref()).collect();
+        let secret = "pod a-p0-1: cannot mount etcd-tls: check spec.etcd.tlsSecretName";
+        assert_eq!(warnings, [None, Some(secret), Some(quota)]);
     }
 }

@@ -54,7 +54,7 @@ pub(super) struct ReplicaObjects {
     pub(super) claim: Option<Arc<PersistentVolumeClaim>>,
     /// Whether the spec asks for it.
     pub(super) desired: bool,
-    /// The warning event that explains a missing pod or volume.
+    /// The warning event that explains a missing pod, volume or Secret.
     pub(super) warning: Option<String>,
     /// The zone of its Kubernetes node.
     pub(super) zone: Option<String>,
