@@ -4,7 +4,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Event;
 use k8s_openapi::jiff::Timestamp;
@@ -12,6 +12,7 @@ use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt as _};
 use parking_lot::Mutex;
 use synod_api::names;
+use tokio::time::Instant;
 
 use super::super::pod::Pod;
 use super::lookup::PartitionObjects;
@@ -77,7 +78,10 @@ impl EventCache {
         let mut entry = entry.lock().await;
         let events = match entry.take().filter(|(at, _)| at.elapsed() < CACHE_TTL) {
             Some(cached) => entry.insert(cached),
-            None => entry.insert((Instant::now(), list(client, namespace, kind).await)),
+            None => {
+                let listed = list(client, namespace, kind).await;
+                entry.insert((Instant::now(), listed))
+            }
         };
         events.1.get(name).cloned().unwrap_or_default()
     }
@@ -188,7 +192,7 @@ fn time(event: &Event) -> Option<Timestamp> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::{from_value, json};
+    use serde_json::{Value, from_value, json};
     use synod_types::PartitionId;
 
     use super::super::lookup::ReplicaObjects;
@@ -200,6 +204,29 @@ mod tests {
             at: Some(Timestamp::from_second(second).unwrap()),
             is_warning,
         }
+    }
+
+    /// A client of a server that answers each request with `events` after `latency`.
+    fn client(events: &[Value], latency: Duration) -> Client {
+        let list = json!({"metadata": {}, "items": events}).to_string().into_bytes();
+        let server = tower::service_fn(move |_| {
+            let body = kube::client::Body::from(list.clone());
+            async move {
+                tokio::time::sleep(latency).await;
+                Ok::<_, std::convert::Infallible>(axum::http::Response::new(body))
+            }
+        });
+        Client::new(server, "default")
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn slow_list_is_not_repeated_for_each_object() {
+        let (latency, began) = (2 * CACHE_TTL, Instant::now());
+        let (client, cache) = (client(&[], latency), EventCache::default());
+        for pod in ["a-p0-0", "a-p0-1", "a-p0-2"] {
+            cache.of_object(&client, "default", "Pod", pod).await;
+        }
+        assert_eq!(began.elapsed(), latency);
     }
 
     #[test]
@@ -226,11 +253,6 @@ mod tests {
         let events = [("a-p0-0", mount), ("a-p0-1", mount), ("a-p0", quota)].map(
             |(name, message)| json!({"involvedObject": {"name": name}, "type": "Warning", "message": message}),
         );
-        let server = tower::service_fn(move |_| {
-            let body =
-                kube::client::Body::from(json!({"metadata": {}, "items": events}).to_string().into_bytes());
-            futures::future::ok::<_, std::convert::Infallible>(axum::http::Response::new(body))
-        });
         let pending = |name: &str, node: Option<&str>| {
             let spec = json!({"nodeName": node, "volumes": [{"name": ETCD_TLS_VOLUME}]});
             let pod = json!({"metadata": {"name": name}, "spec": spec, "status": {"phase": "Pending"}});
@@ -249,7 +271,7 @@ mod tests {
             spares: None,
         }];
         let scope = Scope { namespace: "default".into(), name: "a".into(), ..Scope::default() };
-        add_warnings(&Client::new(server, "default"), &EventCache::default(), &scope, &mut objects).await;
+        add_warnings(&client(&events, Duration::ZERO), &EventCache::default(), &scope, &mut objects).await;
         let warnings: Vec<_> = objects[0].replicas.iter().map(|replica| replica.warning.as_deref()).collect();
         let secret = "pod a-p0-1: cannot mount etcd-tls: check spec.etcd.tlsSecretName";
         assert_eq!(warnings, [None, Some(secret), Some(quota)]);
