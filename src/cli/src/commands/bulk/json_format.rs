@@ -99,9 +99,9 @@ pub(super) fn has_any_column(columns: &[Column], mut object: &str) -> bool {
 
 fn missing(columns: &[Column], name: &str) -> String {
     let other = match required(columns) {
-        [_] => ", take each object whole with `--columns .`, or take each line as it is with --format lines",
+        [_] => ", or take each object whole with `--columns .`",
         [key, _] if key.name == "key" => {
-            ", store each object under one of its fields with `--columns FIELD,.`, or read settings with --format document"
+            ", store each object under one of its fields with `--columns FIELD,.`, or use --format document if the file is one object of settings"
         }
         _ => "",
     };

@@ -357,7 +357,9 @@ mod tests {
         for file in [r#"[{"id":7,"value":1.0}]"#, "- id: 7\n  value: 1.0\n"] {
             assert_eq!(entries(layout.clone(), file), expected);
         }
-        assert!(values(Layout::default(), 1, r#"[{"id":7}]"#).unwrap_err().problem.contains("--columns ."));
+        // As lines, the brackets of an array would become entries.
+        let problem = values(Layout::default(), 1, r#"[{"id":7}]"#).unwrap_err().problem;
+        assert!(problem.contains("--columns .") && !problem.contains("--format lines"), "{problem}");
     }
 
     #[test]
