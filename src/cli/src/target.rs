@@ -93,7 +93,7 @@ pub(crate) struct Access {
     pub(crate) if_fence: Option<LockFence>,
 }
 
-/// A lock and the fencing token of one of its grants.
+/// A lock and the fencing token of one of its holders.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct LockFence {
     pub(crate) lock: String,

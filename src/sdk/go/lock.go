@@ -121,9 +121,9 @@ func (g *grantor) acquire(o *operation, mode lockpb.Mode) (*Guard, error) {
 // LockState describes a lock or semaphore.
 type LockState struct {
 	Holders []Holder
-	// Queue has the waiting requests, in the order of the next grants.
+	// Queue has the waiting requests, in the order in which they get the lock.
 	Queue []Holder
-	// LastFence is at least the fencing token of every grant so far.
+	// LastFence is at least the fencing token of every holder so far.
 	LastFence uint64
 	// Unavailable is the rest of a lock delay.
 	Unavailable time.Duration
@@ -152,14 +152,14 @@ func (g *grantor) State(ctx context.Context) (LockState, error) {
 	return result(o, LockState{holders, queue, state.LastFence, duration(state.UnavailableMs)})
 }
 
-// CheckFence reports whether a current grant has this fencing token.
+// CheckFence reports whether a current holder has this fencing token.
 func (g *grantor) CheckFence(ctx context.Context, fence uint64) (bool, error) {
 	o := g.plain(ctx)
 	request := &lockpb.CheckFenceRequest{Primitive: o.ref, Fence: fence}
 	return result(o, read[lockpb.CheckFenceResponse](o, "CheckFence", request).Current)
 }
 
-// ForceRelease ends the grant with this fencing token. Its holder notices that only with its next renewal.
+// ForceRelease takes the lock from the holder with this fencing token, which notices that only with its next renewal.
 func (g *grantor) ForceRelease(ctx context.Context, fence uint64) error {
 	o := g.plain(ctx)
 	write[lockpb.ForceReleaseResponse](o, "ForceRelease", &lockpb.ForceReleaseRequest{Primitive: o.ref, Fence: fence})
@@ -170,7 +170,7 @@ func (g *grantor) ForceRelease(ctx context.Context, fence uint64) error {
 type LockEvent struct {
 	Change    Change
 	RequestID string
-	// Fence is 0 for a request without a grant.
+	// Fence is 0 for a request that has not acquired the lock.
 	Fence uint64
 	// Reason explains Lost and GaveUp, for example "lease_expired" or "forced".
 	Reason string

@@ -212,7 +212,7 @@ func LeaseTime(d time.Duration) Option {
 // ManualRenewal leaves the renewal of a lock or lease to the program. The client then never releases it by itself.
 func ManualRenewal() Option { return plainOption("ManualRenewal", optManualRenewal, nil) }
 
-// RequestID replaces the random ID of an acquisition. With the ID of a current holder, the call recovers that grant and
+// RequestID replaces the random ID of an acquisition. With the ID of a current holder, the call recovers its ownership and
 // its fencing token. The ID of an acquisition that has ended recently returns [ErrNotHeld].
 func RequestID(id string) Option {
 	return plainOption("RequestID", optRequestID, func(a *arguments) { a.requestID = id })

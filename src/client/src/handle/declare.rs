@@ -31,7 +31,7 @@ macro_rules! handle {
             /// The lock itself is not checked: an old token is accepted until a write with a newer one has succeeded on the
             /// same partition of this primitive. So a new holder must write to a key before it relies on a read of that key.
             /// Writes without a token are never rejected, and deleting the primitive forgets the tokens.
-            /// If more than 3,000 locks guard the primitive, a write can also fail unless it has the latest grant of its lock.
+            /// If more than 3,000 locks guard the primitive, a write can also fail unless it comes from the latest holder of its lock.
             ///
             /// A write that finds nothing to change also records its token, and creates the primitive for that.
             #[must_use]

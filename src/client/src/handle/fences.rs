@@ -24,7 +24,7 @@ pub(crate) struct Token {
 }
 
 impl Handle {
-    /// The condition of writes that a grant of this lock protects.
+    /// The condition of writes that a holder of this lock makes.
     pub(crate) fn guard_of(&self, fence: Fence) -> Arc<Token> {
         let guard = FenceGuard { lock: self.id.get(), fence: fence.get() };
         Arc::new(Token { guard, group: self.group.clone(), lock: self.name.clone() })

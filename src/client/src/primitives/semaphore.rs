@@ -19,7 +19,7 @@ handle! {
     /// The limit belongs to the handle, not to the semaphore: a request is granted when the permits in use and its own do not
     /// exceed its limit. So use the same limit everywhere, or store it with [`Semaphore::configure`].
     ///
-    /// A grant has the same guarantees as that of a [`Lock`](crate::Lock): a fencing token, an optional lease, and timely
+    /// A holder has the same guarantees as that of a [`Lock`](crate::Lock): a fencing token, an optional lease, and timely
     /// notice of its loss.
     ///
     /// ```

@@ -24,7 +24,7 @@ type LockConfig struct {
 	// LeaseTTL is how long the lock is held without a renewal. Defaults to 30 seconds.
 	LeaseTTL time.Duration
 	Scope    Scope
-	// RequestID is optional. If a holder has the same ID, the call recovers its grant and fencing token.
+	// RequestID is optional. If a holder has the same ID, the call recovers its ownership and fencing token.
 	RequestID string
 }
 

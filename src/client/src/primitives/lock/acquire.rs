@@ -135,7 +135,7 @@ impl Acquire {
         self.lease(lease)
     }
 
-    /// Shares the existing grant and its fencing token if this client already holds the lock. Each guard has its own
+    /// Shares the ownership and its fencing token if this client already holds the lock. Each guard has its own
     /// mode and lease, and must be released.
     ///
     /// The lock stays exclusive as long as one of the guards is exclusive, and is held as long as one guard holds it. A

@@ -114,12 +114,12 @@ impl Guard {
         &self.grant
     }
 
-    /// The fencing token of this grant, greater than those of all earlier grants of this lock.
+    /// The fencing token of this holder, greater than those of all earlier holders of this lock.
     pub fn fence(&self) -> Fence {
         self.grant.fence
     }
 
-    /// The condition of a write that this grant protects.
+    /// The condition of a write that this guard protects.
     pub(crate) fn token(&self) -> Arc<Token> {
         self.grant.handle.guard_of(self.grant.fence)
     }

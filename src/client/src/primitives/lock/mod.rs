@@ -1,6 +1,6 @@
 //! The lock: a read-write lock with fencing tokens.
 //!
-//! A lock service cannot prevent a paused client from acting after it has lost the lock. Each grant therefore has a
+//! A lock service cannot prevent a paused client from acting after it has lost the lock. Each holder therefore has a
 //! fencing token that is greater than all earlier ones. The protected resource can remember the largest token it has
 //! seen and reject requests with a smaller one.
 
@@ -80,9 +80,9 @@ pub enum Event {
     },
     /// It was granted the lock.
     Granted {
-        /// The fencing token of the grant.
+        /// The fencing token of the holder.
         fence: Fence,
-        /// The mode of the grant.
+        /// The mode in which the lock is held.
         mode: Mode,
         /// The session of the holder.
         session: SessionId,
@@ -91,19 +91,19 @@ pub enum Event {
     },
     /// Its lease was renewed.
     Renewed {
-        /// The fencing token of the grant.
+        /// The fencing token of the holder.
         fence: Fence,
         /// The time until the lock is lost unless it is renewed again.
         lease: Duration,
     },
     /// It released the lock.
     Released {
-        /// The fencing token of the grant.
+        /// The fencing token of the holder.
         fence: Fence,
     },
     /// It lost the lock.
     Lost {
-        /// The fencing token of the grant.
+        /// The fencing token of the holder.
         fence: Fence,
         /// The reason.
         loss: Loss,

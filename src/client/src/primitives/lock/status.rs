@@ -14,7 +14,7 @@ pub struct Status {
     pub holders: Vec<Holder>,
     /// The waiting requests, in the order in which they will be granted.
     pub queue: Vec<Waiter>,
-    /// No grant so far has a greater fencing token, and every later grant has one.
+    /// No holder so far has had a greater fencing token, and every later holder has a greater one.
     pub last_fence: Fence,
     /// Remaining lock delay: the lock is not granted to any client during this time.
     pub unavailable: Duration,
@@ -29,7 +29,7 @@ pub struct Holder {
     pub session: SessionId,
     /// Exclusive or shared.
     pub mode: Mode,
-    /// The fencing token of the grant.
+    /// The fencing token of the holder.
     pub fence: Fence,
     /// Remaining time of the lease, if there is one.
     pub lease_left: Option<Duration>,
@@ -92,13 +92,13 @@ pub struct Details {
     pub unavailable: Duration,
 }
 
-/// A current holder with the age of its grant.
+/// A current holder, and how long it has held the lock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct HolderDetails {
     /// The holder.
     pub holder: Holder,
-    /// The time since the grant. `None` if that was before feature level 3.
+    /// The time since the holder acquired the lock. `None` if that was before feature level 3.
     pub held: Option<Duration>,
 }
 

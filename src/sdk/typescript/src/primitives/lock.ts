@@ -47,7 +47,7 @@ export interface PermitOptions extends AcquireOptions {
 
 /** The holders of a lock or semaphore, and the requests that wait. */
 export interface LockStatus {
-  /** Empty if it is free. `leaseLeftMs` is the time until a grant ends without a renewal. */
+  /** Empty if it is free. `leaseLeftMs` is the time until a lease ends without a renewal. */
   holders: {
     requestId: string;
     mode: LockMode;
@@ -56,9 +56,9 @@ export interface LockStatus {
     permits: number;
     leaseLeftMs?: number;
   }[];
-  /** In the order of the next grants. */
+  /** In the order in which they get the lock. */
   waiters: { requestId: string; mode: LockMode; metadata: string }[];
-  /** Every later grant has a greater fencing token. */
+  /** Every later holder has a greater fencing token. */
   lastFence: bigint;
   /** The rest of the lock delay, if the lock is unavailable after a loss. */
   lockDelayLeftMs?: number;
@@ -94,7 +94,7 @@ export class HeldLocks extends Hold {
 export class HeldLock extends HeldLocks implements Fence {
   /** The name of the lock or semaphore. */
   readonly lock: string = present(this.fences[0]).lock;
-  /** The fencing token, which is greater than those of all earlier grants. */
+  /** The fencing token, which is greater than those of all earlier holders. */
   readonly fence: bigint = present(this.fences[0]).fence;
 }
 
@@ -200,7 +200,7 @@ export abstract class Acquirable<O extends AcquireOptions> extends Primitive {
 
   protected abstract fields(options: O): { mode?: Mode; lockDelayMs?: number; permits?: number; limit?: number };
 
-  /** Waits for the grant. Release it with `await using`, or with `release`. */
+  /** Waits for the lock. Release it with `await using`, or with `release`. */
   async acquire(options: O = {} as O): Promise<HeldLock> {
     const limits = this.limits(options);
     const primitive = this.reference;
@@ -256,12 +256,12 @@ export abstract class Acquirable<O extends AcquireOptions> extends Primitive {
     };
   }
 
-  /** Returns whether a current grant has this fencing token. */
+  /** Returns whether a current holder has this fencing token. */
   async checkFence(fence: Integer, options: CallOptions = {}): Promise<boolean> {
     return (await this.read(serviceOf(this.type).checkFence, { fence }, options)).current;
   }
 
-  /** Ends the grant of any client. Its holder notices that only with its next renewal. */
+  /** Ends the ownership of any client, which notices that only with its next renewal. */
   async forceRelease(fence: Integer, options: CallOptions = {}): Promise<void> {
     await this.write(serviceOf(this.type).forceRelease, { fence }, options);
   }

@@ -197,7 +197,7 @@ class Lockable(Primitive):
         return bool((await self._read(self._SERVICE.CheckFence(fence=fence))).current)
 
     async def force_release(self, fence: int) -> None:
-        """Ends the grant with this fencing token. Its holder notices that only at its next renewal."""
+        """Ends the ownership with this fencing token. Its holder notices that only at its next renewal."""
         await self._write(self._SERVICE.ForceRelease(fence=fence))
 
     @opening

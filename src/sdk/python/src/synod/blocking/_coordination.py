@@ -196,7 +196,7 @@ class Lockable(Primitive):
         return bool((self._read(self._SERVICE.CheckFence(fence=fence))).current)
 
     def force_release(self, fence: int) -> None:
-        """Ends the grant with this fencing token. Its holder notices that only at its next renewal."""
+        """Ends the ownership with this fencing token. Its holder notices that only at its next renewal."""
         self._write(self._SERVICE.ForceRelease(fence=fence))
 
     def watch(self, *, after: str | None = None) -> Watch[LockEvent]:

@@ -43,16 +43,16 @@ export type AcquireRequest = Message<"synod.lock.v1.AcquireRequest"> & {
   maxWaitMs?: bigint;
 
   /**
-   * Length of the lease. The grant ends this long after it was made or last renewed. Not set: only the end of the
-   * session ends the grant. Then a session is required.
+   * Length of the lease. The holder loses the lock this long after it has acquired or last renewed it. Not set: it loses
+   * the lock only when its session ends. Then a session is required.
    *
    * @generated from field: optional uint64 lease_ms = 5;
    */
   leaseMs?: bigint;
 
   /**
-   * Allow several acquisitions by the same session. They share one grant and fencing token. Each has its own mode and
-   * lease and must be released. The grant is exclusive as long as one of them has write mode. A session that holds the
+   * Allow several acquisitions by the same session. They share one fencing token. Each has its own mode and
+   * lease and must be released. The lock is exclusive as long as one of them has write mode. A session that holds the
    * lock only in read mode cannot add one in write mode.
    *
    * @generated from field: bool reentrant = 6;
@@ -67,8 +67,8 @@ export type AcquireRequest = Message<"synod.lock.v1.AcquireRequest"> & {
   metadata: string;
 
   /**
-   * Lock delay: how long the lock stays unavailable if this grant is lost instead of released, also if an administrator
-   * ends it. At most 600,000. Like a lease, it can last longer with a new leader.
+   * Lock delay: how long the lock stays unavailable if this holder loses it instead of releasing it, also if an administrator
+   * takes it away. At most 600,000. Like a lease, it can last longer with a new leader.
    *
    * @generated from field: uint64 lock_delay_ms = 8;
    */
@@ -91,7 +91,7 @@ export type AcquireRequest = Message<"synod.lock.v1.AcquireRequest"> & {
   /**
    * Keep the lock until the lease expires, even if the session ends. Then a new session of the same user can take it over: it
    * acquires the lock with the same request ID, mode and this field. While the old session is alive, that returns
-   * ALREADY_EXISTS for others. Each such command makes a new grant with a greater fencing token, and ends the earlier grant
+   * ALREADY_EXISTS for others. Each such command gets a greater fencing token, and replaces the earlier holder
    * without a lock delay. Requires `lease_ms`. Cannot be combined with `reentrant`. Not used without a session.
    *
    * @generated from field: bool outlives_session = 11;
@@ -152,7 +152,7 @@ export type AcquireResponse_Granted = Message<"synod.lock.v1.AcquireResponse.Gra
   fence: bigint;
 
   /**
-   * Remaining time of the lease. Not set: the grant has no lease.
+   * Remaining time of the lease. Not set: the holder has no lease.
    *
    * @generated from field: optional uint64 lease_ms = 2;
    */
@@ -178,7 +178,7 @@ export type AcquireResponse_Queued = Message<"synod.lock.v1.AcquireResponse.Queu
   ahead: bigint;
 
   /**
-   * Current position of the event history. Watch the request ID after this position to receive the grant.
+   * Current position of the event history. Watch the request ID after this position to receive the event `granted`.
    *
    * @generated from field: uint64 position = 2;
    */
@@ -212,7 +212,7 @@ export type RenewRequest = Message<"synod.lock.v1.RenewRequest"> & {
   fence: bigint;
 
   /**
-   * New length of the lease. 100 to 86,400,000. Required if the grant has no lease.
+   * New length of the lease. 100 to 86,400,000. Required if the holder has no lease.
    *
    * @generated from field: optional uint64 lease_ms = 4;
    */
@@ -258,7 +258,7 @@ export type ReleaseRequest = Message<"synod.lock.v1.ReleaseRequest"> & {
   requestId: string;
 
   /**
-   * The fencing token of the grant. 0: end the request in any state: waiting, granted or not yet received.
+   * The fencing token of the holder. 0: end the request in any state: waiting, granted or not yet received.
    *
    * @generated from field: uint64 fence = 3;
    */
@@ -375,14 +375,14 @@ export type GetResponse = Message<"synod.lock.v1.GetResponse"> & {
   holders: GetResponse_Holder[];
 
   /**
-   * In the order of the next grants.
+   * In the order in which the waiters get the lock.
    *
    * @generated from field: repeated synod.lock.v1.GetResponse.Waiter queue = 2;
    */
   queue: GetResponse_Waiter[];
 
   /**
-   * No grant so far has a greater fencing token, and every later grant has one.
+   * No holder so far has had a greater fencing token, and every later holder has a greater one.
    *
    * @generated from field: uint64 last_fence = 3;
    */
@@ -445,7 +445,7 @@ export type GetResponse_Holder = Message<"synod.lock.v1.GetResponse.Holder"> & {
   permits: bigint;
 
   /**
-   * The time since the grant. Not set if that was before feature level 3.
+   * The time since the holder acquired the lock. Not set if that was before feature level 3.
    *
    * @generated from field: optional uint64 held_ms = 8;
    */
@@ -639,7 +639,7 @@ export type Event = Message<"synod.lock.v1.Event"> & {
     case: "lost";
   } | {
     /**
-     * The request left the queue without a grant.
+     * The request left the queue without the lock.
      *
      * @generated from field: synod.lock.v1.Event.GaveUp gave_up = 6;
      */
@@ -886,8 +886,8 @@ export const ModeSchema: GenEnum<Mode> = /*@__PURE__*/
 /**
  * A read-write lock with fencing tokens. Requests are granted strictly in their order of arrival.
  *
- * The request ID identifies a holder or waiter. A grant ends with the session that requested it. A grant with a lease
- * also ends with the lease. Only the session that requested a grant can renew or release it. Without a session, the same
+ * The request ID identifies a holder or waiter. A holder loses the lock when its session ends. If it has a lease, it also
+ * loses the lock when the lease ends. Only the session that acquired the lock can renew or release it. Without a session, the same
  * user can. No lock service can prevent a paused client from acting after it has lost the lock. So
  * pass the fencing token (`fence`) to the protected resource, and let the resource reject smaller tokens.
  *
@@ -896,17 +896,18 @@ export const ModeSchema: GenEnum<Mode> = /*@__PURE__*/
 export const Lock: GenService<{
   /**
    * Acquires the lock. Idempotent by request ID: a holder gets its fencing token again, and a waiter keeps its place.
-   * Only a request with `outlives_session` gets a new grant if it already holds the lock. A copy that was delayed in the network and arrives after a later command of its session with the same request ID
+   * Only a request with `outlives_session` gets a new fencing token if it already holds the lock. A copy that was delayed
+   * in the network and arrives after a later command of its session with the same request ID
    * returns NOT_HELD. Without a session, a request ID returns NOT_HELD if one of the last 1,000 commands has used it.
    * A request ID that another client uses returns ALREADY_EXISTS.
    *
-   * As a unary call, it waits for the grant and fails when the wait time is over. If the caller has no session and
+   * As a unary call, it waits for the lock and fails when the wait time is over. If the caller has no session and
    * cancels the call, or its deadline passes, the request is withdrawn, unless another call with the same request ID
    * has taken it over. With a session, the request keeps its place: call again with the same request ID to continue
    * waiting.
    *
    * As a command on a session stream, it returns at once. If the lock is not free, the result is `queued`, and a watch
-   * delivers the grant as an event. With `max_wait_ms` 0 the result is EXPIRED.
+   * delivers the event `granted` later. With `max_wait_ms` 0 the result is EXPIRED.
    *
    * @generated from rpc synod.lock.v1.Lock.Acquire
    */
@@ -916,7 +917,7 @@ export const Lock: GenService<{
     output: typeof AcquireResponseSchema;
   },
   /**
-   * Restarts a lease: it runs for its full length from now. Adds a lease to a grant without one, if the request has
+   * Restarts a lease: it runs for its full length from now. If the holder has no lease, it gets one if the request has
    * `lease_ms`; returns INVALID otherwise. Returns NOT_HELD if the request ID does not hold the lock with this
    * fencing token, or belongs to another client.
    *
@@ -928,7 +929,7 @@ export const Lock: GenService<{
     output: typeof RenewResponseSchema;
   },
   /**
-   * Releases the lock, or withdraws a waiting request. Ends only the grant with this request ID and fencing token.
+   * Releases the lock, or withdraws a waiting request. Affects only the holder with this request ID and fencing token.
    * Succeeds if the request has already ended. Returns NOT_HELD if it belongs to another client, or if a later Acquire
    * command of the session has the same request ID.
    *
@@ -936,7 +937,7 @@ export const Lock: GenService<{
    * NOT_HELD on arrival.
    *
    * If the outcome is unknown, send the same call again, or acquire the lock with a new request ID: without a session, a late
-   * release could end a new grant with the old ID.
+   * release could take the lock from a new holder with the old ID.
    *
    * @generated from rpc synod.lock.v1.Lock.Release
    */
@@ -946,7 +947,7 @@ export const Lock: GenService<{
     output: typeof ReleaseResponseSchema;
   },
   /**
-   * Ends the grant with this fencing token, whichever client holds it. Its lock delay applies. For administrators.
+   * Takes the lock from the holder with this fencing token, whichever client it is. Its lock delay applies. For administrators.
    *
    * @generated from rpc synod.lock.v1.Lock.ForceRelease
    */
@@ -966,7 +967,7 @@ export const Lock: GenService<{
     output: typeof GetResponseSchema;
   },
   /**
-   * Returns whether a current grant has this fencing token.
+   * Returns whether a current holder has this fencing token.
    *
    * @generated from rpc synod.lock.v1.Lock.CheckFence
    */

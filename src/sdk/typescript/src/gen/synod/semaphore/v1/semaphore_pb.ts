@@ -39,8 +39,8 @@ export const OptionsSchema: GenMessage<Options> = /*@__PURE__*/
   messageDesc(file_synod_semaphore_v1_semaphore, 0);
 
 /**
- * A number of permits that clients share. Its name determines the partition that stores it. Each grant has a fencing token,
- * an optional lease, and ends with the session that requested it, like that of a lock. Requests are granted in the order of
+ * A number of permits that clients share. Its name determines the partition that stores it. As with a lock, each holder has a
+ * fencing token and an optional lease, and loses its permits when its session ends. Requests are granted in the order of
  * arrival: a request for many permits is not overtaken by smaller ones.
  *
  * The fields and errors are those of a lock. Set `limit` and `permits` to acquire permits. `mode`, `reentrant` and
@@ -80,7 +80,7 @@ export const Semaphore: GenService<{
     output: typeof ReleaseResponseSchema;
   },
   /**
-   * Ends the grant with this fencing token, whichever client holds it. For administrators.
+   * Takes the permits from the holder with this fencing token, whichever client it is. For administrators.
    *
    * @generated from rpc synod.semaphore.v1.Semaphore.ForceRelease
    */
@@ -100,7 +100,7 @@ export const Semaphore: GenService<{
     output: typeof GetResponseSchema;
   },
   /**
-   * Returns whether a current grant has this fencing token.
+   * Returns whether a current holder has this fencing token.
    *
    * @generated from rpc synod.semaphore.v1.Semaphore.CheckFence
    */
