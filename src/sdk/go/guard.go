@@ -26,7 +26,7 @@ type Guard struct {
 	fences    []uint64
 }
 
-// Fence returns the fencing token, which is greater than that of every earlier holder. With several locks, it belongs to
+// Fence returns the fencing token, which is greater than every earlier token of the lock. With several locks, it belongs to
 // the first one.
 func (g *Guard) Fence() uint64 { return g.fences[0] }
 

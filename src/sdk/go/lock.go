@@ -159,7 +159,7 @@ func (g *grantor) CheckFence(ctx context.Context, fence uint64) (bool, error) {
 	return result(o, read[lockpb.CheckFenceResponse](o, "CheckFence", request).Current)
 }
 
-// ForceRelease takes the lock from the holder with this fencing token, which notices that only with its next renewal.
+// ForceRelease takes the lock from the client with this fencing token, which notices that only with its next renewal.
 func (g *grantor) ForceRelease(ctx context.Context, fence uint64) error {
 	o := g.plain(ctx)
 	write[lockpb.ForceReleaseResponse](o, "ForceRelease", &lockpb.ForceReleaseRequest{Primitive: o.ref, Fence: fence})

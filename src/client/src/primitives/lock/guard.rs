@@ -114,7 +114,7 @@ impl Guard {
         &self.grant
     }
 
-    /// The fencing token of this holder, greater than those of all earlier holders of this lock.
+    /// The fencing token of this guard, greater than all earlier tokens of this lock. Reentrant guards share one.
     pub fn fence(&self) -> Fence {
         self.grant.fence
     }

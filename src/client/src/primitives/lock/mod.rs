@@ -1,6 +1,6 @@
 //! The lock: a read-write lock with fencing tokens.
 //!
-//! A lock service cannot prevent a paused client from acting after it has lost the lock. Each holder therefore has a
+//! A lock service cannot prevent a paused client from acting after it has lost the lock. Each new owner therefore gets a
 //! fencing token that is greater than all earlier ones. The protected resource can remember the largest token it has
 //! seen and reject requests with a smaller one.
 

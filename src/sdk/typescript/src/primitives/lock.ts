@@ -58,7 +58,7 @@ export interface LockStatus {
   }[];
   /** In the order in which they get the lock. */
   waiters: { requestId: string; mode: LockMode; metadata: string }[];
-  /** Every later holder has a greater fencing token. */
+  /** Every new fencing token is greater. */
   lastFence: bigint;
   /** The rest of the lock delay, if the lock is unavailable after a loss. */
   lockDelayLeftMs?: number;
@@ -94,7 +94,7 @@ export class HeldLocks extends Hold {
 export class HeldLock extends HeldLocks implements Fence {
   /** The name of the lock or semaphore. */
   readonly lock: string = present(this.fences[0]).lock;
-  /** The fencing token, which is greater than those of all earlier holders. */
+  /** The fencing token, which is greater than all earlier tokens of the lock. */
   readonly fence: bigint = present(this.fences[0]).fence;
 }
 

@@ -382,7 +382,7 @@ export type GetResponse = Message<"synod.lock.v1.GetResponse"> & {
   queue: GetResponse_Waiter[];
 
   /**
-   * No holder so far has had a greater fencing token, and every later holder has a greater one.
+   * No fencing token so far is greater, and every new one is.
    *
    * @generated from field: uint64 last_fence = 3;
    */
@@ -947,7 +947,8 @@ export const Lock: GenService<{
     output: typeof ReleaseResponseSchema;
   },
   /**
-   * Takes the lock from the holder with this fencing token, whichever client it is. Its lock delay applies. For administrators.
+   * Takes the lock from all holders with this fencing token, whichever client they belong to. Their lock delay applies.
+   * For administrators.
    *
    * @generated from rpc synod.lock.v1.Lock.ForceRelease
    */
