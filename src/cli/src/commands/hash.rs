@@ -29,7 +29,7 @@ pub(super) enum Verb {
     Set {
         #[command(flatten)]
         at: Key,
-        /// The fields and their values, for example role=admin. The value - reads standard input.
+        /// The fields and their values, for example role=admin.
         #[arg(required = true, value_name = "FIELD=VALUE", value_parser = assignment)]
         fields: Vec<(String, Vec<u8>)>,
         /// Fail with exit code 4 if one of the fields exists.
