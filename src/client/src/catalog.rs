@@ -71,11 +71,11 @@ impl Group {
         }
     }
 
-    /// The size of one primitive of this application, if it exists.
+    /// One primitive of this application with its size, if it exists.
     #[doc(hidden)]
-    pub async fn primitive_usage(&self, kind: PrimitiveKind, name: &str) -> Result<Option<PrimitiveUsage>> {
+    pub async fn details_of(&self, kind: PrimitiveKind, name: &str) -> Result<Option<PrimitiveDetails>> {
         let id = PrimitiveId::of(self.application(), kind, name);
-        Ok(self.describe(Some(self.application()), Some(id), true).await?.pop().and_then(|found| found.usage))
+        Ok(self.describe(Some(self.application()), Some(id), true).await?.pop())
     }
 
     async fn describe(

@@ -134,6 +134,17 @@ async fn settings_files_import_and_resume_as_the_hint_says() {
 }
 
 #[tokio::test]
+async fn yaml_merge_keys_import_as_fields_with_one_warning() {
+    let synod = Synod::start(1, 1).await;
+    let settings = b"base: &base {port: 1}\ntest:\n  <<: *base\nlive:\n  <<: *base\n";
+    let output = synod.run_with_input(&words("map import m"), settings).await;
+    assert!(output.code == 0 && output.err.matches("merge key").count() == 1, "{output:?}");
+    assert_eq!(synod.line("map get m live").await.trim_end(), r#"{"<<":{"port":1}}"#);
+    let plain = synod.run_with_input(&words("map import m"), b"'<<': shift\n").await;
+    assert!(plain.code == 0 && !plain.err.contains("warning"), "{plain:?}");
+}
+
+#[tokio::test]
 async fn export_to_a_json_file_is_an_array_or_warns() {
     let synod = Synod::start(1, 1).await;
     let file = synod.dir.path().join("steps.json");

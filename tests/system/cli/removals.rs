@@ -29,6 +29,7 @@ async fn bulk_deletions_report_their_count() {
         ("keyspace put k c 1", "keyspace delete k --all", "", "2 keys"),
         ("", "keyspace compact k 3", "", "the history before revision 3"),
         ("", "primitive delete map none", "", "nothing: map \"none\" does not exist"),
+        ("", "bloom reset none", "", "nothing: bloom \"none\" does not exist"),
     ] {
         prepare(&synod, before).await;
         let output = synod.run(&words(line)).await;
@@ -51,6 +52,22 @@ async fn deletions_without_a_count_report_the_previous_size() {
         let last = output.err.lines().last().unwrap_or_default();
         assert!(output.code == 0 && output.out.is_empty() && last.starts_with(start), "{output:?}");
     }
+}
+
+#[tokio::test]
+async fn multimap_warns_about_a_change_without_values() {
+    let synod = Synod::start(1, 1).await;
+    synod.line("multimap add m a 1").await;
+    for (line, hint) in [("multimap add m a", "nothing to add"), ("multimap remove m a", "multimap replace")]
+    {
+        let output = synod.run(&words(line)).await;
+        assert!(
+            output.code == 0 && output.err.starts_with("warning: ") && output.err.contains(hint),
+            "{output:?}"
+        );
+        assert_eq!(synod.line("multimap contains m a 1").await, "true\n");
+    }
+    assert_eq!(synod.run(&words("multimap remove m a 1")).await.err, "");
 }
 
 #[tokio::test]

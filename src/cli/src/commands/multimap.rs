@@ -19,6 +19,7 @@ use super::watching::{Report, Since};
 use crate::exit::{Exit, Failure};
 use crate::input;
 use crate::output::{Printing, quoted};
+use crate::progress::notice;
 
 /// Read and change multimaps, which have a set of strings under each key.
 ///
@@ -130,9 +131,17 @@ impl Verbs for Verb {
             Self::Import(import) => import.run(Collection::MultiMap(map), printing).await?,
             Self::Export(export) => export.run(Collection::MultiMap(map)).await?,
             Self::Add(Values { key, values }) => {
+                if values.is_empty() {
+                    notice("warning: nothing to add: pass the values after the key");
+                }
                 printer.result(&Added { added: map.add(key, values).await? }, "")?;
             }
             Self::Remove(Values { key, values }) => {
+                if values.is_empty() {
+                    notice(
+                        "warning: nothing to remove: pass the values after the key, or use `multimap replace` without values to remove the key",
+                    );
+                }
                 printer.result(&Cleared { removed: map.remove(key, values).await? }, "")?;
             }
             Self::Replace(Values { key, values }) => {

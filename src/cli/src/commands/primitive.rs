@@ -274,7 +274,11 @@ async fn delete_and_report(
 ) -> Result<bool, Failure> {
     let what = removed::describe_primitive(group, kind, name).await;
     let deleted = group.delete(kind, name.to_owned()).await?;
-    removed::report(&if deleted { what } else { format!("nothing: {kind} {name:?} does not exist") });
+    if deleted {
+        removed::report(&what.unwrap_or_else(|| format!("{kind} {name:?}")));
+    } else {
+        removed::report_missing(kind, name);
+    }
     Ok(deleted)
 }
 

@@ -38,13 +38,18 @@ pub(super) fn print(removed: u64, noun: &str, printing: Printing) -> Result<(), 
     printing.printer().result(&Cleared { removed }, "")
 }
 
-/// Describes a primitive before a deletion that returns no count. A size that cannot be read is left out.
-pub(super) async fn describe_primitive(group: &Group, kind: PrimitiveKind, name: &str) -> String {
-    let Ok(Ok(Some(usage))) = timeout(MEASURE_TIME, group.primitive_usage(kind, name)).await else {
-        return format!("{kind} {name:?}");
-    };
+/// Describes a primitive before a deletion that returns no count, or returns `None` if it does not exist. A size that cannot
+/// be read is left out.
+pub(super) async fn describe_primitive(group: &Group, kind: PrimitiveKind, name: &str) -> Option<String> {
+    let what = format!("{kind} {name:?}");
+    let Ok(Ok(found)) = timeout(MEASURE_TIME, group.details_of(kind, name)).await else { return Some(what) };
+    let Some(usage) = found?.usage else { return Some(what) };
     let items = usage.length.map(|length| format!("{} in ", counted(length, "item"))).unwrap_or_default();
-    format!("{kind} {name:?}, which had {items}{}", HumanBytes(usage.bytes))
+    Some(format!("{what}, which had {items}{}", HumanBytes(usage.bytes)))
+}
+
+pub(super) fn report_missing(kind: PrimitiveKind, name: &str) {
+    report(&format!("nothing: {kind} {name:?} does not exist"));
 }
 
 /// As [`describe_primitive`], for a group. Leaves most of the time until `limit` for the deletion.

@@ -36,7 +36,10 @@ pub(super) async fn reset(
 ) -> Result<(), Failure> {
     let what = removed::describe_primitive(call.group, call.kind, call.name).await;
     reset.await?;
-    removed::report(&format!("all data of {what}"));
+    match what {
+        Some(what) => removed::report(&format!("all data of {what}")),
+        None => removed::report_missing(call.kind, call.name),
+    }
     Ok(())
 }
 

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::io::Read;
+use std::sync::Once;
 
 use serde::de::{
     self, Deserialize as _, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor,
@@ -11,6 +12,7 @@ use synod_api::v1alpha1::manifest::DOCUMENT_BYTES_MAX;
 
 use super::lines::Lines;
 use super::{BadLine, Column};
+use crate::progress;
 
 /// The indentation of a line that starts an item.
 fn item_at(line: &[u8]) -> Option<usize> {
@@ -111,6 +113,15 @@ pub(super) fn to_json(entry: &[u8]) -> Result<String, String> {
     }
 }
 
+fn warn_of_merge_key() {
+    static WARNING: Once = Once::new();
+    WARNING.call_once(|| {
+        progress::notice(
+            "warning: the YAML merge key \"<<\" is read as an ordinary field: to import the merged fields, write them out",
+        );
+    });
+}
+
 /// Reads a parsed value again, as JSON with its order and its numbers as they are written. A parser reads 1.10 as 1.1, and
 /// 0x10 as 16.
 struct AsWritten<'a>(&'a Value);
@@ -154,6 +165,9 @@ impl<'de> Visitor<'de> for AsWritten<'_> {
                 .0
                 .get(&name)
                 .ok_or_else(|| de::Error::custom(format!("put the name {name:?} in quotes")))?;
+            if name == "<<" && (parsed.is_object() || parsed.is_array()) {
+                warn_of_merge_key();
+            }
             fields.push(format!("{}:{}", Value::from(name), from.next_value_seed(AsWritten(parsed))?));
         }
         Ok(format!("{{{}}}", fields.join(",")))
