@@ -208,13 +208,14 @@ impl TestCluster {
             .collect()
     }
 
-    /// Whether the `Ready` condition of each primitive has this reason.
+    /// Whether the `Ready` condition of each primitive has this reason for its current generation.
     pub(crate) fn primitives_have_reason(&self, reason: &str) -> bool {
         let list = self.primitives();
         let list = self.simulation.runtime.block_on(list.list(&kube::api::ListParams::default())).unwrap();
         list.items.iter().all(|primitive| {
             let conditions = primitive.status.iter().flat_map(|status| &status.conditions);
-            conditions.into_iter().any(|it| it.type_ == "Ready" && it.reason == reason)
+            let mut current = conditions.filter(|it| it.observed_generation == primitive.metadata.generation);
+            current.any(|it| it.type_ == "Ready" && it.reason == reason)
         })
     }
 
@@ -239,7 +240,7 @@ impl TestCluster {
     }
 
     /// Checks that the operator writes nothing during a reconciliation. Reconciliations of a group do not overlap: when
-    /// one starts, all earlier ones are complete.
+    /// one starts, all earlier ones are complete. Primitives are reconciled separately, so first wait for their status.
     pub(crate) fn assert_no_writes(&self) {
         self.trigger_reconciliation();
         self.trigger_reconciliation();

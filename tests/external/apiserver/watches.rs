@@ -38,6 +38,7 @@ fn has_reacted(cluster: &TestCluster, replicas: usize, policy: &str) -> bool {
     let has_finalizer = |finalizers: &Option<Vec<String>>| finalizers.iter().flatten().next().is_some();
     recreated.iter().all(|what| cluster.plane.find(what).is_some())
         && primitives.iter().all(|it| has_finalizer(&it.metadata.finalizers) == (policy == "Delete"))
+        && cluster.primitives_have_reason("Reconciled")
         && cluster.is_group_ready_with(replicas)
 }
 
