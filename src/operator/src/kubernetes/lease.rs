@@ -162,23 +162,24 @@ impl HeldLease {
     /// Renews the lease until it is lost. Returns before another operator can acquire the lease, unless the Lease
     /// object was edited by hand.
     pub(super) async fn renew_until_lost(&mut self) -> Lost {
-        let mut problem = String::new();
+        let mut problem = None;
         loop {
-            let pause = if problem.is_empty() { RENEW_INTERVAL } else { jittered(POLL_INTERVAL) };
+            let pause = if problem.is_none() { RENEW_INTERVAL } else { jittered(POLL_INTERVAL) };
             let deadline = self.renewed + RENEW_DEADLINE;
             sleep_until(deadline.min(Instant::now() + pause)).await;
             let started = Instant::now();
             if started >= deadline {
-                return Lost::Expired(problem);
+                let not_running = || "the operator was paused or got no CPU time".to_owned();
+                return Lost::Expired(problem.unwrap_or_else(not_running));
             }
             match timeout_at(deadline.min(started + REQUEST_TIMEOUT), self.renew()).await {
                 Ok(Ok(true)) => {
                     self.renewed = started;
-                    problem.clear();
+                    problem = None;
                 }
                 Ok(Ok(false)) => return Lost::Taken,
-                Ok(Err(error)) => problem = error.to_string(),
-                Err(_) => "the API server did not respond in time".clone_into(&mut problem),
+                Ok(Err(error)) => problem = Some(error.to_string()),
+                Err(_) => problem = Some("the API server did not respond in time".to_owned()),
             }
         }
     }
@@ -278,16 +279,30 @@ mod tests {
             let response = Response::builder().status(500).body(Body::empty()).unwrap();
             Ok::<_, Infallible>(response)
         });
-        for client in [Client::new(hanging, "default"), Client::new(failing, "default")] {
+        let (hanging, failing) = (Client::new(hanging, "default"), Client::new(failing, "default"));
+        for (client, cause) in [(hanging, "did not respond"), (failing, "500")] {
             let renewed = Instant::now();
             let candidate = Candidate::new(client, "default", "first", None);
             let mut held = HeldLease { candidate, lease: lease(Some("first"), None), renewed };
-            assert!(matches!(held.renew_until_lost().await, Lost::Expired(problem) if !problem.is_empty()));
+            let lost = held.renew_until_lost().await;
+            assert!(matches!(&lost, Lost::Expired(problem) if problem.contains(cause)), "{lost}");
             let held_on = renewed.elapsed();
             // Timers have a resolution of a millisecond.
             let most = RENEW_DEADLINE + Duration::from_millis(2);
             assert!(held_on >= RENEW_DEADLINE && held_on <= most, "{held_on:?}");
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn bug_holder_that_did_not_run_until_the_deadline_says_so() {
+        let hanging = service_fn(async |_: Request<Body>| {
+            std::future::pending::<Result<Response<Body>, Infallible>>().await
+        });
+        let candidate = Candidate::new(Client::new(hanging, "default"), "default", "first", None);
+        let mut held = HeldLease { candidate, lease: lease(Some("first"), None), renewed: Instant::now() };
+        tokio::time::advance(RENEW_DEADLINE).await;
+        let error = held.renew_until_lost().await.to_string();
+        assert!(error.contains("in time: the operator was paused or got no CPU time"), "{error}");
     }
 
     #[tokio::test(start_paused = true)]
