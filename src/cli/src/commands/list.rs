@@ -28,7 +28,7 @@ use crate::output::{Encoding, RecordValue, Row};
 pub(super) enum Verb {
     /// Append values.
     Append {
-        /// The values; - reads one from standard input.
+        /// The values; - reads one unchanged from standard input.
         #[arg(required = true, value_parser = input::data())]
         values: Vec<Bytes>,
         #[command(flatten)]

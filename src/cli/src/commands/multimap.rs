@@ -103,7 +103,7 @@ pub(super) enum Verb {
 pub(super) struct Values {
     /// The key.
     key: String,
-    /// The values, strings; - reads one from standard input.
+    /// The values, strings.
     values: Vec<String>,
 }
 

@@ -8,7 +8,7 @@ mod tests;
 use std::any::TypeId;
 use std::ffi::OsString;
 
-use clap::{Arg, ArgMatches, Command};
+use clap::{Arg, ArgAction, ArgMatches, Command};
 use synod_client::PrimitiveKind;
 
 use crate::{input, progress};
@@ -44,10 +44,19 @@ pub(crate) fn lenient(arg: Arg) -> Arg {
     if parsed == TypeId::of::<PrimitiveKind>() {
         arg.value_parser(input::kind)
     } else if is_data && parsed == TypeId::of::<String>() {
-        arg.value_parser(input::text)
+        let help = help_of_data(&arg);
+        arg.value_parser(input::text).help(help)
     } else {
         arg
     }
+}
+
+/// The help of an argument, with the meaning of `-` before its default.
+fn help_of_data(arg: &Arg) -> String {
+    let help = arg.get_help().map(ToString::to_string).unwrap_or_default();
+    let (meaning, default) = help.split_at(help.find(" [default:").unwrap_or(help.len()));
+    let what = if matches!(arg.get_action(), ArgAction::Append) { "one" } else { "it" };
+    format!("{meaning}; - reads {what} unchanged from standard input{default}")
 }
 
 /// Parses the arguments of a process. On an error or `--help`, prints it and ends the process.

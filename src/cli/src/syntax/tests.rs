@@ -134,3 +134,16 @@ fn every_text_argument_is_data_or_a_name() {
         }
     });
 }
+
+#[test]
+fn help_of_every_data_argument_names_standard_input_once() {
+    for_each_verb(|noun, verb, _| {
+        for arg in verb.get_positionals().filter(|arg| DATA.contains(&arg.get_id().as_str())) {
+            let parsed = arg.get_value_parser().type_id();
+            if parsed == TypeId::of::<String>() || parsed == TypeId::of::<bytes::Bytes>() {
+                let help = arg.get_long_help().or(arg.get_help()).unwrap().to_string();
+                assert_eq!(help.matches("standard input").count(), 1, "{noun} {verb}: {help}");
+            }
+        }
+    });
+}

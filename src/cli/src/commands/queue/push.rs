@@ -17,7 +17,7 @@ use crate::progress::notice;
 #[derive(clap::Args)]
 #[group(skip)]
 pub(in crate::commands) struct Arguments {
-    /// The messages; - reads one from standard input.
+    /// The messages; - reads one unchanged from standard input.
     #[arg(required = true, value_parser = input::data())]
     messages: Vec<Bytes>,
     /// Add the messages at the front.
