@@ -14,7 +14,7 @@ pub struct Status {
     pub holders: Vec<Holder>,
     /// The waiting requests, in the order in which they will be granted.
     pub queue: Vec<Waiter>,
-    /// No fencing token so far is greater, and every new one is.
+    /// An upper bound of all fencing tokens so far. Every new token is greater.
     pub last_fence: Fence,
     /// Remaining lock delay: the lock is not granted to any client during this time.
     pub unavailable: Duration,

@@ -382,7 +382,7 @@ export type GetResponse = Message<"synod.lock.v1.GetResponse"> & {
   queue: GetResponse_Waiter[];
 
   /**
-   * No fencing token so far is greater, and every new one is.
+   * An upper bound of all fencing tokens so far. Every new token is greater.
    *
    * @generated from field: uint64 last_fence = 3;
    */
