@@ -39,7 +39,7 @@ macro_rules! archives {
 // These tests take turns on the standard ports. So the short effort has only the last release.
 archives! {
     short {
-        opens_6506583c_paxos_killed: "6506583c-paxos-killed",
+        opens_2cbec2ae_paxos_killed: "2cbec2ae-paxos-killed",
     }
     full {
         opens_cd5f0c6_raft: "cd5f0c6-raft",
@@ -55,8 +55,12 @@ archives! {
         opens_feb2c603_log_killed: "feb2c603-log-killed",
         restores_feb2c603_backup: "feb2c603-backup",
         opens_6506583c_raft_killed: "6506583c-raft-killed",
+        opens_6506583c_paxos_killed: "6506583c-paxos-killed",
         opens_6506583c_log_killed: "6506583c-log-killed",
         restores_6506583c_backup: "6506583c-backup",
+        opens_2cbec2ae_raft_killed: "2cbec2ae-raft-killed",
+        opens_2cbec2ae_log_killed: "2cbec2ae-log-killed",
+        restores_2cbec2ae_backup: "2cbec2ae-backup",
     }
 }
 
@@ -66,6 +70,7 @@ fn level_of(name: &str) -> FeatureLevel {
         "cd5f0c6" | "2179b389" => FeatureLevel::FIRST,
         "feb2c603" => FeatureLevel(2),
         "6506583c" => FeatureLevel(3),
+        "2cbec2ae" => FeatureLevel(4),
         other => panic!("add the feature level of release {other}"),
     }
 }

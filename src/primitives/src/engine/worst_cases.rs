@@ -175,7 +175,8 @@ fn full_partition_accepts_every_command_that_adds_nothing() {
 /// type, or add a feature level. Only new operations or other samples are a reason to change the numbers.
 #[test]
 fn work_of_each_level_is_fixed() {
-    assert_eq!([2, 3].map(|level| work_at(FeatureLevel(level))), WORK);
+    let levels = (2..=FeatureLevel::LATEST.get()).map(FeatureLevel);
+    assert_eq!(levels.map(work_at).collect::<Vec<_>>(), WORK);
 }
 
 #[test]
@@ -198,8 +199,10 @@ fn work_at(level: FeatureLevel) -> [u64; 20] {
     PrimitiveKind::ALL.map(|kind| {
         let mut machine = Machine::new();
         (machine.level, machine.session) = (level, SessionId(1));
-        let (primitive, mut random, samples) =
-            (machine.create_on_first_use(kind, "p"), SeededRandom::new(1), Samples::of_level_3());
+        let primitive = machine.create_on_first_use(kind, "p");
+        let mut random = SeededRandom::new(1);
+        // Level 4 has new commands and fields.
+        let samples = if level <= FeatureLevel(3) { Samples::of_level_3() } else { Samples::default() };
         for number in 0..300 {
             let sample = samples.command(kind, machine.index.get(), &mut |bound| random.below(bound));
             for command in [typical::commands(kind, number).0].into_iter().chain(sample.map(make_plausible)) {
@@ -212,8 +215,8 @@ fn work_at(level: FeatureLevel) -> [u64; 20] {
     })
 }
 
-/// The work of the test above, for each released level from 2 and each type.
-const WORK: [[u64; 20]; 2] = [
+/// The work of the test above, for each level from 2 and each type.
+const WORK: [[u64; 20]; 3] = [
     [
         1_153_125, 1_845_883, 2_161_009, 2_615_465, 5_082_813, 18_507_028, 1_511_000, 2_163_998, 2_685_260,
         3_251_285, 3_136_978, 5_480_872, 2_691_526, 4_576_405, 2_903_421, 2_520_654, 6_861_899, 6_525_093,
@@ -222,6 +225,11 @@ const WORK: [[u64; 20]; 2] = [
     [
         1_153_125, 1_845_883, 2_161_009, 2_615_465, 5_084_200, 18_507_028, 1_511_000, 2_163_998, 2_685_260,
         3_251_285, 3_134_431, 5_485_241, 2_690_212, 4_267_687, 2_903_421, 2_520_654, 6_861_899, 6_525_093,
+        2_252_764, 9_933_591,
+    ],
+    [
+        1_274_964, 1_845_883, 2_161_009, 2_615_465, 5_084_200, 18_507_028, 1_511_000, 2_163_998, 2_685_260,
+        3_251_285, 3_271_109, 5_485_241, 2_693_812, 4_226_561, 2_903_421, 2_520_654, 6_861_899, 6_525_093,
         2_252_764, 9_933_591,
     ],
 ];

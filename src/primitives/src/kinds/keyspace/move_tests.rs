@@ -14,7 +14,7 @@ use synod_proto::keyspace::v1::{ImportRequest, ImportResponse, Move, Record, Sou
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::samples::SeededRandom;
 use synod_storage::state::{KeyRange, StateRead as _, Table};
-use synod_types::ErrorCode;
+use synod_types::{ErrorCode, FeatureLevel};
 
 use super::import_tests::{leased, version};
 use super::tests::{Keyspace, delete, everything, put};
@@ -153,6 +153,41 @@ fn moved_history_equals_its_source_after_interruptions_compactions_and_thaws() {
         }
         assert_eq!(copy.put("next", ""), source.put("next", ""), "seed {seed}");
     }
+}
+
+/// As `work_of_each_level_is_fixed`, whose samples have no moves and no freezes.
+#[test]
+fn work_of_a_move_and_a_freeze_is_fixed_at_level_4() {
+    let mut random = SeededRandom::new(1);
+    let mut source = Keyspace::new();
+    let revision = (0..20).fold(1, |_, _| source.write_any(&mut random));
+    let mut copy = Keyspace::new();
+    copy.machine.level = FeatureLevel(4);
+    let mut totals = Vec::new();
+    copy.step(0, begin(revision)).unwrap();
+    let steps = [
+        add(source.versions_after(0), 0),
+        advance(Following, revision),
+        Step::Resume(Resume {}),
+        Step::Compact(Compact { revision: revision / 2 }),
+        Step::Remove(Remove::default()),
+        advance(Freezing, revision),
+        advance(Sealed, revision),
+        Step::Commit(Commit::default()),
+    ];
+    for step in steps {
+        totals.push(copy.machine.meter.total());
+        copy.send(step).unwrap();
+    }
+    for frozen in [true, false] {
+        totals.push(copy.machine.meter.total());
+        copy.freeze(frozen).unwrap();
+    }
+    totals.push(copy.machine.meter.total());
+    assert_eq!(
+        totals,
+        [6_443, 306_494, 315_379, 324_266, 383_045, 393_488, 402_387, 411_288, 429_739, 435_014, 439_286]
+    );
 }
 
 #[test]
