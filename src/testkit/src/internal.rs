@@ -2,3 +2,4 @@
 
 pub use crate::sim::cluster::{Subject, run_cluster};
 pub use crate::sim::inputs::Inputs;
+pub use crate::sim::progress::run_progress;

@@ -14,6 +14,7 @@
 mod cluster;
 mod focused;
 mod inputs;
+mod progress;
 mod runner;
 
 use std::collections::BTreeMap;
@@ -57,7 +58,7 @@ fn requested_protocol() -> ProtocolKind {
 #[test]
 fn invariants_hold_during_random_faults() {
     if let Some(seed) = number("SYNOD_SIM_SEED") {
-        return replay(requested_protocol(), seed);
+        return replay(run_with(requested_protocol(), seed, true));
     }
     let first = number("SYNOD_SIM_FIRST").unwrap_or(0);
     let seeds = number("SYNOD_SIM_SEEDS").unwrap_or(by_effort(FEW_SEEDS, SEEDS));

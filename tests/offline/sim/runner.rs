@@ -148,11 +148,10 @@ fn panicked(seed: u64) -> Report {
     Report { seed, violation, ..Report::default() }
 }
 
-/// Runs one seed and prints its event log.
-pub(crate) fn replay(protocol: ProtocolKind, seed: u64) {
-    let report = run_with(protocol, seed, true);
+/// Prints the event log of a run.
+pub(crate) fn replay(report: Report) {
     println!("{}", report.trace.as_deref().unwrap_or_default());
     if let Some(violation) = report.violation {
-        panic!("seed {seed}: {violation}");
+        panic!("seed {}: {violation}", report.seed);
     }
 }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::options::OfType;
 use synod_proto::primitive::v1::query::Operation as Read;
-use synod_proto::primitive::v1::{Command, Create, Options, Query};
+use synod_proto::primitive::v1::{Command, Create, Delete, Options, Query};
 use synod_proto::session::v1::{self as session, Consistency, Request, reply, request};
 use synod_replica::ClientId;
 use synod_replica::internal::Input;
@@ -82,6 +82,11 @@ impl Target {
     pub(super) fn query(self, operation: Read) -> Query {
         Query { primitive: self.id(), operation: Some(operation), ..Query::default() }
     }
+}
+
+/// A command that changes nothing, so that even a full volume accepts it.
+pub(super) fn pulse() -> Command {
+    Target { kind: PrimitiveKind::Counter, purpose: Purpose::Work }.command(Operation::Delete(Delete {}))
 }
 
 /// The request for a command without a session.

@@ -5,7 +5,8 @@
 //!                      │  nodes: replica, log, snapshots on a simulated disk and clock
 //!                      │  network, clients, operator, nemesis
 //!                      │  invariant checker: after every step
-//!                      └─ history checker: recovery and client histories, at the end
+//!                      │  history checker: recovery and client histories, when the faults have ended
+//!                      └─ progress: writes succeed during further faults, which never end
 //! ```
 //!
 //! The core of the replica, the protocol, the log and the replica directory are those of the product. This module
@@ -60,6 +61,7 @@ mod operations;
 mod operator;
 mod oracles;
 mod plan;
+pub(crate) mod progress;
 mod quiet;
 mod reader;
 mod register;
@@ -123,12 +125,20 @@ pub fn run(seed: u64, trace: bool) -> Report {
 
 /// Like [`run`], with this replication protocol.
 pub fn run_with(protocol: ProtocolKind, seed: u64, trace: bool) -> Report {
-    let mut world = match World::new(protocol, seed, trace) {
+    report_of(seed, World::new(protocol, seed, trace), World::run_to_end)
+}
+
+/// Carries out a run. `run` returns the number of undecided partitions of the history.
+fn report_of(
+    seed: u64,
+    world: Result<World, Violation>,
+    run: impl FnOnce(&mut World) -> Result<usize, Violation>,
+) -> Report {
+    let mut world = match world {
         Ok(world) => world,
         Err(violation) => return Report { seed, violation: Some(violation), ..Report::default() },
     };
-    let outcome = world.run_to_end();
-    let (violation, undecided) = match outcome {
+    let (violation, undecided) = match run(&mut world) {
         Ok(undecided) => (None, undecided as u64),
         Err(violation) => (Some(violation), 0),
     };
@@ -152,6 +162,8 @@ impl World {
         let undecided = self.check_history()?;
         if self.plan.has(Fault::LostMajority) {
             self.lose_majority()?;
+        } else {
+            self.check_progress()?;
         }
         Ok(undecided)
     }

@@ -8,6 +8,7 @@ use synod_proto::session::v1::{Consistency, Query, Request, request};
 use synod_replica::Admin;
 use synod_replica::internal::Input;
 use synod_storage::disk::{Disk as _, DiskErrorKind, Operation};
+use synod_types::Monotonic;
 
 use super::invariants::Check;
 use super::network::Endpoint;
@@ -256,6 +257,11 @@ impl World {
             return false;
         }
         let until = self.now + self.random.ms(20, 6_000);
+        self.pause_until(node, until);
+        true
+    }
+
+    pub(super) fn pause_until(&mut self, node: usize, until: Monotonic) {
         let until = until.max(self.nodes[node].paused_until.unwrap_or_default());
         self.nodes[node].paused_until = Some(until);
         self.note(node, format_args!("is paused until {until:?}"));
@@ -264,7 +270,6 @@ impl World {
             process.turn_at = None;
         }
         self.plan_turn(node, until);
-        true
     }
 
     fn false_alarm(&mut self, node: usize) -> bool {

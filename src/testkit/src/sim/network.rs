@@ -31,6 +31,8 @@ pub(super) struct Network {
     random: SeededRandom,
     /// The links that are cut.
     cut: BTreeMap<(Endpoint, Endpoint), ()>,
+    /// The lasting delay of a link, in addition to that of the conditions.
+    delays: BTreeMap<(Endpoint, Endpoint), Duration>,
 }
 
 /// The delays of the copies of a message; `None` for a copy that does not arrive.
@@ -39,7 +41,12 @@ pub(super) type Arrivals = [Option<Duration>; 2];
 impl Network {
     /// A reliable network.
     pub(super) const fn new(random: SeededRandom) -> Self {
-        Self { conditions: NetworkConditions::reliable(), random, cut: BTreeMap::new() }
+        Self {
+            conditions: NetworkConditions::reliable(),
+            random,
+            cut: BTreeMap::new(),
+            delays: BTreeMap::new(),
+        }
     }
 
     /// Changes the conditions of the network.
@@ -50,6 +57,11 @@ impl Network {
     /// Cuts a link in one direction.
     pub(super) fn cut(&mut self, from: Endpoint, to: Endpoint) {
         self.cut.insert((from, to), ());
+    }
+
+    /// Delays all later messages of a link, in one direction.
+    pub(super) fn add_delay(&mut self, from: Endpoint, to: Endpoint, delay: Duration) {
+        self.delays.insert((from, to), delay);
     }
 
     /// Restores all links that `which` selects.
@@ -76,8 +88,9 @@ impl Network {
             return [None, None];
         }
         let again = self.random.chance(self.conditions.duplication_ppm);
-        let first = self.delay();
-        let again = again.then(|| self.delay() + self.random.ms(0, 50));
+        let lasting = self.delays.get(&(from, to)).copied().unwrap_or_default();
+        let first = lasting + self.delay();
+        let again = again.then(|| lasting + self.delay() + self.random.ms(0, 50));
         [Some(first), again]
     }
 

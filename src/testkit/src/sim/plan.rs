@@ -199,14 +199,24 @@ impl Plan {
         }
     }
 
+    /// As [`Plan::of`], for any protocol.
+    pub(super) fn with_protocol(protocol: ProtocolKind, random: &mut SeededRandom) -> Self {
+        let plan = Self::of(random);
+        match protocol {
+            ProtocolKind::Raft => plan,
+            ProtocolKind::Log => plan.with_backups(random),
+            ProtocolKind::Paxos => plan.with_flexible_quorums(random),
+        }
+    }
+
     /// The same configuration with a primary and backups. Most groups have two replicas.
-    pub(super) fn with_backups(self, random: &mut SeededRandom) -> Self {
+    fn with_backups(self, random: &mut SeededRandom) -> Self {
         let replicas = random.pick(&[1, 2, 2, 2, 3, 3]).unwrap_or(2);
         Self { protocol: ProtocolKind::Log, replicas, ..self }
     }
 
     /// The same configuration with Paxos. In most groups, writes need less than a majority.
-    pub(super) fn with_flexible_quorums(self, random: &mut SeededRandom) -> Self {
+    fn with_flexible_quorums(self, random: &mut SeededRandom) -> Self {
         let replicas = random.pick(&[1, 2, 3, 4, 4, 5, 5, 5]).unwrap_or(5);
         let accept_quorum = random.pick(&[0, 1, 2, 2, 2, 2, 3]).unwrap_or(2);
         Self { protocol: ProtocolKind::Paxos, accept_quorum, replicas, ..self }

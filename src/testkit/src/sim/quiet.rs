@@ -61,9 +61,7 @@ impl World {
         {
             return Err(Violation::new("everything expires", format!("after {READING:?}, {what}")));
         }
-        let end = self.now + Duration::from_secs(3_600);
-        self.clients.iter_mut().for_each(|client| client.paused_until = end);
-        self.library_clients.iter_mut().for_each(|client| client.paused_until = end);
+        self.pause_clients();
         let deadline = self.now.max(self.last_duplicate_at) + EXPIRY_TIMEOUT;
         while let Some(what) = self.not_expired()? {
             if self.now > deadline {
@@ -73,6 +71,13 @@ impl World {
             self.run_until(self.now + POLL_INTERVAL)?;
         }
         Ok(())
+    }
+
+    /// Pauses all clients for the rest of the run.
+    pub(super) fn pause_clients(&mut self) {
+        let end = self.now + Duration::from_secs(3_600);
+        self.clients.iter_mut().for_each(|client| client.paused_until = end);
+        self.library_clients.iter_mut().for_each(|client| client.paused_until = end);
     }
 
     /// Reads the committed state; `None` if the value does not exist.

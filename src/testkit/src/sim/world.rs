@@ -150,12 +150,7 @@ impl World {
     /// Creates a simulation from a seed.
     pub(super) fn new(protocol: ProtocolKind, seed: u64, trace: bool) -> Result<Self, Violation> {
         let mut random = SeededRandom::new(seed);
-        let plan = match protocol {
-            ProtocolKind::Raft => Plan::of(&mut random),
-            ProtocolKind::Log => Plan::of(&mut random).with_backups(&mut random),
-            ProtocolKind::Paxos => Plan::of(&mut random).with_flexible_quorums(&mut random),
-        };
-        Self::of(plan, random, trace)
+        Self::of(Plan::with_protocol(protocol, &mut random), random, trace)
     }
 
     /// Creates a simulation from a plan. The initial nodes have an identity and know the bootstrap configuration.
@@ -287,6 +282,8 @@ impl World {
                 Ok(())
             }
             Event::InjectFault => self.inject_random_fault(),
+            // It would heal a lasting fault.
+            Event::Heal(_) if self.faults_ended => Ok(()),
             Event::Heal(heal) => {
                 self.heal(heal);
                 Ok(())

@@ -3,16 +3,15 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_proto::primitive::v1::command::Operation;
-use synod_proto::primitive::v1::{Command, Delete};
+use synod_proto::primitive::v1::Command;
 use synod_proto::session::v1::reply;
 use synod_replica::ClientId;
 use synod_replica::internal::Input;
 use synod_storage::state::{KeyRange, Table};
-use synod_types::{Error, ErrorCode, Monotonic, PrimitiveKind};
+use synod_types::{Error, ErrorCode, Monotonic};
 
 use super::{Cluster, PATIENCE};
-use crate::sim::direct::{Purpose, Target, write};
+use crate::sim::direct::{pulse, write};
 use crate::sim::invariants::{Check, Violation};
 
 const PULSE_INTERVAL: Duration = Duration::from_millis(200);
@@ -29,11 +28,6 @@ pub(super) struct Pulse {
     pending: Option<ClientId>,
     sent_at: Monotonic,
     pub(super) acknowledged_at: Monotonic,
-}
-
-/// A command that changes nothing, so that even a full volume accepts it.
-pub(super) fn pulse() -> Command {
-    Target { kind: PrimitiveKind::Counter, purpose: Purpose::Work }.command(Operation::Delete(Delete {}))
 }
 
 impl Cluster {

@@ -12,9 +12,8 @@ use synod_replica::Admin;
 use synod_replica::internal::Input;
 use synod_types::{PrimitiveId, PrimitiveKind};
 
-use super::calls::pulse;
 use super::{Cluster, NODES};
-use crate::sim::direct::{Purpose, Target};
+use crate::sim::direct::{Purpose, Target, pulse};
 use crate::sim::invariants::Check;
 use crate::sim::operations::creation;
 use crate::sim::workload::APPLICATION;

@@ -7,9 +7,8 @@ use synod_proto::primitive::v1::{Command, ConfirmFence, FenceGuard};
 use synod_types::PrimitiveKind;
 use synod_types::internal::Reason;
 
-use super::calls::pulse;
 use super::{Cluster, NODES};
-use crate::sim::direct::{Purpose, Target, write};
+use crate::sim::direct::{Purpose, Target, pulse, write};
 use crate::sim::invariants::Check;
 use crate::sim::invariants::fences::LOCKS_REMEMBERED;
 
