@@ -1,20 +1,22 @@
 //! Election timeouts without random numbers, and early campaigns after a start or a leader crash.
 //!
-//! An election takes two successive disk writes: the vote of the candidate, then that of a voter. A new campaign would end
-//! it. So a member does not campaign while it writes a new term, nor for twice that time afterward.
+//! An election takes two successive disk writes: the vote of the candidate, then that of a voter. No member knows how long the
+//! disks of the others need, so no timer ends an election. Only a successful poll (a pre-vote) does, and three rules keep a poll
+//! from succeeding while an election is in progress:
+//!
+//! - A member that is writing neither polls nor answers polls. So a poll fails while a needed vote is on its way to a disk.
+//! - A candidate that has begun to poll again still counts the votes of its term.
+//! - A member that has voted ends its early campaigns, and polls only after an election timeout.
 
-use std::collections::BTreeMap;
-use std::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
 
-use synod_types::{MemberId, Monotonic};
+use raft::StateRole;
+use synod_types::{MemberId, Monotonic, Term};
 
 use super::Raft;
 use crate::Message;
 
-/// Maximum time that a member waits for the disks of other voters, in addition to its election timeout.
-const VOTE_WAIT_MAX: Duration = Duration::from_secs(2);
-
-/// Actions that wait until a lease promise expires, or for the disks.
+/// The part of an election that the crate does not keep.
 #[derive(Debug, Default)]
 pub(super) struct Election {
     /// When to campaign after a start, or after the leader has probably crashed.
@@ -22,10 +24,14 @@ pub(super) struct Election {
     /// Vote requests that a lease promise blocks: the latest one of each sender. Processing them late is safe,
     /// because any message can arrive late.
     deferred: BTreeMap<MemberId, (Monotonic, Message)>,
-    /// Since when the current term waits for the disk.
-    writing_since: Option<Monotonic>,
-    /// When the other voters have had the time to write their votes.
-    votes_due: Monotonic,
+    candidacy: Option<Candidacy>,
+}
+
+/// The votes for this member in a term. It has neither led nor followed since it asked for them, so its log is unchanged.
+#[derive(Debug)]
+struct Candidacy {
+    term: Term,
+    voters: BTreeSet<MemberId>,
 }
 
 impl Election {
@@ -33,18 +39,9 @@ impl Election {
         self.deferred.insert(message.from, (until, message));
     }
 
-    /// Cancels the campaign, because a leader is known.
+    /// Ends the early campaigns, because a leader is known or this member has voted.
     pub(super) fn clear(&mut self) {
         self.campaign_at = None;
-    }
-
-    /// Records whether the current term is durable. The duration of its write is the estimate for the other disks.
-    pub(super) fn track_term(&mut self, now: Monotonic, is_durable: bool) {
-        if !is_durable {
-            self.writing_since.get_or_insert(now);
-        } else if let Some(since) = self.writing_since.take() {
-            self.votes_due = now + (now.since(since) * 2).min(VOTE_WAIT_MAX);
-        }
     }
 
     pub(super) fn deadline(&self) -> Option<Monotonic> {
@@ -64,10 +61,38 @@ impl Raft {
         Some(MemberId(self.node.raft.leader_id)).filter(|leader| leader.get() != 0)
     }
 
-    /// Whether an election probably waits for a disk, here or on another voter.
-    pub(super) fn is_electing(&self) -> bool {
-        let Election { writing_since, votes_due, .. } = self.election;
-        self.leader().is_none() && (writing_since.is_some() || self.now < votes_due)
+    /// Whether this member waits for its disk. Its polls and its answers to polls would wait, too, and arrive outdated.
+    pub(super) fn is_writing(&self) -> bool {
+        self.durable_term < self.term() || !self.pending.is_empty()
+    }
+
+    /// Follows the role in the crate.
+    pub(super) fn track_candidacy(&mut self) {
+        let term = self.term();
+        self.election.candidacy.take_if(|candidacy| candidacy.term != term);
+        match self.node.raft.state {
+            StateRole::Candidate if self.election.candidacy.is_none() => {
+                self.election.candidacy = Some(Candidacy { term, voters: [self.id()].into() });
+                self.election.clear();
+            }
+            StateRole::Candidate | StateRole::PreCandidate => {}
+            StateRole::Follower | StateRole::Leader => self.election.candidacy = None,
+        }
+    }
+
+    /// Prepares the crate for a vote. It forgets its candidacy when it polls, so a new vote ends the poll instead.
+    pub(super) fn resume_candidacy(&mut self, vote: &Message) {
+        let Some(candidacy) = self.election.candidacy.as_mut().filter(|it| it.term == vote.term) else {
+            return;
+        };
+        let raft = &mut self.node.raft;
+        if candidacy.voters.insert(vote.from) && raft.state == StateRole::PreCandidate {
+            raft.state = StateRole::Candidate;
+            raft.mut_prs().reset_votes();
+            for voter in &candidacy.voters {
+                raft.mut_prs().record_vote(voter.get(), true);
+            }
+        }
     }
 
     /// The election timeout, one to two times [`Options::election_ticks`](super::Options::election_ticks). It is a
@@ -93,7 +118,7 @@ impl Raft {
         self.election.campaign_at = Some(unblocked_at + wait);
     }
 
-    /// Campaigns if a campaign is due. If no leader is elected by the time that every voter had its turn, it
+    /// Campaigns if a campaign is due. If no election has begun by the time that every voter had its turn, it
     /// campaigns again.
     pub(super) fn campaign_if_due(&mut self) {
         if self.election.campaign_at.is_none_or(|at| self.now < at) {
@@ -115,7 +140,7 @@ impl Raft {
         }
         let retry_after = self.options.campaign_stagger * u32::try_from(voters).unwrap_or(u32::MAX);
         self.election.campaign_at = Some(self.now + retry_after);
-        if self.is_electing() {
+        if self.is_writing() {
             return;
         }
         // The crate rejects the campaign while a committed membership change is not applied. The next turn retries

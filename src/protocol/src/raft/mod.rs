@@ -154,7 +154,7 @@ impl Raft {
     fn after_call(&mut self) {
         let timeout = self.election_timeout_ticks();
         self.node.raft.set_randomized_election_timeout(timeout);
-        self.election.track_term(self.now, self.durable_term >= self.term());
+        self.track_candidacy();
         if self.is_leader() {
             if self.was_leader_in != self.term() {
                 self.was_leader_in = self.term();
@@ -217,6 +217,12 @@ impl Raft {
             self.election.defer(until, message);
             return Ok(());
         }
+        if kind == MessageType::MsgRequestPreVote && self.is_writing() {
+            return Ok(());
+        }
+        if kind == MessageType::MsgRequestVoteResponse && !message.reject {
+            self.resume_candidacy(&message);
+        }
         if kind == MessageType::MsgTimeoutNow && self.pending.is_installing() {
             let why = "cannot become the leader before the received snapshot is durable";
             return Err(Rejected::Invalid(why.to_owned()));
@@ -232,6 +238,9 @@ impl Raft {
         self.step_crate(message, kind);
         if heartbeat && self.term() == term && self.leader() == Some(from) {
             self.promise.renew(from, self.now + self.options.lease);
+        }
+        if kind == MessageType::MsgRequestVote && self.term() == term && self.node.raft.vote == from.get() {
+            self.election.clear();
         }
         self.after_call();
         Ok(())
@@ -280,8 +289,9 @@ impl Protocol for Raft {
             return;
         }
         // While a promise is valid, the leader was heard from recently. That time does not count toward the election
-        // timeout. Neither does the time that an election waits for disks.
-        if self.is_leader() || !(self.promise.is_binding(self.now) || self.is_electing()) {
+        // timeout. Neither does the time that an election waits for the disk of this member.
+        let waits_for_disk = self.leader().is_none() && self.is_writing();
+        if self.is_leader() || !(self.promise.is_binding(self.now) || waits_for_disk) {
             self.node.tick();
             self.after_call();
         }

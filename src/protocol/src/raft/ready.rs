@@ -34,6 +34,10 @@ struct PendingReady {
 }
 
 impl PendingReadies {
+    pub(super) fn is_empty(&self) -> bool {
+        self.readies.is_empty()
+    }
+
     /// Whether a received snapshot is not durable yet. Until then, the crate does not treat the snapshot as applied.
     /// It would look for earlier entries during a campaign and panic.
     pub(super) fn is_installing(&self) -> bool {

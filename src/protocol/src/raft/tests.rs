@@ -28,6 +28,8 @@ struct Member {
     disk: Start,
     writes: VecDeque<(Monotonic, Persist)>,
     disk_stalls: bool,
+    /// How much longer than those of the group its writes take.
+    disk_lag: Duration,
     applied: Vec<(LogIndex, Bytes)>,
     reads: Vec<ReadReady>,
     membership: Membership,
@@ -99,6 +101,7 @@ impl Group {
                 disk,
                 writes: VecDeque::new(),
                 disk_stalls: false,
+                disk_lag: Duration::ZERO,
                 applied: Vec::new(),
                 reads: Vec::new(),
                 membership,
@@ -175,7 +178,7 @@ impl Group {
                 member.raft.snapshot_saved(SnapshotMetadata { index, term, membership }, index);
             }
             if let Some(persist) = output.persist {
-                member.writes.push_back((now + self.sync, persist));
+                member.writes.push_back((now + self.sync + member.disk_lag, persist));
             }
             if let Some(restored) = output.restored {
                 member.membership = restored.membership;

@@ -1,4 +1,4 @@
-//! Elections in a group whose disks are all slow, such as those of one overloaded host.
+//! Elections in a group whose disks are slow: all of them, as on one overloaded host, or a single one.
 
 use super::*;
 
@@ -39,4 +39,45 @@ fn target_of_a_leadership_transfer_wins() {
         group.get(old).raft.transfer(id(old % 3 + 1)).unwrap();
         assert_elected_at_once(&mut group, old);
     }
+}
+
+#[test]
+fn first_campaign_wins_although_a_needed_voter_is_much_slower_than_the_candidate() {
+    for voters in [&[1, 2, 3][..], &[1, 2, 3, 4, 5]] {
+        for lag in [300, 1_500, 8_000].map(ms) {
+            let mut group = Group::new(voters);
+            let old = group.elect();
+            group.run(ms(100));
+            let term = group.get(old).raft.term();
+            group.crash(old);
+            while group.members.len() > voters.len() / 2 + 1 {
+                group.members.pop_last();
+            }
+            group.members.values_mut().last().unwrap().disk_lag = lag;
+            for member in group.members.values_mut() {
+                member.raft.suspect(group.now, id(old));
+            }
+            let what = format!("an election of {voters:?} with a lag of {lag:?}");
+            let leader = |group: &Group| group.members.values().find_map(|member| member.raft.leader());
+            let took = group.run_until(&what, |group| leader(group).is_some());
+            assert!(took < lag + ms(300), "{what} took {took:?}");
+            assert_eq!(group.get(leader(&group).unwrap().get()).raft.term(), term.next(), "{what}");
+        }
+    }
+}
+
+#[test]
+fn former_leader_does_not_lead_its_term_again_after_a_late_vote() {
+    let mut group = Group::new(&[1, 2, 3]);
+    let old = group.elect();
+    let term = group.get(old).raft.term();
+    group.isolate(old);
+    group.run_until("the poll", |group| group.members[&id(old)].raft.leadership().role == Role::Candidate);
+    for voter in (1..=3).filter(|voter| *voter != old) {
+        let kind = MessageType::MsgRequestVoteResponse as u32;
+        let vote = Message { kind, from: id(voter), to: id(old), term, ..Message::default() };
+        let now = group.now;
+        group.get(old).raft.step(now, vote).unwrap();
+    }
+    assert_eq!(group.get(old).raft.leadership().role, Role::Candidate);
 }
