@@ -202,7 +202,9 @@ impl Log {
         self.core.primary.as_ref().is_some_and(|primary| {
             let is_lost =
                 |member: &MemberId| primary.peers.get(member).is_some_and(|peer| peer.pace.is_lost(timeout));
-            primary.required().any(is_lost) || primary.pace.is_lost(timeout)
+            // Without backups, no other member can lead, and a new term would only wait for the same disk.
+            let has_backups = primary.required().any(|member| *member != self.core.id);
+            primary.required().any(is_lost) || has_backups && primary.pace.is_lost(timeout)
         })
     }
 

@@ -66,6 +66,19 @@ fn primary_with_a_slow_disk_is_replaced() {
 }
 
 #[test]
+fn primary_without_backups_waits_for_its_slow_disk_in_the_same_term() {
+    let mut group = Group::new(&[1]);
+    group.run(ms(200));
+    let term = group.register.term;
+    group.get(1).disk_stalls = true;
+    group.propose(1, "a").unwrap();
+    group.run(ms(5_000));
+    group.get(1).disk_stalls = false;
+    group.run_until("committed", |group| group.has(1, "a"));
+    assert_eq!((group.primary(), group.register.term), (Some(1), term));
+}
+
+#[test]
 fn backup_replaces_a_crashed_primary_and_keeps_all_writes() {
     let mut group = Group::new(&[1, 2]);
     group.run(ms(200));
