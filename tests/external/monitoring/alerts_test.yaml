@@ -654,6 +654,22 @@ tests:
         description: Its disk hangs. Check the volume and its host, or replace the volume.
         runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodreplicaunfit
 
+# A leader commits nothing. In another group, a hanging disk explains that.
+- interval: 1m
+  input_series:
+  - series: 'synod_replica_unfit{group="shop/a", partition="0", job="synod", instance="n0", cause="no_commits"}'
+    values: 1x2 0x2
+  - series: 'synod_replica_unfit{group="shop/b", partition="0", job="synod", instance="n3", cause="no_commits"}'
+    values: 1x2 0x2
+  - series: 'synod_replica_unfit{group="shop/b", partition="0", job="synod", instance="n4", cause="hanging_disk"}'
+    values: 1x2 0x2
+  promql_expr_test:
+  - expr: 'ALERTS{alertstate="firing"}'
+    eval_time: 2m
+    exp_samples:
+    - {value: 1, labels: 'ALERTS{alertname="SynodNoCommits", alertstate="firing", severity="critical", group="shop/a"}'}
+  - {expr: 'ALERTS{alertstate="firing"}', eval_time: 4m, exp_samples: []}
+
 # One replica is cut off from its leader. Others lag after a restart, or belong to a partition without a leader.
 - interval: 1m
   input_series:

@@ -66,6 +66,7 @@ impl Maintenance for Gateway {
         if replica.leader.is_none() {
             errors.push("etcdserver: no leader".to_owned());
         }
+        errors.extend(caller.keyspace.check_commits().await.err().map(|error| error.message().to_owned()));
         if is_full(&caller.keyspace).await? {
             errors.push(format!("memberID:{} alarm:NOSPACE", replica.member));
         }
@@ -98,6 +99,8 @@ impl Maintenance for Gateway {
         if request.get_ref().action == i32::from(AlarmAction::Activate) {
             return Err(unsupported("only a full partition raises an alarm"));
         }
+        // In etcd, this request goes through the log. `etcdctl endpoint health` relies on that: its only other call is a read.
+        caller.keyspace.check_commits().await.map_err(status)?;
         let member_id = caller.keyspace.replica().map_err(status)?.member;
         let full = AlarmMember { member_id, alarm: AlarmType::Nospace.into() };
         let alarms = if is_full(&caller.keyspace).await? { vec![full] } else { Vec::new() };

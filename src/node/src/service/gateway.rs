@@ -14,6 +14,7 @@ use synod_proto::primitive::v1::{PrimitiveReference, Query, command, query};
 use synod_proto::session::v1::session_server::Session;
 use synod_proto::session::v1::{Consistency, Query as SessionQuery, Reply, reply, request};
 use synod_proto::types::v1::{Error as WireError, Member};
+use synod_replica::internal::Unfit;
 use synod_types::internal::Reason;
 use synod_types::{Error, ErrorCode, Index, MemberId, PrimitiveKind, PrimitiveName, SessionId};
 use tokio::sync::oneshot;
@@ -410,6 +411,20 @@ impl Primitive {
             .unfit()
             .filter(|it| it.diverts_clients())
             .map(|it| format!("the replica is unfit, because {it}"))
+    }
+
+    /// Checks that the partition does not have a leader that commits nothing.
+    ///
+    /// # Errors
+    /// `Timeout` if it has, as for a write, and as [`Primitive::progress`].
+    pub async fn check_commits(&self) -> Result<(), Error> {
+        let running = self.0.client.host().running(self.0.client.group(), self.0.partition)?;
+        let inspected = running.inspect(|core| core.commits_nothing());
+        if timeout_at(self.0.client.deadline(), inspected).await.map_err(|_| no_response())?? {
+            let why = format!("the replica is unfit, because {}", Unfit::NoCommits);
+            return Err(Error::new(ErrorCode::Timeout, why));
+        }
+        Ok(())
     }
 
     /// How much of the limit of the state is left on this node. The partitions of a set share it.

@@ -31,6 +31,9 @@ const LAG_TIMEOUT: Duration = Duration::from_secs(4);
 /// How long a write can take if no other member is ahead.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// How long the entries of a leader can wait for a quorum. Followers with hanging disks still answer its heartbeats.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// A disk that has hung is fit after twice this time in which no write has taken this long.
 const RECOVERED_WRITE: Duration = Duration::from_secs(1);
 
@@ -68,6 +71,9 @@ pub(crate) struct Fitness {
     replay_end: LogIndex,
     /// The time and the applied entry of the last assessment.
     assessed: (Monotonic, LogIndex),
+    /// On a leader: the commit index at the last comparison, if the log had later entries.
+    awaited_after: Option<LogIndex>,
+    without_commit: Lasting,
     without_progress: Lasting,
     far_behind: Lasting,
     leaderless: Lasting,
@@ -89,6 +95,11 @@ impl Fitness {
 
     pub(crate) const fn own(&self) -> FitnessReport {
         self.own
+    }
+
+    /// Whether the partition has a leader whose entries have long waited for a quorum.
+    pub(crate) const fn commits_nothing(&self) -> bool {
+        self.own.majority.commits_nothing
     }
 
     /// The last report of a member. Only those that a leader has of active members are current.
@@ -133,9 +144,17 @@ impl Fitness {
         (self.own.sync, self.own.is_volume_full) = (self.disk.upper_quartile(), is_volume_full);
         if leadership.role != Role::Leader {
             self.next_comparison = now + COMPARE_INTERVAL;
+            self.awaited_after = None;
         } else if now >= self.next_comparison {
             self.next_comparison = now + COMPARE_INTERVAL;
-            self.own.majority = self.majority(&protocol.status(), machine);
+            let status = protocol.status();
+            self.own.majority = self.majority(&status, machine);
+            self.awaited_after = Some(status.commit).filter(|commit| *commit < status.last_index);
+        }
+        let uncommitted = self.without_commit.count(self.awaited_after == Some(protocol.commit()), passed);
+        // A follower has the verdict of its leader.
+        if leadership.leader.is_none_or(|leader| leader == self.member) {
+            self.own.majority.commits_nothing = uncommitted >= COMMIT_TIMEOUT;
         }
         let lag = protocol.known_commit().get().saturating_sub(applied.get());
         let waiting = self.without_progress.count(lag > 0 && applied == applied_before, passed);
@@ -152,6 +171,7 @@ impl Fitness {
             Unfit::CutOff => {
                 leaderless >= LEADERLESS_TIMEOUT && leaderless / 3 >= protocol.min_election_timeout()
             }
+            Unfit::NoCommits => self.commits_nothing(),
             Unfit::Replaying => self.is_replaying(applied) && !is_blocked,
             Unfit::Lagging => waiting.max(far_behind) >= LAG_TIMEOUT,
             Unfit::CatchingUp => lag > CAUGHT_UP_ENTRIES || is_blocked || !protocol.is_in_configuration(),
@@ -174,6 +194,7 @@ impl Fitness {
         Majority {
             sync: syncs.get(voters.len() / 2).copied(),
             has_space: all_report_space(machine) && 2 * with_space > voters.len(),
+            ..self.own.majority
         }
     }
 }

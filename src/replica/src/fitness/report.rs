@@ -11,6 +11,8 @@ use super::Unfit;
 pub(crate) struct Majority {
     pub(super) sync: Option<Duration>,
     pub(super) has_space: bool,
+    /// Whether the entries of the leader have long waited for a quorum.
+    pub(super) commits_nothing: bool,
 }
 
 /// The fitness of the sender of a message. A replica of an earlier release counts as fit.
@@ -39,6 +41,7 @@ impl FitnessReport {
             majority: Majority {
                 sync: duration(fitness.majority_sync_us),
                 has_space: fitness.majority_has_space,
+                commits_nothing: fitness.commits_nothing,
             },
         }
     }
@@ -52,6 +55,7 @@ impl FitnessReport {
             sync_us: self.sync.map_or(0, us),
             majority_sync_us: self.majority.sync.map_or(0, us),
             majority_has_space: self.majority.has_space,
+            commits_nothing: self.majority.commits_nothing,
         });
     }
 }

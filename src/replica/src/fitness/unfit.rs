@@ -11,6 +11,8 @@ pub enum Unfit {
     HangingDisk,
     /// It has had no leader for longer than an election takes.
     CutOff,
+    /// Its partition has a leader, but the entries of that leader reach no quorum.
+    NoCommits,
     /// It has not applied all entries that its log marked as committed at the start.
     Replaying,
     /// It has been far behind, or has applied none of the committed entries, for several seconds.
@@ -25,9 +27,10 @@ pub enum Unfit {
 
 impl Unfit {
     /// All causes.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::HangingDisk,
         Self::CutOff,
+        Self::NoCommits,
         Self::Replaying,
         Self::Lagging,
         Self::CatchingUp,
@@ -55,6 +58,7 @@ impl Unfit {
         match self {
             Self::HangingDisk => "hanging_disk",
             Self::CutOff => "cut_off",
+            Self::NoCommits => "no_commits",
             Self::Replaying => "replaying",
             Self::Lagging => "lagging",
             Self::CatchingUp => "catching_up",
@@ -68,6 +72,7 @@ impl Unfit {
         match self {
             Self::HangingDisk => UnfitCause::HangingDisk,
             Self::CutOff => UnfitCause::CutOff,
+            Self::NoCommits => UnfitCause::NoCommits,
             Self::Replaying => UnfitCause::Replaying,
             Self::Lagging => UnfitCause::Lagging,
             Self::CatchingUp => UnfitCause::CatchingUp,
@@ -83,6 +88,9 @@ impl fmt::Display for Unfit {
         formatter.write_str(match self {
             Self::HangingDisk => "its disk hangs: check the volume and its host, or replace the volume",
             Self::CutOff => "it cannot reach a leader: check the network and the other replicas",
+            Self::NoCommits => {
+                "its partition commits no writes: check the disks of the other replicas, and the network"
+            }
             Self::Replaying => "it replays its log after a start: wait until it has finished",
             Self::Lagging => "it lags behind the leader: if that lasts, check its network, CPU and disk",
             Self::CatchingUp => "it is catching up",

@@ -13,6 +13,11 @@ impl Replica {
         self.fitness.own().unfit
     }
 
+    /// Whether [`Unfit::NoCommits`] applies, also if another cause comes first.
+    pub const fn commits_nothing(&self) -> bool {
+        self.fitness.commits_nothing()
+    }
+
     /// The report to send with each message. Cheap.
     pub const fn fitness_report(&self) -> FitnessReport {
         self.fitness.own()

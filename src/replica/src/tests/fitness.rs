@@ -262,6 +262,38 @@ fn leader_stays_if_all_disks_hang() {
 }
 
 #[test]
+fn no_replica_is_fit_while_the_leader_commits_nothing() {
+    for hanging in [[1, 2], [0, 1]] {
+        for mut group in Group::each() {
+            (0..10).for_each(|_| group.step());
+            let term = group.term();
+            hanging.iter().for_each(|number| group.nodes[*number].sync = Duration::MAX);
+            group.run_undisturbed(9);
+            group.run(3);
+            let cause = |it| Some(if hanging.contains(&it) { Unfit::HangingDisk } else { Unfit::NoCommits });
+            assert_eq!((group.unfit(), group.term()), ([0, 1, 2].map(cause), term));
+            assert!(group.nodes.iter().all(|node| node.replica.commits_nothing()));
+            hanging.iter().for_each(|number| group.nodes[*number].sync = ms(2));
+            group.run(4);
+            group.run_undisturbed(2);
+        }
+    }
+}
+
+#[test]
+fn idle_leader_and_one_that_commits_slowly_stay_fit() {
+    for mut group in Group::each() {
+        (0..600).for_each(|_| group.step());
+        assert_eq!(group.unfit(), [None; 3]);
+        group.nodes.iter_mut().for_each(|node| node.sync = ms(3_000));
+        for _ in 0..30 {
+            group.run(1);
+            assert!(!group.nodes.iter().any(|node| node.replica.commits_nothing()));
+        }
+    }
+}
+
+#[test]
 fn replicas_stay_fit_if_all_become_slow_or_full() {
     let mut group = Group::new(ProtocolKind::Raft);
     group.run_undisturbed(5);

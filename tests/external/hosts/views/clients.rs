@@ -8,12 +8,15 @@ use futures::{StreamExt as _, stream};
 use synod_client::{Client, ErrorCode, Group, Map};
 use synod_harness::{DEADLINE, endpoint, eventually, soon};
 use synod_proto::etcd::etcdserverpb::kv_client::KvClient;
+use synod_proto::etcd::etcdserverpb::maintenance_client::MaintenanceClient;
 use synod_proto::etcd::etcdserverpb::watch_client::WatchClient;
 use synod_proto::etcd::etcdserverpb::watch_request::RequestUnion;
-use synod_proto::etcd::etcdserverpb::{PutRequest, WatchCreateRequest, WatchRequest, WatchResponse};
+use synod_proto::etcd::etcdserverpb::{
+    AlarmRequest, PutRequest, WatchCreateRequest, WatchRequest, WatchResponse,
+};
 use tokio::sync::RwLock;
 use tonic::transport::Channel;
-use tonic::{Code, Streaming};
+use tonic::{Code, Status, Streaming};
 
 use super::site::Site;
 use crate::host_cluster::NODES;
@@ -153,4 +156,10 @@ impl EtcdWatch {
         };
         assert_eq!(status.code(), Code::Unavailable, "{status}");
     }
+}
+
+/// The call by which `etcdctl endpoint health` finds a member that serves only reads.
+pub(super) async fn list_alarms(site: &Site, node: usize) -> Result<(), Status> {
+    let channel = endpoint(format!("127.0.0.1:{}", site.nodes[node].ports.etcd)).connect_lazy();
+    soon("the alarms", MaintenanceClient::new(channel).alarm(AlarmRequest::default())).await.map(drop)
 }

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use synod_harness::{check, eventually};
 
-use self::clients::{Calls, Clients, EtcdWatch};
+use self::clients::{Calls, Clients, EtcdWatch, list_alarms};
 use self::faults::Fault;
 use self::observers::{DISK, Expected, LEADERLESS, Probes, STATE, UNFIT, show, show_no_problem};
 use self::site::run_on_site;
@@ -24,6 +24,7 @@ use crate::load::Load;
 enum On {
     Leader,
     Follower,
+    Followers,
     All,
 }
 
@@ -46,6 +47,14 @@ table! {
         panel: (UNFIT, 3.0),
     };
     all_disks_hang: "sets: 1", HangingDisk on All, calls TimeOut, Expected {
+        exit_code: 5,
+        console: "warning",
+        text: ["its disk hangs", "replace the volume"],
+        probes: Probes::Unready("its disk hangs"),
+        alerts: &[("SynodDisksHang", "Check the storage system")],
+        panel: (UNFIT, 9.0),
+    };
+    disks_of_followers_hang: "sets: 1, balanceLeaders: false", HangingDisk on Followers, calls TimeOut, Expected {
         exit_code: 5,
         console: "warning",
         text: ["its disk hangs", "replace the volume"],
@@ -154,7 +163,12 @@ fn run_row(spec: &str, fault: Fault, on: On, calls: Calls, expected: Expected) {
         let nodes = match on {
             On::Leader => vec![leader],
             On::Follower => vec![(leader + 1) % NODES],
+            On::Followers => (0..NODES).filter(|node| *node != leader).collect(),
             On::All => (0..NODES).collect(),
+        };
+        let others = match calls {
+            Calls::TimeOut => Probes::Unready("commits no writes"),
+            _ => Probes::Ready,
         };
         let mut watch = EtcdWatch::start(site, nodes[0]).await;
 
@@ -164,10 +178,16 @@ fn run_row(spec: &str, fault: Fault, on: On, calls: Calls, expected: Expected) {
         }
         eventually("all views show the fault", async || {
             fault.sustain(site, &nodes).await;
-            show(site, &expected, &nodes).await?;
+            show(site, &expected, &nodes, others).await?;
             clients.check(calls).await
         })
         .await;
+        if fault == Fault::HangingDisk && calls == Calls::TimeOut {
+            assert_eq!(
+                list_alarms(site, leader).await.unwrap_err().message(),
+                "etcdserver: request timed out"
+            );
+        }
         if fault == Fault::CutOff {
             watch.ends().await;
         } else if calls == Calls::Succeed {
@@ -178,6 +198,7 @@ fn run_row(spec: &str, fault: Fault, on: On, calls: Calls, expected: Expected) {
         fault.repair(site, &clients, &nodes).await;
         eventually("all views recover", async || show_no_problem(site).await).await;
         clients.check(Calls::Succeed).await.unwrap();
+        list_alarms(site, leader).await.unwrap();
     });
 }
 

@@ -22,7 +22,7 @@ pub(super) struct Expected {
     pub(super) console: &'static str,
     /// The cause and the remedy, in both.
     pub(super) text: [&'static str; 2],
-    /// Of the nodes with the fault. The others must be ready.
+    /// Of the nodes with the fault.
     pub(super) probes: Probes,
     /// Names, each with a part of its description.
     pub(super) alerts: &'static [(&'static str, &'static str)],
@@ -44,8 +44,13 @@ fn require<T: Debug>(view: &str, state: T, condition: impl FnOnce(&T) -> bool) -
     check(state, condition).map(drop).map_err(|state| format!("{view}: {state}"))
 }
 
-/// Checks that all views show a fault of these nodes.
-pub(super) async fn show(site: &Site, expected: &Expected, nodes: &[usize]) -> Result<(), String> {
+/// Checks that all views show a fault of these nodes. `others` has the probes of the remaining ones.
+pub(super) async fn show(
+    site: &Site,
+    expected: &Expected,
+    nodes: &[usize],
+    others: Probes,
+) -> Result<(), String> {
     let explains = |text: &str| expected.text.iter().all(|part| text.contains(*part));
     let (title, least) = expected.panel;
     require(title, prometheus::panel(title).await?, |value| *value >= least)?;
@@ -63,7 +68,7 @@ pub(super) async fn show(site: &Site, expected: &Expected, nodes: &[usize]) -> R
         group["summary"]["health"] == expected.console && explains(&group["status"]["conditions"].to_string())
     })?;
     for node in 0..site.nodes.len() {
-        probe(site, node, if nodes.contains(&node) { expected.probes } else { Probes::Ready }).await?;
+        probe(site, node, if nodes.contains(&node) { expected.probes } else { others }).await?;
     }
     Ok(())
 }
