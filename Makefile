@@ -13,9 +13,11 @@ check: ## Check formatting and lints, and run the unit tests: the quick check af
 
 test: ## Run the tests that need neither root nor a cluster.
 	cargo test
+	cargo test --test system
 
 full: ## Run the same tests with all seeds, the real sizes and the real waits.
 	SYNOD_TEST_EFFORT=full cargo test --profile full
+	SYNOD_TEST_EFFORT=full cargo test --profile full --test system
 
 lint: ## Check formatting, scripts, dependencies and lints (needs micromamba).
 	.ci/run format scripts dependencies clippy minimal

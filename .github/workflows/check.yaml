@@ -18,12 +18,12 @@ jobs:
       fail-fast: false
       matrix:
         stages:
-        - format scripts dependencies package clippy minimal rustdoc compat console
+        - format scripts dependencies package clippy minimal rustdoc compat console bench_lint
         - hosts upgrade sdk_tools
         - apiserver crashes e2e
         root: [true]
         include:
-        - {stages: tests long threads sdk, root: false} # the README's test command must work without root
+        - {stages: tests system threads sdk, root: false} # the README's test command must work without root
     steps:
     - uses: actions/checkout@v4
       with:
