@@ -333,6 +333,8 @@ impl Servers {
             // Allow the sessions of the load generator in addition to the idle ones, and as much history as etcd.
             limits: Some((&Limits { sessions: 1_000_000, state_bytes: 8 << 30, ..Limits::default() }).into()),
             bootstrapped_ms: 1,
+            // The program can be that of an older release.
+            is_first_level: true,
         };
         let contact = |it: &MemberConfig| {
             let [client, peer, admin] =

@@ -4,6 +4,7 @@ use std::fmt::Display;
 
 use futures::future::join_all;
 use synod_proto::admin::v1::admin_client::AdminClient;
+use synod_proto::admin::v1::bootstrap_request::AtLevel;
 use synod_proto::admin::v1::{
     BootstrapRequest, Phase, PrepareRequest, RaiseFeatureLevelRequest, Replica, StatusRequest,
 };
@@ -57,11 +58,19 @@ pub struct Bootstrap {
     pub limits: Option<Limits>,
     /// The time from which indexes start.
     pub bootstrapped_ms: u64,
+    /// Whether partitions start at the first feature level, as those of older releases did. Defaults to the latest level.
+    pub is_first_level: bool,
 }
 
 impl Default for Bootstrap {
     fn default() -> Self {
-        Self { group: GROUP.into(), partitions: 1, limits: None, bootstrapped_ms: 1_700_000_000_000 }
+        Self {
+            group: GROUP.into(),
+            partitions: 1,
+            limits: None,
+            bootstrapped_ms: 1_700_000_000_000,
+            is_first_level: false,
+        }
     }
 }
 
@@ -76,7 +85,12 @@ impl Bootstrap {
 
     /// The request that each initial member of a partition receives.
     pub fn request(&self, partition: u32, members: Vec<Member>) -> BootstrapRequest {
-        let Self { group, partitions, limits, bootstrapped_ms } = self.clone();
+        let Self { group, partitions, limits, bootstrapped_ms, is_first_level } = self.clone();
+        let (members, at_level) = if is_first_level {
+            (members, None)
+        } else {
+            (Vec::new(), Some(AtLevel { feature_level: FeatureLevel::LATEST.get(), members }))
+        };
         let slots = slot_count(partitions).unwrap();
         BootstrapRequest {
             group,
@@ -86,11 +100,12 @@ impl Bootstrap {
             slots,
             limits,
             bootstrapped_ms,
+            at_level,
             ..BootstrapRequest::default()
         }
     }
 
-    /// Bootstraps a partition on these nodes, at the first feature level. Does not wait for a leader.
+    /// Bootstraps a partition on these nodes. Does not wait for a leader.
     pub async fn run(&self, nodes: &[Contact], partition: u32) -> Vec<Member> {
         let members = join_all(nodes.iter().map(|node| self.prepare(node, partition))).await;
         let request = &self.request(partition, members.clone());

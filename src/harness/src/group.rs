@@ -62,9 +62,15 @@ impl<N: TestNode> GroupOf<N> {
         Self::default().started(size).await
     }
 
-    /// Nodes that each host all partitions. Every partition has a leader, and the first feature level.
+    /// Nodes that each host all partitions. Every partition has a leader.
     pub async fn of_partitions(size: usize, partitions: u32) -> Self {
         Self::new(size).await.bootstrapped(partitions).await
+    }
+
+    /// Partitions that are bootstrapped from now on have the first feature level instead of the latest one.
+    pub fn at_first_level(mut self) -> Self {
+        self.settings.is_first_level = true;
+        self
     }
 
     /// Nodes that start from now on use TLS, with a certificate for this URI from a new CA.

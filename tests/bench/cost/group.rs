@@ -42,7 +42,8 @@ impl Group {
         }
         let limits = Some(Limits { history_bytes: RECENT_BYTES, ..Limits::default() });
         let bootstrapped_ms = UNIX_EPOCH.elapsed().unwrap().as_secs() * 1_000;
-        let settings = Bootstrap { partitions, limits, bootstrapped_ms, ..Bootstrap::default() };
+        let settings =
+            Bootstrap { partitions, limits, bootstrapped_ms, is_first_level: true, ..Bootstrap::default() };
         join_all((0..partitions).map(|partition| bootstrap(&settings, &contacts, partition))).await;
         Self { nodes, _dir: dir }
     }

@@ -45,6 +45,7 @@ pub(crate) fn run_on_hosts(options: Options, test: impl AsyncFnOnce(&mut HostClu
     let network = Network::between(&hosts);
     let mut group = ProcessGroup::default();
     group.settings.partitions = PARTITIONS as u32;
+    group.settings.is_first_level = options.is_first_level;
     for node in 0..NODES {
         let [client, peer, admin] = [5678, 5680, 5681].map(|port| (address(node), port).into());
         group.ports.insert(node, Addresses { client, peer, admin });
@@ -82,9 +83,6 @@ impl HostCluster {
             self.group.bootstrap(partition).await;
         }
         self.view.wait_until_healthy().await;
-        if !self.options.is_first_level {
-            self.raise_feature_level().await;
-        }
     }
 
     /// Raises every partition to the latest feature level, as the operator does. Waits until all replicas have it.

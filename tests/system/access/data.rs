@@ -34,7 +34,6 @@ struct AnyRequest {
 /// A node whose only partition has a leader.
 pub(super) async fn start() -> (Group, Certificates) {
     let group = start_node(ClientAccess::Restricted).await.bootstrapped(1).await;
-    group.raise_feature_level().await;
     let ca = group.ca().clone();
     (group, ca)
 }

@@ -102,7 +102,6 @@ async fn expiry_of_a_grant_loses_no_message_and_no_result_on_a_leader_or_a_follo
     group.start(1).await;
     group.start(2).await;
     let group = group.bootstrapped(1).await;
-    group.raise_feature_level().await;
     let (ca, leader) = (group.ca(), group.leader().await);
     for (name, node) in [("leader", leader), ("follower", (leader + 1) % 3)] {
         let channel = ca.connect(group.ports[&node].client, None).await.unwrap();

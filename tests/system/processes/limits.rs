@@ -48,7 +48,7 @@ impl Server {
         let address = group.ports[&0].admin.to_string();
         let (admin, admins) = (Admin::new(&address).unwrap(), vec![("node-0".to_owned(), address)]);
         let register = (protocol() == "Log").then(|| Register::start(REPLICA.group.to_owned(), 1, admins));
-        group.raise_feature_level().await;
+        group.leader().await;
         Self { group, admin, _register: register }
     }
 

@@ -10,7 +10,7 @@ use futures::future::join_all;
 use rustix::process::{Pid, Signal, kill_process};
 use synod_client::{Client, ClientBuilder, Credentials};
 use synod_controller::service::ClientCertificate;
-use synod_harness::{GROUP, Pair, ProcessGroup, check, eventually};
+use synod_harness::{Contact, GROUP, Pair, ProcessGroup, check, eventually};
 use synod_proto::controller::v1 as wire;
 use synod_tests::running::binary;
 use synod_types::{SlotTable, slot_count};
@@ -154,7 +154,13 @@ impl Cluster {
             ready: true,
             ..Default::default()
         });
-        self.group.settings.raise_feature_level(&nodes, partition).await;
+        let leads = async |node: &Contact| {
+            node.running_replica(partition).await.is_ok_and(|it| it.leader == it.member_id)
+        };
+        eventually("the partition has a leader", async || {
+            join_all(nodes.iter().map(leads)).await.contains(&true)
+        })
+        .await;
         wire::Partition { id: partition, members: members.collect(), ..Default::default() }
     }
 

@@ -44,13 +44,19 @@ pub(super) struct Cluster {
 
 impl Cluster {
     pub(super) async fn new(shape: Shape) -> Self {
-        let cluster = Self::at_first_level(shape).await;
-        cluster.nodes.raise_feature_level().await;
+        let cluster = Self::start(GroupOf::default(), shape).await;
+        for partition in 0..cluster.nodes.settings.partitions {
+            cluster.nodes.leader_of(partition).await;
+        }
         cluster
     }
 
     pub(super) async fn at_first_level(shape: Shape) -> Self {
-        let mut nodes = GroupOf::<Killable>::default().with_config(shape.adjust).started(shape.nodes).await;
+        Self::start(GroupOf::default().at_first_level(), shape).await
+    }
+
+    async fn start(nodes: GroupOf<Killable>, shape: Shape) -> Self {
+        let mut nodes = nodes.with_config(shape.adjust).started(shape.nodes).await;
         (nodes.settings.partitions, nodes.settings.limits) = (shape.partitions, shape.limits);
         let (mut contacts, mut proxies) = (nodes.contacts(), Vec::new());
         if shape.proxies {

@@ -55,7 +55,6 @@ const EXCUSED: [bool; 3] = [false, false, true];
 #[tokio::test]
 async fn leader_reports_the_states_of_messages_and_their_age_grows_without_writes() {
     let cluster = Cluster::of_partitions(1, 1).await;
-    cluster.raise_feature_level().await;
     let (primitive, count, delay_ms) = (named("jobs"), 6, Some(600_000));
     let mut queues = QueueClient::new(cluster.channel(0).await);
     queues

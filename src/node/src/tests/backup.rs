@@ -215,7 +215,6 @@ async fn with_damaged_object(size: usize, store: &std::path::Path) -> (Cluster, 
         (config.backup, config.file_thresholds.copied_bytes) = (Some(settings.clone()), 0);
     };
     let cluster = Cluster::default().with_config(configure).started(size).await.bootstrapped(1).await;
-    cluster.raise_feature_level().await;
     let leader = cluster.leader().await;
     stored(&cluster, leader).await;
     let mut objects = ObjectsClient::new(cluster.channel(leader).await);

@@ -109,7 +109,7 @@ async fn start_workers(node: &Channel, round: usize, seen: mpsc::UnboundedSender
 #[tokio::test]
 async fn bug_stopping_node_sends_every_message_that_it_has_taken() {
     let cluster = Cluster::default().with_config(|config| config.raft.election_ticks *= 3);
-    let mut cluster = cluster.started(3).await.bootstrapped(1).await;
+    let mut cluster = cluster.at_first_level().started(3).await.bootstrapped(1).await;
     let mut receipts = BTreeSet::new();
     for round in 0..by_effort(2, 12) {
         // The leader and a follower stop in turn.
@@ -135,7 +135,6 @@ async fn bug_stopping_node_sends_every_message_that_it_has_taken() {
 #[tokio::test]
 async fn bug_request_with_unknown_outcome_returns_only_its_unseen_message() {
     let mut cluster = Cluster::of_partitions(3, 1).await;
-    cluster.raise_feature_level().await;
     let leader = cluster.leader().await;
     let (node, follower) = (cluster.channel(leader).await, (leader + 1) % 3);
     let mut queue = QueueClient::new(node.clone());

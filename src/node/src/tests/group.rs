@@ -31,7 +31,6 @@ const NAMES: [&str; 2] = ["bar", "foo"];
 async fn start() -> (Cluster, [Channel; 2]) {
     let mut cluster = Cluster::new(2).await;
     bootstrap_separately(&mut cluster).await;
-    cluster.raise_feature_level().await;
     let channels = [cluster.channel(0).await, cluster.channel(1).await];
     (cluster, channels)
 }

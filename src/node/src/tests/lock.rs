@@ -205,7 +205,6 @@ async fn acquire_continues_to_wait_on_another_node() {
 async fn node_confirms_a_forgotten_token_and_writes_once_in_every_kind_of_session() {
     let mut cluster = Cluster::new(2).await;
     bootstrap_separately(&mut cluster).await;
-    cluster.raise_feature_level().await;
     let (mut counter, mut client) = (cluster.counter(0).await, locks(&cluster, 0).await);
     // This name belongs to partition 0, and "foo" to partition 1.
     let add = |lock: &str, fence: u64| {

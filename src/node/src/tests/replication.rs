@@ -187,7 +187,8 @@ async fn bootstrap_starts_at_a_level_that_has_epochs_and_that_the_node_supports(
     let members = vec![cluster.prepare(0, 0).await];
     let request = |feature_level, also_listed| BootstrapRequest {
         at_level: Some(AtLevel { feature_level, members: members.clone() }),
-        ..cluster.settings.request(0, also_listed)
+        members: also_listed,
+        ..cluster.settings.request(0, Vec::new())
     };
     for (request, expected) in [
         (request(3, Vec::new()), ErrorCode::Invalid),

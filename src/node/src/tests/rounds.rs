@@ -33,7 +33,7 @@ async fn increment_all(cluster: &Cluster) -> i64 {
 }
 
 async fn with_journal() -> Cluster {
-    let cluster = Cluster::of_partitions(1, PARTITIONS).await;
+    let cluster = Cluster::default().at_first_level().started(1).await.bootstrapped(PARTITIONS).await;
     for _ in 0..10 {
         increment_all(&cluster).await;
     }

@@ -55,10 +55,10 @@ const OTHERS: &[(&str, &str)] = &[
     ("maintenance/transfer-leadership", "{}"),
 ];
 
-/// Serves clients of etcd on a follower, if there is one. The group keeps the first feature level.
-async fn start(nodes: usize, settings: Settings) -> Server {
-    let mut group = Group::of_partitions(nodes, 1).await;
-    let (number, any) = ((group.leader().await + 1) % nodes, SocketAddr::from((group.address, 0)));
+/// Serves clients of etcd on a follower, if there is one.
+async fn start(mut group: Group, settings: Settings) -> Server {
+    let number = (group.leader().await + 1) % group.nodes.len();
+    let any = SocketAddr::from((group.address, 0));
     let node = group.nodes.get_mut(&number).unwrap();
     let primitives = node.primitives();
     let address = serve(node, any, options(), settings).await.unwrap();
@@ -131,8 +131,8 @@ async fn assert_health(server: &Server, reason: &str) {
 
 #[tokio::test]
 async fn bug_early_clients_wait_for_the_import_and_do_not_prevent_it() {
-    let server = start(3, Settings { await_import: true, ..Settings::default() }).await;
-    server.group.raise_feature_level().await;
+    let server =
+        start(Group::of_partitions(3, 1).await, Settings { await_import: true, ..Settings::default() }).await;
     assert_rejects_all(&server, AWAITING).await;
     assert_health(&server, "AWAITING IMPORT").await;
 
@@ -158,8 +158,8 @@ async fn bug_early_clients_wait_for_the_import_and_do_not_prevent_it() {
 #[tokio::test]
 async fn all_calls_are_unavailable_during_a_move() {
     for await_import in [false, true] {
-        let server = start(1, Settings { await_import, ..Settings::default() }).await;
-        server.group.raise_feature_level().await;
+        let server =
+            start(Group::of_partitions(1, 1).await, Settings { await_import, ..Settings::default() }).await;
         let source = Some(Source { cluster_id: 1, endpoints: vec![format!("http://{}", server.address)] });
         let begin = Step::BeginMove(BeginMove { revision: 2, compacted_revision: 0, source });
         let begun = import(&server, &ImportResponse::default(), begin).await;
@@ -196,7 +196,8 @@ async fn frozen_keyspace_serves_reads_and_keeps_its_watches() {
 
 #[tokio::test]
 async fn revisions_by_clock_wait_for_the_feature_level() {
-    let server = start(1, Settings { revisions_by_clock: true, ..Settings::default() }).await;
+    let group = Group::default().at_first_level().started(1).await.bootstrapped(1).await;
+    let server = start(group, Settings { revisions_by_clock: true, ..Settings::default() }).await;
     assert_rejects_all(&server, AWAITING).await;
     server.group.raise_feature_level().await;
     let health = async || check(http::get(server.address, "/health").await.unwrap(), |it| it.status == 200);

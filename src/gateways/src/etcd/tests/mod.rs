@@ -49,7 +49,6 @@ impl Server {
     /// Starts the only node of a group.
     async fn of(group: Group) -> Self {
         let mut group = group.started(1).await.bootstrapped(1).await;
-        group.raise_feature_level().await;
         let (node, any) = (group.nodes.get_mut(&0).unwrap(), SocketAddr::from((group.address, 0)));
         let primitives = node.primitives();
         let gateway = Arc::new(Gateway::new(primitives.clone(), options().keyspace, options().port));

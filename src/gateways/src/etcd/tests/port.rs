@@ -29,7 +29,6 @@ use crate::etcd::{FRAME_BYTES_MAX, Settings, serve};
 async fn restricted_group() -> (Group, usize) {
     let group = Group::default().with_tls(&format!("synod://{GROUP}/0"));
     let group = group.started(3).await.bootstrapped(1).await;
-    group.raise_feature_level().await;
     let follower = (group.leader().await + 1) % 3;
     (group, follower)
 }

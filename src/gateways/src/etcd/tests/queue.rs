@@ -21,7 +21,6 @@ use super::{Clients, Server, options};
 /// Three nodes with a connection to each, and the leases 1 to 3. The first lease holds the lock.
 async fn group_with_holder() -> (Group, Vec<Channel>) {
     let (mut group, mut channels) = (Group::of_partitions(3, 1).await, Vec::new());
-    group.raise_feature_level().await;
     for node in group.nodes.values_mut() {
         let address = serve(node, (group.address, 0).into(), options(), Settings::default()).await.unwrap();
         channels.push(endpoint(address).connect_lazy());
