@@ -3,10 +3,13 @@
 //! Their series exist only while the replica runs, and those about the whole partition only on its leader. So no alert sees an
 //! outdated value.
 
-use std::collections::HashSet;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{self, Receiver, TryRecvError};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::registry::Registry;
 use rustix::time::{ClockId, clock_gettime};
@@ -131,25 +134,60 @@ const METRICS: [(Metric, &str, &str); 21] = [
 
 /// One family for each metric, shared by all replicas of a node.
 #[derive(Clone, Debug)]
-pub(crate) struct Families([(Metric, Family<Labels, IntGauge>); METRICS.len()]);
+pub(crate) struct Families {
+    families: [(Metric, Family<Labels, IntGauge>); METRICS.len()],
+    current: Arc<Current>,
+}
+
+/// The values of all [`Series`] of a node. A replica replaces its values as a whole, and only a scrape copies them to the
+/// families. So a page never has a part of an update, and no replica waits while a page is written.
+#[derive(Debug, Default)]
+struct Current {
+    next_id: AtomicU64,
+    by_id: Mutex<BTreeMap<u64, Arc<Shown>>>,
+}
+
+/// The values of one [`Series`].
+#[derive(Debug)]
+struct Shown {
+    /// The labels of the replica.
+    labels: Labels,
+    values: Vec<Value>,
+}
 
 impl Families {
     pub(super) fn new(registry: &mut Registry) -> Self {
-        Self(METRICS.map(|(metric, name, help)| {
+        let families = METRICS.map(|(metric, name, help)| {
             let family = Family::<Labels, IntGauge>::default();
             registry.register(name, help, family.clone());
             (metric, family)
-        }))
+        });
+        Self { families, current: Arc::default() }
+    }
+
+    /// Gives the families the current values. The caller must exclude other scrapes until it has written its page.
+    pub(super) fn refresh(&self) {
+        let all: Vec<_> = self.current.by_id.lock().values().cloned().collect();
+        for (_, family) in &self.families {
+            family.clear();
+        }
+        for shown in all {
+            for (metric, own, value) in &shown.values {
+                let labels: Labels = shown.labels.iter().chain(own).cloned().collect();
+                if let Some(family) = self.get(*metric) {
+                    family.get_or_create(&labels).set(i64::try_from(*value).unwrap_or(i64::MAX));
+                }
+            }
+        }
     }
 
     /// The series of one replica.
     pub(crate) fn of(&self, group: &str, partition: u32) -> Health {
         let labels = vec![("group", group.to_owned()), ("partition", partition.to_string())];
         let series = || Series {
-            families: self.clone(),
-            labels: labels.clone(),
-            values: Vec::new(),
-            shown: HashSet::new(),
+            current: self.current.clone(),
+            id: self.current.next_id.fetch_add(1, Ordering::Relaxed),
+            shown: Arc::new(Shown { labels: labels.clone(), values: Vec::new() }),
         };
         Health {
             of_status: series(),
@@ -161,7 +199,7 @@ impl Families {
     }
 
     fn get(&self, metric: Metric) -> Option<&Family<Labels, IntGauge>> {
-        self.0.iter().find(|(known, _)| *known == metric).map(|(_, family)| family)
+        self.families.iter().find(|(known, _)| *known == metric).map(|(_, family)| family)
     }
 }
 
@@ -178,11 +216,9 @@ type Value = (Metric, Labels, u64);
 /// Series that change together. They disappear when this is dropped.
 #[derive(Debug)]
 struct Series {
-    families: Families,
-    labels: Labels,
-    /// The values that were last shown.
-    values: Vec<Value>,
-    shown: HashSet<(Metric, Labels)>,
+    current: Arc<Current>,
+    id: u64,
+    shown: Arc<Shown>,
 }
 
 /// The series of one replica.
@@ -245,29 +281,16 @@ impl Health {
 impl Series {
     /// Shows exactly these values.
     fn show(&mut self, values: Vec<Value>) {
-        if values == self.values {
-            return;
-        }
-        self.values.clone_from(&values);
-        let before = std::mem::take(&mut self.shown);
-        for (metric, own, value) in values {
-            let labels: Labels = self.labels.iter().cloned().chain(own).collect();
-            if let Some(family) = self.families.get(metric) {
-                family.get_or_create(&labels).set(i64::try_from(value).unwrap_or(i64::MAX));
-            }
-            self.shown.insert((metric, labels));
-        }
-        for (metric, labels) in before.difference(&self.shown) {
-            if let Some(family) = self.families.get(*metric) {
-                family.remove(labels);
-            }
+        if values != self.shown.values {
+            self.shown = Arc::new(Shown { labels: self.shown.labels.clone(), values });
+            self.current.by_id.lock().insert(self.id, self.shown.clone());
         }
     }
 }
 
 impl Drop for Series {
     fn drop(&mut self) {
-        self.show(Vec::new());
+        self.current.by_id.lock().remove(&self.id);
     }
 }
 
@@ -350,4 +373,34 @@ fn of_backlogs(Backlogs { queues, streams, named, oldest, omitted }: Backlogs) -
         ]);
     }
     values
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::metrics::Metrics;
+    use super::*;
+
+    #[test]
+    fn bug_page_has_all_series_of_an_update_or_none() {
+        const QUEUES: usize = 20;
+        let metrics = Metrics::new("node", "version");
+        let mut health = metrics.health.of("default/sample", 0);
+        let named = |number: usize| Named { name: number.to_string(), ..Named::default() };
+        let values = of_backlogs(Backlogs { named: (0..QUEUES).map(named).collect(), ..Backlogs::default() });
+        let count =
+            || metrics.page().lines().filter(|line| line.starts_with("synod_backlog_messages{")).count();
+        std::thread::scope(|scope| {
+            let scraper =
+                scope.spawn(|| (0..100).map(|_| count()).find(|count| ![0, QUEUES].contains(count)));
+            while !scraper.is_finished() {
+                health.of_backlogs.show(Vec::new());
+                health.of_backlogs.show(values.clone());
+            }
+            assert_eq!(scraper.join().unwrap(), None);
+        });
+        health.of_backlogs.show(values);
+        assert_eq!(count(), QUEUES);
+        drop(health);
+        assert_eq!(count(), 0);
+    }
 }

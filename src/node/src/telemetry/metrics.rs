@@ -337,6 +337,7 @@ impl Metrics {
     pub(crate) fn page(&self) -> String {
         self.resident.set(number(resident_bytes().unwrap_or(0)));
         let registry = self.registry.lock();
+        self.health.refresh();
         let mut page = String::new();
         match encode(&mut page, &registry) {
             Ok(()) => page,
