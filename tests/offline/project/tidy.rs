@@ -67,7 +67,6 @@ fn no_leftover_markers() {
         ["todo", "!("],
         ["unimplemented", "!("],
         ["dbg", "!("],
-        ["#[ig", "nore"],
         ["allow(dead", "_code)"],
         ["assert!(t", "rue)"],
     ]

@@ -11,14 +11,24 @@ use super::server::{Clients, Etcd, Synod};
 const REQUESTS: usize = 4_000;
 
 /// The checksums of the responses of etcd 3.7, one per line. `ETCD=path SYNOD_RECORD=1 cargo test --workspace --test system
-/// etcd::differential` writes them.
+/// etcd::differential -- --ignored` writes them.
 const RECORDED: &str = include_str!("recorded.txt");
 
 #[tokio::test]
-async fn random_requests_have_the_responses_of_etcd() {
+async fn random_requests_have_the_recorded_responses_of_etcd() {
+    compare_with(None).await;
+}
+
+#[tokio::test]
+#[ignore = "needs ETCD"]
+async fn random_requests_have_the_responses_of_real_etcd() {
+    compare_with(Some(Etcd::start())).await;
+}
+
+/// Compares the responses of Synod with those of this etcd, or else with the recorded ones.
+async fn compare_with(etcd: Option<Etcd>) {
     let synod = Synod::start(1).await;
     let mut synod = (synod.clients().await, synod);
-    let etcd = Etcd::start();
     let mut etcd = match etcd {
         Some(etcd) => Some((Clients::connect(etcd.port).await, etcd)),
         None => None,

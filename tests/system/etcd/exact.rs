@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Code, Streaming};
 
-use super::server::{Clients, Synod, with_both};
+use super::server::{Clients, Synod, test_with_both};
 
 /// An open stream of watches.
 struct Watching {
@@ -287,17 +287,13 @@ async fn interval_of_progress_and_size_of_requests_are_settings() {
     }
 }
 
-#[tokio::test]
-async fn leases_are_listed_in_the_order_of_their_expiry() {
-    with_both(async |port| {
-        let mut clients = Clients::connect(port).await;
-        for (id, ttl) in [(1, 900), (2, 300), (-3, 600), (4, 100)] {
-            clients.lease.lease_grant(LeaseGrantRequest { id, ttl }).await.unwrap();
-        }
-        let listed = clients.lease.lease_leases(LeaseLeasesRequest {}).await.unwrap().into_inner();
-        assert_eq!(listed.leases.iter().map(|lease| lease.id).collect::<Vec<_>>(), [4, 2, -3, 1]);
-    })
-    .await;
+async fn leases_are_listed_in_the_order_of_their_expiry(port: u16) {
+    let mut clients = Clients::connect(port).await;
+    for (id, ttl) in [(1, 900), (2, 300), (-3, 600), (4, 100)] {
+        clients.lease.lease_grant(LeaseGrantRequest { id, ttl }).await.unwrap();
+    }
+    let listed = clients.lease.lease_leases(LeaseLeasesRequest {}).await.unwrap().into_inner();
+    assert_eq!(listed.leases.iter().map(|lease| lease.id).collect::<Vec<_>>(), [4, 2, -3, 1]);
 }
 
 #[tokio::test]
@@ -379,3 +375,5 @@ async fn many_watches_of_a_range_get_all_events_and_a_watch_of_a_key_gets_them_o
         }
     }
 }
+
+test_with_both!(leases_are_listed_in_the_order_of_their_expiry);

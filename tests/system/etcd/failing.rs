@@ -57,19 +57,21 @@ async fn check(port: u16, codes: &[Code], mut fail: impl FnMut(usize)) {
 
 #[tokio::test]
 async fn statuses_with_failing_members_are_those_of_etcd() {
-    let of_etcd = async {
-        let Some(members) = Etcd::cluster() else { return };
-        let (port, mut members) = (members[0].port, members.map(Some));
-        // Some of its internal timeouts reach the client as they are.
-        check(port, &[Code::Unavailable, Code::DeadlineExceeded], |number| members[number] = None).await;
-    };
-    let of_synod = async {
-        let (synod, mut paused) = (Synod::start(3).await, Vec::new());
-        synod.dev.make_leader("node-1").await;
-        check(synod.ports()[0], &[Code::Unavailable], |number| {
-            paused.push(synod.dev.pause_node("store", &format!("node-{number}")))
-        })
-        .await;
-    };
-    tokio::join!(of_etcd, of_synod);
+    let synod = Synod::start(3).await;
+    let mut paused = Vec::new();
+    synod.dev.make_leader("node-1").await;
+    check(synod.ports()[0], &[Code::Unavailable], |number| {
+        paused.push(synod.dev.pause_node("store", &format!("node-{number}")))
+    })
+    .await;
+}
+
+#[tokio::test]
+#[ignore = "needs ETCD"]
+async fn real_etcd_has_the_expected_statuses_with_failing_members() {
+    let members = Etcd::cluster();
+    let port = members[0].port;
+    let mut members = members.map(Some);
+    // Some of its internal timeouts reach the client as they are.
+    check(port, &[Code::Unavailable, Code::DeadlineExceeded], |number| members[number] = None).await;
 }

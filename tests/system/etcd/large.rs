@@ -7,7 +7,7 @@ use synod_proto::etcd::etcdserverpb::*;
 use synod_proto::etcd::mvccpb::event::EventType;
 use tonic::Streaming;
 
-use super::server::{Clients, with_both_within};
+use super::server::{Clients, test_with_both};
 
 const LEASE: i64 = 7;
 
@@ -15,9 +15,8 @@ fn keys() -> i64 {
     variable_or("SYNOD_ETCD_KEYS", 1_000, 21_000)
 }
 
-async fn with_both(check: impl AsyncFn(Clients)) {
-    let deadline = synod_harness::DEADLINE * (1 + keys() as u32 / 20_000);
-    with_both_within(deadline, async |port| check(Clients::connect(port).await).await).await;
+fn deadline() -> std::time::Duration {
+    synod_harness::DEADLINE * (1 + keys() as u32 / 20_000)
 }
 
 fn key(number: i64) -> String {
@@ -100,34 +99,36 @@ fn delete_all(prev_kv: bool) -> DeleteRangeRequest {
     DeleteRangeRequest { key: "k/".into(), range_end: "k0".into(), prev_kv }
 }
 
-#[tokio::test]
-async fn prefix_of_many_keys_is_deleted_in_one_revision() {
+async fn prefix_of_many_keys_is_deleted_in_one_revision(port: u16) {
     let delete = async |mut clients: Clients| {
         let deleted = clients.kv.delete_range(delete_all(false)).await.unwrap().into_inner();
         assert_eq!(deleted.deleted, keys());
         deleted.header.unwrap().revision
     };
-    with_both(async |clients| assert_atomic(clients, delete).await).await;
+    assert_atomic(Clients::connect(port).await, delete).await;
 }
 
-#[tokio::test]
-async fn lease_with_many_keys_is_revoked_in_one_revision() {
+async fn lease_with_many_keys_is_revoked_in_one_revision(port: u16) {
     let revoke = async |mut clients: Clients| {
         let revoked = clients.lease.lease_revoke(LeaseRevokeRequest { id: LEASE }).await.unwrap();
         revoked.into_inner().header.unwrap().revision
     };
-    with_both(async |clients| assert_atomic(clients, revoke).await).await;
+    assert_atomic(Clients::connect(port).await, revoke).await;
 }
 
-#[tokio::test]
-async fn deletion_returns_more_than_4_mib_of_previous_values() {
-    with_both(async |mut clients| {
-        let before = fill(&mut clients, 600, 10_000).await;
-        let range = RangeRequest { key: "k/".into(), range_end: "k0".into(), ..Default::default() };
-        let stored = clients.kv.range(range).await.unwrap().into_inner().kvs;
-        let deleted = clients.kv.delete_range(delete_all(true)).await.unwrap().into_inner();
-        assert_eq!((deleted.deleted, deleted.header.unwrap().revision), (600, before + 1));
-        assert!(deleted.prev_kvs == stored);
-    })
-    .await;
+async fn deletion_returns_more_than_4_mib_of_previous_values(port: u16) {
+    let mut clients = Clients::connect(port).await;
+    let before = fill(&mut clients, 600, 10_000).await;
+    let range = RangeRequest { key: "k/".into(), range_end: "k0".into(), ..Default::default() };
+    let stored = clients.kv.range(range).await.unwrap().into_inner().kvs;
+    let deleted = clients.kv.delete_range(delete_all(true)).await.unwrap().into_inner();
+    assert_eq!((deleted.deleted, deleted.header.unwrap().revision), (600, before + 1));
+    assert!(deleted.prev_kvs == stored);
 }
+
+test_with_both!(
+    within super::deadline();
+    prefix_of_many_keys_is_deleted_in_one_revision,
+    lease_with_many_keys_is_revoked_in_one_revision,
+    deletion_returns_more_than_4_mib_of_previous_values,
+);

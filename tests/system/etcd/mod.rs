@@ -1,5 +1,6 @@
-//! The gateway for etcd clients. Its responses are compared with those of a real etcd: live if the variable `ETCD` is the path
-//! of the program, and otherwise with recorded ones. `.ci/run` builds etcd and sets the variable.
+//! The gateway for etcd clients. Its responses are compared with those of a real etcd, and with recorded ones.
+//!
+//! Tests that run etcd are ignored by default. `ETCD=path cargo test --test system -- --ignored real_etcd` runs the short ones.
 
 mod authority;
 mod differential;

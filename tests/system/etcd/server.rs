@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use synod_harness::{DEADLINE, Process, endpoint, eventually, ports};
+use synod_harness::{Process, endpoint, eventually, ports};
 use synod_proto::etcd::etcdserverpb::RangeRequest;
 use synod_proto::etcd::etcdserverpb::kv_client::KvClient;
 use synod_proto::etcd::etcdserverpb::lease_client::LeaseClient;
@@ -79,27 +79,34 @@ pub(crate) struct Etcd {
 }
 
 impl Etcd {
-    /// Starts the program that the variable `ETCD` names, if it is set.
-    pub(crate) fn start() -> Option<Self> {
+    /// The program that the variable `ETCD` names. Only ignored tests can use it.
+    pub(crate) fn program() -> PathBuf {
+        let missing =
+            "this test needs a real etcd: set the variable with `export ETCD=$(.ci/tools etcd)/etcd`";
+        std::env::var_os("ETCD").expect(missing).into()
+    }
+
+    /// Starts [`Etcd::program`].
+    pub(crate) fn start() -> Self {
         Self::start_from(None)
     }
 
     /// As [`Etcd::start`], after the `etcdutl` in the same directory has checked and restored a snapshot.
-    pub(crate) fn restore(snapshot: &Path) -> Option<Self> {
+    pub(crate) fn restore(snapshot: &Path) -> Self {
         Self::start_from(Some(snapshot))
     }
 
     /// As [`Etcd::start`], for three members.
-    pub(crate) fn cluster() -> Option<[Self; 3]> {
-        let program = PathBuf::from(std::env::var_os("ETCD")?);
+    pub(crate) fn cluster() -> [Self; 3] {
+        let program = Self::program();
         let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
         let members = dirs.map(|dir| (ports::reserve_for(dir.path()), dir));
         let cluster = members.each_ref().map(|(port, _)| format!("m{port}={}", url(port + 1))).join(",");
-        Some(members.map(|(port, dir)| Self::spawn(&program, dir, port, &format!("m{port}"), &cluster)))
+        members.map(|(port, dir)| Self::spawn(&program, dir, port, &format!("m{port}"), &cluster))
     }
 
-    fn start_from(snapshot: Option<&Path>) -> Option<Self> {
-        let program = PathBuf::from(std::env::var_os("ETCD")?);
+    fn start_from(snapshot: Option<&Path>) -> Self {
+        let program = Self::program();
         let dir = tempfile::tempdir().unwrap();
         let port = ports::reserve_for(dir.path());
         let peer_port = port + 1;
@@ -125,7 +132,7 @@ impl Etcd {
                 assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
             }
         }
-        Some(Self::spawn(&program, dir, port, "default", &format!("default={}", url(peer_port))))
+        Self::spawn(&program, dir, port, "default", &format!("default={}", url(peer_port)))
     }
 
     fn spawn(program: &Path, dir: TempDir, port: u16, name: &str, cluster: &str) -> Self {
@@ -144,18 +151,36 @@ fn url(port: u16) -> String {
     format!("http://127.0.0.1:{port}")
 }
 
-/// Runs a check with the port of a new Synod group, and with that of a real etcd if there is one.
-pub(crate) async fn with_both(check: impl AsyncFn(u16)) {
-    with_both_within(DEADLINE, check).await;
+/// Runs a check with the port of a server, as soon as the server responds.
+pub(crate) async fn check_server(port: u16, deadline: Duration, check: impl AsyncFn(u16)) {
+    let range = RangeRequest { key: "a".into(), ..Default::default() };
+    Clients::connect(port).await.kv.range(range).await.unwrap();
+    tokio::time::timeout(deadline, check(port)).await.expect("the check hangs");
 }
 
-/// As [`with_both`], with this much time for each server.
-pub(crate) async fn with_both_within(deadline: Duration, check: impl AsyncFn(u16)) {
-    let (etcd, synod) = (Etcd::start(), Synod::start(1).await);
-    for (name, port) in etcd.iter().map(|etcd| ("etcd", etcd.port)).chain([("Synod", synod.ports()[0])]) {
-        println!("checking {name}");
-        let range = RangeRequest { key: "a".into(), ..Default::default() };
-        Clients::connect(port).await.kv.range(range).await.unwrap();
-        tokio::time::timeout(deadline, check(port)).await.expect(name);
-    }
+/// Makes two tests of each function that takes a port: `synod::NAME`, and `real_etcd::NAME`, which shows that the
+/// expectations are right.
+macro_rules! test_with_both {
+    ($($check:ident),+ $(,)?) => {
+        test_with_both!(within synod_harness::DEADLINE; $($check),+);
+    };
+    (within $deadline:expr; $($check:ident),+ $(,)?) => {
+        mod synod {$(
+            #[tokio::test]
+            async fn $check() {
+                let synod = $crate::etcd::server::Synod::start(1).await;
+                $crate::etcd::server::check_server(synod.ports()[0], $deadline, super::$check).await;
+            }
+        )+}
+
+        mod real_etcd {$(
+            #[tokio::test]
+            #[ignore = "needs ETCD"]
+            async fn $check() {
+                let etcd = $crate::etcd::server::Etcd::start();
+                $crate::etcd::server::check_server(etcd.port, $deadline, super::$check).await;
+            }
+        )+}
+    };
 }
+pub(crate) use test_with_both;

@@ -1,4 +1,4 @@
-//! Snapshot files: `synod import etcd`, and the call `Snapshot`. A real etcd restores the files if the variable `ETCD` is set.
+//! Snapshot files: `synod import etcd`, and the call `Snapshot`. In the ignored tests, a real etcd restores the files.
 
 use std::io::Read as _;
 use std::path::Path;
@@ -178,15 +178,23 @@ async fn saved_snapshot_has_keys_leases_and_users_and_requires_root() {
     assert!(saved.iter().all(|file| std::fs::read(file).unwrap() == std::fs::read(&saved[0]).unwrap()));
     second.import(&saved[0]).await.unwrap();
     second.clients().await.assert_has_fixture(&expected).await;
-    if let Some(etcd) = Etcd::restore(saved[0].path()) {
-        let clients = Clients::connect(etcd.port).await;
-        let root = clients.assert_has_fixture(&expected).await;
-        assert_eq!(clients.write(&root, "next", 1).await.unwrap(), 16);
-    }
 }
 
 #[tokio::test]
-#[cfg_attr(short_effort, ignore = "needs the full effort")]
+#[ignore = "needs ETCD"]
+async fn real_etcd_restores_a_saved_snapshot_with_keys_leases_and_users() {
+    let synod = Synod::start(1).await;
+    synod.import(file(&fixture("3.7.db"))).await.unwrap();
+    let source = synod.clients().await;
+    let (saved, _) = source.save(&source.login("root", "secret").await).await.unwrap();
+    let etcd = Etcd::restore(saved.path());
+    let clients = Clients::connect(etcd.port).await;
+    let root = clients.assert_has_fixture(&RangeResponse::decode(&*fixture("3.7.range")).unwrap()).await;
+    assert_eq!(clients.write(&root, "next", 1).await.unwrap(), 16);
+}
+
+#[tokio::test]
+#[ignore = "needs ETCD and the full effort"]
 async fn snapshot_during_writes_is_of_one_revision_and_is_imported_whole_or_not_at_all() {
     let (source, small, roomy) = tokio::join!(
         Synod::start(1),
@@ -221,20 +229,28 @@ async fn snapshot_during_writes_is_of_one_revision_and_is_imported_whole_or_not_
     assert_eq!(small.clients().await.all("", 0).await.unwrap(), (Vec::new(), 1));
     roomy.import(&snapshot).await.unwrap();
     assert!(roomy.clients().await.all("", 0).await.unwrap() == expected);
-    if let Some(etcd) = Etcd::restore(snapshot.path()) {
-        let mut clients = Clients::connect(etcd.port).await;
-        assert!(clients.all("", 0).await.unwrap() == expected);
-        // bbolt now merges and frees the pages of the file.
-        let delete = DeleteRangeRequest { key: "001".into(), range_end: "\0".into(), prev_kv: false };
-        clients.kv.delete_range(delete).await.unwrap();
-        let revision = clients.write("", "new", 1).await.unwrap();
-        clients.kv.compact(CompactionRequest { revision, physical: true }).await.unwrap();
-        assert_eq!(clients.all("", 0).await.unwrap().0.len(), 2);
-    }
+    let etcd = Etcd::restore(snapshot.path());
+    let mut clients = Clients::connect(etcd.port).await;
+    assert!(clients.all("", 0).await.unwrap() == expected);
+    // bbolt now merges and frees the pages of the file.
+    let delete = DeleteRangeRequest { key: "001".into(), range_end: "\0".into(), prev_kv: false };
+    clients.kv.delete_range(delete).await.unwrap();
+    let revision = clients.write("", "new", 1).await.unwrap();
+    clients.kv.compact(CompactionRequest { revision, physical: true }).await.unwrap();
+    assert_eq!(clients.all("", 0).await.unwrap().0.len(), 2);
 }
 
 #[tokio::test]
-async fn snapshot_of_an_unused_keyspace_is_restored_and_bad_files_change_nothing() {
+#[ignore = "needs ETCD"]
+async fn real_etcd_restores_the_snapshot_of_an_unused_keyspace() {
+    let synod = Synod::start(1).await;
+    let (empty, _) = synod.clients().await.save("").await.unwrap();
+    let etcd = Etcd::restore(empty.path());
+    assert_eq!(Clients::connect(etcd.port).await.write("", "first", 1).await.unwrap(), 2);
+}
+
+#[tokio::test]
+async fn import_of_bad_files_changes_nothing() {
     let synod = Synod::start(1).await;
     let (clients, good) = (synod.clients().await, fixture("3.7.db"));
     let mut damaged = good.clone();
@@ -250,11 +266,7 @@ async fn snapshot_of_an_unused_keyspace_is_restored_and_bad_files_change_nothing
     }
     let (code, error) = synod.import(std::env::temp_dir()).await.unwrap_err();
     assert!(code == 2 && error.contains("not a regular file"), "{code}: {error}");
-    let (empty, revision) = clients.save("").await.unwrap();
-    assert_eq!(revision, 1);
-    if let Some(etcd) = Etcd::restore(empty.path()) {
-        assert_eq!(Clients::connect(etcd.port).await.write("", "first", 1).await.unwrap(), 2);
-    }
+    assert_eq!(clients.save("").await.unwrap().1, 1);
     let copy = file(&good[..good.len() - 32]);
     let imported = synod.run(&["import", "etcd", "--skip-hash-check", copy.path().to_str().unwrap()]).await;
     assert_eq!(imported.unwrap()["revision"], 15);

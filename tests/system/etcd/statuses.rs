@@ -3,7 +3,7 @@
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use super::server::{Synod, with_both};
+use super::server::{Synod, test_with_both};
 
 const KEY: &str = r#"{"key":"aw=="}"#;
 const TEXT: &str = "404 page not found";
@@ -30,8 +30,7 @@ async fn check(port: u16, cases: &[(&str, &str, &str, u16, &str)]) {
     }
 }
 
-#[tokio::test]
-async fn bug_unknown_paths_and_methods_do_not_look_like_success() {
+async fn bug_unknown_paths_and_methods_do_not_look_like_success(port: u16) {
     let cases = [
         ("POST /v3alpha/kv/put", "", KEY, 404, TEXT),
         ("POST /v3/kv/putt", "", KEY, 404, r#""message":"not found""#),
@@ -56,11 +55,10 @@ async fn bug_unknown_paths_and_methods_do_not_look_like_success() {
         ),
         ("POST /v3/kv/range", "", KEY, 200, r#""revision":"1""#),
     ];
-    with_both(async |port| check(port, &cases).await).await;
+    check(port, &cases).await;
 }
 
-#[tokio::test]
-async fn errors_have_the_http_statuses_of_etcd() {
+async fn errors_have_the_http_statuses_of_etcd(port: u16) {
     let put = |bytes: usize| format!(r#"{{"key":"aw==","value":"{}"}}"#, "AAAA".repeat(bytes / 3));
     let (large, larger, lease) = (put(1_600_000), put(2_200_000), r#"{"ID":7,"TTL":100}"#);
     let cases = [
@@ -83,7 +81,7 @@ async fn errors_have_the_http_statuses_of_etcd() {
         // A stream that fails before its first response.
         ("POST /v3/lease/keepalive", "", r#"{"ID":7}"#, 400, r#"{"error":{"#),
     ];
-    with_both(async |port| check(port, &cases).await).await;
+    check(port, &cases).await;
 }
 
 #[tokio::test]
@@ -122,3 +120,8 @@ async fn synod_dev_serves_no_page_of_another_origin_by_default() {
         assert!(served.contains(r#""revision":"1""#) && !served.contains("access-control"), "{served}");
     }
 }
+
+test_with_both!(
+    bug_unknown_paths_and_methods_do_not_look_like_success,
+    errors_have_the_http_statuses_of_etcd
+);

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 
-use super::server::{Synod, with_both};
+use super::server::{Synod, test_with_both};
 use super::statuses::send;
 
 const TEXT: u8 = 1;
@@ -55,22 +55,18 @@ impl Socket {
     }
 }
 
-#[tokio::test]
-async fn open_streams_take_further_requests() {
-    with_both(async |port| {
-        let mut watch = Socket::open(port, "/v3/watch", "").await;
-        assert_eq!(watch.ask(json!({"create_request": {"key": "aw=="}})).await["created"], true);
-        send(port, "POST /v3/kv/put", "", r#"{"key":"aw==","value":"dg=="}"#).await;
-        assert_eq!(watch.next().await["result"]["events"][0]["kv"]["value"], "dg==");
-        assert_eq!(watch.ask(json!({"progress_request": {}})).await["header"]["revision"], "2");
-        assert_eq!(watch.ask(json!({"cancel_request": {}})).await["canceled"], true);
+async fn open_streams_take_further_requests(port: u16) {
+    let mut watch = Socket::open(port, "/v3/watch", "").await;
+    assert_eq!(watch.ask(json!({"create_request": {"key": "aw=="}})).await["created"], true);
+    send(port, "POST /v3/kv/put", "", r#"{"key":"aw==","value":"dg=="}"#).await;
+    assert_eq!(watch.next().await["result"]["events"][0]["kv"]["value"], "dg==");
+    assert_eq!(watch.ask(json!({"progress_request": {}})).await["header"]["revision"], "2");
+    assert_eq!(watch.ask(json!({"cancel_request": {}})).await["canceled"], true);
 
-        send(port, "POST /v3/lease/grant", "", r#"{"ID":7,"TTL":100}"#).await;
-        let mut renewals = Socket::open(port, "/v3/lease/keepalive", "").await;
-        assert_eq!(renewals.ask(json!({"ID": 7})).await["TTL"], "100");
-        assert_eq!(renewals.ask(json!({"ID": 8})).await["TTL"], Value::Null);
-    })
-    .await;
+    send(port, "POST /v3/lease/grant", "", r#"{"ID":7,"TTL":100}"#).await;
+    let mut renewals = Socket::open(port, "/v3/lease/keepalive", "").await;
+    assert_eq!(renewals.ask(json!({"ID": 7})).await["TTL"], "100");
+    assert_eq!(renewals.ask(json!({"ID": 8})).await["TTL"], Value::Null);
 }
 
 #[tokio::test]
@@ -114,3 +110,5 @@ async fn token_in_the_protocols_is_the_user() {
         assert_eq!((&response["created"], &response["canceled"]), (&json!(true), &canceled));
     }
 }
+
+test_with_both!(open_streams_take_further_requests);

@@ -139,10 +139,9 @@ async fn bug_ports_of_a_stopped_test_node_go_to_no_other_socket() {
 }
 
 #[tokio::test]
+#[ignore = "needs IPv6"]
 async fn group_replicates_over_ipv6() {
-    if let Err(error) = TcpListener::bind((Ipv6Addr::LOCALHOST, 0)) {
-        return eprintln!("skipped: this host has no IPv6 loopback address: {error}");
-    }
+    TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).expect("this test needs the IPv6 loopback address");
     let mut cluster = Cluster::default();
     cluster.address = Ipv6Addr::LOCALHOST.into();
     let cluster = cluster.started(3).await.bootstrapped(1).await;

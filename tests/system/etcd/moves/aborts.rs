@@ -9,8 +9,9 @@ use super::load::Load;
 use super::site::{ABORT, CONFIRMED, Plan, Site, Version};
 
 #[tokio::test]
-async fn etcd_is_frozen_only_after_a_confirmation_and_an_abort_leaves_it_as_it_was() {
-    let Some(site) = Site::start(Plan::ONE).await else { return };
+#[ignore = "needs ETCD"]
+async fn real_etcd_is_frozen_only_after_a_confirmation_and_an_abort_leaves_it_as_it_was() {
+    let site = Site::start(Plan::ONE).await;
     let mut load = Load::start(site.client()).await;
     let unconfirmed = site.import(&[]).until("note: the copy equals etcd").await;
     load.progresses().await;
@@ -43,9 +44,9 @@ async fn etcd_is_frozen_only_after_a_confirmation_and_an_abort_leaves_it_as_it_w
 }
 
 #[tokio::test]
-#[cfg_attr(short_effort, ignore = "needs the full effort")]
+#[ignore = "needs ETCD and the full effort"]
 async fn member_that_the_stop_command_has_missed_prevents_the_commit() {
-    let Some(site) = Site::start(Plan::THREE).await else { return };
+    let site = Site::start(Plan::THREE).await;
     let mut load = Load::start(site.client()).await;
     let incomplete = ["--yes", "--stop-command", "kill -KILL $(cat m0.pid m1.pid)"];
     site.import(&incomplete).exits(4, &["etcd still answers", &site.url(2)]).await;
@@ -55,10 +56,10 @@ async fn member_that_the_stop_command_has_missed_prevents_the_commit() {
 }
 
 #[tokio::test]
-#[cfg_attr(short_effort, ignore = "needs the full effort")]
+#[ignore = "needs ETCD and the full effort"]
 async fn stopped_etcd_restarts_frozen_on_its_ports_and_an_abort_thaws_it() {
     for version in Version::ALL {
-        let Some(mut site) = Site::start(Plan { version, ..Plan::ONE }).await else { return };
+        let mut site = Site::start(Plan { version, ..Plan::ONE }).await;
         let mut load = Load::start(site.client()).await;
         site.paused_at("commit", CONFIRMED).await.kill().await;
         site.import(&["--abort", "--timeout", "5s"]).exits(5, &["start etcd"]).await;
@@ -72,9 +73,9 @@ async fn stopped_etcd_restarts_frozen_on_its_ports_and_an_abort_thaws_it() {
 }
 
 #[tokio::test]
-#[cfg_attr(short_effort, ignore = "needs the full effort")]
+#[ignore = "needs ETCD and the full effort"]
 async fn bug_node_that_has_missed_the_start_of_the_move_leaves_the_port_to_etcd() {
-    let Some(mut site) = Site::start(Plan::THREE).await else { return };
+    let mut site = Site::start(Plan::THREE).await;
     // Waits for the feature level, which needs all nodes.
     site.import(&["--check"]).succeeds().await;
     site.kill_node(0);
@@ -94,9 +95,9 @@ async fn bug_node_that_has_missed_the_start_of_the_move_leaves_the_port_to_etcd(
 }
 
 #[tokio::test]
-#[cfg_attr(short_effort, ignore = "needs the full effort")]
+#[ignore = "needs ETCD and the full effort"]
 async fn mistyped_stop_command_thaws_etcd_while_it_has_a_quorum() {
-    let Some(mut site) = Site::start(Plan::THREE).await else { return };
+    let mut site = Site::start(Plan::THREE).await;
     let mut load = Load::start(site.client()).await;
     let mistyped = ["--yes", "--stop-command", "./absent"];
     let follower = (site.leader_of_etcd().await + 1) % 3;
@@ -113,8 +114,9 @@ async fn mistyped_stop_command_thaws_etcd_while_it_has_a_quorum() {
 }
 
 #[tokio::test]
-async fn bug_abort_without_credentials_keeps_the_stage() {
-    let Some(site) = Site::start(Plan { has_tls: true, ..Plan::ONE }).await else { return };
+#[ignore = "needs ETCD"]
+async fn bug_abort_without_credentials_keeps_the_stage_with_real_etcd() {
+    let site = Site::start(Plan { has_tls: true, ..Plan::ONE }).await;
     site.client().enable_users("secret").await;
     fs::write(site.path("password"), "secret").unwrap();
     let login: &[&str] = &["--from-user=root", "--from-password-file=password"];

@@ -16,8 +16,9 @@ async fn ends_before_the_freeze(site: &Site, command: Running, code: i32, texts:
 }
 
 #[tokio::test]
-async fn compaction_or_long_key_discards_the_copy_and_the_check_lists_all_problems() {
-    let Some(site) = Site::start(Plan { limits: "keyBytes: 256", ..Plan::ONE }).await else { return };
+#[ignore = "needs ETCD"]
+async fn compaction_or_long_key_discards_the_copy_and_the_check_lists_all_problems_with_real_etcd() {
+    let site = Site::start(Plan { limits: "keyBytes: 256", ..Plan::ONE }).await;
     let mut client = site.client();
     ends_before_the_freeze(&site, site.import(&["--check"]), 0, &[]).await;
 
@@ -46,8 +47,9 @@ async fn compaction_or_long_key_discards_the_copy_and_the_check_lists_all_proble
 }
 
 #[tokio::test]
-async fn missing_or_wrong_password_ends_the_move() {
-    let Some(site) = Site::start(Plan { has_tls: true, ..Plan::ONE }).await else { return };
+#[ignore = "needs ETCD"]
+async fn missing_or_wrong_password_ends_the_move_with_real_etcd() {
+    let site = Site::start(Plan { has_tls: true, ..Plan::ONE }).await;
     site.client().enable_users("secret").await;
     ends_before_the_freeze(&site, site.import(CONFIRMED), 7, &["--from-user"]).await;
     std::fs::write(site.path("password"), "wrong").unwrap();
@@ -62,9 +64,9 @@ async fn missing_or_wrong_password_ends_the_move() {
 }
 
 #[tokio::test]
-#[cfg_attr(short_effort, ignore = "needs the full effort")]
+#[ignore = "needs ETCD and the full effort"]
 async fn data_that_outgrows_the_partition_ends_the_move() {
-    let Some(site) = Site::start(Plan { limits: "stateBytes: 16Mi", ..Plan::ONE }).await else { return };
+    let site = Site::start(Plan { limits: "stateBytes: 16Mi", ..Plan::ONE }).await;
     let (mut client, command) = (site.client(), site.paused_at("follow", CONFIRMED).await);
     for number in 0..40 {
         client.call(put(&number.to_string(), &"v".repeat(500_000))).await;
@@ -74,11 +76,9 @@ async fn data_that_outgrows_the_partition_ends_the_move() {
 }
 
 #[tokio::test]
-#[cfg_attr(short_effort, ignore = "needs the full effort")]
+#[ignore = "needs ETCD and the full effort"]
 async fn urls_must_name_all_members_of_the_same_etcd() {
-    let (Some(site), Some(other)) = tokio::join!(Site::start(Plan::THREE), Site::start(Plan::ONE)) else {
-        return;
-    };
+    let (site, other) = tokio::join!(Site::start(Plan::THREE), Site::start(Plan::ONE));
     let from = |urls: &[String]| {
         site.synod(&format!("import etcd --yes --stop-command false --from {}", urls.join(",")))
     };
@@ -93,9 +93,9 @@ async fn urls_must_name_all_members_of_the_same_etcd() {
 }
 
 #[tokio::test]
-#[cfg_attr(short_effort, ignore = "needs the full effort")]
+#[ignore = "needs ETCD and the full effort"]
 async fn compaction_that_overtakes_a_running_command_discards_the_copy() {
-    let Some(mut site) = Site::start(Plan::ONE).await else { return };
+    let mut site = Site::start(Plan::ONE).await;
     let (mut client, command) = (site.client(), site.paused_at("verify", CONFIRMED).await);
     // Its watch ends, and cannot start again before the compaction.
     command.signal(Signal::STOP);
@@ -126,9 +126,9 @@ async fn relay_as_version_9(client: TcpStream, address: String, version: String)
 }
 
 #[tokio::test]
-#[cfg_attr(short_effort, ignore = "needs the full effort")]
+#[ignore = "needs ETCD and the full effort"]
 async fn untested_version_ends_the_move() {
-    let Some(site) = Site::start(Plan::ONE).await else { return };
+    let site = Site::start(Plan::ONE).await;
     let (address, version) =
         (site.url(0).replace("http://", ""), site.client().call(StatusRequest {}).await.version);
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -144,8 +144,9 @@ async fn untested_version_ends_the_move() {
 }
 
 #[tokio::test]
-async fn bug_check_covers_the_etcd_port_and_the_syntax_of_the_stop_command() {
-    let Some(site) = Site::start(Plan { has_tls: true, ..Plan::ONE }).await else { return };
+#[ignore = "needs ETCD"]
+async fn bug_check_covers_the_etcd_port_and_the_syntax_of_the_stop_command_with_real_etcd() {
+    let site = Site::start(Plan { has_tls: true, ..Plan::ONE }).await;
     let wrong = ["--yes", "--keyspace=typo", "--application=shop", "--stop-command", "echo 'open"];
     let texts = ["correct --keyspace", "default application", "--stop-command is invalid"];
     ends_before_the_freeze(&site, site.import(&wrong), 2, &texts).await;

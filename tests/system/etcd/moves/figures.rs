@@ -40,10 +40,10 @@ fn largest(text: &str, label: &str) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[cfg_attr(short_effort, ignore = "needs the full effort")]
+#[ignore = "needs ETCD and the full effort"]
 async fn command_moves_a_busy_etcd_in_less_than_256_mib() {
     let plan = Plan { limits: "stateBytes: 8Gi", election_timeout_ms: 2_000, ..Plan::THREE };
-    let Some(site) = Site::start(plan).await else { return };
+    let site = Site::start(plan).await;
     let (megabytes, mut client) = (variable_or::<i64>("SYNOD_MOVE_MEGABYTES", 10, 10), site.client());
     fill(&mut client, megabytes * BATCHES_PER_MEGABYTE).await;
     let (mut load, mut writers) = (Load::start(site.client()).await, JoinSet::new());

@@ -76,7 +76,7 @@ async fn kill_at_each_step(version: Version, victim: Victim) {
             continue;
         }
         println!("== kill at the step {step}");
-        let Some(mut site) = Site::start(Plan { version, ..Plan::THREE }).await else { return };
+        let mut site = Site::start(Plan { version, ..Plan::THREE }).await;
         let mut load = Load::start(site.client()).await;
         if matches!(step, "thaw" | "abort") {
             site.paused_at("stop", CONFIRMED).await.kill().await;
@@ -94,7 +94,7 @@ async fn kill_at_each_step(version: Version, victim: Victim) {
 macro_rules! matrix {
     ($($name:ident: $version:ident, $victim:ident;)*) => {$(
         #[tokio::test]
-        #[cfg_attr(short_effort, ignore = "needs the full effort")]
+        #[ignore = "needs ETCD and the full effort"]
         async fn $name() {
             kill_at_each_step(Version::$version, Victim::$victim).await;
         }

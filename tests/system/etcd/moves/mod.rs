@@ -1,7 +1,7 @@
 //! `synod import etcd --from`: a group takes over from a real etcd at the same addresses, while clients keep running.
 //!
-//! These tests need the variable `ETCD`. At full effort, they also run `ETCD34` and `ETCD35`, which default to the programs
-//! `etcd34` and `etcd35` in the same directory.
+//! These tests need the variable `ETCD`, so they are ignored by default. The slow ones also run `ETCD34` and `ETCD35`,
+//! which default to the programs `etcd34` and `etcd35` in the same directory.
 
 mod aborts;
 mod bad_input;

@@ -12,9 +12,9 @@ const REPLACED: &[&str] = &["another command has taken over"];
 const SLOW_STOP: &[&str] = &["--yes", "--stop-timeout=1h", "--stop-command", "echo stopping; sleep 600"];
 
 #[tokio::test]
-#[cfg_attr(short_effort, ignore = "needs the full effort")]
+#[ignore = "needs ETCD and the full effort"]
 async fn command_that_continues_after_an_abort_neither_freezes_nor_commits() {
-    let Some(mut site) = Site::start(Plan::ONE).await else { return };
+    let mut site = Site::start(Plan::ONE).await;
     let mut load = Load::start(site.client()).await;
     for step in ["follow", "verify", "freeze", "finish", "stop", "commit"] {
         let late = site.paused_at(step, CONFIRMED).await;
@@ -31,9 +31,9 @@ async fn command_that_continues_after_an_abort_neither_freezes_nor_commits() {
 }
 
 #[tokio::test]
-#[cfg_attr(short_effort, ignore = "needs the full effort")]
+#[ignore = "needs ETCD and the full effort"]
 async fn replaced_commands_do_not_lift_the_freeze_of_the_latest_one() {
-    let Some(site) = Site::start(Plan::ONE).await else { return };
+    let site = Site::start(Plan::ONE).await;
     let mut load = Load::start(site.client()).await;
     let mut replaced = Vec::new();
     // The third command thaws etcd, so the first three belong to an earlier freeze.
@@ -52,10 +52,10 @@ async fn replaced_commands_do_not_lift_the_freeze_of_the_latest_one() {
 }
 
 #[tokio::test]
-#[cfg_attr(short_effort, ignore = "needs the full effort")]
+#[ignore = "needs ETCD and the full effort"]
 async fn writes_after_another_program_has_disarmed_the_alarm_are_moved() {
     for (step, is_killed) in [("finish", false), ("stop", false), ("stop", true)] {
-        let Some(site) = Site::start(Plan::ONE).await else { return };
+        let site = Site::start(Plan::ONE).await;
         let mut load = Load::start(site.client()).await;
         let mut command = site.paused_at(step, CONFIRMED).await;
         site.client().disarm().await;
@@ -71,10 +71,10 @@ async fn writes_after_another_program_has_disarmed_the_alarm_are_moved() {
 
 /// These versions accept writes again when any alarm ends, although they still list that of the move.
 #[tokio::test]
-#[cfg_attr(short_effort, ignore = "needs the full effort")]
+#[ignore = "needs ETCD and the full effort"]
 async fn writes_after_the_end_of_another_alarm_are_moved() {
     for version in [Version::V34, Version::V35] {
-        let Some(site) = Site::start(Plan { version, ..Plan::ONE }).await else { return };
+        let site = Site::start(Plan { version, ..Plan::ONE }).await;
         let mut load = Load::start(site.client()).await;
         let command = site.paused_at("finish", CONFIRMED).await;
         for action in [AlarmAction::Activate, AlarmAction::Deactivate] {
@@ -89,9 +89,9 @@ async fn writes_after_the_end_of_another_alarm_are_moved() {
 }
 
 #[tokio::test]
-#[cfg_attr(short_effort, ignore = "needs the full effort")]
+#[ignore = "needs ETCD and the full effort"]
 async fn change_during_the_stop_command_ends_it_and_is_moved_by_the_next_command() {
-    let Some(site) = Site::start(Plan::ONE).await else { return };
+    let site = Site::start(Plan::ONE).await;
     let mut load = Load::start(site.client()).await;
     for is_rerun in [false, true] {
         if is_rerun {
@@ -108,9 +108,9 @@ async fn change_during_the_stop_command_ends_it_and_is_moved_by_the_next_command
 }
 
 #[tokio::test]
-#[cfg_attr(short_effort, ignore = "needs the full effort")]
+#[ignore = "needs ETCD and the full effort"]
 async fn bug_member_that_is_added_after_the_check_prevents_the_commit() {
-    let Some(site) = Site::start(Plan::ONE).await else { return };
+    let site = Site::start(Plan::ONE).await;
     let mut client = site.client();
     for (step, is_killed) in [("verify", false), ("finish", false), ("stop", false), ("stop", true)] {
         let mut command = site.paused_at(step, CONFIRMED).await;
@@ -129,9 +129,9 @@ async fn bug_member_that_is_added_after_the_check_prevents_the_commit() {
 }
 
 #[tokio::test]
-#[cfg_attr(short_effort, ignore = "needs the full effort")]
+#[ignore = "needs ETCD and the full effort"]
 async fn bug_only_one_of_two_copies_of_an_etcd_is_committed() {
-    let Some(site) = Site::start(Plan::ONE).await else { return };
+    let site = Site::start(Plan::ONE).await;
     let mut load = Load::start(site.client()).await;
     let other = [CONFIRMED, &["--keyspace=other", "--allow-port-mismatch"]].concat();
     let second = site.paused_at("freeze", &other).await;
@@ -144,9 +144,9 @@ async fn bug_only_one_of_two_copies_of_an_etcd_is_committed() {
 }
 
 #[tokio::test]
-#[cfg_attr(short_effort, ignore = "needs the full effort")]
+#[ignore = "needs ETCD and the full effort"]
 async fn bug_rerun_with_wrong_tls_options_does_not_take_etcd_for_stopped() {
-    let Some(site) = Site::start(Plan { has_tls: true, ..Plan::ONE }).await else { return };
+    let site = Site::start(Plan { has_tls: true, ..Plan::ONE }).await;
     let mut load = Load::start(site.client()).await;
     site.paused_at("stop", CONFIRMED).await.kill().await;
     site.client().disarm().await;

@@ -19,6 +19,7 @@ use tonic::transport::Channel;
 
 use super::client::{Client, put};
 use super::command::Running;
+use crate::etcd::server::Etcd;
 
 /// The ports of the first machine. Those of a node follow from its client port.
 const CLIENT_PORT: usize = 4_400;
@@ -50,14 +51,14 @@ pub(super) enum Version {
 impl Version {
     pub(super) const ALL: [Self; 3] = [Self::V34, Self::V35, Self::V37];
 
-    fn program(self) -> Option<PathBuf> {
-        let latest = PathBuf::from(std::env::var_os("ETCD")?);
+    fn program(self) -> PathBuf {
+        let latest = Etcd::program();
         let name = match self {
             Self::V34 => "etcd34",
             Self::V35 => "etcd35",
-            Self::V37 => return Some(latest),
+            Self::V37 => return latest,
         };
-        Some(std::env::var_os(name.to_uppercase()).map_or_else(|| latest.with_file_name(name), PathBuf::from))
+        std::env::var_os(name.to_uppercase()).map_or_else(|| latest.with_file_name(name), PathBuf::from)
     }
 }
 
@@ -92,9 +93,10 @@ pub(super) struct Site {
 }
 
 impl Site {
-    /// Starts both systems, if the variable `ETCD` is set.
-    pub(super) async fn start(plan: Plan) -> Option<Self> {
-        let (etcd, host) = (plan.version.program()?, ports::unique_address());
+    /// Starts both systems.
+    pub(super) async fn start(plan: Plan) -> Self {
+        let etcd = plan.version.program();
+        let host = ports::unique_address();
         let (ca, dir) = (Certificates::for_host(host), tempfile::tempdir().unwrap());
         let mut site =
             Self { members: BTreeMap::new(), nodes: BTreeMap::new(), plan, etcd, source: 0, host, ca, dir };
@@ -111,7 +113,7 @@ impl Site {
             .await;
         }
         site.synod("group init").succeeds().await;
-        Some(site)
+        site
     }
 
     fn write_files(&self) {

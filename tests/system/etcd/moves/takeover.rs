@@ -13,8 +13,9 @@ use super::load::Load;
 use super::site::{ABORT, CONFIRMED, Plan, Site, Version};
 
 #[tokio::test]
-async fn clients_keep_writes_events_and_locks_through_a_move_and_back() {
-    let Some(mut site) = Site::start(Plan::THREE).await else { return };
+#[ignore = "needs ETCD"]
+async fn clients_keep_writes_events_and_locks_through_a_move_and_back_with_real_etcd() {
+    let mut site = Site::start(Plan::THREE).await;
     let mut load = Load::start(site.client()).await;
     let command = site.paused_at("freeze", CONFIRMED).await;
     site.assert_etcd_serves("catching-up").await;
@@ -34,10 +35,10 @@ async fn clients_keep_writes_events_and_locks_through_a_move_and_back() {
 }
 
 #[tokio::test]
-#[cfg_attr(short_effort, ignore = "needs the full effort")]
+#[ignore = "needs ETCD and the full effort"]
 async fn certificates_keep_working_and_users_that_change_during_the_freeze_are_moved() {
     for version in Version::ALL {
-        let Some(site) = Site::start(Plan { version, has_tls: true, ..Plan::ONE }).await else { return };
+        let site = Site::start(Plan { version, has_tls: true, ..Plan::ONE }).await;
         let mut root = site.client();
         root.call(user("alice", "old")).await;
         root.call(user("bob", "old")).await;
@@ -65,11 +66,11 @@ async fn certificates_keep_working_and_users_that_change_during_the_freeze_are_m
 }
 
 #[tokio::test]
-#[cfg_attr(short_effort, ignore = "needs the full effort")]
+#[ignore = "needs ETCD and the full effort"]
 async fn lease_that_runs_out_during_the_freeze_gets_its_full_ttl_and_then_expires() {
     const TTL: Duration = Duration::from_secs(5);
     for version in Version::ALL {
-        let Some(site) = Site::start(Plan { version, ..Plan::ONE }).await else { return };
+        let site = Site::start(Plan { version, ..Plan::ONE }).await;
         let mut client = site.client();
         let id = client.call(LeaseGrantRequest { ttl: TTL.as_secs().cast_signed(), id: 0 }).await.id;
         let revision =
@@ -99,10 +100,10 @@ async fn lease_that_runs_out_during_the_freeze_gets_its_full_ttl_and_then_expire
 }
 
 #[tokio::test]
-#[cfg_attr(short_effort, ignore = "needs the full effort")]
+#[ignore = "needs ETCD and the full effort"]
 async fn move_follows_a_compaction_and_a_revision_that_is_larger_than_a_request() {
     for version in Version::ALL {
-        let Some(site) = Site::start(Plan { version, ..Plan::ONE }).await else { return };
+        let site = Site::start(Plan { version, ..Plan::ONE }).await;
         let mut client = site.client();
         for batch in 0..15 {
             let puts = (0..100).map(|number| put(&format!("many/{batch}/{number:02000}"), ""));
