@@ -80,10 +80,9 @@ fn take_over(namespace: &Namespace) {
 }
 
 #[test]
+#[ignore = "needs the local cluster"]
 fn watch_continues_behind_the_service_of_etcd() {
-    if local::cluster().is_none() {
-        return;
-    }
+    local::cluster();
     let (namespace, etcd) = (Namespace::new("etcd-move"), local::tool("etcd"));
     for name in ["etcd", "etcdctl"] {
         let (image, program) = (format!("localhost/{name}:e2e"), etcd.with_file_name(name));

@@ -9,14 +9,11 @@ pub(crate) const CHECKOUT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 pub(crate) const HOST: &str = "10.243.0.1";
 pub(crate) const MIRROR: &str = "localhost/mirror/";
 
-/// The directory of the cluster. With another cluster, this reports that the caller is skipped.
-pub(crate) fn cluster() -> Option<PathBuf> {
+/// The directory of the cluster. Only ignored tests can use it: `run` includes them on the local cluster.
+pub(crate) fn cluster() -> PathBuf {
     let path = |name: &str| std::env::var_os(name).map(PathBuf::from);
     let directory = path("CLUSTER").filter(|it| path("KUBECONFIG") == Some(it.join("admin.kubeconfig")));
-    if directory.is_none() {
-        println!("skipped: this check needs the local cluster of tests/e2e/cluster");
-    }
-    directory
+    directory.expect("this test needs the local cluster: run tests/e2e/run without KUBECONFIG")
 }
 
 /// Runs a script of the checkout, and returns its output.

@@ -112,7 +112,7 @@ struct LostNode {
 
 impl LostNode {
     fn switch_off(name: &str) -> Self {
-        let (zone, cluster) = (zone_of_node(name).unwrap(), local::cluster().unwrap());
+        let (zone, cluster) = (zone_of_node(name).unwrap(), local::cluster());
         let successor = (1..=9).find(|number| !cluster.join(format!("node-{number}")).exists()).unwrap();
         assert!(set_disconnected(name, true));
         let lost = Self { name: name.to_owned(), zone, successor };
@@ -159,8 +159,9 @@ fn cordon_active_operator() -> Machines {
 }
 
 #[test]
+#[ignore = "needs the local cluster"]
 fn group_becomes_whole_after_a_node_is_lost_during_a_move() {
-    let Some(_) = local::cluster() else { return };
+    local::cluster();
     let namespace = Namespace::exclusive("lost-node");
     let (history, terminal) = (start(&namespace, 4), Terminal::new(&namespace));
     let use_plugin = || terminal.succeeds("time kubectl synod counter increment visits --timeout=60s");
@@ -193,8 +194,9 @@ fn group_becomes_whole_after_a_node_is_lost_during_a_move() {
 }
 
 #[test]
+#[ignore = "needs the local cluster"]
 fn drain_does_not_wait_for_the_end_of_a_move() {
-    let Some(_) = local::cluster() else { return };
+    local::cluster();
     let namespace = Namespace::exclusive("drained-move");
     let history = start(&namespace, 6);
     under_load(&namespace, "draining a Kubernetes node during a move", || {
@@ -219,8 +221,9 @@ fn drain_does_not_wait_for_the_end_of_a_move() {
 }
 
 #[test]
+#[ignore = "needs the local cluster"]
 fn change_of_the_storage_class_keeps_voters_in_three_zones() {
-    let Some(_) = local::cluster() else { return };
+    local::cluster();
     let namespace = Namespace::exclusive("new-class");
     let _class = ClusterObjects::apply(&namespace, &[storage_class("e2e-faster", "cluster/local-storage")]);
     let history = start(&namespace, 2);

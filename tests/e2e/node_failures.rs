@@ -1,6 +1,6 @@
 //! Failures of Kubernetes nodes: network partitions and kubelet crashes.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 use std::time::Instant;
 
@@ -69,8 +69,9 @@ impl Drop for Machines {
 }
 
 #[test]
+#[ignore = "needs the local cluster"]
 fn disconnected_node_is_reported_and_its_replica_recovers() {
-    let Some(_) = crate::local::cluster() else { return };
+    crate::local::cluster();
     let namespace = Namespace::exclusive("lost");
     namespace.apply(SMALL);
     namespace.wait_ready("small");
@@ -108,13 +109,13 @@ fn disconnected_node_is_reported_and_its_replica_recovers() {
 struct CrashedKubelet(String);
 
 impl CrashedKubelet {
-    /// Kills the kubelet of a node. Returns `None` if the cluster is not the local one.
-    fn kill(node: &str) -> Option<Self> {
-        let number = node.strip_prefix("node-")?.to_owned();
-        let cluster = PathBuf::from(std::env::var_os("CLUSTER")?);
-        let pid = std::fs::read_to_string(cluster.join(format!("pid/kubelet-{number}"))).ok()?;
-        let killed = Command::new("kill").args(["-KILL", pid.trim()]).status();
-        killed.is_ok_and(|killed| killed.success()).then_some(Self(number))
+    /// Kills the kubelet of a node.
+    fn kill(node: &str) -> Self {
+        let number = node.strip_prefix("node-").unwrap().to_owned();
+        let pid =
+            std::fs::read_to_string(crate::local::cluster().join(format!("pid/kubelet-{number}"))).unwrap();
+        assert!(Command::new("kill").args(["-KILL", pid.trim()]).status().unwrap().success());
+        Self(number)
     }
 }
 
@@ -130,7 +131,9 @@ fn has_ready_status(node: &Value, status: &str) -> bool {
 }
 
 #[test]
+#[ignore = "needs the local cluster"]
 fn replica_stays_available_when_its_kubelet_crashes() {
+    crate::local::cluster();
     let namespace = Namespace::exclusive("kubelet");
     namespace.apply(SMALL);
     namespace.wait_ready("small");
@@ -143,10 +146,7 @@ fn replica_stays_available_when_its_kubelet_crashes() {
     // The workload must run on another node.
     kubectl(&["cordon", &node]);
     under_load(&namespace, "crashing a kubelet", || {
-        let Some(crashed) = CrashedKubelet::kill(node.trim_start_matches("node/")) else {
-            println!("skipped: this test needs the local cluster of tests/e2e/cluster");
-            return;
-        };
+        let crashed = CrashedKubelet::kill(node.trim_start_matches("node/"));
         let unknown = namespace.wait(&node, |node| has_ready_status(node, "Unknown"));
         println!("the node status is unknown after {:.1} s", unknown.as_secs_f64());
         // The replica on this node continues to run.

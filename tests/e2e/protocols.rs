@@ -74,8 +74,9 @@ fn log_and_paxos_groups_replace_their_leader() {
 }
 
 #[test]
+#[ignore = "needs the local cluster"]
 fn log_group_of_two_replicas_loses_each_machine_in_turn() {
-    let Some(_) = crate::local::cluster() else { return };
+    crate::local::cluster();
     let namespace = start(Namespace::exclusive("machines"), LOG);
     let machines =
         Machines::cordon(backup_and_primary(&namespace).map(|pod| node_of(&namespace, pod)).to_vec());

@@ -20,12 +20,16 @@ fn sample_is_ready_and_serves_pods_in_its_namespace() {
     assert!(log.contains("100 concurrent increments: 100"), "{log}");
     println!("{}", namespace.kubectl(&["get", "partitiongroups,primitives", "--output=wide"]));
     println!("{}", namespace.kubectl(&["describe", "partitiongroup/sample"]));
-    assert_admission_applies(&namespace);
     assert_no_writes_without_changes(&namespace);
 }
 
-fn assert_admission_applies(namespace: &Namespace) {
-    let Some(_) = local::cluster() else { return };
+#[test]
+#[ignore = "needs the local cluster"]
+fn sample_is_ready_under_the_rules_of_admission() {
+    local::cluster();
+    let namespace = Namespace::exclusive("admission");
+    namespace.apply(SAMPLE);
+    namespace.wait_ready("sample");
     let set = namespace.get("statefulset/sample-p0");
     let image = set["spec"]["template"]["spec"]["containers"][0]["image"].as_str().unwrap();
     assert!(image.starts_with(local::MIRROR), "the webhook has not changed {image}");

@@ -21,9 +21,10 @@ fn kstatus(objects: &[Value]) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs the local cluster"]
 fn kstatus_reports_a_denied_group_as_failed_and_then_its_recovery() {
     const GROUP: &str = "partitiongroup/single";
-    let Some(_) = local::cluster() else { return };
+    local::cluster();
     let namespace = Namespace::exclusive("kstatus");
     let manifest = format!("{SINGLE}  commonMetadata: {{labels: {{owner: shop}}}}\n");
     let (_, created) = namespace.try_kubectl(&["create", "--output=json", "-f", "-"], Some(&manifest));

@@ -36,17 +36,17 @@ struct Volumes {
 }
 
 impl Volumes {
-    /// Returns `None` if the cluster is not the local one.
-    fn create(namespace: &Namespace, class: &'static str) -> Option<Self> {
-        let (directory, nodes) = (crate::local::cluster()?.join(class), namespace.names("nodes"));
+    fn create(namespace: &Namespace, class: &'static str) -> Self {
+        let (directory, nodes) = (crate::local::cluster().join(class), namespace.names("nodes"));
         let mut objects = vec![storage_class(class, "kubernetes.io/no-provisioner")];
         objects[0]["allowVolumeExpansion"] = json!(true);
         for node in &nodes {
             let path = directory.join(node);
-            fs::create_dir_all(&path).ok()?;
-            if !mount(&format!("size={}", kernel_size(SIZE)), &path) {
-                return None;
-            }
+            fs::create_dir_all(&path).unwrap();
+            assert!(
+                mount(&format!("size={}", kernel_size(SIZE)), &path),
+                "cannot mount {path:?}: run as root"
+            );
             let here = json!({"key": "kubernetes.io/hostname", "operator": "In", "values": [node]});
             objects.push(json!({
                 "apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": format!("{class}-{node}")},
@@ -57,7 +57,7 @@ impl Volumes {
                 },
             }));
         }
-        Some(Self { class, directory, nodes, _objects: ClusterObjects::apply(namespace, &objects) })
+        Self { class, directory, nodes, _objects: ClusterObjects::apply(namespace, &objects) }
     }
 
     /// The storage of a group with these volumes.
@@ -100,9 +100,10 @@ impl Drop for Volumes {
 }
 
 #[test]
+#[ignore = "needs the local cluster"]
 fn full_volume_is_reported_and_the_member_recovers_after_its_expansion() {
     let namespace = Namespace::new("full");
-    let Some(volumes) = Volumes::create(&namespace, "e2e-limited") else { return };
+    let volumes = Volumes::create(&namespace, "e2e-limited");
     namespace.apply(&SMALL.replace("{whenDeleted: Retain}", &volumes.storage()));
     namespace.wait_ready("small");
     let group = namespace.get("partitiongroup/small");
@@ -127,9 +128,10 @@ fn full_volume_is_reported_and_the_member_recovers_after_its_expansion() {
 }
 
 #[test]
+#[ignore = "needs the local cluster"]
 fn bug_small_volume_rejects_data_until_it_is_expanded() {
     let namespace = Namespace::new("limits");
-    let Some(volumes) = Volumes::create(&namespace, "e2e-small") else { return };
+    let volumes = Volumes::create(&namespace, "e2e-small");
     namespace.apply(&format!("{SINGLE}  storage: {}\n", volumes.storage()));
     namespace.wait_ready("single");
     let image = namespace.get("pod/single-p0-0")["spec"]["containers"][0]["image"].clone();

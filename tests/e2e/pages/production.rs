@@ -46,7 +46,7 @@ impl Drop for Store {
 }
 
 fn run_twice(helm: &str) {
-    let Some(_) = local::cluster() else { return };
+    local::cluster();
     let namespace = Namespace::exclusive(&format!("production-{helm}"));
     let (store, terminal) = (Store::start(), Terminal::with_helm(&namespace, helm));
     let _class = ClusterObjects::apply(&namespace, &[storage_class("ssd", "cluster/local-storage")]);
@@ -83,11 +83,13 @@ fn run_twice(helm: &str) {
 }
 
 #[test]
+#[ignore = "needs the local cluster"]
 fn commands_create_a_verified_group_with_helm_3() {
     run_twice("helm");
 }
 
 #[test]
+#[ignore = "needs the local cluster"]
 fn commands_create_a_verified_group_with_helm_4() {
     run_twice("helm4");
 }

@@ -55,7 +55,7 @@ fn upgrade_definition(namespace: &Namespace, terminal: &Terminal, commands: &str
 }
 
 fn run_twice(helm: &str) {
-    let Some(_) = local::cluster() else { return };
+    local::cluster();
     let [with_helm_3, with_helm_4, wait, definitions, hold, raise, pin, unpin] = blocks(PAGE, "sh");
     let upgrade = if helm == "helm4" { with_helm_4 } else { with_helm_3 };
     let namespace = Namespace::exclusive(&format!("upgrade-{helm}"));
@@ -88,11 +88,13 @@ fn run_twice(helm: &str) {
 }
 
 #[test]
+#[ignore = "needs the local cluster"]
 fn commands_upgrade_the_release_and_roll_back_with_helm_3() {
     run_twice("helm");
 }
 
 #[test]
+#[ignore = "needs the local cluster"]
 fn commands_upgrade_the_release_and_roll_back_with_helm_4() {
     run_twice("helm4");
 }
