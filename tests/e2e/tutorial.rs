@@ -2,12 +2,10 @@
 //!
 //! The README's commands have installed the chart, so the first command changes nothing.
 
-#[path = "../system/docs/output.rs"]
-mod output;
-
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+use synod_tests::manual::output;
 use synod_tests::running::binary;
 
 use crate::kubectl::{kubectl, wait_until};

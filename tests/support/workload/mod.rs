@@ -6,6 +6,7 @@
 pub mod agreement;
 pub mod driver;
 pub mod drivers;
+pub mod entries;
 pub mod history_checker;
 pub mod holders;
 pub mod load;

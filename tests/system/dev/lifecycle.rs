@@ -1,28 +1,11 @@
 //! Start, restart, crashes, scaling and shutdown.
 
 use rustix::process::Signal;
-use synod_client::Group;
 use synod_harness::eventually;
 use synod_tests::running::{Dev, is_running};
+use synod_tests::workload::entries::{assert_filled, fill};
 
 use super::manifests::{group, write};
-
-/// Writes `count` entries, distributed over all partitions.
-async fn fill(group: &Group, count: usize) {
-    let map = group.map("users");
-    for number in 0..count {
-        map.put(format!("key-{number}"), format!("value-{number}")).await.unwrap();
-    }
-}
-
-async fn assert_filled(group: &Group, count: usize) {
-    let map = group.map("users");
-    assert_eq!(map.len().await.unwrap(), count as u64);
-    for number in 0..count {
-        let found = map.get(format!("key-{number}")).await.unwrap().unwrap();
-        assert_eq!(found.value, format!("value-{number}"));
-    }
-}
 
 #[tokio::test]
 async fn dev_prints_addresses_and_keeps_data_after_restart() {

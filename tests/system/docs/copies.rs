@@ -1,6 +1,6 @@
 //! What the pages repeat from elsewhere agrees with its source.
 
-use super::pages::{self, Page, root};
+use synod_tests::manual::pages::{self, Page, root};
 
 #[test]
 fn readme_has_the_command_for_the_tests() {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::pages::{self, Page, assert_none, root};
+use synod_tests::manual::pages::{self, Page, assert_none, root};
 
 #[test]
 fn relative_links_and_anchors_resolve() {

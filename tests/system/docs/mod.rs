@@ -12,6 +12,5 @@ mod copies;
 mod links;
 mod manifests;
 mod output;
-mod pages;
 mod recipes;
 mod releases;

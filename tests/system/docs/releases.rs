@@ -6,9 +6,8 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use synod_tests::interface::{releases, unexpected};
-
-use super::commands::{Terminal, commands};
-use super::pages::{self, Page, assert_none};
+use synod_tests::manual::commands::{Terminal, commands};
+use synod_tests::manual::pages::{self, Page, assert_none};
 
 #[tokio::test]
 async fn commands_print_what_the_pages_of_the_releases_show() {

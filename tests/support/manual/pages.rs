@@ -8,25 +8,25 @@ const LANGUAGES: [&str; 10] = ["bash", "console", "go", "json", "python", "rust"
 
 /// A Markdown file.
 #[derive(Default)]
-pub(crate) struct Page {
+pub struct Page {
     /// Relative to the root of the repository.
-    pub(crate) name: String,
-    pub(crate) text: String,
-    pub(crate) links: Vec<String>,
+    pub name: String,
+    pub text: String,
+    pub links: Vec<String>,
     /// The anchors of the headings, as GitHub makes them.
-    pub(crate) anchors: Vec<String>,
+    pub anchors: Vec<String>,
     /// The pieces of code outside of blocks.
-    pub(crate) code: Vec<String>,
+    pub code: Vec<String>,
     /// The language and the content of each code block.
     blocks: Vec<(String, String)>,
 }
 
-pub(crate) fn root() -> &'static Path {
+pub fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap()
 }
 
 /// The README and all pages in `docs/`.
-pub(crate) fn all() -> Vec<Page> {
+pub fn all() -> Vec<Page> {
     let mut paths = vec![root().join("README.md")];
     add_files(&root().join("docs"), &mut paths);
     paths.sort();
@@ -43,12 +43,12 @@ fn add_files(dir: &Path, paths: &mut Vec<PathBuf>) {
     }
 }
 
-pub(crate) fn assert_none(problems: &[String]) {
+pub fn assert_none(problems: &[String]) {
     assert!(problems.is_empty(), "\n{}", problems.join("\n"));
 }
 
 impl Page {
-    pub(crate) fn read(name: &str) -> Self {
+    pub fn read(name: &str) -> Self {
         let text = std::fs::read_to_string(root().join(name)).unwrap();
         let mut page = Self { name: name.to_owned(), ..Self::default() };
         // The text since the start of the last heading or block.
@@ -84,7 +84,7 @@ impl Page {
     }
 
     /// The contents of the code blocks in this language.
-    pub(crate) fn blocks<'a>(&'a self, language: &'a str) -> impl Iterator<Item = &'a str> {
+    pub fn blocks<'a>(&'a self, language: &'a str) -> impl Iterator<Item = &'a str> {
         self.blocks.iter().filter(move |(found, _)| found == language).map(|(_, content)| content.as_str())
     }
 }
