@@ -1,4 +1,6 @@
-//! Tests with real nodes and the `synod` program. Run one suite with `cargo test --workspace --test system etcd::`.
+//! Tests with real nodes and the `synod` program. They are not a part of `cargo test`.
+//!
+//! Run all with `cargo test --test system`, and one suite with `cargo test --test system etcd::`.
 
 mod access;
 mod atomix_2019;

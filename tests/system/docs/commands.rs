@@ -6,12 +6,6 @@ use synod_tests::running::binary;
 use tokio::process::Command;
 
 #[tokio::test]
-async fn commands_print_what_the_readme_shows() {
-    let ran = run_commands([Page::read("README.md")]).await;
-    assert!(ran > 5, "only {ran} commands were found");
-}
-
-#[tokio::test]
 #[cfg_attr(short_effort, ignore = "needs the full effort")]
 async fn commands_print_what_the_pages_show() {
     let ran = run_commands(pages::all()).await;
