@@ -1,4 +1,7 @@
-//! Cost of each layer in isolation: `cargo bench --bench layers`. Nothing uses a network, and only the log uses a disk.
+//! Cost of each layer in isolation: `cargo bench --package synod-testkit --features bench`.
+//!
+//! Nothing uses a network, and only the log uses a disk.
+//!
 //! | benchmark | one iteration |
 //! |---|---|
 //! | `wal` | append entries to a log on a real disk and write them, or also sync them |
