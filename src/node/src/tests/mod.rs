@@ -83,3 +83,16 @@ async fn increment(client: &mut CounterClient<Channel>, name: &str) -> Result<i6
 async fn count(client: &mut CounterClient<Channel>, name: &str) -> i64 {
     client.get(GetRequest { primitive: named(name) }).await.unwrap().into_inner().value
 }
+
+/// Runs the calling test in a new process, so that no other test changes the memory that it measures.
+async fn in_own_process(test: impl Future<Output = ()>) {
+    const MARK: &str = "SYNOD_TEST_IS_ALONE";
+    if std::env::var_os(MARK).is_some() {
+        return test.await;
+    }
+    let mut command = std::process::Command::new(std::env::current_exe().unwrap());
+    command.args(["--exact", std::thread::current().name().unwrap()]).env(MARK, "1");
+    let output = command.output().unwrap();
+    let report = String::from_utf8_lossy(&output.stdout);
+    assert!(report.contains("ok. 1 passed"), "{report}{}", String::from_utf8_lossy(&output.stderr));
+}

@@ -307,37 +307,40 @@ async fn waiting_replica_rejects_damaged_snapshot() {
 
 #[tokio::test]
 async fn flood_of_messages_does_not_exhaust_memory() {
-    let cluster = Cluster::of_partitions(3, 1).await;
-    let leader = cluster.leader().await;
-    let mut client = cluster.counter(leader).await;
-    increment(&mut client, "hits").await.unwrap();
-    let before = resident_bytes().unwrap();
-    let replica = cluster.replica(leader).await;
-    let data = Bytes::from(vec![fnv1a32(b"flood") as u8; 60_000]);
-    let entry = Entry { term: 1, index: 1, kind: 0, data };
-    let raft = Replication {
-        kind: 3,
-        term: replica.term,
-        log_term: 1,
-        entries: vec![entry],
-        ..Replication::default()
-    };
-    let message = Message {
-        volume_full: false,
-        fitness: None,
-        group: group_hash(GROUP),
-        partition: 0,
-        from: 7,
-        to: replica.member_id,
-        body: Some(message::Body::Raft(raft)),
-    };
-    // 1.2 GB in total.
-    let frame = Frame { hello: None, messages: vec![message; 100] };
-    for _ in 0..4 {
-        send(&cluster.nodes[&leader], vec![frame.clone(); 50]).await;
+    in_own_process(async {
+        let cluster = Cluster::of_partitions(3, 1).await;
+        let leader = cluster.leader().await;
+        let mut client = cluster.counter(leader).await;
         increment(&mut client, "hits").await.unwrap();
-    }
-    let held = resident_bytes().unwrap().saturating_sub(before);
-    assert!(held < RESIDENT_BYTES_MAX, "{held} bytes");
-    cluster.assert_consistent().await;
+        let before = resident_bytes().unwrap();
+        let replica = cluster.replica(leader).await;
+        let data = Bytes::from(vec![fnv1a32(b"flood") as u8; 60_000]);
+        let entry = Entry { term: 1, index: 1, kind: 0, data };
+        let raft = Replication {
+            kind: 3,
+            term: replica.term,
+            log_term: 1,
+            entries: vec![entry],
+            ..Replication::default()
+        };
+        let message = Message {
+            volume_full: false,
+            fitness: None,
+            group: group_hash(GROUP),
+            partition: 0,
+            from: 7,
+            to: replica.member_id,
+            body: Some(message::Body::Raft(raft)),
+        };
+        // 1.2 GB in total.
+        let frame = Frame { hello: None, messages: vec![message; 100] };
+        for _ in 0..4 {
+            send(&cluster.nodes[&leader], vec![frame.clone(); 50]).await;
+            increment(&mut client, "hits").await.unwrap();
+        }
+        let held = resident_bytes().unwrap().saturating_sub(before);
+        assert!(held < RESIDENT_BYTES_MAX, "{held} bytes");
+        cluster.assert_consistent().await;
+    })
+    .await;
 }

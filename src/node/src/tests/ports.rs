@@ -19,7 +19,7 @@ use tonic::codegen::{Service as _, http};
 use super::*;
 use crate::telemetry::metrics::resident_bytes;
 
-/// Maximum memory increase after thousands of bad connections. Other tests run in the same process.
+/// Maximum memory increase after thousands of bad connections.
 const RESIDENT_BYTES_MAX: u64 = 400 << 20;
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
@@ -123,40 +123,46 @@ async fn invalid_input_on_any_port_does_not_disturb_clients() {
 
 #[tokio::test]
 async fn half_open_connections_do_not_block_clients() {
-    const EACH: usize = 1_000;
-    const AT_ONCE: usize = 40;
-    let cluster = Cluster::of_partitions(3, 1).await;
-    let writer = Writer::begin(&cluster, 0).await;
-    let before = resident_bytes().unwrap();
-    let connect = async |address, number: usize| {
-        let mut stream = TcpStream::connect(address).await.unwrap();
-        stream.write_all([&b""[..], &PREFACE[..12], PREFACE, b"GET /"][number % 4]).await.unwrap();
-        stream
-    };
-    let mut open = Vec::new();
-    for address in addresses(&cluster.nodes[&0]) {
-        // Many at once: on a busy host, the node would otherwise close the first as idle before the last is open.
-        for _ in 0..EACH / AT_ONCE {
-            open.extend(futures::future::join_all((0..AT_ONCE).map(|number| connect(address, number))).await);
+    in_own_process(async {
+        const EACH: usize = 1_000;
+        const AT_ONCE: usize = 40;
+        let cluster = Cluster::of_partitions(3, 1).await;
+        let writer = Writer::begin(&cluster, 0).await;
+        let before = resident_bytes().unwrap();
+        let connect = async |address, number: usize| {
+            let mut stream = TcpStream::connect(address).await.unwrap();
+            stream.write_all([&b""[..], &PREFACE[..12], PREFACE, b"GET /"][number % 4]).await.unwrap();
+            stream
+        };
+        let mut open = Vec::new();
+        for address in addresses(&cluster.nodes[&0]) {
+            // Many at once: on a busy host, the node would otherwise close the first as idle before the last is open.
+            for _ in 0..EACH / AT_ONCE {
+                open.extend(
+                    futures::future::join_all((0..AT_ONCE).map(|number| connect(address, number))).await,
+                );
+            }
         }
-    }
-    // While all of them are open, every port still accepts connections.
-    assert!(count(&mut cluster.counter(0).await, "hits").await > 0);
-    let connections = async |port: &str| {
-        super::http::metric(&cluster.nodes[&0], &format!("synod_node_connections{{port=\"{port}\"}} ")).await
-    };
-    for port in ["clients", "nodes", "administrators", "metrics"] {
-        eventually(port, async || check(connections(port).await, |count| *count >= EACH as i64 * 3 / 4))
-            .await;
-    }
-    let held = resident_bytes().unwrap().saturating_sub(before);
-    assert!(held < RESIDENT_BYTES_MAX, "{held} bytes for {} connections", open.len());
-    drop(open);
-    eventually("closed connections are not counted", async || {
-        check(connections("clients").await, |count| *count < 50)
+        // While all of them are open, every port still accepts connections.
+        assert!(count(&mut cluster.counter(0).await, "hits").await > 0);
+        let connections = async |port: &str| {
+            super::http::metric(&cluster.nodes[&0], &format!("synod_node_connections{{port=\"{port}\"}} "))
+                .await
+        };
+        for port in ["clients", "nodes", "administrators", "metrics"] {
+            eventually(port, async || check(connections(port).await, |count| *count >= EACH as i64 * 3 / 4))
+                .await;
+        }
+        let held = resident_bytes().unwrap().saturating_sub(before);
+        assert!(held < RESIDENT_BYTES_MAX, "{held} bytes for {} connections", open.len());
+        drop(open);
+        eventually("closed connections are not counted", async || {
+            check(connections("clients").await, |count| *count < 50)
+        })
+        .await;
+        writer.end(&cluster).await;
     })
     .await;
-    writer.end(&cluster).await;
 }
 
 async fn post(channel: &Channel, path: &str, body: Vec<u8>) -> http::Response<tonic::body::Body> {
@@ -213,42 +219,45 @@ fn methods() -> Vec<String> {
 
 #[tokio::test]
 async fn invalid_calls_are_rejected_and_do_not_disturb_clients() {
-    let cluster = Cluster::of_partitions(3, 1).await;
-    let writer = Writer::begin(&cluster, 0).await;
-    let before = resident_bytes().unwrap();
-    let methods = methods();
-    assert!(methods.len() > 50, "{methods:?}");
-    let node = &cluster.nodes[&0];
-    let ports = [node.client_address(), node.peer_address(), node.admin_address()];
-    for address in ports {
-        let channel = endpoint(address).connect().await.unwrap();
-        assert_eq!(raw(&channel, "/", Vec::new()).await, Some(Code::Unimplemented));
-        assert_eq!(
-            raw(&channel, "/synod.map.v1.Map/Nothing", framed(0, b"")).await,
-            Some(Code::Unimplemented)
-        );
-        for (seed, path) in (1..).zip(&methods).step_by(by_effort(7, 1)) {
-            let noise = noise(seed, 200);
-            for body in [
-                framed(200, &noise),
-                framed(u32::MAX, b"x"),
-                framed(0x7fff_ffff, &noise),
-                framed(100, b"half"),
-                [1, 0, 0, 0, 1, 0].to_vec(),
-                noise.clone(),
-                Vec::new(),
-            ] {
-                raw(&channel, path, body).await;
+    in_own_process(async {
+        let cluster = Cluster::of_partitions(3, 1).await;
+        let writer = Writer::begin(&cluster, 0).await;
+        let before = resident_bytes().unwrap();
+        let methods = methods();
+        assert!(methods.len() > 50, "{methods:?}");
+        let node = &cluster.nodes[&0];
+        let ports = [node.client_address(), node.peer_address(), node.admin_address()];
+        for address in ports {
+            let channel = endpoint(address).connect().await.unwrap();
+            assert_eq!(raw(&channel, "/", Vec::new()).await, Some(Code::Unimplemented));
+            assert_eq!(
+                raw(&channel, "/synod.map.v1.Map/Nothing", framed(0, b"")).await,
+                Some(Code::Unimplemented)
+            );
+            for (seed, path) in (1..).zip(&methods).step_by(by_effort(7, 1)) {
+                let noise = noise(seed, 200);
+                for body in [
+                    framed(200, &noise),
+                    framed(u32::MAX, b"x"),
+                    framed(0x7fff_ffff, &noise),
+                    framed(100, b"half"),
+                    [1, 0, 0, 0, 1, 0].to_vec(),
+                    noise.clone(),
+                    Vec::new(),
+                ] {
+                    raw(&channel, path, body).await;
+                }
             }
         }
-    }
-    let channel = endpoint(ports[0]).connect().await.unwrap();
-    let increment = "/synod.counter.v1.Counter/Increment";
-    assert_eq!(raw(&channel, increment, framed(u32::MAX, b"x")).await, Some(Code::OutOfRange));
-    assert_eq!(raw(&channel, increment, framed(2, b"\xff\xff")).await, Some(Code::Internal));
-    let held = resident_bytes().unwrap().saturating_sub(before);
-    assert!(held < RESIDENT_BYTES_MAX, "{held} bytes");
-    writer.end(&cluster).await;
+        let channel = endpoint(ports[0]).connect().await.unwrap();
+        let increment = "/synod.counter.v1.Counter/Increment";
+        assert_eq!(raw(&channel, increment, framed(u32::MAX, b"x")).await, Some(Code::OutOfRange));
+        assert_eq!(raw(&channel, increment, framed(2, b"\xff\xff")).await, Some(Code::Internal));
+        let held = resident_bytes().unwrap().saturating_sub(before);
+        assert!(held < RESIDENT_BYTES_MAX, "{held} bytes");
+        writer.end(&cluster).await;
+    })
+    .await;
 }
 
 #[tokio::test]
