@@ -68,6 +68,8 @@ macro_rules! implement_test_node {
                 config.partition_addresses = place.partition_addresses;
                 config.tls_dir = place.tls_dir;
                 config.wal_segment_bytes = 4 << 20;
+                // Tests keep using the leader that they have found. A thread that a busy host delays is no slow disk.
+                config.replica.slow_disk_timeout = $crate::DEADLINE;
                 config
             }
 

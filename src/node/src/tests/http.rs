@@ -97,6 +97,11 @@ pub(super) async fn page_where(node: &Node, condition: impl Fn(&str) -> bool) ->
         .await
 }
 
+/// Whether the replica has measured its volume.
+fn has_disk(page: &str) -> bool {
+    page.contains("synod_replica_disk_bytes{")
+}
+
 /// The value of the first line with this prefix.
 fn value(page: &str, start: &str) -> f64 {
     let line = page.lines().find(|line| line.starts_with(start));
@@ -119,7 +124,7 @@ async fn metrics_page_is_valid_and_contains_documented_metrics() {
     let push = PushRequest { primitive: named("a\"}\\"), values: vec!["job".into()], ..Default::default() };
     QueueClient::new(cluster.channel(leader).await).push(push).await.unwrap();
     let of_queue = r#"application="default",kind="queue",name="a\"}\\",consumer=""} 1"#;
-    page_where(&cluster.nodes[&leader], |page| page.contains(of_queue)).await;
+    page_where(&cluster.nodes[&leader], |page| page.contains(of_queue) && has_disk(page)).await;
     let answer = get(&cluster.nodes[&leader], "/metrics").await;
     assert_eq!(answer.status, 200);
     let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";
@@ -173,7 +178,6 @@ async fn leader_reports_its_members_until_it_loses_the_quorum() {
         let members = page.lines().filter(|line| line.starts_with("synod_replica_member_ready{"));
         members.filter(|line| line.ends_with(value)).count()
     };
-    let has_disk = |page: &str| page.contains("synod_replica_disk_bytes{");
     let page = page_where(&cluster.nodes[&leader], |page| ready(page, '1') == 3 && has_disk(page)).await;
     assert_eq!(value(&page, "synod_replica_election_quorum{"), 2.0);
     let available = value(&page, "synod_replica_disk_available_bytes{");

@@ -31,7 +31,8 @@ async fn recovered_partition_keeps_data_and_excludes_old_members() {
     for _ in 0..5 {
         increment(&mut counter, "hits").await.unwrap();
     }
-    let before = cluster.until(survivor, "all writes applied", |replica| replica.index >= 5).await;
+    cluster.assert_consistent().await;
+    let before = cluster.replica(survivor).await;
     let old_id = before.member_id;
     let error = recover(&cluster, survivor, old_id).await.unwrap_err();
     assert_eq!(code(&error), ErrorCode::Conflict, "the partition has a leader: {error}");

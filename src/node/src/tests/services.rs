@@ -47,6 +47,7 @@ async fn health_is_serving_only_if_every_replica_has_a_leader() {
 async fn health_is_not_serving_as_soon_as_shutdown_starts() {
     let mut cluster = Cluster::of_partitions(1, 1).await;
     let mut client = HealthClient::new(cluster.channel(0).await);
+    eventually("the node serves", async || health(&mut client, "").await == ServingStatus::Serving).await;
     let request = HealthCheckRequest { service: String::new() };
     let mut seen = client.watch(request).await.unwrap().into_inner();
     assert_eq!(seen.next().await.unwrap().unwrap().status(), ServingStatus::Serving);
