@@ -70,6 +70,8 @@ reasons! {
     UnconfirmedFence = 33, NotHeld, None;
     KeyspaceCatchingUp = 34, Conflict, Some("the keyspace is catching up with etcd");
     KeyspaceFrozen = 35, Conflict, Some("the keyspace is frozen");
+    // Only the gateway for etcd reports it, so it is never the result of a logged command.
+    KeyspaceAwaitingImport = 36, Conflict, Some("the keyspace is awaiting an import");
 }
 
 impl Reason {

@@ -7,7 +7,6 @@ use tonic::{Code, Status};
 const TIMED_OUT: &str = "request timed out";
 const LEADER_LOST: &str = "request timed out, possibly due to previous leader failure";
 const LEADER_CHANGED: &str = "leader changed";
-const AWAITING_IMPORT: &str = "the keyspace is awaiting an import";
 
 /// The error of etcd for a reason that the state machine of the keyspace reports.
 fn of_keyspace(reason: Reason) -> Option<Status> {
@@ -36,7 +35,9 @@ fn of_keyspace(reason: Reason) -> Option<Status> {
         | Reason::PermissionNotGranted => Code::FailedPrecondition,
         Reason::PermissionDenied => Code::PermissionDenied,
         Reason::InvalidToken => Code::Unauthenticated,
-        Reason::KeyspaceCatchingUp | Reason::KeyspaceFrozen => return reason.title().map(not_serving),
+        Reason::KeyspaceAwaitingImport | Reason::KeyspaceCatchingUp | Reason::KeyspaceFrozen => {
+            return reason.title().map(not_serving);
+        }
         _ => return None,
     };
     Some(etcd(code, reason.title()?))
@@ -54,7 +55,7 @@ fn not_serving(text: &str) -> Status {
 
 /// The error of a request before the import.
 pub(super) fn awaiting_import() -> Error {
-    Error::new(ErrorCode::Conflict, AWAITING_IMPORT)
+    Reason::KeyspaceAwaitingImport.error("")
 }
 
 /// The error of a call that the shutdown of the node ends.
@@ -111,7 +112,6 @@ pub(super) fn status(error: Error) -> Status {
             etcd(Code::InvalidArgument, "request is too large")
         }
         ErrorCode::Invalid => Status::invalid_argument(message),
-        ErrorCode::Conflict if message == AWAITING_IMPORT => not_serving(message),
         ErrorCode::Corrupt => etcd(Code::DataLoss, "corrupt cluster"),
         _ => Status::unknown(message),
     }
