@@ -131,7 +131,8 @@ async fn blocked_program_keeps_its_locks_and_its_candidacy() {
 #[tokio::test]
 async fn guard_is_held_again_after_a_short_disconnection() {
     let cluster = Cluster::new(Shape { nodes: 1, proxies: true, ..Shape::default() }).await;
-    let client = cluster.builder().session_timeout(LEASE).build().await.unwrap();
+    // After the guard has become unconfirmed, only a part of the timeout is left for the next keep-alive.
+    let client = cluster.builder().session_timeout(4 * LEASE).build().await.unwrap();
     let guard = client.default_group().await.unwrap().lock("l").acquire().await.unwrap();
     let mut changes = guard.state_changes();
     cluster.proxies().for_each(Proxy::pause);

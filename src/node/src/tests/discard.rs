@@ -1,9 +1,9 @@
 //! Discarding the data of a removed member, so that its node can host a new member.
 
-use synod_proto::admin::v1::{AddLearnerRequest, DiscardRequest, Phase, RemoveRequest};
+use synod_proto::admin::v1::{AddLearnerRequest, DiscardRequest, Phase};
 use synod_types::ErrorCode;
 
-use super::{Cluster, GROUP, code};
+use super::{Cluster, GROUP, code, remove_member};
 
 #[tokio::test]
 async fn discard_deletes_removed_member_and_allows_a_new_one() {
@@ -12,8 +12,7 @@ async fn discard_deletes_removed_member_and_allows_a_new_one() {
     let follower = (leader + 1) % 3;
     let removed = cluster.replica(follower).await.member_id;
     let mut admin = cluster.admin(leader).await;
-    let remove = RemoveRequest { group: GROUP.into(), partition: 0, member_id: removed };
-    admin.remove(remove).await.unwrap();
+    remove_member(&mut admin, removed).await;
 
     let discard = |member_id| DiscardRequest { group: GROUP.into(), partition: 0, member_id };
     let mut there = cluster.admin(follower).await;

@@ -5,7 +5,7 @@ use synod_proto::queue::v1::PushRequest;
 use synod_proto::queue::v1::queue_client::QueueClient;
 
 use synod_harness::http::{self, Response};
-use synod_proto::admin::v1::{AddLearnerRequest, DiscardRequest, PromoteRequest, RemoveRequest, Role};
+use synod_proto::admin::v1::{AddLearnerRequest, DiscardRequest, Role};
 
 use super::*;
 
@@ -230,19 +230,18 @@ async fn learner_is_not_ready_until_it_is_promoted() {
     let (group, partition) = (GROUP.to_owned(), 0);
     let member_id = cluster.replica(node).await.member_id;
     let mut admin = cluster.admin(leader).await;
-    admin.remove(RemoveRequest { group: group.clone(), partition, member_id }).await.unwrap();
+    remove_member(&mut admin, member_id).await;
     let discard = DiscardRequest { group: group.clone(), partition, member_id };
     cluster.admin(node).await.discard(discard).await.unwrap();
     let member = cluster.prepare(node, 0).await;
     let member_id = member.id;
-    let learner = AddLearnerRequest { group: group.clone(), partition, member: Some(member) };
+    let learner = AddLearnerRequest { group, partition, member: Some(member) };
     admin.add_learner(learner).await.unwrap();
     let is_learner = |replica: &Replica| replica.role == Role::Learner as i32 && replica.leader != 0;
     cluster.until(node, "learner with a leader", is_learner).await;
     until_readiness_is(&cluster.nodes[&node], "replica default/sample/0 is not a voter yet\n").await;
 
-    let promote = PromoteRequest { group, partition, member_id };
-    eventually("the learner is promoted", async || admin.promote(promote.clone()).await).await;
+    promote_learner(&mut admin, member_id).await;
     until_readiness_is(&cluster.nodes[&node], "ok\n").await;
 }
 

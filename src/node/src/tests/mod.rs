@@ -34,7 +34,9 @@ use std::time::Duration;
 
 use synod_harness::{DEADLINE, GROUP, check, endpoint, eventually, soon};
 use synod_proto::admin::v1::admin_client::AdminClient;
-use synod_proto::admin::v1::{BootstrapRequest, Phase, PrepareRequest, Replica, StatusRequest};
+use synod_proto::admin::v1::{
+    BootstrapRequest, Phase, PrepareRequest, PromoteRequest, RemoveRequest, Replica, StatusRequest,
+};
 use synod_proto::counter::v1::counter_client::CounterClient;
 use synod_proto::counter::v1::{GetRequest, IncrementRequest};
 use synod_proto::primitive::v1::PrimitiveReference;
@@ -75,13 +77,32 @@ fn code(status: &Status) -> ErrorCode {
     ErrorCode::from_number(WireError::from_status(status).code)
 }
 
+/// A request that does not end at the default deadline of a node, which a busy host can reach.
+fn with_deadline<T>(message: T) -> tonic::Request<T> {
+    let mut request = tonic::Request::new(message);
+    request.set_timeout(DEADLINE);
+    request
+}
+
+/// Removes a member. The leader accepts that only while the other voters have caught up and respond.
+async fn remove_member(admin: &mut AdminClient<Channel>, member_id: u64) {
+    let request = RemoveRequest { group: GROUP.into(), partition: 0, member_id };
+    eventually("the member is removed", async || admin.remove(request.clone()).await).await;
+}
+
+/// Promotes a learner. The leader accepts that only while the learner has caught up and responds.
+async fn promote_learner(admin: &mut AdminClient<Channel>, member_id: u64) {
+    let request = PromoteRequest { group: GROUP.into(), partition: 0, member_id };
+    eventually("the learner is promoted", async || admin.promote(request.clone()).await).await;
+}
+
 async fn increment(client: &mut CounterClient<Channel>, name: &str) -> Result<i64, Status> {
     let request = IncrementRequest { primitive: named(name), delta: 1 };
-    client.increment(request).await.map(|response| response.into_inner().value)
+    client.increment(with_deadline(request)).await.map(|response| response.into_inner().value)
 }
 
 async fn count(client: &mut CounterClient<Channel>, name: &str) -> i64 {
-    client.get(GetRequest { primitive: named(name) }).await.unwrap().into_inner().value
+    client.get(with_deadline(GetRequest { primitive: named(name) })).await.unwrap().into_inner().value
 }
 
 /// Runs the calling test in a new process, so that no other test changes the memory that it measures.

@@ -107,7 +107,9 @@ fn hello(address: impl Into<String>) -> Option<Hello> {
 #[tokio::test]
 async fn random_messages_from_unknown_senders_change_nothing() {
     const ROUNDS: u64 = 40;
-    let cluster = Cluster::of_partitions(3, 1).await;
+    // So only a message can start an election, and a busy host cannot.
+    let cluster = Cluster::default().with_config(|config| config.raft.election_ticks = 100_000);
+    let cluster = cluster.started(3).await.bootstrapped(1).await;
     let leader = cluster.leader().await;
     let mut client = cluster.counter(leader).await;
     increment(&mut client, "hits").await.unwrap();

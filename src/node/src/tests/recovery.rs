@@ -1,14 +1,12 @@
 //! Recovery of a partition that has permanently lost its majority, from a single remaining member.
 
-use synod_proto::admin::v1::{
-    AddLearnerRequest, Phase, PromoteRequest, RecoverRequest, RecoverResponse, Replica, Role,
-};
+use synod_proto::admin::v1::{AddLearnerRequest, Phase, RecoverRequest, RecoverResponse, Replica, Role};
 use synod_proto::indexed_map::v1::AppendRequest;
 use synod_proto::indexed_map::v1::indexed_map_client::IndexedMapClient;
 use synod_types::ErrorCode;
 use tonic::Status;
 
-use super::{Cluster, GROUP, code, count, increment, named};
+use super::{Cluster, GROUP, code, count, increment, named, promote_learner};
 
 async fn recover(cluster: &Cluster, number: usize, member_id: u64) -> Result<RecoverResponse, Status> {
     let request = RecoverRequest { group: GROUP.into(), partition: 0, member_id };
@@ -70,8 +68,7 @@ async fn recovered_partition_keeps_data_and_excludes_old_members() {
         learner.is_some_and(|it| it.active && it.matched_log_index >= replica.commit_log_index)
     };
     cluster.until(survivor, "new member caught up", has_caught_up).await;
-    let promote = PromoteRequest { group: GROUP.into(), partition: 0, member_id: member.id };
-    admin.promote(promote).await.unwrap();
+    promote_learner(&mut admin, member.id).await;
     assert_eq!(increment(&mut counter, "hits").await.unwrap(), 7);
     let returned = cluster.replica(lost).await;
     assert_ne!(returned.role, Role::Leader as i32);

@@ -4,7 +4,7 @@ use std::net::{Ipv6Addr, TcpListener};
 
 use futures::StreamExt as _;
 use prost::Message as _;
-use synod_proto::admin::v1::{AddLearnerRequest, Phase, PromoteRequest, RemoveRequest, SnapshotRequest};
+use synod_proto::admin::v1::{AddLearnerRequest, Phase, SnapshotRequest};
 use synod_proto::counter::v1::{IncrementRequest, IncrementResponse};
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::{Command, Create};
@@ -109,15 +109,12 @@ async fn group_replicates_and_replaces_a_wiped_member() {
     let member = cluster.prepare(leader, 0).await;
     assert_ne!(member.id, back.member_id);
     let mut admin = cluster.admin(cluster.leader().await).await;
-    let (group, partition) = (GROUP.to_owned(), 0);
-    let remove = RemoveRequest { group: group.clone(), partition, member_id: back.member_id };
-    admin.remove(remove).await.unwrap();
+    remove_member(&mut admin, back.member_id).await;
     let member_id = member.id;
-    let learner = AddLearnerRequest { group: group.clone(), partition, member: Some(member) };
+    let learner = AddLearnerRequest { group: GROUP.into(), partition: 0, member: Some(member) };
     admin.add_learner(learner).await.unwrap();
     cluster.until(leader, "running", |replica| replica.phase == Phase::Running as i32).await;
-    let promote = PromoteRequest { group, partition, member_id };
-    eventually("the learner is promoted", async || admin.promote(promote.clone()).await).await;
+    promote_learner(&mut admin, member_id).await;
     for _ in 0..50 {
         stream.increment().await.unwrap();
     }
