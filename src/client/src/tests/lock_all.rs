@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use synod_effort::by_effort;
 use synod_harness::{eventually, soon};
 use synod_types::ErrorCode;
 use tokio::task::JoinSet;
@@ -27,7 +28,7 @@ async fn clients_that_need_overlapping_locks_exclude_each_other_and_all_finish()
         let (client, in_use) = (cluster.client().await, in_use.clone());
         tasks.spawn(async move {
             let group = client.default_group().await.unwrap();
-            for round in 0..20 {
+            for round in 0..by_effort(5, 20) {
                 // Two or three neighbors of a circle. Every other client names them in the opposite order.
                 let mut needed: Vec<_> =
                     (0..2 + round % 2).map(|next| (number + round + next) % NAMES.len()).collect();

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::StreamExt as _;
+use synod_effort::by_effort;
 use synod_harness::{check, eventually, soon};
 use synod_types::{ErrorCode, Fence};
 use tokio::task::JoinSet;
@@ -61,10 +62,10 @@ async fn lock_has_one_holder_at_a_time_despite_leader_crashes() {
         eventually("more uses", async || resource.uses.load(Ordering::SeqCst) >= goal).await;
     };
     for _ in 0..3 {
-        more(30).await;
+        more(by_effort(10, 30)).await;
         let leader = cluster.nodes.leader_of(0).await;
         cluster.kill(leader).await;
-        more(30).await;
+        more(by_effort(10, 30)).await;
         cluster.nodes.start(leader).await;
     }
     stop.store(true, Ordering::Relaxed);

@@ -1,5 +1,6 @@
 //! Unary calls for locks. An acquiring call waits until the lock is granted.
 
+use synod_effort::by_effort;
 use synod_proto::lock::v1::acquire_response::Outcome;
 use synod_proto::lock::v1::event::{Event, Renewed};
 use synod_proto::lock::v1::lock_client::LockClient;
@@ -141,7 +142,7 @@ async fn withdrawal_of_a_call_does_not_release_the_grant_of_its_repetition() {
     let leader = cluster.leader().await;
     let mut client = locks(&cluster, leader).await;
     let mut impatient = locks(&cluster, (leader + 1) % 3).await;
-    for turn in 0..200_u64 {
+    for turn in (0..200_u64).step_by(by_effort(5, 1)) {
         let id = format!("r{turn}");
         let mut request = Request::new(acquire(&id));
         request.set_timeout(Duration::from_micros(50 * turn));

@@ -1,6 +1,7 @@
 //! Invalid and malicious messages on the port for nodes.
 
 use bytes::Bytes;
+use synod_effort::by_effort;
 use synod_proto::log::v1::Membership;
 use synod_proto::peer::v1::peer_client::PeerClient;
 use synod_proto::peer::v1::{
@@ -106,7 +107,6 @@ fn hello(address: impl Into<String>) -> Option<Hello> {
 
 #[tokio::test]
 async fn random_messages_from_unknown_senders_change_nothing() {
-    const ROUNDS: u64 = 40;
     // So only a message can start an election, and a busy host cannot.
     let cluster = Cluster::default().with_config(|config| config.raft.election_ticks = 100_000);
     let cluster = cluster.started(3).await.bootstrapped(1).await;
@@ -115,7 +115,7 @@ async fn random_messages_from_unknown_senders_change_nothing() {
     increment(&mut client, "hits").await.unwrap();
     let before = cluster.replica(leader).await;
     let mut numbers = Numbers(3);
-    for round in 0..ROUNDS {
+    for round in 0..by_effort(10_u64, 40) {
         for (number, node) in &cluster.nodes {
             let replica = cluster.replica(*number).await;
             let senders = [0, 7, u64::MAX, replica.member_id];
@@ -334,9 +334,9 @@ async fn flood_of_messages_does_not_exhaust_memory() {
             to: replica.member_id,
             body: Some(message::Body::Raft(raft)),
         };
-        // 1.2 GB in total.
+        // 300 MB in each round.
         let frame = Frame { hello: None, messages: vec![message; 100] };
-        for _ in 0..4 {
+        for _ in 0..by_effort(2, 4) {
             send(&cluster.nodes[&leader], vec![frame.clone(); 50]).await;
             increment(&mut client, "hits").await.unwrap();
         }
