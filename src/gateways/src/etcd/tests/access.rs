@@ -65,6 +65,9 @@ async fn send(channel: &Channel, path: &str, metadata: MetadataMap, body: Body) 
     let mut request = http::Request::post(path).body(body).unwrap();
     *request.headers_mut() = metadata.into_headers();
     request.headers_mut().insert("content-type", "application/grpc".parse().unwrap());
+    request
+        .headers_mut()
+        .insert("grpc-timeout", format!("{}S", synod_harness::DEADLINE.as_secs()).parse().unwrap());
     soon(path, channel.clone().oneshot(request)).await.unwrap()
 }
 

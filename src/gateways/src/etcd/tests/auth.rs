@@ -67,7 +67,7 @@ impl Clients {
 
     async fn login(&mut self, name: &str, password: &str) -> Result<String, Status> {
         let (name, password) = (name.to_owned(), password.to_owned());
-        Ok(self.auth.authenticate(AuthenticateRequest { name, password }).await?.into_inner().token)
+        Ok(self.auth.authenticate(by("", AuthenticateRequest { name, password })).await?.into_inner().token)
     }
 
     /// Enables users: `root`, and `alice`, who can read and write the keys from "a" to "m". Returns their tokens.

@@ -13,7 +13,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use futures::StreamExt as _;
-use synod_harness::{Group, endpoint, soon};
+use synod_harness::{DEADLINE, Group, endpoint, soon};
 use synod_node::Primitives;
 use synod_proto::etcd::etcdserverpb::auth_client::AuthClient;
 use synod_proto::etcd::etcdserverpb::kv_client::KvClient;
@@ -100,6 +100,8 @@ impl Clients {
 /// A request with a token. Without one if it is empty.
 fn by<T>(token: &str, message: T) -> Request<T> {
     let mut request = Request::new(message);
+    // The hashes of passwords wait for those of all other tests in the process, which can outlast the default deadline.
+    request.set_timeout(DEADLINE);
     if !token.is_empty() {
         request.metadata_mut().insert("token", token.parse().unwrap());
     }
