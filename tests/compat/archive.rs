@@ -43,11 +43,11 @@ pub(crate) fn with_standard_ports(test: impl AsyncFnOnce() + Send) {
     let host = probe.is_ok_and(|probe| probe.status.success()).then(|| Host::start(dir.path(), None));
     let run = || {
         let turn = File::create(Path::new(env!("CARGO_TARGET_TMPDIR")).join("standard-ports.lock")).unwrap();
-        // Also with a namespace: several groups at once would overload a small host.
-        turn.lock().unwrap();
         if let Some(host) = &host {
             host.join_network();
             assert!(Command::new("ip").args(["link", "set", "lo", "up"]).status().unwrap().success());
+        } else {
+            turn.lock().unwrap();
         }
         tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(test());
     };

@@ -36,7 +36,7 @@ macro_rules! archives {
     };
 }
 
-// These tests take turns on the standard ports. So the short effort has only the last release.
+// Without root, these tests take turns on the standard ports. So the short effort has only the last release.
 archives! {
     short {
         opens_2cbec2ae_paxos_killed: "2cbec2ae-paxos-killed",
