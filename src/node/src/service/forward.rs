@@ -51,8 +51,8 @@ pub(crate) struct Destination {
     pub(crate) grant: Option<Bytes>,
 }
 
-/// A stream, or `None` until it is open. The first caller opens it while the others wait for the lock.
-type SharedStream = Arc<tokio::sync::Mutex<Option<mpsc::UnboundedSender<PendingRequest>>>>;
+/// The result of opening a stream, or `None` until there is one. The first caller opens it while the others wait for the lock.
+type SharedStream = Arc<tokio::sync::Mutex<Option<Result<mpsc::UnboundedSender<PendingRequest>, Error>>>>;
 
 /// The streams to replicas on other nodes.
 pub(crate) struct Forwarder {
@@ -162,13 +162,22 @@ impl Forwarder {
             streams.entry(destination.clone()).or_default().clone()
         };
         let mut stream = shared.lock().await;
-        if let Some(open) = stream.as_ref().filter(|stream| !stream.is_closed()) {
-            return Ok(open.clone());
+        if let Some(result) = stream.as_ref().filter(|it| !it.as_ref().is_ok_and(|open| open.is_closed())) {
+            return result.clone();
         }
-        let Opened { frames, answers } = self.open(destination, Reader::Node, Vec::new()).await?;
-        let (sender, requests) = mpsc::unbounded_channel();
-        tokio::spawn(Stream { frames, answers, requests, waiting: BTreeMap::new(), last_tag: 0 }.run());
-        Ok(stream.insert(sender).clone())
+        let result =
+            self.open(destination, Reader::Node, Vec::new()).await.map(|Opened { frames, answers }| {
+                let (sender, requests) = mpsc::unbounded_channel();
+                tokio::spawn(
+                    Stream { frames, answers, requests, waiting: BTreeMap::new(), last_tag: 0 }.run(),
+                );
+                sender
+            });
+        if result.is_err() {
+            // The callers that wait share the failure, or each would try in turn. Only later ones try again.
+            self.streams.lock().retain(|_, other| !Arc::ptr_eq(other, &shared));
+        }
+        stream.insert(result).clone()
     }
 
     async fn open(
@@ -232,7 +241,7 @@ impl Forwarder {
 }
 
 fn if_open(shared: &SharedStream) -> Option<mpsc::UnboundedSender<PendingRequest>> {
-    shared.try_lock().ok()?.as_ref().filter(|stream| !stream.is_closed()).cloned()
+    shared.try_lock().ok()?.as_ref()?.as_ref().ok().filter(|stream| !stream.is_closed()).cloned()
 }
 
 fn unreachable(address: &str, why: impl std::fmt::Display) -> Error {

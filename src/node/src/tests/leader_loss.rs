@@ -20,7 +20,8 @@ use tokio_stream::wrappers::{TcpListenerStream, UnboundedReceiverStream};
 use tonic::{Code, Request, Response, Streaming};
 
 use super::*;
-use crate::service::run_command;
+use crate::net::dialer::Dialer;
+use crate::service::{Destination, Forwarder, run_command};
 
 /// The port for clients of a leader that answers pings, but requests only when the test does. It accepts one stream.
 struct Port {
@@ -231,4 +232,20 @@ async fn watch_of_a_partition_on_another_node_continues_after_its_restart() {
 async fn node_without_replicas_is_unavailable() {
     let cluster = Cluster::new(1).await;
     assert_eq!(increment(&mut cluster.counter(0).await, "c").await.unwrap_err().code(), Code::Unavailable);
+}
+
+#[tokio::test]
+async fn bug_calls_that_wait_for_a_stream_share_the_failure_to_open_it() {
+    const CALLS: usize = 100;
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let (accepted, connections) = mpsc::unbounded_channel();
+    tokio::spawn(async move { while listener.accept().await.is_ok() && accepted.send(()).is_ok() {} });
+    let forwarder = Forwarder::new(Dialer::new(None));
+    let destination = Destination { address, group: GROUP.into(), partition: 0, grant: None };
+    let call = |_| forwarder.forward(destination.clone(), request::Body::KeepAlive(Default::default()), None);
+    for result in soon("the calls end", futures::future::join_all((0..CALLS).map(call))).await {
+        assert_eq!(result.unwrap_err().code(), ErrorCode::NotLeader);
+    }
+    assert!(connections.len() < CALLS / 10, "{} connections", connections.len());
 }
