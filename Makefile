@@ -1,6 +1,6 @@
 # Shortcuts for common commands. `make help` lists them.
 
-.PHONY: help build check test full lint doc generate dev image release e2e scale nemesis protocols upgrade failover backlog large sim soak fuzz mutants bench cost etcdclients ci
+.PHONY: help build check test repeat full lint doc generate dev image release e2e scale nemesis protocols upgrade failover backlog large sim soak fuzz mutants bench cost etcdclients ci
 
 help: ## List the targets.
 	@grep -hE '^[a-z0-9]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z0-9]+):.*## /\1\t/' | expand -t 13
@@ -15,7 +15,10 @@ test: ## Run the tests that need neither root nor a cluster.
 	cargo test
 	cargo test --test system
 
-full: ## Run the same tests with all seeds, the real sizes and the real waits.
+repeat: ## Find tests that fail by chance on a busy host: make repeat ROUNDS=20 ARGUMENTS="--lib queue"
+	tests/repeat $(ARGUMENTS)
+
+full: ## Run the tests of `make test` with all seeds, the real sizes and the real waits.
 	SYNOD_TEST_EFFORT=full cargo test --profile full
 	SYNOD_TEST_EFFORT=full cargo test --profile full --test system
 
