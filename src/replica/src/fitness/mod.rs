@@ -142,6 +142,8 @@ impl Fitness {
         let passed = now.since(before).min(GAP_MAX);
         let writing = self.disk.advance(now, passed);
         (self.own.sync, self.own.is_volume_full) = (self.disk.upper_quartile(), is_volume_full);
+        let has_waited = leadership.role == Role::Leader && self.awaited_after == Some(protocol.commit());
+        let uncommitted = self.without_commit.count(has_waited, passed);
         if leadership.role != Role::Leader {
             self.next_comparison = now + COMPARE_INTERVAL;
             self.awaited_after = None;
@@ -151,7 +153,6 @@ impl Fitness {
             self.own.majority = self.majority(&status, machine);
             self.awaited_after = Some(status.commit).filter(|commit| *commit < status.last_index);
         }
-        let uncommitted = self.without_commit.count(self.awaited_after == Some(protocol.commit()), passed);
         // A follower has the verdict of its leader.
         if leadership.leader.is_none_or(|leader| leader == self.member) {
             self.own.majority.commits_nothing = uncommitted >= COMMIT_TIMEOUT;

@@ -294,6 +294,20 @@ fn idle_leader_and_one_that_commits_slowly_stay_fit() {
 }
 
 #[test]
+fn leader_that_commits_in_rare_steps_does_not_report_that_it_commits_nothing() {
+    for mut group in Group::each() {
+        for _ in 0..60 {
+            group.write(increment());
+            group.now = group.now + ms(1_500);
+            group.nodes.iter_mut().for_each(|node| node.sync = Duration::ZERO);
+            group.step();
+            assert!(!group.nodes[0].replica.commits_nothing());
+        }
+        assert_eq!(group.leader(), Some(0));
+    }
+}
+
+#[test]
 fn replicas_stay_fit_if_all_become_slow_or_full() {
     let mut group = Group::new(ProtocolKind::Raft);
     group.run_undisturbed(5);
