@@ -52,15 +52,12 @@ groups:
       description: Check the storage system and the hosts of these volumes. Do not delete any volume.
       runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synoddiskshang
   - alert: SynodNoCommits
-    expr: |
-      group by (group) (
-        synod_replica_unfit{cause="no_commits"} == 1 unless on (group, partition) synod_replica_unfit{cause="hanging_disk"} == 1
-      )
+    expr: group by (group) (synod_replica_unfit{cause="no_commits"} == 1)
     for: 1m
     labels: {severity: critical}
     annotations:
       summary: A partition of {{ $labels.group }} has a leader, but commits no writes.
-      description: Its entries reach no quorum. Check the disks of its replicas, and whether the network between them drops large packets.
+      description: Its entries reach no quorum. Check which of its replicas are down, cut off or behind, and their disks.
       runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodnocommits
   # The other causes are normal after a restart. If they last, SynodMemberDown fires.
   - alert: SynodReplicaUnfit

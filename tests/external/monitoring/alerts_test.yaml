@@ -654,14 +654,12 @@ tests:
         description: Its disk hangs. Check the volume and its host, or replace the volume.
         runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodreplicaunfit
 
-# A leader commits nothing. In another group, a hanging disk explains that.
+# A leader commits nothing. One disk hangs, which is too few for SynodDisksHang.
 - interval: 1m
   input_series:
   - series: 'synod_replica_unfit{group="shop/a", partition="0", job="synod", instance="n0", cause="no_commits"}'
     values: 1x2 0x2
-  - series: 'synod_replica_unfit{group="shop/b", partition="0", job="synod", instance="n3", cause="no_commits"}'
-    values: 1x2 0x2
-  - series: 'synod_replica_unfit{group="shop/b", partition="0", job="synod", instance="n4", cause="hanging_disk"}'
+  - series: 'synod_replica_unfit{group="shop/a", partition="0", job="synod", instance="n1", cause="hanging_disk"}'
     values: 1x2 0x2
   promql_expr_test:
   - expr: 'ALERTS{alertstate="firing"}'

@@ -59,7 +59,7 @@ table! {
         console: "warning",
         text: ["its disk hangs", "replace the volume"],
         probes: Probes::Unready("its disk hangs"),
-        alerts: &[("SynodDisksHang", "Check the storage system")],
+        alerts: &[("SynodDisksHang", "Check the storage system"), ("SynodNoCommits", "reach no quorum")],
         panel: (UNFIT, 9.0),
     };
     slow_disk: "sets: 1", SlowDisk on Leader, calls Succeed, Expected {
