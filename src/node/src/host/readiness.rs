@@ -37,7 +37,8 @@ impl Host {
         draining.into_iter().chain(is_empty).chain(of_replicas).collect()
     }
 
-    /// Whether a replica is about to count for its majority again, after a restart or the loss of the volume.
+    /// Whether a replica is about to count for its majority again, after a restart or the loss of the volume. Waiting does not
+    /// help a partition that has no leader or commits nothing.
     fn delays_start(&self, handle: &ReplicaHandle) -> bool {
         let started_empty = !self.started_with_data.load(Ordering::Relaxed);
         match handle.status() {
@@ -45,7 +46,7 @@ impl Host {
                 summary if summary.leadership.role == Role::Learner => started_empty,
                 summary => {
                     summary.leadership.leader.is_some()
-                        && !summary.unfit.is_none_or(Unfit::keeps_up)
+                        && !summary.unfit.is_none_or(|it| it.keeps_up() || it == Unfit::NoCommits)
                         && !summary.needs_repair
                 }
             },
