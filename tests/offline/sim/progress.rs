@@ -19,6 +19,7 @@ fn search(protocol: ProtocolKind) {
     let summary = run_each(&command, 0..seeds, |seed| run_progress(protocol, seed, false));
     println!("{summary}");
     summary.assert_no_violation();
+    assert!(summary.answers >= seeds / 3, "only {} nodes have failed", summary.answers);
 }
 
 #[test]

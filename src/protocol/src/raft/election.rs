@@ -4,7 +4,7 @@
 //! disks of the others need, so no timer ends an election. Only a successful poll (a pre-vote) does, and three rules keep a poll
 //! from succeeding while an election is in progress:
 //!
-//! - A member that is writing neither polls nor answers polls. So a poll fails while a needed vote is on its way to a disk.
+//! - A member that is writing does not answer polls, nor poll again. So a poll fails while a needed vote is on its way to a disk.
 //! - A candidate that has begun to poll again still counts the votes of its term.
 //! - A member that has voted ends its early campaigns, and polls only after an election timeout.
 

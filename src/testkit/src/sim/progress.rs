@@ -57,6 +57,7 @@ const OUTAGES: [Outage; 9] = {
 };
 
 /// Runs only the check of progress, on a new partition without clients. Such a run is short, so a search can have many.
+/// [`Report::answers`] counts the nodes that have failed.
 pub fn run_progress(protocol: ProtocolKind, seed: u64, trace: bool) -> Report {
     let mut random = SeededRandom::new(seed);
     let Plan { replicas, accept_quorum, raft, .. } = Plan::with_protocol(protocol, &mut random);
@@ -67,13 +68,14 @@ pub fn run_progress(protocol: ProtocolKind, seed: u64, trace: bool) -> Report {
         world.begin()?;
         world.end_faults();
         world.pause_clients();
-        world.check_progress().map(|()| 0)
+        world.answers = world.check_progress()? as u64;
+        Ok(0)
     })
 }
 
 impl World {
-    /// Ends a run: the partition does not recover from these faults.
-    pub(super) fn check_progress(&mut self) -> Check {
+    /// Ends a run: the partition does not recover from these faults. Returns the number of nodes that have failed.
+    pub(super) fn check_progress(&mut self) -> Result<usize, Violation> {
         let step = self.slow_down_links() * 2 + self.slow_down_disks();
         let timeouts = self.plan.raft.iter().map(|it| it.tick * it.election_ticks as u32);
         let timeout = timeouts.max().unwrap_or_default();
@@ -92,7 +94,8 @@ impl World {
             }
         }
         self.disturb(&quorum);
-        (0..WRITES).try_for_each(|_| self.require_write(bound))
+        (0..WRITES).try_for_each(|_| self.require_write(bound))?;
+        Ok(self.operator.desired.len() - quorum.len())
     }
 
     /// Puts each node at a site, and gives each direction of each link its delay. Returns the longest one.
