@@ -1,5 +1,5 @@
 //! The conformance suite: all clients use one group at the same time, through their drivers. `docs/protocol.md` describes the
-//! drivers. `cargo test` runs the Rust client, and `tests/system/sdk/run` all of them.
+//! drivers. `cargo test --test system` runs the Rust client, and `tests/system/sdk/run` all of them.
 
 mod cancellation;
 mod cluster;
