@@ -195,6 +195,8 @@ fn contains(new: &Value, old: &Value) -> bool {
             new.get(key).is_some_and(|new| {
                 if key == "ttl_left_ms" && old.is_u64() {
                     (Some(1)..=old.as_u64()).contains(&new.as_u64())
+                } else if key == "age_ms" && old.is_u64() {
+                    new.as_u64() >= old.as_u64()
                 } else {
                     contains(new, old)
                 }
