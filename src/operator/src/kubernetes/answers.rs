@@ -17,17 +17,17 @@ const LIFETIME: Duration = Duration::from_secs(3_600);
 
 /// By the UID of the object: the hash of the request and the answer, and its last use.
 #[derive(Debug, Default)]
-pub(super) struct Answers(Mutex<HashMap<String, (u64, Instant)>>);
+pub(crate) struct Answers(Mutex<HashMap<String, (u64, Instant)>>);
 
 impl Answers {
     /// Whether an object still equals the answer to this request.
-    pub(super) fn is_answer_to(&self, request: &impl Serialize, live: &(impl Resource + Serialize)) -> bool {
+    pub(crate) fn is_answer_to(&self, request: &impl Serialize, live: &(impl Resource + Serialize)) -> bool {
         let (hash, mut answers) = (hash(request, live), self.0.lock());
         let known = answers.get_mut(&live.uid().unwrap_or_default()).filter(|(known, _)| *known == hash);
         known.map(|(_, used)| *used = Instant::now()).is_some()
     }
 
-    pub(super) fn record(&self, request: &impl Serialize, answer: &(impl Resource + Serialize)) {
+    pub(crate) fn record(&self, request: &impl Serialize, answer: &(impl Resource + Serialize)) {
         let (hash, mut answers) = (hash(request, answer), self.0.lock());
         answers.retain(|_, (_, used)| used.elapsed() < LIFETIME);
         answers.insert(answer.uid().unwrap_or_default(), (hash, Instant::now()));

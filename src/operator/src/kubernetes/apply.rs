@@ -23,11 +23,11 @@ use super::common_metadata;
 use super::difference::contains;
 
 /// Annotation with the hash of the last applied object.
-pub(super) const APPLIED: &str = "synod.dev/applied";
+pub(crate) const APPLIED: &str = "synod.dev/applied";
 
 /// An object could not be read, written or created.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum ApplyError {
+pub(crate) enum ApplyError {
     /// As [`Self::NotOwned`], for the Service whose name the spec can choose.
     #[error(
         "Service \"{0}\" exists and does not belong to this group: set spec.service.name to another name"
@@ -82,7 +82,7 @@ pub(super) enum ApplyError {
 }
 
 /// The message of the API server, without the rest of its response.
-pub(super) fn api_message(error: &kube::Error) -> String {
+pub(crate) fn api_message(error: &kube::Error) -> String {
     match error {
         kube::Error::Api(status) if !status.message.is_empty() => status.message.clone(),
         other => other.to_string(),
@@ -90,7 +90,7 @@ pub(super) fn api_message(error: &kube::Error) -> String {
 }
 
 /// A namespaced object that the operator reads and patches.
-pub(super) trait NamespacedObject:
+pub(crate) trait NamespacedObject:
     Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + DeserializeOwned + Send + Sync
 {
 }
@@ -106,28 +106,28 @@ impl<K> NamespacedObject for K where
 }
 
 /// An object that the operator writes as a whole.
-pub(super) trait ManagedObject: NamespacedObject + Serialize {}
+pub(crate) trait ManagedObject: NamespacedObject + Serialize {}
 
 impl<K: NamespacedObject + Serialize> ManagedObject for K {}
 
 /// Writes the objects of one owner in its namespace.
-pub(super) struct Writer<'a> {
-    pub(super) client: Client,
-    pub(super) field_manager: &'static str,
-    pub(super) namespace: String,
-    pub(super) owner: OwnerReference,
+pub(crate) struct Writer<'a> {
+    pub(crate) client: Client,
+    pub(crate) field_manager: &'static str,
+    pub(crate) namespace: String,
+    pub(crate) owner: OwnerReference,
     /// Whether [`Self::apply`] only compares.
-    pub(super) is_dry_run: bool,
-    pub(super) common: &'a CommonMetadata,
-    pub(super) answers: &'a Answers,
+    pub(crate) is_dry_run: bool,
+    pub(crate) common: &'a CommonMetadata,
+    pub(crate) answers: &'a Answers,
     /// The kind and the name of the first object that has differed.
-    pub(super) differed: Option<String>,
+    pub(crate) differed: Option<String>,
 }
 
 impl Writer<'_> {
     /// Applies `desired`, which must have a name, unless the live object matches it. `cache` holds the objects with the
     /// labels of the operator.
-    pub(super) async fn apply<K: ManagedObject + 'static>(
+    pub(crate) async fn apply<K: ManagedObject + 'static>(
         &mut self,
         cache: &Store<K>,
         mut desired: K,
@@ -172,11 +172,11 @@ impl Writer<'_> {
         Ok(())
     }
 
-    pub(super) fn note_difference<K: NamespacedObject>(&mut self, object: &K) {
+    pub(crate) fn note_difference<K: NamespacedObject>(&mut self, object: &K) {
         self.differed.get_or_insert_with(|| format!("{} {}", K::kind(&()), object.name_any()));
     }
 
-    pub(super) fn is_owned<K: Resource>(&self, object: &K) -> bool {
+    pub(crate) fn is_owned<K: Resource>(&self, object: &K) -> bool {
         object.meta().owner_references.iter().flatten().any(|owner| owner.uid == self.owner.uid)
     }
 }

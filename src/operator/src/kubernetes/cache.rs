@@ -35,44 +35,44 @@ use super::unreadable::{Unreadable, without_unreadable};
 use super::work_queue::WorkQueue;
 
 /// Label of a Kubernetes node with its zone.
-pub(super) const ZONE: &str = "topology.kubernetes.io/zone";
+pub(crate) const ZONE: &str = "topology.kubernetes.io/zone";
 
 /// Groups to reconcile.
-pub(super) type GroupQueue = Arc<WorkQueue<ObjectRef<PartitionGroup>>>;
+pub(crate) type GroupQueue = Arc<WorkQueue<ObjectRef<PartitionGroup>>>;
 /// Primitives to reconcile.
-pub(super) type PrimitiveQueue = Arc<WorkQueue<ObjectRef<Primitive>>>;
+pub(crate) type PrimitiveQueue = Arc<WorkQueue<ObjectRef<Primitive>>>;
 
 /// The watched objects, by kind.
-pub(super) struct Cache {
-    pub(super) groups: Store<PartitionGroup>,
-    pub(super) primitives: Store<Primitive>,
-    pub(super) accounts: Store<ServiceAccount>,
-    pub(super) services: Store<Service>,
-    pub(super) budgets: Store<PodDisruptionBudget>,
-    pub(super) policies: Store<NetworkPolicy>,
-    pub(super) configurations: Store<ConfigMap>,
+pub(crate) struct Cache {
+    pub(crate) groups: Store<PartitionGroup>,
+    pub(crate) primitives: Store<Primitive>,
+    pub(crate) accounts: Store<ServiceAccount>,
+    pub(crate) services: Store<Service>,
+    pub(crate) budgets: Store<PodDisruptionBudget>,
+    pub(crate) policies: Store<NetworkPolicy>,
+    pub(crate) configurations: Store<ConfigMap>,
     /// Only Secrets that the operator created.
-    pub(super) secrets: Store<Secret>,
-    pub(super) sets: Store<StatefulSet>,
-    pub(super) pods: Store<Pod>,
-    pub(super) claims: Store<PersistentVolumeClaim>,
-    pub(super) limit_ranges: Store<LimitRange>,
+    pub(crate) secrets: Store<Secret>,
+    pub(crate) sets: Store<StatefulSet>,
+    pub(crate) pods: Store<Pod>,
+    pub(crate) claims: Store<PersistentVolumeClaim>,
+    pub(crate) limit_ranges: Store<LimitRange>,
     /// Only their names, their zones, and whether they are cordoned.
     nodes: Store<Node>,
 }
 
 /// Receivers of watch events.
-pub(super) struct Listeners {
-    pub(super) groups: GroupQueue,
-    pub(super) primitives: PrimitiveQueue,
+pub(crate) struct Listeners {
+    pub(crate) groups: GroupQueue,
+    pub(crate) primitives: PrimitiveQueue,
     /// Custom resources that cannot be decoded.
-    pub(super) unreadable: Arc<WorkQueue<Unreadable>>,
-    pub(super) directory: Arc<ClusterDirectory>,
+    pub(crate) unreadable: Arc<WorkQueue<Unreadable>>,
+    pub(crate) directory: Arc<ClusterDirectory>,
 }
 
 impl Cache {
     /// Starts the watches. They run in `tasks` and never end.
-    pub(super) fn start(
+    pub(crate) fn start(
         client: &Client,
         namespace: Option<&str>,
         listeners: Listeners,
@@ -118,18 +118,18 @@ impl Cache {
     }
 
     /// A Kubernetes node, if it is known.
-    pub(super) fn node(&self, name: &str) -> Option<Arc<Node>> {
+    pub(crate) fn node(&self, name: &str) -> Option<Arc<Node>> {
         self.nodes.get(&ObjectRef::new(name))
     }
 
     /// The number of zones that have a node.
-    pub(super) fn zones(&self) -> usize {
+    pub(crate) fn zones(&self) -> usize {
         self.nodes.state().iter().filter_map(|node| node.labels().get(ZONE)).collect::<BTreeSet<_>>().len()
     }
 
     /// Waits until every kind has been listed. If a kind cannot be listed, this waits forever and the log has the
     /// cause.
-    pub(super) async fn ready(&self) {
+    pub(crate) async fn ready(&self) {
         let Self {
             groups,
             primitives,

@@ -5,11 +5,11 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use synod_api::conditions::{RECONCILING, STALLED, reasons};
 
 /// An object that makes no progress for this time is stalled. A Deployment has the same default.
-pub(super) const PROGRESS_DEADLINE: SignedDuration = SignedDuration::from_mins(10);
+pub(crate) const PROGRESS_DEADLINE: SignedDuration = SignedDuration::from_mins(10);
 
 /// The state of an object for Helm, Flux, Argo CD and alerts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(crate) enum Verdict {
     Ready,
     Reconciling,
     Stalled,
@@ -17,7 +17,7 @@ pub(super) enum Verdict {
 
 impl Verdict {
     /// The conditions `Reconciling` and `Stalled`. The one that is true gets the reason and the message.
-    pub(super) fn conditions(self, reason: &str, message: &str) -> Vec<NewCondition> {
+    pub(crate) fn conditions(self, reason: &str, message: &str) -> Vec<NewCondition> {
         let condition = |(type_, verdict)| match self == verdict {
             true => NewCondition::new(type_, true, reason, message),
             false => NewCondition::new(type_, false, reasons::RECONCILED, ""),
@@ -26,17 +26,17 @@ impl Verdict {
     }
 }
 
-pub(super) fn find<'a>(conditions: &'a [Condition], type_: &str) -> Option<&'a Condition> {
+pub(crate) fn find<'a>(conditions: &'a [Condition], type_: &str) -> Option<&'a Condition> {
     conditions.iter().find(|condition| condition.type_ == type_)
 }
 
 /// Rounds down to whole seconds, as the API server stores them. Otherwise a status would always differ from the stored one.
-pub(super) fn whole_seconds(time: Timestamp) -> Time {
+pub(crate) fn whole_seconds(time: Timestamp) -> Time {
     Time(Timestamp::from_second(time.as_second()).unwrap_or(time))
 }
 
 /// A condition without its timestamp and generation.
-pub(super) struct NewCondition {
+pub(crate) struct NewCondition {
     type_: &'static str,
     is_true: bool,
     reason: String,
@@ -44,13 +44,13 @@ pub(super) struct NewCondition {
 }
 
 impl NewCondition {
-    pub(super) fn new(type_: &'static str, is_true: bool, reason: &str, message: impl Into<String>) -> Self {
+    pub(crate) fn new(type_: &'static str, is_true: bool, reason: &str, message: impl Into<String>) -> Self {
         Self { type_, is_true, reason: reason.to_owned(), message: message.into() }
     }
 }
 
 /// Completes conditions. `lastTransitionTime` changes only when the status of a condition changes.
-pub(super) fn merge(
+pub(crate) fn merge(
     before: &[Condition],
     conditions: Vec<NewCondition>,
     generation: Option<i64>,

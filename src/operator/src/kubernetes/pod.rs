@@ -8,29 +8,29 @@ use serde::Deserialize;
 #[derive(Clone, Debug, Default, Deserialize, Resource)]
 #[resource(inherit = v1::Pod)]
 #[serde(default)]
-pub(super) struct Pod {
-    pub(super) metadata: ObjectMeta,
-    pub(super) spec: PodSpec,
-    pub(super) status: Option<PodStatus>,
+pub(crate) struct Pod {
+    pub(crate) metadata: ObjectMeta,
+    pub(crate) spec: PodSpec,
+    pub(crate) status: Option<PodStatus>,
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(super) struct PodSpec {
-    pub(super) node_name: Option<String>,
-    pub(super) readiness_gates: Vec<PodReadinessGate>,
-    pub(super) containers: Vec<Container>,
-    pub(super) volumes: Vec<Volume>,
+pub(crate) struct PodSpec {
+    pub(crate) node_name: Option<String>,
+    pub(crate) readiness_gates: Vec<PodReadinessGate>,
+    pub(crate) containers: Vec<Container>,
+    pub(crate) volumes: Vec<Volume>,
 }
 
 #[derive(Clone, Debug, Deserialize)]
-pub(super) struct Container {
-    pub(super) name: String,
-    pub(super) image: Option<String>,
-    pub(super) resources: Option<ResourceRequirements>,
+pub(crate) struct Container {
+    pub(crate) name: String,
+    pub(crate) image: Option<String>,
+    pub(crate) resources: Option<ResourceRequirements>,
 }
 
 #[derive(Clone, Debug, Deserialize)]
-pub(super) struct Volume {
-    pub(super) name: String,
+pub(crate) struct Volume {
+    pub(crate) name: String,
 }

@@ -10,17 +10,17 @@ use tokio::sync::Notify;
 
 /// A queue without duplicates: its length is at most the number of distinct items, however often each is pushed.
 #[derive(Debug)]
-pub(super) struct WorkQueue<T> {
+pub(crate) struct WorkQueue<T> {
     pending: Mutex<HashSet<T>>,
     filled: Notify,
 }
 
 impl<T: Eq + Hash> WorkQueue<T> {
-    pub(super) fn new() -> Arc<Self> {
+    pub(crate) fn new() -> Arc<Self> {
         Arc::new(Self { pending: Mutex::new(HashSet::new()), filled: Notify::new() })
     }
 
-    pub(super) fn push(&self, item: T) {
+    pub(crate) fn push(&self, item: T) {
         self.pending.lock().insert(item);
         self.filled.notify_one();
     }
@@ -30,7 +30,7 @@ impl<T: Eq + Hash> WorkQueue<T> {
     }
 
     /// The items of the queue, for a single consumer. The stream never ends.
-    pub(super) fn stream(self: Arc<Self>) -> impl Stream<Item = T> + Send
+    pub(crate) fn stream(self: Arc<Self>) -> impl Stream<Item = T> + Send
     where
         T: Send,
     {

@@ -14,49 +14,16 @@
 //! - Every step that removes a pod or destroys data passes the [guard].
 //! - An invalid spec changes nothing: the group stays available with its previous configuration.
 
-mod access;
-mod act;
-mod adoption;
-mod backup;
-mod bootstrap;
-mod build;
-mod canary;
-mod certificates;
-mod destroy;
-mod drains;
-mod events;
-mod fault_tolerance;
-mod from_backup;
-mod generation;
-mod growth;
-pub(super) mod guard;
-mod limits;
-mod lookup;
-mod lost_nodes;
-mod metadata;
-mod neighbors;
+mod apply;
 mod observe;
-mod placement;
 mod plan;
-mod pod_problem;
-mod pod_state;
-pub(super) mod registers;
-mod replacement;
-mod restore;
-mod retention;
-mod sets;
+pub(crate) mod registers;
 #[cfg(test)]
 mod simulation;
-mod spares;
 mod stages;
 mod status;
-mod storage_class;
-mod stored_layout;
-mod verdict;
-mod verification;
-mod volumes;
-mod write;
 
+use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -70,16 +37,19 @@ use synod_api::{REPLICAS_MAX, names};
 use synod_controller::internal::backup::Restores;
 use synod_types::PartitionId;
 
-use self::act::Rejected;
-use self::bootstrap::BootstrapError;
-pub(super) use self::events::EventCache;
-pub(super) use self::observe::{Connections, GroupStalls};
-use self::stages::Found;
+use self::apply::act::Rejected;
+use self::apply::bootstrap::BootstrapError;
+use self::apply::retention;
+use self::observe::{Found, neighbors, stored_layout};
 use self::status::{Report, Surroundings};
 use super::ClusterSettings;
 use super::answers::Answers;
 use super::apply::{ApplyError, Writer, api_message};
 use super::cache::Cache;
+
+pub(crate) use self::observe::events::EventCache;
+pub(crate) use self::observe::reports::{Connections, GroupStalls};
+pub(crate) use self::plan::guard;
 
 /// Name of the container that runs Synod. Admission can add others.
 const CONTAINER: &str = "synod";
@@ -89,16 +59,16 @@ const CLIENT_PORT: u16 = 5678;
 /// Port of a replica for other replicas.
 const PEER_PORT: u16 = 5680;
 /// Port of a replica for administrators and the operator.
-pub(super) const ADMIN_PORT: u16 = 5681;
+pub(crate) const ADMIN_PORT: u16 = 5681;
 /// Port of a replica for metrics and health checks.
-pub(super) const METRICS_PORT: u16 = 9090;
+pub(crate) const METRICS_PORT: u16 = 9090;
 /// The port for etcd clients.
 const ETCD_PORT: u16 = 2379;
 
 /// The volume with the Secret `spec.etcd.tlsSecretName`.
 const ETCD_TLS_VOLUME: &str = "etcd-tls";
 /// The port for Atomix clients of 2019.
-pub(super) const ATOMIX_2019_PORT: u16 = 5677;
+pub(crate) const ATOMIX_2019_PORT: u16 = 5677;
 /// All ports of a replica, with their names.
 const PORTS: [(&str, u16); 6] = [
     ("client", CLIENT_PORT),
@@ -120,23 +90,23 @@ const UNSETTLED: Duration = Duration::from_millis(500);
 const SETTLED: Duration = Duration::from_secs(10);
 
 /// Shared by the reconciliations of all groups.
-pub(super) struct Context {
-    pub(super) client: Client,
+pub(crate) struct Context {
+    pub(crate) client: Client,
     /// For [`destroy`].
-    pub(super) client_without_retries: Client,
-    pub(super) cache: Arc<Cache>,
-    pub(super) answers: Answers,
-    pub(super) connections: Connections,
-    pub(super) stalls: GroupStalls,
-    pub(super) events: EventCache,
-    pub(super) verified: Arc<registers::VerifiedGroups>,
-    pub(super) restores: Restores,
-    pub(super) recorder: Recorder,
+    pub(crate) client_without_retries: Client,
+    pub(crate) cache: Arc<Cache>,
+    pub(crate) answers: Answers,
+    pub(crate) connections: Connections,
+    pub(crate) stalls: GroupStalls,
+    pub(crate) events: EventCache,
+    pub(crate) verified: Arc<registers::VerifiedGroups>,
+    pub(crate) restores: Restores,
+    pub(crate) recorder: Recorder,
     /// Image of replicas. `spec.pod.image` of a group overrides it.
-    pub(super) image: String,
-    pub(super) cluster: ClusterSettings,
+    pub(crate) image: String,
+    pub(crate) cluster: ClusterSettings,
     /// Namespace of the operator, from which it connects to replicas.
-    pub(super) operator_namespace: String,
+    pub(crate) operator_namespace: String,
 }
 
 impl Context {
@@ -156,7 +126,7 @@ impl Context {
 
 /// A reconciliation failed and must be retried.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum GroupError {
+pub(crate) enum GroupError {
     /// The bootstrap configuration of a partition could not be saved or read.
     #[error(transparent)]
     BootstrapStore(#[from] BootstrapError),
@@ -182,7 +152,7 @@ pub(super) enum GroupError {
 
 /// Identity of a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Scope {
+pub(crate) struct Scope {
     namespace: String,
     name: String,
     uid: String,
@@ -230,7 +200,7 @@ impl Scope {
 ///
 /// # Errors
 /// [`GroupError`] if the reconciliation must be retried. The status then has the error, too.
-pub(super) async fn reconcile(group: Arc<PartitionGroup>, context: Arc<Context>) -> Result<Next, GroupError> {
+pub(crate) async fn reconcile(group: Arc<PartitionGroup>, context: Arc<Context>) -> Result<Next, GroupError> {
     let scope = Scope::of(&group);
     if group.metadata.deletion_timestamp.is_some() {
         // Kubernetes deletes the other objects of the group.
@@ -274,7 +244,7 @@ pub(super) async fn reconcile(group: Arc<PartitionGroup>, context: Arc<Context>)
         surroundings: Surroundings::of(&context.cache, &observed.scope),
         ..observed.report(&planned, Timestamp::now())
     };
-    let delay = stages::publish(&context, &report, &planned, written.has_acted).await?;
+    let delay = status::publish::publish(&context, &report, &planned, written.has_acted).await?;
     outcome.map(|()| Next::requeue(delay))
 }
 

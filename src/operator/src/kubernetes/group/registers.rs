@@ -7,6 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
+use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,14 +23,16 @@ use serde_json::json;
 use synod_api::conditions::reasons;
 use synod_api::v1alpha1::PartitionGroup;
 use synod_api::{Configuration, ProtocolType};
-use tokio::time::{interval, sleep, timeout};
-
-use super::super::cache::GroupQueue;
-use super::lookup::find_objects;
-use super::observe::{Connections, connect};
-use super::{Context, Scope, certificates, sets};
 use synod_controller::internal::membership::Nodes;
 use synod_controller::internal::membership::register::{self, Poller, Verified};
+use tokio::time::{interval, sleep, timeout};
+
+use super::apply::certificates;
+use super::observe::lookup::find_objects;
+use super::observe::reports::{Connections, connect};
+use super::plan::sets;
+use super::{Context, Scope};
+use crate::kubernetes::cache::GroupQueue;
 
 /// Owner of the field. It must differ from that of the other fields.
 const FIELD_MANAGER: &str = "synod-configurations";
@@ -49,10 +52,10 @@ const SWAP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The verified partitions of each group, by UID. The reconciliation reports the others if they have no primary.
 #[derive(Debug, Default)]
-pub(in super::super) struct VerifiedGroups(Mutex<BTreeMap<String, Verified>>);
+pub(crate) struct VerifiedGroups(Mutex<BTreeMap<String, Verified>>);
 
 impl VerifiedGroups {
-    pub(super) fn of(&self, group: &PartitionGroup) -> Verified {
+    pub(crate) fn of(&self, group: &PartitionGroup) -> Verified {
         self.lock().get(&group.uid().unwrap_or_default()).cloned().unwrap_or_default()
     }
 
@@ -62,7 +65,7 @@ impl VerifiedGroups {
 }
 
 /// Serves the registers of all groups. A group whose register has changed is added to `queue`.
-pub(in super::super) async fn serve(context: &Context, queue: &GroupQueue) -> Infallible {
+pub(crate) async fn serve(context: &Context, queue: &GroupQueue) -> Infallible {
     let (mut served, mut running) = (BTreeSet::new(), FuturesUnordered::new());
     let mut search = interval(PAUSE);
     loop {
@@ -81,7 +84,7 @@ pub(in super::super) async fn serve(context: &Context, queue: &GroupQueue) -> In
 }
 
 /// The content of the register of a group.
-pub(super) fn configurations(group: &PartitionGroup) -> &[Configuration] {
+pub(crate) fn configurations(group: &PartitionGroup) -> &[Configuration] {
     group.status.as_ref().map_or(&[], |status| &status.configurations)
 }
 

@@ -1,6 +1,7 @@
 //! The Kubernetes nodes of the [model](super::world): zones, local volumes, the scheduler, and drains.
 
 use std::collections::BTreeMap;
+use std::fmt::Debug;
 
 use super::world::{MISTYPED, Slot, World};
 

@@ -6,12 +6,12 @@ use synod_api::v1alpha1::PartitionGroupStatus;
 use synod_api::{VolumePolicy, labels};
 use synod_effort::by_effort;
 
-use super::super::super::condition::{find, whole_seconds};
-use super::super::guard::{Destruction, permit};
-use super::super::sets::parse_pod;
 use super::hosts::{State, ZONES};
 use super::world::{Image, MISTYPED, Slot, World};
 use super::{Run, has_converged, is_ready, seeds};
+use crate::kubernetes::condition::{find, whole_seconds};
+use crate::kubernetes::group::plan::guard::{Destruction, permit};
+use crate::kubernetes::group::plan::sets::parse_pod;
 
 const PARTITIONS: u32 = 2;
 

@@ -15,22 +15,22 @@ use synod_api::conditions::{self, reasons};
 use synod_api::v1alpha1::PartitionGroupStatus;
 use synod_api::{VolumePolicy, labels};
 use synod_effort::{by_effort, variable_or};
-
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use self::hosts::{Budget, ZONES};
 use self::secrets::Secrets;
 use self::world::{Image, MISTYPED, REPLICAS_MAX, SLOTS, World};
-use super::act::Task;
-use super::certificates::Certificates;
-use super::guard::{Destruction, Partition, permit};
-use super::lookup::PartitionObjects;
-use super::plan::Rollout;
-use super::pod_state::pod_state;
-use super::stages::{Found, plan_all};
-use super::status::{Report, Surroundings};
-use super::stored_layout::{StoredLayout, with_stored_sets};
-use super::{Scope, canary, drains, generation, verdict};
+use super::Scope;
+use super::apply::act::Task;
+use super::apply::certificates::Certificates;
+use super::observe::Found;
+use super::observe::lookup::PartitionObjects;
+use super::observe::pod_state::pod_state;
+use super::observe::stored_layout::{StoredLayout, with_stored_sets};
+use super::plan::guard::{Destruction, Partition, permit};
+use super::plan::steps::Rollout;
+use super::plan::{canary, drains, plan_all};
+use super::status::{Report, Surroundings, generation, verdict};
 
 const FAULTY_TURNS: usize = 40;
 const QUIET_TURNS: usize = 150;

@@ -5,10 +5,10 @@ use kube::ResourceExt as _;
 use serde_json::json;
 use synod_api::{DeletionPolicy, Primitive};
 
-use super::super::super::condition::{merge, whole_seconds};
-use super::super::super::primitive::{FINALIZER, standing};
-use super::super::guard::{Destruction, permit};
 use super::{Run, seeds};
+use crate::kubernetes::condition::{merge, whole_seconds};
+use crate::kubernetes::group::plan::guard::{Destruction, permit};
+use crate::kubernetes::primitive::{FINALIZER, standing};
 
 /// The time that a command can take to delete several objects.
 const COMMAND_SECONDS: i64 = 15;

@@ -1,7 +1,7 @@
 //! A model of the Secrets of a group, with real certificates.
 
-use super::super::super::certificates::{CaBundle, CertificateAuthority, Source, Subject, TlsCredentials};
-use super::super::certificates::next_content;
+use crate::kubernetes::certificates::{CaBundle, CertificateAuthority, Source, Subject, TlsCredentials};
+use crate::kubernetes::group::apply::certificates::next_content;
 
 #[derive(Clone)]
 struct Secret {

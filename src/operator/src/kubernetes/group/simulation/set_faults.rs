@@ -3,10 +3,11 @@
 use synod_controller::internal::membership::{Replica, Step};
 use synod_types::MemberId;
 
-use super::super::stages::plan_all;
-use super::super::{sets, write};
 use super::world::{Image, World, scope};
-use super::{Partition, QUIET_TURNS, Run, has_converged, is_ready};
+use super::{QUIET_TURNS, Run, has_converged, is_ready};
+use crate::kubernetes::group::apply::objects;
+use crate::kubernetes::group::plan::guard::Partition;
+use crate::kubernetes::group::plan::{plan_all, sets};
 
 /// Three partitions that are about to move to one set.
 fn adopting(replicas: usize) -> Run {
@@ -92,7 +93,7 @@ fn budget_allows_evictions_unless_a_ready_pod_could_take_the_majority_with_it() 
         sets::place(scope, &world.group, &mut sets, &mut partitions);
         let (objects, observed, sets, partitions) = (&sets[0], &partitions[0], &sets, &partitions);
         let set = Partition { scope, spec, objects, observed, sets, partitions, failing: None };
-        write::shared(set).unwrap().allows_evictions
+        objects::shared(set).unwrap().allows_evictions
     };
     let mut world = on_one_set(3).world;
     assert!(allows_evictions(&world));

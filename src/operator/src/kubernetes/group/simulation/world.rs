@@ -1,6 +1,7 @@
 //! A model of the pods, claims and members of a group, and of what Kubernetes and the replicas do by themselves.
 
 use std::collections::BTreeMap;
+use std::fmt::Debug;
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1 as kubernetes;
@@ -14,11 +15,12 @@ use synod_controller::internal::membership::{
 use synod_proto::admin::v1 as admin;
 use synod_types::{FeatureLevel, Limits, LogIndex, MemberId, PartitionId, Term};
 
-use super::super::lookup::{PartitionObjects, ReplicaObjects, is_used, pods_of_new_set};
-use super::super::observe::ObservedPartition;
-use super::super::pod_state::REVISION;
-use super::super::{Scope, sets, storage_class};
 use super::hosts::{Budget, Host, State, ZONES};
+use crate::kubernetes::group::Scope;
+use crate::kubernetes::group::observe::lookup::{PartitionObjects, ReplicaObjects, is_used, pods_of_new_set};
+use crate::kubernetes::group::observe::pod_state::REVISION;
+use crate::kubernetes::group::observe::reports::ObservedPartition;
+use crate::kubernetes::group::plan::{sets, storage_class};
 
 /// The storage class for which no volume is ever provisioned.
 pub(super) const MISTYPED: &str = "mistyped";

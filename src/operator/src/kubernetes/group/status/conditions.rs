@@ -3,22 +3,22 @@
 use synod_api::conditions::{self, reasons};
 use synod_api::v1alpha1::PartitionStatus;
 use synod_api::{PartitionPhase, TlsType};
-
-use super::super::super::condition::NewCondition;
-use super::super::access::access_controlled;
-use super::super::certificates::Certificates;
-use super::super::lookup::PartitionObjects;
-use super::super::observe::ObservedPartition;
-use super::super::plan::{Plan, Rollout};
-use super::super::{limits, placement, storage_class, verdict};
-use super::{Report, all_have_leaders, any_bootstrapping, cannot_start, truncated};
 use synod_controller::internal::decide::status::{self, lost_data, state_pressure, storage_pressure};
 use synod_controller::internal::membership::{Action, Step, snapshot_problems, state_difference};
 use synod_controller::internal::sets::Resource;
 use synod_controller::message::{Problem, join_names, summarize};
 
+use super::access::access_controlled;
+use super::{Report, all_have_leaders, any_bootstrapping, cannot_start, placement, truncated, verdict};
+use crate::kubernetes::condition::NewCondition;
+use crate::kubernetes::group::apply::certificates::Certificates;
+use crate::kubernetes::group::observe::lookup::PartitionObjects;
+use crate::kubernetes::group::observe::reports::ObservedPartition;
+use crate::kubernetes::group::plan::steps::{Plan, Rollout};
+use crate::kubernetes::group::plan::{limits, storage_class};
+
 impl Report<'_> {
-    pub(super) fn conditions(
+    pub(crate) fn conditions(
         &self,
         is_ready: bool,
         problems: &[Problem],

@@ -3,14 +3,14 @@
 use k8s_openapi::api::core::v1::{ContainerState, ContainerStateWaiting, ContainerStatus, PodStatus};
 use kube::api::ObjectMeta;
 use synod_api::v1alpha1::manifest::{self, Object};
-use synod_types::{Limits, LogIndex, MemberId, PartitionId, StatePressure, Term};
-
-use super::super::super::pod::Pod;
-use super::super::plan::Rollout;
-use super::*;
 use synod_controller::internal::membership::{
     BootstrapConfiguration, Member, Node, Observation, Replica, Role, Running, Stall,
 };
+use synod_types::{Limits, LogIndex, MemberId, PartitionId, StatePressure, Term};
+
+use super::*;
+use crate::kubernetes::group::plan::steps::Rollout;
+use crate::kubernetes::pod::Pod;
 
 fn scope() -> Scope {
     Scope {
@@ -116,9 +116,9 @@ fn certificate_that_is_rejected_or_overdue_is_named() {
     let found = ["Ready", "CertificatesReady", "QuorumLost"].map(|it| status_and_reason(&status, it));
     assert_eq!(found, ["False CertificateRejected", "False CertificateRejected", "False Reconciled"]);
 
-    let validity = super::super::super::certificates::Validity { not_before: 0, not_after: 600 };
+    let validity = crate::kubernetes::certificates::Validity { not_before: 0, not_after: 600 };
     for (now, reason) in [(499, "True Reconciled"), (500, "True CertificateExpiring")] {
-        let expiry = super::super::certificates::expiry("mine", validity, now);
+        let expiry = crate::kubernetes::group::apply::certificates::expiry("mine", validity, now);
         let certificates = Certificates { expiry, ..certificates() };
         let status = status_with(&certificates, &group, &objects, &[observed(&[0, 1, 2], true, 0)], &settled);
         assert_eq!(status_and_reason(&status, "CertificatesReady"), reason);
@@ -196,7 +196,7 @@ fn status_of_a_settled_group_is_ready_and_stable() {
     assert_eq!(partition.bootstrapped_at.as_ref().unwrap().0.as_second(), 1_700_000_000);
     let mut later = group.clone();
     later.status = Some(status.clone());
-    let same_lag = status_of(&later, &objects, &super::tests::observed(&[0, 1, 2], true, 900), &settled);
+    let same_lag = status_of(&later, &objects, &self::observed(&[0, 1, 2], true, 900), &settled);
     assert_eq!(same_lag, status, "a small lag changes nothing");
     assert!(changed_conditions(Some(&status), &same_lag).is_empty());
 }
@@ -335,8 +335,8 @@ fn reason_names_the_most_severe_problem() {
     for (observed, is_bootstrapped, plan, phase, ready, quorum_lost) in cases {
         let mut group = group("{partitions: 1}");
         if is_bootstrapped {
-            let serving = super::tests::observed(&[0, 1, 2], true, 0);
-            let settled = super::tests::plan(Step::Nothing, Rollout::Nothing);
+            let serving = self::observed(&[0, 1, 2], true, 0);
+            let settled = self::plan(Step::Nothing, Rollout::Nothing);
             group.status = Some(status_of(&group, &objects(true), &serving, &settled));
         }
         let status = status_of(&group, &objects(is_bootstrapped), &observed, &plan);

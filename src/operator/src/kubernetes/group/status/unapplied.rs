@@ -3,10 +3,10 @@
 use synod_api::conditions::reasons;
 use synod_controller::internal::sets::Obstacle;
 
-use super::super::super::condition::PROGRESS_DEADLINE;
-use super::super::pod_problem::unschedulable;
-use super::super::{generation, spares};
-use super::{Report, truncated};
+use super::pod_problem::unschedulable;
+use super::{Report, generation, truncated};
+use crate::kubernetes::condition::PROGRESS_DEADLINE;
+use crate::kubernetes::group::plan::spares;
 
 /// What to do about a pod that must run elsewhere.
 const RESCHEDULE: &str = "make room for it, then delete its pod and its volume claim";
@@ -33,12 +33,12 @@ fn lacks_room(message: &str) -> bool {
 
 impl Report<'_> {
     /// Release `6506583c` reports a generation as applied while its volumes still change their class.
-    pub(super) fn was_applied(&self) -> bool {
+    pub(crate) fn was_applied(&self) -> bool {
         generation::was_applied(self.group) && spares::count(self.group, self.objects).is_none()
     }
 
     /// The reason and the message if the current generation of the spec is not applied.
-    pub(super) fn unapplied(&self) -> Option<(&'static str, String)> {
+    pub(crate) fn unapplied(&self) -> Option<(&'static str, String)> {
         if self.was_applied() {
             return None;
         }
@@ -70,7 +70,7 @@ impl Report<'_> {
     }
 
     /// Why the spare pods of a set cannot be used, if new claims would work without them.
-    pub(in super::super) fn no_room_for_spares(&self) -> Option<String> {
+    pub(crate) fn no_room_for_spares(&self) -> Option<String> {
         self.objects.iter().find_map(|set| {
             let spares = set.spares.as_ref().filter(|spares| !spares.are_used)?;
             let pods = set.replicas.iter().skip(self.group.spec.replicas as usize);

@@ -1,0 +1,54 @@
+//! PodDisruptionBudget of a partition.
+
+use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, LabelSelectorRequirement};
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use kube::ResourceExt as _;
+use synod_api::{labels, names};
+use synod_types::PartitionId;
+
+use super::{PartitionSize, metadata, pod_labels};
+
+/// The label that a StatefulSet gives each of its pods.
+const POD_NAME: &str = "statefulset.kubernetes.io/pod-name";
+
+/// Allows the eviction of one replica of a partition at a time. A replica is ready if it is a voter that has caught up.
+///
+/// While another replica is not ready, this also protects replicas that are not: they might be needed for a majority
+/// soon. A single replica that is not ready can always be evicted, because no other replica can replace it.
+pub(crate) fn budget(group: &str, partition: &PartitionSize) -> PodDisruptionBudget {
+    let PartitionSize { id, pods, .. } = *partition;
+    let selector = LabelSelector { match_labels: Some(pod_labels(group, id)), ..LabelSelector::default() };
+    let unhealthy = if pods > 1 { "IfHealthyBudget" } else { "AlwaysAllow" };
+    let spec = PodDisruptionBudgetSpec {
+        max_unavailable: Some(IntOrString::Int(1)),
+        selector: Some(selector),
+        unhealthy_pod_eviction_policy: Some(unhealthy.to_owned()),
+        ..PodDisruptionBudgetSpec::default()
+    };
+    let metadata = metadata(names::partition(group, id), labels::of_partition(group, id));
+    PodDisruptionBudget { metadata, spec: Some(spec), ..PodDisruptionBudget::default() }
+}
+
+/// Leaves the pods with these sets and ordinals out of their budgets, which then allow no other eviction.
+pub(crate) fn exempt(budgets: &mut [PodDisruptionBudget], group: &str, pods: &[(PartitionId, u32)]) {
+    for budget in budgets {
+        let own = pods.iter().filter(|(set, _)| names::partition(group, *set) == budget.name_any());
+        let names: Vec<_> = own.map(|(set, ordinal)| names::pod(group, *set, *ordinal)).collect();
+        if !names.is_empty() {
+            let rule = LabelSelectorRequirement {
+                key: POD_NAME.to_owned(),
+                operator: "NotIn".to_owned(),
+                values: Some(names),
+            };
+            let spec = budget.spec.get_or_insert_default();
+            spec.selector.get_or_insert_default().match_expressions = Some(vec![rule]);
+            spec.max_unavailable = Some(IntOrString::Int(0));
+        }
+    }
+}
+
+pub(crate) fn is_exempt(budget: &PodDisruptionBudget, pod: &str) -> bool {
+    let rules = budget.spec.as_ref().and_then(|spec| spec.selector.as_ref()?.match_expressions.as_ref());
+    rules.into_iter().flatten().flat_map(|rule| rule.values.iter().flatten()).any(|name| name == pod)
+}

@@ -1,0 +1,86 @@
+//! NetworkPolicy of a partition.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::networking::v1::{
+    NetworkPolicy, NetworkPolicyIngressRule, NetworkPolicyPeer, NetworkPolicyPort, NetworkPolicySpec,
+};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use synod_api::v1alpha1::PartitionGroupSpec;
+use synod_api::{NetworkPolicyMode, TlsType, labels, names};
+use synod_types::PartitionId;
+
+use super::{metadata, pod_labels};
+
+/// Restricts each port to its users. The port for metrics is open, also for probes from kubelets, which no selector can
+/// match.
+pub(crate) fn policy(
+    group: &str,
+    partition: PartitionId,
+    spec: &PartitionGroupSpec,
+    operator_namespace: &str,
+) -> NetworkPolicy {
+    let security = &spec.security;
+    let replicas = selector(pod_labels(group, partition));
+    let ingress = match security.network_policy {
+        // A policy without restrictions, because the operator never deletes objects.
+        NetworkPolicyMode::Disabled => vec![NetworkPolicyIngressRule::default()],
+        NetworkPolicyMode::Enabled => {
+            let operator = NetworkPolicyPeer {
+                namespace_selector: Some(selector(labels::of_namespace(operator_namespace))),
+                pod_selector: Some(selector(labels::of_operator_pods())),
+                ip_block: None,
+            };
+            // Replicas forward requests to the client port of the leader, and read the outcomes of transactions from other
+            // partitions.
+            let of_group = pods(selector([(labels::GROUP.to_owned(), group.to_owned())].into()));
+            let replicas = pods(replicas.clone());
+            let mut clients =
+                security.clients.clone().unwrap_or_else(|| vec![pods(LabelSelector::default())]);
+            let with_group = [clients.clone(), vec![of_group, operator.clone()]].concat();
+            // `synod member` and `synod backup` in a pod. Without TLS, only this policy protects the port.
+            let mut administrators =
+                if security.tls.tls_type == TlsType::PlainText { Vec::new() } else { clients.clone() };
+            administrators.push(operator.clone());
+            clients.extend([replicas.clone(), operator]);
+            let etcd = spec.etcd_of(partition).map(|_| allow("etcd", Some(clients.clone())));
+            let atomix = spec.atomix_2019.as_ref().map(|_| allow("atomix-2019", Some(clients.clone())));
+            let mut rules = vec![
+                allow("client", Some(with_group)),
+                allow("peer", Some(vec![replicas])),
+                allow("admin", Some(administrators)),
+                allow("metrics", None),
+            ];
+            rules.extend(etcd);
+            rules.extend(atomix);
+            rules
+        }
+    };
+    let policy = NetworkPolicySpec {
+        pod_selector: Some(replicas),
+        policy_types: Some(vec!["Ingress".to_owned()]),
+        ingress: Some(ingress),
+        egress: None,
+    };
+    let metadata = metadata(names::partition(group, partition), labels::of_partition(group, partition));
+    NetworkPolicy { metadata, spec: Some(policy) }
+}
+
+fn selector(labels: BTreeMap<String, String>) -> LabelSelector {
+    LabelSelector { match_labels: Some(labels), ..LabelSelector::default() }
+}
+
+/// Pods in the namespace of the group.
+fn pods(selector: LabelSelector) -> NetworkPolicyPeer {
+    NetworkPolicyPeer { pod_selector: Some(selector), ..NetworkPolicyPeer::default() }
+}
+
+fn allow(port: &str, from: Option<Vec<NetworkPolicyPeer>>) -> NetworkPolicyIngressRule {
+    let port = NetworkPolicyPort {
+        port: Some(IntOrString::String(port.to_owned())),
+        protocol: Some("TCP".to_owned()),
+        end_port: None,
+    };
+    NetworkPolicyIngressRule { from, ports: Some(vec![port]) }
+}

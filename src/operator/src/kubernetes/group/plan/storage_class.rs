@@ -1,0 +1,72 @@
+//! A change of `spec.storage.storageClassName`. Pure.
+//!
+//! The operator replaces the StatefulSet, so that new claims have the class. A rolling update then replaces each claim that never
+//! had a volume. With `whenScaled: Delete`, the others move through [spare pods](super::spares). If the cluster has no room for those,
+//! the rolling update replaces these claims, too. Their members start empty, and catch up.
+
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use kube::ResourceExt as _;
+use synod_api::v1alpha1::{PartitionGroup, PartitionGroupSpec};
+use synod_api::{UpdateType, VolumePolicy, labels};
+
+use super::replacement;
+use crate::kubernetes::group::Scope;
+use crate::kubernetes::group::observe::lookup::{PartitionObjects, ReplicaObjects};
+use crate::kubernetes::group::observe::reports::ObservedPartition;
+
+/// Whether the operator moves existing volumes to the class of the spec.
+pub(crate) fn is_automatic(spec: &PartitionGroupSpec) -> bool {
+    spec.storage.when_scaled == VolumePolicy::Delete
+        && spec.replicas > 1
+        && spec.update_policy.update_type == UpdateType::Rolling
+}
+
+/// Whether it does so without spare pods. Each new spec tries them first.
+pub(crate) fn is_in_place(group: &PartitionGroup) -> bool {
+    let status = group.status.as_ref().filter(|it| it.observed_generation == group.metadata.generation);
+    is_automatic(&group.spec)
+        && status.and_then(|it| it.progress.as_ref()).is_some_and(|it| it.replaces_in_place)
+}
+
+fn of_claim(claim: &PersistentVolumeClaim) -> Option<&str> {
+    claim.spec.as_ref()?.storage_class_name.as_deref()
+}
+
+/// The class of the new claims of a StatefulSet. `None` is the default of the cluster.
+pub(crate) fn of_set(set: &StatefulSet) -> Option<&str> {
+    of_claim(set.spec.volume_claim_templates.as_ref()?.first()?)
+}
+
+/// Whether an earlier StatefulSet has created the claim of a replica with another class.
+///
+/// Admission can change the class of a new claim, and fills in the default. So a claim of the current StatefulSet never differs,
+/// and none with a volume differs from the default.
+pub(crate) fn differs(objects: &PartitionObjects, replica: &ReplicaObjects) -> bool {
+    let Some((set, claim)) = objects.set.as_deref().zip(replica.claim.as_deref()) else { return false };
+    replica.desired
+        && of_claim(claim) != of_set(set)
+        && (of_set(set).is_some() || replica.is_empty())
+        && claim.annotations().contains_key(labels::DATA_OF)
+        && claim.creation_timestamp() < set.creation_timestamp()
+}
+
+/// The first volume of another class that the operator does not move, with the fix.
+pub(crate) fn problem(
+    scope: &Scope,
+    spec: &PartitionGroupSpec,
+    objects: &[PartitionObjects],
+    observed: &[ObservedPartition],
+) -> Option<String> {
+    objects.iter().find_map(|objects| {
+        let replica = objects.replicas.iter().find(|it| differs(objects, it) && !it.is_empty())?;
+        let fix = match replacement::command(scope, objects.id, replica.ordinal, observed) {
+            _ if spec.replicas == 1 => "scale the group to 3 replicas".to_owned(),
+            _ if is_automatic(spec) => return None,
+            Some(command) => format!("replace its member with {command}"),
+            None => "wait until all members are ready".to_owned(),
+        };
+        let (claim, class) = (replica.claim.as_deref()?.name_any(), of_set(objects.set.as_deref()?)?);
+        Some(format!("{claim} does not have the storage class \"{class}\": to move it, {fix}"))
+    })
+}

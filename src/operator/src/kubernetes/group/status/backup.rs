@@ -1,0 +1,59 @@
+//! `spec.backup`: the state of the backup in the status.
+
+use synod_api::conditions::BACKED_UP;
+use synod_api::v1alpha1::{PartitionGroupSpec, PartitionGroupStatus};
+use synod_api::{RestoredFrom, StoreSpec, Verification};
+use synod_controller::internal::backup::status;
+use synod_controller::internal::decide::verification::can_start;
+use synod_proto::admin::v1 as wire;
+
+use super::Report;
+use crate::kubernetes::condition::{NewCondition, merge};
+use crate::kubernetes::group::Context;
+use crate::kubernetes::group::apply::verification;
+use crate::kubernetes::group::observe::reports::ObservedPartition;
+use crate::kubernetes::group::plan::from_backup;
+
+/// Why a store that is a directory cannot be used on Kubernetes.
+pub(crate) fn missing_claim(spec: &PartitionGroupSpec) -> Option<String> {
+    let check = |path: &str, store: &StoreSpec| {
+        (store.directory().is_some() && store.volume_claim_name.is_none()).then(|| {
+            format!(
+                "{path}.volumeClaimName: required for a directory on Kubernetes: name the claim that has it"
+            )
+        })
+    };
+    let of_backup = spec.backup.as_ref().and_then(|it| check("spec.backup.destination", &it.destination));
+    of_backup.or_else(|| check("spec.bootstrap.fromBackup.source", &spec.backup_to_restore()?.source))
+}
+
+/// The status of a group with its backup. Starts a verification if one is due.
+pub(crate) async fn status(context: &Context, report: &Report<'_>) -> PartitionGroupStatus {
+    let Report { scope, group, now, .. } = *report;
+    let (mut status, before) = (report.status(), group.status.as_ref());
+    let restored = from_backup::decided(report.objects);
+    let restored = restored.map(|restore| RestoredFrom::new(restore.id.clone(), restore.time()));
+    status.restored_from = restored.or_else(|| before?.restored_from.clone());
+    if group.spec.backup.is_none() {
+        return status;
+    }
+    let leaders: Vec<_> = report.observed.iter().map(of_leader).collect();
+    let can_start = report.rejected.is_none() && can_start(&group.spec, &leaders);
+    let job = verification::schedule(context, scope, group, can_start, now).await;
+    let earlier = before.and_then(|before| before.backup.as_ref());
+    // A Job that is killed, or cannot reach the store, records nothing there.
+    let of_job = job.as_ref().ok().and_then(Option::as_ref);
+    let of_job = of_job.map(|job| Verification::new(job.started.to_string(), job.problem.clone()));
+    let backup = status::of(&scope.uid, &leaders, of_job, earlier);
+    let restored = status.restored_from.as_ref().map(|it| it.id.as_str());
+    let (is_true, reason, message) = status::condition(&leaders, &backup, job.err(), restored);
+    let condition = NewCondition::new(BACKED_UP, is_true, reason, message);
+    let conditions = before.map_or(&[][..], |before| &before.conditions);
+    status.conditions.extend(merge(conditions, vec![condition], group.metadata.generation, now));
+    status.backup = Some(backup);
+    status
+}
+
+fn of_leader(observed: &ObservedPartition) -> Option<&wire::BackupStatus> {
+    observed.backups.get(&observed.observation.leader()?.0.name)
+}

@@ -1,0 +1,165 @@
+//! Publishes the status of a group and its events.
+
+use std::time::Duration;
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use k8s_openapi::jiff::Timestamp;
+use kube::api::{Patch, PatchParams};
+use kube::runtime::events::{Event, EventType};
+use kube::{Api, Resource as _, ResourceExt as _};
+use serde_json::json;
+use synod_api::conditions::{self, reasons};
+use synod_api::names;
+use synod_api::v1alpha1::{PartitionGroup, PartitionGroupStatus};
+use synod_controller::internal::membership::Step;
+
+use super::{Report, Surroundings, backup, verdict};
+use crate::kubernetes::backoff::jittered;
+use crate::kubernetes::condition::find;
+use crate::kubernetes::group::plan::steps::Plan;
+use crate::kubernetes::group::stages::{Observed, Planned};
+use crate::kubernetes::group::{AFTER_STEP, Context, GroupError, SETTLED, UNSETTLED, status};
+
+impl Observed<'_> {
+    /// The inputs for the status, without the results of writes.
+    pub(crate) fn report<'a>(&'a self, planned: &'a Planned, now: Timestamp) -> Report<'a> {
+        Report {
+            scope: &self.scope,
+            group: self.group,
+            objects: &self.objects,
+            observed: &self.partitions,
+            plans: &planned.plans,
+            certificates: &self.certificates,
+            layout: self.layout.as_ref(),
+            rejected: self.rejected.clone(),
+            kept_volumes: self.kept_volumes.clone(),
+            volume_problem: None,
+            write_error: None,
+            pending: None,
+            surroundings: Surroundings::default(),
+            now,
+        }
+    }
+}
+
+/// Writes the status, and returns the delay until the next reconciliation.
+pub(crate) async fn publish(
+    context: &Context,
+    report: &Report<'_>,
+    planned: &Planned,
+    has_acted: bool,
+) -> Result<Duration, GroupError> {
+    let mut status = backup::status(context, report).await;
+    status.canary.clone_from(&planned.canary);
+    verdict::add(report, &mut status);
+    let is_changing = status.sets.as_ref().is_some_and(|sets| sets.moving > 0)
+        || find(&status.conditions, conditions::RECONCILING).is_some_and(|it| it.status == "True");
+    let is_written = write_status(context, report.group, status).await?;
+    // After a conflict, retry soon: a change that does not affect the spec triggers no reconciliation.
+    Ok(if is_written { delay(has_acted, is_changing, &planned.plans) } else { jittered(UNSETTLED) })
+}
+
+fn delay(acted: bool, is_changing: bool, plans: &[Plan]) -> Duration {
+    let is_settled = |plan: &Plan| plan.step == Step::Nothing && plan.rollout.is_idle();
+    match (acted, !is_changing && plans.iter().all(is_settled)) {
+        (true, _) => AFTER_STEP,
+        (false, false) => jittered(UNSETTLED),
+        (false, true) => jittered(SETTLED),
+    }
+}
+
+/// Writes the status if it has changed, and publishes an event for each changed condition. Returns false, without
+/// writing, if the group was changed or deleted since it was read.
+async fn write_status(
+    context: &Context,
+    group: &PartitionGroup,
+    mut status: PartitionGroupStatus,
+) -> Result<bool, GroupError> {
+    if group.status.as_ref() == Some(&status) {
+        return Ok(true);
+    }
+    // Only `registers` writes this field.
+    status.configurations.clear();
+    let changed = status::changed_conditions(group.status.as_ref(), &status);
+
+    let mut written = apply(context, group, &status).await;
+    // With an older definition, the API server rejects the whole status because of these fields. The group works without them.
+    if matches!(&written, Err(kube::Error::Api(response)) if matches!(response.code, 400 | 422 | 500))
+        && (status.restore.take(), status.progress.take(), status.service.take()) != (None, None, None)
+    {
+        written = apply(context, group, &status).await;
+    }
+    match written {
+        Ok(_) => {}
+        Err(kube::Error::Api(response)) if matches!(response.code, 404 | 409) => return Ok(false),
+        Err(error) => return Err(GroupError::Status(error)),
+    }
+    let recovered = status::recoveries(group.status.as_ref(), &status);
+    let recovered = recovered.into_iter().map(|(partition, survivor)| Event {
+        type_: EventType::Warning,
+        reason: "Recovered".to_owned(),
+        note: Some(format!(
+            "partition {partition} was recovered from member {survivor}, as requested in spec.recovery: writes that \
+             this member did not have are lost"
+        )),
+        action: "Recover".to_owned(),
+        secondary: None,
+    });
+    // `Reconciling` repeats `Ready`.
+    for event in
+        changed.into_iter().filter(|it| it.type_ != conditions::RECONCILING).map(event_of).chain(recovered)
+    {
+        // Events are best effort.
+        if let Err(error) = context.recorder.publish(&event, &group.object_ref(&())).await {
+            tracing::debug!(%error, "cannot publish event");
+        }
+    }
+    Ok(true)
+}
+
+async fn apply(
+    context: &Context,
+    group: &PartitionGroup,
+    status: &PartitionGroupStatus,
+) -> Result<PartitionGroup, kube::Error> {
+    let api: Api<PartitionGroup> =
+        Api::namespaced(context.client.clone(), &group.namespace().unwrap_or_default());
+    // With the version that was read, so that a status from old data does not replace a newer one.
+    let patch = json!({
+        "apiVersion": synod_api::API_VERSION,
+        "kind": PartitionGroup::kind(&()),
+        "metadata": {"resourceVersion": group.resource_version()},
+        "status": status,
+    });
+    let parameters = PatchParams::apply(names::PARTITION_GROUP_FIELD_MANAGER).force();
+    api.patch_status(&group.name_any(), &parameters, &Patch::Apply(&patch)).await
+}
+
+/// The event for a changed condition.
+fn event_of(condition: Condition) -> Event {
+    let should_be_true = matches!(
+        condition.type_.as_str(),
+        conditions::READY
+            | conditions::CERTIFICATES_READY
+            | conditions::ACCESS_CONTROLLED
+            | conditions::BACKED_UP
+    );
+    let is_problem =
+        should_be_true != (condition.status == "True") || condition.reason == reasons::EARLIER_BACKUP;
+    let is_neutral = matches!(condition.type_.as_str(), conditions::PROGRESSING | conditions::PAUSED)
+        || matches!(
+            condition.reason.as_str(),
+            reasons::APPLYING | reasons::MOVING | reasons::RESTORING | reasons::STARTING
+        );
+    Event {
+        type_: if is_problem && !is_neutral { EventType::Warning } else { EventType::Normal },
+        reason: condition.reason,
+        note: Some(status::truncated(&format!(
+            "{} is {}: {}",
+            condition.type_, condition.status, condition.message
+        ))),
+        // Kubernetes merges events that differ only in their note, so the action must differ between conditions.
+        action: format!("Update{}", condition.type_),
+        secondary: None,
+    }
+}
