@@ -1,10 +1,14 @@
 //! Reconciliation of `PartitionGroup` resources.
 //!
 //! ```text
-//!   Found ──adopt──► Observed ──bootstrap──► Planned ──► Written ──► status
-//!   (cache)          (events, Secrets,       (steps that  (objects, steps,
-//!                     pods)                   are safe)    claims)
+//!   observe ──────────► plan ────────────► apply ──────────► status
+//!   objects, events,    the next step of   objects, steps,   conditions,
+//!   reports of pods     each set and       claims            verdict
+//!                       partition
 //! ```
+//!
+//! Each stage is a folder, and adds to one [`GroupState`]: its [node sets](node_set), [partitions](partition) and
+//! [obstacles](obstacle).
 //!
 //! Invariants:
 //! - Decisions are pure functions. Each reconciliation takes at most one step per partition.
@@ -15,12 +19,15 @@
 //! - An invalid spec changes nothing: the group stays available with its previous configuration.
 
 mod apply;
+mod node_set;
 mod observe;
+mod obstacle;
+mod partition;
 mod plan;
 pub(crate) mod registers;
 #[cfg(test)]
 mod simulation;
-mod stages;
+mod state;
 mod status;
 
 use std::fmt::Debug;
@@ -28,20 +35,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
-use k8s_openapi::jiff::Timestamp;
 use kube::runtime::controller::Action as Next;
 use kube::runtime::events::Recorder;
 use kube::{Client, Resource as _, ResourceExt as _};
 use synod_api::v1alpha1::{CommonMetadata, PartitionGroup};
 use synod_api::{REPLICAS_MAX, names};
 use synod_controller::internal::backup::Restores;
-use synod_types::PartitionId;
 
 use self::apply::act::Rejected;
 use self::apply::bootstrap::BootstrapError;
-use self::apply::retention;
-use self::observe::{Found, neighbors, stored_layout};
-use self::status::{Report, Surroundings};
+use self::apply::{Applied, retention};
+use self::node_set::SetId;
+use self::observe::{neighbors, stored_layout};
+use self::obstacle::ObstacleKind;
+use self::state::GroupState;
 use super::ClusterSettings;
 use super::answers::Answers;
 use super::apply::{ApplyError, Writer, api_message};
@@ -190,9 +197,22 @@ impl Scope {
         format!("{}/{}", self.namespace, self.name)
     }
 
+    /// Name of the StatefulSet and the budget of a set.
+    fn set(&self, set: SetId) -> String {
+        names::partition(&self.name, set.namesake())
+    }
+
+    fn pod(&self, set: SetId, ordinal: u32) -> String {
+        names::pod(&self.name, set.namesake(), ordinal)
+    }
+
+    fn claim(&self, set: SetId, ordinal: u32) -> String {
+        names::volume_claim(&self.name, set.namesake(), ordinal)
+    }
+
     /// Name of a Synod node. It includes the namespace, so it is unique in the cluster.
-    fn node(&self, partition: PartitionId, ordinal: u32) -> String {
-        format!("{}/{}", self.namespace, names::pod(&self.name, partition, ordinal))
+    fn node(&self, set: SetId, ordinal: u32) -> String {
+        format!("{}/{}", self.namespace, self.pod(set, ordinal))
     }
 }
 
@@ -213,38 +233,34 @@ pub(crate) async fn reconcile(group: Arc<PartitionGroup>, context: Arc<Context>)
     if matches!(finalizer, Ok(true)) {
         return Ok(Next::requeue(AFTER_STEP));
     }
-    let found = Found::new(&context.cache, neighbors::with_names(&context, &group, scope).await, &group);
-    let with_sets = stored_layout::with_stored_sets(&found.scope, &group, &found.objects);
-    let found = match &with_sets {
-        Some(group) => Found::new(&context.cache, found.scope, group),
-        None => found,
-    };
-    let adopted = found.adopt(&context).await;
+    let scope = neighbors::with_names(&context, &group, scope).await;
+    let mut state = GroupState::find(&context.cache, scope, &group);
+    let with_sets = stored_layout::with_stored_sets(&state.scope, &group, &state.sets);
+    if let Some(group) = &with_sets {
+        state = GroupState::find(&context.cache, state.scope, group);
+    }
+    let adopted = state.adopt(&context).await;
     if matches!(adopted, Ok(true)) {
         return Ok(Next::requeue(AFTER_STEP));
     }
-    let (mut observed, renewed) = found.observe(&context).await;
-    let prepared = match adopted {
-        Ok(_) => observed.bootstrap(&context).await,
+    let renewed = state.observe(&context).await;
+
+    let bootstrapped = match adopted {
+        Ok(_) => state.bootstrap(&context).await,
         Err(error) => Err(error),
     };
-    let planned = observed.plan(&context).await;
-    let written = match prepared {
-        Ok(()) => observed.write(&context, &planned).await,
-        Err(error) => error.into(),
+    state.plan(&context).await;
+
+    let applied = match bootstrapped {
+        Ok(()) => state.apply(&context).await,
+        Err(error) => Applied { has_acted: false, outcome: Err(error) },
     };
-    let volumes = observed.write_volumes(&context).await;
+    let volumes = state.apply_volumes(&context).await;
 
     // No failure prevents the status. It gets the first error in this order.
-    let outcome = written.outcome.and(renewed).and(finalizer).and(volumes.outcome);
-    let report = Report {
-        pending: written.pending,
-        volume_problem: volumes.problem,
-        write_error: outcome.as_ref().err().map(ToString::to_string),
-        surroundings: Surroundings::of(&context.cache, &observed.scope),
-        ..observed.report(&planned, Timestamp::now())
-    };
-    let delay = status::publish::publish(&context, &report, &planned, written.has_acted).await?;
+    let outcome = applied.outcome.and(renewed).and(finalizer).and(volumes);
+    state.obstacles.add(ObstacleKind::WriteFailed, outcome.as_ref().err().map(ToString::to_string));
+    let delay = state.publish(&context, applied.has_acted).await?;
     outcome.map(|()| Next::requeue(delay))
 }
 

@@ -28,9 +28,9 @@ use synod_controller::internal::membership::register::{self, Poller, Verified};
 use tokio::time::{interval, sleep, timeout};
 
 use super::apply::certificates;
-use super::observe::lookup::find_objects;
+use super::observe::lookup::find_sets;
 use super::observe::reports::{Connections, connect};
-use super::plan::sets;
+use super::plan::layout;
 use super::{Context, Scope};
 use crate::kubernetes::cache::GroupQueue;
 
@@ -125,11 +125,12 @@ impl<'a> Register<'a> {
         while let Some(group) = self.cached() {
             let now = Timestamp::now().as_second();
             let certificates = certificates::reconcile(self.context, &self.scope, &group, true, now).await;
-            let objects = find_objects(&self.context.cache, &group);
+            let sets = find_sets(&self.context.cache, &group);
             let connect = |sets| connect(&self.scope, &connections, sets, &certificates);
-            let nodes: Vec<_> = match sets::of(&group) {
-                Some(_) => vec![connect(&objects); objects.len()],
-                None => objects.chunks(1).map(connect).collect(),
+            // For each partition, the nodes that can have a replica.
+            let nodes: Vec<_> = match layout::of(&group) {
+                Some(_) => vec![connect(&sets); group.spec.partitions as usize],
+                None => sets.chunks(1).map(connect).collect(),
             };
             for _ in 0..POLLS_PER_LOOKUP {
                 self.poll(&nodes).await;

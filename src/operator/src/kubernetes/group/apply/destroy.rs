@@ -13,15 +13,14 @@ use serde_json::Value;
 use synod_api::v1alpha1::PartitionGroup;
 use synod_api::{labels, names};
 use synod_controller::internal::membership::Action;
-use synod_types::PartitionId;
 
 use super::retention::unless_changed;
-use crate::kubernetes::group::observe::lookup::{
-    PartitionObjects, ReplicaObjects, belongs_to, has_same_spec,
-};
+use crate::kubernetes::group::node_set::{NodeSet, ReplicaObjects, SetId, has_same_spec};
+use crate::kubernetes::group::observe::lookup::belongs_to;
 use crate::kubernetes::group::observe::pod_state::pod_state;
-use crate::kubernetes::group::plan::guard::{Destruction, Partition, permit};
-use crate::kubernetes::group::plan::sets;
+use crate::kubernetes::group::partition::Partition;
+use crate::kubernetes::group::plan::guard::{Destruction, loses_data, permit};
+use crate::kubernetes::group::state::GroupState;
 use crate::kubernetes::group::{Context, PODS_MAX};
 use crate::kubernetes::pod::Pod;
 
@@ -45,49 +44,66 @@ impl<'a> Destroyer<'a> {
         Api::namespaced(self.client.clone(), &self.group.namespace().unwrap_or_default())
     }
 
-    fn of_partition(self, partition: PartitionId) -> ListParams {
+    fn of_set(self, set: SetId) -> ListParams {
         let group = self.group.name_any();
-        ListParams::default().labels(&format!("{}={group},{}={partition}", labels::GROUP, labels::PARTITION))
+        ListParams::default().labels(&format!("{}={group},{}={set}", labels::GROUP, labels::PARTITION))
     }
 
-    /// The objects with the current pods and claims. `None` if the spec of the group or of the StatefulSet has changed. The
+    /// The set with its current pods and claims. `None` if the spec of the group or of the StatefulSet has changed. The
     /// operator might just have reverted an edit of its template: then the pods are not outdated.
-    async fn current(self, objects: &PartitionObjects) -> Result<Option<PartitionObjects>, kube::Error> {
-        let Some(set) = objects.set.as_deref() else { return Ok(None) };
-        let (name, of_partition) = (self.group.name_any(), self.of_partition(objects.id));
+    async fn current(self, set: &NodeSet) -> Result<Option<NodeSet>, kube::Error> {
+        let Some(stateful_set) = set.stateful_set.as_deref() else { return Ok(None) };
+        let name = self.group.name_any();
+        let of_set = self.of_set(set.id);
         let group = self.api::<PartitionGroup>().get_metadata(&name).await?.metadata;
         let is_same =
             (&group.uid, group.generation) == (&self.group.metadata.uid, self.group.metadata.generation);
-        if !is_same || !has_same_spec(&self.api::<StatefulSet>().get(&set.name_any()).await?, set) {
+        if !is_same
+            || !has_same_spec(&self.api::<StatefulSet>().get(&stateful_set.name_any()).await?, stateful_set)
+        {
             return Ok(None);
         }
-        let pods = self.api::<Pod>().list(&of_partition).await?.items;
-        let claims = self.api::<PersistentVolumeClaim>().list(&of_partition).await?.items;
-        let mut objects = objects.clone();
-        for ReplicaObjects { ordinal, pod, claim, gives_up_volume, .. } in &mut objects.replicas {
-            let (pod_name, claim_name) =
-                (names::pod(&name, objects.id, *ordinal), names::volume_claim(&name, objects.id, *ordinal));
+        let pods = self.api::<Pod>().list(&of_set).await?.items;
+        let claims = self.api::<PersistentVolumeClaim>().list(&of_set).await?.items;
+        let mut set = set.clone();
+        for ReplicaObjects { ordinal, pod, claim, gives_up_volume, .. } in &mut set.replicas {
+            let pod_name = names::pod(&name, set.id.namesake(), *ordinal);
+            let claim_name = names::volume_claim(&name, set.id.namesake(), *ordinal);
             *pod = pods.iter().find(|it| it.name_any() == pod_name).cloned().map(Arc::new);
             let current = claims.iter().find(|it| it.name_any() == claim_name);
             *gives_up_volume &= current.and_then(|it| it.uid()) == claim.as_ref().and_then(|it| it.uid());
             *claim = current.cloned().map(Arc::new);
         }
-        Ok(Some(objects))
+        Ok(Some(set))
+    }
+
+    /// All sets of the group, of which those that `is_concerned` selects are [current](Self::current).
+    async fn current_sets(
+        self,
+        state: &GroupState<'_>,
+        is_concerned: impl Fn(SetId) -> bool,
+    ) -> Result<Option<Vec<NodeSet>>, kube::Error> {
+        let mut sets = state.sets.clone();
+        for set in sets.iter_mut().filter(|set| is_concerned(set.id)) {
+            let Some(current) = self.current(set).await? else { return Ok(None) };
+            *set = current;
+        }
+        Ok(Some(sets))
     }
 
     /// Whether a membership action can be executed.
-    pub(crate) async fn permits(self, partition: Partition<'_>, action: &Action) -> bool {
-        let is_safe = |partition| permit(Destruction::Action(partition, action)).is_ok();
-        if !partition.loses_data(action) {
-            return is_safe(partition);
+    pub(crate) async fn permits(
+        self,
+        state: &GroupState<'_>,
+        partition: &Partition,
+        action: &Action,
+    ) -> bool {
+        let is_safe = |guard| permit(Destruction::Action(guard, partition, action)).is_ok();
+        if !loses_data(partition, action) {
+            return is_safe(state.guard());
         }
-        let (id, mut sets) = (partition.objects.id, partition.sets.to_vec());
-        for set in sets.iter_mut().filter(|set| sets::is_on(id, partition.observed, set.id)) {
-            let Ok(Some(current)) = self.current(set).await else { return false };
-            *set = current;
-        }
-        let objects = sets.iter().find(|set| set.id == id).unwrap_or(partition.objects);
-        is_safe(Partition { objects, sets: &sets, ..partition })
+        let Ok(Some(sets)) = self.current_sets(state, |set| partition.is_on(set)).await else { return false };
+        is_safe(state.guard_with(&sets))
     }
 
     /// Removes a pod if it has not changed since it was observed, and returns whether it has. Its StatefulSet creates a new one.
@@ -97,20 +113,22 @@ impl<'a> Destroyer<'a> {
     /// nothing, and the budget would keep a partition without ready pods as it is.
     pub(crate) async fn replace_pod(
         self,
-        partition: Partition<'_>,
+        state: &GroupState<'_>,
+        known: &NodeSet,
         ordinal: u32,
         is_running: bool,
     ) -> Result<bool, kube::Error> {
-        let Some(objects) = &self.current(partition.objects).await? else { return Ok(false) };
-        let pod = partition.objects.replica(ordinal).and_then(|replica| replica.pod.as_deref());
-        let Some((pod, replica)) = pod.zip(objects.replica(ordinal)) else { return Ok(false) };
+        let Some(sets) = &self.current_sets(state, |set| set == known.id).await? else { return Ok(false) };
+        let Some(set) = known.id.find(sets) else { return Ok(false) };
+        let pod = known.replica(ordinal).and_then(|replica| replica.pod.as_deref());
+        let Some((pod, replica)) = pod.zip(set.replica(ordinal)) else { return Ok(false) };
         // An eviction that fails its precondition would still use up the budget, for two minutes.
         let has_changed = replica.pod.as_deref().and_then(Pod::resource_version) != pod.resource_version();
-        if has_changed || permit(Destruction::Pod(Partition { objects, ..partition }, ordinal)).is_err() {
+        if has_changed || permit(Destruction::Pod(state.guard_with(sets), set, ordinal)).is_err() {
             return Ok(false);
         }
         if let Some(claim) = replica.claim.as_deref()
-            && pod_state(partition.scope, objects, replica).needs_new_claim
+            && pod_state(&state.scope, set, replica).needs_new_claim
         {
             // The claim goes first, or the next pod would use it. So make sure that the pod can follow.
             self.remove_pod(pod, is_running, true).await?;
@@ -139,24 +157,25 @@ impl<'a> Destroyer<'a> {
         api.create_subresource("eviction", &name, &parameters, &eviction).await.map(|_: Value| ())
     }
 
-    /// Deletes the claims from an ordinal on, as far as the guard permits. Kubernetes keeps a claim until its pod is gone.
-    /// Returns false if the spec has changed.
-    pub(crate) async fn delete_claims_from(
+    /// Deletes the claims of the pods that a set no longer needs, as far as the guard permits. Kubernetes keeps a claim until its pod
+    /// is gone. Returns false if the spec has changed.
+    pub(crate) async fn delete_unneeded_claims(
         self,
-        partition: Partition<'_>,
-        first: u32,
+        state: &GroupState<'_>,
+        known: &NodeSet,
     ) -> Result<bool, kube::Error> {
-        let permitted = |objects: &PartitionObjects| -> Vec<_> {
-            let unneeded = objects.replicas.iter().filter(|it| it.ordinal >= first && !it.is_claim_deleted());
-            let partition = Partition { objects, ..partition };
-            let permitted = unneeded.filter(|it| permit(Destruction::Claim(partition, it.ordinal)).is_ok());
+        let permitted = |sets: &[NodeSet]| -> Vec<_> {
+            let Some(set) = known.id.find(sets) else { return Vec::new() };
+            let unneeded = set.replicas.iter().filter(|it| it.ordinal >= set.pods && !it.is_claim_deleted());
+            let permitted = unneeded
+                .filter(|it| permit(Destruction::Claim(state.guard_with(sets), set, it.ordinal)).is_ok());
             permitted.filter_map(|replica| replica.claim.clone()).collect()
         };
-        if permitted(partition.objects).is_empty() {
+        if permitted(&state.sets).is_empty() {
             return Ok(true);
         }
-        let Some(objects) = self.current(partition.objects).await? else { return Ok(false) };
-        for claim in permitted(&objects) {
+        let Some(sets) = self.current_sets(state, |set| set == known.id).await? else { return Ok(false) };
+        for claim in permitted(&sets) {
             self.delete_claim(&claim).await?;
         }
         Ok(true)
@@ -173,19 +192,21 @@ impl<'a> Destroyer<'a> {
     /// Deletes the claims of a group that is being deleted, as far as the guard permits. The group must have just been read.
     pub(crate) async fn delete_all_claims(self) -> Result<(), kube::Error> {
         let Self { group, .. } = self;
-        let (name, uid) = (group.name_any(), group.uid().unwrap_or_default());
-        for partition in (0..group.spec.partitions).map(PartitionId) {
+        let name = group.name_any();
+        let uid = group.uid().unwrap_or_default();
+        for set in (0..group.spec.partitions).map(SetId) {
             // Kubernetes removes the finalizer `orphan` after the owner references.
-            let set = self.api::<StatefulSet>().get_metadata_opt(&names::partition(&name, partition)).await?;
+            let found =
+                self.api::<StatefulSet>().get_metadata_opt(&names::partition(&name, set.namesake())).await?;
             let is_orphaned = crate::kubernetes::finalizer::has(group, "orphan")
-                || set.is_some_and(|set| !belongs_to(&set, &uid));
+                || found.is_some_and(|found| !belongs_to(&found, &uid));
             let is_own = |claim: &PersistentVolumeClaim| {
                 (0..PODS_MAX)
-                    .any(|ordinal| claim.name_any() == names::volume_claim(&name, partition, ordinal))
+                    .any(|ordinal| claim.name_any() == names::volume_claim(&name, set.namesake(), ordinal))
             };
-            for claim in &self.api().list(&self.of_partition(partition)).await?.items {
+            for claim in &self.api().list(&self.of_set(set)).await?.items {
                 if is_own(claim)
-                    && permit(Destruction::ClaimOfGroup { group, partition, claim, is_orphaned }).is_ok()
+                    && permit(Destruction::ClaimOfGroup { group, set, claim, is_orphaned }).is_ok()
                 {
                     self.delete_claim(claim).await?;
                 }

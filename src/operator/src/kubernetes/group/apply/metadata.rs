@@ -9,17 +9,16 @@ use kube::runtime::reflector::{ObjectRef, Store};
 use kube::{Api, ResourceExt as _};
 use serde_json::{Value, json};
 use synod_api::names;
-use synod_api::v1alpha1::{PartitionGroup, StorageSpec};
+use synod_api::v1alpha1::StorageSpec;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::act::Task;
 use super::retention::{has_data_of, unless_changed};
 use super::volumes;
 use crate::kubernetes::apply::{APPLIED, ApplyError, NamespacedObject, Writer};
 use crate::kubernetes::cache::Cache;
 use crate::kubernetes::common_metadata;
 use crate::kubernetes::group::observe::stored_layout::StoredLayout;
-use crate::kubernetes::group::plan::guard::Partition;
+use crate::kubernetes::group::state::GroupState;
 
 const FIELD_MANAGER: &str = "synod-claim-metadata";
 
@@ -27,27 +26,33 @@ const FIELD_MANAGER: &str = "synod-claim-metadata";
 pub(crate) async fn apply(
     writer: &mut Writer<'_>,
     cache: &Cache,
-    group: &PartitionGroup,
-    tasks: &[Task<'_>],
+    state: &GroupState<'_>,
 ) -> Result<(), ApplyError> {
-    let (name, of_claims) = (group.name_any(), volumes::common_metadata(&group.spec));
+    let GroupState { scope, group, sets, partitions, .. } = state;
+    let name = group.name_any();
+    let of_claims = volumes::common_metadata(&group.spec);
     for secret in [names::ca_secret(&name), names::admin_secret(&name), names::etcd_client_secret(&name)] {
         update(writer, &cache.secrets, &secret).await?;
     }
-    for task in tasks {
-        let Partition { scope, objects, partitions, .. } = task.partition;
-        update(writer, &cache.secrets, &names::tls_secret(&name, objects.id)).await?;
-        update(writer, &cache.configurations, &names::partition(&name, objects.id)).await?;
+    for partition in partitions {
+        update(writer, &cache.configurations, &names::partition(&name, partition.id)).await?;
+    }
+    for objects in sets {
+        update(writer, &cache.secrets, &names::tls_secret(&name, objects.id.namesake())).await?;
         let layout = StoredLayout::current(group, objects, partitions).filter(|_| !writer.is_dry_run);
-        let is_replaced =
-            objects.set.as_deref().is_some_and(|set| !volumes::has_current_template(set, &group.spec));
+        let is_replaced = objects
+            .stateful_set
+            .as_deref()
+            .is_some_and(|set| !volumes::has_current_template(set, &group.spec));
         for replica in &objects.replicas {
             // Kubernetes gives the pods to the next StatefulSet. A policy can deny that update of a pod without the labels.
             if let Some(pod) = replica.pod.as_deref().filter(|_| is_replaced) {
                 merge(writer, pod, common_metadata::additions(&pod.metadata, &scope.common)).await?;
             }
-            let Some(claim) =
-                replica.claim.as_deref().filter(|it| objects.set.is_some() && has_data_of(it, scope))
+            let Some(claim) = replica
+                .claim
+                .as_deref()
+                .filter(|it| objects.stateful_set.is_some() && has_data_of(it, scope))
             else {
                 continue;
             };

@@ -1,4 +1,4 @@
-//! Stores the bootstrap configurations, writes the objects and the claims, and executes the planned steps.
+//! The stage `apply`: stores the bootstrap configurations, writes the objects and the claims, and executes the planned steps.
 
 pub(crate) mod act;
 pub(crate) mod bootstrap;
@@ -20,22 +20,29 @@ use self::bootstrap::BootstrapStore;
 use self::destroy::Destroyer;
 use self::objects::Writes;
 use super::observe::pod_state;
+use super::obstacle::ObstacleKind;
 use super::plan::from_backup::{self, FromBackup};
-use super::plan::{limits, plan_all};
-use super::stages::{Observed, Planned, Written, WrittenVolumes};
+use super::plan::limits;
+use super::state::GroupState;
 use super::status::generation;
 use super::{Context, GroupError, owner};
 
-impl Observed<'_> {
+/// The result of writing the objects and executing the steps.
+pub(crate) struct Applied {
+    /// Whether a step was taken.
+    pub(crate) has_acted: bool,
+    pub(crate) outcome: Result<(), GroupError>,
+}
+
+impl GroupState<'_> {
     /// Decides on the bootstrap configuration of new partitions and stores it. If the configuration of a running partition
     /// was deleted, this stores one without initial members, so that the partition is never bootstrapped again.
     pub(crate) async fn bootstrap(&mut self, context: &Context) -> Result<(), GroupError> {
         if self.is_read_only() {
             return Ok(());
         }
-        let (scope, group, objects, observed) =
-            (&self.scope, self.group, &mut self.objects, &self.partitions);
-        let plans = plan_all(scope, group, objects, observed);
+        self.plan_members();
+        let Self { scope, group, sets, partitions, layout, .. } = self;
         let owner = owner(group);
         let store = BootstrapStore {
             client: &context.client,
@@ -44,27 +51,24 @@ impl Observed<'_> {
             owner: &owner,
             common: &scope.common,
         };
-        let (spec, restores) = (&group.spec, FromBackup::new(context, scope, group));
-        let (mut restore, mut has_begun) =
-            (from_backup::decided(objects).cloned(), from_backup::has_begun(objects));
-        let limits: Vec<_> =
-            observed.iter().map(|it| limits::limits(spec, objects, &it.observation)).collect();
-        let holds_level = objects.iter().any(pod_state::changes_image);
-        let unchanged = if has_begun { Vec::new() } else { objects.clone() };
-        for (((partition, plan), observed), limits) in objects.iter_mut().zip(plans).zip(observed).zip(limits)
-        {
-            let has_leader = observed.observation.leader().is_some();
-            let members = match plan.step {
-                Step::Bootstrap { initial_members } => initial_members,
-                _ if partition.bootstrap_configuration == Ok(None) && has_leader => Vec::new(),
+        let spec = &group.spec;
+        let restores = FromBackup::new(context, scope, group);
+        let mut restore = from_backup::decided(partitions).cloned();
+        let mut has_begun = from_backup::has_begun(partitions);
+        let holds_level = sets.iter().any(pod_state::changes_image);
+        for partition in partitions {
+            let has_leader = partition.observation.leader().is_some();
+            let members = match &partition.step {
+                Step::Bootstrap { initial_members } => initial_members.clone(),
+                _ if partition.configuration == Ok(None) && has_leader => Vec::new(),
                 _ => continue,
             };
             let decides = !has_leader && decide::bootstrap::needs_decision(spec, restore.as_ref(), has_begun);
             if decides {
-                let restoring = restores.of(partition.id, observed);
-                let check = |restore: &Restore| limits::restore_problem(group, &unchanged, restore);
+                let restoring = restores.of(partition);
+                let check = |restore: &Restore| limits::restore_problem(group, sets, restore);
                 let Some(start) = restoring.decide_checked(spec, &members, check).await else {
-                    if let Some((layout, refusal)) = self.layout.as_mut().zip(restoring.refusal()) {
+                    if let Some((layout, refusal)) = layout.as_mut().zip(restoring.refusal()) {
                         from_backup::ask_for_sets(layout, spec, refusal);
                     }
                     continue;
@@ -72,55 +76,58 @@ impl Observed<'_> {
                 restore = start.restore;
             }
             let now_ms = u64::try_from(Timestamp::now().as_millisecond()).unwrap_or(0);
+            let limits = limits::limits(spec, sets, &partition.observation);
 
             let new = decide::bootstrap::configuration(spec, &members, &limits, restore.as_ref(), now_ms)?;
-            let new = if holds_level { new } else { new.with_first_level(spec, &observed.observation) };
+            let new = if holds_level { new } else { new.with_first_level(spec, &partition.observation) };
             let stored = store.create_or_read(partition.id, &new).await?;
             // Another operator might have decided first.
-            (restore, has_begun) = (stored.restore.clone().or(restore.filter(|_| !decides)), true);
-            partition.bootstrap_configuration = Ok(Some(stored));
+            restore = stored.restore.clone().or(restore.filter(|_| !decides));
+            has_begun = true;
+            partition.configuration = Ok(Some(stored));
         }
         Ok(())
     }
 
     /// Writes the objects that differ, then executes the steps. For a paused or rejected spec, it only finds out what is pending.
-    pub(crate) async fn write(&self, context: &Context, planned: &Planned) -> Written {
-        let Self { ref scope, group, ref certificates, can_create_sets, .. } = *self;
-        let tasks = &self.tasks(planned);
-        let writes = Writes { context, scope, group, tasks, certificates, can_create_sets };
+    pub(crate) async fn apply(&mut self, context: &Context) -> Applied {
+        let writes = Writes { context, state: self };
         let unknown = || Some("an object".to_owned());
         let (differed, acted) = if self.is_read_only() {
             // An object that cannot be compared does not match.
-            let compared = if generation::was_applied(group) { Ok(None) } else { writes.compare().await };
+            let compared =
+                if generation::was_applied(self.group) { Ok(None) } else { writes.compare().await };
             let ended = writes.end_exemptions().await.map_err(GroupError::from);
             (ended.map(|()| compared.unwrap_or_else(|_| unknown())), Ok(false))
         } else {
             // Execute the plans even if an object could not be written.
-            (writes.write().await, act::act(writes.destroyer(), tasks).await)
+            (writes.write().await, act::act(self, Destroyer::new(context, self.group)).await)
         };
         let pending = match differed.as_ref().map_or_else(|_| unknown(), Clone::clone) {
             Some(object) => Some(format!("{object} does not match the spec yet")),
-            None => generation::pending(scope, group, tasks),
+            None => generation::pending(self),
         };
-        Written {
+        self.obstacles.add(ObstacleKind::Pending, pending);
+        Applied {
             has_acted: matches!(acted, Ok(true)),
-            pending,
             outcome: differed.and(acted.map(drop).map_err(GroupError::from)),
         }
     }
 
     /// Deletes, releases and expands claims, as `spec.storage` requires.
-    pub(crate) async fn write_volumes(&self, context: &Context) -> WrittenVolumes {
-        let (Self { scope, group, objects, partitions, .. }, is_read_only) = (self, self.is_read_only());
+    pub(crate) async fn apply_volumes(&mut self, context: &Context) -> Result<(), GroupError> {
         let released = async {
-            if !is_read_only {
-                retention::delete_leftovers(Destroyer::new(context, group), scope, objects).await?;
+            if !self.is_read_only() {
+                retention::delete_leftovers(Destroyer::new(context, self.group), &self.scope, &self.sets)
+                    .await?;
             }
-            retention::release_claims(context, scope, objects, is_read_only, self.kept_volumes.is_some())
-                .await
+            retention::release_claims(context, self).await
         };
         let outcome = released.await.map_err(GroupError::Claim);
-        let resize = volumes::resize(&context.client, scope, objects, partitions, &group.spec.storage.size);
-        WrittenVolumes { problem: if is_read_only { None } else { resize.await }, outcome }
+        if !self.is_read_only() {
+            let problem = volumes::resize(&context.client, self).await;
+            self.obstacles.add(ObstacleKind::VolumeNotExpanded, problem);
+        }
+        outcome
     }
 }

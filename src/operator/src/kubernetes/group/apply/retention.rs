@@ -15,7 +15,8 @@ use synod_api::{VolumePolicy, labels, names};
 
 use super::destroy::Destroyer;
 use crate::kubernetes::finalizer;
-use crate::kubernetes::group::observe::lookup::PartitionObjects;
+use crate::kubernetes::group::node_set::NodeSet;
+use crate::kubernetes::group::state::GroupState;
 use crate::kubernetes::group::{Context, PODS_MAX, Scope};
 
 const FINALIZER: &str = "synod.dev/delete-volumes";
@@ -64,29 +65,26 @@ fn groups(context: &Context, group: &PartitionGroup) -> Api<PartitionGroup> {
 
 /// Removes the owners that earlier releases have given the claims of the group, also to those that were retained without a pod.
 ///
-/// `has_other_data`: the volumes have the data of another group. The status then advises to delete this group, so it no longer
-/// marks them as its own.
-pub(crate) async fn release_claims(
-    context: &Context,
-    scope: &Scope,
-    partitions: &[PartitionObjects],
-    is_read_only: bool,
-    has_other_data: bool,
-) -> Result<(), kube::Error> {
+/// If the volumes have the data of another group, the status advises to delete this group. So it no longer marks them as its own.
+pub(crate) async fn release_claims(context: &Context, state: &GroupState<'_>) -> Result<(), kube::Error> {
+    let scope = &state.scope;
     let api: Api<PersistentVolumeClaim> = Api::namespaced(context.client.clone(), &scope.namespace);
-    for objects in partitions {
+    for set in &state.sets {
         // Without a StatefulSet, the user might still have to decide about the claims of a deleted group.
-        let Some(set) = objects.set.as_deref() else { continue };
+        let Some(stateful_set) = set.stateful_set.as_deref() else { continue };
         // Until the operator has changed the policy of a StatefulSet from an earlier release, Kubernetes adds it again.
         let is_unwanted = |it: &OwnerReference| {
-            it.uid == scope.uid || (!is_read_only && Some(&it.uid) == set.meta().uid.as_ref())
+            it.uid == scope.uid
+                || (!state.is_read_only() && Some(&it.uid) == stateful_set.meta().uid.as_ref())
         };
+        let has_other_data = state.obstacles.kept_volumes().is_some()
+            && state.partitions.iter().any(|it| it.id == set.id.namesake() && it.configuration == Ok(None));
         for ordinal in 0..PODS_MAX {
-            let name = names::volume_claim(&scope.name, objects.id, ordinal);
+            let name = scope.claim(set.id, ordinal);
             let claim = context.cache.claims.get(&ObjectRef::new(&name).within(&scope.namespace));
             let Some(claim) = claim.filter(|claim| has_data_of(claim, scope)) else { continue };
             let is_marked = claim.annotations().get(labels::DATA_OF) == Some(&scope.uid);
-            let is_mismarked = is_marked && has_other_data && objects.bootstrap_configuration == Ok(None);
+            let is_mismarked = is_marked && has_other_data;
             let mut owners = claim.owner_references().to_vec();
             owners.retain(|it| !is_unwanted(it));
             if owners.len() == claim.owner_references().len() && !is_mismarked {
@@ -108,10 +106,9 @@ pub(crate) async fn release_claims(
 pub(crate) async fn delete_leftovers(
     destroyer: Destroyer<'_>,
     scope: &Scope,
-    partitions: &[PartitionObjects],
+    sets: &[NodeSet],
 ) -> Result<(), kube::Error> {
-    let replicas =
-        partitions.iter().filter(|objects| objects.set.is_none()).flat_map(|objects| &objects.replicas);
+    let replicas = sets.iter().filter(|set| set.stateful_set.is_none()).flat_map(|set| &set.replicas);
     let claims: Vec<_> = replicas.filter_map(|replica| replica.claim.as_deref()).collect();
     for claim in claims.into_iter().filter(|claim| !has_data_of(claim, scope)) {
         destroyer.delete_leftover(claim).await?;

@@ -16,9 +16,8 @@ use crate::kubernetes::apply::{ApplyError, api_message};
 use crate::kubernetes::common_metadata;
 use crate::kubernetes::difference::thousandths;
 use crate::kubernetes::group::Scope;
-use crate::kubernetes::group::observe::lookup::PartitionObjects;
-use crate::kubernetes::group::observe::reports::ObservedPartition;
 use crate::kubernetes::group::plan::{replacement, storage_class};
+use crate::kubernetes::group::state::GroupState;
 
 /// Types of the conditions that Kubernetes sets while it retries a failed expansion.
 const EXPANSION_FAILED: [&str; 2] = ["ControllerResizeError", "NodeResizeError"];
@@ -53,17 +52,13 @@ pub(crate) fn has_current_template(set: &StatefulSet, spec: &PartitionGroupSpec)
 }
 
 /// Requests `size` for all volumes that can have it. Returns the first problem, with the fix.
-pub(crate) async fn resize(
-    client: &Client,
-    scope: &Scope,
-    objects: &[PartitionObjects],
-    observed: &[ObservedPartition],
-    size: &str,
-) -> Option<String> {
+pub(crate) async fn resize(client: &Client, state: &GroupState<'_>) -> Option<String> {
+    let GroupState { scope, group, sets, partitions, .. } = state;
+    let size = &group.spec.storage.size;
     let api: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), &scope.namespace);
     let mut problem = None;
-    for partition in objects {
-        for replica in &partition.replicas {
+    for set in sets {
+        for replica in &set.replicas {
             // An unbound claim cannot be changed.
             let Some(claim) = replica.claim_in("Bound") else { continue };
             let failure = if needs_request(claim, size) {
@@ -80,8 +75,8 @@ pub(crate) async fn resize(
             if problem.is_none()
                 && let Some(why) = failure
             {
-                let has_size = partition.set.as_deref().is_some_and(|set| creates_claims_of(set, size));
-                let replace = replacement::command(scope, partition.id, replica.ordinal, observed);
+                let has_size = set.stateful_set.as_deref().is_some_and(|it| creates_claims_of(it, size));
+                let replace = replacement::command(scope, set.id, replica.ordinal, partitions);
                 problem = Some(describe(claim, size, &why, replace.filter(|_| has_size)));
             }
         }

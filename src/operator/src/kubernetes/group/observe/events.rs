@@ -12,10 +12,10 @@ use k8s_openapi::jiff::Timestamp;
 use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt as _};
 use parking_lot::Mutex;
-use synod_api::names;
 use tokio::time::Instant;
 
-use super::lookup::PartitionObjects;
+use super::warning::Warning;
+use crate::kubernetes::group::node_set::NodeSet;
 use crate::kubernetes::group::{ETCD_TLS_VOLUME, Scope};
 use crate::kubernetes::pod::Pod;
 
@@ -128,23 +128,18 @@ enum Subject {
 
 /// Adds the warning event to each replica that waits for its pod, its volume or a Secret. If events cannot be
 /// listed, the status is reported without them.
-pub(crate) async fn add_warnings(
-    client: &Client,
-    events: &EventCache,
-    scope: &Scope,
-    objects: &mut [PartitionObjects],
-) {
-    for partition in objects {
-        let Some(set) = &partition.set else { continue };
-        for replica in &mut partition.replicas {
-            let name = names::pod(&scope.name, partition.id, replica.ordinal);
+pub(crate) async fn add_warnings(client: &Client, events: &EventCache, scope: &Scope, sets: &mut [NodeSet]) {
+    for set in sets {
+        let Some(stateful_set) = &set.stateful_set else { continue };
+        for replica in &mut set.replicas {
+            let name = scope.pod(set.id, replica.ordinal);
             let subject = match (&replica.pod, replica.claim_in("Pending")) {
-                (None, _) => Subject::Pod { set: set.name_any(), pod: name },
+                (None, _) => Subject::Pod { set: stateful_set.name_any(), pod: name },
                 (_, Some(claim)) => Subject::Claim(claim.name_any()),
                 (Some(pod), None) if can_wait_for_etcd_secret(pod) => Subject::EtcdSecret(name),
                 _ => continue,
             };
-            replica.warning = newest_warning(client, events, scope, &subject).await;
+            replica.warning = newest_warning(client, events, scope, &subject).await.map(Warning::new);
         }
     }
 }
@@ -194,10 +189,9 @@ fn time(event: &Event) -> Option<Timestamp> {
 #[cfg(test)]
 mod tests {
     use serde_json::{Value, from_value, json};
-    use synod_types::PartitionId;
 
     use super::*;
-    use crate::kubernetes::group::observe::lookup::ReplicaObjects;
+    use crate::kubernetes::group::node_set::{ReplicaObjects, SetId};
 
     fn event(second: i64, is_warning: bool, message: &str) -> ObjectEvent {
         ObjectEvent {
@@ -261,19 +255,13 @@ mod tests {
         };
         // The first pod is not scheduled, so its event is about an earlier pod with that name.
         let pods = (0..).zip([pending("a-p0-0", None), pending("a-p0-1", Some("m")), None]);
-        let mut objects = [PartitionObjects {
-            id: PartitionId(0),
-            set: Some(Arc::new(from_value(json!({"metadata": {"name": "a-p0"}})).unwrap())),
-            replicas: pods
-                .map(|(ordinal, pod)| ReplicaObjects { ordinal, pod, ..Default::default() })
-                .collect(),
-            bootstrap_configuration: Ok(None),
-            replaces_in_place: false,
-            spares: None,
-        }];
+        let stateful_set = Arc::new(from_value(json!({"metadata": {"name": "a-p0"}})).unwrap());
+        let replicas = pods.map(|(ordinal, pod)| ReplicaObjects { ordinal, pod, ..Default::default() });
+        let mut sets = [NodeSet::new(SetId(0), Some(stateful_set), replicas.collect())];
         let scope = Scope { namespace: "default".into(), name: "a".into(), ..Scope::default() };
-        add_warnings(&client(&events, Duration::ZERO), &EventCache::default(), &scope, &mut objects).await;
-        let warnings: Vec<_> = objects[0].replicas.iter().map(|replica| replica.warning.as_deref()).collect();
+        add_warnings(&client(&events, Duration::ZERO), &EventCache::default(), &scope, &mut sets).await;
+        let warnings: Vec<_> =
+            sets[0].replicas.iter().map(|replica| Some(replica.warning.as_ref()?.message.as_str())).collect();
         let secret = "pod a-p0-1: cannot mount etcd-tls: check spec.etcd.tlsSecretName";
         assert_eq!(warnings, [None, Some(secret), Some(quota)]);
     }

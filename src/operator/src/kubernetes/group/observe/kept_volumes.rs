@@ -8,32 +8,36 @@
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::ResourceExt as _;
+use synod_api::labels;
 use synod_api::v1alpha1::{PartitionGroup, PartitionGroupSpec, ProtocolSpec};
-use synod_api::{labels, names};
 use synod_controller::internal::membership::{Node, Replica};
 use synod_proto::admin::v1::StoredReplica;
-use synod_types::PartitionId;
 
-use super::lookup::{PartitionObjects, was_never_bound};
-use super::reports::ObservedPartition;
 use crate::kubernetes::group::Scope;
+use crate::kubernetes::group::node_set::{NodeSet, SetId, was_never_bound};
+use crate::kubernetes::group::partition::Partition;
 use crate::kubernetes::group::plan::from_backup;
 
 /// How to start empty without a loss of data.
 const START_EMPTY: &str = "to start empty, use another name for the group";
 
-/// Whether a new StatefulSet could use the claims of a partition.
-pub(crate) fn has_own_claims(scope: &Scope, objects: &PartitionObjects, spec: &PartitionGroupSpec) -> bool {
-    let mut claims = objects.replicas.iter().filter_map(|replica| replica.claim.as_deref());
+/// Whether a new StatefulSet could use the claims of a set.
+pub(crate) fn has_own_claims(scope: &Scope, set: &NodeSet, spec: &PartitionGroupSpec) -> bool {
+    let mut claims = set.replicas.iter().filter_map(|replica| replica.claim.as_deref());
     claims.all(|it| {
         problem(scope, it, spec.partitions).or_else(|| protocol_problem(it, &spec.protocol)).is_none()
     })
 }
 
 /// With `spec.backup.restoreIfExists`: the UID of the deleted group whose kept volumes a new one finds. They are newer than its backup.
-pub(crate) fn returning_data(group: &PartitionGroup, objects: &[PartitionObjects]) -> Option<String> {
-    let is_new = objects.iter().all(|it| it.set.is_none() && it.bootstrap_configuration == Ok(None));
-    let claims = objects.iter().flat_map(|it| &it.replicas).filter_map(|replica| replica.claim.as_deref());
+pub(crate) fn returning_data(
+    group: &PartitionGroup,
+    sets: &[NodeSet],
+    partitions: &[Partition],
+) -> Option<String> {
+    let is_new = sets.iter().all(|it| it.stateful_set.is_none())
+        && partitions.iter().all(|it| it.configuration == Ok(None));
+    let claims = sets.iter().flat_map(|it| &it.replicas).filter_map(|replica| replica.claim.as_deref());
     let kept = claims.filter(|claim| !is_going(claim) && !was_never_bound(claim));
     let mut owners = kept.filter_map(|claim| claim.annotations().get(labels::DATA_OF));
     let first = owners.next().filter(|_| is_new && takes_what_exists(&group.spec))?;
@@ -41,13 +45,9 @@ pub(crate) fn returning_data(group: &PartitionGroup, objects: &[PartitionObjects
 }
 
 /// With `spec.backup.restoreIfExists`: whether all kept volumes have turned out to be empty, as after a loss during a restore.
-pub(crate) fn backup_stands_in(
-    spec: &PartitionGroupSpec,
-    objects: &[PartitionObjects],
-    observed: &[ObservedPartition],
-) -> bool {
-    let mut nodes = observed.iter().flat_map(|it| &it.observation.nodes).filter(|node| node.desired);
-    takes_what_exists(spec) && (from_backup::decided(objects).is_some() || nodes.all(is_empty))
+pub(crate) fn backup_stands_in(spec: &PartitionGroupSpec, partitions: &[Partition]) -> bool {
+    let mut nodes = partitions.iter().flat_map(|it| &it.observation.nodes).filter(|node| node.desired);
+    takes_what_exists(spec) && (from_backup::decided(partitions).is_some() || nodes.all(is_empty))
 }
 
 fn takes_what_exists(spec: &PartitionGroupSpec) -> bool {
@@ -66,63 +66,59 @@ fn is_going(claim: &PersistentVolumeClaim) -> bool {
 }
 
 /// A node that has not yet reported what is on its volume, whose claim does not say it. That can be the data of any partition.
-pub(crate) fn unknown_volume(
-    scope: &Scope,
-    objects: &[PartitionObjects],
-    observed: &[ObservedPartition],
-) -> Option<String> {
+pub(crate) fn unknown_volume(scope: &Scope, sets: &[NodeSet]) -> Option<String> {
     let is_unmarked = |claim: &PersistentVolumeClaim| {
         !claim.annotations().contains_key(labels::DATA_OF) && !was_never_bound(claim)
     };
-    objects.iter().zip(observed).find_map(|(objects, observed)| {
-        let unmarked =
-            objects.replicas.iter().filter(|it| it.desired && it.claim.as_deref().is_some_and(is_unmarked));
-        let mut nodes = unmarked.map(|replica| scope.node(objects.id, replica.ordinal));
-        nodes
-            .find(|name| observed.observation.node(name).is_some_and(|it| it.replica == Replica::Unreachable))
+    sets.iter().find_map(|set| {
+        let mut silent = set.replicas.iter().filter(|it| it.desired && it.report.is_none());
+        let replica = silent.find(|it| it.claim.as_deref().is_some_and(is_unmarked))?;
+        Some(scope.node(set.id, replica.ordinal))
     })
+}
+
+/// Why the first partition whose volumes have other data must not start.
+pub(crate) fn other_data(scope: &Scope, sets: &[NodeSet], partitions: &[Partition]) -> Option<String> {
+    let unused =
+        |partition: &Partition| unused_data(scope, SetId::home_of(partition.id).find(sets)?, partition);
+    partitions.iter().find_map(unused).or_else(|| shared_data(scope, sets, partitions))
 }
 
 /// Why a group without `spec.sets` cannot start a partition yet: its data is on the volumes of another one, whose claims have no
 /// [layout](super::stored_layout).
-pub(crate) fn shared_data(scope: &Scope, observed: &[ObservedPartition]) -> Option<String> {
+pub(crate) fn shared_data(scope: &Scope, sets: &[NodeSet], partitions: &[Partition]) -> Option<String> {
     let lacks_data =
-        |id: u32| observed.get(id as usize).is_some_and(|it| it.observation.running().next().is_none());
-    (0..).zip(observed).filter(|(_, it)| it.placement.is_none()).find_map(|(set, observed)| {
-        let own = observed
-            .stored
-            .iter()
-            .filter(|(_, it)| it.directory == scope.data_of && it.group == scope.label());
-        own.clone().find(|(_, it)| it.partition == set)?;
+        |id: u32| partitions.iter().any(|it| it.id.get() == id && it.observation.running().next().is_none());
+    partitions.iter().filter(|it| it.placement.is_none()).find_map(|partition| {
+        let set = SetId::home_of(partition.id).find(sets)?;
+        let mut own =
+            set.stored().filter(|(_, it)| it.directory == scope.data_of && it.group == scope.label());
+        own.clone().find(|(_, it)| it.partition == partition.id.get())?;
         let (ordinal, stored) =
-            own.into_iter().find(|(_, it)| it.partition != set && lacks_data(it.partition))?;
-        let claim = names::volume_claim(&scope.name, PartitionId(set), *ordinal);
+            own.find(|(_, it)| it.partition != partition.id.get() && lacks_data(it.partition))?;
         Some(format!(
-            "{claim} also has the data of partition {}: restarting the pods as those of a node set",
+            "{} also has the data of partition {}: restarting the pods as those of a node set",
+            scope.claim(set.id, ordinal),
             stored.partition
         ))
     })
 }
 
 /// Why a partition must not start, with the fix: none of its replicas has data, but a volume has other data.
-pub(crate) fn unused_data(
-    scope: &Scope,
-    objects: &PartitionObjects,
-    observed: &ObservedPartition,
-) -> Option<String> {
+fn unused_data(scope: &Scope, set: &NodeSet, partition: &Partition) -> Option<String> {
     let is_own = |it: &StoredReplica| {
         it.directory == scope.data_of
             && it.group == scope.label()
-            && (observed.placement.is_some() || it.partition == objects.id.get())
+            && (partition.placement.is_some() || it.partition == partition.id.get())
     };
     let mut desired =
-        observed.observation.nodes.iter().filter(|node| node.desired || node.running().is_some());
-    if !desired.all(is_empty) || observed.stored.iter().any(|(_, stored)| is_own(stored)) {
+        partition.observation.nodes.iter().filter(|node| node.desired || node.running().is_some());
+    if !desired.all(is_empty) || set.stored().any(|(_, stored)| is_own(stored)) {
         return None;
     }
-    let (ordinal, stored) = observed.stored.iter().min_by_key(|(_, it)| it.directory != scope.data_of)?;
-    let StoredReplica { directory, group, partition } = stored;
-    let claim = names::volume_claim(&scope.name, objects.id, *ordinal);
+    let (ordinal, stored) = set.stored().min_by_key(|(_, it)| it.directory != scope.data_of)?;
+    let StoredReplica { directory, group, partition: found } = stored;
+    let claim = scope.claim(set.id, ordinal);
     Some(if *group != scope.label() {
         let (namespace, name) = group.split_once('/').unwrap_or_default();
         format!(
@@ -130,10 +126,8 @@ pub(crate) fn unused_data(
              or namespace: restore the volumes there, and create that group with spec.storage.restoreFrom: {directory}; \
              to start empty, use other volumes"
         )
-    } else if *partition != objects.id.get() && observed.placement.is_none() {
-        format!(
-            "{claim} has the data of partition {partition}: bind each volume to the claim that it had before"
-        )
+    } else if *found != partition.id.get() && partition.placement.is_none() {
+        format!("{claim} has the data of partition {found}: bind each volume to the claim that it had before")
     } else {
         format!(
             "{claim} has the data of a deleted group with the same name: to bring the data back, delete this group and \
@@ -144,20 +138,18 @@ pub(crate) fn unused_data(
 }
 
 /// Why no StatefulSet can be created, with the options of the user. `None` if there are no volumes of another group.
-pub(crate) fn kept_volumes(scope: &Scope, objects: &[PartitionObjects], partitions: u32) -> Option<String> {
+pub(crate) fn kept_volumes(scope: &Scope, sets: &[NodeSet], partitions: u32) -> Option<String> {
     // The pods of an existing StatefulSet already use their volumes.
-    let new = objects.iter().filter(|partition| partition.set.is_none());
-    let mut claims =
-        new.flat_map(|partition| &partition.replicas).filter_map(|replica| replica.claim.as_deref());
+    let new = sets.iter().filter(|set| set.stateful_set.is_none());
+    let mut claims = new.flat_map(|set| &set.replicas).filter_map(|replica| replica.claim.as_deref());
     claims.find_map(|claim| problem(scope, claim, partitions))
 }
 
 /// As [`kept_volumes`], for volumes that were written with another protocol. Its quorums differ, so acknowledged writes
 /// could be lost. With another accept quorum, replicas would keep that of their data and ignore the spec.
-pub(crate) fn other_protocol(objects: &[PartitionObjects], spec: &ProtocolSpec) -> Option<String> {
-    let new = objects.iter().filter(|partition| partition.set.is_none());
-    new.flat_map(|partition| &partition.replicas)
-        .find_map(|replica| protocol_problem(replica.claim.as_deref()?, spec))
+pub(crate) fn other_protocol(sets: &[NodeSet], spec: &ProtocolSpec) -> Option<String> {
+    let new = sets.iter().filter(|set| set.stateful_set.is_none());
+    new.flat_map(|set| &set.replicas).find_map(|replica| protocol_problem(replica.claim.as_deref()?, spec))
 }
 
 fn protocol_problem(claim: &PersistentVolumeClaim, spec: &ProtocolSpec) -> Option<String> {
@@ -205,10 +197,9 @@ mod tests {
 
     use serde_json::{Value, json};
     use synod_api::ProtocolType;
-    use synod_types::PartitionId;
 
     use super::*;
-    use crate::kubernetes::group::observe::lookup::ReplicaObjects;
+    use crate::kubernetes::group::node_set::ReplicaObjects;
 
     fn kept(data_of: &str, claim: Value, has_set: bool) -> Option<String> {
         let scope = Scope {
@@ -226,16 +217,8 @@ mod tests {
             desired: true,
             ..Default::default()
         };
-        let objects = PartitionObjects {
-            id: PartitionId(0),
-            set: has_set.then(Arc::default),
-            replicas: vec![replica],
-            bootstrap_configuration: Ok(None),
-            replaces_in_place: false,
-            spares: None,
-        };
-        let objects = [objects];
-        kept_volumes(&scope, &objects, 3).or_else(|| other_protocol(&objects, &ProtocolSpec::default()))
+        let sets = [NodeSet::new(SetId(0), has_set.then(Arc::default), vec![replica])];
+        kept_volumes(&scope, &sets, 3).or_else(|| other_protocol(&sets, &ProtocolSpec::default()))
     }
 
     fn claim(owner: &str, partitions: &str) -> Value {

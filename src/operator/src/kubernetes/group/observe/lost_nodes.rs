@@ -7,9 +7,8 @@ use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim};
 use kube::api::ListParams;
 use kube::{Api, ResourceExt as _};
 
-use super::lookup::PartitionObjects;
 use crate::kubernetes::group::Context;
-use crate::kubernetes::group::status::pod_problem::unschedulable;
+use crate::kubernetes::group::node_set::NodeSet;
 
 const HOSTNAME: &str = "kubernetes.io/hostname";
 
@@ -17,10 +16,10 @@ const HOSTNAME: &str = "kubernetes.io/hostname";
 const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 
 /// Sets `lost_node` of the replicas whose pods wait for such a volume.
-pub(crate) async fn find(context: &Context, objects: &mut [PartitionObjects]) {
-    for set in objects {
+pub(crate) async fn find(context: &Context, sets: &mut [NodeSet]) {
+    for set in sets {
         for replica in &mut set.replicas {
-            if replica.pod.as_deref().and_then(unschedulable).is_some()
+            if replica.unschedulable.is_some()
                 && let Some(claim) = replica.claim_in("Bound")
             {
                 replica.lost_node = lost_node(context, claim).await.unwrap_or_else(|error| {

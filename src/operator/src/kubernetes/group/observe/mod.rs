@@ -1,4 +1,4 @@
-//! Finds the objects of a group, and observes its pods. It writes only what that requires: owners and certificates.
+//! The stage `observe`: finds the objects of a group, and observes its pods. It writes only what that requires: owners and certificates.
 
 pub(crate) mod adoption;
 pub(crate) mod events;
@@ -9,6 +9,7 @@ pub(crate) mod neighbors;
 pub(crate) mod pod_state;
 pub(crate) mod reports;
 pub(crate) mod stored_layout;
+pub(crate) mod warning;
 
 use k8s_openapi::jiff::Timestamp;
 use synod_api::VolumePolicy;
@@ -16,99 +17,78 @@ use synod_api::v1alpha1::PartitionGroup;
 use synod_controller::internal::decide;
 use synod_controller::internal::membership::register;
 
-use self::lookup::{PartitionObjects, find_objects};
-use self::reports::{ObservedPartition, observe};
+use self::lookup::{find_partitions, find_sets};
 use super::apply::certificates::{self, Certificates};
-use super::plan::{from_backup, limits, sets, spares};
-use super::stages::Observed;
+use super::node_set::NodeSet;
+use super::obstacle::ObstacleKind;
+use super::partition::Partition;
+use super::plan::{from_backup, layout, limits, spares};
+use super::state::GroupState;
 use super::status::backup;
 use super::{Context, GroupError, Scope, registers};
 use crate::kubernetes::cache::Cache;
 
-/// A group with its objects in the cache.
-pub(crate) struct Found<'a> {
-    pub(crate) scope: Scope,
-    pub(crate) group: &'a PartitionGroup,
-    pub(crate) objects: Vec<PartitionObjects>,
-    /// Why the spec is invalid.
-    pub(crate) invalid: Option<String>,
-    /// Why the group must not start with the existing claims.
-    pub(crate) kept_volumes: Option<String>,
-}
-
-impl<'a> Found<'a> {
-    pub(crate) fn new(cache: &Cache, scope: Scope, group: &'a PartitionGroup) -> Self {
-        let objects = find_objects(cache, group);
+impl<'a> GroupState<'a> {
+    /// Finds the objects of a group in the cache, and the obstacles that they show.
+    pub(crate) fn find(cache: &Cache, scope: Scope, group: &'a PartitionGroup) -> Self {
+        let sets = find_sets(cache, group);
+        let partitions = find_partitions(cache, group);
         let adopted_from = adoption::adopted_from(cache, &scope, group)
-            .or_else(|| kept_volumes::returning_data(group, &objects));
+            .or_else(|| kept_volumes::returning_data(group, &sets, &partitions));
         let scope = Scope { data_of: adopted_from.unwrap_or(scope.data_of), ..scope };
-        let invalid =
-            spec_problem(group, &objects).or_else(|| limits::stored_state_problem(&scope, group, &objects));
-        let kept_volumes = kept_volumes::kept_volumes(&scope, &objects, group.spec.partitions)
-            .or_else(|| kept_volumes::other_protocol(&objects, &group.spec.protocol));
-        Self { scope, group, objects, invalid, kept_volumes }
+        let invalid = spec_problem(group, &sets, &partitions)
+            .or_else(|| limits::stored_state_problem(&scope, group, &sets));
+        let kept_claims = kept_volumes::kept_volumes(&scope, &sets, group.spec.partitions)
+            .or_else(|| kept_volumes::other_protocol(&sets, &group.spec.protocol));
+        let mut state = Self::new(scope, group, sets, partitions);
+        state.obstacles.add(ObstacleKind::InvalidSpec, invalid);
+        state.obstacles.add(ObstacleKind::KeptClaims, kept_claims);
+        state
     }
 
     /// Takes over the objects of an earlier group. Returns whether there were any: the cache is then outdated.
     pub(crate) async fn adopt(&self, context: &Context) -> Result<bool, GroupError> {
-        Ok(self.kept_volumes.is_none()
-            && self.invalid.is_none()
+        Ok(!self.obstacles.has(ObstacleKind::KeptClaims)
+            && !self.obstacles.has(ObstacleKind::InvalidSpec)
             && adoption::adopt(context, &self.scope, self.group).await?)
     }
 
-    /// Requests the status of the pods. Also returns whether their certificates could be renewed.
-    pub(crate) async fn observe(mut self, context: &Context) -> (Observed<'a>, Result<(), GroupError>) {
-        let (scope, group) = (&self.scope, self.group);
-        events::add_warnings(&context.client, &context.events, scope, &mut self.objects).await;
-        lost_nodes::find(context, &mut self.objects).await;
-        let mut certificates = renew_certificates(context, scope, group, self.invalid.is_some()).await;
-        let renewed = certificates.error.take().map_or(Ok(()), |error| Err(error.into()));
-        let mut partitions =
-            observe(scope, context, &self.objects, &certificates, sets::of(group).is_some()).await;
-        forget_lost_configurations(context, group, &mut partitions);
-        (self.with_reports(partitions, certificates), renewed)
+    /// Adds the warnings about the pods, and their reports. Returns whether their certificates could be renewed.
+    pub(crate) async fn observe(&mut self, context: &Context) -> Result<(), GroupError> {
+        events::add_warnings(&context.client, &context.events, &self.scope, &mut self.sets).await;
+        lost_nodes::find(context, &mut self.sets).await;
+        let is_invalid = self.obstacles.has(ObstacleKind::InvalidSpec);
+        self.certificates = renew_certificates(context, &self.scope, self.group, is_invalid).await;
+        reports::request(self, context).await;
+        forget_lost_configurations(context, self.group, &mut self.partitions);
+        self.evaluate_reports();
+        self.certificates.error.take().map_or(Ok(()), |error| Err(error.into()))
     }
 
-    /// Adds the reports of the pods, and what follows from them. Pure.
-    pub(crate) fn with_reports(
-        self,
-        mut partitions: Vec<ObservedPartition>,
-        certificates: Certificates,
-    ) -> Observed<'a> {
-        let Self { scope, group, mut objects, invalid, kept_volumes } = self;
-        for replica in objects.iter_mut().flat_map(|set| &mut set.replicas) {
+    /// Adds what follows from the reports: the nodes on which members belong, and further obstacles. Pure.
+    pub(crate) fn evaluate_reports(&mut self) {
+        let Self { scope, group, sets, partitions, obstacles, .. } = self;
+        for replica in sets.iter_mut().flat_map(|set| &mut set.replicas) {
             replica.gives_up_volume = replica.lost_node.is_some()
                 && group.spec.storage.when_node_lost == Some(VolumePolicy::Delete);
         }
-        spares::plan(&scope, group, &mut objects, &mut partitions);
-        let layout = sets::place(&scope, group, &mut objects, &mut partitions);
-        let rejected = invalid.or_else(|| limits::memory_problem(&group.spec, &objects, &partitions));
-        let can_create_sets = kept_volumes.is_none();
-        let kept_volumes = kept_volumes.or_else(|| unused_data(&scope, &objects, &partitions));
-        Observed {
-            scope,
-            group,
-            objects,
-            partitions,
-            certificates,
-            layout,
-            rejected,
-            kept_volumes,
-            can_create_sets,
-        }
+        spares::plan(scope, group, sets, partitions);
+        self.layout = layout::place(scope, group, sets, partitions);
+        obstacles.add(ObstacleKind::InvalidSpec, limits::memory_problem(&group.spec, sets, partitions));
+        obstacles.add(ObstacleKind::OtherData, kept_volumes::other_data(scope, sets, partitions));
     }
 }
 
 /// Why the spec cannot be applied.
-fn spec_problem(group: &PartitionGroup, objects: &[PartitionObjects]) -> Option<String> {
+fn spec_problem(group: &PartitionGroup, sets: &[NodeSet], partitions: &[Partition]) -> Option<String> {
     let problems: Vec<_> = group.validate().iter().map(ToString::to_string).collect();
     let invalid = Some(problems.join("; ")).filter(|problems| !problems.is_empty());
-    let (decided, was_requested) =
-        (from_backup::decided(objects), from_backup::was_requested(group, objects));
+    let decided = from_backup::decided(partitions);
+    let was_requested = from_backup::was_requested(group, sets, partitions);
     invalid
         .or_else(|| synod_controller::internal::backup::check(&group.spec).map(|problem| problem.to_string()))
         .or_else(|| backup::missing_claim(&group.spec))
-        .or_else(|| sets::atomix_problem(group))
+        .or_else(|| layout::atomix_problem(group))
         .or_else(|| Some(decide::bootstrap::problem(&group.spec, decided, was_requested)?.to_string()))
 }
 
@@ -124,27 +104,14 @@ async fn renew_certificates(
     certificates::reconcile(context, scope, group, is_read_only, Timestamp::now().as_second()).await
 }
 
-/// Why the first partition whose volumes have other data must not start.
-pub(crate) fn unused_data(
-    scope: &Scope,
-    objects: &[PartitionObjects],
-    observed: &[ObservedPartition],
-) -> Option<String> {
-    objects
-        .iter()
-        .zip(observed)
-        .find_map(|(objects, observed)| kept_volumes::unused_data(scope, objects, observed))
-        .or_else(|| kept_volumes::shared_data(scope, observed))
-}
-
 /// A partition without a primary cannot rely on a configuration that the status has lost, or that is not verified.
-fn forget_lost_configurations(context: &Context, group: &PartitionGroup, observed: &mut [ObservedPartition]) {
+fn forget_lost_configurations(context: &Context, group: &PartitionGroup, partitions: &mut [Partition]) {
     let verified = context.verified.of(group);
-    for (partition, ObservedPartition { observation, .. }) in (0..).zip(observed) {
+    for Partition { id, observation, .. } in partitions {
         let is_stored = registers::configurations(group)
             .iter()
-            .any(|stored| stored.partition == partition && !stored.members.is_empty());
-        if !(is_stored && verified.contains(partition)) && observation.leader().is_none() {
+            .any(|stored| stored.partition == id.get() && !stored.members.is_empty());
+        if !(is_stored && verified.contains(id.get())) && observation.leader().is_none() {
             register::forget(observation);
         }
     }

@@ -6,7 +6,7 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::PodCondition;
 use kube::ResourceExt as _;
 
-use super::lookup::{PartitionObjects, ReplicaObjects};
+use crate::kubernetes::group::node_set::{NodeSet, ReplicaObjects};
 use crate::kubernetes::group::plan::storage_class;
 use crate::kubernetes::group::{CONTAINER, Scope};
 use crate::kubernetes::pod::Pod;
@@ -33,21 +33,21 @@ pub(crate) struct PodState {
     pub(crate) is_claim_deleted: bool,
 }
 
-pub(crate) fn pod_state(scope: &Scope, objects: &PartitionObjects, replica: &ReplicaObjects) -> PodState {
+pub(crate) fn pod_state(scope: &Scope, set: &NodeSet, replica: &ReplicaObjects) -> PodState {
     let pod = replica.pod.as_deref().filter(|pod| pod.metadata.deletion_timestamp.is_none());
     let state = PodState {
         ordinal: replica.ordinal,
-        node: scope.node(objects.id, replica.ordinal),
+        node: scope.node(set.id, replica.ordinal),
         ..PodState::default()
     };
     let Some(pod) = pod else { return state };
-    let mut all = objects.replicas.iter().filter_map(|replica| replica.pod.as_deref());
-    let has_old_template = |pod: &Pod| objects.set.as_deref().is_some_and(|set| is_outdated(pod, set));
+    let mut all = set.replicas.iter().filter_map(|replica| replica.pod.as_deref());
+    let has_old_template = |pod: &Pod| set.stateful_set.as_deref().is_some_and(|it| is_outdated(pod, it));
     // Updates and repairs go first: the guard can refuse a move, and would then hold them up.
     let is_settled =
         |it: &ReplicaObjects| it.pod.as_deref().is_some_and(|pod| is_ready(pod) && !has_old_template(pod));
-    let moves = objects.replaces_in_place && objects.replicas.iter().filter(|it| it.desired).all(is_settled);
-    let changes_class = storage_class::differs(objects, replica) && (moves || replica.is_empty());
+    let moves = set.replaces_in_place && set.replicas.iter().filter(|it| it.desired).all(is_settled);
+    let changes_class = storage_class::differs(set, replica) && (moves || replica.is_empty());
     PodState {
         exists: true,
         is_started: is_started(pod),
@@ -62,9 +62,9 @@ pub(crate) fn pod_state(scope: &Scope, objects: &PartitionObjects, replica: &Rep
 }
 
 /// Whether an update gives a pod another image, which can have an older version.
-pub(crate) fn changes_image(objects: &PartitionObjects) -> bool {
-    let mut pods = objects.replicas.iter().filter_map(|replica| replica.pod.as_deref());
-    objects.set.as_deref().is_some_and(|set| pods.any(|pod| has_outdated_image(pod, set)))
+pub(crate) fn changes_image(set: &NodeSet) -> bool {
+    let mut pods = set.replicas.iter().filter_map(|replica| replica.pod.as_deref());
+    set.stateful_set.as_deref().is_some_and(|it| pods.any(|pod| has_outdated_image(pod, it)))
 }
 
 /// A webhook can also change the image of a pod that is up to date.

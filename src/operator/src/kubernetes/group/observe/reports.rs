@@ -1,6 +1,6 @@
 //! Reads the status of all replicas from their pods.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::fmt::Debug;
 use std::time::{Duration, Instant};
 
@@ -10,16 +10,16 @@ use parking_lot::Mutex;
 use synod_api::names;
 use synod_controller::channel::NodeTls;
 use synod_controller::internal::decide::stalls::Stalls;
-use synod_controller::internal::decide::usage::Usage;
 use synod_controller::internal::membership::{
-    AdminChannel, Location, Node, Nodes, Observation, Replica, Unanswered, probe,
+    AdminChannel, Location, Node, Nodes, Replica, Unanswered, probe,
 };
-use synod_controller::internal::sets::Placement;
-use synod_proto::admin::v1::{BackupStatus, StatusResponse, StoredReplica};
-use synod_types::PartitionId;
+use synod_proto::admin::v1::StatusResponse;
 
-use super::lookup::{PartitionObjects, ReplicaObjects};
 use crate::kubernetes::group::apply::certificates::Certificates;
+use crate::kubernetes::group::node_set::{NodeReport, NodeSet, ReplicaObjects, SetId};
+use crate::kubernetes::group::partition::Partition;
+use crate::kubernetes::group::plan::layout;
+use crate::kubernetes::group::state::GroupState;
 use crate::kubernetes::group::{ADMIN_PORT, CLIENT_PORT, Context, PEER_PORT, Scope};
 use crate::kubernetes::pod::Pod;
 
@@ -28,29 +28,6 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Maximum number of concurrent status requests per group.
 const CONCURRENT_REQUESTS: usize = 64;
-
-/// The observed state of one partition, and of the pods of the StatefulSet with its number.
-#[derive(Debug, Default)]
-pub(crate) struct ObservedPartition {
-    pub(crate) observation: Observation,
-    pub(crate) usage: Usage,
-    /// Connections to the pods.
-    pub(crate) nodes: Nodes,
-    /// The Synod version of each pod.
-    pub(crate) versions: BTreeMap<String, String>,
-    /// The replicas that pods have found on their volumes, with the ordinal of the pod.
-    pub(crate) stored: Vec<(u32, StoredReplica)>,
-    /// Why a TLS handshake with a pod has failed.
-    pub(crate) tls_error: Option<String>,
-    /// The largest size of the states in a pod of the StatefulSet.
-    pub(crate) state_bytes: u64,
-    /// For each of these pods that responds, whether it runs as the node of a set.
-    pub(crate) in_set: BTreeMap<String, bool>,
-    /// Set if the partitions share sets.
-    pub(crate) placement: Option<Placement>,
-    /// The state of the backup, by the nodes that report one.
-    pub(crate) backups: BTreeMap<String, BackupStatus>,
-}
 
 /// A connection, and the pod UID, pod IP and certificates for which it was created.
 type Connection = ((String, Option<NodeTls>), AdminChannel);
@@ -93,7 +70,7 @@ impl Connections {
 pub(crate) struct GroupStalls(Mutex<HashMap<String, Vec<Stalls>>>);
 
 impl GroupStalls {
-    fn update(&self, scope: &Scope, observed: &mut [ObservedPartition]) {
+    fn update(&self, scope: &Scope, observed: &mut [Partition]) {
         let mut groups = self.0.lock();
         let partitions = groups.entry(scope.label()).or_default();
         partitions.resize_with(observed.len(), Stalls::default);
@@ -111,52 +88,83 @@ impl GroupStalls {
 }
 
 /// Requests the status of all pods of a group. If the partitions share sets, each of them can be on any pod.
-pub(crate) async fn observe(
-    scope: &Scope,
-    context: &Context,
-    objects: &[PartitionObjects],
-    certificates: &Certificates,
-    is_shared: bool,
-) -> Vec<ObservedPartition> {
+pub(crate) async fn request(state: &mut GroupState<'_>, context: &Context) {
+    let GroupState { scope, group, sets, partitions, certificates, .. } = state;
+    let is_shared = layout::of(group).is_some();
     let mut requests = Vec::new();
-    for (partition, replica) in
-        objects.iter().flat_map(|objects| objects.replicas.iter().map(move |replica| (objects, replica)))
-    {
-        let channel = connection(scope, &context.connections, partition.id, replica, certificates);
-        requests.push(request_status(channel, scope.node(partition.id, replica.ordinal)));
-    }
-    let mut responses = futures::stream::iter(requests).buffered(CONCURRENT_REQUESTS);
-    let mut observed: Vec<_> = objects.iter().map(|_| ObservedPartition::default()).collect();
-    for (position, set) in objects.iter().enumerate() {
+    for set in sets.iter() {
         for replica in &set.replicas {
-            let (channel, status, tls_error) = responses.next().await.unwrap_or_default();
-            let name = scope.node(set.id, replica.ordinal);
-            let concerned = if is_shared { 0..objects.len() } else { position..position + 1 };
-            for (partition, state) in
-                objects.iter().zip(&mut observed).take(concerned.end).skip(concerned.start)
-            {
-                state.add(scope, partition.id, (set.id, replica), channel.clone(), status.as_ref());
-            }
-            if let Some(state) = observed.get_mut(position) {
-                state.add_pod(name, replica.ordinal, status, tls_error);
-            }
+            let channel = connection(scope, &context.connections, set.id, replica, certificates);
+            requests.push(request_status(channel, scope.node(set.id, replica.ordinal)));
         }
     }
-    context.stalls.update(scope, &mut observed);
-    observed
+    let mut responses = futures::stream::iter(requests).buffered(CONCURRENT_REQUESTS);
+    for set in sets {
+        for replica in &mut set.replicas {
+            let response = responses.next().await.unwrap_or_default();
+            for partition in partitions.iter_mut().filter(|it| is_shared || SetId::home_of(it.id) == set.id) {
+                add_node(partition, scope, set.id, replica, &response);
+            }
+            replica.report = response.status.map(|status| NodeReport {
+                is_in_set: status.is_in_set,
+                state_bytes: status.replicas.iter().map(|it| it.state_bytes).sum(),
+                stored: status.stored_replicas,
+            });
+        }
+    }
+    context.stalls.update(scope, partitions);
 }
 
-/// Requests the status of a pod. The last result is why TLS has failed.
-async fn request_status(
+/// The result of a status request.
+#[derive(Default)]
+struct Response {
     channel: Option<AdminChannel>,
-    name: String,
-) -> (Option<AdminChannel>, Option<StatusResponse>, Option<String>) {
-    let Some(admin) = &channel else { return (None, None, None) };
-    match probe(admin, STATUS_TIMEOUT).await {
+    status: Option<StatusResponse>,
+    /// Why the TLS handshake has failed.
+    tls_error: Option<String>,
+}
+
+/// Requests the status of a pod.
+async fn request_status(channel: Option<AdminChannel>, name: String) -> Response {
+    let Some(admin) = &channel else { return Response::default() };
+    let (status, tls_error) = match probe(admin, STATUS_TIMEOUT).await {
         // Another pod might have this IP address by now.
-        Ok(status) => (channel, Some(status).filter(|status| status.node == name), None),
-        Err(Unanswered::Tls(error)) => (channel, None, Some(format!("{name}: {}", error.message()))),
-        Err(Unanswered::Other(_)) => (channel, None, None),
+        Ok(status) => (Some(status).filter(|status| status.node == name), None),
+        Err(Unanswered::Tls(error)) => (None, Some(format!("{name}: {}", error.message()))),
+        Err(Unanswered::Other(_)) => (None, None),
+    };
+    Response { channel, status, tls_error }
+}
+
+/// Adds a node that can have a replica of a partition, with what it reports about that.
+fn add_node(
+    partition: &mut Partition,
+    scope: &Scope,
+    set: SetId,
+    replica: &ReplicaObjects,
+    response: &Response,
+) {
+    let name = scope.node(set, replica.ordinal);
+    let host = host(scope, set, replica.ordinal);
+    let group = scope.label();
+    let of_status = |status| Replica::of_status(status, &group, partition.id);
+    partition.observation.nodes.push(Node {
+        name: name.clone(),
+        peer_address: format!("{host}:{PEER_PORT}"),
+        client_address: format!("{host}:{CLIENT_PORT}"),
+        desired: replica.desired,
+        location: Location { host: replica.host().map(str::to_owned), zone: replica.zone.clone() },
+        replica: response.status.as_ref().map_or(Replica::Unreachable, of_status),
+    });
+    partition.tls_error = partition.tls_error.take().or_else(|| response.tls_error.clone());
+    if let Some(channel) = &response.channel {
+        partition.nodes.insert(&name, channel.clone());
+    }
+    if let Some(status) = &response.status {
+        partition.usage.add(&name, status, &group, partition.id);
+        let own = status.replicas.iter().find(|it| it.partition == partition.id.get());
+        partition.backups.extend(own.and_then(|it| Some((name.clone(), it.backup.clone()?))));
+        partition.versions.insert(name, status.version.clone());
     }
 }
 
@@ -164,7 +172,7 @@ async fn request_status(
 pub(crate) fn connect(
     scope: &Scope,
     connections: &Connections,
-    sets: &[PartitionObjects],
+    sets: &[NodeSet],
     certificates: &Certificates,
 ) -> Nodes {
     let mut nodes = Nodes::default();
@@ -182,14 +190,15 @@ pub(crate) fn connect(
 fn connection(
     scope: &Scope,
     connections: &Connections,
-    partition: PartitionId,
+    set: SetId,
     replica: &ReplicaObjects,
     certificates: &Certificates,
 ) -> Option<AdminChannel> {
-    let pod = replica.pod.as_deref().filter(|_| !certificates.without_certificate.contains(&partition))?;
+    let pod =
+        replica.pod.as_deref().filter(|_| !certificates.without_certificate.contains(&set.namesake()))?;
     let tls = certificates.ca_pem.as_ref().map(|ca_pem| NodeTls {
         ca_pem: ca_pem.clone(),
-        server_name: Some(host(scope, partition, replica.ordinal)),
+        server_name: Some(host(scope, set, replica.ordinal)),
         client: certificates.operator.clone(),
     });
     let status = pod.status.as_ref()?;
@@ -198,75 +207,11 @@ fn connection(
 }
 
 /// The DNS name of a pod.
-fn host(scope: &Scope, partition: PartitionId, ordinal: u32) -> String {
+fn host(scope: &Scope, set: SetId, ordinal: u32) -> String {
     format!(
         "{}.{}.{}.svc",
-        names::pod(&scope.name, partition, ordinal),
-        names::headless_service(&scope.name, partition),
+        scope.pod(set, ordinal),
+        names::headless_service(&scope.name, set.namesake()),
         scope.namespace
     )
-}
-
-impl ObservedPartition {
-    /// The error of TLS, if no pod responds.
-    pub(crate) fn rejected_certificate(&self) -> Option<&str> {
-        self.tls_error.as_deref().filter(|_| self.versions.is_empty())
-    }
-
-    /// Whether members change places: to another set, or between the pods of one.
-    pub(crate) fn is_moving(&self) -> bool {
-        let exchanges = self.observation.leader().is_some_and(|(_, leader)| {
-            let votes = |node: &Node| leader.members.iter().any(|it| it.votes && it.node == node.name);
-            let has = |desired| {
-                self.observation.nodes.iter().any(|it| it.desired == desired && votes(it) != desired)
-            };
-            has(true) && has(false)
-        });
-        exchanges || self.placement.as_ref().is_some_and(Placement::is_moving)
-    }
-
-    fn add(
-        &mut self,
-        scope: &Scope,
-        partition: PartitionId,
-        (set, replica): (PartitionId, &ReplicaObjects),
-        channel: Option<AdminChannel>,
-        status: Option<&StatusResponse>,
-    ) {
-        let (name, host, group) =
-            (scope.node(set, replica.ordinal), host(scope, set, replica.ordinal), scope.label());
-        let of_status = |status| Replica::of_status(status, &group, partition);
-        self.observation.nodes.push(Node {
-            name: name.clone(),
-            peer_address: format!("{host}:{PEER_PORT}"),
-            client_address: format!("{host}:{CLIENT_PORT}"),
-            desired: replica.desired,
-            location: Location { host: replica.host().map(str::to_owned), zone: replica.zone.clone() },
-            replica: status.map_or(Replica::Unreachable, of_status),
-        });
-        if let Some(channel) = channel {
-            self.nodes.insert(&name, channel);
-        }
-        if let Some(status) = status {
-            self.usage.add(&name, status, &group, partition);
-            let own = status.replicas.iter().find(|it| it.partition == partition.get());
-            self.backups.extend(own.and_then(|it| Some((name.clone(), it.backup.clone()?))));
-            self.versions.insert(name, status.version.clone());
-        }
-    }
-
-    /// Adds what a pod of the StatefulSet reports about itself.
-    fn add_pod(
-        &mut self,
-        name: String,
-        ordinal: u32,
-        status: Option<StatusResponse>,
-        tls_error: Option<String>,
-    ) {
-        self.tls_error = self.tls_error.take().or(tls_error);
-        let Some(status) = status else { return };
-        self.in_set.insert(name, status.is_in_set);
-        self.stored.extend(status.stored_replicas.into_iter().map(|stored| (ordinal, stored)));
-        self.state_bytes = self.state_bytes.max(status.replicas.iter().map(|it| it.state_bytes).sum());
-    }
 }

@@ -12,11 +12,11 @@ use serde_json::{Value, json};
 use synod_api::labels;
 use synod_api::v1alpha1::{PartitionGroup, SetsStatus};
 
-use super::lookup::{PartitionObjects, replica_count};
-use super::reports::ObservedPartition;
 use crate::kubernetes::group::Scope;
 use crate::kubernetes::group::apply::retention::has_data_of;
-use crate::kubernetes::group::plan::{growth, sets};
+use crate::kubernetes::group::node_set::{NodeSet, replica_count};
+use crate::kubernetes::group::partition::Partition;
+use crate::kubernetes::group::plan::{growth, layout};
 
 /// The size is recorded again after it has changed by this much, and by a tenth.
 const STATE_STEP_BYTES: u64 = 16 << 20;
@@ -39,21 +39,16 @@ impl StoredLayout {
     }
 
     /// That of the first claim. Later ones can be left from a larger set.
-    pub(crate) fn of_set(scope: &Scope, set: &PartitionObjects) -> Option<Self> {
+    pub(crate) fn of_set(scope: &Scope, set: &NodeSet) -> Option<Self> {
         let claims = set.replicas.iter().filter_map(|replica| replica.claim.as_deref());
         claims.filter(|claim| has_data_of(claim, scope)).find_map(Self::of_claim)
     }
 
     /// The layout to record. `None` unless each partition has a leader: only then is all data found.
-    pub(crate) fn current(
-        group: &PartitionGroup,
-        set: &PartitionObjects,
-        observed: &[ObservedPartition],
-    ) -> Option<Self> {
-        let own = observed.get(set.id.get() as usize)?;
-        let is_complete = observed.iter().all(|it| it.observation.leader().is_some());
-        let pods = replica_count(set.set.as_deref()?);
-        is_complete.then(|| Self { sets: growth::desired_sets(group), pods, state_bytes: own.state_bytes })
+    pub(crate) fn current(group: &PartitionGroup, set: &NodeSet, partitions: &[Partition]) -> Option<Self> {
+        let is_complete = partitions.iter().all(|it| it.observation.leader().is_some());
+        let pods = replica_count(set.stateful_set.as_deref()?);
+        is_complete.then(|| Self { sets: growth::desired_sets(group), pods, state_bytes: set.state_bytes() })
     }
 
     /// The merge patch that records it. `None` if the claim is up to date.
@@ -71,15 +66,16 @@ impl StoredLayout {
 pub(crate) fn with_stored_sets(
     scope: &Scope,
     group: &PartitionGroup,
-    objects: &[PartitionObjects],
+    sets: &[NodeSet],
 ) -> Option<PartitionGroup> {
     let is_known = group.status.as_ref().is_some_and(|it| it.sets.is_some());
-    if is_known || !sets::is_starting(group) {
+    if is_known || !layout::is_starting(group) {
         return None;
     }
-    let count = objects.iter().filter_map(|set| StoredLayout::of_set(scope, set)?.sets).max()?;
-    let (mut group, mut sets) = (group.clone(), SetsStatus::default());
-    sets.grown_to = group.spec.max_sets.map(|_| count);
-    group.status.get_or_insert_default().sets = Some(sets);
+    let count = sets.iter().filter_map(|set| StoredLayout::of_set(scope, set)?.sets).max()?;
+    let mut group = group.clone();
+    let mut status = SetsStatus::default();
+    status.grown_to = group.spec.max_sets.map(|_| count);
+    group.status.get_or_insert_default().sets = Some(status);
     Some(group)
 }

@@ -17,10 +17,11 @@ use synod_api::v1alpha1::PartitionGroup;
 use synod_api::{CanaryStatus, UpdateType, conditions, labels, names};
 use synod_types::PartitionId;
 
-use super::steps::{Plan, Rollout};
-use crate::kubernetes::group::observe::lookup::PartitionObjects;
+use super::rollout::Rollout;
+use crate::kubernetes::group::node_set::NodeSet;
 use crate::kubernetes::group::observe::pod_state::{pod_state, ready};
-use crate::kubernetes::group::observe::reports::ObservedPartition;
+use crate::kubernetes::group::partition::Partition;
+use crate::kubernetes::group::state::GroupState;
 use crate::kubernetes::group::{Context, Scope};
 use crate::kubernetes::pod::Pod;
 
@@ -29,69 +30,57 @@ const READY_SECONDS: i64 = 10;
 
 /// Holds back the updates that must wait. Returns the next value of `status.canary`.
 pub(crate) fn order_updates(
+    state: &mut GroupState<'_>,
     context: &Context,
-    scope: &Scope,
-    group: &PartitionGroup,
-    (objects, observed): (&[PartitionObjects], &[ObservedPartition]),
-    plans: &mut [Plan],
+    now: Timestamp,
 ) -> Option<CanaryStatus> {
-    let (first, image) = (first_set(objects, observed)?, context.image.as_str());
-    let is_updated = hold_for_first(scope, first, plans, Timestamp::now());
+    let is_updated = hold_for_first(state, now);
+    let GroupState { group, sets, partitions, .. } = state;
+    let first = partitions.first()?.serving_set().find(sets)?;
+    let image = context.image.as_str();
     if let Some(canary) = record(group, image) {
         let has_image = first.replicas.iter().all(|it| it.pod.as_deref().is_some_and(|pod| runs(pod, image)));
         return Some(CanaryStatus::new(image, canary.passed || (is_updated && has_image)));
     }
-    let mut pods = objects.iter().flat_map(|it| &it.replicas).filter_map(|replica| replica.pod.as_deref());
+    let mut pods = sets.iter().flat_map(|it| &it.replicas).filter_map(|replica| replica.pod.as_deref());
     if !follows_operator(group) || pods.all(|pod| runs(pod, image)) {
         return None;
     }
     let groups = context.cache.groups.state();
     let canary = select(&groups, image, |group| has_earlier_pod(context, group))?;
     if canary.metadata.uid == group.metadata.uid {
-        hold(plans, &Rollout::Wait("this group gets the new image first".to_owned()));
+        hold(sets, &Rollout::Wait("this group gets the new image first".to_owned()));
         return Some(CanaryStatus::new(image, false));
     }
     let name = format!("{}/{}", canary.namespace().unwrap_or_default(), canary.name_any());
     hold(
-        plans,
+        sets,
         &Rollout::Held(format!("waiting until partition 0 of the group {name} is ready with {image}")),
     );
     None
 }
 
-/// The set of partition 0.
-pub(crate) fn first_set<'a>(
-    objects: &'a [PartitionObjects],
-    observed: &[ObservedPartition],
-) -> Option<&'a PartitionObjects> {
-    objects.get(observed.first()?.placement.as_ref().map_or(0, |placement| placement.serving as usize))
-}
-
-/// Holds back the other partitions until the first one is updated. Returns whether it is.
-pub(crate) fn hold_for_first(
-    scope: &Scope,
-    first: &PartitionObjects,
-    plans: &mut [Plan],
-    now: Timestamp,
-) -> bool {
-    let obstacle = obstacle(scope, first, now);
+/// Holds back the other sets until that of partition 0 is updated. Returns whether it is.
+pub(crate) fn hold_for_first(state: &mut GroupState<'_>, now: Timestamp) -> bool {
+    let Some(first) = state.partitions.first().map(Partition::serving_set) else { return false };
+    let obstacle = first.find(&state.sets).and_then(|set| obstacle(&state.scope, set, now));
     if let Some(obstacle) = &obstacle {
-        let others = (0..).zip(plans).filter(|(id, _)| *id != first.id.get()).map(|(_, plan)| plan);
+        let others = state.sets.iter_mut().filter(|set| set.id != first);
         hold(others, &Rollout::Wait(format!("waiting until partition 0 is updated: {obstacle}")));
     }
     obstacle.is_none()
 }
 
 /// Why the other partitions must wait for this one.
-fn obstacle(scope: &Scope, objects: &PartitionObjects, now: Timestamp) -> Option<String> {
+fn obstacle(scope: &Scope, set: &NodeSet, now: Timestamp) -> Option<String> {
     // Until then, its pods do not count as outdated.
-    let is_observed = objects.set.as_deref().is_some_and(|set| {
-        set.status.as_ref().and_then(|status| status.observed_generation) == set.metadata.generation
+    let is_observed = set.stateful_set.as_deref().is_some_and(|it| {
+        it.status.as_ref().and_then(|status| status.observed_generation) == it.metadata.generation
     });
     if !is_observed {
         return Some("Kubernetes has not observed its StatefulSet yet".to_owned());
     }
-    let states = objects.replicas.iter().map(|replica| (replica, pod_state(scope, objects, replica)));
+    let states = set.replicas.iter().map(|replica| (replica, pod_state(scope, set, replica)));
     let problems = states.filter_map(|(replica, pod)| {
         let since = replica.pod.as_deref().and_then(ready_since);
         let (rank, problem) = match pod {
@@ -111,11 +100,11 @@ fn ready_since(pod: &Pod) -> Option<i64> {
     Some(ready(pod)?.last_transition_time.as_ref()?.0.as_second())
 }
 
-/// Replaces the steps of these plans that would interrupt a running pod.
-fn hold<'a>(plans: impl IntoIterator<Item = &'a mut Plan>, instead: &Rollout) {
-    for plan in plans {
-        if !matches!(plan.rollout, Rollout::Nothing | Rollout::Replace { is_running: false, .. }) {
-            plan.rollout = instead.clone();
+/// Replaces the steps of these sets that would interrupt a running pod.
+fn hold<'a>(sets: impl IntoIterator<Item = &'a mut NodeSet>, instead: &Rollout) {
+    for set in sets {
+        if !matches!(set.rollout, Rollout::Nothing | Rollout::Replace { is_running: false, .. }) {
+            set.rollout = instead.clone();
         }
     }
 }
@@ -187,7 +176,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::kubernetes::group::observe::lookup::ReplicaObjects;
+    use crate::kubernetes::group::node_set::{ReplicaObjects, SetId};
 
     fn group(name: &str, mut spec: Value, is_ready: bool, canary: Value) -> Arc<PartitionGroup> {
         spec["partitions"] = json!(1);
@@ -253,21 +242,10 @@ mod tests {
                 "status": {"conditions": [{"type": "Ready", "status": ready, "lastTransitionTime": start.to_string()}]},
             });
             let pod = Some(Arc::new(serde_json::from_value(pod).unwrap()));
-            let objects = PartitionObjects {
-                id: PartitionId(0),
-                set: Some(Arc::new(serde_json::from_value(set).unwrap())),
-                replicas: vec![ReplicaObjects {
-                    ordinal: 0,
-                    pod,
-                    claim: None,
-                    desired: true,
-                    ..Default::default()
-                }],
-                bootstrap_configuration: Ok(None),
-                replaces_in_place: false,
-                spares: None,
-            };
-            obstacle(&scope, &objects, Timestamp::from_second(start.as_second() + seconds).unwrap())
+            let replica = ReplicaObjects { pod, desired: true, ..Default::default() };
+            let set =
+                NodeSet::new(SetId(0), Some(Arc::new(serde_json::from_value(set).unwrap())), vec![replica]);
+            obstacle(&scope, &set, Timestamp::from_second(start.as_second() + seconds).unwrap())
         };
         assert!(obstacle(1, "old", "True", 60).unwrap().contains("not observed"));
         assert_eq!(obstacle(2, "old", "True", 60).unwrap(), "default/a-p0-0 differs from the spec");

@@ -11,14 +11,11 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::jiff::Timestamp;
 use synod_controller::internal::membership::{Observation, copies, tolerated_failures};
-use synod_controller::internal::sets::Placement;
-use synod_types::PartitionId;
 
-use super::guard::Partition;
-use super::sets;
-use crate::kubernetes::group::observe::lookup::ReplicaObjects;
+use crate::kubernetes::group::node_set::{NodeSet, ReplicaObjects, SetId, parse_pod, replica_of};
 use crate::kubernetes::group::observe::pod_state::pod_state;
-use crate::kubernetes::group::observe::reports::ObservedPartition;
+use crate::kubernetes::group::partition::{Partition, hosted};
+use crate::kubernetes::group::state::GroupState;
 
 /// The length of a turn.
 const TURN_SECONDS: u64 = 45;
@@ -28,10 +25,9 @@ const PAUSE_SECONDS: u64 = 15;
 
 /// Whether the budget of a set allows one unavailable pod. In a shared set, the readiness of a pod does not show that each of
 /// its partitions can spare another one.
-pub(crate) fn allows_one(set: Partition<'_>) -> bool {
-    let Partition { scope, spec, objects, observed, .. } = set;
+pub(crate) fn allows_one(state: &GroupState<'_>, set: &NodeSet) -> bool {
     // A pod that is not ready uses the budget up, so only this one can be evicted.
-    let pods = objects.replicas.iter().map(|replica| pod_state(scope, objects, replica));
+    let pods = set.replicas.iter().map(|replica| pod_state(&state.scope, set, replica));
     let unready = pods.filter(|pod| pod.exists).find(|pod| !pod.is_ready);
     let has_spare_member = |observation: &Observation| match &unready {
         Some(pod) => {
@@ -40,25 +36,23 @@ pub(crate) fn allows_one(set: Partition<'_>) -> bool {
         None => tolerated_failures(observation) > Some(0),
     };
     // With two sets, each budget would allow an eviction.
-    let can_spare = |it: &ObservedPartition| {
-        !it.placement.as_ref().is_some_and(Placement::is_moving)
-            && (spec.replicas == 1 || has_spare_member(&it.observation))
+    let can_spare = |it: &Partition| {
+        !it.changes_sets() && (state.group.spec.replicas == 1 || has_spare_member(&it.observation))
     };
-    observed.placement.is_none() || set.hosted().all(can_spare)
+    !state.is_shared() || hosted(&state.partitions, set.id).all(can_spare)
 }
 
 /// The sets and ordinals of the pods that no budget must cover.
-pub(crate) fn exempt_pods<'a>(
-    sets: impl Iterator<Item = Partition<'a>>,
-    now: Timestamp,
-) -> Vec<(PartitionId, u32)> {
+pub(crate) fn exempt_pods(state: &GroupState<'_>, now: Timestamp) -> Vec<(SetId, u32)> {
     let mut cordoned = BTreeMap::<&str, Vec<_>>::new();
-    for set in sets.filter(|set| set.objects.replicas.iter().any(|it| it.is_cordoned) && is_blocked(*set)) {
-        for replica in set.objects.replicas.iter().filter(|it| it.is_cordoned && !it.is_pod_going()) {
+    for set in
+        state.sets.iter().filter(|set| set.replicas.iter().any(|it| it.is_cordoned) && is_blocked(state, set))
+    {
+        for replica in set.replicas.iter().filter(|it| it.is_cordoned && !it.is_pod_going()) {
             cordoned.entry(replica.host().unwrap_or_default()).or_default().push((set, replica));
         }
     }
-    let mut nodes: Vec<_> = cordoned.iter().map(|(node, pods)| (node, spare_pods(pods))).collect();
+    let mut nodes: Vec<_> = cordoned.iter().map(|(node, pods)| (node, spare_pods(state, pods))).collect();
     nodes.retain(|(_, pods)| !pods.is_empty());
     let second = now.as_second().unsigned_abs();
     if nodes.is_empty() || nodes.len() > 1 && second % TURN_SECONDS < PAUSE_SECONDS {
@@ -69,28 +63,28 @@ pub(crate) fn exempt_pods<'a>(
     if others.any(|(_, replica)| replica.is_exempt) { Vec::new() } else { pods }
 }
 
-fn is_blocked(set: Partition<'_>) -> bool {
-    !allows_one(set) || set.objects.replicas.iter().any(|it| !pod_state(set.scope, set.objects, it).is_ready)
+fn is_blocked(state: &GroupState<'_>, set: &NodeSet) -> bool {
+    !allows_one(state, set) || set.replicas.iter().any(|it| !pod_state(&state.scope, set, it).is_ready)
 }
 
 /// As many of these pods as can be evicted together.
-fn spare_pods(pods: &[(Partition<'_>, &ReplicaObjects)]) -> Vec<(PartitionId, u32)> {
+fn spare_pods(state: &GroupState<'_>, pods: &[(&NodeSet, &ReplicaObjects)]) -> Vec<(SetId, u32)> {
     let mut spare = Vec::new();
     for (set, replica) in pods {
-        spare.push((set.objects.id, replica.ordinal));
-        if !set.hosted().all(|it| continues_without(*set, &it.observation, &spare)) {
+        spare.push((set.id, replica.ordinal));
+        if !hosted(&state.partitions, set.id).all(|it| continues_without(state, &it.observation, &spare)) {
             spare.pop();
         }
     }
     spare
 }
 
-fn continues_without(set: Partition<'_>, observation: &Observation, pods: &[(PartitionId, u32)]) -> bool {
-    let is_evicted = |node: &str| sets::parse_pod(node).is_some_and(|pod| pods.contains(&pod));
+fn continues_without(state: &GroupState<'_>, observation: &Observation, pods: &[(SetId, u32)]) -> bool {
+    let is_evicted = |node: &str| parse_pod(node).is_some_and(|pod| pods.contains(&pod));
     // A pod that terminates can still respond.
     let stays = |node: &str| {
         !is_evicted(node)
-            && sets::replica_of(set.sets, node)
+            && replica_of(&state.sets, node)
                 .is_some_and(|(_, it)| !it.is_pod_going() && !it.is_claim_deleted())
     };
     let members = observation.leader().into_iter().flat_map(|(_, leader)| &leader.members);

@@ -3,7 +3,7 @@
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use synod_api::v1alpha1::{PartitionGroup, SetsStatus};
 
-use super::sets;
+use super::layout;
 
 /// How long more sets must be recommended. A short peak moves no partition.
 const DELAY: SignedDuration = SignedDuration::from_mins(5);
@@ -29,7 +29,7 @@ pub(crate) fn follow(group: &PartitionGroup, status: &mut SetsStatus, now: Times
         return;
     }
     let since = last(group).and_then(|it| it.recommended_since.as_ref()?.parse().ok()).unwrap_or(now);
-    if now.duration_since(since) >= DELAY || sets::is_starting(group) {
+    if now.duration_since(since) >= DELAY || layout::is_starting(group) {
         status.grown_to = wanted;
     } else {
         status.recommended_since = Some(format!("{since:.0}"));

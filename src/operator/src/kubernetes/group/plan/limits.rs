@@ -12,40 +12,32 @@ use synod_controller::internal::sets::Sets;
 use synod_proto::types::v1::Limits as WireLimits;
 use synod_types::Limits;
 
-use super::{growth, sets};
+use super::{growth, layout};
 use crate::kubernetes::group::apply::volumes;
-use crate::kubernetes::group::observe::lookup::{PartitionObjects, ReplicaObjects};
-use crate::kubernetes::group::observe::reports::ObservedPartition;
+use crate::kubernetes::group::node_set::{NodeSet, ReplicaObjects, replica_of};
 use crate::kubernetes::group::observe::stored_layout::StoredLayout;
+use crate::kubernetes::group::partition::{Partition, hosted};
 use crate::kubernetes::group::{CONTAINER, Scope};
 
 /// The replicas of the observed nodes, in their order.
 fn replicas<'a>(
-    objects: &'a [PartitionObjects],
+    sets: &'a [NodeSet],
     observation: &'a Observation,
 ) -> impl Iterator<Item = Option<&'a ReplicaObjects>> {
-    observation.nodes.iter().map(|node| Some(sets::replica_of(objects, &node.name)?.1))
+    observation.nodes.iter().map(|node| Some(replica_of(sets, &node.name)?.1))
 }
 
-/// The limits with which a partition with these pods starts. `objects` has those of all sets.
-pub(crate) fn limits(
-    spec: &PartitionGroupSpec,
-    objects: &[PartitionObjects],
-    observation: &Observation,
-) -> Limits {
-    let resources: Vec<_> = replicas(objects, observation).map(|replica| resources_of(replica?)).collect();
+/// The limits with which a partition with these pods starts. `sets` has all sets of the group.
+pub(crate) fn limits(spec: &PartitionGroupSpec, sets: &[NodeSet], observation: &Observation) -> Limits {
+    let resources: Vec<_> = replicas(sets, observation).map(|replica| resources_of(replica?)).collect();
     limits::of(spec, observation, &resources)
 }
 
 /// The limits of a running partition with these pods and volumes.
-pub(crate) fn target(
-    spec: &PartitionGroupSpec,
-    objects: &[PartitionObjects],
-    observed: &ObservedPartition,
-) -> WireLimits {
-    let ObservedPartition { observation, usage, .. } = observed;
-    let volumes: Vec<_> = replicas(objects, observation).map(|replica| volume_of(replica?)).collect();
-    volume::target(spec, limits(spec, objects, observation), (observation, usage), &volumes)
+pub(crate) fn target(spec: &PartitionGroupSpec, sets: &[NodeSet], partition: &Partition) -> WireLimits {
+    let Partition { observation, usage, .. } = partition;
+    let volumes: Vec<_> = replicas(sets, observation).map(|replica| volume_of(replica?)).collect();
+    volume::target(spec, limits(spec, sets, observation), (observation, usage), &volumes)
 }
 
 fn volume_of(replica: &ReplicaObjects) -> Option<u64> {
@@ -55,25 +47,25 @@ fn volume_of(replica: &ReplicaObjects) -> Option<u64> {
 /// Why the memory limit in the spec must not replace that of the pods: it leaves no room for the current state.
 pub(crate) fn memory_problem(
     spec: &PartitionGroupSpec,
-    objects: &[PartitionObjects],
-    observed: &[ObservedPartition],
+    sets: &[NodeSet],
+    partitions: &[Partition],
 ) -> Option<String> {
     let memory = memory_limit(spec.pod.as_ref()?.resources.as_ref()?)?;
     let limit = limits::for_memory(spec, memory)?;
     let has_more = |pod: Resources| pod.memory.is_none_or(|it| it > memory);
-    let at_risk = objects.iter().zip(observed).filter(|(objects, observed)| {
-        observed.state_bytes > limit
-            && limits::current(&observed.observation) > Some(limit)
-            && objects.replicas.iter().filter_map(resources_of).any(has_more)
+    let at_risk = sets.iter().filter(|set| {
+        set.state_bytes() > limit
+            && hosted(partitions, set.id).any(|it| limits::current(&it.observation) > Some(limit))
+            && set.replicas.iter().filter_map(resources_of).any(has_more)
     });
-    let (objects, observed) = at_risk.max_by_key(|(_, observed)| observed.state_bytes)?;
+    let set = at_risk.max_by_key(|set| set.state_bytes())?;
     Some(format!(
         "spec.pod.resources.limits.memory: {} allows a state of {limit} bytes, but {} {} has more: use more \
          than {}, or set spec.limits.stateBytes",
         mebibytes(memory),
-        if observed.placement.is_some() { "set" } else { "partition" },
-        objects.id,
-        mebibytes(limits::needed_memory(spec, observed.state_bytes)),
+        if partitions.iter().any(|it| it.placement.is_some()) { "set" } else { "partition" },
+        set.id,
+        mebibytes(limits::needed_memory(spec, set.state_bytes())),
     ))
 }
 
@@ -81,11 +73,12 @@ pub(crate) fn memory_problem(
 pub(crate) fn stored_state_problem(
     scope: &Scope,
     group: &PartitionGroup,
-    objects: &[PartitionObjects],
+    sets: &[NodeSet],
 ) -> Option<String> {
     let spec = &group.spec;
-    let memory = memory_limit(spec.pod.as_ref()?.resources.as_ref()?).filter(|_| sets::is_starting(group))?;
-    let new = objects.iter().filter(|it| it.set.is_none());
+    let memory =
+        memory_limit(spec.pod.as_ref()?.resources.as_ref()?).filter(|_| layout::is_starting(group))?;
+    let new = sets.iter().filter(|it| it.stateful_set.is_none());
     let bytes = new.filter_map(|set| Some(StoredLayout::of_set(scope, set)?.state_bytes)).max()?;
     limits::cannot_load(spec, memory, bytes).then(|| {
         format!(
@@ -98,13 +91,8 @@ pub(crate) fn stored_state_problem(
 }
 
 /// Why a backup must not be restored: the partitions of a set would exceed the memory of its pods.
-pub(crate) fn restore_problem(
-    group: &PartitionGroup,
-    objects: &[PartitionObjects],
-    restore: &Restore,
-) -> Option<Refusal> {
-    let (spec, replicas) =
-        (&group.spec, objects.iter().flat_map(|set| &set.replicas).filter(|it| it.desired));
+pub(crate) fn restore_problem(group: &PartitionGroup, all: &[NodeSet], restore: &Restore) -> Option<Refusal> {
+    let (spec, replicas) = (&group.spec, all.iter().flat_map(|set| &set.replicas).filter(|it| it.desired));
     let memory = replicas.filter_map(|replica| resources_of(replica)?.memory).min()?;
     let sizes = restore.state_sizes(spec.partitions);
     let largest = |count: u32| {
@@ -139,8 +127,8 @@ fn raise_memory(spec: &PartitionGroupSpec, state_bytes: u64) -> String {
 }
 
 /// What to do about a full partition, if the memory of its pods limits its state.
-pub(crate) fn advice(spec: &PartitionGroupSpec, objects: &PartitionObjects) -> Option<String> {
-    let memory = objects.replicas.iter().filter_map(|replica| resources_of(replica)?.memory).min();
+pub(crate) fn advice(spec: &PartitionGroupSpec, set: &NodeSet) -> Option<String> {
+    let memory = set.replicas.iter().filter_map(|replica| resources_of(replica)?.memory).min();
     let for_memory = memory.and_then(|memory| limits::for_memory(spec, memory));
     let memory = for_memory.and(memory).map(mebibytes)?;
     Some(format!(

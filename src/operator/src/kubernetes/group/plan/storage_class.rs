@@ -12,8 +12,8 @@ use synod_api::{UpdateType, VolumePolicy, labels};
 
 use super::replacement;
 use crate::kubernetes::group::Scope;
-use crate::kubernetes::group::observe::lookup::{PartitionObjects, ReplicaObjects};
-use crate::kubernetes::group::observe::reports::ObservedPartition;
+use crate::kubernetes::group::node_set::{NodeSet, ReplicaObjects};
+use crate::kubernetes::group::partition::Partition;
 
 /// Whether the operator moves existing volumes to the class of the spec.
 pub(crate) fn is_automatic(spec: &PartitionGroupSpec) -> bool {
@@ -42,31 +42,34 @@ pub(crate) fn of_set(set: &StatefulSet) -> Option<&str> {
 ///
 /// Admission can change the class of a new claim, and fills in the default. So a claim of the current StatefulSet never differs,
 /// and none with a volume differs from the default.
-pub(crate) fn differs(objects: &PartitionObjects, replica: &ReplicaObjects) -> bool {
-    let Some((set, claim)) = objects.set.as_deref().zip(replica.claim.as_deref()) else { return false };
+pub(crate) fn differs(set: &NodeSet, replica: &ReplicaObjects) -> bool {
+    let Some((stateful_set, claim)) = set.stateful_set.as_deref().zip(replica.claim.as_deref()) else {
+        return false;
+    };
     replica.desired
-        && of_claim(claim) != of_set(set)
-        && (of_set(set).is_some() || replica.is_empty())
+        && of_claim(claim) != of_set(stateful_set)
+        && (of_set(stateful_set).is_some() || replica.is_empty())
         && claim.annotations().contains_key(labels::DATA_OF)
-        && claim.creation_timestamp() < set.creation_timestamp()
+        && claim.creation_timestamp() < stateful_set.creation_timestamp()
 }
 
 /// The first volume of another class that the operator does not move, with the fix.
 pub(crate) fn problem(
     scope: &Scope,
     spec: &PartitionGroupSpec,
-    objects: &[PartitionObjects],
-    observed: &[ObservedPartition],
+    sets: &[NodeSet],
+    partitions: &[Partition],
 ) -> Option<String> {
-    objects.iter().find_map(|objects| {
-        let replica = objects.replicas.iter().find(|it| differs(objects, it) && !it.is_empty())?;
-        let fix = match replacement::command(scope, objects.id, replica.ordinal, observed) {
+    sets.iter().find_map(|set| {
+        let replica = set.replicas.iter().find(|it| differs(set, it) && !it.is_empty())?;
+        let fix = match replacement::command(scope, set.id, replica.ordinal, partitions) {
             _ if spec.replicas == 1 => "scale the group to 3 replicas".to_owned(),
             _ if is_automatic(spec) => return None,
             Some(command) => format!("replace its member with {command}"),
             None => "wait until all members are ready".to_owned(),
         };
-        let (claim, class) = (replica.claim.as_deref()?.name_any(), of_set(objects.set.as_deref()?)?);
+        let claim = replica.claim.as_deref()?.name_any();
+        let class = of_set(set.stateful_set.as_deref()?)?;
         Some(format!("{claim} does not have the storage class \"{class}\": to move it, {fix}"))
     })
 }

@@ -10,8 +10,8 @@ use super::hosts::{State, ZONES};
 use super::world::{Image, MISTYPED, Slot, World};
 use super::{Run, has_converged, is_ready, seeds};
 use crate::kubernetes::condition::{find, whole_seconds};
+use crate::kubernetes::group::node_set::parse_pod;
 use crate::kubernetes::group::plan::guard::{Destruction, permit};
-use crate::kubernetes::group::plan::sets::parse_pod;
 
 const PARTITIONS: u32 = 2;
 
@@ -76,7 +76,7 @@ impl Run {
         for set in (0..self.world.sets.len()).map(|id| self.world.objects(id)) {
             for claim in set.replicas.iter().filter_map(|replica| replica.claim.as_deref()) {
                 let deletes = |group| {
-                    permit(Destruction::ClaimOfGroup { group, partition: set.id, claim, is_orphaned: false })
+                    permit(Destruction::ClaimOfGroup { group, set: set.id, claim, is_orphaned: false })
                         .is_ok()
                 };
                 if deletes(&deleted) || deletes(&other) {

@@ -21,15 +21,16 @@ use self::hosts::{Budget, ZONES};
 use self::secrets::Secrets;
 use self::world::{Image, MISTYPED, REPLICAS_MAX, SLOTS, World};
 use super::Scope;
-use super::apply::act::Task;
-use super::apply::certificates::Certificates;
-use super::observe::Found;
-use super::observe::lookup::PartitionObjects;
+use super::apply::act;
+use super::node_set::{NodeSet, SetId};
 use super::observe::pod_state::pod_state;
 use super::observe::stored_layout::{StoredLayout, with_stored_sets};
-use super::plan::guard::{Destruction, Partition, permit};
-use super::plan::steps::Rollout;
-use super::plan::{canary, drains, plan_all};
+use super::obstacle::ObstacleKind;
+use super::partition::Partition;
+use super::plan::guard::{Destruction, loses_data, permit};
+use super::plan::rollout::Rollout;
+use super::plan::{canary, drains};
+use super::state::GroupState;
 use super::status::{Report, Surroundings, generation, verdict};
 
 const FAULTY_TURNS: usize = 40;
@@ -155,33 +156,28 @@ impl Run {
 
     /// One reconciliation, with the pure parts of its stages.
     fn reconcile(&mut self) -> Result<PartitionGroupStatus, String> {
-        let (scope, now) = (Scope::of(&self.cached.group), Timestamp::from_second(self.world.now).unwrap());
-        let ids = 0..self.world.partitions.len();
-        let mut objects: Vec<_> = ids.clone().map(|id| self.cached.objects(id)).collect();
-        if let Some(group) = with_stored_sets(&scope, &self.cached.group, &objects) {
+        let now = Timestamp::from_second(self.world.now).unwrap();
+        let sets: Vec<_> = (0..self.world.sets.len()).map(|id| self.cached.objects(id)).collect();
+        if let Some(group) = with_stored_sets(&Scope::of(&self.cached.group), &self.cached.group, &sets) {
             self.cached.group = group;
-            objects = ids.clone().map(|id| self.cached.objects(id)).collect();
         }
         let group = self.cached.group.clone();
         let is_trusted = self.secrets.as_mut().is_none_or(|secrets| secrets.reconcile(self.world.now));
-        let partitions = ids.map(|id| self.world.observe(id, &self.cached, is_trusted)).collect();
-        let found = Found { scope: scope.clone(), group: &group, objects, invalid: None, kept_volumes: None };
-        let observed = found.with_reports(partitions, Certificates::default());
-        let (objects, partitions) = (&observed.objects, &observed.partitions);
-        let mut proposed = plan_all(&scope, &group, objects, partitions);
-        canary::hold_for_first(&scope, canary::first_set(objects, partitions).unwrap(), &mut proposed, now);
-        let planned = observed.guard(proposed.clone(), None);
-        let mut tasks = observed.tasks(&planned);
-        if !self.has_guard {
-            tasks.iter_mut().zip(&proposed).for_each(|(task, plan)| task.plan = plan);
+        let mut state = self.world.state(&group, &self.cached, is_trusted);
+        state.evaluate_reports();
+        state.propose(now);
+        canary::hold_for_first(&mut state, now);
+        if self.has_guard {
+            state.restrict();
         }
         let before = self.world.clone();
-        let pending = self.write(&tasks).or_else(|| generation::pending(&scope, &group, &tasks));
-        for (id, task) in tasks.iter().enumerate() {
-            self.execute(id, task)?;
-        }
+        let pending = self.write(&state).or_else(|| generation::pending(&state));
+        state.obstacles.add(ObstacleKind::Pending, pending);
+        state.sets.iter().try_for_each(|set| self.scale(&state, set))?;
+        state.partitions.iter().try_for_each(|partition| self.change_members(&state, partition))?;
+        state.sets.iter().try_for_each(|set| self.replace_pod(&state, set))?;
         let surroundings = Surroundings { zones: ZONES, shared_service: None };
-        let report = Report { pending, surroundings, ..observed.report(&planned, now) };
+        let report = Report { state: &state, surroundings, now };
         let mut status = report.status();
         verdict::add(&report, &mut status);
         // The write has a precondition.
@@ -191,36 +187,28 @@ impl Run {
         check_status(&before, &self.cached, &status).map(|()| status)
     }
 
-    /// Follows `write`, except for the numbers of pods. Returns what has differed.
-    fn write(&mut self, tasks: &[Task<'_>]) -> Option<String> {
+    /// Follows `apply::objects`, except for the numbers of pods. Returns what has differed.
+    fn write(&mut self, state: &GroupState<'_>) -> Option<String> {
         let (world, mut differed) = (&mut self.world, None);
-        let is_shared = tasks[0].partition.observed.placement.is_some();
+        let is_shared = state.is_shared();
         if is_shared != world.is_in_set(world.revisions.len()) {
             world.set_revisions.insert(world.revisions.len(), is_shared);
             world.revisions.push(*world.revisions.last().unwrap());
             differed = Some("the pod template".to_owned());
         }
-        let exempt = drains::exempt_pods(
-            tasks.iter().map(|task| task.partition),
-            Timestamp::from_second(world.now).unwrap(),
-        );
-        for (id, Task { partition, plan }) in tasks.iter().enumerate() {
+        let exempt = drains::exempt_pods(state, Timestamp::from_second(world.now).unwrap());
+        for (id, planned) in state.sets.iter().enumerate() {
             let (now, replicas, set) = (world.next_id(), self.cached.replicas(), &mut world.sets[id]);
-            let exempt =
-                exempt.iter().filter(|it| it.0 == partition.objects.id).map(|it| it.1 as usize).collect();
-            set.budget = Budget { allows_one: drains::allows_one(*partition), exempt };
-            if !set.exists && plan.pods > 0
-                || set.exists
-                    && set.created.1 != self.cached.class
-                    && !partition.objects.shrinks_first(replicas as u32)
+            let exempt = exempt.iter().filter(|it| it.0 == planned.id).map(|it| it.1 as usize).collect();
+            set.budget = Budget { allows_one: drains::allows_one(state, planned), exempt };
+            if !set.exists && planned.pods > 0
+                || set.exists && set.created.1 != self.cached.class && !planned.shrinks_first(replicas as u32)
             {
-                set.pods = if set.exists { set.pods } else { plan.pods as usize };
+                set.pods = if set.exists { set.pods } else { planned.pods as usize };
                 (set.exists, set.created) = (true, (now, self.cached.class));
                 differed = Some("a StatefulSet".to_owned());
             }
-            if let Some(layout) =
-                StoredLayout::current(&self.cached.group, partition.objects, partition.partitions)
-            {
+            if let Some(layout) = StoredLayout::current(&self.cached.group, planned, &state.partitions) {
                 for claim in set.slots[..set.pods].iter_mut().flat_map(|slot| &mut slot.claim) {
                     claim
                         .annotations
@@ -232,52 +220,77 @@ impl Run {
         differed
     }
 
-    /// Follows `Destroyer::current`.
-    fn current(&self, known: &PartitionObjects) -> PartitionObjects {
-        let mut current = self.world.objects(known.id.get() as usize);
-        for (replica, known) in current.replicas.iter_mut().zip(&known.replicas) {
-            let [uid, known_uid] =
-                [&*replica, known].map(|it| it.claim.as_ref().and_then(|it| it.metadata.uid.clone()));
-            (replica.desired, replica.gives_up_volume) =
-                (known.desired, known.gives_up_volume && uid == known_uid);
-        }
-        PartitionObjects { set: current.set, replicas: current.replicas, ..known.clone() }
+    /// Follows `Destroyer::current_sets`.
+    fn current_sets(
+        &self,
+        state: &GroupState<'_>,
+        is_concerned: impl Fn(SetId) -> bool,
+    ) -> Option<Vec<NodeSet>> {
+        let current = |known: &NodeSet| {
+            if !is_concerned(known.id) {
+                return Some(known.clone());
+            }
+            let mut current = self.world.objects(known.id.get() as usize);
+            for (replica, known) in current.replicas.iter_mut().zip(&known.replicas) {
+                let [uid, known_uid] =
+                    [&*replica, known].map(|it| it.claim.as_ref().and_then(|it| it.metadata.uid.clone()));
+                replica.desired = known.desired;
+                replica.gives_up_volume = known.gives_up_volume && uid == known_uid;
+                replica.report.clone_from(&known.report);
+            }
+            (current.stateful_set == known.stateful_set)
+                .then(|| NodeSet { replicas: current.replicas, ..known.clone() })
+        };
+        state.sets.iter().map(current).collect()
     }
 
-    /// Follows `destroy`, and the API server.
-    fn execute(&mut self, id: usize, task: &Task<'_>) -> Result<(), String> {
-        let Task { partition, plan } = task;
-        let (current, before) = (self.current(partition.objects), self.world.clone());
-        let is_current = current.set == partition.objects.set
-            && self.world.group.metadata.generation == self.cached.group.metadata.generation;
-        let permits = |destruction| is_current && permit(destruction).is_ok();
-        let fresh = Partition { objects: &current, ..*partition };
-        if is_current {
-            for ordinal in (plan.pods..).take(SLOTS).filter(|it| permits(Destruction::Claim(fresh, *it))) {
-                self.world.sets[id].slots[ordinal as usize]
-                    .claim
-                    .iter_mut()
-                    .for_each(|it| it.is_deleted = true);
-            }
-            self.world.sets[id].pods = plan.pods as usize;
-            let mut members = self.world.partitions.iter().flat_map(|partition| &partition.members);
-            if members
-                .any(|it| it.set == id && (plan.pods as usize..before.sets[id].pods).contains(&it.ordinal))
-            {
-                return Err("scale: a member loses its pod".to_owned());
-            }
+    fn has_current_spec(&self) -> bool {
+        self.world.group.metadata.generation == self.cached.group.metadata.generation
+    }
+
+    /// Follows `Destroyer::delete_unneeded_claims`, and the API server.
+    fn scale(&mut self, state: &GroupState<'_>, set: &NodeSet) -> Result<(), String> {
+        let Some(sets) = self.current_sets(state, |it| it == set.id).filter(|_| self.has_current_spec())
+        else {
+            return Ok(());
+        };
+        let id = set.id.get() as usize;
+        let before = self.world.clone();
+        let is_permitted =
+            |it: &u32| permit(Destruction::Claim(state.guard_with(&sets), &sets[id], *it)).is_ok();
+        for ordinal in (set.pods..).take(SLOTS).filter(is_permitted) {
+            self.world.sets[id].slots[ordinal as usize].claim.iter_mut().for_each(|it| it.is_deleted = true);
         }
-        if let Some((action, _)) = task.action()
-            && (!partition.loses_data(action) || permits(Destruction::Action(fresh, action)))
+        self.world.sets[id].pods = set.pods as usize;
+        let mut members = self.world.partitions.iter().flat_map(|partition| &partition.members);
+        if members.any(|it| it.set == id && (set.pods as usize..before.sets[id].pods).contains(&it.ordinal)) {
+            return Err("scale: a member loses its pod".to_owned());
+        }
+        self.check_copies(&before)
+    }
+
+    /// Follows `Destroyer::permits`, and the replicas.
+    fn change_members(&mut self, state: &GroupState<'_>, partition: &Partition) -> Result<(), String> {
+        let Some((action, _)) = act::action(state, partition) else { return Ok(()) };
+        let before = self.world.clone();
+        let permits = |sets: Vec<NodeSet>| {
+            permit(Destruction::Action(state.guard_with(&sets), partition, action)).is_ok()
+        };
+        if !loses_data(partition, action)
+            || self.has_current_spec()
+                && self.current_sets(state, |set| partition.is_on(set)).is_some_and(permits)
         {
             self.trace.push(format!("operator: {action:?}"));
-            self.world.carry_out(id, action);
+            self.world.carry_out(partition.id.get() as usize, action);
         }
+        self.check_copies(&before)
+    }
+
+    fn check_copies(&self, before: &World) -> Result<(), String> {
         if (0..self.world.partitions.len()).any(|id| before.lasting(id) > 0 && self.world.lasting(id) == 0) {
             return Err("last copy: no member keeps the data".to_owned());
         }
-        self.check_tolerance(&before)?;
-        self.replace_pod(id, task)
+        self.check_tolerance(before)
     }
 
     /// Only fewer replicas in the spec lower the fault tolerance.
@@ -294,20 +307,23 @@ impl Run {
         Ok(())
     }
 
-    fn replace_pod(&mut self, id: usize, Task { partition, plan }: &Task<'_>) -> Result<(), String> {
-        let Rollout::Replace { ordinal, is_running, reason } = &plan.rollout else { return Ok(()) };
-        let (objects, at) = (&self.current(partition.objects), *ordinal as usize);
+    fn replace_pod(&mut self, state: &GroupState<'_>, set: &NodeSet) -> Result<(), String> {
+        let Rollout::Replace { ordinal, is_running, reason } = &set.rollout else { return Ok(()) };
+        let Some(sets) = &self.current_sets(state, |it| it == set.id) else { return Ok(()) };
+        let id = set.id.get() as usize;
+        let at = *ordinal as usize;
+        let objects = &sets[id];
         let (current, cached) = (&self.world.sets[id], &self.cached.sets[id]);
         let uid = |set: &world::Set| set.slots[at].pod.as_ref().map(|pod| pod.uid);
-        let is_unchanged = uid(current) == uid(cached) && objects.set == partition.objects.set;
+        let is_unchanged = uid(current) == uid(cached);
         let has_budget = !is_running || (0..current.pods).all(|it| self.world.is_ready(id, it));
-        let is_permitted = !self.has_guard
-            || permit(Destruction::Pod(Partition { objects, ..*partition }, *ordinal)).is_ok();
+        let is_permitted =
+            !self.has_guard || permit(Destruction::Pod(state.guard_with(sets), objects, *ordinal)).is_ok();
         if !(is_unchanged && has_budget && is_permitted) {
             return Ok(());
         }
         self.trace.push(format!("operator: {reason}"));
-        let needs_new_claim = pod_state(partition.scope, objects, &objects.replicas[at]).needs_new_claim;
+        let needs_new_claim = pod_state(&state.scope, objects, &objects.replicas[at]).needs_new_claim;
         let before = self.world.clone();
         let slot = &mut self.world.sets[id].slots[at];
         slot.claim.iter_mut().for_each(|claim| claim.is_deleted |= needs_new_claim);
@@ -436,7 +452,7 @@ fn has_converged(world: &World) -> bool {
     let targets = world.targets();
     let has_pods =
         |(id, set): (u32, &world::Set)| set.pods == world.replicas() * usize::from(targets.contains(&id));
-    let has_arrived = |(partition, target): (&world::Partition, &u32)| {
+    let has_arrived = |(partition, target): (&world::Membership, &u32)| {
         partition.members.len() == world.replicas()
             && partition.members.iter().all(|it| it.set == *target as usize)
     };

@@ -3,11 +3,9 @@
 use synod_controller::internal::membership::{Replica, Step};
 use synod_types::MemberId;
 
-use super::world::{Image, World, scope};
+use super::world::{Image, World};
 use super::{QUIET_TURNS, Run, has_converged, is_ready};
-use crate::kubernetes::group::apply::objects;
-use crate::kubernetes::group::plan::guard::Partition;
-use crate::kubernetes::group::plan::{plan_all, sets};
+use crate::kubernetes::group::plan::{drains, layout};
 
 /// Three partitions that are about to move to one set.
 fn adopting(replicas: usize) -> Run {
@@ -80,20 +78,16 @@ fn port_for_atomix_2019_is_rejected_until_each_partition_is_back_on_its_own_set(
     let mut run = on_one_set(1);
     (run.world.group.spec.sets, run.world.group.spec.atomix_2019) =
         (None, Some(serde_json::from_str("{}").unwrap()));
-    assert!(sets::atomix_problem(&run.world.group).is_some());
-    assert!((0..10).any(|_| converges(&mut run) && sets::atomix_problem(&run.world.group).is_none()));
+    assert!(layout::atomix_problem(&run.world.group).is_some());
+    assert!((0..10).any(|_| converges(&mut run) && layout::atomix_problem(&run.world.group).is_none()));
 }
 
 #[test]
 fn budget_allows_evictions_unless_a_ready_pod_could_take_the_majority_with_it() {
     let allows_evictions = |world: &World| {
-        let mut sets: Vec<_> = (0..3).map(|id| world.objects(id)).collect();
-        let mut partitions: Vec<_> = (0..3).map(|id| world.observe(id, world, true)).collect();
-        let (scope, spec) = (&scope(), &world.group.spec);
-        sets::place(scope, &world.group, &mut sets, &mut partitions);
-        let (objects, observed, sets, partitions) = (&sets[0], &partitions[0], &sets, &partitions);
-        let set = Partition { scope, spec, objects, observed, sets, partitions, failing: None };
-        objects::shared(set).unwrap().allows_evictions
+        let mut state = world.state(&world.group, world, true);
+        state.evaluate_reports();
+        drains::allows_one(&state, &state.sets[0])
     };
     let mut world = on_one_set(3).world;
     assert!(allows_evictions(&world));
@@ -109,17 +103,17 @@ fn no_partition_is_bootstrapped_until_the_pods_on_unmarked_volumes_have_responde
     let mut world = World::new(2, 1, false);
     world.sets[0].slots[0].pod.as_mut().unwrap().is_paused = true;
     let bootstraps = |is_marked: bool| {
-        let mut objects: Vec<_> = (0..2).map(|id| world.objects(id)).collect();
-        let mut observed: Vec<_> = (0..2).map(|id| world.observe(id, &world, true)).collect();
-        observed[1].observation.nodes[0].replica = Replica::Waiting {
+        let mut state = world.state(&world.group, &world, true);
+        state.partitions[1].observation.nodes[0].replica = Replica::Waiting {
             member: MemberId(1),
             problem: String::new(),
             supported_level: Default::default(),
         };
-        objects[1].bootstrap_configuration = Ok(None);
-        let claim = std::sync::Arc::make_mut(objects[0].replicas[0].claim.as_mut().unwrap());
+        state.partitions[1].configuration = Ok(None);
+        let claim = std::sync::Arc::make_mut(state.sets[0].replicas[0].claim.as_mut().unwrap());
         claim.metadata.annotations.take_if(|_| !is_marked);
-        matches!(plan_all(&scope(), &world.group, &objects, &observed)[1].step, Step::Bootstrap { .. })
+        state.plan_members();
+        matches!(state.partitions[1].step, Step::Bootstrap { .. })
     };
     assert_eq!((bootstraps(true), bootstraps(false)), (true, false));
 }

@@ -17,10 +17,13 @@ use synod_types::{FeatureLevel, Limits, LogIndex, MemberId, PartitionId, Term};
 
 use super::hosts::{Budget, Host, State, ZONES};
 use crate::kubernetes::group::Scope;
-use crate::kubernetes::group::observe::lookup::{PartitionObjects, ReplicaObjects, is_used, pods_of_new_set};
+use crate::kubernetes::group::node_set::{NodeReport, NodeSet, ReplicaObjects, SetId, parse_pod};
+use crate::kubernetes::group::observe::lookup::{is_used, pods_of_new_set};
 use crate::kubernetes::group::observe::pod_state::REVISION;
-use crate::kubernetes::group::observe::reports::ObservedPartition;
-use crate::kubernetes::group::plan::{sets, storage_class};
+use crate::kubernetes::group::observe::warning::Warning;
+use crate::kubernetes::group::partition::Partition;
+use crate::kubernetes::group::plan::{layout, storage_class};
+use crate::kubernetes::group::state::GroupState;
 
 /// The storage class for which no volume is ever provisioned.
 pub(super) const MISTYPED: &str = "mistyped";
@@ -88,7 +91,7 @@ pub(super) struct Seat {
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Partition {
+pub(super) struct Membership {
     pub(super) members: Vec<Seat>,
     leader: Option<MemberId>,
 }
@@ -109,7 +112,7 @@ pub(super) struct World {
     pub(super) state_percent: u64,
     /// One for each partition. It can be without pods.
     pub(super) sets: Vec<Set>,
-    pub(super) partitions: Vec<Partition>,
+    pub(super) partitions: Vec<Membership>,
     /// A partition, and the ordinal and the revision of the pods on which its replica fails.
     pub(super) failed: Option<(usize, usize, usize)>,
     /// In seconds. Also the source of IDs.
@@ -134,7 +137,7 @@ fn object<T: serde::de::DeserializeOwned>(value: Value) -> Arc<T> {
     Arc::new(serde_json::from_value(value).unwrap())
 }
 
-impl Partition {
+impl Membership {
     pub(super) fn majority(&self) -> usize {
         self.members.iter().filter(|it| it.votes).count() / 2 + 1
     }
@@ -190,7 +193,7 @@ impl World {
         };
         let partition = |set| {
             let seat = |ordinal| Seat { id: MemberId(ordinal as u64 + 1), set, ordinal, votes: true };
-            Partition { members: (0..replicas).map(seat).collect(), leader: None }
+            Membership { members: (0..replicas).map(seat).collect(), leader: None }
         };
         let ids = 0..partitions as usize;
         let (sets, partitions) = (ids.clone().map(set).collect(), ids.map(partition).collect());
@@ -233,20 +236,18 @@ impl World {
 
     /// The set of each partition in the spec.
     pub(super) fn targets(&self) -> Vec<u32> {
-        sets::of(&self.group).map_or_else(|| (0..self.group.spec.partitions).collect(), |sets| sets.targets())
+        layout::of(&self.group)
+            .map_or_else(|| (0..self.group.spec.partitions).collect(), |sets| sets.targets())
     }
 
     /// The slots that the operator looks at.
     fn known(&self, set: usize) -> impl Iterator<Item = (usize, &Slot)> {
         let Set { exists, pods, slots, .. } = &self.sets[set];
         let claims = (0..SLOTS).filter_map(|ordinal| self.claim(set, ordinal));
-        let pods = if *exists {
-            *pods
-        } else {
-            pods_of_new_set(&self.group, PartitionId(set as u32), claims) as usize
-        };
+        let pods =
+            if *exists { *pods } else { pods_of_new_set(&self.group, SetId(set as u32), claims) as usize };
         let has_claims = slots.iter().any(|slot| slot.claim.is_some());
-        let is_used = is_used(&self.group, &self.targets(), PartitionId(set as u32), has_claims);
+        let is_used = is_used(&self.group, &self.targets(), SetId(set as u32), has_claims);
         slots.iter().take(pods.max(if is_used { self.replicas() } else { 0 })).enumerate()
     }
 
@@ -353,8 +354,7 @@ impl World {
     }
 
     pub(super) fn carry_out(&mut self, id: usize, action: &Action) {
-        let place =
-            |node: &str| sets::parse_pod(node).map(|(set, it)| (set.get() as usize, it as usize)).unwrap();
+        let place = |node: &str| parse_pod(node).map(|(set, it)| (set.get() as usize, it as usize)).unwrap();
         let new = self.next_id().unsigned_abs() * 10;
         let partition = &mut self.partitions[id];
         match action {
@@ -389,10 +389,9 @@ impl World {
         }
     }
 
-    /// The Kubernetes objects with the number of a partition.
-    pub(super) fn objects(&self, id: usize) -> PartitionObjects {
-        let (Set { exists, created, pods, budget, .. }, partition_id) =
-            (&self.sets[id], PartitionId(id as u32));
+    /// The Kubernetes objects of a set.
+    pub(super) fn objects(&self, id: usize) -> NodeSet {
+        let Set { exists, created, pods, budget, .. } = &self.sets[id];
         let set = json!({
             "metadata": {"generation": self.revisions.len(), "creationTimestamp": time(created.0)},
             "spec": {"replicas": pods, "selector": {}, "template": {}, "volumeClaimTemplates": [{"spec": {"storageClassName": created.1}}]},
@@ -402,29 +401,27 @@ impl World {
             let host = slot.scheduled().map(|host| self.hosts[host]);
             let is_lost = |host: &usize| slot.pod.is_some() && self.hosts[*host].state == State::Deleted;
             let is_mistyped = slot.claim.as_ref().is_some_and(|claim| claim.class == MISTYPED);
+            let pod = self.pod(id, ordinal);
             ReplicaObjects {
                 ordinal: ordinal as u32,
-                pod: self.pod(id, ordinal),
+                unschedulable: pod.as_deref().and_then(Warning::of_scheduler),
+                pod,
                 claim: self.claim(id, ordinal),
                 desired: ordinal < self.replicas(),
-                warning: is_mistyped.then(|| "storage class not found".to_owned()),
+                warning: is_mistyped.then(|| Warning::new("storage class not found".to_owned())),
                 zone: host.map(|host| host.zone.to_string()),
                 is_cordoned: host.is_some_and(|host| host.state == State::Cordoned),
                 is_exempt: budget.exempt.contains(&ordinal),
                 lost_node: slot.host().filter(is_lost).map(|host| host.to_string()),
-                gives_up_volume: false,
+                ..ReplicaObjects::default()
             }
         };
-        PartitionObjects {
-            id: partition_id,
-            set: exists.then(|| object(set)),
-            replicas: self.known(id).map(replica).collect(),
-            bootstrap_configuration: Ok(Some(
-                BootstrapConfiguration::new(Vec::new(), 1, &Limits::default(), 1).unwrap(),
-            )),
-            replaces_in_place: storage_class::is_in_place(&self.group),
-            spares: None,
-        }
+        let set = NodeSet::new(
+            SetId(id as u32),
+            exists.then(|| object(set)),
+            self.known(id).map(replica).collect(),
+        );
+        NodeSet { replaces_in_place: storage_class::is_in_place(&self.group), ..set }
     }
 
     fn pod(&self, id: usize, ordinal: usize) -> Option<Arc<crate::kubernetes::pod::Pod>> {
@@ -474,10 +471,37 @@ impl World {
         admin::Replica { phase, state_bytes, limits: Some((&limits).into()), ..admin::Replica::default() }
     }
 
+    /// What an operator finds that has this group and the objects of `cached`.
+    pub(super) fn state<'a>(
+        &self,
+        group: &'a PartitionGroup,
+        cached: &Self,
+        is_trusted: bool,
+    ) -> GroupState<'a> {
+        let mut sets: Vec<_> = (0..self.sets.len()).map(|id| cached.objects(id)).collect();
+        for (set, model) in sets.iter_mut().zip(&self.sets) {
+            for (replica, slot) in set.replicas.iter_mut().zip(&model.slots) {
+                replica.report = self.report(slot).filter(|_| is_trusted);
+            }
+        }
+        let partitions = (0..self.partitions.len()).map(|id| self.observe(id, cached, is_trusted));
+        GroupState::new(Scope::of(group), group, sets, partitions.collect())
+    }
+
+    fn report(&self, slot: &Slot) -> Option<NodeReport> {
+        let (pod, claim) = slot.pod.as_ref().zip(slot.claim.as_ref()).filter(|_| self.responds(slot))?;
+        let stored = claim.replicas.iter().filter(|it| it.1.1).map(|(id, _)| admin::StoredReplica {
+            directory: scope().data_of,
+            group: scope().label(),
+            partition: *id as u32,
+        });
+        Some(NodeReport { is_in_set: self.is_in_set(pod.revision), stored: stored.collect(), state_bytes: 0 })
+    }
+
     /// What the replicas of a partition report to an operator that has the objects of `cached`.
-    pub(super) fn observe(&self, id: usize, cached: &Self, is_trusted: bool) -> ObservedPartition {
+    fn observe(&self, id: usize, cached: &Self, is_trusted: bool) -> Partition {
         let (log, leader) = (LogIndex(5_000), self.leader(id));
-        let name = |set: usize, ordinal: usize| scope().node(PartitionId(set as u32), ordinal as u32);
+        let name = |set: usize, ordinal: usize| scope().node(SetId(set as u32), ordinal as u32);
         let member = |seat: &Seat| Member {
             id: seat.id,
             node: name(seat.set, seat.ordinal),
@@ -486,22 +510,13 @@ impl World {
             matched: if self.slot(seat).has_data_of(id, seat.id) { log } else { LogIndex(0) },
             active: self.reaches_peers(id, seat),
         };
-        let sets = if sets::of(&cached.group).is_some() { 0..self.sets.len() } else { id..id + 1 };
-        let mut observed = ObservedPartition::default();
+        let sets = if layout::of(&cached.group).is_some() { 0..self.sets.len() } else { id..id + 1 };
+        let configuration = BootstrapConfiguration::new(Vec::new(), 1, &Limits::default(), 1).unwrap();
+        let mut observed = Partition::new(PartitionId(id as u32), Ok(Some(configuration)));
         for (set, ordinal) in sets.flat_map(|set| cached.known(set).map(move |(ordinal, _)| (set, ordinal))) {
             let (slot, name) = (&self.sets[set].slots[ordinal], name(set, ordinal));
             let claim = slot.claim.as_ref().filter(|_| is_trusted && self.responds(slot));
-            if let Some((pod, claim)) = slot.pod.as_ref().zip(claim).filter(|_| set == id) {
-                observed.in_set.insert(name.clone(), self.is_in_set(pod.revision));
-                let stored = |id: usize| admin::StoredReplica {
-                    directory: scope().data_of,
-                    group: scope().label(),
-                    partition: id as u32,
-                };
-                observed.stored.extend(
-                    claim.replicas.iter().filter(|it| it.1.1).map(|it| (ordinal as u32, stored(*it.0))),
-                );
-            }
+
             let replica = match claim.map(|claim| claim.replicas.get(&id)) {
                 None => Replica::Unreachable,
                 Some(None) => Replica::Uninitialized,

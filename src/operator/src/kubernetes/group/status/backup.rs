@@ -11,8 +11,10 @@ use super::Report;
 use crate::kubernetes::condition::{NewCondition, merge};
 use crate::kubernetes::group::Context;
 use crate::kubernetes::group::apply::verification;
-use crate::kubernetes::group::observe::reports::ObservedPartition;
+use crate::kubernetes::group::obstacle::ObstacleKind;
+use crate::kubernetes::group::partition::Partition;
 use crate::kubernetes::group::plan::from_backup;
+use crate::kubernetes::group::state::GroupState;
 
 /// Why a store that is a directory cannot be used on Kubernetes.
 pub(crate) fn missing_claim(spec: &PartitionGroupSpec) -> Option<String> {
@@ -29,16 +31,16 @@ pub(crate) fn missing_claim(spec: &PartitionGroupSpec) -> Option<String> {
 
 /// The status of a group with its backup. Starts a verification if one is due.
 pub(crate) async fn status(context: &Context, report: &Report<'_>) -> PartitionGroupStatus {
-    let Report { scope, group, now, .. } = *report;
+    let Report { state: GroupState { scope, group, .. }, now, .. } = *report;
     let (mut status, before) = (report.status(), group.status.as_ref());
-    let restored = from_backup::decided(report.objects);
+    let restored = from_backup::decided(&report.partitions);
     let restored = restored.map(|restore| RestoredFrom::new(restore.id.clone(), restore.time()));
     status.restored_from = restored.or_else(|| before?.restored_from.clone());
     if group.spec.backup.is_none() {
         return status;
     }
-    let leaders: Vec<_> = report.observed.iter().map(of_leader).collect();
-    let can_start = report.rejected.is_none() && can_start(&group.spec, &leaders);
+    let leaders: Vec<_> = report.partitions.iter().map(of_leader).collect();
+    let can_start = !report.obstacles.has(ObstacleKind::InvalidSpec) && can_start(&group.spec, &leaders);
     let job = verification::schedule(context, scope, group, can_start, now).await;
     let earlier = before.and_then(|before| before.backup.as_ref());
     // A Job that is killed, or cannot reach the store, records nothing there.
@@ -54,6 +56,6 @@ pub(crate) async fn status(context: &Context, report: &Report<'_>) -> PartitionG
     status
 }
 
-fn of_leader(observed: &ObservedPartition) -> Option<&wire::BackupStatus> {
-    observed.backups.get(&observed.observation.leader()?.0.name)
+fn of_leader(partition: &Partition) -> Option<&wire::BackupStatus> {
+    partition.backups.get(&partition.observation.leader()?.0.name)
 }

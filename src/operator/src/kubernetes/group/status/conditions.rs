@@ -12,9 +12,10 @@ use super::access::access_controlled;
 use super::{Report, all_have_leaders, any_bootstrapping, cannot_start, placement, truncated, verdict};
 use crate::kubernetes::condition::NewCondition;
 use crate::kubernetes::group::apply::certificates::Certificates;
-use crate::kubernetes::group::observe::lookup::PartitionObjects;
-use crate::kubernetes::group::observe::reports::ObservedPartition;
-use crate::kubernetes::group::plan::steps::{Plan, Rollout};
+use crate::kubernetes::group::node_set::SetId;
+use crate::kubernetes::group::obstacle::ObstacleKind;
+use crate::kubernetes::group::partition::Partition;
+use crate::kubernetes::group::plan::rollout::Rollout;
 use crate::kubernetes::group::plan::{limits, storage_class};
 
 impl Report<'_> {
@@ -40,11 +41,11 @@ impl Report<'_> {
         let degraded =
             self.degraded(is_ready || only_raises_level || only_moves, partitions, reason, message.clone());
         let quorum_lost = self.quorum_lost(reason, problems, partitions);
-        let rejected = match &self.rejected {
+        let rejected = match self.obstacles.get(ObstacleKind::InvalidSpec) {
             Some(problem) => {
                 NewCondition::new(conditions::SPEC_REJECTED, true, reasons::INVALID_SPEC, truncated(problem))
             }
-            None if let Some(refusal) = self.layout.and_then(|layout| layout.refusal.as_ref()) => {
+            None if let Some(refusal) = self.layout.as_ref().and_then(|layout| layout.refusal.as_ref()) => {
                 NewCondition::new(conditions::SPEC_REJECTED, true, reasons::TOO_FEW_SETS, truncated(refusal))
             }
             None => NewCondition::new(conditions::SPEC_REJECTED, false, reasons::RECONCILED, ""),
@@ -58,20 +59,18 @@ impl Report<'_> {
         let certificates_ready = self.certificates_ready();
         let spec = &self.group.spec;
         let access = access_controlled(&spec.security, spec.atomix_2019.is_some(), spec.etcd.as_ref());
-        let partitions_observed = self.objects.iter().zip(self.observed);
-        let (pressure, advice) = state_pressure(
-            partitions_observed
-                .map(|(objects, it)| (&it.observation, limits::advice(&self.group.spec, objects))),
-        );
+        let (pressure, advice) = state_pressure(self.partitions.iter().map(|it| {
+            (&it.observation, it.serving_set().find(&self.sets).and_then(|set| limits::advice(spec, set)))
+        }));
         let (storage, warning) =
-            storage_pressure(self.observed.iter().map(|it| (&it.observation, &it.usage)));
+            storage_pressure(self.partitions.iter().map(|it| (&it.observation, &it.usage)));
         let (pressure, advice) = self.with_advice(Resource::Memory, pressure, advice);
         let (storage, warning) = self.with_advice(Resource::Volume, storage, warning);
         // `kubectl get` shows only the message of this condition.
         let full = [(pressure, &advice), (storage, &warning)].into_iter().filter(|it| it.0 == reasons::FULL);
         let mut if_ready = "all members are ready".to_owned();
         status::append(&mut if_ready, full.map(|(_, text)| text.clone()));
-        status::append(&mut if_ready, self.observed.iter().filter_map(|it| it.usage.gateway_notice()));
+        status::append(&mut if_ready, self.partitions.iter().filter_map(|it| it.usage.gateway_notice()));
         let ready = self.ready(is_ready, reason, if is_ready { truncated(&if_ready) } else { message });
         let progressing = self.progressing(partitions);
         vec![
@@ -94,11 +93,11 @@ impl Report<'_> {
         problems: &[Problem],
         partitions: &[PartitionStatus],
     ) -> NewCondition {
-        let lost = partitions.iter().zip(self.observed).zip(self.plans).filter(|((it, observed), plan)| {
-            (it.phase == PartitionPhase::QuorumLost || cannot_start(it, plan))
-                && observed.rejected_certificate().is_none()
+        let lost = partitions.iter().zip(&self.partitions).filter(|(status, partition)| {
+            (status.phase == PartitionPhase::QuorumLost || cannot_start(status, partition))
+                && partition.rejected_certificate().is_none()
         });
-        let lost: Vec<_> = lost.map(|((partition, _), _)| partition.id.to_string()).collect();
+        let lost: Vec<_> = lost.map(|(status, _)| status.id.to_string()).collect();
         if lost.is_empty() {
             return NewCondition::new(conditions::QUORUM_LOST, false, reasons::RECONCILED, "");
         }
@@ -113,8 +112,11 @@ impl Report<'_> {
         reason: &'static str,
         message: String,
     ) -> (&'static str, String) {
-        let advice =
-            self.layout.and_then(|layout| layout.advice.as_ref()).filter(|it| it.resource == resource);
+        let advice = self
+            .layout
+            .as_ref()
+            .and_then(|layout| layout.advice.as_ref())
+            .filter(|it| it.resource == resource);
         let Some(advice) = advice else { return (reason, message) };
         let of_set = status::reason(advice.pressure);
         let reason =
@@ -127,7 +129,7 @@ impl Report<'_> {
         // These states cannot end while the operator is kept from acting.
         let waits_for_operator = !is_ready && verdict::patience(reason).is_none();
         let ready = match self.unapplied() {
-            _ if waits_for_operator && let Some(error) = &self.write_error => {
+            _ if waits_for_operator && let Some(error) = self.obstacles.get(ObstacleKind::WriteFailed) => {
                 NewCondition::new(conditions::READY, false, reasons::CANNOT_WRITE, truncated(error))
             }
             Some((reasons::NOT_APPLIED, cause)) if waits_for_operator => {
@@ -138,7 +140,7 @@ impl Report<'_> {
             None => NewCondition::new(conditions::READY, true, reasons::RECONCILED, message),
         };
         match &self.certificates.problem {
-            _ if let Some(problem) = &self.kept_volumes => {
+            _ if let Some(problem) = self.obstacles.kept_volumes() => {
                 NewCondition::new(conditions::READY, false, reasons::VOLUMES_KEPT, truncated(problem))
             }
             // The missing certificate is the only reason why these replicas do not start.
@@ -165,7 +167,10 @@ impl Report<'_> {
     ) -> NewCondition {
         let differences = self.problems_of(state_difference);
         let snapshot_problems = self.problems_of(snapshot_problems);
-        match (&self.write_error, &self.volume_problem) {
+        match (
+            self.obstacles.get(ObstacleKind::WriteFailed),
+            self.obstacles.get(ObstacleKind::VolumeNotExpanded),
+        ) {
             _ if let Some(problem) = self.deleted_claim() => {
                 NewCondition::new(conditions::DEGRADED, true, reasons::VOLUMES_DELETED, truncated(&problem))
             }
@@ -178,7 +183,7 @@ impl Report<'_> {
                 reasons::STATES_DIFFER,
                 summarize("", &differences),
             ),
-            _ if let Some(lost) = lost_data(self.observed.iter().map(|it| &it.usage)) => {
+            _ if let Some(lost) = lost_data(self.partitions.iter().map(|it| &it.usage)) => {
                 NewCondition::new(conditions::DEGRADED, true, reasons::DATA_LOST, lost)
             }
             _ if !is_ready && all_have_leaders(partitions) => {
@@ -198,18 +203,18 @@ impl Report<'_> {
             ),
             // The members of a move share nodes for a moment, and the advice would delete one of them.
             _ if is_ready
-                && !self.observed.iter().any(ObservedPartition::is_moving)
+                && !self.partitions.iter().any(Partition::is_moving)
                 && let Some((reason, problem)) = placement::problem(
-                    self.scope,
+                    &self.scope,
                     &self.group.spec,
-                    self.observed,
+                    &self.partitions,
                     self.surroundings.zones,
                 ) =>
             {
                 NewCondition::new(conditions::DEGRADED, true, reason, truncated(&problem))
             }
             _ if let Some(problem) =
-                storage_class::problem(self.scope, &self.group.spec, self.objects, self.observed) =>
+                storage_class::problem(&self.scope, &self.group.spec, &self.sets, &self.partitions) =>
             {
                 NewCondition::new(conditions::DEGRADED, true, reasons::VOLUMES_NOT_MOVED, truncated(&problem))
             }
@@ -224,7 +229,7 @@ impl Report<'_> {
         let condition = |is_true, reason, message: &str| {
             NewCondition::new(conditions::CERTIFICATES_READY, is_true, reason, truncated(message))
         };
-        let Certificates { problem, without_certificate, .. } = self.certificates;
+        let Certificates { problem, without_certificate, .. } = &self.certificates;
         match problem {
             _ if self.group.spec.security.tls.tls_type == TlsType::PlainText => condition(
                 true,
@@ -253,13 +258,14 @@ impl Report<'_> {
     }
 
     fn progressing(&self, partitions: &[PartitionStatus]) -> NewCondition {
-        if let Some(message) =
-            self.next_move().filter(|_| self.plans.iter().all(|plan| plan.rollout.is_idle()))
+        if let Some(message) = self.next_move().filter(|_| self.sets.iter().all(|set| set.rollout.is_idle()))
         {
             return NewCondition::new(conditions::PROGRESSING, true, reasons::MOVING, truncated(&message));
         }
-        let of_plan = |(objects, plan): (&PartitionObjects, &Plan)| {
-            let (reason, message) = match (&plan.step, &plan.rollout) {
+        let of_plan = |partition: &Partition| {
+            // Messages call a set by the partition in its name.
+            let set = SetId::home_of(partition.id).find(&self.sets)?;
+            let (reason, message) = match (&partition.step, &set.rollout) {
                 (Step::Bootstrap { .. }, _) => (reasons::BOOTSTRAPPING, "bootstrapping"),
                 (Step::Act { action: Action::Recover { .. }, reason }, _) => {
                     (reasons::RECOVERING, reason.as_str())
@@ -281,9 +287,9 @@ impl Report<'_> {
                 (_, Rollout::Held(reason)) => (reasons::WAITING_FOR_CANARY, reason.as_str()),
                 _ => return None,
             };
-            Some((reason, format!("partition {}: {message}", objects.id)))
+            Some((reason, format!("partition {}: {message}", partition.id)))
         };
-        if let Some((reason, message)) = self.objects.iter().zip(self.plans).find_map(of_plan) {
+        if let Some((reason, message)) = self.partitions.iter().find_map(of_plan) {
             return NewCondition::new(conditions::PROGRESSING, true, reason, truncated(&message));
         }
         match any_bootstrapping(partitions) {

@@ -4,21 +4,20 @@ use synod_api::{Configuration, ProtocolType};
 use synod_controller::internal::membership::tolerated_failures;
 
 use super::placement::{Domain, Sharing};
-use crate::kubernetes::group::observe::lookup::PartitionObjects;
-use crate::kubernetes::group::observe::reports::ObservedPartition;
-use crate::kubernetes::group::plan::sets;
+use crate::kubernetes::group::node_set::{NodeSet, replica_of};
+use crate::kubernetes::group::partition::Partition;
 
 /// Describes the partition that tolerates the fewest failures. `stored` is the register of a group with protocol `Log`.
 pub(crate) fn describe(
     protocol: ProtocolType,
     stored: &[Configuration],
-    objects: &[PartitionObjects],
-    observed: &[ObservedPartition],
+    sets: &[NodeSet],
+    observed: &[Partition],
 ) -> String {
     // A replica whose claim was deleted does not survive a restart.
     let tolerated = observed.iter().map(|observed| {
         let voters = observed.observation.leader()?.1.members.iter().filter(|it| it.votes);
-        let replicas = voters.filter_map(|voter| sets::replica_of(objects, &voter.node));
+        let replicas = voters.filter_map(|voter| replica_of(sets, &voter.node));
         let deleted = replicas.filter(|(_, replica)| replica.is_claim_deleted()).count();
         Some(tolerated_failures(&observed.observation)?.saturating_sub(deleted))
     });

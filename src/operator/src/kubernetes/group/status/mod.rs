@@ -1,64 +1,55 @@
-//! Builds the status of a group. Pure.
+//! The stage `status`: builds the status of a group, and [publishes](publish) it.
 
 pub(crate) mod access;
 pub(crate) mod backup;
 pub(crate) mod conditions;
 pub(crate) mod fault_tolerance;
 pub(crate) mod generation;
+pub(crate) mod node_sets;
 pub(crate) mod placement;
 pub(crate) mod pod_problem;
 pub(crate) mod publish;
 pub(crate) mod unapplied;
 pub(crate) mod verdict;
 
+use std::ops::Deref;
+
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use k8s_openapi::jiff::Timestamp;
 use synod_api::conditions::reasons;
-use synod_api::v1alpha1::{
-    MemberStatus, PartitionGroup, PartitionGroupStatus, PartitionStatus, RecoverySpec, RestoreStatus,
-};
+use synod_api::v1alpha1::{MemberStatus, PartitionGroupStatus, PartitionStatus, RecoverySpec, RestoreStatus};
 use synod_api::{PartitionPhase, labels};
 use synod_controller::internal::membership::{
     Action, CAUGHT_UP_ENTRIES, Observation, Replica, Step, has_quorum, snapshot_problems, state_difference,
 };
-use synod_controller::internal::sets::{Layout, Obstacle};
+use synod_controller::internal::sets::Obstacle;
 use synod_controller::internal::{GroupView, PartitionView, decide};
 use synod_controller::message::{self, Problem};
 use synod_proto::controller::v1 as wire;
 
 use self::pod_problem::deleted_claim;
-use super::apply::certificates::Certificates;
-use super::observe::lookup::{PartitionObjects, ReplicaObjects};
+use super::node_set::{NodeSet, ReplicaObjects, SetId, replica_of};
 use super::observe::neighbors;
-use super::observe::reports::ObservedPartition;
-use super::plan::steps::Plan;
-use super::plan::{from_backup, replacement, sets};
+use super::partition::Partition;
+use super::plan::{from_backup, replacement};
+use super::state::GroupState;
 use super::{Scope, registers};
 use crate::kubernetes::cache::Cache;
 use crate::kubernetes::condition::{merge, whole_seconds};
 
 /// The inputs for the status.
 pub(crate) struct Report<'a> {
-    pub(crate) scope: &'a Scope,
-    pub(crate) group: &'a PartitionGroup,
-    pub(crate) objects: &'a [PartitionObjects],
-    pub(crate) observed: &'a [ObservedPartition],
-    pub(crate) plans: &'a [Plan],
-    pub(crate) certificates: &'a Certificates,
-    /// Set if the partitions share sets.
-    pub(crate) layout: Option<&'a Layout>,
-    /// Why the spec is invalid.
-    pub(crate) rejected: Option<String>,
-    /// Why the pods cannot start on the existing volumes, with the fix.
-    pub(crate) kept_volumes: Option<String>,
-    /// Why a volume cannot be expanded, with the fix.
-    pub(crate) volume_problem: Option<String>,
-    /// Why an object could not be written.
-    pub(crate) write_error: Option<String>,
-    /// What must still happen until the spec is applied.
-    pub(crate) pending: Option<String>,
+    pub(crate) state: &'a GroupState<'a>,
     pub(crate) surroundings: Surroundings,
     pub(crate) now: Timestamp,
+}
+
+impl<'a> Deref for Report<'a> {
+    type Target = GroupState<'a>;
+
+    fn deref(&self) -> &Self::Target {
+        self.state
+    }
 }
 
 /// What the status says about the rest of the cluster.
@@ -82,13 +73,11 @@ impl Report<'_> {
         let spec = &self.group.spec;
         let before = self.group.status.clone().unwrap_or_default();
         let (view, problems) = self.view();
-        let partitions: Vec<_> = view
-            .partitions
-            .iter()
-            .enumerate()
-            .map(|(position, partition)| self.partition(position, partition, before.partitions.get(position)))
+        let described = self.partitions.iter().zip(&view.partitions);
+        let partitions: Vec<_> = described
+            .map(|(it, view)| self.partition(it, view, before.partitions.get(view.id as usize)))
             .collect();
-        let versions = self.observed.iter().flat_map(|observed| observed.versions.values());
+        let versions = self.partitions.iter().flat_map(|observed| observed.versions.values());
         let is_applied = self.was_applied() || (view.ready && self.unapplied().is_none());
         let is_adopted = spec.storage.restore_from.is_none() && self.scope.data_of != self.scope.uid;
         let mut status = PartitionGroupStatus::default();
@@ -107,12 +96,12 @@ impl Report<'_> {
         status.fault_tolerance = fault_tolerance::describe(
             spec.protocol.protocol,
             registers::configurations(self.group),
-            self.objects,
-            self.observed,
+            &self.sets,
+            &self.partitions,
         );
         status.configurations = before.configurations;
         status.partitions = partitions;
-        status.sets = sets::status(self);
+        status.sets = node_sets::status(self, self.now);
         status.restore = view.restore.map(|it| RestoreStatus::new(it.percent, it.failure));
         status.count(spec.partitions);
         let mut conditions = self.conditions(view.ready, &problems, &status.partitions);
@@ -123,30 +112,30 @@ impl Report<'_> {
 
     /// The highest feature level that a running replica reports.
     fn feature_level(&self) -> Option<u32> {
-        let running = self.observed.iter().flat_map(|observed| observed.observation.running());
+        let running = self.partitions.iter().flat_map(|observed| observed.observation.running());
         running.map(|(_, running)| running.feature_level.get()).max().filter(|level| *level > 0)
     }
 
     /// Whether the partitions with these problems only wait for their feature level to be raised.
     fn only_raises_level(&self, problems: &[Problem]) -> bool {
         let raises = |problem: &Problem| {
-            let step = self.plans.get(problem.partition as usize).map(|plan| &plan.step);
+            let step = self.partitions.get(problem.partition as usize).map(|it| &it.step);
             matches!(step, Some(Step::Act { action: Action::RaiseFeatureLevel { .. }, .. }))
         };
         !problems.is_empty() && problems.iter().all(raises)
     }
 
     /// The problem of the pod of a replica in a set.
-    fn problem_of_pod(&self, set: &PartitionObjects, replica: &ReplicaObjects) -> Option<String> {
-        let replace = replacement::command(self.scope, set.id, replica.ordinal, self.observed);
+    fn problem_of_pod(&self, set: &NodeSet, replica: &ReplicaObjects) -> Option<String> {
+        let replace = replacement::command(&self.scope, set.id, replica.ordinal, &self.partitions);
         pod_problem::pod_problem(replica, replace.as_deref(), self.now)
     }
 
     /// The first claim of a desired replica that was deleted, with the fix.
     fn deleted_claim(&self) -> Option<String> {
-        self.objects.iter().find_map(|objects| {
-            objects.replicas.iter().filter(|it| it.desired && it.is_claim_deleted()).find_map(|replica| {
-                let replace = replacement::command(self.scope, objects.id, replica.ordinal, self.observed);
+        self.sets.iter().find_map(|set| {
+            set.replicas.iter().filter(|it| it.desired && it.is_claim_deleted()).find_map(|replica| {
+                let replace = replacement::command(&self.scope, set.id, replica.ordinal, &self.partitions);
                 deleted_claim(replica, replica.pod.as_deref()?, replace.as_deref())
             })
         })
@@ -154,7 +143,7 @@ impl Report<'_> {
 
     /// Why the operator cannot observe a partition, although its pods respond.
     fn rejected_certificate(&self) -> Option<String> {
-        let error = self.observed.iter().find_map(ObservedPartition::rejected_certificate)?;
+        let error = self.partitions.iter().find_map(Partition::rejected_certificate)?;
         Some(format!(
             "the operator and the replicas do not trust each other's certificates: after a Secret was replaced, wait until \
              Kubernetes has updated it in the pods ({error})"
@@ -163,23 +152,21 @@ impl Report<'_> {
 
     /// The group as clients see it, and its problems.
     fn view(&self) -> (wire::Group, Vec<Problem>) {
-        let partitions = self.observed.iter().zip(self.plans);
         let view = GroupView {
             namespace: &self.scope.namespace,
             name: &self.scope.name,
             protocol: String::new(),
             replicas: self.group.spec.replicas,
             slots: 0,
-            partitions: partitions
-                .map(|(observed, plan)| PartitionView {
-                    observation: &observed.observation,
-                    step: &plan.step,
-                })
+            partitions: self
+                .partitions
+                .iter()
+                .map(|it| PartitionView { observation: &it.observation, step: &it.step })
                 .collect(),
         };
         let mut group = view.describe();
         let problems = view.problems(&group.partitions);
-        for (partition, observed) in group.partitions.iter_mut().zip(self.observed) {
+        for (partition, observed) in group.partitions.iter_mut().zip(&self.partitions) {
             observed.usage.annotate(partition, &observed.observation);
             for member in partition.members.iter_mut().filter(|it| it.role() == wire::Role::Leader) {
                 decide::status::append(&mut member.message, self.certificates.expiry.clone());
@@ -190,24 +177,21 @@ impl Report<'_> {
 
     fn partition(
         &self,
-        position: usize,
+        partition: &Partition,
         view: &wire::Partition,
         before: Option<&PartitionStatus>,
     ) -> PartitionStatus {
-        let objects = self.objects.get(position);
-        let configuration =
-            objects.and_then(|objects| objects.bootstrap_configuration.as_ref().ok()?.as_ref());
-        let bootstrapped = configuration.and_then(|configuration| {
+        let bootstrapped = partition.stored_configuration().and_then(|configuration| {
             Timestamp::from_millisecond(i64::try_from(configuration.bootstrapped_ms).ok()?).ok()
         });
         let bootstrapped_at =
             before.and_then(|before| before.bootstrapped_at.clone()).or(bootstrapped.map(whole_seconds));
         let mut status = PartitionStatus::default();
         status.id = view.id;
-        status.phase = self.phase(position, view, before, bootstrapped_at.is_some());
+        status.phase = self.phase(partition, view, before, bootstrapped_at.is_some());
         status.leader = (view.leader != 0).then(|| view.leader.to_string());
         status.term = view.term;
-        status.members = view.members.iter().map(|member| self.member(position, member)).collect();
+        status.members = view.members.iter().map(|member| self.member(partition, member)).collect();
         status.bootstrapped_at = bootstrapped_at;
         status.recovered_from = self.recovered_from(view, before);
         status
@@ -231,7 +215,7 @@ impl Report<'_> {
 
     fn phase(
         &self,
-        position: usize,
+        partition: &Partition,
         view: &wire::Partition,
         before: Option<&PartitionStatus>,
         is_bootstrapped: bool,
@@ -239,7 +223,7 @@ impl Report<'_> {
         let is_bootstrapping = before.is_none_or(|before| {
             matches!(before.phase, PartitionPhase::Pending | PartitionPhase::Bootstrapping)
         });
-        let can_elect = self.observed.get(position).is_some_and(|observed| has_quorum(&observed.observation));
+        let can_elect = has_quorum(&partition.observation);
         match (view.leader != 0, is_bootstrapped) {
             (true, _) => PartitionPhase::Serving,
             (false, false) => PartitionPhase::Pending,
@@ -249,27 +233,26 @@ impl Report<'_> {
         }
     }
 
-    fn member(&self, position: usize, member: &wire::Member) -> MemberStatus {
+    fn member(&self, partition: &Partition, member: &wire::Member) -> MemberStatus {
         let prefix = format!("{}/", self.scope.namespace);
         let name = member.node.strip_prefix(&prefix).unwrap_or(&member.node);
-        let pod = sets::replica_of(self.objects, &member.node).filter(|_| !member.message.is_empty());
+        let pod = replica_of(&self.sets, &member.node).filter(|_| !member.message.is_empty());
         let pod_problem = pod.and_then(|(set, replica)| self.problem_of_pod(set, replica));
         let mut status = decide::status::member(member);
-        let versions = self.observed.get(position).map(|observed| &observed.versions);
+
         status.node = name.to_owned();
         // A small lag changes constantly under load. Reporting it would cause a write each time.
         status.lag = if member.lag > CAUGHT_UP_ENTRIES { member.lag } else { 0 };
-        status.version = versions.and_then(|versions| versions.get(&member.node)).cloned();
+        status.version = partition.versions.get(&member.node).cloned();
         status.message = status.message.map(|message| pod_problem.unwrap_or(message));
         status
     }
 
     /// The problems that `find` returns for each partition.
     fn problems_of(&self, find: fn(&Observation) -> Option<(String, &'static str)>) -> Vec<Problem> {
-        let partitions = self.objects.iter().zip(self.observed);
-        let problems = partitions.filter_map(|(objects, observed)| {
-            let (problem, next) = find(&observed.observation)?;
-            Some(Problem { partition: objects.id.get(), problem, next: Some(next.to_owned()) })
+        let problems = self.partitions.iter().filter_map(|partition| {
+            let (problem, next) = find(&partition.observation)?;
+            Some(Problem { partition: partition.id.get(), problem, next: Some(next.to_owned()) })
         });
         problems.collect()
     }
@@ -277,19 +260,23 @@ impl Report<'_> {
     /// The reason why the group is not ready: the most severe problem.
     fn reason(&self, partitions: &[PartitionStatus]) -> &'static str {
         let is_any = |phase| partitions.iter().any(|partition| partition.phase == phase);
-        let is_rolling = self.plans.iter().any(|plan| !plan.rollout.is_idle());
-        let is_scaling = self.plans.iter().any(|plan| matches!(plan.step, Step::Act { .. }));
-        let is_lost = |(partition, plan): (&PartitionStatus, &Plan)| {
-            partition.phase == PartitionPhase::QuorumLost && plan.step.is_stuck()
+        let is_rolling = self.sets.iter().any(|set| !set.rollout.is_idle());
+        let is_scaling = self.partitions.iter().any(|it| matches!(it.step, Step::Act { .. }));
+        let is_lost = |(status, partition): (&PartitionStatus, &Partition)| {
+            status.phase == PartitionPhase::QuorumLost && partition.step.is_stuck()
         };
-        let mut nodes = self.observed.iter().flat_map(|observed| &observed.observation.nodes);
-        if partitions.iter().zip(self.plans).any(is_lost) {
+        let mut nodes = self.partitions.iter().flat_map(|observed| &observed.observation.nodes);
+        if partitions.iter().zip(&self.partitions).any(is_lost) {
             reasons::MAJORITY_LOST
         } else if is_any(PartitionPhase::QuorumLost) {
             reasons::NO_QUORUM
         } else if nodes.any(|node| matches!(node.replica, Replica::Failed { .. } | Replica::Stalled { .. })) {
             reasons::MEMBERS_FAILED
-        } else if partitions.iter().zip(self.plans).any(|(partition, plan)| cannot_start(partition, plan)) {
+        } else if partitions
+            .iter()
+            .zip(&self.partitions)
+            .any(|(status, partition)| cannot_start(status, partition))
+        {
             reasons::MAJORITY_LOST
         } else if !self.problems_of(state_difference).is_empty() {
             reasons::STATES_DIFFER
@@ -298,16 +285,16 @@ impl Report<'_> {
         } else if !self.problems_of(snapshot_problems).is_empty() {
             reasons::SNAPSHOTS_FAILED
         } else if any_bootstrapping(partitions) {
-            from_backup::reason(&self.group.spec, self.objects, self.plans).unwrap_or(reasons::BOOTSTRAPPING)
+            from_backup::reason(&self.group.spec, &self.partitions).unwrap_or(reasons::BOOTSTRAPPING)
         } else if is_any(PartitionPhase::Electing) {
             reasons::NO_LEADER
-        } else if self.observed.iter().any(ObservedPartition::is_moving) {
+        } else if self.partitions.iter().any(Partition::is_moving) {
             reasons::MOVING
         } else if is_rolling {
             reasons::ROLLING
         } else if is_scaling {
             reasons::SCALING
-        } else if decide::status::lost_data(self.observed.iter().map(|it| &it.usage)).is_some() {
+        } else if decide::status::lost_data(self.partitions.iter().map(|it| &it.usage)).is_some() {
             reasons::DATA_LOST
         } else {
             reasons::MEMBERS_MISSING
@@ -316,12 +303,13 @@ impl Report<'_> {
 
     /// The next move, and what it does or waits for. The problem of a pod on its target goes first.
     fn next_move(&self) -> Option<String> {
-        let all = (0..).zip(&self.layout?.placements).zip(self.plans);
-        let moves =
-            all.filter_map(|((id, placement), plan)| Some((id, placement, placement.activity(&plan.step)?)));
-        let (id, placement, activity): (u32, _, _) =
+        let moves = self.partitions.iter().filter_map(|partition| {
+            let placement = partition.placement.as_ref()?;
+            Some((partition.id, placement, placement.activity(&partition.step)?))
+        });
+        let (id, placement, activity) =
             moves.min_by_key(|(_, it, _)| matches!(it.obstacle, Some(Obstacle::Queued(_))))?;
-        let target = self.objects.get(placement.target as usize)?;
+        let target = SetId(placement.target).find(&self.sets)?;
         let pod_problem = target.replicas.iter().find_map(|replica| self.problem_of_pod(target, replica));
         Some(format!(
             "partition {id} moves to node set {}: {}",
@@ -338,16 +326,16 @@ impl Report<'_> {
 
     /// The pods that can have data go first.
     fn any_pod_problem(&self) -> Option<String> {
-        let pods = self.objects.iter().flat_map(|set| set.replicas.iter().map(move |pod| (set, pod)));
+        let pods = self.sets.iter().flat_map(|set| set.replicas.iter().map(move |pod| (set, pod)));
         let (empty, others): (Vec<_>, Vec<_>) = pods.partition(|(_, replica)| replica.is_empty());
         others.into_iter().chain(empty).find_map(|(set, replica)| self.problem_of_pod(set, replica))
     }
 }
 
 /// Whether a partition that never had a leader in this group lacks the data that it expects.
-const fn cannot_start(partition: &PartitionStatus, plan: &Plan) -> bool {
+const fn cannot_start(status: &PartitionStatus, partition: &Partition) -> bool {
     matches!(
-        (partition.phase, &plan.step),
+        (status.phase, &partition.step),
         (PartitionPhase::Pending | PartitionPhase::Bootstrapping, Step::Stuck { .. })
     )
 }

@@ -9,8 +9,9 @@ use synod_controller::internal::membership::{Location, tolerated_failures};
 use synod_types::PartitionId;
 
 use crate::kubernetes::group::Scope;
-use crate::kubernetes::group::observe::reports::ObservedPartition;
-use crate::kubernetes::group::plan::{replacement, sets};
+use crate::kubernetes::group::node_set::{SetId, parse_pod};
+use crate::kubernetes::group::partition::Partition;
+use crate::kubernetes::group::plan::replacement;
 
 /// Something that fails as a whole.
 #[derive(Clone, Copy)]
@@ -44,18 +45,17 @@ pub(crate) struct Sharing<'a> {
     /// The domain with the most voters.
     name: &'a str,
     /// The sets and ordinals of these voters.
-    ordinals: Vec<(PartitionId, u32)>,
+    ordinals: Vec<(SetId, u32)>,
 }
 
 impl<'a> Sharing<'a> {
     /// The partition that tolerates the loss of the fewest domains.
-    pub(crate) fn worst(observed: &'a [ObservedPartition], domain: Domain) -> Option<Self> {
-        let all =
-            (0..).zip(observed).filter_map(|(id, observed)| Self::of(PartitionId(id), observed, domain));
+    pub(crate) fn worst(partitions: &'a [Partition], domain: Domain) -> Option<Self> {
+        let all = partitions.iter().filter_map(|partition| Self::of(partition, domain));
         all.min_by_key(|sharing| sharing.tolerated)
     }
 
-    fn of(partition: PartitionId, observed: &'a ObservedPartition, domain: Domain) -> Option<Self> {
+    fn of(observed: &'a Partition, domain: Domain) -> Option<Self> {
         let replicas = tolerated_failures(&observed.observation)?;
         let (_, leader) = observed.observation.leader()?;
         let mut domains: BTreeMap<_, Vec<_>> = BTreeMap::new();
@@ -63,7 +63,7 @@ impl<'a> Sharing<'a> {
             if let Some(node) = observed.observation.node(&voter.node).filter(|it| it.running().is_some())
                 && let Some(name) = domain.of(&node.location)
             {
-                domains.entry(name).or_default().extend(sets::parse_pod(&node.name));
+                domains.entry(name).or_default().extend(parse_pod(&node.name));
             }
         }
         let mut domains: Vec<_> = domains.into_iter().collect();
@@ -74,7 +74,7 @@ impl<'a> Sharing<'a> {
             lost > replicas
         })?;
         let (name, ordinals) = domains.into_iter().next()?;
-        (tolerated < replicas).then_some(Self { tolerated, partition, domain, name, ordinals })
+        (tolerated < replicas).then_some(Self { tolerated, partition: observed.id, domain, name, ordinals })
     }
 
     /// For example "zone a has 2 replicas of partition 0".
@@ -89,10 +89,10 @@ impl<'a> Sharing<'a> {
 pub(crate) fn problem(
     scope: &Scope,
     spec: &PartitionGroupSpec,
-    observed: &[ObservedPartition],
+    partitions: &[Partition],
     zones: usize,
 ) -> Option<(&'static str, String)> {
-    let worst = |domain| Sharing::worst(observed, domain).filter(|sharing| sharing.tolerated == 0);
+    let worst = |domain| Sharing::worst(partitions, domain).filter(|sharing| sharing.tolerated == 0);
     let selects_nodes =
         spec.pod.as_ref().is_some_and(|pod| !pod.node_selector.is_empty() || pod.affinity.is_some());
     let is_avoidable =
@@ -103,12 +103,12 @@ pub(crate) fn problem(
         Domain::Zone => (reasons::SHARED_ZONE, "zone", "cannot leave the zone"),
     };
     let (set, ordinal) = *sharing.ordinals.iter().max()?;
-    let command = replacement::command(scope, set, ordinal, observed)?;
+    let command = replacement::command(scope, set, ordinal, partitions)?;
     let message = format!(
         "{}, which stops if the {noun} fails: when another {noun} can run a replica, delete pod {}; if its volume {volume}, \
          replace the member with {command}",
         sharing.describe(),
-        synod_api::names::pod(&scope.name, set, ordinal)
+        scope.pod(set, ordinal)
     );
     Some((reason, message))
 }

@@ -8,7 +8,8 @@ use kube::ResourceExt as _;
 use synod_controller::message::join_names;
 
 use crate::kubernetes::group::CONTAINER;
-use crate::kubernetes::group::observe::lookup::ReplicaObjects;
+use crate::kubernetes::group::node_set::ReplicaObjects;
+use crate::kubernetes::group::observe::warning::{Cause, Warning};
 use crate::kubernetes::pod::Pod;
 
 /// A pod is stuck if it still exists this long after the end of its grace period.
@@ -40,7 +41,7 @@ pub(crate) fn pod_problem(replica: &ReplicaObjects, replace: Option<&str>, now: 
             claim.name_any()
         ));
     }
-    let warning = || replica.warning.clone();
+    let warning = || Some(replica.warning.as_ref()?.message.clone());
     let Some(pod) = replica.pod.as_deref() else { return warning() };
     let problem = deleted_claim(replica, pod, replace).or_else(|| unresponsive_node(pod, now));
     problem.or_else(|| containers(pod, now)).or_else(warning).or_else(|| scheduling(replica, pod))
@@ -154,17 +155,10 @@ fn container(status: &ContainerStatus, now: Timestamp) -> Option<String> {
     Some(format!("{reason}{exit}{message}"))
 }
 
-/// The message of the scheduler, if it has found no node for a pod.
-pub(crate) fn unschedulable(pod: &Pod) -> Option<&str> {
-    let conditions = pod.status.as_ref()?.conditions.as_ref()?;
-    let scheduled = conditions.iter().find(|condition| condition.type_ == "PodScheduled")?;
-    scheduled.message.as_deref().filter(|_| scheduled.status == "False")
-}
-
 fn scheduling(replica: &ReplicaObjects, pod: &Pod) -> Option<String> {
-    let message = unschedulable(pod)?;
+    let Warning { cause, message } = replica.unschedulable.as_ref()?;
     let fix = match replica.claim_in("Bound") {
-        Some(_) if message.contains("topology spread constraints") => {
+        Some(_) if *cause == Cause::Spread => {
             " To let it start where its volume is, use ScheduleAnyway in spec.pod.topologySpreadConstraints"
         }
         _ => "",
@@ -189,6 +183,7 @@ mod tests {
         let claim: PersistentVolumeClaim = serde_json::from_value(claim).unwrap();
         let replica = ReplicaObjects {
             ordinal: 0,
+            unschedulable: Warning::of_scheduler(&pod),
             pod: Some(Arc::new(pod)),
             claim: Some(Arc::new(claim)),
             desired: true,
@@ -302,9 +297,10 @@ mod tests {
             [(None, "quota"), (Some(unscheduled), "quota"), (Some(image), "pod p: ErrImagePull: try again")]
         {
             let pod: Option<Pod> = pod.map(|pod| serde_json::from_value(pod).unwrap());
-            let warning = Some("quota".to_owned());
+            let warning = Some(Warning::new("quota".to_owned()));
             let replica = ReplicaObjects {
                 ordinal: 0,
+                unschedulable: pod.as_ref().and_then(Warning::of_scheduler),
                 pod: pod.map(Arc::new),
                 claim: None,
                 desired: true,

@@ -16,55 +16,27 @@ use synod_controller::internal::membership::Step;
 use super::{Report, Surroundings, backup, verdict};
 use crate::kubernetes::backoff::jittered;
 use crate::kubernetes::condition::find;
-use crate::kubernetes::group::plan::steps::Plan;
-use crate::kubernetes::group::stages::{Observed, Planned};
+use crate::kubernetes::group::state::GroupState;
 use crate::kubernetes::group::{AFTER_STEP, Context, GroupError, SETTLED, UNSETTLED, status};
 
-impl Observed<'_> {
-    /// The inputs for the status, without the results of writes.
-    pub(crate) fn report<'a>(&'a self, planned: &'a Planned, now: Timestamp) -> Report<'a> {
-        Report {
-            scope: &self.scope,
-            group: self.group,
-            objects: &self.objects,
-            observed: &self.partitions,
-            plans: &planned.plans,
-            certificates: &self.certificates,
-            layout: self.layout.as_ref(),
-            rejected: self.rejected.clone(),
-            kept_volumes: self.kept_volumes.clone(),
-            volume_problem: None,
-            write_error: None,
-            pending: None,
-            surroundings: Surroundings::default(),
-            now,
-        }
-    }
-}
-
-/// Writes the status, and returns the delay until the next reconciliation.
-pub(crate) async fn publish(
-    context: &Context,
-    report: &Report<'_>,
-    planned: &Planned,
-    has_acted: bool,
-) -> Result<Duration, GroupError> {
-    let mut status = backup::status(context, report).await;
-    status.canary.clone_from(&planned.canary);
-    verdict::add(report, &mut status);
-    let is_changing = status.sets.as_ref().is_some_and(|sets| sets.moving > 0)
-        || find(&status.conditions, conditions::RECONCILING).is_some_and(|it| it.status == "True");
-    let is_written = write_status(context, report.group, status).await?;
-    // After a conflict, retry soon: a change that does not affect the spec triggers no reconciliation.
-    Ok(if is_written { delay(has_acted, is_changing, &planned.plans) } else { jittered(UNSETTLED) })
-}
-
-fn delay(acted: bool, is_changing: bool, plans: &[Plan]) -> Duration {
-    let is_settled = |plan: &Plan| plan.step == Step::Nothing && plan.rollout.is_idle();
-    match (acted, !is_changing && plans.iter().all(is_settled)) {
-        (true, _) => AFTER_STEP,
-        (false, false) => jittered(UNSETTLED),
-        (false, true) => jittered(SETTLED),
+impl GroupState<'_> {
+    /// Writes the status, and returns the delay until the next reconciliation.
+    pub(crate) async fn publish(&self, context: &Context, has_acted: bool) -> Result<Duration, GroupError> {
+        let surroundings = Surroundings::of(&context.cache, &self.scope);
+        let report = &Report { state: self, surroundings, now: Timestamp::now() };
+        let mut status = backup::status(context, report).await;
+        status.canary.clone_from(&self.canary);
+        verdict::add(report, &mut status);
+        let is_settled = status.sets.as_ref().is_none_or(|sets| sets.moving == 0)
+            && find(&status.conditions, conditions::RECONCILING).is_none_or(|it| it.status != "True")
+            && self.partitions.iter().all(|partition| partition.step == Step::Nothing)
+            && self.sets.iter().all(|set| set.rollout.is_idle());
+        Ok(match write_status(context, self.group, status).await? {
+            true if has_acted => AFTER_STEP,
+            true if is_settled => jittered(SETTLED),
+            // Also after a conflict: a change that does not affect the spec triggers no reconciliation.
+            _ => jittered(UNSETTLED),
+        })
     }
 }
 

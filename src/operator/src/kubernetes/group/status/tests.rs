@@ -2,6 +2,7 @@
 
 use k8s_openapi::api::core::v1::{ContainerState, ContainerStateWaiting, ContainerStatus, PodStatus};
 use kube::api::ObjectMeta;
+use synod_api::v1alpha1::PartitionGroup;
 use synod_api::v1alpha1::manifest::{self, Object};
 use synod_controller::internal::membership::{
     BootstrapConfiguration, Member, Node, Observation, Replica, Role, Running, Stall,
@@ -9,7 +10,9 @@ use synod_controller::internal::membership::{
 use synod_types::{Limits, LogIndex, MemberId, PartitionId, StatePressure, Term};
 
 use super::*;
-use crate::kubernetes::group::plan::steps::Rollout;
+use crate::kubernetes::group::apply::certificates::Certificates;
+use crate::kubernetes::group::obstacle::ObstacleKind;
+use crate::kubernetes::group::plan::rollout::Rollout;
 use crate::kubernetes::pod::Pod;
 
 fn scope() -> Scope {
@@ -34,9 +37,9 @@ fn group(spec: &str) -> PartitionGroup {
 
 /// A partition with three voters, of which only `available` respond. With `has_leader`, the first of them is the
 /// leader.
-fn observed(available: &[u32], has_leader: bool, lag: u64) -> ObservedPartition {
+fn observed(available: &[u32], has_leader: bool, lag: u64) -> Partition {
     let commit = 100_000;
-    let name = |ordinal| scope().node(PartitionId(0), ordinal);
+    let name = |ordinal| scope().node(SetId(0), ordinal);
     let members: Vec<_> = (0..3_u32)
         .map(|ordinal| Member {
             id: MemberId(u64::from(ordinal) + 1),
@@ -68,51 +71,54 @@ fn observed(available: &[u32], has_leader: bool, lag: u64) -> ObservedPartition 
             Replica::Unreachable
         },
     };
-    ObservedPartition {
-        observation: Observation { nodes: (0..3).map(node).collect() },
-        ..ObservedPartition::default()
-    }
-}
-
-fn objects(is_bootstrapped: bool) -> PartitionObjects {
-    let bootstrap_configuration =
+    let configuration =
         BootstrapConfiguration::new(Vec::new(), 1, &Limits::default(), 1_700_000_000_123).unwrap();
-    let replica =
-        |ordinal| ReplicaObjects { ordinal, pod: None, claim: None, desired: true, ..Default::default() };
-    PartitionObjects {
-        id: PartitionId(0),
-        set: None,
-        replicas: (0..3).map(replica).collect(),
-        bootstrap_configuration: Ok(is_bootstrapped.then_some(bootstrap_configuration)),
-        replaces_in_place: false,
-        spares: None,
+    Partition {
+        observation: Observation { nodes: (0..3).map(node).collect() },
+        ..Partition::new(PartitionId(0), Ok(Some(configuration)))
     }
 }
 
-fn plan(step: Step, rollout: Rollout) -> Plan {
-    Plan { step, rollout, pods: 3 }
+fn set() -> NodeSet {
+    let replica = |ordinal| ReplicaObjects { ordinal, desired: true, ..Default::default() };
+    NodeSet::new(SetId(0), None, (0..3).map(replica).collect())
+}
+
+type Plan = (Step, Rollout);
+
+const SETTLED: Plan = (Step::Nothing, Rollout::Nothing);
+
+/// A group with one set and one partition.
+fn state<'a>(
+    group: &'a PartitionGroup,
+    set: &NodeSet,
+    partition: &Partition,
+    (step, rollout): &Plan,
+) -> GroupState<'a> {
+    let set = NodeSet { rollout: rollout.clone(), ..set.clone() };
+    let partition = Partition { step: step.clone(), ..partition.clone() };
+    GroupState { certificates: certificates(), ..GroupState::new(scope(), group, vec![set], vec![partition]) }
+}
+
+fn report(state: &GroupState<'_>) -> PartitionGroupStatus {
+    let now = Timestamp::from_second(1_800_000_000).unwrap();
+    Report { state, surroundings: Surroundings::default(), now }.status()
 }
 
 fn status_of(
     group: &PartitionGroup,
-    objects: &PartitionObjects,
-    observed: &ObservedPartition,
+    set: &NodeSet,
+    partition: &Partition,
     plan: &Plan,
 ) -> PartitionGroupStatus {
-    status_of_all(
-        group,
-        std::slice::from_ref(objects),
-        std::slice::from_ref(observed),
-        std::slice::from_ref(plan),
-    )
+    report(&state(group, set, partition, plan))
 }
 
 #[test]
 fn certificate_that_is_rejected_or_overdue_is_named() {
-    let (group, objects, settled) =
-        (group("{partitions: 1}"), [objects(true)], [plan(Step::Nothing, Rollout::Nothing)]);
-    let distrusted = ObservedPartition { tls_error: Some("BadSignature".into()), ..observed(&[], false, 0) };
-    let status = status_of_all(&group, &objects, &[distrusted], &settled);
+    let group = group("{partitions: 1}");
+    let distrusted = Partition { tls_error: Some("BadSignature".into()), ..observed(&[], false, 0) };
+    let status = status_of(&group, &set(), &distrusted, &SETTLED);
     let found = ["Ready", "CertificatesReady", "QuorumLost"].map(|it| status_and_reason(&status, it));
     assert_eq!(found, ["False CertificateRejected", "False CertificateRejected", "False Reconciled"]);
 
@@ -120,46 +126,14 @@ fn certificate_that_is_rejected_or_overdue_is_named() {
     for (now, reason) in [(499, "True Reconciled"), (500, "True CertificateExpiring")] {
         let expiry = crate::kubernetes::group::apply::certificates::expiry("mine", validity, now);
         let certificates = Certificates { expiry, ..certificates() };
-        let status = status_with(&certificates, &group, &objects, &[observed(&[0, 1, 2], true, 0)], &settled);
+        let status = report(&GroupState {
+            certificates,
+            ..state(&group, &set(), &observed(&[0, 1, 2], true, 0), &SETTLED)
+        });
         assert_eq!(status_and_reason(&status, "CertificatesReady"), reason);
         let warning = "the certificate in Secret \"mine\" expires at 1970-01-01T00:10:00Z: renew it";
         assert_eq!(status.partitions[0].members[0].message.as_deref(), (now == 500).then_some(warning));
     }
-}
-
-fn status_of_all(
-    group: &PartitionGroup,
-    objects: &[PartitionObjects],
-    observed: &[ObservedPartition],
-    plans: &[Plan],
-) -> PartitionGroupStatus {
-    status_with(&certificates(), group, objects, observed, plans)
-}
-
-fn status_with(
-    certificates: &Certificates,
-    group: &PartitionGroup,
-    objects: &[PartitionObjects],
-    observed: &[ObservedPartition],
-    plans: &[Plan],
-) -> PartitionGroupStatus {
-    let report = Report {
-        layout: None,
-        scope: &scope(),
-        group,
-        objects,
-        observed,
-        plans,
-        certificates,
-        rejected: None,
-        kept_volumes: None,
-        volume_problem: None,
-        write_error: None,
-        surroundings: Surroundings::default(),
-        pending: None,
-        now: Timestamp::from_second(1_800_000_000).unwrap(),
-    };
-    report.status()
 }
 
 fn certificates() -> Certificates {
@@ -179,8 +153,8 @@ fn message(status: &PartitionGroupStatus, type_: &str) -> String {
 #[test]
 fn status_of_a_settled_group_is_ready_and_stable() {
     let group = group("{partitions: 1}");
-    let (objects, observed) = (objects(true), observed(&[0, 1, 2], true, 0));
-    let settled = plan(Step::Nothing, Rollout::Nothing);
+    let (objects, observed) = (set(), observed(&[0, 1, 2], true, 0));
+    let settled = SETTLED;
     let status = status_of(&group, &objects, &observed, &settled);
     assert_eq!(status_and_reason(&status, "Ready"), "True Reconciled");
     for type_ in ["Progressing", "Degraded", "QuorumLost", "StatePressure", "SpecRejected", "Paused"] {
@@ -207,8 +181,8 @@ fn group_is_degraded_if_the_leader_reports_different_states() {
     let mut observed = observed(&[0, 1, 2], true, 0);
     let Replica::Running(leader) = &mut observed.observation.nodes[0].replica else { panic!("no leader") };
     leader.state_difference = difference.to_owned();
-    let settled = plan(Step::Nothing, Rollout::Nothing);
-    let status = status_of(&group("{partitions: 1}"), &objects(true), &observed, &settled);
+    let settled = SETTLED;
+    let status = status_of(&group("{partitions: 1}"), &set(), &observed, &settled);
     assert_eq!(status_and_reason(&status, "Degraded"), "True StatesDiffer");
     assert_eq!(status_and_reason(&status, "Ready"), "False StatesDiffer");
     assert_eq!(message(&status, "Ready").matches(difference).count(), 1);
@@ -221,7 +195,7 @@ fn group_is_degraded_if_the_leader_reports_different_states() {
 #[test]
 fn condition_warns_before_a_partition_is_full() {
     let mut observed = observed(&[0, 1, 2], true, 0);
-    let settled = plan(Step::Nothing, Rollout::Nothing);
+    let settled = SETTLED;
     for (pressure, expected) in [
         (StatePressure::Above70Percent, "True Above70Percent"),
         (StatePressure::Above85Percent, "True Above85Percent"),
@@ -231,11 +205,11 @@ fn condition_warns_before_a_partition_is_full() {
             panic!("no leader")
         };
         (leader.limits, leader.state_pressure) = (Some(Box::default()), pressure);
-        let status = status_of(&group("{partitions: 1}"), &objects(true), &observed, &settled);
+        let status = status_of(&group("{partitions: 1}"), &set(), &observed, &settled);
         assert_eq!(status_and_reason(&status, "StatePressure"), expected);
         assert_eq!(status_and_reason(&status, "Ready"), "True Reconciled");
     }
-    let status = status_of(&group("{partitions: 1}"), &objects(true), &observed, &settled);
+    let status = status_of(&group("{partitions: 1}"), &set(), &observed, &settled);
     let expected = "partition 0: the state has reached the limit of 2147483648 bytes: delete data, or raise \
                     spec.limits.stateBytes";
     assert_eq!(message(&status, "StatePressure"), expected);
@@ -253,8 +227,8 @@ fn ready_group_reports_a_filling_volume_and_lost_data() {
         ..Default::default()
     };
     observed.usage.insert("default/sample-p0-2", report);
-    let settled = plan(Step::Nothing, Rollout::Nothing);
-    let status = status_of(&group("{partitions: 1}"), &objects(true), &observed, &settled);
+    let settled = SETTLED;
+    let status = status_of(&group("{partitions: 1}"), &set(), &observed, &settled);
     assert_eq!(status_and_reason(&status, "Ready"), "True Reconciled");
     assert_eq!(status_and_reason(&status, "StoragePressure"), "True Above85Percent");
     assert!(message(&status, "StoragePressure").contains("sample-p0-2 is more than 85 % full: delete data"));
@@ -267,13 +241,13 @@ fn ready_group_reports_a_filling_volume_and_lost_data() {
         let Replica::Running(running) = &mut node.replica else { panic!("{node:?}") };
         (running.is_blocked, running.problem) = (true, "the object is lost".to_owned());
     }
-    let status = status_of(&group("{partitions: 1}"), &objects(true), &observed, &settled);
+    let status = status_of(&group("{partitions: 1}"), &set(), &observed, &settled);
     assert_eq!((status_and_reason(&status, "Ready").as_str(), status.ready_members), ("False DataLost", 0));
 }
 
 #[test]
 fn reason_names_the_most_severe_problem() {
-    let wait = || plan(Step::Wait("waiting".into()), Rollout::Nothing);
+    let wait = || (Step::Wait("waiting".into()), Rollout::Nothing);
     let cases = [
         (
             observed(&[], false, 0),
@@ -294,7 +268,7 @@ fn reason_names_the_most_severe_problem() {
         (
             observed(&[0, 1], true, 0),
             true,
-            plan(Step::Nothing, Rollout::Wait("x".into())),
+            (Step::Nothing, Rollout::Wait("x".into())),
             PartitionPhase::Serving,
             "False Rolling",
             "False Reconciled",
@@ -326,7 +300,7 @@ fn reason_names_the_most_severe_problem() {
         (
             observed(&[2], false, 0),
             true,
-            plan(Step::Stuck { problem: "lost".into(), next: "recover".into() }, Rollout::Nothing),
+            (Step::Stuck { problem: "lost".into(), next: "recover".into() }, Rollout::Nothing),
             PartitionPhase::QuorumLost,
             "False MajorityLost",
             "True MajorityLost",
@@ -336,10 +310,11 @@ fn reason_names_the_most_severe_problem() {
         let mut group = group("{partitions: 1}");
         if is_bootstrapped {
             let serving = self::observed(&[0, 1, 2], true, 0);
-            let settled = self::plan(Step::Nothing, Rollout::Nothing);
-            group.status = Some(status_of(&group, &objects(true), &serving, &settled));
+            let settled = SETTLED;
+            group.status = Some(status_of(&group, &set(), &serving, &settled));
         }
-        let status = status_of(&group, &objects(is_bootstrapped), &observed, &plan);
+        let configuration = observed.configuration.clone().map(|it| it.filter(|_| is_bootstrapped));
+        let status = status_of(&group, &set(), &Partition { configuration, ..observed }, &plan);
         assert_eq!(status.partitions[0].phase, phase);
         assert_eq!(status_and_reason(&status, "Ready"), ready, "{phase:?}");
         assert_eq!(status_and_reason(&status, "QuorumLost"), quorum_lost, "{phase:?}");
@@ -349,8 +324,7 @@ fn reason_names_the_most_severe_problem() {
 #[test]
 fn bootstrapping_partition_has_not_lost_its_quorum() {
     let group = group("{partitions: 1}");
-    let status =
-        status_of(&group, &objects(true), &observed(&[], false, 0), &plan(Step::Nothing, Rollout::Nothing));
+    let status = status_of(&group, &set(), &observed(&[], false, 0), &SETTLED);
     assert_eq!(status.partitions[0].phase, PartitionPhase::Bootstrapping);
     assert_eq!(status_and_reason(&status, "QuorumLost"), "False Reconciled");
     assert_eq!(status_and_reason(&status, "Progressing"), "True Bootstrapping");
@@ -372,9 +346,9 @@ fn message_contains_the_pod_problem() {
         status: Some(PodStatus { container_statuses: Some(vec![container]), ..PodStatus::default() }),
         ..Pod::default()
     };
-    let mut objects = objects(true);
+    let mut objects = set();
     objects.replicas[2].pod = Some(std::sync::Arc::new(pod));
-    let wait = plan(Step::Wait("sample-p0-2 does not respond".into()), Rollout::Nothing);
+    let wait = (Step::Wait("sample-p0-2 does not respond".into()), Rollout::Nothing);
     let status = status_of(&group("{partitions: 1}"), &objects, &observed(&[0, 1], true, 0), &wait);
     let expected = "pod sample-p0-2: ImagePullBackOff: no such image: mine:2";
     assert_eq!(status.partitions[0].members[2].message.as_deref(), Some(expected));
@@ -394,11 +368,11 @@ fn message_advises_to_delete_a_volume_only_if_a_majority_has_the_data() {
         for (available, has_leader, advises) in
             [(&[0, 1][..], true, true), (&[0, 2], true, false), (&[0], false, false)]
         {
-            let mut objects = objects(true);
+            let mut objects = set();
             objects.replicas[2].pod = Some(std::sync::Arc::default());
             objects.replicas[2].claim =
                 Some(std::sync::Arc::new(serde_json::from_value(claim.clone()).unwrap()));
-            let wait = plan(Step::Wait("waiting".into()), Rollout::Nothing);
+            let wait = (Step::Wait("waiting".into()), Rollout::Nothing);
             let status =
                 status_of(&group("{partitions: 1}"), &objects, &observed(available, has_leader, 0), &wait);
             let text = message(&status, "Ready");
@@ -411,25 +385,15 @@ fn message_advises_to_delete_a_volume_only_if_a_majority_has_the_data() {
 #[test]
 fn conditions_report_rejected_specs_write_errors_and_pauses_of_a_ready_group() {
     let group = group("{partitions: 1, paused: true}");
-    let (objects, observed) = (objects(true), observed(&[0, 1, 2], true, 0));
-    let settled = plan(Step::Nothing, Rollout::Nothing);
-    let report = Report {
-        layout: None,
-        scope: &scope(),
-        group: &group,
-        objects: std::slice::from_ref(&objects),
-        observed: std::slice::from_ref(&observed),
-        plans: std::slice::from_ref(&settled),
-        certificates: &certificates(),
-        rejected: Some("spec.replicas: use 3".into()),
-        kept_volumes: None,
-        volume_problem: None,
-        write_error: Some("Service \"sample\" exists".into()),
-        surroundings: Surroundings::default(),
-        pending: None,
-        now: Timestamp::from_second(1_800_000_000).unwrap(),
+    let (objects, observed) = (set(), observed(&[0, 1, 2], true, 0));
+    let settled = SETTLED;
+    let status_with_errors = |group| {
+        let mut state = state(group, &objects, &observed, &settled);
+        state.obstacles.add(ObstacleKind::InvalidSpec, Some("spec.replicas: use 3".into()));
+        state.obstacles.add(ObstacleKind::WriteFailed, Some("Service \"sample\" exists".into()));
+        report(&state)
     };
-    let status = report.status();
+    let status = status_with_errors(&group);
     assert_eq!(status_and_reason(&status, "Ready"), "False NotApplied");
     assert_eq!(status_and_reason(&status, "SpecRejected"), "True InvalidSpec");
     assert_eq!(status_and_reason(&status, "Degraded"), "True CannotWrite");
@@ -440,32 +404,19 @@ fn conditions_report_rejected_specs_write_errors_and_pauses_of_a_ready_group() {
 
     let mut applied = group.clone();
     applied.status.insert(status).applied_generation = Some(4);
-    let status = Report { group: &applied, ..report }.status();
+    let status = status_with_errors(&applied);
     assert_eq!(status_and_reason(&status, "Ready"), "True Reconciled", "this generation was applied before");
 }
 
 #[test]
 fn conditions_report_kept_volumes_and_volumes_that_cannot_grow() {
     let group = group("{partitions: 1}");
-    let (objects, settled) = (objects(true), plan(Step::Nothing, Rollout::Nothing));
-    let status = |observed: ObservedPartition, kept: Option<&str>, problem: Option<&str>| {
-        let report = Report {
-            layout: None,
-            scope: &scope(),
-            group: &group,
-            objects: std::slice::from_ref(&objects),
-            observed: &[observed],
-            plans: std::slice::from_ref(&settled),
-            certificates: &certificates(),
-            rejected: None,
-            kept_volumes: kept.map(str::to_owned),
-            volume_problem: problem.map(str::to_owned),
-            write_error: None,
-            surroundings: Surroundings::default(),
-            pending: None,
-            now: Timestamp::from_second(1_800_000_000).unwrap(),
-        };
-        report.status()
+    let (objects, settled) = (set(), SETTLED);
+    let status = |observed: Partition, kept: Option<&str>, problem: Option<&str>| {
+        let mut state = state(&group, &objects, &observed, &settled);
+        state.obstacles.add(ObstacleKind::KeptClaims, kept.map(str::to_owned));
+        state.obstacles.add(ObstacleKind::VolumeNotExpanded, problem.map(str::to_owned));
+        report(&state)
     };
     let blocked = status(observed(&[], false, 0), Some("restore or delete them"), None);
     assert_eq!(status_and_reason(&blocked, "Ready"), "False VolumesKept");
@@ -478,27 +429,10 @@ fn conditions_report_kept_volumes_and_volumes_that_cannot_grow() {
 
 #[test]
 fn certificates_ready_is_false_with_the_fix_for_a_rejected_certificate() {
-    let (objects, observed, settled) =
-        (objects(true), observed(&[0, 1, 2], true, 0), plan(Step::Nothing, Rollout::Nothing));
+    let (objects, observed, settled) = (set(), observed(&[0, 1, 2], true, 0), SETTLED);
     let answers = |text: &str, certificates: Certificates| {
         let group = group(text);
-        let report = Report {
-            layout: None,
-            scope: &scope(),
-            group: &group,
-            objects: std::slice::from_ref(&objects),
-            observed: std::slice::from_ref(&observed),
-            plans: std::slice::from_ref(&settled),
-            certificates: &certificates,
-            rejected: None,
-            kept_volumes: None,
-            volume_problem: None,
-            write_error: None,
-            surroundings: Surroundings::default(),
-            pending: None,
-            now: Timestamp::from_second(1_800_000_000).unwrap(),
-        };
-        let status = report.status();
+        let status = report(&GroupState { certificates, ..state(&group, &objects, &observed, &settled) });
         (
             status_and_reason(&status, "CertificatesReady"),
             status_and_reason(&status, "Ready"),
@@ -529,16 +463,12 @@ fn certificates_ready_is_false_with_the_fix_for_a_rejected_certificate() {
 
 #[test]
 fn recovered_from_is_reported_once_and_kept() {
-    let (objects, settled) = (objects(true), plan(Step::Nothing, Rollout::Nothing));
+    let (objects, settled) = (set(), SETTLED);
     let recovery = "{partition: 0, survivor: \"3\", acceptDataLoss: AcknowledgedWritesMayBeLost}";
     let mut group = group(&format!("{{partitions: 1, recovery: [{recovery}]}}"));
     group.status = Some(status_of(&group, &objects, &observed(&[0, 1, 2], true, 0), &settled));
-    let lost = status_of(
-        &group,
-        &objects,
-        &observed(&[2], false, 0),
-        &plan(Step::Wait("why".into()), Rollout::Nothing),
-    );
+    let lost =
+        status_of(&group, &objects, &observed(&[2], false, 0), &(Step::Wait("why".into()), Rollout::Nothing));
     assert_eq!(lost.partitions[0].recovered_from, None);
     assert!(message(&lost, "QuorumLost").contains("why"));
 
@@ -562,7 +492,7 @@ fn recovered_from_is_reported_once_and_kept() {
 
 #[test]
 fn recovered_from_stays_empty_if_the_survivor_was_only_replaced() {
-    let (objects, settled) = (objects(true), plan(Step::Nothing, Rollout::Nothing));
+    let (objects, settled) = (set(), SETTLED);
     let recovery = "{partition: 0, survivor: \"3\", acceptDataLoss: AcknowledgedWritesMayBeLost}";
     let mut group = group(&format!("{{partitions: 1, recovery: [{recovery}]}}"));
     group.status = Some(status_of(&group, &objects, &observed(&[0, 1, 2], true, 0), &settled));
@@ -581,7 +511,7 @@ fn message_contains_the_fix_for_stopped_members_exactly_once() {
     let failed = &Replica::Failed { member: Some(MemberId(1)), problem: problem.clone(), is_damaged: false };
     let stalled =
         &Replica::Stalled { member: Some(MemberId(1)), problem: problem.clone(), cause: Stall::DiskFull };
-    let stopped = |replica: &Replica, stopped: &[usize], observed: ObservedPartition| {
+    let stopped = |replica: &Replica, stopped: &[usize], observed: Partition| {
         let mut observed = observed;
         stopped.iter().for_each(|ordinal| observed.observation.nodes[*ordinal].replica = replica.clone());
         observed
@@ -597,16 +527,17 @@ fn message_contains_the_fix_for_stopped_members_exactly_once() {
     for (partitions, stopped_ordinals, replica, type_, fix) in cases {
         let available: Vec<_> =
             (0..3).filter(|ordinal| !stopped_ordinals.contains(&(*ordinal as usize))).collect();
-        let ids = || (0..partitions).map(PartitionId);
-        let all_objects: Vec<_> = ids().map(|id| PartitionObjects { id, ..objects(true) }).collect();
-        let statuses = |group: &PartitionGroup, one: &dyn Fn() -> ObservedPartition| {
-            let all: Vec<_> = ids().map(|_| one()).collect();
-            let bootstrap_configuration = all_objects[0].bootstrap_configuration.as_ref().unwrap().as_ref();
-            let step = |observed: &ObservedPartition| {
-                synod_controller::internal::membership::plan(&observed.observation, bootstrap_configuration)
-            };
-            let plans: Vec<_> = all.iter().map(|observed| plan(step(observed), Rollout::Nothing)).collect();
-            status_of_all(group, &all_objects, &all, &plans)
+        let statuses = |group: &PartitionGroup, one: &dyn Fn() -> Partition| {
+            let sets = (0..partitions).map(|id| NodeSet { id: SetId(id), ..set() });
+            let planned = (0..partitions).map(|id| {
+                let partition = one();
+                let step = synod_controller::internal::membership::plan(
+                    &partition.observation,
+                    partition.stored_configuration(),
+                );
+                Partition { id: PartitionId(id), step, ..partition }
+            });
+            report(&GroupState::new(scope(), group, sets.collect(), planned.collect()))
         };
         let mut group = group(&format!("{{partitions: {partitions}}}"));
         group.status = Some(statuses(&group, &|| observed(&[0, 1, 2], true, 0)));
@@ -635,9 +566,9 @@ fn degraded_reports_a_member_that_cannot_receive_a_snapshot() {
         };
     };
     for set_problem in [&behind as &dyn Fn(&mut Replica), &new_member] {
-        let (objects, mut observed) = (objects(true), observed(&[0, 1, 2], true, 5_000));
+        let (objects, mut observed) = (set(), observed(&[0, 1, 2], true, 5_000));
         set_problem(&mut observed.observation.nodes[1].replica);
-        let wait = plan(Step::Wait("it catches up".into()), Rollout::Nothing);
+        let wait = (Step::Wait("it catches up".into()), Rollout::Nothing);
         let status = status_of(&group("{partitions: 1}"), &objects, &observed, &wait);
         assert_eq!(status_and_reason(&status, "Ready"), "False SnapshotsFailed");
         assert_eq!(status_and_reason(&status, "Degraded"), "True SnapshotsFailed");
@@ -651,10 +582,10 @@ fn degraded_reports_a_member_that_cannot_receive_a_snapshot() {
 
 #[test]
 fn degraded_reports_a_ready_member_that_cannot_save_a_snapshot() {
-    let (objects, mut observed) = (objects(true), observed(&[0, 1, 2], true, 0));
+    let (objects, mut observed) = (set(), observed(&[0, 1, 2], true, 0));
     let Replica::Running(running) = &mut observed.observation.nodes[1].replica else { panic!("it runs") };
     running.problem = "the snapshot could not be saved: the disk is full".into();
-    let settled = plan(Step::Nothing, Rollout::Nothing);
+    let settled = SETTLED;
     let status = status_of(&group("{partitions: 1}"), &objects, &observed, &settled);
     assert_eq!(status_and_reason(&status, "Ready"), "True Reconciled");
     assert_eq!(status_and_reason(&status, "Degraded"), "True SnapshotsFailed");

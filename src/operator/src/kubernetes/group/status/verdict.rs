@@ -50,8 +50,11 @@ pub(crate) fn add(report: &Report<'_>, status: &mut PartitionGroupStatus) {
     let new = match unready.map(|ready| if_true(conditions::SPEC_REJECTED).unwrap_or(ready)) {
         None => Verdict::Ready.conditions(reasons::RECONCILED, ""),
         Some(Condition { reason, message, .. }) => {
-            let patience =
-                patience(reason).or(report.plans.iter().any(|plan| plan.step.is_stuck()).then_some(RETRIES));
+            let patience = patience(reason).or(report
+                .partitions
+                .iter()
+                .any(|partition| partition.step.is_stuck())
+                .then_some(RETRIES));
             let progress = progress(report, before, status, patience.is_some());
             let age = |time: &Option<Time>| time.as_ref().map(|it| report.now.duration_since(it.0));
             let is_overdue = age(&progress.progressed_at) >= Some(PROGRESS_DEADLINE);
@@ -84,15 +87,12 @@ fn progress(
     let same_spec =
         before.progress.clone().filter(|_| before.observed_generation == after.observed_generation);
     let mut progress = same_spec.unwrap_or_default();
-    progress.spare_pods = spares::count(report.group, report.objects);
-    let pods =
-        report.objects.iter().flat_map(|set| &set.replicas).filter_map(|replica| replica.pod.as_deref());
+    progress.spare_pods = spares::count(report.group, &report.sets);
+    let pods = report.sets.iter().flat_map(|set| &set.replicas).filter_map(|replica| replica.pod.as_deref());
     let newest_pod = pods.filter_map(|pod| pod.creation_timestamp()).max();
-    let is_overdue =
-        progress.blocked_since.as_ref().is_some_and(|it| now.0.duration_since(it.0) >= PROGRESS_DEADLINE);
-    let gives_up_spares = is_overdue && report.no_room_for_spares().is_some();
-    progress.replaces_in_place |= gives_up_spares;
-    if gives_up_spares
+
+    progress.replaces_in_place |= report.gives_up_spares;
+    if report.gives_up_spares
         || progress.progressed_at.is_none()
         || newest_pod > progress.progressed_at
         || has_advanced(before, after)

@@ -1,13 +1,13 @@
-//! PodDisruptionBudget of a partition.
+//! PodDisruptionBudget of a node set.
 
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, LabelSelectorRequirement};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::ResourceExt as _;
 use synod_api::{labels, names};
-use synod_types::PartitionId;
 
-use super::{PartitionSize, metadata, pod_labels};
+use super::{SetSize, metadata, pod_labels};
+use crate::kubernetes::group::node_set::SetId;
 
 /// The label that a StatefulSet gives each of its pods.
 const POD_NAME: &str = "statefulset.kubernetes.io/pod-name";
@@ -16,10 +16,10 @@ const POD_NAME: &str = "statefulset.kubernetes.io/pod-name";
 ///
 /// While another replica is not ready, this also protects replicas that are not: they might be needed for a majority
 /// soon. A single replica that is not ready can always be evicted, because no other replica can replace it.
-pub(crate) fn budget(group: &str, partition: &PartitionSize) -> PodDisruptionBudget {
-    let PartitionSize { id, pods, .. } = *partition;
+pub(crate) fn budget(group: &str, size: &SetSize) -> PodDisruptionBudget {
+    let id = size.id.namesake();
     let selector = LabelSelector { match_labels: Some(pod_labels(group, id)), ..LabelSelector::default() };
-    let unhealthy = if pods > 1 { "IfHealthyBudget" } else { "AlwaysAllow" };
+    let unhealthy = if size.pods > 1 { "IfHealthyBudget" } else { "AlwaysAllow" };
     let spec = PodDisruptionBudgetSpec {
         max_unavailable: Some(IntOrString::Int(1)),
         selector: Some(selector),
@@ -31,10 +31,10 @@ pub(crate) fn budget(group: &str, partition: &PartitionSize) -> PodDisruptionBud
 }
 
 /// Leaves the pods with these sets and ordinals out of their budgets, which then allow no other eviction.
-pub(crate) fn exempt(budgets: &mut [PodDisruptionBudget], group: &str, pods: &[(PartitionId, u32)]) {
+pub(crate) fn exempt(budgets: &mut [PodDisruptionBudget], group: &str, pods: &[(SetId, u32)]) {
     for budget in budgets {
-        let own = pods.iter().filter(|(set, _)| names::partition(group, *set) == budget.name_any());
-        let names: Vec<_> = own.map(|(set, ordinal)| names::pod(group, *set, *ordinal)).collect();
+        let own = pods.iter().filter(|(set, _)| names::partition(group, set.namesake()) == budget.name_any());
+        let names: Vec<_> = own.map(|(set, ordinal)| names::pod(group, set.namesake(), *ordinal)).collect();
         if !names.is_empty() {
             let rule = LabelSelectorRequirement {
                 key: POD_NAME.to_owned(),

@@ -26,6 +26,7 @@ use synod_api::v1alpha1::PartitionGroupSpec;
 use synod_api::{labels, names};
 use synod_types::PartitionId;
 
+use crate::kubernetes::group::node_set::SetId;
 use crate::kubernetes::group::{
     ADMIN_PORT, ATOMIX_2019_PORT, CLIENT_PORT, ETCD_PORT, METRICS_PORT, PEER_PORT, Scope,
 };
@@ -45,10 +46,10 @@ pub(crate) struct DesiredObjects {
     pub(crate) sets: Vec<StatefulSet>,
 }
 
-/// Size of the StatefulSet of a partition.
+/// Size of the StatefulSet of a node set.
 #[derive(Default)]
-pub(crate) struct PartitionSize {
-    pub(crate) id: PartitionId,
+pub(crate) struct SetSize {
+    pub(crate) id: SetId,
     /// Number of pods.
     pub(crate) pods: u32,
     /// The claim template of the existing StatefulSet, which is immutable.
@@ -64,23 +65,22 @@ pub(crate) fn build(
     spec: &PartitionGroupSpec,
     image: &str,
     operator_namespace: &str,
-    partitions: &[PartitionSize],
+    sizes: &[SetSize],
 ) -> DesiredObjects {
     let own_account = spec.pod.as_ref().is_none_or(|pod| pod.service_account_name.is_none());
     let mut services = vec![group_service(scope, spec.etcd.is_some())];
-    for partition in partitions {
-        services.push(client_service(&scope.name, partition.id, spec));
-        services.push(headless_service(&scope.name, partition.id));
+    for set in sizes {
+        services.push(client_service(&scope.name, set.id.namesake(), spec));
+        services.push(headless_service(&scope.name, set.id.namesake()));
     }
     service_settings::apply(&mut services, scope.service(), spec);
-    let policy =
-        |partition: &PartitionSize| network::policy(&scope.name, partition.id, spec, operator_namespace);
+    let policy = |set: &SetSize| network::policy(&scope.name, set.id.namesake(), spec, operator_namespace);
     DesiredObjects {
         account: own_account.then(|| account(scope)),
         services,
-        budgets: partitions.iter().map(|partition| budgets::budget(&scope.name, partition)).collect(),
-        policies: partitions.iter().map(policy).collect(),
-        sets: partitions.iter().map(|partition| sets::build(scope, spec, image, partition)).collect(),
+        budgets: sizes.iter().map(|set| budgets::budget(&scope.name, set)).collect(),
+        policies: sizes.iter().map(policy).collect(),
+        sets: sizes.iter().map(|set| sets::build(scope, spec, image, set)).collect(),
     }
 }
 

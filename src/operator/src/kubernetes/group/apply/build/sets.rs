@@ -1,4 +1,4 @@
-//! StatefulSet of a partition.
+//! StatefulSet of a node set.
 
 use std::collections::BTreeMap;
 
@@ -14,24 +14,21 @@ use kube::api::ObjectMeta;
 use synod_api::v1alpha1::PartitionGroupSpec;
 use synod_api::{ProtocolType, labels, names};
 
-use super::{PartitionSize, metadata, pod_labels, pods};
+use super::{SetSize, metadata, pod_labels, pods};
 use crate::kubernetes::common_metadata;
 use crate::kubernetes::group::Scope;
 use crate::kubernetes::group::apply::volumes;
 
-/// Builds the StatefulSet of a partition. Its pods start in parallel, because the bootstrap needs all of them. They are
+/// Builds the StatefulSet of a node set. Its pods start in parallel, because the bootstrap needs all of them. They are
 /// replaced only when the operator deletes them, because it knows which pod can be stopped without losing the quorum.
-pub(crate) fn build(
-    scope: &Scope,
-    spec: &PartitionGroupSpec,
-    image: &str,
-    partition: &PartitionSize,
-) -> StatefulSet {
+pub(crate) fn build(scope: &Scope, spec: &PartitionGroupSpec, image: &str, size: &SetSize) -> StatefulSet {
     let group = &scope.name;
-    let selector =
-        LabelSelector { match_labels: Some(pod_labels(group, partition.id)), ..LabelSelector::default() };
+    let selector = LabelSelector {
+        match_labels: Some(pod_labels(group, size.id.namesake())),
+        ..LabelSelector::default()
+    };
     let set = StatefulSetSpec {
-        replicas: i32::try_from(partition.pods).ok(),
+        replicas: i32::try_from(size.pods).ok(),
         pod_management_policy: Some("Parallel".to_owned()),
         update_strategy: Some(StatefulSetUpdateStrategy {
             type_: Some("OnDelete".to_owned()),
@@ -44,15 +41,18 @@ pub(crate) fn build(
         }),
         revision_history_limit: Some(3),
         selector,
-        service_name: Some(names::headless_service(group, partition.id)),
-        template: pods::template(scope, spec, image, partition.id),
+        service_name: Some(names::headless_service(group, size.id.namesake())),
+        template: pods::template(scope, spec, image, size.id.namesake()),
         volume_claim_templates: Some(vec![
-            partition.claim.clone().map_or_else(|| claim(scope, spec), without_defaults),
+            size.claim.clone().map_or_else(|| claim(scope, spec), without_defaults),
         ]),
         ..StatefulSetSpec::default()
     };
-    let metadata = metadata(names::partition(group, partition.id), labels::of_partition(group, partition.id));
-    let annotations = partition.requested.clone().map(|it| [(volumes::REQUESTED.to_owned(), it)].into());
+    let metadata = metadata(
+        names::partition(group, size.id.namesake()),
+        labels::of_partition(group, size.id.namesake()),
+    );
+    let annotations = size.requested.clone().map(|it| [(volumes::REQUESTED.to_owned(), it)].into());
     StatefulSet { metadata: ObjectMeta { annotations, ..metadata }, spec: set, ..StatefulSet::default() }
 }
 

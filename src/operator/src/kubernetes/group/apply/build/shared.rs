@@ -1,5 +1,7 @@
 //! How the objects of a group differ if its partitions share sets.
 
+use std::collections::BTreeMap;
+
 use k8s_openapi::api::core::v1::EnvVar;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::ResourceExt as _;
@@ -8,42 +10,36 @@ use synod_api::{labels, names};
 use synod_types::PartitionId;
 
 use super::{DesiredObjects, pod_labels};
+use crate::kubernetes::group::node_set::SetId;
 use crate::kubernetes::group::{CLIENT_PORT, CONTAINER, Scope};
 
-/// The state of a partition, and of the set with its number.
+/// Where the partitions are, and the state of the sets.
 pub(crate) struct Shared {
-    /// The set that has most voters of the partition.
-    pub(crate) serving: PartitionId,
-    /// Whether the set has pods, or has had some.
-    pub(crate) exists: bool,
-    /// Whether each of its partitions can spare a pod of it. The readiness of the pods does not show that.
-    pub(crate) allows_evictions: bool,
+    /// For each partition, the set that has most of its voters.
+    pub(crate) serving: BTreeMap<PartitionId, SetId>,
+    /// For each set that has pods, or has had some: whether each of its partitions can spare a pod. The readiness of the pods does
+    /// not show that.
+    pub(crate) allows_evictions: BTreeMap<SetId, bool>,
 }
 
-/// Changes the objects. `shared` has an item for each partition. The pod template is the same for every number of sets.
-pub(crate) fn share(
-    desired: &mut DesiredObjects,
-    scope: &Scope,
-    spec: &PartitionGroupSpec,
-    shared: &[Shared],
-) {
+/// Changes the objects.  The pod template is the same for every number of sets.
+pub(crate) fn share(desired: &mut DesiredObjects, scope: &Scope, spec: &PartitionGroupSpec, shared: &Shared) {
     let Scope { name, namespace, .. } = scope;
-    let of_partition = |labels: &std::collections::BTreeMap<String, String>| {
-        let id: u32 = labels.get(labels::PARTITION)?.parse().ok()?;
-        Some((PartitionId(id), shared.get(id as usize)?))
-    };
-    desired.services.retain_mut(|service| match of_partition(service.labels()) {
-        Some((id, shared)) if service.name_any() == names::partition(name, id) => {
-            service.spec.get_or_insert_default().selector = Some(pod_labels(name, shared.serving));
+    let number = |labels: &BTreeMap<String, String>| labels.get(labels::PARTITION)?.parse::<u32>().ok();
+    let exists = |set: u32| shared.allows_evictions.contains_key(&SetId(set));
+    desired.services.retain_mut(|service| match number(service.labels()) {
+        Some(id) if service.name_any() == names::partition(name, PartitionId(id)) => {
+            let serving = shared.serving.get(&PartitionId(id));
+            service.spec.get_or_insert_default().selector =
+                serving.map(|set| pod_labels(name, set.namesake()));
             true
         }
-        other => other.is_none_or(|(_, shared)| shared.exists),
+        other => other.is_none_or(exists),
     });
     desired.budgets.retain_mut(|budget| {
-        let Some((_, shared)) = of_partition(budget.labels()) else { return true };
-        budget.spec.get_or_insert_default().max_unavailable =
-            Some(IntOrString::Int(shared.allows_evictions.into()));
-        shared.exists
+        let allows = number(budget.labels()).and_then(|set| shared.allows_evictions.get(&SetId(set)));
+        budget.spec.get_or_insert_default().max_unavailable = allows.map(|it| IntOrString::Int((*it).into()));
+        allows.is_some()
     });
     desired.policies.retain_mut(|policy| {
         let rules = policy.spec.iter_mut().flat_map(|spec| spec.ingress.iter_mut().flatten());
@@ -57,7 +53,7 @@ pub(crate) fn share(
                 .get_or_insert_default()
                 .remove(labels::PARTITION);
         }
-        of_partition(policy.labels()).is_none_or(|(_, shared)| shared.exists)
+        number(policy.labels()).is_none_or(exists)
     });
     let variables = [
         ("SYNOD_PARTITION_ADDRESSES", format!("{name}-p{{partition}}.{namespace}.svc:{CLIENT_PORT}")),

@@ -25,8 +25,8 @@ fn built(text: &str) -> DesiredObjects {
     let claim =
         serde_json::from_value(json!({"spec": {"resources": {"requests": {"storage": "7Gi"}}}})).unwrap();
     let partitions = [
-        PartitionSize { id: PartitionId(0), pods: 3, ..Default::default() },
-        PartitionSize { id: PartitionId(1), pods: 5, claim, ..Default::default() },
+        SetSize { id: SetId(0), pods: 3, ..Default::default() },
+        SetSize { id: SetId(1), pods: 5, claim, ..Default::default() },
     ];
     build(&scope, &spec(text), "operator/image:1", "synod-system", &partitions)
 }
@@ -376,7 +376,7 @@ fn disruption_budget_protects_unready_replicas_that_might_be_needed() {
         ..Scope::default()
     };
     for (pods, policy) in [(3, "IfHealthyBudget"), (1, "AlwaysAllow")] {
-        let partitions = [PartitionSize { id: PartitionId(0), pods, ..Default::default() }];
+        let partitions = [SetSize { id: SetId(0), pods, ..Default::default() }];
         let objects = build(&scope, &spec("{partitions: 1}"), "image", "synod-system", &partitions);
         let budget = json_of(&objects.budgets[0]);
         assert_eq!(budget["spec"]["maxUnavailable"], json!(1));
@@ -416,7 +416,7 @@ fn restored_group_uses_the_data_of_the_deleted_one() {
     let mut group = synod_api::v1alpha1::PartitionGroup::new("", spec.clone());
     group.metadata = metadata;
     let scope = Scope::of(&group);
-    let partitions = [PartitionSize { id: PartitionId(0), pods: 3, ..Default::default() }];
+    let partitions = [SetSize { id: SetId(0), pods: 3, ..Default::default() }];
     let set = json_of(&build(&scope, &spec, "image", "synod-system", &partitions).sets[0]);
     assert_eq!(environment(&set)["SYNOD_DATA_DIR"], format!("/var/lib/synod/{uid}"));
     let annotations = &set["spec"]["volumeClaimTemplates"][0]["metadata"]["annotations"];
@@ -560,13 +560,8 @@ fn claim_template_without_annotations_gets_none_because_it_is_immutable() {
         data_of: "1234".into(),
         ..Scope::default()
     };
-    let partitions = [PartitionSize {
-        id: PartitionId(0),
-        pods: 3,
-
-        claim: Some(PersistentVolumeClaim::default()),
-        requested: None,
-    }];
+    let partitions =
+        [SetSize { id: SetId(0), pods: 3, claim: Some(PersistentVolumeClaim::default()), requested: None }];
     let set = json_of(&build(&scope, &spec("{partitions: 1}"), "image", "synod-system", &partitions).sets[0]);
     assert_eq!(set["spec"]["volumeClaimTemplates"][0]["metadata"].get("annotations"), None);
 }
@@ -583,7 +578,8 @@ fn partitions_of_a_set_keep_their_services_and_share_its_other_objects() {
     let with_sets = |sets, allows_evictions| {
         let (mut desired, mut spec) = (built("{partitions: 2}"), spec("{partitions: 2}"));
         spec.sets = Some(sets);
-        let shared = [true, false].map(|exists| Shared { serving: PartitionId(0), exists, allows_evictions });
+        let serving = [0, 1].map(|id| (PartitionId(id), SetId(0))).into();
+        let shared = Shared { serving, allows_evictions: [(SetId(0), allows_evictions)].into() };
         share(&mut desired, &scope, &spec, &shared);
         desired
     };

@@ -90,7 +90,7 @@ pub(crate) async fn reconcile(
         CertificateStore { scope, cache: &context.cache, writer, now, in_use: CaBundle::default() };
     let (mut certificates, shared) = (
         Certificates::default(),
-        crate::kubernetes::group::plan::sets::of(group).map(|_| group.spec.partitions),
+        crate::kubernetes::group::plan::layout::of(group).map(|_| group.spec.partitions),
     );
     let ca = if is_read_only { Ok(None) } else { store.ca().await.map(Some) };
     let ca = ca.unwrap_or_else(|error| {

@@ -6,12 +6,19 @@ use std::sync::Arc;
 use k8s_openapi::api::apps::v1::{StatefulSet, StatefulSetStatus};
 use k8s_openapi::api::core::v1::{PodCondition, PodStatus};
 use kube::api::ObjectMeta;
-use serde_json::json;
-use synod_controller::internal::membership::{Member, Node, Role, Running, Stall};
+use serde_json::{Value, json};
+use synod_api::UpdateType;
+use synod_api::v1alpha1::PartitionGroup;
+use synod_controller::internal::membership::{
+    BootstrapConfiguration, Member, Node, Observation, Replica, Role, Running, Stall,
+};
 use synod_types::{Limits, LogIndex, MemberId, PartitionId, Term};
 
+use super::rollout::{Rollout, plan_rollout};
 use super::*;
-use crate::kubernetes::group::observe::pod_state::REVISION;
+use crate::kubernetes::group::Scope;
+use crate::kubernetes::group::node_set::SetId;
+use crate::kubernetes::group::observe::pod_state::{PodState, REVISION};
 use crate::kubernetes::pod::Pod;
 
 fn scope() -> Scope {
@@ -25,7 +32,7 @@ fn scope() -> Scope {
 }
 
 fn node(ordinal: u32) -> String {
-    scope().node(PartitionId(0), ordinal)
+    scope().node(SetId(0), ordinal)
 }
 
 /// Voters with these lags and the leader with this ordinal. A voter without a lag is unreachable.
@@ -148,10 +155,7 @@ fn plan_rollout_replaces_a_pod_at_once_if_it_is_not_running() {
     assert_eq!(replaced(&plan_rollout(&stopped, &broken, &pods("ooO"))), Some(2));
 }
 
-fn objects(
-    replicas: &[(bool, Option<Pod>)],
-    bootstrap_configuration: Option<BootstrapConfiguration>,
-) -> PartitionObjects {
+fn set(replicas: &[(bool, Option<Pod>)]) -> NodeSet {
     let replica = |(ordinal, (desired, pod)): (u32, &(bool, Option<Pod>))| ReplicaObjects {
         ordinal,
         pod: pod.clone().map(Arc::new),
@@ -168,14 +172,21 @@ fn objects(
         }),
         ..StatefulSet::default()
     };
-    PartitionObjects {
-        id: PartitionId(0),
-        set: Some(Arc::new(set)),
-        replicas: (0..).zip(replicas).map(replica).collect(),
-        bootstrap_configuration: Ok(bootstrap_configuration),
-        replaces_in_place: false,
-        spares: None,
-    }
+    NodeSet::new(SetId(0), Some(Arc::new(set)), (0..).zip(replicas).map(replica).collect())
+}
+
+fn partition(observation: Observation, is_bootstrapped: bool) -> Partition {
+    let configuration = BootstrapConfiguration::new(Vec::new(), 1, &Limits::default(), 1).unwrap();
+    Partition { observation, ..Partition::new(PartitionId(0), Ok(is_bootstrapped.then_some(configuration))) }
+}
+
+/// The set and the bootstrapped partition of a group with this spec, with their plans.
+fn planned(mut spec: Value, set: NodeSet, observation: Observation) -> (NodeSet, Partition) {
+    spec["partitions"] = json!(1);
+    let group = PartitionGroup::new("sample", serde_json::from_value(spec).unwrap());
+    let mut state = GroupState::new(scope(), &group, vec![set], vec![partition(observation, true)]);
+    state.propose(Timestamp::UNIX_EPOCH);
+    (state.sets.remove(0), state.partitions.remove(0))
 }
 
 fn pod(revision: &str) -> Pod {
@@ -192,13 +203,13 @@ fn pod(revision: &str) -> Pod {
 
 #[test]
 fn pod_is_outdated_only_if_its_set_has_observed_the_current_template() {
-    let mut objects = objects(&[(true, Some(pod("old"))), (true, Some(pod("new"))), (true, None)], None);
+    let mut objects = set(&[(true, Some(pod("old"))), (true, Some(pod("new"))), (true, None)]);
     let states: Vec<_> =
         objects.replicas.iter().map(|replica| pod_state(&scope(), &objects, replica)).collect();
     let outdated: Vec<_> = states.iter().map(|state| state.is_outdated).collect();
     assert_eq!(outdated, [true, false, false]);
     assert_eq!(states.iter().map(|state| state.exists).collect::<Vec<_>>(), [true, true, false]);
-    let set = Arc::make_mut(objects.set.as_mut().unwrap());
+    let set = Arc::make_mut(objects.stateful_set.as_mut().unwrap());
     set.metadata.generation = Some(5);
     let state = pod_state(&scope(), &objects, &objects.replicas[0]);
     assert!(!state.is_outdated, "the StatefulSet controller has not observed the current template yet");
@@ -206,12 +217,9 @@ fn pod_is_outdated_only_if_its_set_has_observed_the_current_template() {
 
 #[test]
 fn plan_replaces_no_pods_with_update_policy_on_delete() {
-    let bootstrap_configuration = BootstrapConfiguration::new(Vec::new(), 1, &Limits::default(), 1).unwrap();
-    let outdated = || (true, Some(pod("old")));
-    let objects = objects(&[outdated(), outdated(), outdated()], Some(bootstrap_configuration));
     let rollout = |update| {
-        let inputs = PlanInputs { update, bootstrapped: true, ..PlanInputs::default() };
-        plan(&scope(), &objects, &observation(&CAUGHT_UP, 0), inputs).rollout
+        let outdated = set(&["old"; 3].map(|it| (true, Some(pod(it)))));
+        planned(json!({"updatePolicy": {"type": update}}), outdated, observation(&CAUGHT_UP, 0)).0.rollout
     };
     assert_eq!(rollout(UpdateType::OnDelete), Rollout::Nothing);
     assert_ne!(rollout(UpdateType::Rolling), Rollout::Nothing);
@@ -226,10 +234,8 @@ fn plan_raises_the_feature_level_unless_the_spec_holds_it_or_pods_are_outdated()
         }
     }
     let raises = |revision, level_max: Option<u32>| {
-        let bootstrapped = BootstrapConfiguration::new(Vec::new(), 1, &Limits::default(), 1).unwrap();
-        let objects = objects(&["new", "new", revision].map(|it| (true, Some(pod(it)))), Some(bootstrapped));
-        let inputs = PlanInputs { level_max: level_max.map(FeatureLevel), ..PlanInputs::default() };
-        let step = plan(&scope(), &objects, &observation, inputs).step;
+        let set = set(&["new", "new", revision].map(|it| (true, Some(pod(it)))));
+        let step = planned(json!({"featureLevel": level_max}), set, observation.clone()).1.step;
         matches!(step, Step::Act { action: Action::RaiseFeatureLevel { .. }, .. })
     };
     assert!(raises("new", None) && raises("new", Some(2)));
@@ -239,18 +245,8 @@ fn plan_raises_the_feature_level_unless_the_spec_holds_it_or_pods_are_outdated()
 #[test]
 fn plan_keeps_pods_whose_members_cannot_be_removed() {
     let new = || Some(pod("new"));
-    let bootstrap_configuration = BootstrapConfiguration::new(Vec::new(), 1, &Limits::default(), 1).unwrap();
     let replicas = [(true, new()), (true, new()), (true, new()), (false, new()), (false, new())];
-    let pods = |lags: &[Option<u64>]| {
-        let inputs = PlanInputs { bootstrapped: true, ..PlanInputs::default() };
-        plan(
-            &scope(),
-            &objects(&replicas, Some(bootstrap_configuration.clone())),
-            &observation(lags, 0),
-            inputs,
-        )
-        .pods
-    };
+    let pods = |lags: &[Option<u64>]| planned(json!({}), set(&replicas), observation(lags, 0)).0.pods;
     assert_eq!(pods(&[Some(0); 5]), 5, "all pods host members");
     assert_eq!(pods(&[Some(0); 4]), 4, "the last pod hosts no member");
     assert_eq!(pods(&[Some(0); 3]), 3);
@@ -275,7 +271,7 @@ fn plan_never_bootstraps_a_partition_twice() {
     let replicas = [(true, Some(pod("new"))), (true, Some(pod("new"))), (true, Some(pod("new")))];
     let step = |bootstrapped| {
         let inputs = PlanInputs { bootstrapped, ..PlanInputs::default() };
-        plan(&scope(), &objects(&replicas, None), &observation, inputs).step
+        members::next_step(&[set(&replicas)], &partition(observation.clone(), false), inputs)
     };
     assert!(matches!(step(false), Step::Bootstrap { .. }));
     assert!(matches!(step(true), Step::Stuck { .. }), "the data is lost");
@@ -317,21 +313,15 @@ fn is_empty_requires_that_no_pod_ever_ran_with_a_volume() {
 
 #[test]
 fn plan_recovers_only_from_the_survivor_in_the_spec_and_only_without_a_majority() {
-    let bootstrap_configuration = BootstrapConfiguration::new(Vec::new(), 1, &Limits::default(), 1).unwrap();
     let step = |replicas: [Option<Replica>; 2], claims: &str, survivor: Option<u64>| {
         let mut observation = observation(&[None, None, Some(0)], 9);
         for (node, replica) in observation.nodes.iter_mut().zip(replicas) {
             node.replica = replica.unwrap_or(Replica::Unreachable);
         }
-        let mut objects = objects(&[], Some(bootstrap_configuration.clone()));
-        objects.replicas = (0..3).map(|ordinal| replica(ordinal, None, Some(claims))).collect();
-        plan(
-            &scope(),
-            &objects,
-            &observation,
-            PlanInputs { survivor: survivor.map(MemberId), ..PlanInputs::default() },
-        )
-        .step
+        let mut set = set(&[]);
+        set.replicas = (0..3).map(|ordinal| replica(ordinal, None, Some(claims))).collect();
+        let inputs = PlanInputs { survivor: survivor.map(MemberId), ..PlanInputs::default() };
+        members::next_step(&[set], &partition(observation, true), inputs)
     };
     let uninitialized = || [Some(Replica::Uninitialized), Some(Replica::Uninitialized)];
     let Step::Stuck { problem, next } = step(uninitialized(), "Bound", None) else {
