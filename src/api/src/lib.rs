@@ -19,6 +19,7 @@ pub mod internal;
 pub mod labels;
 pub mod login;
 pub mod names;
+mod node_options;
 mod partition_group;
 mod primitive;
 mod problem;

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use rustix::process::{Pid, Signal, kill_process};
+use synod_api::internal::{Host, node_options};
 use tokio::process::{Child, ChildStdin};
 
 use super::log::{self, LogCopier};
@@ -45,24 +46,20 @@ impl Launch {
         add("--balance-leaders", spec.balance_leaders.unwrap_or(true).to_string().into());
         let others = group.nodes.iter().filter(|other| other.name != node.name && group.sets().is_some());
         others.for_each(|other| add("--partition-addresses", settings.address(other.ports.client).into()));
-        add("--audit", spec.security.audit.as_str().into());
-        add("--protocol", spec.protocol.protocol.as_str().into());
-        if let Some(reads) = spec.protocol.reads {
-            add("--reads", reads.as_str().into());
-        }
+
         for (partition, port) in group.atomix_2019_ports() {
             add("--atomix-2019-listen", format!("{partition}={}", listen(port)).into());
         }
-        if let Some(options) = spec.protocol.options() {
-            add("--heartbeat-ms", options.heartbeat_ms.to_string().into());
-            add("--election-timeout-ms", options.election_timeout_ms.to_string().into());
-            add("--snapshot-log-bytes", options.snapshot_log_bytes.to_string().into());
-            add("--log-tail-bytes", options.log_tail_bytes.to_string().into());
+        let mut spec = spec.clone();
+        let mut etcd_tls_dir = None;
+        if let Some(etcd) = spec.etcd.as_mut().filter(|_| group.has_etcd(node)) {
+            (*etcd, etcd_tls_dir) = etcd::effective(etcd, settings.etcd_tls_dir.as_deref());
         }
-        if let Some(spec) = spec.etcd.as_ref().filter(|_| group.has_etcd(node)) {
-            add("--etcd-listen", listen(node.ports.etcd).into());
-            arguments.extend(etcd::arguments(spec, settings.etcd_tls_dir.as_deref()));
-        }
+        // Not through `Host`, because a path need not be text.
+        etcd_tls_dir.into_iter().for_each(|dir| add("--etcd-tls-dir", dir.into()));
+        let host =
+            Host { etcd_listen: group.has_etcd(node).then(|| listen(node.ports.etcd)), ..Host::default() };
+        arguments.extend(node_options(&spec, host).iter().map(|option| option.to_string().into()));
         let (namespace, name) = &key;
         let label = settings.verbose.then(|| format!("{namespace}/{name} {}", node.name));
         let (log, pid) = (settings.node_log(&key, &node.name), settings.node_pid(&key, &node.name));

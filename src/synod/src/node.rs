@@ -22,6 +22,7 @@ use synod_signals::SignalReceiver;
 
 /// The options of a node.
 #[derive(clap::Args)]
+#[command(mut_args(group_file::exclude_replaced))]
 pub(crate) struct Arguments {
     /// Name of this node, unique in its group.
     #[arg(long, env = "SYNOD_NODE_NAME")]

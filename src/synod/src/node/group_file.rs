@@ -1,80 +1,56 @@
 //! `synod node --config`: the options that come from the file of a group on plain machines.
 
 use std::convert::Infallible;
+use std::mem::take;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail};
-use clap::{Args as _, FromArgMatches as _, ValueEnum};
+use clap::{Arg, Args as _, FromArgMatches as _};
 use futures::future::select_all;
-use synod_api::v1alpha1::EtcdSpec;
+use synod_api::AccessType;
+use synod_api::internal::{Host, node_options};
 use synod_machines::internal::GroupFile;
 use synod_machines::read_tls_dir;
 use synod_node::Node;
 use synod_signals::SignalReceiver;
 use synod_types::{PartitionId, shortened};
 
-use super::{Access, Arguments};
-use crate::backup;
+use super::Arguments;
 
 /// How often a node of a set reads the file again.
 const READ_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The options that the file replaces.
-const REPLACED: [&str; 42] = [
-    "in_set",
-    "shared_state_limit",
-    "balance_leaders",
-    "client_listen",
-    "peer_listen",
-    "admin_listen",
-    "metrics_listen",
-    "etcd_listen",
-    "etcd_keyspace",
-    "etcd_history_hours",
-    "etcd_progress_interval_ms",
-    "etcd_allowed_origins",
-    "etcd_access",
-    "etcd_plain_text",
-    "etcd_advertise_urls",
-    "etcd_public_member_list",
-    "etcd_await_import",
-    "etcd_revisions_by_clock",
-    "client_address",
-    "peer_address",
-    "partition_addresses",
-    "volume_dir",
-    "client_access",
-    "audit",
-    "protocol",
-    "reads",
-    "heartbeat_ms",
-    "election_timeout_ms",
-    "snapshot_log_bytes",
-    "log_tail_bytes",
-    "backup_url",
-    "backup_id",
-    "backup_credentials",
-    "backup_keys",
-    "backup_base_interval_seconds",
-    "backup_retention_seconds",
-    "backup_upload_interval_seconds",
-    "backup_require_encryption",
-    "restore_url",
-    "restore_credentials",
-    "restore_keys",
-    "restore_require_encryption",
+/// The options that belong to one node. The file replaces all others.
+const OF_ONE_NODE: [&str; 12] = [
+    "name",
+    "data_dir",
+    "config",
+    "listen",
+    "etcd_tls_dir",
+    "atomix_2019_listen",
+    "tls_dir",
+    "connection_threads",
+    "replica_threads",
+    "wal_segment_bytes",
+    "exit_with_parent",
+    "simulated_version",
 ];
 
-#[derive(clap::Args)]
+/// Lets an option conflict with the file if that replaces it.
+pub(super) fn exclude_replaced(option: Arg) -> Arg {
+    if OF_ONE_NODE.contains(&option.get_id().as_str()) { option } else { option.conflicts_with("config") }
+}
+
+#[derive(clap::Args, Default)]
 #[group(skip)]
 pub(super) struct Options {
     /// File of a group on plain machines, which sets the addresses and settings of this node.
     ///
     /// The certificates are in the directory tls next to it, unless --tls-dir is set. A node without data waits for
     /// `synod group init` or `synod member replace`.
-    #[arg(long, value_name = "FILE", env = "SYNOD_CONFIG", conflicts_with_all = REPLACED)]
+    #[arg(long, value_name = "FILE", env = "SYNOD_CONFIG")]
     config: Option<PathBuf>,
 
     /// With --config: the IP address on which all ports listen [default: all addresses].
@@ -120,53 +96,36 @@ impl Arguments {
         }
         let ip = self.group_file.listen.unwrap_or(Ipv6Addr::UNSPECIFIED.into());
         let listen = |port| SocketAddr::new(ip, port);
-        self.client_listen = listen(address.client_port());
-        self.peer_listen = listen(address.peer_port());
-        self.admin_listen = listen(address.admin_port());
-        self.metrics_listen = listen(address.metrics_port());
-        self.client_address = Some(address.to_string());
-        self.peer_address = Some(address.with_port(address.peer_port()));
-        (self.in_set, self.shared_state_limit) = (!file.sets.is_empty(), !file.sets.is_empty());
-        (self.partition_addresses, self.balance_leaders) =
-            (partition_addresses(file), Some(file.balances_leaders));
-        let spec = &file.spec;
-        self.client_access = if file.is_open { Access::Open } else { Access::Restricted };
-        self.audit = value(spec.security.audit.as_str())?;
-        self.protocol = value(spec.protocol.protocol.as_str())?;
-        if let Some(reads) = spec.protocol.reads {
-            self.reads = value(reads.as_str())?;
-        }
-        if let Some(options) = spec.protocol.options() {
-            self.heartbeat_ms = Some(options.heartbeat_ms.into());
-            self.election_timeout_ms = Some(options.election_timeout_ms.into());
-            self.snapshot_log_bytes = Some(options.snapshot_log_bytes);
-            self.log_tail_bytes = Some(options.log_tail_bytes);
-        }
-        if let Some(etcd) = spec.etcd.clone() {
-            self.etcd_listen = Some(listen(address.etcd_port()));
-            self.set_etcd(etcd)?;
-        }
-        let command = backup::Arguments::augment_args(clap::Command::new("node").no_binary_name(true));
-        self.backup =
-            backup::Arguments::from_arg_matches(&command.try_get_matches_from(file.backup_options())?)?;
-        Ok(())
-    }
-
-    fn set_etcd(&mut self, etcd: EtcdSpec) -> anyhow::Result<()> {
-        if let Some(interval) = etcd.progress_interval_ms {
-            self.etcd_progress_interval_ms = interval.into();
-        }
-        if let Some(origins) = etcd.allowed_origins {
-            self.etcd_allowed_origins = origins;
-        }
-        self.etcd_keyspace = etcd.keyspace;
-        self.etcd_history_hours = etcd.history_hours;
-        self.etcd_access = etcd.access.map(|access| value(access.as_str())).transpose()?;
-        self.etcd_plain_text = etcd.plain_text;
-        self.etcd_advertise_urls = etcd.advertise_urls;
-        self.etcd_public_member_list = etcd.public_member_list;
-        self.etcd_await_import = etcd.await_import;
-        self.etcd_revisions_by_clock = etcd.revisions_by_clock;
+        let mut spec = file.spec.clone();
+        spec.security.access = if file.is_open { AccessType::Open } else { AccessType::Rbac };
+        let host = Host { etcd_listen: Some(listen(address.etcd_port()).to_string()), ..Host::default() };
+        let options = node_options(&spec, host).into_iter().map(|option| option.to_string());
+        let of_file = parse(options.chain(file.backup_options()))?;
+        let is_in_set = !file.sets.is_empty();
+        *self = Self {
+            name: take(&mut self.name),
+            data_dir: take(&mut self.data_dir),
+            group_file: take(&mut self.group_file),
+            etcd_tls_dir: self.etcd_tls_dir.take(),
+            atomix_2019_listen: take(&mut self.atomix_2019_listen),
+            tls_dir: self.tls_dir.take(),
+            connection_threads: self.connection_threads,
+            replica_threads: self.replica_threads,
+            wal_segment_bytes: self.wal_segment_bytes,
+            exit_with_parent: self.exit_with_parent,
+            simulated_version: self.simulated_version.take(),
+            client_listen: listen(address.client_port()),
+            peer_listen: listen(address.peer_port()),
+            admin_listen: listen(address.admin_port()),
+            metrics_listen: listen(address.metrics_port()),
+            client_address: Some(address.to_string()),
+            peer_address: Some(address.with_port(address.peer_port())),
+            in_set: is_in_set,
+            shared_state_limit: is_in_set,
+            partition_addresses: partition_addresses(file),
+            balance_leaders: Some(file.balances_leaders),
+            ..of_file
+        };
         Ok(())
     }
 }
@@ -176,8 +135,11 @@ fn partition_addresses(file: &GroupFile) -> Vec<String> {
     file.nodes.values().filter(|_| !file.sets.is_empty()).map(ToString::to_string).collect()
 }
 
-fn value<T: ValueEnum>(name: &str) -> anyhow::Result<T> {
-    T::from_str(name, false).map_err(anyhow::Error::msg)
+/// Parses the options of the file, without the environment.
+fn parse(options: impl Iterator<Item = String>) -> anyhow::Result<Arguments> {
+    let command = Arguments::augment_args(clap::Command::new("node")).mut_args(|option| option.env(None));
+    let required = ["node", "--name=unused", "--data-dir=unused"].map(str::to_owned);
+    Ok(Arguments::from_arg_matches(&command.try_get_matches_from(required.into_iter().chain(options))?)?)
 }
 
 impl Declared {
@@ -235,52 +197,36 @@ impl Declared {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     #[test]
-    fn each_option_is_replaced_by_the_file_or_belongs_to_one_node() {
+    fn each_option_of_a_spec_is_one_of_the_node_with_the_same_variable() {
+        let spec = "{partitions: 1, protocol: {raft: {}, reads: Lease}, etcd: {keyspace: '--dashes', progressIntervalMs: 100, \
+    allowedOrigins: [], access: Open, plainText: true, advertiseUrls: ['http://a:1'], publicMemberList: true, \
+    awaitImport: true, revisionsByClock: true}}";
+        let host = Host { etcd_listen: Some("[::]:2379".to_owned()), ..Host::default() };
+        let options = node_options(&serde_yaml::from_str(spec).unwrap(), host);
         let command = Arguments::augment_args(clap::Command::new("node"));
-        let ids = command.get_arguments().map(|argument| argument.get_id().as_str());
-        let of_one_node = [
-            "name",
-            "data_dir",
-            "config",
-            "listen",
-            "etcd_tls_dir",
-            "atomix_2019_listen",
-            "tls_dir",
-            "connection_threads",
-            "replica_threads",
-            "wal_segment_bytes",
-            "exit_with_parent",
-            "simulated_version",
-        ];
-        assert_eq!(ids.filter(|id| !REPLACED.contains(id)).collect::<Vec<_>>(), of_one_node);
+        for option in &options {
+            let known = command.get_arguments().find(|it| it.get_long() == Some(option.name));
+            assert_eq!(known.and_then(Arg::get_env), Some(option.variable().0.as_ref()), "{option}");
+        }
+        let parsed = parse(options.iter().map(ToString::to_string)).unwrap();
+        assert!(
+            parsed.etcd_await_import && parsed.etcd_keyspace == "--dashes" && parsed.heartbeat_ms == Some(50)
+        );
     }
 
     #[test]
-    fn each_field_of_spec_etcd_reaches_the_node() {
-        let version = synod_api::crds().remove(0).spec.versions.remove(0);
-        let mut schema = version.schema.unwrap().open_api_v3_schema.unwrap();
-        for name in ["spec", "etcd"] {
-            schema = schema.properties.unwrap().remove(name).unwrap();
-        }
-        assert_eq!(
-            Vec::from_iter(schema.properties.unwrap().into_keys()),
-            [
-                "access",
-                "advertiseUrls",
-                "allowedOrigins",
-                "awaitImport",
-                "historyHours",
-                "keyspace",
-                "plainText",
-                "progressIntervalMs",
-                "publicMemberList",
-                "revisionsByClock",
-                "tlsSecretName"
-            ],
-            "copy the new field from the file to the options of the node, or reject it in the file, then add it here"
-        );
+    fn only_the_options_of_one_node_can_be_used_with_the_file() {
+        let conflict = |option| {
+            let words = ["node", "--name=a", "--data-dir=data", "--config=group.yaml", option];
+            let parsed = Arguments::augment_args(clap::Command::new("node")).try_get_matches_from(words);
+            parsed.err().map(|error| error.kind())
+        };
+        assert_eq!(["--tls-dir=tls", "--listen=::1"].map(conflict), [None; 2]);
+        let replaced = ["--audit=all", "--etcd-await-import", "--backup-id=a"];
+        assert_eq!(replaced.map(conflict), [Some(clap::error::ErrorKind::ArgumentConflict); 3]);
     }
 }

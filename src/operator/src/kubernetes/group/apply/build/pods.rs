@@ -7,8 +7,9 @@ use k8s_openapi::api::core::v1::{
 };
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::api::ObjectMeta;
-use synod_api::v1alpha1::{EtcdSpec, PartitionGroupSpec, PodSpec, ProtocolOptions};
-use synod_api::{AccessType, AuditLevel, ProtocolType, TlsType, labels, names};
+use synod_api::internal::{Host, NodeOption, node_options};
+use synod_api::v1alpha1::{PartitionGroupSpec, PodSpec};
+use synod_api::{TlsType, labels, names};
 use synod_types::PartitionId;
 
 use super::spread;
@@ -193,8 +194,7 @@ fn variables(scope: &Scope, spec: &PartitionGroupSpec, partition: PartitionId) -
     };
     let host =
         format!("$(SYNOD_POD).{}.{}.svc", names::headless_service(&scope.name, partition), scope.namespace);
-    let ProtocolOptions { heartbeat_ms, election_timeout_ms, snapshot_log_bytes, log_tail_bytes, .. } =
-        spec.protocol.options().cloned().unwrap_or_default();
+
     let mut variables = vec![
         EnvVar { name: "SYNOD_POD".to_owned(), value_from: Some(own_name), ..EnvVar::default() },
         value("SYNOD_NODE_NAME", format!("{}/$(SYNOD_POD)", scope.namespace)),
@@ -207,53 +207,34 @@ fn variables(scope: &Scope, spec: &PartitionGroupSpec, partition: PartitionId) -
         value("SYNOD_CLIENT_ADDRESS", format!("{host}:{CLIENT_PORT}")),
         value("SYNOD_PEER_ADDRESS", format!("{host}:{PEER_PORT}")),
         value("SYNOD_PARTITION_ADDRESSES", partition_addresses(scope)),
-        value("SYNOD_HEARTBEAT_MS", heartbeat_ms.to_string()),
-        value("SYNOD_ELECTION_TIMEOUT_MS", election_timeout_ms.to_string()),
-        value("SYNOD_SNAPSHOT_LOG_BYTES", snapshot_log_bytes.to_string()),
-        value("SYNOD_LOG_TAIL_BYTES", log_tail_bytes.to_string()),
-        value("SYNOD_LOG_FORMAT", "json".to_owned()),
     ];
-    if spec.protocol.protocol != ProtocolType::Raft {
-        variables.push(value("SYNOD_PROTOCOL", spec.protocol.protocol.as_str().to_owned()));
-    }
-    variables.extend(spec.protocol.reads.map(|reads| value("SYNOD_READS", reads.as_str().to_owned())));
-    if encrypts(spec) {
-        variables.push(value("SYNOD_TLS_DIR", TLS_PATH.to_owned()));
-    }
-    if spec.security.access == AccessType::Open {
-        variables.push(value("SYNOD_CLIENT_ACCESS", "open".to_owned()));
-    }
-    let of_etcd = spec.etcd_of(partition).into_iter().flat_map(etcd_variables);
-    variables.extend(of_etcd.map(|(name, text)| value(name, text)));
-    if spec.atomix_2019.is_some() {
-        let listen = format!("{partition}=[::]:{ATOMIX_2019_PORT}");
-        variables.push(value("SYNOD_ATOMIX_2019_LISTEN", listen));
-    }
-    if spec.security.audit != AuditLevel::None {
-        variables.push(value("SYNOD_AUDIT", spec.security.audit.as_str().to_owned()));
+    for option in options(spec, partition) {
+        let (name, text) = option.variable();
+        // The kubelet replaces `$(NAME)` with a variable, and `$$` with `$`.
+        variables.push(value(&name, text.replace('$', "$$")));
     }
     variables
 }
 
-/// A field that is not set has no variable, so that the pods of an existing group stay as they are.
-fn etcd_variables(etcd: &EtcdSpec) -> Vec<(&'static str, String)> {
-    let flag = |is_set: bool| is_set.then(|| "true".to_owned());
-    let all = [
-        ("SYNOD_ETCD_LISTEN", Some(format!("[::]:{ETCD_PORT}"))),
-        // The kubelet replaces `$(NAME)` with a variable, and `$$` with `$`.
-        ("SYNOD_ETCD_KEYSPACE", Some(etcd.keyspace.replace('$', "$$"))),
-        ("SYNOD_ETCD_HISTORY_HOURS", Some(etcd.history_hours.to_string())),
-        ("SYNOD_ETCD_PROGRESS_INTERVAL_MS", etcd.progress_interval_ms.map(|ms| ms.to_string())),
-        ("SYNOD_ETCD_ALLOWED_ORIGINS", etcd.allowed_origins.as_ref().map(|all| all.join(","))),
-        ("SYNOD_ETCD_ACCESS", etcd.access.map(|access| access.as_str().to_owned())),
-        ("SYNOD_ETCD_TLS_DIR", etcd.tls_secret_name.as_ref().map(|_| ETCD_TLS_PATH.to_owned())),
-        ("SYNOD_ETCD_PLAIN_TEXT", flag(etcd.plain_text)),
-        ("SYNOD_ETCD_ADVERTISE_URLS", Some(etcd.advertise_urls.join(",")).filter(|all| !all.is_empty())),
-        ("SYNOD_ETCD_PUBLIC_MEMBER_LIST", flag(etcd.public_member_list)),
-        ("SYNOD_ETCD_AWAIT_IMPORT", flag(etcd.await_import)),
-        ("SYNOD_ETCD_REVISIONS_BY_CLOCK", flag(etcd.revisions_by_clock)),
-    ];
-    all.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
+/// The options that follow from the spec.
+fn options(spec: &PartitionGroupSpec, partition: PartitionId) -> Vec<NodeOption> {
+    let etcd = spec.etcd_of(partition);
+    let host = Host {
+        log_format: Some("json".to_owned()),
+        tls_dir: encrypts(spec).then(|| TLS_PATH.to_owned()),
+        etcd_listen: etcd.map(|_| format!("[::]:{ETCD_PORT}")),
+        etcd_tls_dir: etcd.and_then(|etcd| etcd.tls_secret_name.as_ref()).map(|_| ETCD_TLS_PATH.to_owned()),
+        atomix_2019_listen: spec.atomix_2019.as_ref().map(|_| format!("{partition}=[::]:{ATOMIX_2019_PORT}")),
+    };
+    // As in all releases, pods have the options of the protocol also without the field, and lack three defaults.
+    let mut spec = spec.clone();
+    for options in [&mut spec.protocol.raft, &mut spec.protocol.log, &mut spec.protocol.paxos] {
+        options.get_or_insert_default();
+    }
+    let defaults = ["--protocol=raft", "--client-access=restricted", "--audit=none"];
+    let mut options = node_options(&spec, host);
+    options.retain(|option| !defaults.contains(&option.to_string().as_str()));
+    options
 }
 
 /// The Service of any partition, then its first pod: a certificate from the user might lack the name of the Service.

@@ -600,3 +600,14 @@ fn partitions_of_a_set_keep_their_services_and_share_its_other_objects() {
     assert_eq!(desired.sets[0].spec, moving.sets[0].spec, "another number of sets restarts no pod");
     assert_eq!(environment(&json_of(&desired.sets[0]))["SYNOD_IN_SET"], "true");
 }
+
+/// A pod whose template changes restarts. Each line has a spec, and the templates that release `2cbec2ae` builds for it.
+#[test]
+fn pod_templates_are_those_of_the_last_release() {
+    for line in include_str!("released_templates.jsonl").lines() {
+        let (text, released): (String, Value) = serde_json::from_str(line).unwrap();
+        let sets = built(&text).sets;
+        let templates = json!(Vec::from_iter(sets.iter().map(|set| &set.spec.template)));
+        assert_eq!(templates, released, "{text}");
+    }
+}
