@@ -439,6 +439,9 @@ spec:
                     - message: 'the operator reserves the prefix synod.dev/, and of app.kubernetes.io/ the labels name, instance, managed-by and component=operator: use another label'
                       rule: self.all(key, !key.startsWith('synod.dev/') && key != 'app.kubernetes.io/name' && key != 'app.kubernetes.io/instance' && key != 'app.kubernetes.io/managed-by' && (key != 'app.kubernetes.io/component' || self[key] != 'operator'))
                 type: object
+              disruptionBudgets:
+                description: 'Whether each StatefulSet has a PodDisruptionBudget. Use false only if the cluster forbids them: a drain can then evict a majority of the replicas at once. `synod dev` ignores it. Defaults to true.'
+                type: boolean
               durability:
                 description: 'Deprecated, and has no effect: a write is always on the disks of a quorum before it is acknowledged. Must be `Quorum` if it is set.'
                 enum:
@@ -520,6 +523,9 @@ spec:
                 maximum: 1000
                 minimum: 1
                 type: integer
+              hibernated:
+                description: Whether the pods of the group are stopped. The group keeps its members and volumes, and continues with its data when this is false again. The operator first completes a move or a restore, and waits for the backup. `synod dev` ignores it. Defaults to false.
+                type: boolean
               limits:
                 description: Limits of each partition. They can change on a running group.
                 properties:
@@ -2064,7 +2070,7 @@ spec:
                     - Delete
                     type: string
                   whenNodeLost:
-                    description: 'Whether to keep the claim of a local volume whose Kubernetes node was deleted. `Retain`: keep it, so its pod cannot start. `Delete`: replace the member, if the other members have the data. Defaults to Retain.'
+                    description: 'Whether to keep the claim of a local volume whose Kubernetes node was deleted, or was rebuilt without the volume. `Retain`: keep it, so its pod cannot start. `Delete`: replace the member, if the other members have the data. Defaults to Retain.'
                     enum:
                     - Retain
                     - Delete
@@ -2101,6 +2107,9 @@ spec:
             - fieldPath: .replicas
               messageExpression: '''an even number of replicas adds no fault tolerance: use %d or %d instead of %d''.format([self.replicas - 1, self.replicas + 1, self.replicas])'
               rule: self.protocol.type == 'Log' || self.replicas % 2 == 1 || self.replicas < 1 || self.replicas > 7
+            - fieldPath: .replicas
+              message: 'a partition needs at least 1 replica: to stop all pods and keep the data, set spec.hibernated to true'
+              rule: self.replicas != 0
             - fieldPath: .replicas
               messageExpression: '''too few replicas for acceptQuorum %d: use at least %d''.format([self.protocol.acceptQuorum, 2 * self.protocol.acceptQuorum - 1])'
               rule: '!has(self.protocol.acceptQuorum) || self.replicas >= 2 * self.protocol.acceptQuorum - 1'
@@ -2220,7 +2229,7 @@ spec:
                 - image
                 type: object
               conditions:
-                description: Conditions of the group. Exactly one of `Ready`, `Reconciling` and `Stalled` is true. The others are `Progressing`, `Degraded`, `QuorumLost`, `StatePressure`, `StoragePressure`, `CertificatesReady`, `AccessControlled`, `SpecRejected` and `Paused`, and with `spec.backup` also `BackedUp`. `EtcdExposed` is present only while it is true. The message of a condition describes the problem and what to do.
+                description: Conditions of the group. Exactly one of `Ready`, `Reconciling` and `Stalled` is true. The others are `Progressing`, `Degraded`, `QuorumLost`, `StatePressure`, `StoragePressure`, `CertificatesReady`, `AccessControlled`, `SpecRejected` and `Paused`, and with `spec.backup` also `BackedUp`. `EtcdExposed` is present only while it is true, and `Hibernated` from the request to stop until the group serves again. The message of a condition describes the problem and what to do.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -2373,7 +2382,7 @@ spec:
                       type: array
                       x-kubernetes-list-type: atomic
                     phase:
-                      description: 'Phase of the partition: `Pending`, `Bootstrapping`, `Serving`, `Electing` or `QuorumLost`.'
+                      description: 'Phase of the partition: `Pending`, `Bootstrapping`, `Serving`, `Electing` or `QuorumLost`. The partitions of a hibernated group have no quorum either.'
                       enum:
                       - Pending
                       - Bootstrapping

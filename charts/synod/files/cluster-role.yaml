@@ -32,9 +32,10 @@ rules:
 - apiGroups: [batch]
   resources: [jobs]
   verbs: [get, create, delete]
+# A budget is deleted when spec.disruptionBudgets becomes false.
 - apiGroups: [policy]
   resources: [poddisruptionbudgets]
-  verbs: [get, list, watch, create, patch]
+  verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [networking.k8s.io]
   resources: [networkpolicies]
   verbs: [get, list, watch, create, patch]
@@ -62,7 +63,7 @@ rules:
 - apiGroups: [""]
   resources: [limitranges]
   verbs: [list, watch]
-# Only events explain why a StatefulSet creates no pod, or why a PersistentVolumeClaim gets no volume.
+# Only events explain why a pod is not created or does not start, or why a PersistentVolumeClaim gets no volume.
 - apiGroups: [""]
   resources: [events]
   verbs: [list]

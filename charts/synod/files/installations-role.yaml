@@ -1,5 +1,5 @@
 # Allows the operator to detect other installations that manage the same groups, by their Leases, and to read Kubernetes
-# nodes and volumes: for zones, drains, and local volumes whose node was deleted.
+# nodes, volumes and storage classes: for zones, drains, and to decide whether a volume can be replaced.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -14,6 +14,9 @@ rules:
   verbs: [list, watch]
 - apiGroups: [""]
   resources: [persistentvolumes]
+  verbs: [get]
+- apiGroups: [storage.k8s.io]
+  resources: [storageclasses]
   verbs: [get]
 ---
 apiVersion: rbac.authorization.k8s.io/v1

@@ -27,7 +27,6 @@ rules:
 {{- if $.Values.openshift }}
 # There, only a user who can delete an object can change its owner, as the operator does for a restored group.
 - {apiGroups: [""], resources: [configmaps, secrets, serviceaccounts, services], verbs: [delete]}
-- {apiGroups: [policy], resources: [poddisruptionbudgets], verbs: [delete]}
 - {apiGroups: [networking.k8s.io], resources: [networkpolicies], verbs: [delete]}
 {{- end }}
 {{- if ($.Values.atomix2019 | default dict).enabled }}

@@ -7,8 +7,8 @@
 //!
 //! Exactly one of [`READY`], [`RECONCILING`] and [`STALLED`] is `True`. That is the verdict for tools, by the conventions of kstatus.
 
-/// Of a group: its current spec is applied, every partition has a leader, and all members are ready. Of a primitive: it
-/// exists as declared.
+/// Of a group: its current spec is applied, every partition has a leader, and all members are ready; or it is
+/// hibernated. Of a primitive: it exists as declared.
 pub const READY: &str = "Ready";
 /// The object is not ready, and is expected to become ready without help.
 pub const RECONCILING: &str = "Reconciling";
@@ -36,6 +36,11 @@ pub const PAUSED: &str = "Paused";
 pub const BACKED_UP: &str = "BackedUp";
 /// The client port gives everyone the keys of etcd clients, without the passwords of etcd. Absent unless it is `True`.
 pub const ETCD_EXPOSED: &str = "EtcdExposed";
+/// The pods are stopped, as `spec.hibernated` requests. `False` on the way there and back, and absent otherwise.
+pub const HIBERNATED: &str = "Hibernated";
+/// Of a primitive with the deletion policy `Delete`: another object retains the data. `False` for a moment after that object is gone.
+/// The policy has no effect while the condition is present.
+pub const RETAINED: &str = "Retained";
 
 /// The parts of the message of [`READY`] by which earlier releases follow a restore. New programs read `status.restore`.
 pub mod restore {
@@ -147,4 +152,16 @@ pub mod reasons {
     pub const NAME_TAKEN: &str = "NameTaken";
     /// An older object declares the same primitive.
     pub const ALREADY_DECLARED: &str = "AlreadyDeclared";
+    /// Another object declares the same primitive with the deletion policy `Retain`, or has just done so.
+    pub const RETAINED_BY_ANOTHER: &str = "RetainedByAnother";
+    /// The group is about to hibernate. The message says what the operator waits for.
+    pub const HIBERNATING: &str = "Hibernating";
+    /// The pods are stopped, as `spec.hibernated` requests.
+    pub const HIBERNATED: &str = "Hibernated";
+    /// The pods of a hibernated group are starting.
+    pub const RESUMING: &str = "Resuming";
+    /// The operator cannot watch some objects of the group. Meanwhile, it removes no pod, member or volume.
+    pub const STALE_CACHE: &str = "StaleCache";
+    /// `spec.storage.storageClassName` names no class that is known to exist, so no volume is replaced.
+    pub const UNKNOWN_STORAGE_CLASS: &str = "UnknownStorageClass";
 }

@@ -76,6 +76,8 @@ pub fn node_options(spec: &PartitionGroupSpec, host: Host) -> Vec<NodeOption> {
         paused: _,
         max_sets: _,
         common_metadata: _,
+        hibernated: _,
+        disruption_budgets: _,
     } = spec;
     // The accept quorum is a part of the bootstrap configuration.
     let ProtocolSpec { protocol: kind, reads, raft: _, log: _, paxos: _, accept_quorum: _ } = protocol;

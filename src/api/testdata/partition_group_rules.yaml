@@ -59,6 +59,15 @@
       path: spec.replicas
       message: "an even number of replicas adds no fault tolerance: use 3 or 5 instead of 4"
 
+- rule: a group is stopped by hibernation
+  accepts:
+    - {old: {partitions: 1}, spec: {partitions: 1, hibernated: true}}
+  rejects:
+    - spec: {partitions: 1, replicas: 0}
+      path: spec.replicas
+      message: "a partition needs at least 1 replica: to stop all pods and keep the data, set spec.hibernated to true"
+      range: "0 is too small: use 1 to 7"
+
 - rule: the number of members is limited
   accepts:
     - {spec: {partitions: 1024, replicas: 3}}

@@ -30,7 +30,7 @@ const NO_CLAIM: &str =
 const NO_IDENTITY: &str = "only pods have a workload identity: use secretName";
 
 /// The paths in the spec of a PartitionGroup that have no effect here, each with the reason.
-const REJECTED: [(&str, &str); 17] = [
+const REJECTED: [(&str, &str); 19] = [
     ("replicas", "each node has a replica: list the nodes in `nodes`"),
     ("durability", "the field is deprecated and has no effect: remove it"),
     ("storage", "only Kubernetes has volumes: start each node with --data-dir"),
@@ -43,6 +43,8 @@ const REJECTED: [(&str, &str); 17] = [
     ("commonMetadata", "only Kubernetes objects have labels and annotations: remove this field"),
     ("maxSets", "no controller adds machines: list them in `sets`"),
     ("paused", "there is no controller to pause: remove this field"),
+    ("hibernated", "no controller stops the nodes: stop them yourself, and keep their data directories"),
+    ("disruptionBudgets", "only Kubernetes has PodDisruptionBudgets: remove this field"),
     ("etcd.tlsSecretName", "only Kubernetes has Secrets: start each node with --etcd-tls-dir"),
     ("backup.verifyInterval", "no controller starts verifications: run `synod backup verify` from a timer"),
     (

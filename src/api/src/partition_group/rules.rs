@@ -45,7 +45,7 @@ pub(super) fn name_is_not_reserved() -> Rule {
     )
 }
 
-/// Accepts numbers out of range: the range of the field already rejects them.
+/// Accepts numbers out of range: other checks already reject them.
 pub(super) fn voting_replicas_are_odd() -> Rule {
     rule_with(
         format!(
@@ -56,6 +56,12 @@ pub(super) fn voting_replicas_are_odd() -> Rule {
         &["self.replicas - 1", "self.replicas + 1", "self.replicas"],
     )
     .field_path(".replicas")
+}
+
+/// The range of the field also rejects 0, but cannot say what to use instead.
+pub(super) fn replicas_are_not_zero() -> Rule {
+    rule("self.replicas != 0", "a partition needs at least 1 replica: to stop all pods and keep the data, set spec.hibernated to true")
+        .field_path(".replicas")
 }
 
 pub(super) fn member_count_is_limited() -> Rule {

@@ -119,6 +119,7 @@ const FEATURE_LEVEL_MAX: u32 = 1_000;
 )]
 #[x_kube(
     validation = voting_replicas_are_odd(),
+    validation = super::rules::replicas_are_not_zero(),
     validation = replicas_fit_accept_quorum(),
     validation = log_partitions_are_limited(),
     validation = member_count_is_limited(),
@@ -245,6 +246,17 @@ pub struct PartitionGroupSpec {
     /// `service` and `storage` take precedence. Replicas restart when this changes. `synod dev` ignores it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub common_metadata: Option<super::CommonMetadata>,
+
+    /// Whether the pods of the group are stopped. The group keeps its members and volumes, and continues with its data when this is
+    /// false again. The operator first completes a move or a restore, and waits for the backup. `synod dev` ignores it. Defaults to
+    /// false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub hibernated: bool,
+
+    /// Whether each StatefulSet has a PodDisruptionBudget. Use false only if the cluster forbids them: a drain can then evict a
+    /// majority of the replicas at once. `synod dev` ignores it. Defaults to true.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disruption_budgets: Option<bool>,
 }
 
 impl PartitionGroupSpec {
@@ -272,6 +284,8 @@ impl PartitionGroupSpec {
             balance_leaders: None,
             max_sets: None,
             common_metadata: None,
+            hibernated: false,
+            disruption_budgets: None,
         }
     }
 

@@ -33,7 +33,8 @@ pub struct PartitionGroupStatus {
     /// Conditions of the group. Exactly one of `Ready`, `Reconciling` and `Stalled` is true. The others are
     /// `Progressing`, `Degraded`, `QuorumLost`, `StatePressure`, `StoragePressure`,
     /// `CertificatesReady`, `AccessControlled`, `SpecRejected` and `Paused`, and with `spec.backup` also `BackedUp`.
-    /// `EtcdExposed` is present only while it is true. The message of a condition describes the problem and what to do.
+    /// `EtcdExposed` is present only while it is true, and `Hibernated` from the request to stop until the group serves again. The
+    /// message of a condition describes the problem and what to do.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".to_owned()]))]
@@ -144,7 +145,8 @@ pub struct PartitionStatus {
     /// Number of the partition: 0 to `partitions` - 1.
     pub id: u32,
 
-    /// Phase of the partition: `Pending`, `Bootstrapping`, `Serving`, `Electing` or `QuorumLost`.
+    /// Phase of the partition: `Pending`, `Bootstrapping`, `Serving`, `Electing` or `QuorumLost`. The partitions of a hibernated
+    /// group have no quorum either.
     pub phase: PartitionPhase,
 
     /// Member ID of the leader. Missing while no leader is known.

@@ -62,8 +62,8 @@ pub struct StorageSpec {
     #[x_kube(validation = restored_group_is_uid())]
     pub restore_from: Option<String>,
 
-    /// Whether to keep the claim of a local volume whose Kubernetes node was deleted. `Retain`: keep it, so its pod cannot start.
-    /// `Delete`: replace the member, if the other members have the data. Defaults to Retain.
+    /// Whether to keep the claim of a local volume whose Kubernetes node was deleted, or was rebuilt without the volume. `Retain`:
+    /// keep it, so its pod cannot start. `Delete`: replace the member, if the other members have the data. Defaults to Retain.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     // The schema of an optional enum would get the description of the enum.
     #[schemars(with = "VolumePolicy")]

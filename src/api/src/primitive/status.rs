@@ -14,7 +14,8 @@ pub struct PrimitiveStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
 
-    /// Conditions of the primitive. Exactly one of `Ready`, `Reconciling` and `Stalled` is true.
+    /// Conditions of the primitive. Exactly one of `Ready`, `Reconciling` and `Stalled` is true. `Retained` is present while
+    /// another object keeps the data that this one would delete.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".to_owned()]))]

@@ -108,7 +108,7 @@ adapters! {
         feature_level: Option<u32>,
         recovery: Vec<RecoverySpec> => each,
         paused: bool,
-    } lacks(sets, balance_leaders, max_sets, common_metadata);
+    } lacks(sets, balance_leaders, max_sets, common_metadata, hibernated, disruption_budgets);
 
     #[derive(Default, Eq)]
     UpdatePolicy {

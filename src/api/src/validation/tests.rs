@@ -29,6 +29,8 @@ struct Case {
     old: Option<Value>,
     path: Option<String>,
     message: Option<String>,
+    /// The message about the range of the field. Without an API server, it replaces that of the rule.
+    range: Option<String>,
     /// Other fields of the spec that have problems.
     #[serde(default)]
     also: Vec<String>,
@@ -79,7 +81,7 @@ fn accepts_and_rejects<K: Kind>(table: &str) {
                 found.into_iter().partition(|(path, _)| Some(path) == case.path.as_ref());
             let expected: Vec<_> = expected.into_iter().map(|(_, message)| message).collect();
             let others: Vec<_> = others.into_iter().map(|(path, _)| path).collect();
-            assert_eq!(expected, [case.message.clone().unwrap()], "{rule}: {}", case.spec);
+            assert_eq!(expected, [case.range.clone().or(case.message.clone()).unwrap()], "{rule}: {}", case.spec);
             assert_eq!(others, case.also, "{rule}: {}", case.spec);
         }
     }

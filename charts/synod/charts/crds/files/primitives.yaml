@@ -491,7 +491,7 @@ spec:
             description: Observed state of the primitive, written by the operator.
             properties:
               conditions:
-                description: Conditions of the primitive. Exactly one of `Ready`, `Reconciling` and `Stalled` is true.
+                description: Conditions of the primitive. Exactly one of `Ready`, `Reconciling` and `Stalled` is true. `Retained` is present while another object keeps the data that this one would delete.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:

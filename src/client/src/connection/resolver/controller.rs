@@ -65,6 +65,12 @@ fn watch_ended() -> impl futures::Stream<Item = Result<Topology>> {
 
 /// Validates the description of a group.
 fn topology(group: wire::Group) -> Result<Topology> {
+    // The members of a hibernated group have no addresses.
+    let mut members = group.partitions.iter().flat_map(|partition| &partition.members).peekable();
+    if members.peek().is_some() && members.all(|member| member.endpoint.is_empty()) {
+        let message = format!("group \"{}\" has no nodes: {}", group.name, group.message);
+        return Err(Error::new(ErrorCode::Unavailable, message));
+    }
     let partitions = u32::try_from(group.partitions.len()).unwrap_or(u32::MAX);
     let mut moved = Vec::with_capacity(group.moved_slots.len());
     for wire::MovedSlot { slot, partition } in group.moved_slots {
@@ -157,5 +163,15 @@ mod tests {
         let mut group = group();
         group.partitions[0].leader = 0;
         assert_eq!(topology(group).unwrap().partitions[0].leader, None);
+    }
+
+    #[test]
+    fn group_without_addresses_is_unavailable_with_its_message() {
+        let mut group = wire::Group { message: "it is hibernated".into(), ..group() };
+        let members = group.partitions.iter_mut().flat_map(|partition| &mut partition.members);
+        members.for_each(|member| member.endpoint.clear());
+        let error = topology(group).unwrap_err();
+        assert_eq!(error.message(), "group \"sample\" has no nodes: it is hibernated");
+        assert!(error.is_retryable());
     }
 }

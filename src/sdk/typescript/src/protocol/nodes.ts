@@ -68,6 +68,8 @@ export class Nodes {
   /** The nodes to try before the client asks the controller again. */
   #untried: Endpoint[] = [];
   #last: string | undefined;
+  /** Why the group is not ready, as the controller has last reported. */
+  #advice = "";
   #ca: string | undefined;
   #current: Connection | undefined;
   #opening: Promise<Connection> | undefined;
@@ -146,7 +148,7 @@ export class Nodes {
   async #connect(stallMs: number): Promise<Connection> {
     if (this.#untried.length === 0) await this.#discover(stallMs);
     const node = this.#untried.shift();
-    if (!node) throw new Failure("UNAVAILABLE", `group "${this.group}" has no nodes yet: wait until it is ready`);
+    if (!node) throw new Failure("UNAVAILABLE", `group "${this.group}" has no nodes yet: ${this.#advice || "wait until it is ready"}`);
     this.#last = node.target;
     const grant = await this.#anyGrant();
     const request = encode(Group.method.describe.input, { group: this.group });
@@ -198,10 +200,11 @@ export class Nodes {
     return namespace && name ? { namespace, name } : undefined;
   }
 
-  #learn({ namespace, name, partitions, caPem, requiresGrant }: controller.Group): void {
+  #learn({ namespace, name, partitions, caPem, requiresGrant, message }: controller.Group): void {
     if (this.settings.needsCa && !(this.settings.ca ?? caPem))
       throw new Failure("INVALID", `group "${name}" does not use TLS: unset the controller, or pass the addresses`);
     this.#discovered = true;
+    this.#advice = message;
     this.group = `${namespace}/${name}`;
     this.#ca = this.settings.ca ?? (caPem || undefined);
     this.#grantFor = requiresGrant ? { namespace, name } : undefined;
