@@ -2,6 +2,7 @@
 //!
 //! Creating a primitive is idempotent, so the operator does it without checking first. The object has a finalizer only
 //! while it is in effect and its deletion policy is `Delete`. A primitive is never deleted while another object declares it.
+//! An object that has changed to `Retain` keeps its finalizer until the others have recorded that in their status.
 
 pub(super) mod standing;
 
@@ -14,13 +15,13 @@ use kube::runtime::controller::Action as Next;
 use kube::runtime::reflector::Store;
 use kube::{Api, Client, Resource as _, ResourceExt as _};
 use serde_json::json;
-use synod_api::conditions::reasons;
+use synod_api::conditions::{RETAINED, reasons};
 use synod_api::{Primitive, PrimitiveStatus, names};
 use synod_types::{Error, ErrorCode};
 
-use self::standing::{Obstacle, declares_too, overrules};
+use self::standing::{Obstacle, declares_too, overlooks, overrules, retains_too};
 use super::backoff::jittered;
-use super::condition::{NewCondition, merge};
+use super::condition::merge;
 use super::directory::ClusterDirectory;
 use super::finalizer;
 use super::group::guard::{Destruction, permit};
@@ -31,6 +32,9 @@ pub(super) const FINALIZER: &str = "synod.dev/delete-primitive";
 
 /// Delay until the next reconciliation if the group is not available or the status could not be written.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Delay after a write, until the cache usually has it.
+const CACHE_DELAY: Duration = Duration::from_millis(100);
 
 /// Delay until the next reconciliation of a ready primitive, which a client might have deleted.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(3_600);
@@ -74,8 +78,20 @@ pub(super) async fn reconcile(
     if primitive.metadata.deletion_timestamp.is_some() {
         return delete(&context, &primitive, &key).await;
     }
-    let (older, now) = (context.primitives.find(|other| overrules(other, &primitive)), Timestamp::now());
-    let created = match standing::rejection(&primitive, older.as_deref(), now) {
+    let now = Timestamp::now();
+    let older = context.primitives.find(|other| overrules(other, &primitive));
+    let rejection = standing::rejection(&primitive, older.as_deref(), now);
+    let retainer = context.primitives.find(|other| retains_too(other, &primitive));
+    let retention = standing::retention(&primitive, retainer.as_deref(), now).filter(|_| rejection.is_none());
+    if retention.is_some() && retainer.as_ref().is_some_and(|it| overlooks(&primitive, it)) {
+        // The group can be slow to respond, and the other object can be gone by then.
+        let mut status = primitive.status.clone().unwrap_or_default();
+        status.conditions.retain(|it| it.type_ != RETAINED);
+        status.conditions.extend(merge(&[], Vec::from_iter(retention), primitive.metadata.generation, now));
+        write_status(&context, &primitive, status).await?;
+        return Ok(Next::requeue(CACHE_DELAY));
+    }
+    let created = match rejection {
         Some(rejection) => Err(rejection),
         None => {
             let (name, options) = (PrimitiveKey::from(&*primitive), options_of(&primitive));
@@ -88,10 +104,15 @@ pub(super) async fn reconcile(
     {
         return set_finalizer(&context, &primitive, is_needed).await;
     }
-    let is_settled = created.is_ok() || !primitive.validate().is_empty();
+    // Nothing tells an object that the other one is gone.
+    let is_settled = created.is_ok() && retention.is_none() || !primitive.validate().is_empty();
     let partitions = created.as_ref().cloned().unwrap_or_default();
-    let is_written =
-        write_status(&context, &primitive, standing::conditions(created.err()), partitions).await?;
+    let conditions = standing::conditions(created.err()).into_iter().chain(retention).collect();
+    let before = primitive.status.as_ref().map_or(&[][..], |status| &status.conditions);
+    let generation = primitive.metadata.generation;
+    let conditions = merge(before, conditions, generation, Timestamp::now());
+    let status = PrimitiveStatus { observed_generation: generation, conditions, partitions };
+    let is_written = write_status(&context, &primitive, status).await?;
     Ok(Next::requeue(jittered(if is_written && is_settled { RESYNC_INTERVAL } else { RETRY_INTERVAL })))
 }
 
@@ -133,7 +154,7 @@ async fn is_declared_by_another(context: &Context, primitive: &Primitive) -> Res
     let (api, mut page) = (api(context, primitive), ListParams::default().limit(PAGE));
     loop {
         let listed = api.list(&page).await.map_err(PrimitiveError::List)?;
-        if listed.iter().any(|other| declares_too(other, primitive)) {
+        if listed.iter().any(|other| declares_too(other, primitive) || retains_too(other, primitive)) {
             return Ok(true);
         }
         page.continue_token = listed.metadata.continue_.filter(|token| !token.is_empty());
@@ -148,6 +169,9 @@ async fn set_finalizer(
     primitive: &Primitive,
     is_present: bool,
 ) -> Result<Next, PrimitiveError> {
+    if !is_present && context.primitives.find(|other| overlooks(other, primitive)).is_some() {
+        return Ok(Next::requeue(jittered(RETRY_INTERVAL)));
+    }
     let names = (names::PRIMITIVE_FIELD_MANAGER, FINALIZER);
     let is_set = finalizer::set(&api(context, primitive), primitive, names, is_present).await;
     let is_set = is_set.map_err(PrimitiveError::Finalizer)?;
@@ -159,17 +183,9 @@ async fn set_finalizer(
 async fn write_status(
     context: &Context,
     primitive: &Primitive,
-    conditions: Vec<NewCondition>,
-    partitions: Vec<u32>,
+    status: PrimitiveStatus,
 ) -> Result<bool, PrimitiveError> {
-    let before = primitive.status.clone().unwrap_or_default();
-    let generation = primitive.metadata.generation;
-    let status = PrimitiveStatus {
-        observed_generation: generation,
-        conditions: merge(&before.conditions, conditions, generation, Timestamp::now()),
-        partitions,
-    };
-    if status == before {
+    if primitive.status.as_ref() == Some(&status) {
         return Ok(true);
     }
     let patch = json!({

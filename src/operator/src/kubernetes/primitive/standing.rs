@@ -1,16 +1,18 @@
 //! Whether a `Primitive` is in effect. Pure.
 //!
-//! If several objects declare one primitive differently, the oldest applies.
+//! If several objects declare one primitive differently, the oldest applies. But while any of them has the deletion policy
+//! `Retain`, and for a moment afterward, no other one deletes the data.
 
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt as _;
-use synod_api::conditions::{READY, RECONCILING, reasons};
+use synod_api::conditions::{READY, RECONCILING, RETAINED, reasons};
 use synod_api::{DeletionPolicy, Primitive};
 use synod_controller::service::{PrimitiveKey, options_of};
 
 use super::super::condition::{NewCondition, PROGRESS_DEADLINE, Verdict, find};
 
-/// How long an object that deletes data waits before it succeeds the one that has overruled it. A command that deletes both
+/// How long an object that deletes data waits before it succeeds one that has overruled it, or has retained the data. A command that deletes both
 /// objects does so one after the other.
 const SUCCESSION: SignedDuration = SignedDuration::from_secs(20);
 
@@ -105,11 +107,56 @@ pub(in super::super) fn conditions(obstacle: Option<Obstacle>) -> Vec<NewConditi
     [ready].into_iter().chain(verdict.conditions(reason, &message)).collect()
 }
 
+/// The condition `Retained` of an object that is in effect. `retainer` is another object that [retains](retains_too) the data.
+pub(in super::super) fn retention(
+    primitive: &Primitive,
+    retainer: Option<&Primitive>,
+    now: Timestamp,
+) -> Option<NewCondition> {
+    if primitive.spec.deletion_policy != DeletionPolicy::Delete {
+        return None;
+    }
+    let reason = reasons::RETAINED_BY_ANOTHER;
+    if let Some(retainer) = retainer {
+        let message = format!(
+            "the Primitive \"{}\" has the deletion policy Retain, so this object deletes no data",
+            retainer.name_any()
+        );
+        return Some(NewCondition::new(RETAINED, true, reason, message));
+    }
+    let last = retained(primitive)?;
+    let message =
+        format!("no other object retains the data: the deletion policy takes effect within {SUCCESSION:#}");
+    (last.status == "True" || now.duration_since(last.last_transition_time.0) < SUCCESSION)
+        .then(|| NewCondition::new(RETAINED, false, reason, message))
+}
+
+/// The condition `Retained` in the status. While it is present, the object deletes no data.
+pub(in super::super) fn retained(primitive: &Primitive) -> Option<&Condition> {
+    find(&primitive.status.as_ref()?.conditions, RETAINED)
+}
+
+/// Whether an object would delete the data as soon as `retainer` is gone, because its status does not record that one yet.
+pub(in super::super) fn overlooks(primitive: &Primitive, retainer: &Primitive) -> bool {
+    primitive.spec.deletion_policy == DeletionPolicy::Delete
+        && retains_too(retainer, primitive)
+        && !is_rejected(primitive)
+        && retained(primitive).is_none_or(|it| it.status != "True")
+}
+
+/// Whether another object declares the same primitive with the deletion policy `Retain`. It also counts while it is being deleted.
+pub(in super::super) fn retains_too(other: &Primitive, primitive: &Primitive) -> bool {
+    other.spec.deletion_policy == DeletionPolicy::Retain && is_twin(other, primitive)
+}
+
 /// Whether another object, which is not being deleted, declares the same primitive.
 pub(in super::super) fn declares_too(other: &Primitive, primitive: &Primitive) -> bool {
+    other.metadata.deletion_timestamp.is_none() && is_twin(other, primitive)
+}
+
+fn is_twin(other: &Primitive, primitive: &Primitive) -> bool {
     other.metadata.namespace == primitive.metadata.namespace
         && other.metadata.name != primitive.metadata.name
-        && other.metadata.deletion_timestamp.is_none()
         && other.spec.group == primitive.spec.group
         && PrimitiveKey::from(other) == PrimitiveKey::from(primitive)
 }

@@ -83,6 +83,7 @@ pub(crate) fn permit(destruction: Destruction<'_>) -> Result<(), String> {
                 && primitive.metadata.deletion_timestamp.is_some()
                 && finalizer::has(primitive, FINALIZER)
                 && !standing::is_rejected(primitive)
+                && standing::retained(primitive).is_none()
                 && !is_declared_by_another,
             "an object keeps the primitive",
         ),

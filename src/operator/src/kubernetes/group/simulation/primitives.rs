@@ -1,4 +1,5 @@
-//! Objects that declare one primitive are created, edited and deleted in any order. Only one that was in effect deletes the data.
+//! Objects that declare one primitive are created, edited and deleted in any order. Only one that was in effect deletes the data, and
+//! only if no other one retains it.
 
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
@@ -17,6 +18,7 @@ const COMMAND_SECONDS: i64 = 15;
 struct Namespace {
     objects: Vec<Primitive>,
     now: i64,
+    is_data_deleted: bool,
 }
 
 impl Namespace {
@@ -34,25 +36,58 @@ impl Namespace {
     }
 
     /// Follows `primitive::reconcile`.
-    fn reconcile(&mut self, seconds: i64) {
-        let (now, cached) = (self.tick(seconds), self.objects.clone());
-        for object in &mut self.objects {
-            let rejection =
-                standing::rejection(object, cached.iter().find(|it| standing::overrules(it, object)), now);
-            if let Some(is_needed) = standing::needs_finalizer(object, rejection.as_ref()) {
-                object.metadata.finalizers = is_needed.then(|| vec![FINALIZER.to_owned()]);
+    fn reconcile(&mut self, position: usize) {
+        let now = self.tick(0);
+        let cached = self.objects.clone();
+        let object = &mut self.objects[position];
+        let is_overlooked = cached.iter().any(|it| standing::overlooks(it, object));
+        if object.metadata.deletion_timestamp.is_some() {
+            let is_declared_by_another = cached
+                .iter()
+                .any(|it| standing::declares_too(it, object) || standing::retains_too(it, object));
+            self.is_data_deleted |=
+                permit(Destruction::Primitive { primitive: object, is_declared_by_another }).is_ok();
+            if !is_overlooked {
+                self.objects.remove(position);
             }
-            let status = object.status.get_or_insert_default();
-            status.conditions = merge(&status.conditions, standing::conditions(rejection), None, now);
+            return;
+        }
+        let rejection =
+            standing::rejection(object, cached.iter().find(|it| standing::overrules(it, object)), now);
+        let retainer = cached.iter().find(|it| standing::retains_too(it, object));
+        let retention = standing::retention(object, retainer, now).filter(|_| rejection.is_none());
+        match standing::needs_finalizer(object, rejection.as_ref()) {
+            Some(false) if is_overlooked && !object.finalizers().is_empty() => return,
+            Some(is_needed) => object.metadata.finalizers = is_needed.then(|| vec![FINALIZER.to_owned()]),
+            None => {}
+        }
+        let conditions = standing::conditions(rejection).into_iter().chain(retention).collect();
+        let status = object.status.get_or_insert_default();
+        status.conditions = merge(&status.conditions, conditions, None, now);
+    }
+
+    fn reconcile_all(&mut self, after_seconds: i64) {
+        self.tick(after_seconds);
+        (0..self.objects.len()).rev().for_each(|position| self.reconcile(position));
+    }
+
+    /// Follows the API server.
+    fn delete(&mut self, position: usize) {
+        let object = &mut self.objects[position];
+        object.metadata.deletion_timestamp = object.creation_timestamp();
+        if object.finalizers().is_empty() {
+            self.objects.remove(position);
         }
     }
 
-    /// Returns whether the data is deleted.
-    fn delete(&mut self, position: usize) -> bool {
-        let primitive = &mut self.objects.remove(position);
-        primitive.metadata.deletion_timestamp = primitive.creation_timestamp();
-        let is_declared_by_another = self.objects.iter().any(|it| standing::declares_too(it, primitive));
-        permit(Destruction::Primitive { primitive, is_declared_by_another }).is_ok()
+    /// Deletes all objects in any order, while the operator reconciles them in any order.
+    fn delete_all(&mut self, random: &mut Run) {
+        let end = self.now + COMMAND_SECONDS;
+        while !self.objects.is_empty() {
+            let position = random.below(self.objects.len());
+            self.tick(i64::from(self.now < end));
+            if random.below(2) == 0 { self.delete(position) } else { self.reconcile(position) }
+        }
     }
 }
 
@@ -68,7 +103,7 @@ fn bug_only_a_primitive_that_was_in_effect_deletes_data() {
                 Some(object) => object.spec.deletion_policy = policy,
                 None => namespace.create(policy),
             }
-            (0..2).for_each(|_| namespace.reconcile(60));
+            (0..3).for_each(|_| namespace.reconcile_all(60));
         }
         let deletes: Vec<_> =
             namespace.objects.iter().map(|it| it.spec.deletion_policy == DeletionPolicy::Delete).collect();
@@ -77,14 +112,37 @@ fn bug_only_a_primitive_that_was_in_effect_deletes_data() {
             let objects = namespace.objects.iter_mut().zip(&deletes).filter(|it| *it.1);
             objects.for_each(|(object, _)| object.metadata.finalizers = Some(vec![FINALIZER.to_owned()]));
         }
-        let mut is_deleted = false;
-        while !namespace.objects.is_empty() {
-            is_deleted |= namespace.delete(random.below(namespace.objects.len()));
-            (0..random.below(3)).for_each(|_| namespace.reconcile(COMMAND_SECONDS / 6));
-        }
-        assert!(!is_deleted || deletes[0], "seed {seed}: the oldest object has retained the data");
+        namespace.delete_all(&mut random);
+        let is_deleted = namespace.is_data_deleted;
+        assert!(!is_deleted || !deletes.contains(&false), "seed {seed}: an object has retained the data");
         assert!(is_deleted || deletes.contains(&false), "seed {seed}: no object has retained the data");
         deletions += usize::from(is_deleted);
     }
     assert!(deletions > 0);
+}
+
+#[test]
+fn bug_retain_wins_at_any_age_and_before_the_operator_has_seen_it() {
+    for seed in 0..10 * seeds() {
+        let mut random = Run::new(seed, true);
+        let mut namespace = Namespace::default();
+        (0..2 + random.below(2)).for_each(|_| namespace.create(DeletionPolicy::Delete));
+        namespace.reconcile_all(60);
+        let retainer = random.below(namespace.objects.len());
+        namespace.objects[retainer].spec.deletion_policy = DeletionPolicy::Retain;
+        (0..random.below(3)).for_each(|_| namespace.reconcile_all(60));
+        namespace.delete_all(&mut random);
+        assert!(!namespace.is_data_deleted, "seed {seed}: object {retainer} has retained the data");
+    }
+}
+
+#[test]
+fn policy_takes_effect_again_after_the_retaining_object_is_gone() {
+    let mut namespace = Namespace::default();
+    [DeletionPolicy::Delete, DeletionPolicy::Retain].into_iter().for_each(|policy| namespace.create(policy));
+    namespace.reconcile_all(60);
+    namespace.delete(1);
+    (0..2).for_each(|_| namespace.reconcile_all(60));
+    namespace.delete_all(&mut Run::new(0, true));
+    assert!(namespace.is_data_deleted);
 }
