@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
-use kube::api::{Patch, PatchParams};
+use kube::api::{DeleteParams, Patch, PatchParams, Preconditions};
 use kube::runtime::reflector::{ObjectRef, Store};
 use kube::{Api, Client, Resource, ResourceExt as _};
 use serde::Serialize;
@@ -54,6 +54,9 @@ pub(crate) enum ApplyError {
         #[source]
         source: kube::Error,
     },
+    /// As [`Self::WriteFailed`], for a PodDisruptionBudget that the cluster denies.
+    #[error("{0}; if the cluster forbids PodDisruptionBudgets, set spec.disruptionBudgets to false")]
+    BudgetDenied(#[source] Box<Self>),
     /// The API server rejected a read or could not be reached.
     #[error("cannot read {kind} \"{name}\": {}", api_message(source))]
     ReadFailed {
@@ -170,6 +173,34 @@ impl Writer<'_> {
             self.answers.record(&hash, &answer);
         }
         Ok(())
+    }
+
+    /// Deletes an object of the owner, if the cache has it.
+    pub(crate) async fn delete<K: NamespacedObject + 'static>(
+        &mut self,
+        cache: &Store<K>,
+        name: &str,
+    ) -> Result<(), ApplyError> {
+        let live = cache.get(&ObjectRef::new(name).within(&self.namespace));
+        let Some(live) = live.filter(|it| self.is_owned(&**it) && it.meta().deletion_timestamp.is_none())
+        else {
+            return Ok(());
+        };
+        self.note_difference(&*live);
+        if self.is_dry_run {
+            return Ok(());
+        }
+        let preconditions = Some(Preconditions { uid: live.uid(), resource_version: None });
+        let api: Api<K> = Api::namespaced(self.client.clone(), &self.namespace);
+        match api.delete(name, &DeleteParams { preconditions, ..DeleteParams::default() }).await {
+            Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => Ok(()),
+            Err(source) => Err(ApplyError::WriteFailed {
+                kind: K::kind(&()).into_owned(),
+                name: name.to_owned(),
+                source,
+            }),
+            Ok(_) => Ok(()),
+        }
     }
 
     pub(crate) fn note_difference<K: NamespacedObject>(&mut self, object: &K) {

@@ -349,7 +349,7 @@ mod tests {
             "metadata": metadata,
             "spec": {
                 "nodeName": "m", "readinessGates": [{"conditionType": "c"}],
-                "containers": [{"name": "synod", "image": "i", "resources": resources}], "volumes": [{"name": "data"}],
+                "containers": [{"name": "synod", "image": "i", "resources": resources}],
             },
             "status": {"podIP": "10.0.0.1"},
         }))
@@ -366,7 +366,6 @@ mod tests {
             json!([container.name, container.image, container.resources]),
             json!(["synod", "i", resources])
         );
-        assert_eq!(pod.spec.volumes[0].name, "data");
 
         let spec = json!({"selector": {"a": "b"}});
         let service = json!({"metadata": metadata, "spec": spec});

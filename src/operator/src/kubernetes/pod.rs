@@ -20,7 +20,6 @@ pub(crate) struct PodSpec {
     pub(crate) node_name: Option<String>,
     pub(crate) readiness_gates: Vec<PodReadinessGate>,
     pub(crate) containers: Vec<Container>,
-    pub(crate) volumes: Vec<Volume>,
 }
 
 #[derive(Clone, Debug, Deserialize)]
@@ -28,9 +27,4 @@ pub(crate) struct Container {
     pub(crate) name: String,
     pub(crate) image: Option<String>,
     pub(crate) resources: Option<ResourceRequirements>,
-}
-
-#[derive(Clone, Debug, Deserialize)]
-pub(crate) struct Volume {
-    pub(crate) name: String,
 }

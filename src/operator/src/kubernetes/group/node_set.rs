@@ -11,6 +11,7 @@ use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use synod_proto::admin::v1::StoredReplica;
 use synod_types::PartitionId;
 
+use super::observe::lost_nodes::LostNode;
 use super::observe::warning::Warning;
 use super::plan::rollout::Rollout;
 use super::plan::spares::Spares;
@@ -58,6 +59,8 @@ pub(crate) struct NodeSet {
     pub(crate) replaces_in_place: bool,
     /// Set while the members need spare pods.
     pub(crate) spares: Option<Spares>,
+    /// Why a claim that replaces one of its volumes might never get a volume, with the fix.
+    pub(crate) unknown_class: Option<String>,
     /// The planned number of pods: the desired ones, and those whose members cannot be removed yet.
     pub(crate) pods: u32,
     /// The planned step of a rolling update.
@@ -78,6 +81,7 @@ impl NodeSet {
             replicas,
             replaces_in_place: false,
             spares: None,
+            unknown_class: None,
             pods,
             rollout: Rollout::Nothing,
         }
@@ -130,7 +134,7 @@ pub(crate) struct ReplicaObjects {
     pub(crate) claim: Option<Arc<PersistentVolumeClaim>>,
     /// Whether the spec asks for it.
     pub(crate) desired: bool,
-    /// The warning event that explains a missing pod, volume or Secret.
+    /// The warning event that explains why its pod is missing or does not start.
     pub(crate) warning: Option<Warning>,
     /// Why the scheduler finds no Kubernetes node for its pod.
     pub(crate) unschedulable: Option<Warning>,
@@ -142,8 +146,8 @@ pub(crate) struct ReplicaObjects {
     pub(crate) is_cordoned: bool,
     /// Whether the PodDisruptionBudget leaves its pod out.
     pub(crate) is_exempt: bool,
-    /// The deleted Kubernetes node that had its volume.
-    pub(crate) lost_node: Option<String>,
+    /// The Kubernetes node with which its volume is gone.
+    pub(crate) lost_node: Option<LostNode>,
     /// Whether the operator must replace its claim: no member can use the volume, and the spec allows that.
     pub(crate) gives_up_volume: bool,
 }

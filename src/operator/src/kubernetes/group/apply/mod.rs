@@ -124,7 +124,8 @@ impl GroupState<'_> {
             retention::release_claims(context, self).await
         };
         let outcome = released.await.map_err(GroupError::Claim);
-        if !self.is_read_only() {
+        // An expansion cannot be undone.
+        if !self.is_read_only() && self.obstacles.kept_volumes().is_none() {
             let problem = volumes::resize(&context.client, self).await;
             self.obstacles.add(ObstacleKind::VolumeNotExpanded, problem);
         }

@@ -15,7 +15,7 @@ use crate::kubernetes::cache::Cache;
 use crate::kubernetes::group::node_set::{NodeSet, has_same_spec, replica_count};
 use crate::kubernetes::group::observe::kept_volumes;
 use crate::kubernetes::group::obstacle::ObstacleKind;
-use crate::kubernetes::group::plan::drains;
+use crate::kubernetes::group::plan::{drains, retries};
 use crate::kubernetes::group::state::GroupState;
 use crate::kubernetes::group::{Context, GroupError};
 
@@ -42,6 +42,7 @@ impl Writes<'_> {
         let applied = self.apply(false, matches!(deleted, Ok(true))).await;
         retention::unless_changed(deleted).map_err(GroupError::Claim)?;
         let differed = applied?;
+        self.retry_denied_pods().await?;
         // The API server has accepted the rest of the spec, so it also accepts the next StatefulSet.
         for set in &state.sets {
             if let Some(outdated) = set.stateful_set.as_deref().filter(|_| self.needs_new_set(set)) {
@@ -49,6 +50,19 @@ impl Writes<'_> {
             }
         }
         Ok(differed)
+    }
+
+    /// Any change of a StatefulSet ends the backoff of its controller.
+    async fn retry_denied_pods(&self) -> Result<(), ApplyError> {
+        let Self { context, state } = *self;
+        let now = Timestamp::now();
+        let due = state.sets.iter().filter(|set| retries::is_due(state, set, now));
+        for stateful_set in Vec::from_iter(due.filter_map(|set| set.stateful_set.as_deref())) {
+            let patch = json!({"metadata": {"annotations": {retries::RETRIED_AT: format!("{now:.0}")}}});
+            metadata::merge(&mut context.writer(&state.scope, state.group, false), stateful_set, Some(patch))
+                .await?;
+        }
+        Ok(())
     }
 
     /// Returns whether the StatefulSets can shrink. Afterward, such claims look like those that were retained earlier.
@@ -67,9 +81,8 @@ impl Writes<'_> {
         for set in state.sets.iter().filter(|set| set.replicas.iter().any(|it| it.is_exempt)) {
             let name = ObjectRef::new(&scope.set(set.id)).within(&scope.namespace);
             let Some(budget) = context.cache.budgets.get(&name) else { continue };
-            let spec = json!({"selector": {"matchExpressions": null}, "maxUnavailable": u8::from(drains::allows_one(state, set))});
-            metadata::merge(&mut context.writer(scope, group, false), &*budget, Some(json!({"spec": spec})))
-                .await?;
+            let patch = json!({"spec": {"selector": {"matchExpressions": null}}});
+            metadata::merge(&mut context.writer(scope, group, false), &*budget, Some(patch)).await?;
         }
         Ok(())
     }
@@ -104,6 +117,11 @@ impl Writes<'_> {
             error => error,
         })?;
         metadata::apply(&mut writer, cache, state).await?;
+        if group.spec.disruption_budgets == Some(false) {
+            for set in &state.sets {
+                writer.delete(&cache.budgets, &scope.set(set.id)).await?;
+            }
+        }
         for set in &state.sets {
             let Some(known) = set.stateful_set.as_deref() else { continue };
             // The plans are based on earlier versions of the StatefulSets than this comparison.
@@ -157,7 +175,7 @@ impl Writes<'_> {
             || Some(volumes::request(&self.state.group.spec)),
             |it| it.annotations().get(volumes::REQUESTED).cloned(),
         );
-        SetSize { id: set.id, pods, claim: template.cloned(), requested }
+        SetSize { id: set.id, pods, existing, claim: template.cloned(), requested }
     }
 }
 
@@ -178,7 +196,21 @@ async fn apply_all(
         writer.apply(&cache.services, service).await?;
     }
     for budget in budgets {
-        writer.apply(&cache.budgets, budget).await?;
+        // Earlier releases have this field, which excludes `minAvailable`. An apply would not remove it if another manager shares it.
+        let live = cache.budgets.get(&ObjectRef::new(&budget.name_any()).within(&writer.namespace));
+        if let Some(live) = live
+            .filter(|it| writer.is_owned(&**it) && it.spec.iter().any(|spec| spec.max_unavailable.is_some()))
+        {
+            metadata::merge(writer, &*live, Some(json!({"spec": {"maxUnavailable": null}}))).await?;
+        }
+        writer.apply(&cache.budgets, budget).await.map_err(|error| match &error {
+            ApplyError::WriteFailed { source: kube::Error::Api(status), .. }
+                if matches!(status.code, 400 | 403 | 422) =>
+            {
+                ApplyError::BudgetDenied(Box::new(error))
+            }
+            _ => error,
+        })?;
     }
     for policy in policies {
         writer.apply(&cache.policies, policy).await?;

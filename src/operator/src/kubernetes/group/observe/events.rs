@@ -1,4 +1,4 @@
-//! Warning events that explain why a pod is missing, a volume claim is not bound, or a Secret is not mounted.
+//! Warning events that explain why a pod is missing or does not start, or why its volume claim is not bound.
 //!
 //! Kubernetes reports these causes only in events.
 
@@ -8,19 +8,28 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Event;
-use k8s_openapi::jiff::Timestamp;
-use kube::api::ListParams;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use kube::api::{ListParams, ObjectMeta};
 use kube::{Api, Client, ResourceExt as _};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::warning::Warning;
+use crate::kubernetes::group::Scope;
 use crate::kubernetes::group::node_set::NodeSet;
-use crate::kubernetes::group::{ETCD_TLS_VOLUME, Scope};
 use crate::kubernetes::pod::Pod;
 
 /// How long events are cached. A cause such as a quota lasts, and listing events is expensive for the API server.
 const CACHE_TTL: Duration = Duration::from_secs(5);
+
+/// Kubernetes repeats a warning whose cause lasts at least every 5 minutes, and keeps the others for an hour.
+const OUTDATED_AFTER: SignedDuration = SignedDuration::from_mins(10);
+
+/// Most pods start within this time, some of them after a warning.
+const START: SignedDuration = SignedDuration::from_secs(10);
+
+/// The reasons of events that say nothing about an earlier warning: they only announce the next attempt.
+const ATTEMPTS: [&str; 2] = ["Provisioning", "ExternalProvisioning"];
 
 /// Page size, and maximum number of events that are read per namespace and kind.
 const PAGE: u32 = 500;
@@ -38,8 +47,11 @@ pub(crate) struct EventCache(Mutex<HashMap<(String, &'static str), Arc<CachedEve
 type CachedEvents = tokio::sync::Mutex<Option<(Instant, HashMap<String, Vec<ObjectEvent>>)>>;
 
 /// An event about an object.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 struct ObjectEvent {
+    /// The UID of the object. An earlier one can have had its name.
+    uid: Option<String>,
+    reason: String,
     message: String,
     at: Option<Timestamp>,
     is_warning: bool,
@@ -64,7 +76,7 @@ impl EventCache {
         namespace: &str,
         name: &str,
     ) -> Option<String> {
-        newest(&self.of_object(client, namespace, "Job", name).await, None).map(str::to_owned)
+        Some(newest(self.of_object(client, namespace, "Job", name).await.into_iter())?.message)
     }
 
     /// Returns the events of an object.
@@ -104,8 +116,13 @@ async fn list(client: &Client, namespace: &str, kind: &str) -> HashMap<String, V
         };
         count += events.items.len();
         for event in events.items {
-            let (at, is_warning) = (time(&event), event.type_.as_deref() == Some("Warning"));
-            let object_event = ObjectEvent { message: event.message.unwrap_or_default(), at, is_warning };
+            let object_event = ObjectEvent {
+                at: time(&event),
+                is_warning: event.type_.as_deref() == Some("Warning"),
+                uid: event.involved_object.uid,
+                reason: event.reason.unwrap_or_default(),
+                message: event.message.unwrap_or_default(),
+            };
             all.entry(event.involved_object.name.unwrap_or_default()).or_default().push(object_event);
         }
         page.continue_token = events.metadata.continue_.filter(|token| !token.is_empty());
@@ -115,69 +132,75 @@ async fn list(client: &Client, namespace: &str, kind: &str) -> HashMap<String, V
     }
 }
 
-/// The object whose events have the cause.
-#[derive(Debug, PartialEq, Eq)]
-enum Subject {
-    /// A StatefulSet that does not create this pod.
-    Pod { set: String, pod: String },
-    /// A volume claim that is not bound.
-    Claim(String),
-    /// A pod that might wait for the Secret of its etcd port.
-    EtcdSecret(String),
-}
-
-/// Adds the warning event to each replica that waits for its pod, its volume or a Secret. If events cannot be
-/// listed, the status is reported without them.
-pub(crate) async fn add_warnings(client: &Client, events: &EventCache, scope: &Scope, sets: &mut [NodeSet]) {
+/// Adds the current warning to each replica whose pod is missing or does not start. If events cannot be listed, the status is
+/// reported without them.
+pub(crate) async fn add_warnings(
+    client: &Client,
+    cache: &EventCache,
+    scope: &Scope,
+    sets: &mut [NodeSet],
+    now: Timestamp,
+) {
+    let current = async |kind, object: &ObjectMeta| {
+        let mut events =
+            cache.of_object(client, &scope.namespace, kind, object.name.as_deref().unwrap_or_default()).await;
+        events.retain(|event| is_current(event, object, now));
+        events.into_iter()
+    };
     for set in sets {
         let Some(stateful_set) = &set.stateful_set else { continue };
         for replica in &mut set.replicas {
             let name = scope.pod(set.id, replica.ordinal);
-            let subject = match (&replica.pod, replica.claim_in("Pending")) {
-                (None, _) => Subject::Pod { set: stateful_set.name_any(), pod: name },
-                (_, Some(claim)) => Subject::Claim(claim.name_any()),
-                (Some(pod), None) if can_wait_for_etcd_secret(pod) => Subject::EtcdSecret(name),
-                _ => continue,
+            replica.warning = match (replica.pod.as_deref(), replica.claim_in("Pending")) {
+                (None, _) => {
+                    let events = current("StatefulSet", &stateful_set.metadata).await;
+                    newest_about(events, &name).map(|event| Warning::new(event.message))
+                }
+                (_, Some(claim)) => newest(current("PersistentVolumeClaim", &claim.metadata).await)
+                    .map(|event| Warning::new(format!("{}: {}", claim.name_any(), event.message))),
+                (Some(pod), None) if waits_for_kubelet(pod, now) => {
+                    let events = current("Pod", &pod.metadata).await;
+                    let volume =
+                        replica.claim.as_ref().and_then(|it| it.spec.as_ref()?.volume_name.as_deref());
+                    newest(events.filter(|event| event.reason != "FailedScheduling")).map(|event| {
+                        let message = format!("pod {name}: {}", event.message);
+                        Warning { at: event.at, ..Warning::of_kubelet(&event.reason, message, volume) }
+                    })
+                }
+                _ => None,
             };
-            replica.warning = newest_warning(client, events, scope, &subject).await.map(Warning::new);
         }
     }
 }
 
-fn can_wait_for_etcd_secret(pod: &Pod) -> bool {
-    pod.status.as_ref().is_some_and(|status| status.phase.as_deref() == Some("Pending"))
+/// Whether a pod has a Kubernetes node but no containers, and its status has no cause.
+fn waits_for_kubelet(pod: &Pod, now: Timestamp) -> bool {
+    let Some(status) = &pod.status else { return false };
+    let mut states =
+        status.container_statuses.iter().flatten().filter_map(|it| it.state.as_ref()?.waiting.as_ref());
+    // A pod that has run keeps its phase when its node returns without the containers.
+    let is_created = status.phase.as_deref() == Some("Pending")
+        || states.any(|it| it.reason.as_deref() == Some("ContainerCreating"));
+    is_created
         && pod.spec.node_name.is_some()
-        && pod.spec.volumes.iter().any(|volume| volume.name == ETCD_TLS_VOLUME)
+        && pod.metadata.deletion_timestamp.is_none()
+        && pod.creation_timestamp().is_none_or(|created| now.duration_since(created.0) >= START)
 }
 
-/// The latest event of an object, if it is a warning.
-async fn newest_warning(
-    client: &Client,
-    events: &EventCache,
-    scope: &Scope,
-    subject: &Subject,
-) -> Option<String> {
-    let (kind, about, pod) = match subject {
-        Subject::Pod { set, pod } => ("StatefulSet", set, Some(pod)),
-        Subject::Claim(claim) => ("PersistentVolumeClaim", claim, None),
-        Subject::EtcdSecret(pod) => ("Pod", pod, None),
-    };
-    let events = events.of_object(client, &scope.namespace, kind, about).await;
-    newest(&events, pod.map(String::as_str)).and_then(|message| match subject {
-        Subject::Pod { .. } => Some(message.to_owned()),
-        Subject::Claim(claim) => Some(format!("{claim}: {message}")),
-        Subject::EtcdSecret(pod) => message
-            .contains(ETCD_TLS_VOLUME)
-            .then(|| format!("pod {pod}: {message}: check spec.etcd.tlsSecretName")),
-    })
+fn is_current(event: &ObjectEvent, object: &ObjectMeta, now: Timestamp) -> bool {
+    (event.uid.is_none() || event.uid == object.uid)
+        && event.at.is_none_or(|at| now.duration_since(at) < OUTDATED_AFTER)
 }
 
-/// The message of the latest event, if it is a warning. With `pod`, only events that mention this pod count.
-fn newest<'a>(events: &'a [ObjectEvent], pod: Option<&str>) -> Option<&'a str> {
-    let is_about =
-        |event: &&ObjectEvent| pod.is_none_or(|pod| event.message.split_whitespace().any(|word| word == pod));
-    let last = events.iter().filter(is_about).max_by_key(|event| (event.at, event.is_warning))?;
-    last.is_warning.then_some(last.message.as_str())
+/// The latest event, if it is a warning.
+fn newest(events: impl Iterator<Item = ObjectEvent>) -> Option<ObjectEvent> {
+    let results = events.filter(|event| !ATTEMPTS.contains(&event.reason.as_str()));
+    results.max_by_key(|event| (event.at, event.is_warning)).filter(|event| event.is_warning)
+}
+
+/// As [`newest`], among the events of a StatefulSet that mention a pod.
+fn newest_about(events: impl Iterator<Item = ObjectEvent>, pod: &str) -> Option<ObjectEvent> {
+    newest(events.filter(|event| event.message.split_whitespace().any(|word| word == pod)))
 }
 
 fn time(event: &Event) -> Option<Timestamp> {
@@ -192,12 +215,14 @@ mod tests {
 
     use super::*;
     use crate::kubernetes::group::node_set::{ReplicaObjects, SetId};
+    use crate::kubernetes::group::observe::warning::Cause;
 
     fn event(second: i64, is_warning: bool, message: &str) -> ObjectEvent {
         ObjectEvent {
             message: message.to_owned(),
             at: Some(Timestamp::from_second(second).unwrap()),
             is_warning,
+            ..ObjectEvent::default()
         }
     }
 
@@ -237,19 +262,20 @@ mod tests {
             (vec![failed.clone(), event(5, false, created)], Some(quota)),
             (vec![event(9, true, other)], None),
         ] {
-            assert_eq!(newest(&events, Some("a-p0-1")), expected, "{events:?}");
+            let found = newest_about(events.iter().cloned(), "a-p0-1").map(|event| event.message);
+            assert_eq!(found.as_deref(), expected, "{events:?}");
         }
-        assert_eq!(newest(&[failed], None), Some(quota));
+        assert_eq!(newest([failed].into_iter()).unwrap().message, quota);
     }
 
     #[tokio::test]
     async fn waiting_replica_does_not_hide_the_warnings_of_later_ones() {
         let (mount, quota) = ("cannot mount etcd-tls", "create Pod a-p0-2 failed: exceeded quota");
         let events = [("a-p0-0", mount), ("a-p0-1", mount), ("a-p0", quota)].map(
-            |(name, message)| json!({"involvedObject": {"name": name}, "type": "Warning", "message": message}),
+            |(name, message)| json!({"involvedObject": {"name": name}, "type": "Warning", "reason": "FailedMount", "message": message}),
         );
         let pending = |name: &str, node: Option<&str>| {
-            let spec = json!({"nodeName": node, "volumes": [{"name": ETCD_TLS_VOLUME}]});
+            let spec = json!({"nodeName": node});
             let pod = json!({"metadata": {"name": name}, "spec": spec, "status": {"phase": "Pending"}});
             Some(Arc::new(from_value(pod).unwrap()))
         };
@@ -259,10 +285,31 @@ mod tests {
         let replicas = pods.map(|(ordinal, pod)| ReplicaObjects { ordinal, pod, ..Default::default() });
         let mut sets = [NodeSet::new(SetId(0), Some(stateful_set), replicas.collect())];
         let scope = Scope { namespace: "default".into(), name: "a".into(), ..Scope::default() };
-        add_warnings(&client(&events, Duration::ZERO), &EventCache::default(), &scope, &mut sets).await;
+        add_warnings(
+            &client(&events, Duration::ZERO),
+            &EventCache::default(),
+            &scope,
+            &mut sets,
+            Timestamp::UNIX_EPOCH,
+        )
+        .await;
         let warnings: Vec<_> =
             sets[0].replicas.iter().map(|replica| Some(replica.warning.as_ref()?.message.as_str())).collect();
-        let secret = "pod a-p0-1: cannot mount etcd-tls: check spec.etcd.tlsSecretName";
+        let secret = "pod a-p0-1: cannot mount etcd-tls";
         assert_eq!(warnings, [None, Some(secret), Some(quota)]);
+        assert_eq!(sets[0].replicas[1].warning.as_ref().unwrap().cause, Cause::EtcdSecret);
+    }
+
+    #[test]
+    fn bug_warning_is_outdated_after_ten_minutes_or_with_its_object() {
+        let object = ObjectMeta { uid: Some("new".into()), ..ObjectMeta::default() };
+        for (uid, age, expected) in [("new", 599, true), ("new", 600, false), ("old", 1, false)] {
+            let event = ObjectEvent { uid: Some(uid.into()), ..event(0, true, "exceeded quota") };
+            assert_eq!(
+                is_current(&event, &object, Timestamp::from_second(age).unwrap()),
+                expected,
+                "{uid} {age}"
+            );
+        }
     }
 }

@@ -1,6 +1,7 @@
 //! The stage `observe`: finds the objects of a group, and observes its pods. It writes only what that requires: owners and certificates.
 
 pub(crate) mod adoption;
+pub(crate) mod classes;
 pub(crate) mod events;
 pub(crate) mod kept_volumes;
 pub(crate) mod lookup;
@@ -55,8 +56,10 @@ impl<'a> GroupState<'a> {
 
     /// Adds the warnings about the pods, and their reports. Returns whether their certificates could be renewed.
     pub(crate) async fn observe(&mut self, context: &Context) -> Result<(), GroupError> {
-        events::add_warnings(&context.client, &context.events, &self.scope, &mut self.sets).await;
+        events::add_warnings(&context.client, &context.events, &self.scope, &mut self.sets, Timestamp::now())
+            .await;
         lost_nodes::find(context, &mut self.sets).await;
+        classes::check(&context.client, &mut self.sets).await;
         let is_invalid = self.obstacles.has(ObstacleKind::InvalidSpec);
         self.certificates = renew_certificates(context, &self.scope, self.group, is_invalid).await;
         reports::request(self, context).await;

@@ -23,7 +23,9 @@ pub(crate) fn desired_sets(group: &PartitionGroup) -> Option<u32> {
 
 /// Adds the growth to the next status. A group that has not started has nothing to move, so it grows at once.
 pub(crate) fn follow(group: &PartitionGroup, status: &mut SetsStatus, now: Timestamp) {
-    status.grown_to = grown_to(group);
+    // While the partitions are still on the added sets, a `maxSets` that returns continues there.
+    let unmoved = last(group).and_then(|it| it.grown_to).filter(|_| status.current > status.desired);
+    status.grown_to = unmoved.or(grown_to(group));
     let wanted = status.recommended.min(group.spec.max_sets);
     if wanted <= Some(status.desired) || status.moving > 0 || group.spec.paused {
         return;

@@ -189,6 +189,9 @@ impl<'a> Guard<'a> {
         }
         let pod = pod_state(self.scope, set, replica);
         let node = &pod.node;
+        if let Some(problem) = set.unknown_class.as_ref().filter(|_| pod.needs_new_claim) {
+            return Err(format!("keeping the volume of {node}, because {problem}"));
+        }
         if replica.is_claim_deleted() || pod.needs_new_claim {
             let survives = |it: &Partition| {
                 self.lasting_copies(it, node).is_some_and(|(copies, needed)| copies >= needed)

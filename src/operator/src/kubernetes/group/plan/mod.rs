@@ -9,6 +9,7 @@ pub(crate) mod layout;
 pub(crate) mod limits;
 pub(crate) mod members;
 pub(crate) mod replacement;
+pub(crate) mod retries;
 pub(crate) mod rollout;
 pub(crate) mod spares;
 pub(crate) mod storage_class;

@@ -16,7 +16,7 @@ pub(crate) fn next(state: &GroupState<'_>, set: &NodeSet) -> Option<Rollout> {
         let pod = pod_state(&state.scope, set, replica);
         let ordinal = replica.ordinal;
         let cause = match (&replica.lost_node, replica.gives_up_volume) {
-            (Some(lost), true) => format!("gets a new volume, because Kubernetes node {lost} was deleted"),
+            (Some(lost), true) => format!("gets a new volume, because the old one is on {lost}"),
             (None, true) => "gets a volume of the new storage class".to_owned(),
             _ if state.guard().hides_partition(set, &pod) => {
                 "has the data of a node set, and must restart with its settings".to_owned()

@@ -95,6 +95,7 @@ pub(crate) fn are_given_up(state: &GroupState<'_>, now: Timestamp) -> bool {
     let blocked_since = status.and_then(|it| it.progress.as_ref()?.blocked_since.as_ref());
     blocked_since.is_some_and(|since| now.duration_since(since.0) >= PROGRESS_DEADLINE)
         && lack_of_room(state).is_some()
+        && storage_class::unknown(&state.sets).is_none()
 }
 
 /// Whether a volume with data must move, and the StatefulSet creates the right claims.

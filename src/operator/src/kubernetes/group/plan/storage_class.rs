@@ -2,7 +2,8 @@
 //!
 //! The operator replaces the StatefulSet, so that new claims have the class. A rolling update then replaces each claim that never
 //! had a volume. With `whenScaled: Delete`, the others move through [spare pods](super::spares). If the cluster has no room for those,
-//! the rolling update replaces these claims, too. Their members start empty, and catch up.
+//! the rolling update replaces these claims, too. Their members start empty, and catch up. No volume is replaced for a class that
+//! is not [known to exist](crate::kubernetes::group::observe::classes).
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
@@ -53,6 +54,11 @@ pub(crate) fn differs(set: &NodeSet, replica: &ReplicaObjects) -> bool {
         && claim.creation_timestamp() < stateful_set.creation_timestamp()
 }
 
+/// Why no volume is replaced by one of the new class, with the fix.
+pub(crate) fn unknown(sets: &[NodeSet]) -> Option<&str> {
+    sets.iter().find_map(|set| set.unknown_class.as_deref())
+}
+
 /// The first volume of another class that the operator does not move, with the fix.
 pub(crate) fn problem(
     scope: &Scope,
@@ -70,6 +76,11 @@ pub(crate) fn problem(
         };
         let claim = replica.claim.as_deref()?.name_any();
         let class = of_set(set.stateful_set.as_deref()?)?;
-        Some(format!("{claim} does not have the storage class \"{class}\": to move it, {fix}"))
+        Some(match &set.unknown_class {
+            Some(problem) => {
+                format!("{problem}; only if volumes of this class are available, move {claim} there: {fix}")
+            }
+            None => format!("{claim} does not have the storage class \"{class}\": to move it, {fix}"),
+        })
     })
 }

@@ -19,6 +19,7 @@ use super::hosts::{Budget, Host, State, ZONES};
 use crate::kubernetes::group::Scope;
 use crate::kubernetes::group::node_set::{NodeReport, NodeSet, ReplicaObjects, SetId, parse_pod};
 use crate::kubernetes::group::observe::lookup::{is_used, pods_of_new_set};
+use crate::kubernetes::group::observe::lost_nodes::LostNode;
 use crate::kubernetes::group::observe::pod_state::REVISION;
 use crate::kubernetes::group::observe::warning::Warning;
 use crate::kubernetes::group::partition::Partition;
@@ -412,7 +413,10 @@ impl World {
                 zone: host.map(|host| host.zone.to_string()),
                 is_cordoned: host.is_some_and(|host| host.state == State::Cordoned),
                 is_exempt: budget.exempt.contains(&ordinal),
-                lost_node: slot.host().filter(is_lost).map(|host| host.to_string()),
+                lost_node: slot
+                    .host()
+                    .filter(is_lost)
+                    .map(|host| LostNode { name: host.to_string(), is_rebuilt: false }),
                 ..ReplicaObjects::default()
             }
         };

@@ -127,6 +127,9 @@ impl Report<'_> {
 
     /// The problem of the pod of a replica in a set.
     fn problem_of_pod(&self, set: &NodeSet, replica: &ReplicaObjects) -> Option<String> {
+        if let Some(problem) = set.unknown_class.as_ref().filter(|_| replica.gives_up_volume) {
+            return Some(format!("keeping {}, because {problem}", self.scope.claim(set.id, replica.ordinal)));
+        }
         let replace = replacement::command(&self.scope, set.id, replica.ordinal, &self.partitions);
         pod_problem::pod_problem(replica, replace.as_deref(), self.now)
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use k8s_openapi::api::core::v1::ContainerStatus;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
-use synod_controller::message::join_names;
+use synod_controller::message::{BYTES_MAX, join_names, truncated};
 
 use crate::kubernetes::group::CONTAINER;
 use crate::kubernetes::group::node_set::ReplicaObjects;
@@ -28,23 +28,43 @@ pub(crate) fn pod_problem(replica: &ReplicaObjects, replace: Option<&str>, now: 
         };
         return Some(format!("the volume of {} is lost: {fix}", claim.name_any()));
     }
-    if let Some((node, claim)) = replica.lost_node.as_ref().zip(replica.claim.as_deref()) {
+    if let Some((lost, claim)) = replica.lost_node.as_ref().zip(replica.claim.as_deref()) {
         let fix = match replace {
             Some(_) if replica.gives_up_volume => "the operator replaces the member".to_owned(),
             Some(command) => {
                 format!("to replace the member, run {command}, or set spec.storage.whenNodeLost to Delete")
             }
+            None if lost.is_rebuilt => {
+                "the partition might need its data, so put the volume back on that node".to_owned()
+            }
             None => "the partition might need its data, so add that node again".to_owned(),
         };
-        return Some(format!(
-            "the volume of {} is on Kubernetes node {node}, which was deleted: {fix}",
-            claim.name_any()
-        ));
+        return Some(format!("the volume of {} is on {lost}: {fix}", claim.name_any()));
     }
-    let warning = || Some(replica.warning.as_ref()?.message.clone());
+    let warning = || Some(with_remedy(replica.warning.as_ref()?, replace));
     let Some(pod) = replica.pod.as_deref() else { return warning() };
     let problem = deleted_claim(replica, pod, replace).or_else(|| unresponsive_node(pod, now));
     problem.or_else(|| containers(pod, now)).or_else(warning).or_else(|| scheduling(replica, pod))
+}
+
+fn with_remedy(Warning { cause, message, .. }: &Warning, replace: Option<&str>) -> String {
+    let remedy = match (cause, replace) {
+        (Cause::Quota, _) => "raise the quota, or free a part of it",
+        (Cause::Denied, _) => "change the spec, or the quota or policy that denies it",
+        (Cause::Provisioning, _) => "check spec.storage.storageClassName, and the provisioner of that class",
+        (Cause::VolumeMissing | Cause::VolumeUnavailable, Some(command)) => {
+            &format!("if the volume does not return, replace the member with {command}")
+        }
+        (Cause::VolumeMissing | Cause::VolumeUnavailable, None) => {
+            "the partition might need its data, so make the volume available again"
+        }
+        (Cause::EtcdSecret, _) => "check spec.etcd.tlsSecretName",
+        (Cause::Mount, _) => "create or repair the Secret or volume",
+        (Cause::Sandbox, _) => "check the container runtime and the network plugin of its Kubernetes node",
+        (Cause::NoRoom | Cause::Spread | Cause::Other, _) => return message.clone(),
+    };
+    // The remedy must survive the limit of a condition's message.
+    format!("{}: {remedy}", truncated(message, BYTES_MAX / 2))
 }
 
 /// A volume claim that was deleted, but still exists because its pod does.
@@ -156,7 +176,7 @@ fn container(status: &ContainerStatus, now: Timestamp) -> Option<String> {
 }
 
 fn scheduling(replica: &ReplicaObjects, pod: &Pod) -> Option<String> {
-    let Warning { cause, message } = replica.unschedulable.as_ref()?;
+    let Warning { cause, message, .. } = replica.unschedulable.as_ref()?;
     let fix = match replica.claim_in("Bound") {
         Some(_) if *cause == Cause::Spread => {
             " To let it start where its volume is, use ScheduleAnyway in spec.pod.topologySpreadConstraints"

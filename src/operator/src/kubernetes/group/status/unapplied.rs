@@ -7,6 +7,7 @@ use super::{Report, generation, truncated};
 use crate::kubernetes::condition::PROGRESS_DEADLINE;
 use crate::kubernetes::group::obstacle::ObstacleKind;
 use crate::kubernetes::group::plan::spares::{self, RESCHEDULE};
+use crate::kubernetes::group::plan::storage_class;
 
 impl Report<'_> {
     /// Release `6506583c` reports a generation as applied while its volumes still change their class.
@@ -29,6 +30,11 @@ impl Report<'_> {
             (None, None) => return None,
             (None, Some(pending)) if self.group.spec.paused => {
                 (reasons::NOT_APPLIED, format!("{pending}: set spec.paused to false"))
+            }
+            _ if let Some(problem) = storage_class::unknown(&self.sets)
+                && spares::lack_of_room(self).is_some() =>
+            {
+                (reasons::UNKNOWN_STORAGE_CLASS, format!("no volume is replaced, because {problem}"))
             }
             _ if let Some(cause) = spares::lack_of_room(self) => (
                 reasons::NO_ROOM,

@@ -33,6 +33,7 @@ pub(crate) fn patience(reason: &str) -> Option<SignedDuration> {
         | reasons::RESTORE_FAILED => Some(RETRIES),
         reasons::PODS_BLOCKED
         | reasons::NO_ROOM
+        | reasons::UNKNOWN_STORAGE_CLASS
         | reasons::NO_QUORUM
         | reasons::MEMBERS_FAILED
         | reasons::SNAPSHOTS_FAILED

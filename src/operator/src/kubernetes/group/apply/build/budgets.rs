@@ -16,12 +16,16 @@ const POD_NAME: &str = "statefulset.kubernetes.io/pod-name";
 ///
 /// While another replica is not ready, this also protects replicas that are not: they might be needed for a majority
 /// soon. A single replica that is not ready can always be evicted, because no other replica can replace it.
+///
+/// The budget has the number of pods that must stay. With `maxUnavailable`, Kubernetes would derive that from the StatefulSet, but
+/// only when a pod changes: after a scale-down of pods that a quota has denied, it would block all evictions.
 pub(crate) fn budget(group: &str, size: &SetSize) -> PodDisruptionBudget {
     let id = size.id.namesake();
     let selector = LabelSelector { match_labels: Some(pod_labels(group, id)), ..LabelSelector::default() };
     let unhealthy = if size.pods > 1 { "IfHealthyBudget" } else { "AlwaysAllow" };
     let spec = PodDisruptionBudgetSpec {
-        max_unavailable: Some(IntOrString::Int(1)),
+        // The budget is written first, so it shrinks only after the StatefulSet has.
+        min_available: Some(IntOrString::Int(size.pods.max(size.existing).saturating_sub(1).cast_signed())),
         selector: Some(selector),
         unhealthy_pod_eviction_policy: Some(unhealthy.to_owned()),
         ..PodDisruptionBudgetSpec::default()
@@ -30,7 +34,14 @@ pub(crate) fn budget(group: &str, size: &SetSize) -> PodDisruptionBudget {
     PodDisruptionBudget { metadata, spec: Some(spec), ..PodDisruptionBudget::default() }
 }
 
-/// Leaves the pods with these sets and ordinals out of their budgets, which then allow no other eviction.
+/// Lets a budget that allows one eviction allow none.
+pub(crate) fn close(budget: &mut PodDisruptionBudget) {
+    if let Some(IntOrString::Int(pods)) = &mut budget.spec.get_or_insert_default().min_available {
+        *pods += 1;
+    }
+}
+
+/// Leaves the pods with these sets and ordinals out of their budgets, which then allow no other eviction: they need all remaining pods.
 pub(crate) fn exempt(budgets: &mut [PodDisruptionBudget], group: &str, pods: &[(SetId, u32)]) {
     for budget in budgets {
         let own = pods.iter().filter(|(set, _)| names::partition(group, set.namesake()) == budget.name_any());
@@ -43,7 +54,6 @@ pub(crate) fn exempt(budgets: &mut [PodDisruptionBudget], group: &str, pods: &[(
             };
             let spec = budget.spec.get_or_insert_default();
             spec.selector.get_or_insert_default().match_expressions = Some(vec![rule]);
-            spec.max_unavailable = Some(IntOrString::Int(0));
         }
     }
 }

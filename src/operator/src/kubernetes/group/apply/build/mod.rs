@@ -52,6 +52,8 @@ pub(crate) struct SetSize {
     pub(crate) id: SetId,
     /// Number of pods.
     pub(crate) pods: u32,
+    /// The number of pods that the existing StatefulSet has.
+    pub(crate) existing: u32,
     /// The claim template of the existing StatefulSet, which is immutable.
     pub(crate) claim: Option<PersistentVolumeClaim>,
     /// The annotation [`super::volumes::REQUESTED`].
@@ -75,10 +77,11 @@ pub(crate) fn build(
     }
     service_settings::apply(&mut services, scope.service(), spec);
     let policy = |set: &SetSize| network::policy(&scope.name, set.id.namesake(), spec, operator_namespace);
+    let has_budgets = spec.disruption_budgets != Some(false);
     DesiredObjects {
         account: own_account.then(|| account(scope)),
         services,
-        budgets: sizes.iter().map(|set| budgets::budget(&scope.name, set)).collect(),
+        budgets: sizes.iter().filter(|_| has_budgets).map(|set| budgets::budget(&scope.name, set)).collect(),
         policies: sizes.iter().map(policy).collect(),
         sets: sizes.iter().map(|set| sets::build(scope, spec, image, set)).collect(),
     }

@@ -9,7 +9,7 @@ use synod_api::v1alpha1::PartitionGroupSpec;
 use synod_api::{labels, names};
 use synod_types::PartitionId;
 
-use super::{DesiredObjects, pod_labels};
+use super::{DesiredObjects, budgets, pod_labels};
 use crate::kubernetes::group::node_set::SetId;
 use crate::kubernetes::group::{CLIENT_PORT, CONTAINER, Scope};
 
@@ -38,7 +38,9 @@ pub(crate) fn share(desired: &mut DesiredObjects, scope: &Scope, spec: &Partitio
     });
     desired.budgets.retain_mut(|budget| {
         let allows = number(budget.labels()).and_then(|set| shared.allows_evictions.get(&SetId(set)));
-        budget.spec.get_or_insert_default().max_unavailable = allows.map(|it| IntOrString::Int((*it).into()));
+        if allows == Some(&false) {
+            budgets::close(budget);
+        }
         allows.is_some()
     });
     desired.policies.retain_mut(|policy| {
