@@ -10,27 +10,33 @@ use parking_lot::Mutex;
 /// Maximum delay after the first failure.
 const PAUSE_MIN: Duration = Duration::from_millis(500);
 
-/// Maximum delay.
+/// Maximum delay of a reconciliation.
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 
 /// The delays of each object that has failed since its last success.
 #[derive(Debug)]
 pub(super) struct Backoff<K> {
     failures: Mutex<HashMap<K, ExponentialBackoff>>,
+    pause_max: Duration,
 }
 
 impl<K: Eq + Hash> Backoff<K> {
     pub(super) fn new() -> Self {
-        Self { failures: Mutex::new(HashMap::new()) }
+        Self::up_to(PAUSE_MAX)
     }
 
-    /// Records a failure and returns the delay before the next attempt. It doubles with each failure, up to 1 minute.
+    pub(super) fn up_to(pause_max: Duration) -> Self {
+        Self { failures: Mutex::new(HashMap::new()), pause_max }
+    }
+
+    /// Records a failure and returns the delay before the next attempt. It doubles with each failure, up to the maximum.
     pub(super) fn failed(&self, key: K) -> Duration {
         let mut failures = self.failures.lock();
         // The jitter adds up to the same again.
-        let delays = ExponentialBuilder::new().with_min_delay(PAUSE_MIN / 2).with_max_delay(PAUSE_MAX / 2);
+        let delays =
+            ExponentialBuilder::new().with_min_delay(PAUSE_MIN / 2).with_max_delay(self.pause_max / 2);
         let delays = failures.entry(key).or_insert_with(|| delays.with_jitter().without_max_times().build());
-        delays.next().unwrap_or(PAUSE_MAX)
+        delays.next().unwrap_or(self.pause_max)
     }
 
     /// Resets the backoff of an object, after a success or because the object was deleted.

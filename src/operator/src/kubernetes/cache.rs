@@ -1,7 +1,8 @@
 //! Local copy of the cluster state, kept up to date by watches.
 //!
 //! The cache can be slightly out of date, so correctness must not depend on it. An action that must happen only once
-//! relies on the API server instead: a create, or an update with a precondition.
+//! relies on the API server instead: a create, or an update with a precondition. While a watch is [stale](Freshness),
+//! nothing is destroyed.
 
 use std::any::Any;
 use std::collections::BTreeSet;
@@ -32,6 +33,7 @@ use super::namespaces::watch_each;
 use super::pod::Pod;
 use super::primitive::standing::declares_too;
 use super::unreadable::{Unreadable, without_unreadable};
+use super::watch::{Freshness, Selection, Subject, watch};
 use super::work_queue::WorkQueue;
 
 /// Label of a Kubernetes node with its zone.
@@ -59,6 +61,7 @@ pub(crate) struct Cache {
     pub(crate) limit_ranges: Store<LimitRange>,
     /// Only their names, their zones, and whether they are cordoned.
     nodes: Store<Node>,
+    pub(crate) freshness: Freshness,
 }
 
 /// Receivers of watch events.
@@ -79,7 +82,8 @@ impl Cache {
         tasks: &mut JoinSet<()>,
     ) -> Arc<Self> {
         let Listeners { groups, primitives, unreadable, directory } = listeners;
-        let mut watches = Watches { client, namespace, tasks };
+        let mut watches = Watches { client, namespace, tasks, freshness: Freshness::default() };
+        let own = Selection { label: Some(labels::GROUP), is_optional: false };
         let queue = primitives.clone();
         let primitive_store = watches.custom_resources(&unreadable, move |event, store| {
             for_each_changed(event, store, |primitive| queue.push(ObjectRef::from_obj(primitive)));
@@ -102,18 +106,20 @@ impl Cache {
         });
         Arc::new(Self {
             primitives: primitive_store,
-            accounts: watches.owned_objects(&groups, &group_store),
-            services: watches.owned_objects(&groups, &group_store),
-            budgets: watches.owned_objects(&groups, &group_store),
-            policies: watches.owned_objects(&groups, &group_store),
-            configurations: watches.owned_objects(&groups, &group_store),
-            secrets: watches.owned_objects(&groups, &group_store),
-            sets: watches.owned_objects(&groups, &group_store),
-            pods: watches.owned_objects(&groups, &group_store),
-            claims: watches.owned_objects(&groups, &group_store),
-            limit_ranges: watches.in_namespaces(&watcher::Config::default(), |_, _| {}),
-            nodes: watches.all(Api::all(client.clone())),
+            accounts: watches.owned_objects(own, &groups, &group_store),
+            services: watches.owned_objects(own, &groups, &group_store),
+            // A cluster can forbid them.
+            budgets: watches.owned_objects(Selection { is_optional: true, ..own }, &groups, &group_store),
+            policies: watches.owned_objects(own, &groups, &group_store),
+            configurations: watches.owned_objects(own, &groups, &group_store),
+            secrets: watches.owned_objects(own, &groups, &group_store),
+            sets: watches.owned_objects(own, &groups, &group_store),
+            pods: watches.owned_objects(own, &groups, &group_store),
+            claims: watches.owned_objects(own, &groups, &group_store),
+            limit_ranges: watches.in_namespaces(Selection::default(), |_, _| {}),
+            nodes: watches.all(),
             groups: group_store,
+            freshness: watches.freshness,
         })
     }
 
@@ -144,6 +150,7 @@ impl Cache {
             claims,
             limit_ranges,
             nodes,
+            freshness: _,
         } = self;
         // This cannot fail: the tasks that own the writers never end.
         let _ = tokio::join!(
@@ -212,18 +219,23 @@ fn drop_unused_fields<K: Resource + 'static>(object: &mut K) {
     }
 }
 
+fn subject<K: Resource<DynamicType = ()>>(namespace: Option<&str>) -> Subject {
+    Subject { namespace: namespace.map(str::to_owned), resource: K::plural(&()).into_owned() }
+}
+
 struct Watches<'a> {
     client: &'a Client,
     /// The managed namespaces, separated by commas.
     namespace: Option<&'a str>,
     tasks: &'a mut JoinSet<()>,
+    freshness: Freshness,
 }
 
 impl Watches<'_> {
     /// Watches the objects of one kind in the managed namespaces.
     fn in_namespaces<K>(
         &mut self,
-        config: &watcher::Config,
+        selection: Selection,
         listen: impl FnMut(&Event<K>, &Store<K>) + Send + 'static,
     ) -> Store<K>
     where
@@ -232,11 +244,11 @@ impl Watches<'_> {
     {
         let (reader, writer) = reflector::store();
         let events = watch_each(self.namespace, &reader, |namespace| {
-            let api = match namespace {
-                Some(namespace) => Api::<K>::namespaced(self.client.clone(), namespace),
-                None => Api::all(self.client.clone()),
+            let api = |client| match namespace {
+                Some(namespace) => Api::<K>::namespaced(client, namespace),
+                None => Api::all(client),
             };
-            kube::runtime::watcher(api, config.clone()).default_backoff().boxed()
+            watch(self.client, api, subject::<K>(namespace), selection, &self.freshness)
         });
         self.run(reader, writer, events, listen)
     }
@@ -254,13 +266,14 @@ impl Watches<'_> {
         let (reader, writer) = reflector::store();
         let events = watch_each(self.namespace, &reader, |namespace| {
             let (unreadable, store) = (unreadable.clone(), reader.clone());
-            let (client, kind) = (self.client.clone(), ApiResource::erase::<K>(&()));
-            let api = match namespace {
+            let kind = ApiResource::erase::<K>(&());
+            let api = |client| match namespace {
                 Some(namespace) => Api::<DynamicObject>::namespaced_with(client, namespace, &kind),
                 None => Api::all_with(client, &kind),
             };
-            let events = kube::runtime::watcher(api, watcher::Config::default());
-            let events = events.default_backoff().filter_map(move |event| {
+            let events =
+                watch(self.client, api, subject::<K>(namespace), Selection::default(), &self.freshness);
+            let events = events.filter_map(move |event| {
                 let report = |object| unreadable.push(object);
                 let event = event.map(|event| without_unreadable(event, &store, report)).transpose();
                 futures::future::ready(event)
@@ -272,15 +285,12 @@ impl Watches<'_> {
 
     /// Watches all objects of a kind. A change takes effect at the next periodic reconciliation. Without the permission, there
     /// are none.
-    fn all<K>(&mut self, api: Api<K>) -> Store<K>
+    fn all<K>(&mut self) -> Store<K>
     where
         K: Resource<DynamicType = ()> + Clone + Debug + DeserializeOwned + Send + Sync + 'static,
     {
-        let events = kube::runtime::watcher(api, watcher::Config::default()).default_backoff();
-        let events = events.flat_map(|event| {
-            let is_denied = matches!(&event, Err(watcher::Error::InitialListFailed(kube::Error::Api(status))) if status.code == 403);
-            futures::stream::iter([event].into_iter().chain(is_denied.then_some(Ok(Event::InitDone))))
-        });
+        let selection = Selection { label: None, is_optional: true };
+        let events = watch(self.client, Api::all, subject::<K>(None), selection, &self.freshness);
         let (reader, writer) = reflector::store();
         self.run(reader, writer, events, |_, _| {})
     }
@@ -313,14 +323,19 @@ impl Watches<'_> {
 
     /// Watches the objects of one kind that the operator created. A change enqueues the group of the object. A complete
     /// list enqueues all groups, because objects of any group might have been deleted.
-    fn owned_objects<K>(&mut self, groups: &GroupQueue, group_store: &Store<PartitionGroup>) -> Store<K>
+    fn owned_objects<K>(
+        &mut self,
+        selection: Selection,
+        groups: &GroupQueue,
+        group_store: &Store<PartitionGroup>,
+    ) -> Store<K>
     where
         K: Resource<DynamicType = (), Scope = k8s_openapi::NamespaceResourceScope>,
         K: Clone + Debug + DeserializeOwned + Send + Sync + 'static,
     {
         let (groups, group_store) = (groups.clone(), group_store.clone());
-        let config = watcher::Config::default().labels(labels::GROUP);
-        self.in_namespaces(&config, move |event: &Event<K>, _| match event {
+
+        self.in_namespaces(selection, move |event: &Event<K>, _| match event {
             Event::Apply(object) | Event::Delete(object) => {
                 let group = object.labels().get(labels::GROUP).zip(object.namespace());
                 if let Some((name, namespace)) = group {
@@ -400,7 +415,8 @@ mod tests {
         });
         let client = Client::new(server, "default");
         let (unreadable, mut tasks) = (WorkQueue::new(), JoinSet::new());
-        let mut watches = Watches { client: &client, namespace: None, tasks: &mut tasks };
+        let mut watches =
+            Watches { client: &client, namespace: None, tasks: &mut tasks, freshness: Freshness::default() };
         let store = watches.custom_resources::<PartitionGroup>(&unreadable, |_, _| {});
         let ready = tokio::time::timeout(std::time::Duration::from_secs(600), store.wait_until_ready());
         ready.await.expect("the list is complete").unwrap();

@@ -8,10 +8,10 @@ use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
 use axum::routing::get;
-use kube::runtime::reflector::Store;
-use synod_api::v1alpha1::PartitionGroup;
+
 use tokio::net::TcpListener;
 
+use super::cache::Cache;
 use super::metrics::{CONTENT_TYPE, Metrics};
 
 /// Readiness of this operator.
@@ -60,9 +60,12 @@ pub(super) async fn serve(
     listener: TcpListener,
     readiness: Readiness,
     metrics: Arc<Metrics>,
-    groups: Store<PartitionGroup>,
+    cache: Arc<Cache>,
 ) -> std::io::Result<()> {
-    let page = async move || ([(header::CONTENT_TYPE, CONTENT_TYPE)], metrics.page(&groups)).into_response();
+    let page = async move || {
+        ([(header::CONTENT_TYPE, CONTENT_TYPE)], metrics.page(&cache.groups, &cache.freshness))
+            .into_response()
+    };
     let router = Router::new()
         .route("/livez", get(|| async { "ok\n" }))
         .route("/readyz", get(ready))

@@ -19,6 +19,7 @@ use synod_api::v1alpha1::PartitionGroup;
 use tokio::time::Instant;
 
 use super::group_metrics::GroupMetrics;
+use super::watch::{Freshness, Subject};
 
 /// Content type of [`Metrics::page`].
 pub(super) const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
@@ -44,6 +45,9 @@ type Kind = [(&'static str, String); 1];
 /// Labels with the verb and the resource of a write request.
 type Write = [(&'static str, String); 2];
 
+/// Labels with the namespace and the resource of a watch.
+type Watch = [(&'static str, String); 2];
+
 /// The metrics of one operator.
 pub(super) struct Metrics {
     registry: Mutex<Registry>,
@@ -55,6 +59,7 @@ pub(super) struct Metrics {
     queue_seconds: Family<Kind, Histogram>,
     errors: Family<Kind, Counter>,
     waiting: Family<Kind, Gauge>,
+    stale: Family<Watch, Gauge>,
 }
 
 /// A histogram with buckets from 1 ms to 32.8 s.
@@ -74,6 +79,7 @@ impl Metrics {
             queue_seconds: Family::new_with_constructor(duration_histogram),
             errors: Family::default(),
             waiting: Family::default(),
+            stale: Family::default(),
         };
         metrics.register();
         metrics
@@ -99,6 +105,8 @@ impl Metrics {
         registry.register("reconcile_errors", help, self.errors.clone());
         let help = "Changed objects that wait for their reconciliation";
         registry.register("queue_objects", help, self.waiting.clone());
+        let help = "1 if the operator might miss changes of a resource, and so destroys nothing there; the namespace is empty for all";
+        registry.register("watch_stale", help, self.stale.clone());
     }
 
     /// Records whether this operator is active.
@@ -127,7 +135,8 @@ impl Metrics {
     }
 
     /// The metrics in the text format for Prometheus.
-    pub(super) fn page(&self, groups: &Store<PartitionGroup>) -> String {
+    pub(super) fn page(&self, groups: &Store<PartitionGroup>, freshness: &Freshness) -> String {
+        freshness.all().into_iter().for_each(|(subject, is_stale)| self.set_watch(subject, is_stale));
         let groups = groups.state();
         for state in STATES.into_iter().chain([UNKNOWN]) {
             let count = groups.iter().filter(|group| state_of(group) == state).count();
@@ -136,6 +145,12 @@ impl Metrics {
         // Without an active operator, the status of a group is out of date.
         self.of_each_group.set(if self.leader.get() == 1 { &groups } else { &[] });
         self.encode()
+    }
+
+    fn set_watch(&self, Subject { namespace, resource }: Subject, is_stale: bool) {
+        // Prometheus gives the label `namespace` to the pod of the operator.
+        let labels = [("watched_namespace", namespace.unwrap_or_default()), ("resource", resource)];
+        self.stale.get_or_create(&labels).set(is_stale.into());
     }
 
     fn encode(&self) -> String {
@@ -154,7 +169,8 @@ pub fn sample_metrics() -> String {
     let metrics = Metrics::new();
     metrics.request(&Method::POST, "/api/v1/namespaces/default/pods");
     metrics.controller("PartitionGroup");
-    metrics.page(&kube::runtime::reflector::store().0);
+    metrics.page(&kube::runtime::reflector::store().0, &Freshness::default());
+    metrics.set_watch(Subject { namespace: None, resource: "pods".to_owned() }, false);
     metrics.of_each_group.add_condition("group", "Ready", "True", "Reconciled");
     metrics.of_each_group.add_partition("group", 0, true);
     metrics.of_each_group.add_move("group", 0, false);
@@ -266,7 +282,7 @@ mod tests {
             writer.apply_watcher_event(&Event::InitApply(serde_json::from_value(group.clone()).unwrap()));
         }
         writer.apply_watcher_event(&Event::InitDone);
-        metrics.page(&reader)
+        metrics.page(&reader, &Freshness::default())
     }
 
     fn group(name: &str, conditions: &[(&str, &str)]) -> Value {

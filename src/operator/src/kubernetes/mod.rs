@@ -41,6 +41,7 @@ mod primitive;
 mod reviews;
 mod settings;
 mod unreadable;
+mod watch;
 mod work_queue;
 
 use std::convert::Infallible;
@@ -150,7 +151,7 @@ async fn run_until(
     let mut watches = JoinSet::new();
     let cache = Cache::start(&client, settings.watched_namespace.as_deref(), listeners, &mut watches);
     let readiness = Readiness::default();
-    let health = health::serve(health, readiness.clone(), metrics.clone(), cache.groups.clone())
+    let health = health::serve(health, readiness.clone(), metrics.clone(), cache.clone())
         .map(|ended| OperatorError::Serve(ended.err().map_or_else(|| "health".into(), Into::into)));
     let access = match settings.access {
         AccessMode::Rbac => Access::reviewed(ClusterReviews::new(&client)),
@@ -262,7 +263,10 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Creates two clients for the API server: one that retries after the responses 429, 503 and 504, and one that does not.
 async fn connect(metrics: &Arc<Metrics>) -> Result<(Client, Client), BoxError> {
-    let config = Config::infer().await?;
+    let mut config = Config::infer().await?;
+    // This also closes idle connections. Otherwise, each one that has died silently would cost a request its whole timeout.
+    config.read_timeout = Some(RESPONSE_TIMEOUT);
+    config.reset_reader_on_write = true;
     let mut without_retries = config.clone();
     without_retries.default_retry = false;
     Ok((client(config, metrics.clone())?, client(without_retries, metrics.clone())?))
@@ -347,7 +351,7 @@ impl Reconcilers<'_> {
     async fn primitives(&self, queue: impl futures::Stream<Item = ObjectRef<synod_api::Primitive>> + Send) {
         let context = primitive::Context {
             client: self.client.clone(),
-            primitives: self.cache.primitives.clone(),
+            cache: self.cache.clone(),
             directory: self.directory.clone(),
         };
         self.run(self.cache.primitives.clone(), queue, Arc::new(context), primitive::reconcile).await;

@@ -1,15 +1,16 @@
 //! The namespaces that an operator manages, and one watch over several of them.
 //!
-//! The API server lists one namespace or all of them, and the operator might have no permission for all.
+//! The API server lists one namespace or all of them, and the operator might have no permission for all. A namespace that is gone or
+//! forbidden does not keep the store from becoming ready for the others.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
-use futures::stream::{self, BoxStream, StreamExt as _};
+use futures::stream::{self, StreamExt as _};
 use kube::runtime::reflector::{ObjectRef, Store};
-use kube::runtime::watcher::{self, Event};
+use kube::runtime::watcher::Event;
 use kube::{Resource, ResourceExt as _};
 
-type Events<K> = BoxStream<'static, watcher::Result<Event<K>>>;
+use super::watch::{Events, is_forbidden};
 
 /// The names in a list with commas. Empty for all namespaces.
 pub(super) fn parse(list: Option<&str>) -> BTreeSet<&str> {
@@ -38,6 +39,9 @@ where
     let merged = stream::select_all(watches).flat_map(move |(namespace, event)| {
         stream::iter(match event {
             Ok(event) => merger.translate(&namespace, event).into_iter().map(Ok).collect(),
+            Err(error) if is_forbidden(&error) => {
+                [Err(error)].into_iter().chain(merger.skip(&namespace).into_iter().map(Ok)).collect()
+            }
             Err(error) => vec![Err(error)],
         })
     });
@@ -51,22 +55,33 @@ struct Merger<K: Resource<DynamicType = ()> + Clone + 'static> {
     lists: BTreeMap<String, Vec<K>>,
     /// The namespaces without a first list. The store is not ready before they have one.
     unlisted: BTreeSet<String>,
+    /// Whether any namespace was listed.
+    has_list: bool,
 }
 
 impl<K: Resource<DynamicType = ()> + Clone + 'static> Merger<K> {
     fn new(namespaces: &BTreeSet<&str>, store: Store<K>) -> Self {
         let unlisted = namespaces.iter().map(|name| (*name).to_owned()).collect();
-        Self { store, lists: BTreeMap::new(), unlisted }
+        Self { store, lists: BTreeMap::new(), unlisted, has_list: false }
     }
 
     fn translate(&mut self, namespace: &str, event: Event<K>) -> Vec<Event<K>> {
         match event {
             Event::Init => drop(self.lists.remove(namespace)),
             Event::InitApply(object) => self.lists.entry(namespace.to_owned()).or_default().push(object),
-            Event::InitDone => return self.complete(namespace),
+            Event::InitDone => {
+                self.has_list = true;
+                return self.complete(namespace);
+            }
             Event::Apply(_) | Event::Delete(_) => return vec![event],
         }
         Vec::new()
+    }
+
+    /// Stops waiting for the first list of a namespace. Without any list, the store does not become ready.
+    fn skip(&mut self, namespace: &str) -> Vec<Event<K>> {
+        self.lists.remove(namespace);
+        if self.unlisted.remove(namespace) && self.has_list { self.complete(namespace) } else { Vec::new() }
     }
 
     fn complete(&mut self, namespace: &str) -> Vec<Event<K>> {

@@ -222,7 +222,12 @@ impl Scope {
 /// [`GroupError`] if the reconciliation must be retried. The status then has the error, too.
 pub(crate) async fn reconcile(group: Arc<PartitionGroup>, context: Arc<Context>) -> Result<Next, GroupError> {
     let scope = Scope::of(&group);
-    if group.metadata.deletion_timestamp.is_some() {
+    let freshness = &context.cache.freshness;
+    let is_deleted = group.metadata.deletion_timestamp.is_some();
+    if !freshness.is_listed(&scope.namespace) || is_deleted && freshness.stale(&scope.namespace).is_some() {
+        return Ok(Next::requeue(UNSETTLED));
+    }
+    if is_deleted {
         // Kubernetes deletes the other objects of the group.
         context.connections.forget(&scope.namespace, &scope.name);
         context.stalls.forget(&scope);

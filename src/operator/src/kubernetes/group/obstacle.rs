@@ -11,6 +11,8 @@ pub(crate) enum ObstacleKind {
     KeptClaims,
     /// The pods report other data on their volumes. No partition is bootstrapped.
     OtherData,
+    /// The cache might lack changes. Nothing is destroyed.
+    StaleCache,
     /// The API server or a replica has rejected a write.
     WriteFailed,
     /// A volume cannot be expanded.

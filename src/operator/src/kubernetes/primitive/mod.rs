@@ -12,7 +12,7 @@ use std::time::Duration;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{ListParams, Patch, PatchParams};
 use kube::runtime::controller::Action as Next;
-use kube::runtime::reflector::Store;
+
 use kube::{Api, Client, Resource as _, ResourceExt as _};
 use serde_json::json;
 use synod_api::conditions::{RETAINED, reasons};
@@ -21,6 +21,7 @@ use synod_types::{Error, ErrorCode};
 
 use self::standing::{Obstacle, declares_too, overlooks, overrules, retains_too};
 use super::backoff::jittered;
+use super::cache::Cache;
 use super::condition::merge;
 use super::directory::ClusterDirectory;
 use super::finalizer;
@@ -45,7 +46,7 @@ const PAGE: u32 = 500;
 /// Shared by the reconciliations of all primitives.
 pub(super) struct Context {
     pub(super) client: Client,
-    pub(super) primitives: Store<Primitive>,
+    pub(super) cache: Arc<Cache>,
     pub(super) directory: Arc<ClusterDirectory>,
 }
 
@@ -79,9 +80,9 @@ pub(super) async fn reconcile(
         return delete(&context, &primitive, &key).await;
     }
     let now = Timestamp::now();
-    let older = context.primitives.find(|other| overrules(other, &primitive));
+    let older = context.cache.primitives.find(|other| overrules(other, &primitive));
     let rejection = standing::rejection(&primitive, older.as_deref(), now);
-    let retainer = context.primitives.find(|other| retains_too(other, &primitive));
+    let retainer = context.cache.primitives.find(|other| retains_too(other, &primitive));
     let retention = standing::retention(&primitive, retainer.as_deref(), now).filter(|_| rejection.is_none());
     if retention.is_some() && retainer.as_ref().is_some_and(|it| overlooks(&primitive, it)) {
         // The group can be slow to respond, and the other object can be gone by then.
@@ -131,6 +132,9 @@ async fn delete(context: &Context, primitive: &Primitive, key: &GroupKey) -> Res
     if !finalizer::has(primitive, FINALIZER) {
         return Ok(Next::await_change());
     }
+    if context.cache.freshness.stale(&key.0).is_some() {
+        return Ok(Next::requeue(jittered(RETRY_INTERVAL)));
+    }
     // The cache might have an earlier policy.
     let current =
         api(context, primitive).get_opt(&primitive.name_any()).await.map_err(PrimitiveError::List)?;
@@ -169,7 +173,7 @@ async fn set_finalizer(
     primitive: &Primitive,
     is_present: bool,
 ) -> Result<Next, PrimitiveError> {
-    if !is_present && context.primitives.find(|other| overlooks(other, primitive)).is_some() {
+    if !is_present && context.cache.primitives.find(|other| overlooks(other, primitive)).is_some() {
         return Ok(Next::requeue(jittered(RETRY_INTERVAL)));
     }
     let names = (names::PRIMITIVE_FIELD_MANAGER, FINALIZER);

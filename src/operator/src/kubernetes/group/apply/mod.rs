@@ -117,7 +117,7 @@ impl GroupState<'_> {
     /// Deletes, releases and expands claims, as `spec.storage` requires.
     pub(crate) async fn apply_volumes(&mut self, context: &Context) -> Result<(), GroupError> {
         let released = async {
-            if !self.is_read_only() {
+            if !self.is_read_only() && !self.obstacles.has(ObstacleKind::StaleCache) {
                 retention::delete_leftovers(Destroyer::new(context, self.group), &self.scope, &self.sets)
                     .await?;
             }

@@ -67,7 +67,7 @@ impl Writes<'_> {
 
     /// Returns whether the StatefulSets can shrink. Afterward, such claims look like those that were retained earlier.
     async fn delete_unneeded_claims(&self) -> Result<bool, kube::Error> {
-        let mut can_shrink = true;
+        let mut can_shrink = !self.state.obstacles.has(ObstacleKind::StaleCache);
         let destroyer = Destroyer::new(self.context, self.state.group);
         for set in &self.state.sets {
             can_shrink &= destroyer.delete_unneeded_claims(self.state, set).await?;

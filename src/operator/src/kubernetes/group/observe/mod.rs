@@ -44,6 +44,8 @@ impl<'a> GroupState<'a> {
         let mut state = Self::new(scope, group, sets, partitions);
         state.obstacles.add(ObstacleKind::InvalidSpec, invalid);
         state.obstacles.add(ObstacleKind::KeptClaims, kept_claims);
+        let stale = cache.freshness.stale(&state.scope.namespace);
+        state.obstacles.add(ObstacleKind::StaleCache, stale.map(|stale| stale.message));
         state
     }
 

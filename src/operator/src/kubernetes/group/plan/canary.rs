@@ -46,7 +46,11 @@ pub(crate) fn order_updates(
     if !follows_operator(group) || pods.all(|pod| runs(pod, image)) {
         return None;
     }
-    let groups = context.cache.groups.state();
+    // The groups of a namespace that is gone or forbidden stay in the cache, and would never pass.
+    let groups = context
+        .cache
+        .groups
+        .state_filter(|it| !context.cache.freshness.is_forbidden(&it.namespace().unwrap_or_default()));
     let canary = select(&groups, image, |group| has_earlier_pod(context, group))?;
     if canary.metadata.uid == group.metadata.uid {
         hold(sets, &Rollout::Wait("this group gets the new image first".to_owned()));

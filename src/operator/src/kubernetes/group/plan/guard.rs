@@ -16,6 +16,7 @@ use crate::kubernetes::group::Scope;
 use crate::kubernetes::group::apply::retention::has_data_of;
 use crate::kubernetes::group::node_set::{NodeSet, ReplicaObjects, SetId, was_never_bound};
 use crate::kubernetes::group::observe::pod_state::{PodState, pod_state};
+use crate::kubernetes::group::obstacle::ObstacleKind;
 use crate::kubernetes::group::partition::{Partition, hosted, typical_replica};
 use crate::kubernetes::group::state::GroupState;
 use crate::kubernetes::primitive::{FINALIZER, standing};
@@ -52,6 +53,8 @@ pub(crate) struct Guard<'a> {
     partitions: &'a [Partition],
     /// A node of the group that has the current pod template, and does not work.
     failing: Option<&'a str>,
+    /// Why no step is safe at present.
+    hold: Option<&'a str>,
 }
 
 impl GroupState<'_> {
@@ -62,13 +65,27 @@ impl GroupState<'_> {
     /// The guard with sets that were read again.
     pub(crate) fn guard_with<'a>(&'a self, sets: &'a [NodeSet]) -> Guard<'a> {
         let Self { scope, group, partitions, failing, .. } = self;
-        Guard { scope, spec: &group.spec, sets, partitions, failing: failing.as_deref() }
+        Guard {
+            scope,
+            spec: &group.spec,
+            sets,
+            partitions,
+            failing: failing.as_deref(),
+            hold: self.obstacles.get(ObstacleKind::StaleCache),
+        }
     }
 }
 
 /// Whether a step is safe. The error is the reason, for users.
 pub(crate) fn permit(destruction: Destruction<'_>) -> Result<(), String> {
     match destruction {
+        Destruction::Pod(Guard { hold: Some(reason), .. }, ..)
+        | Destruction::Claim(Guard { hold: Some(reason), .. }, ..)
+        | Destruction::Action(
+            Guard { hold: Some(reason), .. },
+            _,
+            Action::Discard { .. } | Action::Remove { .. } | Action::Swap { .. } | Action::Recover { .. },
+        ) => Err(reason.to_owned()),
         Destruction::Pod(guard, set, ordinal) => guard.can_remove_pod(set, replica(set, ordinal)?),
         Destruction::Claim(guard, set, ordinal) => guard.can_delete_claim(set, replica(set, ordinal)?),
         Destruction::Action(guard, partition, action) => guard.can_execute(partition, action),

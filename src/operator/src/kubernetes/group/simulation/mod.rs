@@ -176,7 +176,7 @@ impl Run {
         state.sets.iter().try_for_each(|set| self.scale(&state, set))?;
         state.partitions.iter().try_for_each(|partition| self.change_members(&state, partition))?;
         state.sets.iter().try_for_each(|set| self.replace_pod(&state, set))?;
-        let surroundings = Surroundings { zones: ZONES, shared_service: None };
+        let surroundings = Surroundings { zones: ZONES, ..Surroundings::default() };
         let report = Report { state: &state, surroundings, now };
         let mut status = report.status();
         verdict::add(&report, &mut status);

@@ -174,6 +174,9 @@ impl Report<'_> {
             _ if let Some(problem) = self.deleted_claim() => {
                 NewCondition::new(conditions::DEGRADED, true, reasons::VOLUMES_DELETED, truncated(&problem))
             }
+            _ if let Some(problem) = &self.surroundings.stale_cache => {
+                NewCondition::new(conditions::DEGRADED, true, reasons::STALE_CACHE, truncated(problem))
+            }
             (Some(error), _) => {
                 NewCondition::new(conditions::DEGRADED, true, reasons::CANNOT_WRITE, truncated(error))
             }

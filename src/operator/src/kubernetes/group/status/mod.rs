@@ -59,11 +59,21 @@ pub(crate) struct Surroundings {
     pub(crate) zones: usize,
     /// The problem of a Service that an application uses too, with the fix.
     pub(crate) shared_service: Option<String>,
+    /// Why the cache has been stale for a while.
+    pub(crate) stale_cache: Option<String>,
 }
 
 impl Surroundings {
     pub(crate) fn of(cache: &Cache, scope: &Scope) -> Self {
-        Self { zones: cache.zones(), shared_service: neighbors::shared_service(cache, scope) }
+        Self {
+            zones: cache.zones(),
+            shared_service: neighbors::shared_service(cache, scope),
+            stale_cache: cache
+                .freshness
+                .stale(&scope.namespace)
+                .filter(|it| it.is_lasting)
+                .map(|it| it.message),
+        }
     }
 }
 
