@@ -81,7 +81,12 @@ fn accepts_and_rejects<K: Kind>(table: &str) {
                 found.into_iter().partition(|(path, _)| Some(path) == case.path.as_ref());
             let expected: Vec<_> = expected.into_iter().map(|(_, message)| message).collect();
             let others: Vec<_> = others.into_iter().map(|(path, _)| path).collect();
-            assert_eq!(expected, [case.range.clone().or(case.message.clone()).unwrap()], "{rule}: {}", case.spec);
+            assert_eq!(
+                expected,
+                [case.range.clone().or(case.message.clone()).unwrap()],
+                "{rule}: {}",
+                case.spec
+            );
             assert_eq!(others, case.also, "{rule}: {}", case.spec);
         }
     }

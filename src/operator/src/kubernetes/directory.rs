@@ -10,14 +10,14 @@ use kube::runtime::reflector::Store;
 use kube::runtime::watcher::Event;
 use kube::{Api, Client, ResourceExt as _};
 use synod_api::conditions::reasons;
-use synod_api::v1alpha1::{MemberStatus, PartitionGroup, PartitionStatus};
+use synod_api::v1alpha1::{MemberStatus, PartitionGroup, PartitionGroupStatus, PartitionStatus};
 use synod_api::{AccessType, MemberRole, TlsType, conditions, names};
 use synod_proto::controller::v1 as wire;
 use synod_types::{DEFAULT_NAMESPACE, Error, ErrorCode, PartitionId, slot_count};
 use tokio::sync::watch;
 
 use super::certificates::{CaBundle, CertificateAuthority, TlsCredentials};
-use super::group::{ADMIN_PORT, ATOMIX_2019_PORT};
+use super::group::{ADMIN_PORT, ATOMIX_2019_PORT, HIBERNATION_MESSAGE};
 use synod_controller::internal::Directory;
 use synod_controller::service::{Catalog, ClientCertificate, GroupKey, Groups, TtlCache};
 
@@ -140,6 +140,13 @@ pub(super) fn namespace_of(group: &PartitionGroup) -> String {
     group.namespace().unwrap_or_else(|| DEFAULT_NAMESPACE.to_owned())
 }
 
+/// Whether the pods of a group hibernate, or are stopping for that.
+pub(super) fn is_stopped(status: &PartitionGroupStatus) -> bool {
+    let mut members = status.partitions.iter().flat_map(|partition| &partition.members);
+    status.conditions.iter().any(|it| it.type_ == conditions::HIBERNATED)
+        && members.all(|member| member.endpoint.is_none())
+}
+
 /// The group for clients, once it has a status.
 fn describe(group: &PartitionGroup) -> Option<wire::Group> {
     let status = group.status.as_ref().filter(|status| !status.partitions.is_empty())?;
@@ -151,7 +158,9 @@ fn describe(group: &PartitionGroup) -> Option<wire::Group> {
     let ready = status.conditions.iter().find(|condition| condition.type_ == conditions::READY);
     // Clients need ready members, not the latest spec.
     let is_ready = ready.is_some_and(|ready| {
-        ready.status == "True" || [reasons::APPLYING, reasons::NOT_APPLIED].contains(&ready.reason.as_str())
+        let is_serving =
+            [reasons::APPLYING, reasons::NOT_APPLIED, reasons::HIBERNATING].contains(&ready.reason.as_str());
+        (ready.status == "True" || is_serving) && !is_stopped(status)
     });
     let mut described = wire::Group {
         sets: None,
@@ -172,7 +181,10 @@ fn describe(group: &PartitionGroup) -> Option<wire::Group> {
         ca_pem: status.ca_pem.clone().unwrap_or_default(),
         requires_grant: encrypts && group.spec.security.access == AccessType::Rbac,
         atomix_2019_endpoints: atomix_2019_endpoints(group),
-        message: ready.filter(|_| !is_ready).map(|ready| ready.message.clone()).unwrap_or_default(),
+        message: match ready.filter(|_| !is_ready) {
+            _ if is_stopped(status) => HIBERNATION_MESSAGE.to_owned(),
+            ready => ready.map(|ready| ready.message.clone()).unwrap_or_default(),
+        },
     };
     if let Some(sets) = &status.sets {
         synod_controller::internal::sets::add_to_wire(sets, &mut described);

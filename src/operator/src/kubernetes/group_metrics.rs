@@ -9,6 +9,8 @@ use prometheus_client::registry::Registry;
 use synod_api::PartitionPhase;
 use synod_api::v1alpha1::PartitionGroup;
 
+use super::directory::is_stopped;
+
 #[derive(Default)]
 pub(super) struct GroupMetrics {
     conditions: Family<[(&'static str, String); 4], Gauge>,
@@ -20,8 +22,7 @@ impl GroupMetrics {
     pub(super) fn register(&self, registry: &mut Registry) {
         let help = "On the active operator: the current conditions of each group; always 1";
         registry.register("group_condition", help, self.conditions.clone());
-        let help =
-            "On the active operator: 1 if the partition has a leader; missing until it had its first one";
+        let help = "On the active operator: 1 if the partition has a leader; missing until it had its first one, and while it is hibernated";
         registry.register("partition_has_leader", help, self.has_leader.clone());
         let help = "On the active operator, for a partition that must move to another node set: 1 if the move is stuck";
         registry.register("partition_move_stuck", help, self.move_stuck.clone());
@@ -43,7 +44,7 @@ impl GroupMetrics {
             {
                 self.add_move(&name, placement.id, placement.stuck);
             }
-            for partition in &status.partitions {
+            for partition in status.partitions.iter().filter(|_| !is_stopped(status)) {
                 if !matches!(partition.phase, PartitionPhase::Pending | PartitionPhase::Bootstrapping) {
                     self.add_partition(&name, partition.id, partition.phase == PartitionPhase::Serving);
                 }

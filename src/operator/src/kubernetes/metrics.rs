@@ -25,12 +25,13 @@ use super::watch::{Freshness, Subject};
 pub(super) const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
 /// Conditions by severity, the most severe first. A group counts for the first one that is true.
-const STATES: [&str; 6] = [
+const STATES: [&str; 7] = [
     conditions::QUORUM_LOST,
     conditions::SPEC_REJECTED,
     conditions::DEGRADED,
     conditions::PROGRESSING,
     conditions::PAUSED,
+    conditions::HIBERNATED,
     conditions::READY,
 ];
 

@@ -57,6 +57,7 @@ use super::cache::Cache;
 pub(crate) use self::observe::events::EventCache;
 pub(crate) use self::observe::reports::{Connections, GroupStalls};
 pub(crate) use self::plan::guard;
+pub(crate) use self::status::hibernation::HIBERNATION_MESSAGE;
 
 /// Name of the container that runs Synod. Admission can add others.
 const CONTAINER: &str = "synod";

@@ -8,9 +8,11 @@ use std::sync::Arc;
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use kube::ResourceExt as _;
 use synod_proto::admin::v1::StoredReplica;
 use synod_types::PartitionId;
 
+use super::PODS_MAX;
 use super::observe::lost_nodes::LostNode;
 use super::observe::warning::Warning;
 use super::plan::rollout::Rollout;
@@ -103,10 +105,11 @@ impl NodeSet {
         self.replica(ordinal)?.report.as_ref()
     }
 
-    /// Whether a new StatefulSet must wait until this one has shrunk. It does not if a pod lacks a volume, because that can be what
-    /// the members wait for.
+    /// Whether a new StatefulSet must wait until this one has shrunk. It does not if a pod lacks a volume or cannot get a new one,
+    /// because that can be what the members wait for.
     pub(crate) fn shrinks_first(&self, replicas: u32) -> bool {
         self.stateful_set.as_deref().is_some_and(|set| replica_count(set) > replicas)
+            && self.unknown_class.is_none()
             && !self.replicas.iter().any(|replica| replica.desired && replica.is_empty())
     }
 
@@ -202,9 +205,16 @@ pub(crate) fn has_same_spec(a: &StatefulSet, b: &StatefulSet) -> bool {
     (&a.metadata.uid, a.metadata.generation) == (&b.metadata.uid, b.metadata.generation)
 }
 
-/// The number of replicas in the spec of a StatefulSet.
+/// Annotation of the StatefulSet of a hibernated group: the number of pods that its members need when they start again.
+pub(crate) const HIBERNATED_PODS: &str = "synod.dev/hibernated-pods";
+
+/// The number of pods that a StatefulSet has, unless it is hibernated.
 pub(crate) fn replica_count(set: &StatefulSet) -> u32 {
-    set.spec.replicas.and_then(|replicas| u32::try_from(replicas).ok()).unwrap_or(0)
+    let hibernated = set.annotations().get(HIBERNATED_PODS).and_then(|pods| pods.parse().ok());
+    hibernated
+        .filter(|pods| *pods <= PODS_MAX)
+        .or_else(|| u32::try_from(set.spec.replicas?).ok())
+        .unwrap_or(0)
 }
 
 /// The set and the ordinal of a pod or a node.

@@ -62,6 +62,11 @@ impl Partition {
         self.configuration.as_ref().ok()?.as_ref()
     }
 
+    /// The state of the backup, as its leader reports it.
+    pub(crate) fn backup(&self) -> Option<&BackupStatus> {
+        self.backups.get(&self.observation.leader()?.0.name)
+    }
+
     /// Whether it has a member on a set, or is about to get one.
     pub(crate) fn is_on(&self, set: SetId) -> bool {
         let placement = self.placement.as_ref();

@@ -8,6 +8,7 @@ use super::apply::certificates::Certificates;
 use super::node_set::NodeSet;
 use super::obstacle::{ObstacleKind, Obstacles};
 use super::partition::Partition;
+use super::plan::hibernation;
 
 /// A group with its node sets and partitions, what they report, and their plans.
 pub(crate) struct GroupState<'a> {
@@ -27,6 +28,8 @@ pub(crate) struct GroupState<'a> {
     pub(crate) gives_up_spares: bool,
     /// A node that has the current pod template, and does not work.
     pub(crate) failing: Option<String>,
+    /// Whether the pods are stopped for `spec.hibernated`, or stop now.
+    pub(crate) is_hibernated: bool,
 }
 
 impl<'a> GroupState<'a> {
@@ -37,6 +40,7 @@ impl<'a> GroupState<'a> {
         partitions: Vec<Partition>,
     ) -> Self {
         Self {
+            is_hibernated: hibernation::has_begun(group, &sets),
             scope,
             group,
             sets,

@@ -13,16 +13,17 @@ use k8s_openapi::jiff::Timestamp;
 use kube::api::{ListParams, Patch, PatchParams};
 use kube::runtime::controller::Action as Next;
 
+use kube::runtime::reflector::ObjectRef;
 use kube::{Api, Client, Resource as _, ResourceExt as _};
 use serde_json::json;
-use synod_api::conditions::{RETAINED, reasons};
+use synod_api::conditions::{READY, RETAINED, reasons};
 use synod_api::{Primitive, PrimitiveStatus, names};
 use synod_types::{Error, ErrorCode};
 
 use self::standing::{Obstacle, declares_too, overlooks, overrules, retains_too};
 use super::backoff::jittered;
 use super::cache::Cache;
-use super::condition::merge;
+use super::condition::{find, merge};
 use super::directory::ClusterDirectory;
 use super::finalizer;
 use super::group::guard::{Destruction, permit};
@@ -94,6 +95,7 @@ pub(super) async fn reconcile(
     }
     let created = match rejection {
         Some(rejection) => Err(rejection),
+        None if let Some(partitions) = hibernated_on(&context, &primitive) => Ok(partitions),
         None => {
             let (name, options) = (PrimitiveKey::from(&*primitive), options_of(&primitive));
             let created = create_primitive(&*context.directory, &key, &name, options).await;
@@ -115,6 +117,16 @@ pub(super) async fn reconcile(
     let status = PrimitiveStatus { observed_generation: generation, conditions, partitions };
     let is_written = write_status(&context, &primitive, status).await?;
     Ok(Next::requeue(jittered(if is_written && is_settled { RESYNC_INTERVAL } else { RETRY_INTERVAL })))
+}
+
+/// The partitions of a primitive that exists as declared, if its group hibernates. It stays ready until the group can be asked again.
+fn hibernated_on(context: &Context, primitive: &Primitive) -> Option<Vec<u32>> {
+    let group =
+        context.cache.groups.get(&ObjectRef::new(&primitive.spec.group).within(&primitive.namespace()?))?;
+    let status = primitive.status.as_ref()?;
+    let ready = find(&status.conditions, READY)
+        .filter(|it| it.observed_generation == primitive.metadata.generation)?;
+    (group.spec.hibernated && ready.status == "True").then(|| status.partitions.clone())
 }
 
 fn reason(error: &Error) -> &'static str {

@@ -38,7 +38,7 @@ impl GroupState<'_> {
     /// Decides on the bootstrap configuration of new partitions and stores it. If the configuration of a running partition
     /// was deleted, this stores one without initial members, so that the partition is never bootstrapped again.
     pub(crate) async fn bootstrap(&mut self, context: &Context) -> Result<(), GroupError> {
-        if self.is_read_only() {
+        if self.is_read_only() || self.is_hibernated {
             return Ok(());
         }
         self.plan_members();
@@ -105,6 +105,7 @@ impl GroupState<'_> {
         };
         let pending = match differed.as_ref().map_or_else(|_| unknown(), Clone::clone) {
             Some(object) => Some(format!("{object} does not match the spec yet")),
+            None if self.is_hibernated => None,
             None => generation::pending(self),
         };
         self.obstacles.add(ObstacleKind::Pending, pending);

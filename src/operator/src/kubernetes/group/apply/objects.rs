@@ -150,7 +150,8 @@ impl Writes<'_> {
         let Some(stateful_set) = set.stateful_set.as_deref() else { return false };
         let adopted_from = group.status.as_ref().and_then(|status| status.adopted_from.as_ref());
         let recorded = group.spec.storage.restore_from.as_ref().or(adopted_from).unwrap_or(&scope.uid);
-        !volumes::has_current_template(stateful_set, &group.spec)
+        !self.state.is_hibernated
+            && !volumes::has_current_template(stateful_set, &group.spec)
             && set.replicas.iter().any(|replica| replica.desired)
             && !set.shrinks_first(group.spec.replicas)
             && *recorded == scope.data_of
@@ -165,7 +166,7 @@ impl Writes<'_> {
         let pods = if self.needs_new_set(set) {
             // The next StatefulSet creates the claims of further pods.
             existing
-        } else if can_shrink {
+        } else if can_shrink && !self.state.is_hibernated {
             set.pods
         } else {
             set.pods.max(existing)
@@ -175,7 +176,14 @@ impl Writes<'_> {
             || Some(volumes::request(&self.state.group.spec)),
             |it| it.annotations().get(volumes::REQUESTED).cloned(),
         );
-        SetSize { id: set.id, pods, existing, claim: template.cloned(), requested }
+        SetSize {
+            id: set.id,
+            pods,
+            existing,
+            is_hibernated: self.state.is_hibernated,
+            claim: template.cloned(),
+            requested,
+        }
     }
 }
 

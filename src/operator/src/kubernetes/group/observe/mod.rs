@@ -58,10 +58,18 @@ impl<'a> GroupState<'a> {
 
     /// Adds the warnings about the pods, and their reports. Returns whether their certificates could be renewed.
     pub(crate) async fn observe(&mut self, context: &Context) -> Result<(), GroupError> {
-        events::add_warnings(&context.client, &context.events, &self.scope, &mut self.sets, Timestamp::now())
+        if !self.is_hibernated {
+            events::add_warnings(
+                &context.client,
+                &context.events,
+                &self.scope,
+                &mut self.sets,
+                Timestamp::now(),
+            )
             .await;
-        lost_nodes::find(context, &mut self.sets).await;
-        classes::check(&context.client, &mut self.sets).await;
+            lost_nodes::find(context, &mut self.sets).await;
+            classes::check(&context.client, &mut self.sets).await;
+        }
         let is_invalid = self.obstacles.has(ObstacleKind::InvalidSpec);
         self.certificates = renew_certificates(context, &self.scope, self.group, is_invalid).await;
         reports::request(self, context).await;

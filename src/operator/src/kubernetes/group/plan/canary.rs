@@ -34,6 +34,10 @@ pub(crate) fn order_updates(
     context: &Context,
     now: Timestamp,
 ) -> Option<CanaryStatus> {
+    if state.is_hibernated {
+        // Without pods, it cannot pass, and the other groups would wait for it.
+        return record(state.group, &context.image).filter(|canary| canary.passed).cloned();
+    }
     let is_updated = hold_for_first(state, now);
     let GroupState { group, sets, partitions, .. } = state;
     let first = partitions.first()?.serving_set().find(sets)?;

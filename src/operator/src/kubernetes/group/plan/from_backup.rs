@@ -80,7 +80,7 @@ pub(crate) async fn advance(state: &mut GroupState<'_>, context: &Context) {
     let decided = decided(&state.partitions);
     let is_restoring =
         decided.is_some() || needs_decision(&state.group.spec, decided, has_begun(&state.partitions));
-    if state.is_read_only() || !is_restoring {
+    if state.is_read_only() || state.is_hibernated || !is_restoring {
         return;
     }
     let GroupState { scope, group, sets, partitions, .. } = state;

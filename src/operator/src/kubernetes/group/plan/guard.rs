@@ -65,14 +65,11 @@ impl GroupState<'_> {
     /// The guard with sets that were read again.
     pub(crate) fn guard_with<'a>(&'a self, sets: &'a [NodeSet]) -> Guard<'a> {
         let Self { scope, group, partitions, failing, .. } = self;
-        Guard {
-            scope,
-            spec: &group.spec,
-            sets,
-            partitions,
-            failing: failing.as_deref(),
-            hold: self.obstacles.get(ObstacleKind::StaleCache),
-        }
+        let hold = self
+            .obstacles
+            .get(ObstacleKind::StaleCache)
+            .or(self.is_hibernated.then_some("the group is hibernated"));
+        Guard { scope, spec: &group.spec, sets, partitions, failing: failing.as_deref(), hold }
     }
 }
 

@@ -5,6 +5,7 @@ pub(crate) mod drains;
 pub(crate) mod from_backup;
 pub(crate) mod growth;
 pub(crate) mod guard;
+pub(crate) mod hibernation;
 pub(crate) mod layout;
 pub(crate) mod limits;
 pub(crate) mod members;
@@ -37,10 +38,14 @@ impl GroupState<'_> {
         from_backup::advance(self, context).await;
         self.canary = canary::order_updates(self, context, now);
         self.restrict();
+        hibernation::decide(self);
     }
 
     /// Plans the steps that the order of updates and the guard then restrict. Pure.
     pub(crate) fn propose(&mut self, now: Timestamp) {
+        if self.is_hibernated {
+            return;
+        }
         self.plan_members();
         self.update_sets(Self::pods_needed, |set, pods| set.pods = pods);
         self.update_sets(rollout::next, |set, rollout| set.rollout = rollout);

@@ -16,7 +16,9 @@ const INTERVAL: SignedDuration = SignedDuration::from_secs(30);
 
 /// Whether a set lacks a pod, and neither a retry nor any progress of the group is recent.
 pub(crate) fn is_due(state: &GroupState<'_>, set: &NodeSet, now: Timestamp) -> bool {
-    let Some(stateful_set) = set.stateful_set.as_deref() else { return false };
+    let Some(stateful_set) = set.stateful_set.as_deref().filter(|_| !state.is_hibernated) else {
+        return false;
+    };
     let lacks_pod =
         set.replicas.iter().any(|it| it.pod.is_none() && it.ordinal < replica_count(stateful_set));
     let progress = state.group.status.as_ref().and_then(|status| status.progress.as_ref());

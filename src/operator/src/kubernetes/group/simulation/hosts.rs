@@ -21,13 +21,6 @@ pub(super) struct Host {
     pub(super) state: State,
 }
 
-/// A PodDisruptionBudget.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Budget {
-    pub(super) allows_one: bool,
-    pub(super) exempt: Vec<usize>,
-}
-
 impl Slot {
     /// The host of the volume.
     pub(super) fn host(&self) -> Option<usize> {
@@ -85,11 +78,9 @@ impl World {
                 {
                     continue;
                 }
-                let Budget { allows_one, exempt } = &self.sets[set].budget;
-                let are_others_ready =
-                    (0..self.sets[set].pods).all(|it| it == ordinal || self.is_ready(set, it));
-                if exempt.contains(&ordinal) || exempt.is_empty() && *allows_one && are_others_ready {
+                if self.can_evict(set, ordinal) {
                     self.sets[set].slots[ordinal].remove_pod();
+                    self.sync_budget(set);
                 } else {
                     remaining += 1;
                 }

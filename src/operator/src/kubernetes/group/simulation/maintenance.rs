@@ -16,7 +16,7 @@ use crate::kubernetes::group::plan::guard::{Destruction, permit};
 const PARTITIONS: u32 = 2;
 
 /// The reason and the message of a condition that is true.
-fn if_true(status: &PartitionGroupStatus, type_: &str) -> Option<(String, String)> {
+pub(super) fn if_true(status: &PartitionGroupStatus, type_: &str) -> Option<(String, String)> {
     find(&status.conditions, type_)
         .filter(|it| it.status == "True")
         .map(|it| (it.reason.clone(), it.message.clone()))
@@ -24,7 +24,7 @@ fn if_true(status: &PartitionGroupStatus, type_: &str) -> Option<(String, String
 
 impl Run {
     /// A ready group on one set, with one or two hosts in each zone.
-    fn in_zones(seed: u64) -> Self {
+    pub(super) fn in_zones(seed: u64) -> Self {
         let mut world = World::with_hosts(PARTITIONS, 3, true, ZONES * (1 + seed as usize % 2));
         world.group.spec.sets = Some(1);
         world.set_revisions.insert(0, true);
@@ -33,18 +33,18 @@ impl Run {
         run
     }
 
-    fn turn(&mut self) -> Result<PartitionGroupStatus, String> {
+    pub(super) fn turn(&mut self) -> Result<PartitionGroupStatus, String> {
         self.world.advance();
         self.cached = self.world.clone();
         self.reconcile()
     }
 
-    fn set_sets(&mut self, sets: Option<u32>) {
+    pub(super) fn set_sets(&mut self, sets: Option<u32>) {
         self.world.edit().sets = sets;
         self.trace.push(format!("sets: {sets:?}"));
     }
 
-    fn disturb(&mut self) -> Result<(), String> {
+    pub(super) fn disturb(&mut self) -> Result<(), String> {
         let (kind, host, choice) = (self.below(60), self.below(self.world.hosts.len()), self.below(3));
         let before = self.world.hosts[host].state;
         match (kind, before) {
@@ -96,7 +96,7 @@ impl Run {
     }
 
     /// Runs until the group is ready and not degraded. Returns the reasons for which it was stalled or degraded.
-    fn follow_advice(&mut self) -> Result<Vec<String>, String> {
+    pub(super) fn follow_advice(&mut self) -> Result<Vec<String>, String> {
         let (mut followed, mut status) = (Vec::new(), PartitionGroupStatus::default());
         for _ in 0..400 {
             self.world.now += 20;
@@ -133,7 +133,7 @@ impl Run {
     }
 
     /// The reason for which the group becomes stalled, and after how many minutes.
-    fn until_stalled(&mut self) -> (String, i64) {
+    pub(super) fn until_stalled(&mut self) -> (String, i64) {
         let start = self.world.now;
         let stalled = (0..150).find_map(|_| {
             self.world.now += 5;
@@ -164,7 +164,7 @@ impl Run {
     }
 
     #[track_caller]
-    fn expect_advice(&mut self, expected: &[&str]) {
+    pub(super) fn expect_advice(&mut self, expected: &[&str]) {
         let followed =
             self.follow_advice().unwrap_or_else(|violation| panic!("{}", self.describe(&violation)));
         assert_eq!(followed, expected, "{}", self.describe(""));

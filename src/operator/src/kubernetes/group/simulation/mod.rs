@@ -3,33 +3,38 @@
 //!
 //! `SYNOD_OPERATOR_SEEDS` searches longer.
 
+mod controllers;
+mod hibernation;
 mod hosts;
 mod maintenance;
 mod primitives;
+mod quotas;
 mod secrets;
 mod set_faults;
 mod world;
 
 use k8s_openapi::jiff::Timestamp;
+use kube::ResourceExt as _;
 use synod_api::conditions::{self, reasons};
 use synod_api::v1alpha1::PartitionGroupStatus;
 use synod_api::{VolumePolicy, labels};
 use synod_effort::{by_effort, variable_or};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use self::hosts::{Budget, ZONES};
+use self::hosts::ZONES;
 use self::secrets::Secrets;
 use self::world::{Image, MISTYPED, REPLICAS_MAX, SLOTS, World};
 use super::Scope;
 use super::apply::act;
-use super::node_set::{NodeSet, SetId};
+use super::apply::build::{SetSize, budgets};
+use super::node_set::{NodeSet, SetId, replica_count};
 use super::observe::pod_state::pod_state;
 use super::observe::stored_layout::{StoredLayout, with_stored_sets};
 use super::obstacle::ObstacleKind;
 use super::partition::Partition;
 use super::plan::guard::{Destruction, loses_data, permit};
 use super::plan::rollout::Rollout;
-use super::plan::{canary, drains};
+use super::plan::{self, canary, drains, retries};
 use super::state::GroupState;
 use super::status::{Report, Surroundings, generation, verdict};
 
@@ -170,8 +175,10 @@ impl Run {
         if self.has_guard {
             state.restrict();
         }
+        plan::hibernation::decide(&mut state);
         let before = self.world.clone();
-        let pending = self.write(&state).or_else(|| generation::pending(&state));
+        let pending =
+            self.write(&state).or_else(|| generation::pending(&state).filter(|_| !state.is_hibernated));
         state.obstacles.add(ObstacleKind::Pending, pending);
         state.sets.iter().try_for_each(|set| self.scale(&state, set))?;
         state.partitions.iter().try_for_each(|partition| self.change_members(&state, partition))?;
@@ -200,9 +207,25 @@ impl Run {
         for (id, planned) in state.sets.iter().enumerate() {
             let (now, replicas, set) = (world.next_id(), self.cached.replicas(), &mut world.sets[id]);
             let exempt = exempt.iter().filter(|it| it.0 == planned.id).map(|it| it.1 as usize).collect();
-            set.budget = Budget { allows_one: drains::allows_one(state, planned), exempt };
+            let size = SetSize {
+                id: planned.id,
+                pods: planned.pods,
+                existing: planned.stateful_set.as_deref().map_or(0, replica_count),
+                ..SetSize::default()
+            };
+            let mut budget = budgets::budget("g", &size);
+            if !drains::allows_one(state, planned) {
+                budgets::close(&mut budget);
+            }
+            (set.budget.spec, set.budget.exempt) = (budget.spec.unwrap(), exempt);
+            if retries::is_due(state, planned, Timestamp::from_second(now).unwrap()) {
+                set.retries.requested_at = Some(now);
+            }
             if !set.exists && planned.pods > 0
-                || set.exists && set.created.1 != self.cached.class && !planned.shrinks_first(replicas as u32)
+                || set.exists
+                    && !state.is_hibernated
+                    && set.created.1 != self.cached.class
+                    && !planned.shrinks_first(replicas as u32)
             {
                 set.pods = if set.exists { set.pods } else { planned.pods as usize };
                 (set.exists, set.created) = (true, (now, self.cached.class));
@@ -216,6 +239,7 @@ impl Run {
                 }
             }
         }
+        (0..world.sets.len()).for_each(|id| world.sync_budget(id));
         self.trace.extend(differed.as_ref().map(|it| format!("operator: writes {it}")));
         differed
     }
@@ -238,8 +262,12 @@ impl Run {
                 replica.gives_up_volume = known.gives_up_volume && uid == known_uid;
                 replica.report.clone_from(&known.report);
             }
-            (current.stateful_set == known.stateful_set)
-                .then(|| NodeSet { replicas: current.replicas, ..known.clone() })
+            let spec = |set: &NodeSet| {
+                set.stateful_set
+                    .as_ref()
+                    .map(|it| (it.metadata.generation, it.creation_timestamp(), it.spec.clone()))
+            };
+            (spec(&current) == spec(known)).then(|| NodeSet { replicas: current.replicas, ..known.clone() })
         };
         state.sets.iter().map(current).collect()
     }
@@ -261,9 +289,16 @@ impl Run {
         for ordinal in (set.pods..).take(SLOTS).filter(is_permitted) {
             self.world.sets[id].slots[ordinal as usize].claim.iter_mut().for_each(|it| it.is_deleted = true);
         }
-        self.world.sets[id].pods = set.pods as usize;
+        let model = &mut self.world.sets[id];
+        model.hibernated =
+            state.is_hibernated.then(|| (set.pods as usize).max(model.hibernated.unwrap_or(model.pods)));
+        model.pods = if state.is_hibernated { 0 } else { set.pods as usize };
         let mut members = self.world.partitions.iter().flat_map(|partition| &partition.members);
-        if members.any(|it| it.set == id && (set.pods as usize..before.sets[id].pods).contains(&it.ordinal)) {
+        if members.any(|it| {
+            it.set == id
+                && (set.pods as usize..before.sets[id].hibernated.unwrap_or(before.sets[id].pods))
+                    .contains(&it.ordinal)
+        }) {
             return Err("scale: a member loses its pod".to_owned());
         }
         self.check_copies(&before)
@@ -316,7 +351,7 @@ impl Run {
         let (current, cached) = (&self.world.sets[id], &self.cached.sets[id]);
         let uid = |set: &world::Set| set.slots[at].pod.as_ref().map(|pod| pod.uid);
         let is_unchanged = uid(current) == uid(cached);
-        let has_budget = !is_running || (0..current.pods).all(|it| self.world.is_ready(id, it));
+        let has_budget = !is_running || self.world.can_evict(id, at);
         let is_permitted =
             !self.has_guard || permit(Destruction::Pod(state.guard_with(sets), objects, *ordinal)).is_ok();
         if !(is_unchanged && has_budget && is_permitted) {
@@ -325,9 +360,17 @@ impl Run {
         self.trace.push(format!("operator: {reason}"));
         let needs_new_claim = pod_state(&state.scope, objects, &objects.replicas[at]).needs_new_claim;
         let before = self.world.clone();
+        if needs_new_claim
+            && before.sets[id].created.1 == MISTYPED
+            && before.sets[id].slots[at].host().is_some()
+            && self.has_guard
+        {
+            return Err("class: a volume is given up for a class that does not exist".to_owned());
+        }
         let slot = &mut self.world.sets[id].slots[at];
         slot.claim.iter_mut().for_each(|claim| claim.is_deleted |= needs_new_claim);
         slot.remove_pod();
+        self.world.sync_budget(id);
         (0..before.partitions.len()).try_for_each(|id| check_removal(&before, &self.world, id))?;
         if needs_new_claim && !objects.replaces_in_place {
             return self.check_tolerance(&before);
@@ -373,7 +416,7 @@ impl Run {
         check_cause(&self.world, &status)
     }
 
-    /// No step follows `Ready`.
+    /// No step follows `Ready`, and a drain can begin.
     fn check_rest(&mut self) -> Result<(), String> {
         let steps = self.trace.len();
         for _ in 0..3 {
@@ -383,6 +426,10 @@ impl Run {
             if !is_ready(&self.reconcile()?) || self.trace.len() > steps {
                 return Err("status: a step follows Ready".to_owned());
             }
+        }
+        let is_blocked = |(id, set): (usize, &world::Set)| set.pods > 0 && !self.world.can_evict(id, 0);
+        if self.world.sets.iter().enumerate().any(is_blocked) {
+            return Err("budget: a ready group blocks every drain".to_owned());
         }
         Ok(())
     }
@@ -399,6 +446,10 @@ impl Run {
 
 fn is_ready(status: &PartitionGroupStatus) -> bool {
     status.conditions.iter().any(|it| it.type_ == conditions::READY && it.status == "True")
+}
+
+fn is_hibernated(status: &PartitionGroupStatus) -> bool {
+    status.conditions.iter().any(|it| it.type_ == conditions::HIBERNATED && it.status == "True")
 }
 
 /// The operator has removed a pod.
@@ -436,7 +487,7 @@ fn check_status(world: &World, cached: &World, status: &PartitionGroupStatus) ->
     }
     for (id, partition) in world.partitions.iter().enumerate() {
         let ready = world.serving(id);
-        if is_ready(status) && ready.clone().count() < replicas {
+        if is_ready(status) && !is_hibernated(status) && ready.clone().count() < replicas {
             return Err("status: Ready, although a member is not".to_owned());
         }
         let lasting = ready.filter(|it| !cached.slot(it).is_deleted()).count();

@@ -15,14 +15,18 @@ use synod_controller::internal::membership::{
 use synod_proto::admin::v1 as admin;
 use synod_types::{FeatureLevel, Limits, LogIndex, MemberId, PartitionId, Term};
 
-use super::hosts::{Budget, Host, State, ZONES};
+use super::controllers::{Budget, Retries};
+use super::hosts::{Host, State, ZONES};
 use crate::kubernetes::group::Scope;
-use crate::kubernetes::group::node_set::{NodeReport, NodeSet, ReplicaObjects, SetId, parse_pod};
+use crate::kubernetes::group::node_set::{
+    HIBERNATED_PODS, NodeReport, NodeSet, ReplicaObjects, SetId, parse_pod,
+};
 use crate::kubernetes::group::observe::lookup::{is_used, pods_of_new_set};
 use crate::kubernetes::group::observe::lost_nodes::LostNode;
 use crate::kubernetes::group::observe::pod_state::REVISION;
 use crate::kubernetes::group::observe::warning::Warning;
 use crate::kubernetes::group::partition::Partition;
+use crate::kubernetes::group::plan::retries::RETRIED_AT;
 use crate::kubernetes::group::plan::{layout, storage_class};
 use crate::kubernetes::group::state::GroupState;
 
@@ -80,6 +84,9 @@ pub(super) struct Set {
     /// The number of pods of the StatefulSet.
     pub(super) pods: usize,
     pub(super) slots: Vec<Slot>,
+    /// The number of pods in the annotation of a hibernated StatefulSet.
+    pub(super) hibernated: Option<usize>,
+    pub(super) retries: Retries,
 }
 
 /// A member of a partition.
@@ -109,6 +116,8 @@ pub(super) struct World {
     pub(super) is_spread_strictly: bool,
     /// How many pods of each set the hosts can run.
     pub(super) room: usize,
+    /// How many pods the namespace can have.
+    pub(super) quota: usize,
     /// The size of each partition, as a part of the limit of a set.
     pub(super) state_percent: u64,
     /// One for each partition. It can be without pods.
@@ -190,6 +199,8 @@ impl World {
                 created: (0, "a"),
                 pods: replicas,
                 slots: slots.collect(),
+                hibernated: None,
+                retries: Retries::default(),
             }
         };
         let partition = |set| {
@@ -207,6 +218,7 @@ impl World {
             hosts: (0..hosts).map(|it| Host { zone: it % ZONES, state: State::Up }).collect(),
             is_spread_strictly: true,
             room: SLOTS,
+            quota: usize::MAX,
             state_percent: 0,
             sets,
             partitions,
@@ -243,10 +255,13 @@ impl World {
 
     /// The slots that the operator looks at.
     fn known(&self, set: usize) -> impl Iterator<Item = (usize, &Slot)> {
-        let Set { exists, pods, slots, .. } = &self.sets[set];
+        let Set { exists, pods, slots, hibernated, .. } = &self.sets[set];
         let claims = (0..SLOTS).filter_map(|ordinal| self.claim(set, ordinal));
-        let pods =
-            if *exists { *pods } else { pods_of_new_set(&self.group, SetId(set as u32), claims) as usize };
+        let pods = if *exists {
+            hibernated.unwrap_or(*pods)
+        } else {
+            pods_of_new_set(&self.group, SetId(set as u32), claims) as usize
+        };
         let has_claims = slots.iter().any(|slot| slot.claim.is_some());
         let is_used = is_used(&self.group, &self.targets(), SetId(set as u32), has_claims);
         slots.iter().take(pods.max(if is_used { self.replicas() } else { 0 })).enumerate()
@@ -320,9 +335,15 @@ impl World {
     pub(super) fn advance(&mut self) {
         for id in 0..self.sets.len() {
             let (now, revision) = (self.next_id(), self.revisions.len() - 1);
-            let Set { created: (_, class), pods, slots, .. } = &mut self.sets[id];
-            slots[*pods..].iter_mut().for_each(Slot::remove_pod);
-            for slot in &mut slots[..*pods] {
+            let pods = self.sets[id].pods;
+            self.sets[id].slots[pods..].iter_mut().for_each(Slot::remove_pod);
+            let admitted = self.admit(id);
+            let Set { created: (_, class), slots, .. } = &mut self.sets[id];
+            for (_, slot) in slots[..pods]
+                .iter_mut()
+                .enumerate()
+                .filter(|(at, it)| it.pod.is_some() || admitted.contains(at))
+            {
                 if slot.scheduled().is_none() {
                     slot.claim.take_if(|claim| claim.is_deleted);
                 }
@@ -336,6 +357,7 @@ impl World {
                 });
             }
             self.schedule(id);
+            self.sync_budget(id);
         }
         for id in 0..self.partitions.len() {
             self.partitions[id].leader = self.leader(id);
@@ -392,9 +414,15 @@ impl World {
 
     /// The Kubernetes objects of a set.
     pub(super) fn objects(&self, id: usize) -> NodeSet {
-        let Set { exists, created, pods, budget, .. } = &self.sets[id];
+        let Set { exists, created, pods, budget, hibernated, retries, .. } = &self.sets[id];
+        let annotations = [
+            (HIBERNATED_PODS, hibernated.map(|pods| pods.to_string())),
+            (RETRIED_AT, retries.requested_at.map(time)),
+        ];
+        let annotations: BTreeMap<_, _> =
+            annotations.into_iter().filter_map(|(key, value)| Some((key, value?))).collect();
         let set = json!({
-            "metadata": {"generation": self.revisions.len(), "creationTimestamp": time(created.0)},
+            "metadata": {"generation": self.revisions.len(), "creationTimestamp": time(created.0), "annotations": annotations},
             "spec": {"replicas": pods, "selector": {}, "template": {}, "volumeClaimTemplates": [{"spec": {"storageClassName": created.1}}]},
             "status": {"replicas": 0, "observedGeneration": self.revisions.len(), "updateRevision": (self.revisions.len() - 1).to_string()},
         });
@@ -409,7 +437,12 @@ impl World {
                 pod,
                 claim: self.claim(id, ordinal),
                 desired: ordinal < self.replicas(),
-                warning: is_mistyped.then(|| Warning::new("storage class not found".to_owned())),
+                warning: match slot.pod {
+                    None => retries
+                        .is_denied
+                        .then(|| Warning::new("is forbidden: exceeded quota: few".to_owned())),
+                    Some(_) => is_mistyped.then(|| Warning::new("storage class not found".to_owned())),
+                },
                 zone: host.map(|host| host.zone.to_string()),
                 is_cordoned: host.is_some_and(|host| host.state == State::Cordoned),
                 is_exempt: budget.exempt.contains(&ordinal),
@@ -425,7 +458,8 @@ impl World {
             exists.then(|| object(set)),
             self.known(id).map(replica).collect(),
         );
-        NodeSet { replaces_in_place: storage_class::is_in_place(&self.group), ..set }
+        let unknown_class = (created.1 == MISTYPED).then(|| "the StorageClass does not exist".to_owned());
+        NodeSet { replaces_in_place: storage_class::is_in_place(&self.group), unknown_class, ..set }
     }
 
     fn pod(&self, id: usize, ordinal: usize) -> Option<Arc<crate::kubernetes::pod::Pod>> {

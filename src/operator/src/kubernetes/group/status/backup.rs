@@ -1,14 +1,14 @@
 //! `spec.backup`: the state of the backup in the status.
 
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use synod_api::conditions::BACKED_UP;
 use synod_api::v1alpha1::{PartitionGroupSpec, PartitionGroupStatus};
 use synod_api::{RestoredFrom, StoreSpec, Verification};
 use synod_controller::internal::backup::status;
 use synod_controller::internal::decide::verification::can_start;
-use synod_proto::admin::v1 as wire;
 
 use super::Report;
-use crate::kubernetes::condition::{NewCondition, merge};
+use crate::kubernetes::condition::{NewCondition, find, merge};
 use crate::kubernetes::group::Context;
 use crate::kubernetes::group::apply::verification;
 use crate::kubernetes::group::obstacle::ObstacleKind;
@@ -39,7 +39,16 @@ pub(crate) async fn status(context: &Context, report: &Report<'_>) -> PartitionG
     if group.spec.backup.is_none() {
         return status;
     }
-    let leaders: Vec<_> = report.partitions.iter().map(of_leader).collect();
+    if report.is_hibernated {
+        // Nothing is written, so the last state still holds.
+        status.backup = before.and_then(|before| before.backup.clone());
+        let last = before.and_then(|before| find(&before.conditions, BACKED_UP));
+        status.conditions.extend(
+            last.map(|it| Condition { observed_generation: group.metadata.generation, ..it.clone() }),
+        );
+        return status;
+    }
+    let leaders: Vec<_> = report.partitions.iter().map(Partition::backup).collect();
     let can_start = !report.obstacles.has(ObstacleKind::InvalidSpec) && can_start(&group.spec, &leaders);
     let job = verification::schedule(context, scope, group, can_start, now).await;
     let earlier = before.and_then(|before| before.backup.as_ref());
@@ -54,8 +63,4 @@ pub(crate) async fn status(context: &Context, report: &Report<'_>) -> PartitionG
     status.conditions.extend(merge(conditions, vec![condition], group.metadata.generation, now));
     status.backup = Some(backup);
     status
-}
-
-fn of_leader(partition: &Partition) -> Option<&wire::BackupStatus> {
-    partition.backups.get(&partition.observation.leader()?.0.name)
 }

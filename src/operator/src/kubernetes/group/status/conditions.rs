@@ -9,7 +9,9 @@ use synod_controller::internal::sets::Resource;
 use synod_controller::message::{Problem, join_names, summarize};
 
 use super::access::access_controlled;
-use super::{Report, all_have_leaders, any_bootstrapping, cannot_start, placement, truncated, verdict};
+use super::{
+    Report, all_have_leaders, any_bootstrapping, cannot_start, hibernation, placement, truncated, verdict,
+};
 use crate::kubernetes::condition::NewCondition;
 use crate::kubernetes::group::apply::certificates::Certificates;
 use crate::kubernetes::group::node_set::SetId;
@@ -38,8 +40,12 @@ impl Report<'_> {
             && partitions.iter().all(|it| {
                 it.members.iter().filter(|it| it.ready).count() >= self.group.spec.replicas as usize
             });
-        let degraded =
-            self.degraded(is_ready || only_raises_level || only_moves, partitions, reason, message.clone());
+        let degraded = self.degraded(
+            is_ready || only_raises_level || only_moves || reason == reasons::RESUMING,
+            partitions,
+            reason,
+            message.clone(),
+        );
         let quorum_lost = self.quorum_lost(reason, problems, partitions);
         let rejected = match self.obstacles.get(ObstacleKind::InvalidSpec) {
             Some(problem) => {
@@ -137,6 +143,12 @@ impl Report<'_> {
             }
             _ if !is_ready => NewCondition::new(conditions::READY, false, reason, message),
             Some((reason, message)) => NewCondition::new(conditions::READY, false, reason, message),
+            None if self.is_hibernated => NewCondition::new(
+                conditions::READY,
+                true,
+                reasons::HIBERNATED,
+                hibernation::HIBERNATION_MESSAGE,
+            ),
             None => NewCondition::new(conditions::READY, true, reasons::RECONCILED, message),
         };
         match &self.certificates.problem {
@@ -261,7 +273,9 @@ impl Report<'_> {
     }
 
     fn progressing(&self, partitions: &[PartitionStatus]) -> NewCondition {
-        if let Some(message) = self.next_move().filter(|_| self.sets.iter().all(|set| set.rollout.is_idle()))
+        if let Some(message) = self
+            .next_move()
+            .filter(|_| !self.is_hibernated && self.sets.iter().all(|set| set.rollout.is_idle()))
         {
             return NewCondition::new(conditions::PROGRESSING, true, reasons::MOVING, truncated(&message));
         }
@@ -302,8 +316,11 @@ impl Report<'_> {
                 reasons::BOOTSTRAPPING,
                 "waiting for the first leader of each partition",
             ),
-            false if let Some((reasons::APPLYING, message)) = self.unapplied() => {
-                NewCondition::new(conditions::PROGRESSING, true, reasons::APPLYING, message)
+            false
+                if let Some((reason @ (reasons::APPLYING | reasons::HIBERNATING), message)) =
+                    self.unapplied() =>
+            {
+                NewCondition::new(conditions::PROGRESSING, true, reason, message)
             }
             false => NewCondition::new(conditions::PROGRESSING, false, reasons::RECONCILED, ""),
         }

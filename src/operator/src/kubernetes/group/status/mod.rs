@@ -5,6 +5,7 @@ pub(crate) mod backup;
 pub(crate) mod conditions;
 pub(crate) mod fault_tolerance;
 pub(crate) mod generation;
+pub(crate) mod hibernation;
 pub(crate) mod node_sets;
 pub(crate) mod placement;
 pub(crate) mod pod_problem;
@@ -88,7 +89,8 @@ impl Report<'_> {
             .map(|(it, view)| self.partition(it, view, before.partitions.get(view.id as usize)))
             .collect();
         let versions = self.partitions.iter().flat_map(|observed| observed.versions.values());
-        let is_applied = self.was_applied() || (view.ready && self.unapplied().is_none());
+        let is_applied =
+            self.was_applied() || ((view.ready || self.is_hibernated) && self.unapplied().is_none());
         let is_adopted = spec.storage.restore_from.is_none() && self.scope.data_of != self.scope.uid;
         let mut status = PartitionGroupStatus::default();
         status.observed_generation = self.group.metadata.generation;
@@ -110,11 +112,20 @@ impl Report<'_> {
             &self.partitions,
         );
         status.configurations = before.configurations;
-        status.partitions = partitions;
-        status.sets = node_sets::status(self, self.now);
-        status.restore = view.restore.map(|it| RestoreStatus::new(it.percent, it.failure));
+        let mut conditions = if self.is_hibernated {
+            status.partitions = hibernation::stopped(before.partitions);
+            status.sets = before.sets;
+            status.version = before.version;
+            "none: the group is hibernated".clone_into(&mut status.fault_tolerance);
+            self.conditions(true, &[], &[])
+        } else {
+            status.partitions = partitions;
+            status.sets = node_sets::status(self, self.now);
+            status.restore = view.restore.map(|it| RestoreStatus::new(it.percent, it.failure));
+            self.conditions(view.ready, &problems, &status.partitions)
+        };
         status.count(spec.partitions);
-        let mut conditions = self.conditions(view.ready, &problems, &status.partitions);
+        conditions.extend(self.hibernated(view.ready));
         conditions.extend(access::etcd_exposed(spec));
         status.conditions = merge(&before.conditions, conditions, self.group.metadata.generation, self.now);
         status
@@ -137,10 +148,12 @@ impl Report<'_> {
 
     /// The problem of the pod of a replica in a set.
     fn problem_of_pod(&self, set: &NodeSet, replica: &ReplicaObjects) -> Option<String> {
-        if let Some(problem) = set.unknown_class.as_ref().filter(|_| replica.gives_up_volume) {
+        let replace = replacement::command(&self.scope, set.id, replica.ordinal, &self.partitions);
+        if let Some(problem) =
+            set.unknown_class.as_ref().filter(|_| replica.gives_up_volume && replace.is_some())
+        {
             return Some(format!("keeping {}, because {problem}", self.scope.claim(set.id, replica.ordinal)));
         }
-        let replace = replacement::command(&self.scope, set.id, replica.ordinal, &self.partitions);
         pod_problem::pod_problem(replica, replace.as_deref(), self.now)
     }
 
@@ -241,7 +254,9 @@ impl Report<'_> {
             (true, _) => PartitionPhase::Serving,
             (false, false) => PartitionPhase::Pending,
             (false, true) if is_bootstrapping => PartitionPhase::Bootstrapping,
-            (false, true) if can_elect => PartitionPhase::Electing,
+            (false, true) if can_elect || self.is_resuming() && !partition.step.is_stuck() => {
+                PartitionPhase::Electing
+            }
             (false, true) => PartitionPhase::QuorumLost,
         }
     }
@@ -299,6 +314,8 @@ impl Report<'_> {
             reasons::SNAPSHOTS_FAILED
         } else if any_bootstrapping(partitions) {
             from_backup::reason(&self.group.spec, &self.partitions).unwrap_or(reasons::BOOTSTRAPPING)
+        } else if self.is_resuming() {
+            reasons::RESUMING
         } else if is_any(PartitionPhase::Electing) {
             reasons::NO_LEADER
         } else if self.partitions.iter().any(Partition::is_moving) {

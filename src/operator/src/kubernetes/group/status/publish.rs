@@ -118,11 +118,18 @@ fn event_of(condition: Condition) -> Event {
     );
     let is_problem =
         should_be_true != (condition.status == "True") || condition.reason == reasons::EARLIER_BACKUP;
-    let is_neutral = matches!(condition.type_.as_str(), conditions::PROGRESSING | conditions::PAUSED)
-        || matches!(
-            condition.reason.as_str(),
-            reasons::APPLYING | reasons::MOVING | reasons::RESTORING | reasons::STARTING
-        );
+    let is_neutral = matches!(
+        condition.type_.as_str(),
+        conditions::PROGRESSING | conditions::PAUSED | conditions::HIBERNATED
+    ) || matches!(
+        condition.reason.as_str(),
+        reasons::APPLYING
+            | reasons::HIBERNATING
+            | reasons::RESUMING
+            | reasons::MOVING
+            | reasons::RESTORING
+            | reasons::STARTING
+    );
     Event {
         type_: if is_problem && !is_neutral { EventType::Warning } else { EventType::Normal },
         reason: condition.reason,

@@ -31,6 +31,7 @@ impl Report<'_> {
             (None, Some(pending)) if self.group.spec.paused => {
                 (reasons::NOT_APPLIED, format!("{pending}: set spec.paused to false"))
             }
+            (None, Some(pending)) if self.is_hibernated => (reasons::HIBERNATING, pending.to_owned()),
             _ if let Some(problem) = storage_class::unknown(&self.sets)
                 && spares::lack_of_room(self).is_some() =>
             {
@@ -49,6 +50,7 @@ impl Report<'_> {
                 (reasons::NO_ROOM, format!("{crowding}: {RESCHEDULE}"))
             }
             _ if let Some(problem) = self.lack_of_space() => (reasons::NO_ROOM, problem),
+            (None, Some(pending)) if self.group.spec.hibernated => (reasons::HIBERNATING, pending.to_owned()),
             (None, Some(pending)) => (reasons::APPLYING, pending.to_owned()),
         };
         Some((reason, truncated(&message)))

@@ -1,7 +1,7 @@
 //! Builds the desired Kubernetes objects of a group. Pure.
 
 mod backup;
-mod budgets;
+pub(crate) mod budgets;
 mod defaults;
 mod network;
 mod pods;
@@ -54,6 +54,8 @@ pub(crate) struct SetSize {
     pub(crate) pods: u32,
     /// The number of pods that the existing StatefulSet has.
     pub(crate) existing: u32,
+    /// Whether the pods are stopped.
+    pub(crate) is_hibernated: bool,
     /// The claim template of the existing StatefulSet, which is immutable.
     pub(crate) claim: Option<PersistentVolumeClaim>,
     /// The annotation [`super::volumes::REQUESTED`].
