@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use synod_types::MemberId;
 
+use super::member::store;
 use super::{Group, MS};
 use crate::membership::Swap;
 use crate::{Change, Options, Persist, ProtocolKind};
@@ -123,7 +124,7 @@ impl Group {
         let kept = self.draw(3) as usize;
         if let Some((_, mut persist)) = self.members[number].writes.pop_front() {
             persist.entries.truncate(kept);
-            self.members[number].store(Persist { hard_state: None, ..persist });
+            store(&mut self.members[number].disk, Persist { hard_state: None, ..persist });
         }
         self.crash(number);
     }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use synod_types::{LogIndex, MemberId, Monotonic, Term};
 
 use super::history::History;
-use super::member::Member;
+use super::member::{Member, store};
 use crate::{
     Configuration, Entry, EntryKind, Membership, Message, Options, Output, Protocol, ProtocolKind, Rejected,
     SnapshotMetadata,
@@ -41,6 +41,12 @@ enum Event {
     Access,
     Configured(usize, Configuration),
     Proposed(Configuration),
+}
+
+/// Advances the generator and returns a random number below `below`.
+pub(super) const fn draw(random: &mut u64, below: u64) -> u64 {
+    *random = random.wrapping_mul(0x5851_f42d_4c95_7f2d).wrapping_add(0x1405_7b7e_f767_814f);
+    (*random >> 33) % below
 }
 
 impl Group {
@@ -86,8 +92,7 @@ impl Group {
 
     /// A random number below `below`.
     pub(super) const fn draw(&mut self, below: u64) -> u64 {
-        self.random = self.random.wrapping_mul(0x5851_f42d_4c95_7f2d).wrapping_add(0x1405_7b7e_f767_814f);
-        (self.random >> 33) % below
+        draw(&mut self.random, below)
     }
 
     /// Starts a member, if it is stopped and has data.
@@ -210,7 +215,7 @@ impl Group {
         self.now = due;
         if let Some((_, persist)) = self.members[number].writes.pop_front_if(|(at, _)| *at <= due) {
             let token = persist.token;
-            self.members[number].store(persist);
+            store(&mut self.members[number].disk, persist);
             self.call(number, |protocol, now| protocol.persisted(now, token));
         } else {
             self.call(number, |protocol, now| protocol.tick(now));

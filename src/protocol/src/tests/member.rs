@@ -57,18 +57,6 @@ impl Member {
             || self.disk.entries.iter().rev().any(|stored| stored == entry)
     }
 
-    pub(super) fn store(&mut self, persist: Persist) {
-        if let Some(snapshot) = persist.snapshot {
-            self.disk.entries.clear();
-            self.disk.snapshot = snapshot;
-        }
-        for entry in persist.entries {
-            while self.disk.entries.pop_if(|stored| stored.index >= entry.index).is_some() {}
-            self.disk.entries.push(entry);
-        }
-        self.disk.hard_state = persist.hard_state.unwrap_or(self.disk.hard_state);
-    }
-
     /// Takes a snapshot after the last applied entry, and keeps no entry before it.
     pub(super) fn save_snapshot(&mut self) {
         let is_installing = self.writes.iter().any(|(_, persist)| persist.snapshot.is_some());
@@ -77,4 +65,17 @@ impl Member {
         self.disk.entries.retain(|entry| entry.index > self.applied.index);
         self.disk.snapshot = self.applied.clone();
     }
+}
+
+/// Completes a write.
+pub(super) fn store(disk: &mut Start, persist: Persist) {
+    if let Some(snapshot) = persist.snapshot {
+        disk.entries.clear();
+        disk.snapshot = snapshot;
+    }
+    for entry in persist.entries {
+        while disk.entries.pop_if(|stored| stored.index >= entry.index).is_some() {}
+        disk.entries.push(entry);
+    }
+    disk.hard_state = persist.hard_state.unwrap_or(disk.hard_state);
 }

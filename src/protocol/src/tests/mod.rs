@@ -5,6 +5,7 @@
 mod faults;
 mod group;
 mod history;
+pub(crate) mod lockstep;
 mod member;
 mod quorum_reads;
 mod swaps;

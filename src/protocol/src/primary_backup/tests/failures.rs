@@ -11,7 +11,7 @@ fn lost_backup_is_removed_and_returns_after_catching_up() {
     let took = group.run_until("committed without the backup", |group| group.has(1, "a"));
     assert!(took < ms(1_500), "{took:?}");
     assert_eq!(group.register.members, [id(1)]);
-    group.start(id(2), disk);
+    group.start(2, disk);
     group.run_until("the backup returns", |group| group.register.members == [id(1), id(2)]);
     assert!(group.has(2, "a"));
     assert_eq!(group.register.term, Term(2), "the primary stays the same");
@@ -36,20 +36,20 @@ fn lost_backup_is_removed_although_the_register_is_rarely_reachable() {
 fn excluded_member_reports_that_it_is_no_backup_and_has_no_primary() {
     let mut group = Group::new(&[1, 2]);
     group.run(ms(200));
-    assert!(group.get(2).log.is_in_configuration());
-    group.cuts.insert((id(2), id(1)));
+    assert!(group[2].protocol.is_in_configuration());
+    group.cuts.insert((2, 1));
     group.run_until("the exclusion", |group| group.register.members == [id(1)]);
     group.crash(1);
     group.run(ms(2_000));
-    assert!(!group.get(2).log.is_in_configuration());
-    assert_eq!(group.get(2).log.leadership().leader, None);
+    assert!(!group[2].protocol.is_in_configuration());
+    assert_eq!(group[2].protocol.leadership().leader, None);
 }
 
 #[test]
 fn backup_with_a_slow_disk_is_removed() {
     let mut group = Group::new(&[1, 2, 3]);
     group.run(ms(200));
-    group.get(3).disk_stalls = true;
+    group[3].disk_stalls = true;
     group.propose(1, "a").unwrap();
     group.run_until("committed", |group| group.has(1, "a"));
     assert_eq!(group.register.members, [id(1), id(2)]);
@@ -59,7 +59,7 @@ fn backup_with_a_slow_disk_is_removed() {
 fn primary_with_a_slow_disk_is_replaced() {
     let mut group = Group::new(&[1, 2]);
     group.run(ms(200));
-    group.get(1).disk_stalls = true;
+    group[1].disk_stalls = true;
     group.propose(1, "a").unwrap();
     group.run_until("another primary", |group| group.primary() == Some(2));
     group.run_until("committed", |group| group.has(2, "a"));
@@ -70,10 +70,10 @@ fn primary_without_backups_waits_for_its_slow_disk_in_the_same_term() {
     let mut group = Group::new(&[1]);
     group.run(ms(200));
     let term = group.register.term;
-    group.get(1).disk_stalls = true;
+    group[1].disk_stalls = true;
     group.propose(1, "a").unwrap();
     group.run(ms(5_000));
-    group.get(1).disk_stalls = false;
+    group[1].disk_stalls = false;
     group.run_until("committed", |group| group.has(1, "a"));
     assert_eq!((group.primary(), group.register.term), (Some(1), term));
 }
@@ -85,14 +85,13 @@ fn backup_replaces_a_crashed_primary_and_keeps_all_writes() {
     group.propose(1, "a").unwrap();
     group.run_until("committed", |group| group.has(1, "a"));
     let disk = group.crash(1);
-    let now = group.now;
-    group.get(2).log.suspect(now, id(1));
+    group.suspect(2, 1);
     let took = group.run_until("a new primary", |group| group.primary() == Some(2));
     assert!(took < ms(350), "{took:?}");
     assert!(group.has(2, "a"));
     group.propose(2, "b").unwrap();
     group.run_until("committed alone", |group| group.has(2, "b"));
-    group.start(id(1), disk);
+    group.start(1, disk);
     group.run_until("the old primary returns", |group| group.register.members == [id(1), id(2)]);
     assert!(group.has(1, "a") && group.has(1, "b"));
     assert_eq!(group.primary(), Some(2));
@@ -102,8 +101,8 @@ fn backup_replaces_a_crashed_primary_and_keeps_all_writes() {
 fn false_suspicion_changes_nothing() {
     let mut group = Group::new(&[1, 2]);
     group.run(ms(200));
-    let (now, before) = (group.now, group.register.clone());
-    group.get(2).log.suspect(now, id(1));
+    let before = group.register.clone();
+    group.suspect(2, 1);
     group.run(ms(2_000));
     assert_eq!(group.register, before);
 }
@@ -120,7 +119,7 @@ fn entries_that_only_the_old_primary_has_are_replaced() {
     group.run_until("a new primary", |group| group.primary() == Some(2));
     group.propose(2, "b").unwrap();
     group.cuts.clear();
-    group.start(id(1), disk);
+    group.start(1, disk);
     group.run_until("the old primary has caught up", |group| group.has(1, "b"));
     assert!(!group.has(1, "lost") && !group.has(2, "lost"));
 }
@@ -178,16 +177,16 @@ fn unreachable_register_stops_only_reconfiguration() {
 #[test]
 fn lost_appends_that_are_no_longer_in_memory_are_replaced_by_a_snapshot() {
     let mut group = Group::new(&[1, 2]);
-    group.get(1).log.core.options.appends_in_flight_max = 2;
+    group[1].protocol.core.options.appends_in_flight_max = 2;
     group.run(ms(200));
-    group.cuts.insert((id(1), id(2)));
+    group.cuts.insert((1, 2));
     for _ in 0..5 {
         group.propose(1, "a").unwrap();
         group.run(ms(5));
     }
     group.run_until("committed without the backup", |group| group.register.members == [id(1)]);
     group.run(ms(50));
-    group.get(1).save_snapshot();
+    group.save_snapshot(1);
     group.cuts.clear();
     group.run_until("the backup returns", |group| group.register.members == [id(1), id(2)]);
 }
@@ -205,11 +204,11 @@ fn member_whose_log_differs_at_the_start_of_memory_receives_a_snapshot() {
     group.run_until("a new primary", |group| group.primary() == Some(2));
     group.propose(2, "a").unwrap();
     group.run_until("committed", |group| group.has(2, "a"));
-    group.get(2).save_snapshot();
+    group.save_snapshot(2);
     group.restart(2);
     group.run_until("the primary leads again", |group| group.primary() == Some(2));
     group.cuts.clear();
-    group.start(id(1), disk);
+    group.start(1, disk);
     group.run_until("the old primary returns", |group| group.register.members == [id(1), id(2)]);
 }
 
@@ -219,7 +218,7 @@ fn lost_backup_returns_while_clients_write_continuously() {
     group.run(ms(200));
     let disk = group.crash(2);
     group.run_until("a smaller configuration", |group| group.register.members == [id(1)]);
-    group.start(id(2), disk);
+    group.start(2, disk);
     for _ in 0..2_000 {
         group.propose(1, "a").unwrap();
         group.run(ms(1));
@@ -253,8 +252,7 @@ fn stranger_cannot_stop_a_member() {
         commit: LogIndex(99),
         ..Message::default()
     };
-    let now = group.now;
-    let rejected = group.get(2).log.step(now, heartbeat);
+    let rejected = group.deliver(2, heartbeat);
     assert!(matches!(rejected, Err(Rejected::Invalid(_))), "{rejected:?}");
 }
 
@@ -277,11 +275,10 @@ fn backup_stops_if_the_primary_has_lost_committed_entries() {
         entries: vec![Entry { term: Term(term), index, kind: EntryKind::Normal, data: Bytes::new() }],
         ..Message::default()
     };
-    let now = group.now;
-    let of_stranger = group.get(2).log.step(now, append(3, 3));
+    let of_stranger = group.deliver(2, append(3, 3));
     assert!(matches!(of_stranger, Err(Rejected::Invalid(_))), "{of_stranger:?}");
-    assert_eq!(group.get(2).log.step(now, append(1, 2)), Ok(()), "a repeated append");
-    let rejected = group.get(2).log.step(now, append(1, 3));
+    assert_eq!(group.deliver(2, append(1, 2)), Ok(()), "a repeated append");
+    let rejected = group.deliver(2, append(1, 3));
     assert!(matches!(rejected, Err(Rejected::Fatal(_))), "{rejected:?}");
 }
 
@@ -307,16 +304,20 @@ fn backup_with_a_hung_disk_does_not_take_over_from_a_primary_that_restarts() {
     for has_unwritten_entry in [false, true] {
         let mut group = Group::new(&[1, 2]);
         group.run(ms(200));
-        let durable = group.get(2).log.status().last_index;
-        group.get(2).disk_stalls = true;
+        let durable = group[2].protocol.status().last_index;
+        group[2].disk_stalls = true;
         if has_unwritten_entry {
             group.propose(1, "not acknowledged").unwrap();
         }
         let disk = group.crash(1);
         group.run(ms(3_000));
         assert_eq!(group.register.primary, id(1));
-        assert_eq!(group.get(2).log.status().last_index, durable, "the register would wait for a longer log");
-        group.start(id(1), disk);
+        assert_eq!(
+            group[2].protocol.status().last_index,
+            durable,
+            "the register would wait for a longer log"
+        );
+        group.start(1, disk);
         group.run_until("the primary leads again", |group| group.primary() == Some(1));
     }
 }
@@ -331,11 +332,11 @@ fn only_a_primary_that_has_not_restarted_proposes_to_continue_without_its_backup
         if restarts {
             group.restart(1);
             let (now, register) = (group.now, group.register.clone());
-            group.get(1).log.configured(now, &register);
+            group[1].protocol.configured(now, &register);
         } else {
-            group.get(1).log.stop_leading();
+            group[1].protocol.stop_leading();
         }
         group.run(ms(5_000));
-        assert_eq!(group.get(1).log.proposal().unwrap().members, members);
+        assert_eq!(group[1].protocol.proposal().unwrap().members, members);
     }
 }

@@ -9,8 +9,8 @@ fn configuration(epoch: u64, term: u64, members: &[u64]) -> Configuration {
 
 fn report(group: &mut Group, member: u64, configuration: &Configuration) {
     let now = group.now;
-    group.get(member).log.configured(now, configuration);
-    group.settle(id(member));
+    group[member].protocol.configured(now, configuration);
+    group.settle(member);
 }
 
 #[test]
@@ -18,13 +18,13 @@ fn reported_fence_survives_a_restart_and_stops_a_late_failover() {
     let mut group = Group::new(&[1, 2]);
     group.run(ms(200));
     group.register = configuration(2, 4, &[]);
-    group.get(2).disk_stalls = true;
+    group[2].disk_stalls = true;
     group.run(ms(50));
     assert_eq!(group.propose(1, "a"), Err(Rejected::NotLeader));
-    assert_eq!(group.get(2).log.status().configuration, None, "the fence is not on disk");
-    group.get(2).disk_stalls = false;
+    assert_eq!(group[2].protocol.status().configuration, None, "the fence is not on disk");
+    group[2].disk_stalls = false;
     group.run(ms(50));
-    assert_eq!(group.get(2).log.status().configuration, Some(configuration(2, 4, &[])));
+    assert_eq!(group[2].protocol.status().configuration, Some(configuration(2, 4, &[])));
 
     group.register_is_reachable = false;
     group.restart(2);
@@ -60,7 +60,7 @@ fn member_whose_removal_was_in_the_log_leaves_a_rebuilt_configuration() {
     let mut group = Group::new(&[1, 2]);
     group.register = configuration(1, 2, &[2]);
     group.run(ms(200));
-    group.get(2).disk_stalls = true;
+    group[2].disk_stalls = true;
     group.change(2, &Change::Remove(id(1)));
     group.run(ms(50));
     group.restart(2);

@@ -27,19 +27,18 @@ fn run(seed: u64) -> u64 {
             0 if stopped.is_none() => stopped = Some((member, group.crash(member))),
             1 | 2 => {
                 if let Some((member, disk)) = stopped.take() {
-                    group.start(id(member), disk);
+                    group.start(member, disk);
                 }
             }
             3 if stopped.is_none() => group.restart(member),
             4 => group.isolate(member),
             5 | 6 => group.cuts.clear(),
             7 => group.register_is_reachable = !group.register_is_reachable,
-            8 if stopped.is_none() => group.get(member).disk_stalls = true,
+            8 if stopped.is_none() => group[member].disk_stalls = true,
             9 => group.members.values_mut().for_each(|member| member.disk_stalls = false),
-            10 if group.members.contains_key(&id(member)) => {
-                let now = group.now;
-                let suspected = id(1 + group.draw(members));
-                group.get(member).log.suspect(now, suspected);
+            10 if group.members.contains_key(&member) => {
+                let suspected = 1 + group.draw(members);
+                group.suspect(member, suspected);
             }
             _ => {}
         }
@@ -56,12 +55,12 @@ fn run(seed: u64) -> u64 {
     group.run_until("the last write on all members", |group| {
         all.iter().all(|member| group.has(*member, "last"))
     });
-    group.get(primary).applied.len() as u64
+    group[primary].applied.len() as u64
 }
 
 fn heal(group: &mut Group, stopped: Option<(u64, Start)>) {
     if let Some((member, disk)) = stopped {
-        group.start(id(member), disk);
+        group.start(member, disk);
     }
     group.cuts.clear();
     group.loss = [0; 3];

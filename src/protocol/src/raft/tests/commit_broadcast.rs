@@ -10,8 +10,7 @@ fn appends(group: &Group, member: u64) -> usize {
 }
 
 fn received(group: &Group, member: u64, kind: MessageType) -> usize {
-    let (to, kind) = (format!(" {} ", id(member)), format!("kind: {},", kind as i32));
-    group.trace.iter().filter(|line| line.contains(&to) && line.contains(&kind)).count()
+    group.trace.iter().filter(|(_, message)| message.to == id(member) && message.kind == kind as u32).count()
 }
 
 #[test]
@@ -36,13 +35,13 @@ fn follower_responds_to_a_broadcast_only_if_its_acknowledgment_is_missing() {
         group.run_until("10 ms after a tick", |group| group.now.as_nanos() / 1_000_000 % 50 == 10);
         group.trace.clear();
         let follower = leader % 3 + 1;
-        group.cuts.extend(is_lost.then_some((id(follower), id(leader))));
+        group.cuts.extend(is_lost.then_some((follower, leader)));
         let index = group.propose(leader, "a").unwrap();
         group.run_until("committed on the leader", |group| group.has(leader, "a"));
         group.cuts.clear();
         group.run(ms(10));
         assert!((1..=3).all(|member| group.has(member, "a")));
-        assert!(group.get(leader).raft.status().progress.iter().all(|it| it.matched == index));
+        assert!(group[leader].protocol.status().progress.iter().all(|it| it.matched == index));
         assert_eq!(appends(&group, follower), 2);
         assert_eq!(received(&group, leader, MessageType::MsgAppendResponse), 2, "lost: {is_lost}");
     }
@@ -74,12 +73,10 @@ fn restarted_follower_knows_how_far_it_lags_as_soon_as_it_knows_the_leader() {
         group.propose(leader, "a").unwrap();
         group.run(ms(10));
     }
-    let commit = group.get(leader).raft.commit();
-    group.start(id(follower), disk);
-    group.run_until("the follower knows the leader", |group| {
-        group.members[&id(follower)].raft.leader().is_some()
-    });
-    let raft = &group.get(follower).raft;
+    let commit = group[leader].protocol.commit();
+    group.start(follower, disk);
+    group.run_until("the follower knows the leader", |group| group[follower].protocol.leader().is_some());
+    let raft = &group[follower].protocol;
     assert!(raft.commit() < commit, "the follower lacks entries");
     assert_eq!(raft.known_commit(), commit);
 }

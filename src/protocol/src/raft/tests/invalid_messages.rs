@@ -176,19 +176,18 @@ fn messages_from_non_members_are_ignored_while_there_is_a_leader() {
     let mut group = Group::new(&[1, 2, 3]);
     let leader = group.elect();
     group.run(ms(200));
-    let before = group.get(leader).raft.leadership();
+    let before = group[leader].protocol.leadership();
     let mut random = Random(2);
     for round in 0..300 {
         for member in 1..=3 {
-            let now = group.now;
-            let status = group.get(member).raft.status();
+            let status = group[member].protocol.status();
             let (last, term) = (status.last_index.get(), status.leadership.term.get());
             for _ in 0..50 {
                 let message = random.message(&[4, 9, u64::MAX], id(member), last, term);
-                let stepped = group.get(member).raft.step(now, message.clone());
+                let stepped = group.deliver(member, message.clone());
                 assert!(!matches!(stepped, Err(Rejected::Fatal(_))), "{message:?}");
             }
-            group.settle(id(member));
+            group.settle(member);
         }
         if round == 150 {
             group.propose(leader, "a").unwrap();
@@ -196,8 +195,8 @@ fn messages_from_non_members_are_ignored_while_there_is_a_leader() {
         group.run(ms(1));
     }
     assert!((1..=3).all(|member| group.has(member, "a")));
-    assert!((1..=3).all(|member| group.members[&id(member)].applied.len() == 1));
-    assert_eq!(group.get(leader).raft.leadership(), before);
+    assert!((1..=3).all(|member| group[member].applied.len() == 1));
+    assert_eq!(group[leader].protocol.leadership(), before);
 }
 
 /// A member that was disconnected during a membership change follows a leader that is unknown to it.
@@ -208,27 +207,24 @@ fn lagging_member_follows_an_unknown_leader() {
     group.run(ms(100));
     let lagging = leader % 3 + 1;
     group.isolate(lagging);
-    group.start(id(4), Start::default());
-    group.cuts.insert((id(4), id(lagging)));
-    group.cuts.insert((id(lagging), id(4)));
+    group.start(4, Start::default());
+    group.cuts.insert((4, lagging));
+    group.cuts.insert((lagging, 4));
     group.change(leader, &Change::AddLearner { member: id(4), context: Bytes::from_static(b"four") });
-    group.run_until("a learner", |group| group.members[&id(4)].membership.learners.contains(&id(4)));
+    group.run_until("a learner", |group| group[4].membership.learners.contains(&id(4)));
     group.run(ms(100));
     group.change(leader, &Change::Promote(id(4)));
-    group.run_until("a voter", |group| group.members[&id(4)].membership.voters.contains(&id(4)));
+    group.run_until("a voter", |group| group[4].membership.voters.contains(&id(4)));
     group.run(ms(100));
-    group.get(leader).raft.transfer(id(4)).unwrap();
-    group.settle(id(leader));
+    group[leader].protocol.transfer(id(4)).unwrap();
+    group.settle(leader);
     group.run_until("it is the leader", |group| group.leader() == Some(4));
-    assert!(!group.get(lagging).membership.all().contains(&id(4)));
+    assert!(!group[lagging].membership.all().contains(&id(4)));
 
     group.cuts.clear();
-    group.run_until("it knows the leader", |group| {
-        group.members[&id(lagging)].raft.leadership().leader == Some(id(4))
-    });
-    group.run_until("it knows the members", |group| {
-        group.members[&id(lagging)].membership.all().contains(&id(4))
-    });
+    group
+        .run_until("it knows the leader", |group| group[lagging].protocol.leadership().leader == Some(id(4)));
+    group.run_until("it knows the members", |group| group[lagging].membership.all().contains(&id(4)));
 }
 
 #[test]

@@ -14,7 +14,7 @@ impl Group {
         let leaders: Vec<_> = self
             .members
             .values()
-            .map(|member| &member.raft)
+            .map(|member| &member.protocol)
             .filter(|raft| raft.is_settled_leader())
             .collect();
         for leader in leaders.iter().filter(|leader| leader.lease.is_valid(self.now)) {
@@ -36,14 +36,12 @@ impl Group {
 fn fail_over(group: &mut Group, leader: u64, heartbeats: [u64; 2], wait: Duration) {
     let followers: Vec<_> = (1..=3).filter(|member| *member != leader).collect();
     for (follower, heartbeat) in followers.iter().zip(heartbeats) {
-        let disk = group.crash(*follower);
-        group.start_with(options(heartbeat), id(*follower), disk);
+        group.restart_with(*follower, options(heartbeat));
     }
     group.run_with_exclusive_leases(wait);
     group.isolate(leader);
-    let now = group.now;
     for follower in &followers {
-        group.get(*follower).raft.suspect(now, id(leader));
+        group.suspect(*follower, leader);
     }
     group.run_with_exclusive_leases(ms(400));
     group.cuts.clear();
@@ -57,8 +55,7 @@ fn lease_excludes_a_later_leader_with_any_mix_of_heartbeats() {
             for wait in [5, 60, 300] {
                 let mut group = Group::new(&[1, 2, 3]);
                 for member in 1..=3 {
-                    let disk = group.crash(member);
-                    group.start_with(options(own), id(member), disk);
+                    group.restart_with(member, options(own));
                 }
                 let leader = group.elect();
                 group.run_with_exclusive_leases(ms(600));
@@ -76,23 +73,20 @@ fn group_keeps_a_leader_while_heartbeats_change() {
     for (before, after) in [(50, 5_000), (5_000, 50), (10, 500), (500, 10)] {
         let mut group = Group::new(&[1, 2, 3]);
         for member in 1..=3 {
-            let disk = group.crash(member);
-            group.start_with(options(before), id(member), disk);
+            group.restart_with(member, options(before));
         }
         let leader = group.elect();
         group.run(ms(6_000));
         for member in (1..=3).filter(|member| *member != leader).chain([leader]) {
-            let disk = group.crash(member);
-            group.start_with(options(after), id(member), disk);
-            let now = group.now;
+            group.restart_with(member, options(after));
             for other in (1..=3).filter(|other| *other != member) {
-                group.get(other).raft.suspect(now, id(member));
+                group.suspect(other, member);
             }
             let (mut without, mut terms) = (ms(0), BTreeSet::new());
             for _ in 0..12_000 {
                 group.run(ms(1));
                 match group.leader() {
-                    Some(leader) => _ = terms.insert(group.get(leader).raft.term()),
+                    Some(leader) => _ = terms.insert(group[leader].protocol.term()),
                     None => without += ms(1),
                 }
             }

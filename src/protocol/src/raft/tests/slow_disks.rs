@@ -6,12 +6,12 @@ const SYNCS_MS: [u64; 4] = [100, 400, 900, 1_500];
 
 /// Checks that the first campaign wins: it takes the writes of two votes and of one entry.
 fn assert_elected_at_once(group: &mut Group, old: u64) {
-    let term = group.members.values().map(|member| member.raft.term()).max().unwrap();
+    let term = group.members.values().map(|member| member.protocol.term()).max().unwrap();
     let what = format!("an election with writes of {:?}", group.sync);
     let took = group.run_until(&what, |group| group.leader().is_some_and(|leader| leader != old));
     assert!(took < group.sync * 3 + ms(500), "{what} took {took:?}");
     let leader = group.elect();
-    assert_eq!(group.get(leader).raft.term(), term.next(), "{what}");
+    assert_eq!(group[leader].protocol.term(), term.next(), "{what}");
 }
 
 #[test]
@@ -22,9 +22,7 @@ fn first_campaign_after_a_leader_crash_wins() {
         group.run(ms(100));
         group.sync = ms(sync);
         group.crash(old);
-        for member in group.members.values_mut() {
-            member.raft.suspect(group.now, id(old));
-        }
+        group.all_suspect(old);
         assert_elected_at_once(&mut group, old);
     }
 }
@@ -36,7 +34,7 @@ fn target_of_a_leadership_transfer_wins() {
         let old = group.elect();
         group.run(ms(100));
         group.sync = ms(sync);
-        group.get(old).raft.transfer(id(old % 3 + 1)).unwrap();
+        group[old].protocol.transfer(id(old % 3 + 1)).unwrap();
         assert_elected_at_once(&mut group, old);
     }
 }
@@ -48,20 +46,18 @@ fn first_campaign_wins_although_a_needed_voter_is_much_slower_than_the_candidate
             let mut group = Group::new(voters);
             let old = group.elect();
             group.run(ms(100));
-            let term = group.get(old).raft.term();
+            let term = group[old].protocol.term();
             group.crash(old);
             while group.members.len() > voters.len() / 2 + 1 {
                 group.members.pop_last();
             }
             group.members.values_mut().last().unwrap().disk_lag = lag;
-            for member in group.members.values_mut() {
-                member.raft.suspect(group.now, id(old));
-            }
+            group.all_suspect(old);
             let what = format!("an election of {voters:?} with a lag of {lag:?}");
-            let leader = |group: &Group| group.members.values().find_map(|member| member.raft.leader());
+            let leader = |group: &Group| group.members.values().find_map(|member| member.protocol.leader());
             let took = group.run_until(&what, |group| leader(group).is_some());
             assert!(took < lag + ms(300), "{what} took {took:?}");
-            assert_eq!(group.get(leader(&group).unwrap().get()).raft.term(), term.next(), "{what}");
+            assert_eq!(group[leader(&group).unwrap().get()].protocol.term(), term.next(), "{what}");
         }
     }
 }
@@ -70,14 +66,13 @@ fn first_campaign_wins_although_a_needed_voter_is_much_slower_than_the_candidate
 fn former_leader_does_not_lead_its_term_again_after_a_late_vote() {
     let mut group = Group::new(&[1, 2, 3]);
     let old = group.elect();
-    let term = group.get(old).raft.term();
+    let term = group[old].protocol.term();
     group.isolate(old);
-    group.run_until("the poll", |group| group.members[&id(old)].raft.leadership().role == Role::Candidate);
+    group.run_until("the poll", |group| group[old].protocol.leadership().role == Role::Candidate);
     for voter in (1..=3).filter(|voter| *voter != old) {
         let kind = MessageType::MsgRequestVoteResponse as u32;
         let vote = Message { kind, from: id(voter), to: id(old), term, ..Message::default() };
-        let now = group.now;
-        group.get(old).raft.step(now, vote).unwrap();
+        group.deliver(old, vote).unwrap();
     }
-    assert_eq!(group.get(old).raft.leadership().role, Role::Candidate);
+    assert_eq!(group[old].protocol.leadership().role, Role::Candidate);
 }
