@@ -6,7 +6,9 @@
 //!
 //! - A member that is writing does not answer polls, nor poll again. So a poll fails while a needed vote is on its way to a disk.
 //! - A candidate that has begun to poll again still counts the votes of its term.
-//! - A member that has voted ends its early campaigns, and polls only after an election timeout.
+//! - A member that has voted for another one ends its early campaigns, and polls only after an election timeout.
+//!
+//! Of the candidates of a term, only the one with the lowest ID continues its early campaigns. So it soon ends a split vote.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -39,7 +41,7 @@ impl Election {
         self.deferred.insert(message.from, (until, message));
     }
 
-    /// Ends the early campaigns, because a leader is known or this member has voted.
+    /// Ends the early campaigns, because a leader is known, or another candidate goes first.
     pub(super) fn clear(&mut self) {
         self.campaign_at = None;
     }
@@ -73,10 +75,18 @@ impl Raft {
         match self.node.raft.state {
             StateRole::Candidate if self.election.candidacy.is_none() => {
                 self.election.candidacy = Some(Candidacy { term, voters: [self.id()].into() });
-                self.election.clear();
             }
             StateRole::Candidate | StateRole::PreCandidate => {}
             StateRole::Follower | StateRole::Leader => self.election.candidacy = None,
+        }
+    }
+
+    /// Ends the early campaigns if a member that asks for votes in this term has this member's vote, or is a rival with a lower ID.
+    pub(super) fn yield_to(&mut self, candidate: MemberId) {
+        if self.node.raft.vote == candidate.get()
+            || self.election.candidacy.is_some() && candidate < self.id()
+        {
+            self.election.clear();
         }
     }
 
@@ -118,7 +128,7 @@ impl Raft {
         self.election.campaign_at = Some(unblocked_at + wait);
     }
 
-    /// Campaigns if a campaign is due. If no election has begun by the time that every voter had its turn, it
+    /// Campaigns if a campaign is due. If no leader is elected by the time that every voter had its turn, it
     /// campaigns again.
     pub(super) fn campaign_if_due(&mut self) {
         if self.election.campaign_at.is_none_or(|at| self.now < at) {

@@ -239,8 +239,8 @@ impl Raft {
         if heartbeat && self.term() == term && self.leader() == Some(from) {
             self.promise.renew(from, self.now + self.options.lease);
         }
-        if kind == MessageType::MsgRequestVote && self.term() == term && self.node.raft.vote == from.get() {
-            self.election.clear();
+        if kind == MessageType::MsgRequestVote && self.term() == term {
+            self.yield_to(from);
         }
         self.after_call();
         Ok(())

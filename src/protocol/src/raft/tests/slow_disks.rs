@@ -63,6 +63,37 @@ fn first_campaign_wins_although_a_needed_voter_is_much_slower_than_the_candidate
 }
 
 #[test]
+fn bug_split_vote_ends_before_an_election_timeout() {
+    for (voters, running) in [(&[1, 2, 3][..], 2), (&[1, 2, 3, 4, 5], 3), (&[1, 2, 3, 4, 5], 4)] {
+        for sync in [1, 100, 400].map(ms) {
+            let mut group = Group::new(voters);
+            let old = group.elect();
+            group.run(ms(100));
+            group.sync = sync;
+            group.crash(old);
+            while group.members.len() > running {
+                group.members.pop_last();
+            }
+            group.all_suspect(old);
+            // As on a busy host, the polls of all members arrive together.
+            let arrival = group.now + ms(600);
+            while group.now < arrival {
+                group.wire.iter_mut().for_each(|(at, _)| *at = arrival);
+                group.run(ms(1));
+            }
+            group.run(ms(5));
+            let has_voted_for_itself = |it: &Raft| it.node.raft.vote == it.id().get();
+            assert!(group.members.values().all(|member| has_voted_for_itself(&member.protocol)));
+            let took = group.run_until("a leader", |group| group.leader().is_some());
+            assert!(
+                took < sync * 4 + ms(400),
+                "{running} of {voters:?} with writes of {sync:?} took {took:?}"
+            );
+        }
+    }
+}
+
+#[test]
 fn former_leader_does_not_lead_its_term_again_after_a_late_vote() {
     let mut group = Group::new(&[1, 2, 3]);
     let old = group.elect();
