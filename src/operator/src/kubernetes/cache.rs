@@ -87,9 +87,10 @@ impl Cache {
         let queue = primitives.clone();
         let primitive_store = watches.custom_resources(&unreadable, move |event, store| {
             for_each_changed(event, store, |primitive| queue.push(ObjectRef::from_obj(primitive)));
-            // An edit can overrule an object that was equal. A new object can retain the data of another one.
-            if let Event::Apply(edited) = event
-                && edited.metadata.generation > edited.observed_generation()
+            // An edit can overrule an object that was equal. An object that comes or goes can retain the data of another one.
+            if let Event::Apply(edited) | Event::Delete(edited) = event
+                && (matches!(event, Event::Delete(_))
+                    || edited.metadata.generation > edited.observed_generation())
             {
                 let twins = store.state_filter(|other| declares_too(other, edited));
                 twins.iter().for_each(|twin| queue.push(ObjectRef::from_obj(&**twin)));

@@ -166,6 +166,7 @@ where
     let events =
         kube::runtime::watcher(api(confirming(client.clone(), subject.clone(), freshness.clone())), config);
     let freshness = freshness.clone();
+    let mut has_objects = true;
     let events = with_backoff(events.boxed()).flat_map(move |event| {
         let is_waived = selection.is_optional && event.as_ref().is_err_and(is_forbidden);
         freshness.update(&subject, |health| match &event {
@@ -174,7 +175,9 @@ where
             Ok(_) => {}
             Err(error) => health.fail(error),
         });
-        let is_empty = is_waived && matches!(event, Err(watcher::Error::InitialListFailed(_)));
+        // Each complete list queues all groups, so a list that stays forbidden completes only once.
+        let is_empty = is_waived && has_objects && matches!(event, Err(watcher::Error::InitialListFailed(_)));
+        has_objects = !is_empty && (has_objects || matches!(event, Ok(Event::InitDone)));
         stream::iter([event].into_iter().chain(is_empty.then_some(Ok(Event::InitDone))))
     });
     events.boxed()

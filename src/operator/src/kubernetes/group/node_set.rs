@@ -208,13 +208,11 @@ pub(crate) fn has_same_spec(a: &StatefulSet, b: &StatefulSet) -> bool {
 /// Annotation of the StatefulSet of a hibernated group: the number of pods that its members need when they start again.
 pub(crate) const HIBERNATED_PODS: &str = "synod.dev/hibernated-pods";
 
-/// The number of pods that a StatefulSet has, unless it is hibernated.
+/// The number of pods that a StatefulSet has, or has again after its hibernation.
 pub(crate) fn replica_count(set: &StatefulSet) -> u32 {
     let hibernated = set.annotations().get(HIBERNATED_PODS).and_then(|pods| pods.parse().ok());
-    hibernated
-        .filter(|pods| *pods <= PODS_MAX)
-        .or_else(|| u32::try_from(set.spec.replicas?).ok())
-        .unwrap_or(0)
+    let current = set.spec.replicas.and_then(|pods| u32::try_from(pods).ok());
+    hibernated.filter(|pods| *pods <= PODS_MAX).max(current).unwrap_or(0)
 }
 
 /// The set and the ordinal of a pod or a node.

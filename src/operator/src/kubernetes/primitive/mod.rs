@@ -107,8 +107,9 @@ pub(super) async fn reconcile(
     {
         return set_finalizer(&context, &primitive, is_needed).await;
     }
-    // Nothing tells an object that the other one is gone.
-    let is_settled = created.is_ok() && retention.is_none() || !primitive.validate().is_empty();
+    // A retention without its object ends with time alone.
+    let is_settled =
+        created.is_ok() && (retention.is_none() || retainer.is_some()) || !primitive.validate().is_empty();
     let partitions = created.as_ref().cloned().unwrap_or_default();
     let conditions = standing::conditions(created.err()).into_iter().chain(retention).collect();
     let before = primitive.status.as_ref().map_or(&[][..], |status| &status.conditions);

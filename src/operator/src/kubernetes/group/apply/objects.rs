@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use kube::runtime::reflector::ObjectRef;
@@ -12,9 +13,10 @@ use super::destroy::Destroyer;
 use super::{metadata, retention, volumes};
 use crate::kubernetes::apply::{ApplyError, Writer};
 use crate::kubernetes::cache::Cache;
-use crate::kubernetes::group::node_set::{NodeSet, has_same_spec, replica_count};
+use crate::kubernetes::group::node_set::{HIBERNATED_PODS, NodeSet, has_same_spec, replica_count};
 use crate::kubernetes::group::observe::kept_volumes;
 use crate::kubernetes::group::obstacle::ObstacleKind;
+use crate::kubernetes::group::plan::hibernation::{self, Scaling};
 use crate::kubernetes::group::plan::{drains, retries};
 use crate::kubernetes::group::state::GroupState;
 use crate::kubernetes::group::{Context, GroupError};
@@ -104,7 +106,13 @@ impl Writes<'_> {
             build::share(&mut desired, scope, &group.spec, &shared);
         }
         build::exempt(&mut desired.budgets, &scope.name, &drains::exempt_pods(state, Timestamp::now()));
-        let startable = state.sets.iter().filter(|set| self.is_startable(set));
+        if state.is_hibernated && hibernation::has_begun(group, &state.sets) {
+            desired.budgets.iter_mut().for_each(build::budgets::open);
+        }
+        let startable = state
+            .sets
+            .iter()
+            .filter(|set| self.is_startable(set) && hibernation::scaling(state, set).is_none());
         let startable: BTreeSet<_> = startable.map(|set| scope.set(set.id)).collect();
         desired.sets.retain(|set| startable.contains(&set.name_any()));
         let mut writer = context.writer(scope, group, is_dry_run);
@@ -116,6 +124,7 @@ impl Writes<'_> {
             }
             error => error,
         })?;
+        stop_or_resume(&mut writer, state).await?;
         metadata::apply(&mut writer, cache, state).await?;
         if group.spec.disruption_budgets == Some(false) {
             for set in &state.sets {
@@ -150,7 +159,7 @@ impl Writes<'_> {
         let Some(stateful_set) = set.stateful_set.as_deref() else { return false };
         let adopted_from = group.status.as_ref().and_then(|status| status.adopted_from.as_ref());
         let recorded = group.spec.storage.restore_from.as_ref().or(adopted_from).unwrap_or(&scope.uid);
-        !self.state.is_hibernated
+        hibernation::scaling(self.state, set).is_none()
             && !volumes::has_current_template(stateful_set, &group.spec)
             && set.replicas.iter().any(|replica| replica.desired)
             && !set.shrinks_first(group.spec.replicas)
@@ -166,7 +175,7 @@ impl Writes<'_> {
         let pods = if self.needs_new_set(set) {
             // The next StatefulSet creates the claims of further pods.
             existing
-        } else if can_shrink && !self.state.is_hibernated {
+        } else if can_shrink {
             set.pods
         } else {
             set.pods.max(existing)
@@ -176,15 +185,28 @@ impl Writes<'_> {
             || Some(volumes::request(&self.state.group.spec)),
             |it| it.annotations().get(volumes::REQUESTED).cloned(),
         );
-        SetSize {
-            id: set.id,
-            pods,
-            existing,
-            is_hibernated: self.state.is_hibernated,
-            claim: template.cloned(),
-            requested,
-        }
+        SetSize { id: set.id, pods, existing, claim: template.cloned(), requested }
     }
+}
+
+/// A merge patch changes no template, and also removes a record that another field manager has restored.
+async fn stop_or_resume(writer: &mut Writer<'_>, state: &GroupState<'_>) -> Result<(), ApplyError> {
+    for set in &state.sets {
+        let Some(stateful_set) = set.stateful_set.as_deref() else { continue };
+        let (recorded, replicas) = match hibernation::scaling(state, set) {
+            Some(Scaling::Stop(pods)) => (Some(pods.to_string()), 0),
+            Some(Scaling::Resume(pods)) => (None, pods),
+            Some(Scaling::Keep) | None => continue,
+        };
+        let metadata = json!({"annotations": {HIBERNATED_PODS: recorded}, "resourceVersion": stateful_set.resource_version()});
+        metadata::merge(
+            writer,
+            stateful_set,
+            Some(json!({"metadata": metadata, "spec": {"replicas": replicas}})),
+        )
+        .await?;
+    }
+    Ok(())
 }
 
 /// Applies all objects that differ from the desired state, dependencies first.
@@ -204,14 +226,7 @@ async fn apply_all(
         writer.apply(&cache.services, service).await?;
     }
     for budget in budgets {
-        // Earlier releases have this field, which excludes `minAvailable`. An apply would not remove it if another manager shares it.
-        let live = cache.budgets.get(&ObjectRef::new(&budget.name_any()).within(&writer.namespace));
-        if let Some(live) = live
-            .filter(|it| writer.is_owned(&**it) && it.spec.iter().any(|spec| spec.max_unavailable.is_some()))
-        {
-            metadata::merge(writer, &*live, Some(json!({"spec": {"maxUnavailable": null}}))).await?;
-        }
-        writer.apply(&cache.budgets, budget).await.map_err(|error| match &error {
+        apply_budget(writer, cache, budget).await.map_err(|error| match &error {
             ApplyError::WriteFailed { source: kube::Error::Api(status), .. }
                 if matches!(status.code, 400 | 403 | 422) =>
             {
@@ -227,4 +242,24 @@ async fn apply_all(
         writer.apply(&cache.sets, set).await?;
     }
     Ok(())
+}
+
+/// Earlier releases wrote `maxUnavailable`, which excludes `minAvailable`. An apply removes it, unless another field manager shares it.
+async fn apply_budget(
+    writer: &mut Writer<'_>,
+    cache: &Cache,
+    budget: PodDisruptionBudget,
+) -> Result<(), ApplyError> {
+    let live = cache.budgets.get(&ObjectRef::new(&budget.name_any()).within(&writer.namespace));
+    let earlier = live.filter(|it| it.spec.iter().any(|spec| spec.max_unavailable.is_some()));
+    match (writer.apply(&cache.budgets, budget.clone()).await, earlier) {
+        (Err(ApplyError::WriteFailed { source: kube::Error::Api(status), .. }), Some(earlier))
+            if status.code == 422 =>
+        {
+            // With `minAvailable` in this patch, an earlier operator could not remove that field after a rollback.
+            metadata::merge(writer, &*earlier, Some(json!({"spec": {"maxUnavailable": null}}))).await?;
+            writer.apply(&cache.budgets, budget).await
+        }
+        (applied, _) => applied,
+    }
 }

@@ -53,6 +53,7 @@ struct ObjectEvent {
     uid: Option<String>,
     reason: String,
     message: String,
+    first_at: Option<Timestamp>,
     at: Option<Timestamp>,
     is_warning: bool,
 }
@@ -117,6 +118,11 @@ async fn list(client: &Client, namespace: &str, kind: &str) -> HashMap<String, V
         count += events.items.len();
         for event in events.items {
             let object_event = ObjectEvent {
+                first_at: event
+                    .first_timestamp
+                    .as_ref()
+                    .map(|it| it.0)
+                    .or(event.event_time.as_ref().map(|it| it.0)),
                 at: time(&event),
                 is_warning: event.type_.as_deref() == Some("Warning"),
                 uid: event.involved_object.uid,
@@ -164,7 +170,8 @@ pub(crate) async fn add_warnings(
                         replica.claim.as_ref().and_then(|it| it.spec.as_ref()?.volume_name.as_deref());
                     newest(events.filter(|event| event.reason != "FailedScheduling")).map(|event| {
                         let message = format!("pod {name}: {}", event.message);
-                        Warning { at: event.at, ..Warning::of_kubelet(&event.reason, message, volume) }
+                        let period = event.first_at.zip(event.at).map(|(first, last)| first..=last);
+                        Warning { period, ..Warning::of_kubelet(&event.reason, message, volume) }
                     })
                 }
                 _ => None,
@@ -176,11 +183,13 @@ pub(crate) async fn add_warnings(
 /// Whether a pod has a Kubernetes node but no containers, and its status has no cause.
 fn waits_for_kubelet(pod: &Pod, now: Timestamp) -> bool {
     let Some(status) = &pod.status else { return false };
-    let mut states =
-        status.container_statuses.iter().flatten().filter_map(|it| it.state.as_ref()?.waiting.as_ref());
+    let containers =
+        [&status.init_container_statuses, &status.container_statuses].into_iter().flatten().flatten();
+    let reasons =
+        Vec::from_iter(containers.filter_map(|it| it.state.as_ref()?.waiting.as_ref()?.reason.as_deref()));
     // A pod that has run keeps its phase when its node returns without the containers.
-    let is_created = status.phase.as_deref() == Some("Pending")
-        || states.any(|it| it.reason.as_deref() == Some("ContainerCreating"));
+    let is_created = (status.phase.as_deref() == Some("Pending") || reasons.contains(&"ContainerCreating"))
+        && reasons.iter().all(|reason| ["ContainerCreating", "PodInitializing"].contains(reason));
     is_created
         && pod.spec.node_name.is_some()
         && pod.metadata.deletion_timestamp.is_none()

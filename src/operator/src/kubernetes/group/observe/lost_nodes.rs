@@ -4,6 +4,7 @@
 //! belongs to a zone is never lost, because a new node can attach it.
 
 use std::fmt::{self, Debug};
+use std::ops::RangeInclusive;
 
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
@@ -21,6 +22,9 @@ const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 
 /// How long the kubelet of a new node must miss a volume. A node can register before its disks are mounted.
 const MOUNT_TIME: SignedDuration = SignedDuration::from_mins(1);
+
+/// How soon after its registration a node must have missed a volume. Later, it might have had the volume, and lack it only after a reboot.
+const FIRST_ATTEMPT: SignedDuration = SignedDuration::from_mins(10);
 
 /// The Kubernetes node with which a local volume is gone.
 #[derive(Clone, Debug)]
@@ -47,7 +51,7 @@ pub(crate) async fn find(context: &Context, sets: &mut [NodeSet]) {
         let Some(claim) = replica.claim_in("Bound") else { continue };
         let found = match replica.warning.as_ref().filter(|it| it.cause == Cause::VolumeMissing) {
             _ if replica.unschedulable.is_some() => deleted_node(context, claim).await,
-            Some(Warning { at: Some(missed_at), .. }) => rebuilt_node(context, claim, *missed_at).await,
+            Some(Warning { period: Some(missed), .. }) => rebuilt_node(context, claim, missed).await,
             _ => continue,
         };
         replica.lost_node = found.unwrap_or_else(|error| {
@@ -57,20 +61,22 @@ pub(crate) async fn find(context: &Context, sets: &mut [NodeSet]) {
     }
 }
 
-/// The only node of a volume, if it is newer than the volume and has not found it.
+/// The only node of a volume, if it is newer than the volume and has never found it.
 async fn rebuilt_node(
     context: &Context,
     claim: &PersistentVolumeClaim,
-    missed_at: Timestamp,
+    missed: &RangeInclusive<Timestamp>,
 ) -> Result<Option<LostNode>, kube::Error> {
     let Some(volume) = volume_of(context, claim).await? else { return Ok(None) };
     let Some((label, name)) = only_node(&volume, claim.annotations().get(SELECTED_NODE)) else {
         return Ok(None);
     };
     let created = node(context, label, name).await?.and_then(|node| node.creation_timestamp);
-    let is_rebuilt = created
-        .zip(volume.creation_timestamp())
-        .is_some_and(|(node, volume)| node > volume && missed_at.duration_since(node.0) >= MOUNT_TIME);
+    let is_rebuilt = created.zip(volume.creation_timestamp()).is_some_and(|(node, volume)| {
+        node > volume
+            && missed.start().duration_since(node.0) <= FIRST_ATTEMPT
+            && missed.end().duration_since(node.0.max(*missed.start())) >= MOUNT_TIME
+    });
     Ok(is_rebuilt.then(|| LostNode { name: name.to_owned(), is_rebuilt }))
 }
 

@@ -3,6 +3,7 @@
 //! Kubernetes gives its causes only as text. This is the only place that reads it: all decisions use the [`Cause`].
 
 use std::fmt::Debug;
+use std::ops::RangeInclusive;
 
 use k8s_openapi::jiff::Timestamp;
 
@@ -14,8 +15,8 @@ use crate::kubernetes::pod::Pod;
 pub(crate) struct Warning {
     pub(crate) cause: Cause,
     pub(crate) message: String,
-    /// When Kubernetes has last reported it, if that is known.
-    pub(crate) at: Option<Timestamp>,
+    /// When Kubernetes has first and last reported it, if that is known.
+    pub(crate) period: Option<RangeInclusive<Timestamp>>,
 }
 
 /// The causes that decide what the operator does or advises.
@@ -46,7 +47,7 @@ pub(crate) enum Cause {
 
 impl Warning {
     pub(crate) fn new(message: String) -> Self {
-        Self { cause: Cause::of(&message), message, at: None }
+        Self { cause: Cause::of(&message), message, period: None }
     }
 
     /// A warning of the kubelet about a pod. `volume` is the name of the PersistentVolume with its data.
@@ -65,7 +66,7 @@ impl Warning {
             "FailedCreatePodSandBox" | "NetworkNotReady" => Cause::Sandbox,
             _ => Cause::Other,
         };
-        Self { cause, message, at: None }
+        Self { cause, message, period: None }
     }
 
     /// The message of the scheduler, if it has found no node for a pod.

@@ -2,15 +2,21 @@
 //!
 //! The operator first applies the rest of the spec, so that the pods stop with settled members. Then it scales each StatefulSet to 0,
 //! and records its size in the same write. From then on, these records are the state: nothing is planned until the field is false.
+//!
+//! The StatefulSets keep their pod templates until the pods exist again. So a new image or spec arrives as a rolling update, with its
+//! canary and its checks.
+
+use std::fmt::Debug;
 
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
+use synod_api::conditions::HIBERNATED;
 use synod_api::v1alpha1::PartitionGroup;
 use synod_controller::internal::membership::Step;
 
 use super::layout;
 use super::rollout::Rollout;
-use crate::kubernetes::group::node_set::{HIBERNATED_PODS, NodeSet};
+use crate::kubernetes::group::node_set::{HIBERNATED_PODS, NodeSet, replica_count};
 use crate::kubernetes::group::obstacle::ObstacleKind;
 use crate::kubernetes::group::partition::Partition;
 use crate::kubernetes::group::state::GroupState;
@@ -34,10 +40,40 @@ pub(crate) fn decide(state: &mut GroupState<'_>) {
         state.partitions.iter_mut().for_each(|partition| partition.step = Step::Nothing);
         state.sets.iter_mut().for_each(|set| set.rollout = Rollout::Nothing);
         let mut pods = state.sets.iter().flat_map(|set| &set.replicas).filter_map(|it| it.pod.as_deref());
-        state.obstacles.add(
-            ObstacleKind::Pending,
-            pods.next().map(|pod| format!("pod {} has not stopped yet", pod.name_any())),
-        );
+        let running = pods.next().map(|pod| format!("pod {} has not stopped yet", pod.name_any()));
+        let paused = (!state.group.spec.hibernated).then(|| "the group is still hibernated".to_owned());
+        state.obstacles.add(ObstacleKind::Pending, paused.or(running));
+    }
+}
+
+/// What happens to a StatefulSet, instead of the usual write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Scaling {
+    /// It gets no pods, and records that it had this many.
+    Stop(u32),
+    /// It gets this many pods again.
+    Resume(u32),
+    /// It stays as it is, or missing.
+    Keep,
+}
+
+/// `None` if hibernation does not concern a set.
+pub(crate) fn scaling(state: &GroupState<'_>, set: &NodeSet) -> Option<Scaling> {
+    let Some(stateful_set) = set.stateful_set.as_deref() else {
+        return state.is_hibernated.then_some(Scaling::Keep);
+    };
+    let is_recorded = stateful_set.annotations().contains_key(HIBERNATED_PODS);
+    let pods = replica_count(stateful_set);
+    match (state.is_hibernated, is_recorded) {
+        (true, true) if stateful_set.spec.replicas == Some(0) => Some(Scaling::Keep),
+        (true, _) => Some(Scaling::Stop(pods)),
+        (false, true) => Some(Scaling::Resume(pods)),
+        (false, false) => {
+            let was_hibernated =
+                state.group.status.iter().flat_map(|it| &it.conditions).any(|it| it.type_ == HIBERNATED);
+            let observed = stateful_set.status.as_ref().and_then(|status| status.observed_generation);
+            (was_hibernated && observed != stateful_set.metadata.generation).then_some(Scaling::Keep)
+        }
     }
 }
 
@@ -74,14 +110,14 @@ fn obstacle(state: &GroupState<'_>) -> Option<String> {
 fn incomplete_backup(partition: &Partition, requested: Timestamp) -> Option<String> {
     // The time of the request is rounded down.
     let is_later = |until_ms: u64| until_ms.cast_signed() >= requested.as_millisecond() + 1_000;
-    let cause = match partition.backup() {
+    let cause = match partition.backup().map(|backup| (backup, backup.windows.last())) {
         None => "it has no leader that uploads it",
-        Some(backup) if !backup.problem.is_empty() => &backup.problem,
-        Some(backup) => match backup.windows.last() {
-            None => "it has no base yet",
-            Some(window) if backup.queued_bytes == 0 || is_later(window.until_ms) => return None,
-            Some(_) => "the last writes wait for their upload",
-        },
+        // Then a problem only concerns later writes, or the deletion of old files.
+        Some((_, Some(window))) if is_later(window.until_ms) => return None,
+        Some((backup, _)) if !backup.problem.is_empty() => &backup.problem,
+        Some((_, None)) => "it has no base yet",
+        Some((backup, _)) if backup.queued_bytes == 0 => return None,
+        Some(_) => "the last writes wait for their upload",
     };
     Some(format!("the backup of partition {} is not complete: {cause}", partition.id))
 }

@@ -33,6 +33,7 @@ use super::observe::stored_layout::{StoredLayout, with_stored_sets};
 use super::obstacle::ObstacleKind;
 use super::partition::Partition;
 use super::plan::guard::{Destruction, loses_data, permit};
+use super::plan::hibernation::{Scaling, scaling};
 use super::plan::rollout::Rollout;
 use super::plan::{self, canary, drains, retries};
 use super::state::GroupState;
@@ -221,12 +222,8 @@ impl Run {
             if retries::is_due(state, planned, Timestamp::from_second(now).unwrap()) {
                 set.retries.requested_at = Some(now);
             }
-            if !set.exists && planned.pods > 0
-                || set.exists
-                    && !state.is_hibernated
-                    && set.created.1 != self.cached.class
-                    && !planned.shrinks_first(replicas as u32)
-            {
+            let is_outdated = set.created.1 != self.cached.class && !planned.shrinks_first(replicas as u32);
+            if scaling(state, planned).is_none() && if set.exists { is_outdated } else { planned.pods > 0 } {
                 set.pods = if set.exists { set.pods } else { planned.pods as usize };
                 (set.exists, set.created) = (true, (now, self.cached.class));
                 differed = Some("a StatefulSet".to_owned());
@@ -290,14 +287,17 @@ impl Run {
             self.world.sets[id].slots[ordinal as usize].claim.iter_mut().for_each(|it| it.is_deleted = true);
         }
         let model = &mut self.world.sets[id];
-        model.hibernated =
-            state.is_hibernated.then(|| (set.pods as usize).max(model.hibernated.unwrap_or(model.pods)));
-        model.pods = if state.is_hibernated { 0 } else { set.pods as usize };
+        (model.hibernated, model.pods) = match scaling(state, set) {
+            Some(Scaling::Stop(pods)) => (Some(pods as usize), 0),
+            Some(Scaling::Resume(pods)) => (None, pods as usize),
+            Some(Scaling::Keep) => return self.check_copies(&before),
+            None => (None, set.pods as usize),
+        };
+        let kept = model.hibernated.unwrap_or(model.pods);
         let mut members = self.world.partitions.iter().flat_map(|partition| &partition.members);
         if members.any(|it| {
             it.set == id
-                && (set.pods as usize..before.sets[id].hibernated.unwrap_or(before.sets[id].pods))
-                    .contains(&it.ordinal)
+                && (kept..before.sets[id].hibernated.unwrap_or(before.sets[id].pods)).contains(&it.ordinal)
         }) {
             return Err("scale: a member loses its pod".to_owned());
         }

@@ -45,7 +45,10 @@ impl Report<'_> {
 /// The partitions as they were last seen, with stopped members. These have no addresses, so clients report the message at once.
 pub(crate) fn stopped(mut partitions: Vec<PartitionStatus>) -> Vec<PartitionStatus> {
     for partition in &mut partitions {
-        partition.phase = PartitionPhase::QuorumLost;
+        // The other phases say that this group has never seen a leader, which protects kept volumes.
+        if matches!(partition.phase, PartitionPhase::Serving | PartitionPhase::Electing) {
+            partition.phase = PartitionPhase::QuorumLost;
+        }
         partition.leader = None;
         for member in &mut partition.members {
             member.role = MemberRole::Unknown;

@@ -32,6 +32,7 @@ use self::pod_problem::deleted_claim;
 use super::node_set::{NodeSet, ReplicaObjects, SetId, replica_of};
 use super::observe::neighbors;
 use super::partition::Partition;
+use super::plan::hibernation::has_begun;
 use super::plan::{from_backup, replacement};
 use super::state::GroupState;
 use super::{Scope, registers};
@@ -112,7 +113,8 @@ impl Report<'_> {
             &self.partitions,
         );
         status.configurations = before.configurations;
-        let mut conditions = if self.is_hibernated {
+        // Until the StatefulSets have recorded the hibernation, their pods serve.
+        let mut conditions = if has_begun(self.group, &self.sets) {
             status.partitions = hibernation::stopped(before.partitions);
             status.sets = before.sets;
             status.version = before.version;
@@ -351,7 +353,8 @@ impl Report<'_> {
     /// The first problem of a pod, if a member is not ready.
     fn pod_problem(&self, partitions: &[PartitionStatus]) -> Option<String> {
         let mut members = partitions.iter().flat_map(|partition| &partition.members);
-        members.any(|member| !member.ready).then(|| self.any_pod_problem()).flatten()
+        let lacks_members = partitions.iter().any(|it| it.members.len() < self.group.spec.replicas as usize);
+        (lacks_members || members.any(|member| !member.ready)).then(|| self.any_pod_problem()).flatten()
     }
 
     /// The pods that can have data go first.

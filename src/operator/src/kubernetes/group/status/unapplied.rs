@@ -10,9 +10,12 @@ use crate::kubernetes::group::plan::spares::{self, RESCHEDULE};
 use crate::kubernetes::group::plan::storage_class;
 
 impl Report<'_> {
-    /// Release `6506583c` reports a generation as applied while its volumes still change their class.
+    /// Release `6506583c` reports a generation as applied while its volumes still change their class, and earlier
+    /// operators ignore `spec.hibernated`.
     pub(crate) fn was_applied(&self) -> bool {
-        generation::was_applied(self.group) && spares::count(self.group, &self.sets).is_none()
+        generation::was_applied(self.group)
+            && spares::count(self.group, &self.sets).is_none()
+            && self.group.spec.hibernated == self.is_hibernated
     }
 
     /// The reason and the message if the current generation of the spec is not applied.

@@ -41,6 +41,11 @@ pub(crate) fn close(budget: &mut PodDisruptionBudget) {
     }
 }
 
+/// Lets the budget of stopped pods require none. Otherwise, the usual alerts of Kubernetes would report it.
+pub(crate) fn open(budget: &mut PodDisruptionBudget) {
+    budget.spec.get_or_insert_default().min_available = Some(IntOrString::Int(0));
+}
+
 /// Leaves the pods with these sets and ordinals out of their budgets, which then allow no other eviction: they need all remaining pods.
 pub(crate) fn exempt(budgets: &mut [PodDisruptionBudget], group: &str, pods: &[(SetId, u32)]) {
     for budget in budgets {

@@ -54,8 +54,7 @@ pub(crate) struct SetSize {
     pub(crate) pods: u32,
     /// The number of pods that the existing StatefulSet has.
     pub(crate) existing: u32,
-    /// Whether the pods are stopped.
-    pub(crate) is_hibernated: bool,
+
     /// The claim template of the existing StatefulSet, which is immutable.
     pub(crate) claim: Option<PersistentVolumeClaim>,
     /// The annotation [`super::volumes::REQUESTED`].

@@ -24,7 +24,7 @@ pub(crate) fn policy(
     let security = &spec.security;
     let replicas = selector(pod_labels(group, partition));
     let ingress = match security.network_policy {
-        // A policy without restrictions, because the operator never deletes objects.
+        // A policy without restrictions, because the operator has no permission to delete one.
         NetworkPolicyMode::Disabled => vec![NetworkPolicyIngressRule::default()],
         NetworkPolicyMode::Enabled => {
             let operator = NetworkPolicyPeer {

@@ -18,7 +18,6 @@ use super::{SetSize, metadata, pod_labels, pods};
 use crate::kubernetes::common_metadata;
 use crate::kubernetes::group::Scope;
 use crate::kubernetes::group::apply::volumes;
-use crate::kubernetes::group::node_set::HIBERNATED_PODS;
 
 /// Builds the StatefulSet of a node set. Its pods start in parallel, because the bootstrap needs all of them. They are
 /// replaced only when the operator deletes them, because it knows which pod can be stopped without losing the quorum.
@@ -29,7 +28,7 @@ pub(crate) fn build(scope: &Scope, spec: &PartitionGroupSpec, image: &str, size:
         ..LabelSelector::default()
     };
     let set = StatefulSetSpec {
-        replicas: if size.is_hibernated { Some(0) } else { i32::try_from(size.pods).ok() },
+        replicas: i32::try_from(size.pods).ok(),
         pod_management_policy: Some("Parallel".to_owned()),
         update_strategy: Some(StatefulSetUpdateStrategy {
             type_: Some("OnDelete".to_owned()),
@@ -53,10 +52,7 @@ pub(crate) fn build(scope: &Scope, spec: &PartitionGroupSpec, image: &str, size:
         names::partition(group, size.id.namesake()),
         labels::of_partition(group, size.id.namesake()),
     );
-    let requested = size.requested.clone().map(|it| (volumes::REQUESTED.to_owned(), it));
-    let hibernated = size.is_hibernated.then(|| (HIBERNATED_PODS.to_owned(), size.pods.to_string()));
-    let annotations =
-        Some(BTreeMap::from_iter(requested.into_iter().chain(hibernated))).filter(|all| !all.is_empty());
+    let annotations = size.requested.clone().map(|it| [(volumes::REQUESTED.to_owned(), it)].into());
     StatefulSet { metadata: ObjectMeta { annotations, ..metadata }, spec: set, ..StatefulSet::default() }
 }
 
