@@ -223,6 +223,10 @@ impl Raft {
         if kind == MessageType::MsgRequestVoteResponse && !message.reject {
             self.resume_candidacy(&message);
         }
+        // The crate would count the answer to a poll of the previous term, which a slow link still has.
+        if kind == MessageType::MsgRequestPreVoteResponse && !message.reject && message.term <= self.term() {
+            return Ok(());
+        }
         if kind == MessageType::MsgTimeoutNow && self.pending.is_installing() {
             let why = "cannot become the leader before the received snapshot is durable";
             return Err(Rejected::Invalid(why.to_owned()));
