@@ -23,6 +23,7 @@ data:
     if isTrue("Paused") then return result("Suspended", "Paused") end
     if isTrue("Stalled") then return result("Degraded", "Stalled") end
     if isTrue("Reconciling") then return result("Progressing", "Reconciling") end
+    if isTrue("Hibernated") then return result("Suspended", "Hibernated") end
     if isTrue("Ready") then return result("Healthy", "Ready") end
     if conditions.Ready == nil then return {status = "Progressing", message = "waiting for the operator"} end
     -- Only for earlier operators: these reasons usually end by themselves.

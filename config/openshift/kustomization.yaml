@@ -13,5 +13,4 @@ patches:
 - target: {kind: ClusterRole, name: synod-operator}
   patch: |
     - {op: add, path: /rules/-, value: {apiGroups: [""], resources: [configmaps, secrets, serviceaccounts, services], verbs: [delete]}}
-    - {op: add, path: /rules/-, value: {apiGroups: [policy], resources: [poddisruptionbudgets], verbs: [delete]}}
     - {op: add, path: /rules/-, value: {apiGroups: [networking.k8s.io], resources: [networkpolicies], verbs: [delete]}}
