@@ -21,6 +21,7 @@ groups:
           unless on (group, partition) (synod_replica_failed == 0 or synod_replica_has_leader or synod_operator_partition_has_leader == 1)
         )
       )
+      unless on (group) synod_operator_group_condition{condition="Hibernated", status="True"}
     for: 1m
     labels: {severity: critical}
     annotations:
@@ -31,6 +32,7 @@ groups:
     expr: |
       group by (group, partition) (synod_replica_failed or synod:replica_down or synod_operator_partition_has_leader)
       unless on (group, partition) (synod_replica_has_leader == 1 or synod_operator_partition_has_leader == 1)
+      unless on (group) synod_operator_group_condition{condition="Hibernated", status="True"}
     for: 1m
     labels: {severity: critical}
     annotations:
@@ -318,6 +320,14 @@ groups:
     annotations:
       summary: No operator of Synod is active.
       runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodoperatordown
+  - alert: SynodOperatorStale
+    expr: |
+      group by (watched_namespace) (synod_operator_watch_stale == 1)
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: An operator of Synod cannot watch some objects, so it replaces no pod or member there.
+      runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodoperatorstale
   # The second part finds a change that repeats its steps, which the operator takes for progress.
   - alert: SynodGroupNotReady
     expr: |

@@ -413,6 +413,41 @@ tests:
     exp_samples:
     - {value: 1, labels: 'ALERTS{alertname="SynodOperatorDown", alertstate="firing", severity="critical"}'}
 
+# The operator has lost its permissions for one namespace, and reconnects for a moment in another.
+- interval: 1m
+  input_series:
+  - series: 'synod_operator_watch_stale{watched_namespace="shop", resource="pods"}'
+    values: 1x10
+  - series: 'synod_operator_watch_stale{watched_namespace="other", resource="pods"}'
+    values: 0 1 1 0x10
+  promql_expr_test:
+  - expr: 'last_over_time(ALERTS{alertstate="firing"}[1h])'
+    eval_time: 10m
+    exp_samples:
+    - {value: 1, labels: 'ALERTS{alertname="SynodOperatorStale", alertstate="firing", severity="warning", watched_namespace="shop"}'}
+
+# A group with a backup hibernates for an hour. Its targets fail for a moment, and then disappear.
+- interval: 30s
+  input_series:
+  - series: 'synod_operator_leader{pod="a"}'
+    values: 1x130
+  - series: 'synod_operator_group_condition{group="shop/a", condition="Ready", status="True", reason="Hibernated"}'
+    values: _x10 1x120
+  - series: 'synod_operator_partition_has_leader{group="shop/a", partition="0"}'
+    values: 1x9 stale
+  - series: 'up{job="synod", instance="n0", pod="n0"}'
+    values: 1x9 0x3 stale
+  - series: 'synod_replica_failed{group="shop/a", partition="0", job="synod", instance="n0", pod="n0", synod_dev_group="a"}'
+    values: 0x9 stale
+  - series: 'synod_replica_has_leader{group="shop/a", partition="0", job="synod", instance="n0", pod="n0"}'
+    values: 1x9 stale
+  - series: 'synod_backup_window_end_timestamp_seconds{group="shop/a", partition="0", job="synod", instance="n0", pod="n0"}'
+    values: 0+30x9 stale
+  - series: 'synod_operator_group_condition{group="shop/a", condition="Hibernated", status="True", reason="Hibernated"}'
+    values: _x10 1x120
+  promql_expr_test:
+  - {expr: 'last_over_time(ALERTS{alertstate="firing"}[1d])', eval_time: 60m, exp_samples: []}
+
 # A change never ends.
 - interval: 1m
   input_series:

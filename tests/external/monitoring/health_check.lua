@@ -24,6 +24,8 @@ for _, case in ipairs({
   { of("Ready", "Reconciled", "Degraded True SharedZone"), "Healthy: Ready True Reconciled" },
   { of("Ready", "Reconciled", "Degraded True StatesDiffer"), "Degraded: Degraded True StatesDiffer" },
   { of("Ready", "Reconciled", "Paused True PausedBySpec"), "Suspended: Paused True PausedBySpec" },
+  { of("Ready", "Hibernated", "Hibernated True Hibernated"), "Suspended: Hibernated True Hibernated" },
+  { of("Reconciling", "Resuming", "Hibernated False Resuming"), "Progressing: Reconciling True Resuming" },
   { of("Reconciling", "Moving"), "Progressing: Reconciling True Moving" },
   { of("Reconciling", "PodsBlocked"), "Progressing: Reconciling True PodsBlocked" },
   { of("Reconciling", "NoQuorum", "QuorumLost True NoQuorum"), "Progressing: Reconciling True NoQuorum" },
