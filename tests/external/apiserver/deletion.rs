@@ -220,3 +220,21 @@ fn bug_primitive_that_another_object_declares_is_not_deleted() {
     cluster.plane.kubectl(&["delete", "primitive/third"]);
     assert!(!exists(), "the only object has deleted it");
 }
+
+#[test]
+fn bug_retain_of_the_younger_primitive_wins() {
+    let cluster = TestCluster::start();
+    cluster.create_group();
+    for object in ["first", "second"] {
+        declare(&cluster, object, "Delete");
+        wait_for_verdict(&cluster, object, "Ready");
+    }
+    declare(&cluster, "second", "Retain");
+    for object in ["primitive/second", "primitive/first"] {
+        cluster.plane.kubectl(&["delete", object, "--timeout=120s"]);
+    }
+    assert!(
+        cluster.simulation.members.primitives_exist("default/sample", 0),
+        "an object has retained the data"
+    );
+}

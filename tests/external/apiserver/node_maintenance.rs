@@ -1,6 +1,7 @@
-//! Kubernetes nodes that are drained or deleted.
+//! Kubernetes nodes that are drained, deleted or rebuilt.
 
 use axum::http::StatusCode;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 use synod_harness::eventually_blocking;
 
@@ -15,8 +16,8 @@ fn claims(cluster: &TestCluster) -> Vec<Value> {
     cluster.each("persistentvolumeclaims", "/metadata/uid")
 }
 
-/// Gives the last pod a volume for the nodes with a label. Then its node goes, and Kubernetes removes the pod.
-fn lose_node(cluster: &TestCluster, (label, value): (&str, &str)) {
+/// Gives the last pod a volume for the nodes with a label.
+fn bind_volume(cluster: &TestCluster, (label, value): (&str, &str)) {
     cluster.create_node(2);
     let term = json!({"matchExpressions": [{"key": label, "operator": "In", "values": [value]}]});
     let volume = json!({
@@ -34,6 +35,11 @@ fn lose_node(cluster: &TestCluster, (label, value): (&str, &str)) {
         "volume.kubernetes.io/selected-node=worker-2",
     ]);
     cluster.patch_status("pvc/data-sample-p0-2", json!({"phase": "Bound"}));
+}
+
+/// Deletes the node of the last pod, which has such a volume. Kubernetes then removes the pod.
+fn lose_node(cluster: &TestCluster, affinity: (&str, &str)) {
+    bind_volume(cluster, affinity);
     cluster.simulation.members.power_off("default/sample-p0-2");
     cluster.plane.kubectl(&["delete", "node/worker-2", "pod/sample-p0-2", "--force", "--wait=false"]);
 }
@@ -93,6 +99,57 @@ fn local_volume_is_kept_until_the_api_server_confirms_that_its_node_is_gone() {
     cluster.proxy.decide(|_| Decision::Forward);
     cluster.wait_until_healthy(3);
     assert_ne!(claims(&cluster)[2], before[2]);
+}
+
+/// Reports that the kubelet does not find the volume of the last pod, first and last so many seconds after the creation of its node.
+fn miss_volume(cluster: &TestCluster, first: i64, last: i64) {
+    let (node, pod) =
+        (cluster.plane.find("node/worker-2").unwrap(), cluster.plane.find("pod/sample-p0-2").unwrap());
+    let created: Timestamp = node["metadata"]["creationTimestamp"].as_str().unwrap().parse().unwrap();
+    let event = json!({
+        "apiVersion": "v1", "kind": "Event", "type": "Warning", "reason": "FailedMount", "metadata": {"name": "mount"},
+        "involvedObject": {"kind": "Pod", "namespace": "default", "name": "sample-p0-2", "uid": pod["metadata"]["uid"]},
+        "firstTimestamp": created + SignedDuration::from_secs(first), "lastTimestamp": created + SignedDuration::from_secs(last),
+        "message": format!(r#"MountVolume.NewMounter initialization failed for volume "data-sample-p0-2" : path "/{last}" does not exist"#),
+    });
+    cluster.plane.apply(&event.to_string());
+}
+
+#[test]
+fn bug_member_on_a_rebuilt_node_is_replaced_once_its_volume_stays_missing() {
+    let cluster = TestCluster::start();
+    cluster.create_group_with(json!({"storage": {"whenNodeLost": "Delete"}}));
+    cluster.wait_until_healthy(3);
+    let before = claims(&cluster);
+    bind_volume(&cluster, LOCAL);
+    // The times of objects have whole seconds.
+    eventually_blocking("the node is newer than the volume", || {
+        cluster.plane.kubectl(&["delete", "node/worker-2"]);
+        cluster.create_node(2);
+        let [node, volume] =
+            ["nodes", "persistentvolumes"].map(|kind| cluster.each(kind, "/metadata/creationTimestamp"));
+        node != volume
+    });
+    let uid = || cluster.plane.find("pod/sample-p0-2").map(|pod| pod["metadata"]["uid"].clone());
+    let old = uid();
+    cluster.plane.kubectl(&["label", "pvc/data-sample-p0-2", "wiped=true"]);
+    cluster.plane.kubectl(&["delete", "pod/sample-p0-2", "--wait=false"]);
+    eventually_blocking("the pod is created again", || uid().is_some_and(|new| Some(new) != old));
+
+    // The disks might not be mounted yet: on a new node, and after the reboot of one that has had the volume.
+    for (first, last) in [(5, 50), (3_600, 3_700)] {
+        miss_volume(&cluster, first, last);
+        cluster.wait_for_text(
+            "Ready",
+            &format!(
+                "{last}\" does not exist: if the volume does not return, replace the member with `kubectl"
+            ),
+        );
+        assert_nothing_is_deleted(&cluster);
+    }
+    miss_volume(&cluster, 5, 70);
+    cluster.wait_until_healthy(3);
+    assert!(claims(&cluster)[..2] == before[..2] && claims(&cluster)[2] != before[2]);
 }
 
 /// Whether the API server would evict a pod now.

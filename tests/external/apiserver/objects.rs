@@ -41,7 +41,7 @@ pub(crate) fn complete<T: Send + 'static>(future: impl Future<Output = T> + Send
 fn path(namespace: &str, what: &str) -> String {
     let what = what.replace("policy/", "policie/").replace('/', "s/");
     let api = match what.split('/').next().unwrap() {
-        "nodes" => return format!("/api/v1/{what}"),
+        "nodes" | "persistentvolumes" => return format!("/api/v1/{what}"),
         "customresourcedefinitions" => return format!("/apis/apiextensions.k8s.io/v1/{what}"),
         "configmaps" | "events" | "persistentvolumeclaims" | "pods" | "resourcequotas" | "secrets" => {
             "api/v1"

@@ -98,7 +98,8 @@ struct Shared {
     server: Client,
     rule: Mutex<Arc<Rule>>,
     traffic: Mutex<Vec<RecordedRequest>>,
-    cuts: watch::Sender<u64>,
+    /// Changes at each interruption of the watches: whether it is silent.
+    cuts: watch::Sender<bool>,
 }
 
 impl Proxy {
@@ -108,7 +109,7 @@ impl Proxy {
             server: client(&plane.kubeconfig("operator")).await,
             rule: Mutex::new(Arc::new(|_| futures::future::ready(Decision::Forward).boxed())),
             traffic: Mutex::default(),
-            cuts: watch::Sender::new(0),
+            cuts: watch::Sender::new(false),
         });
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
@@ -133,7 +134,12 @@ impl Proxy {
 
     /// Breaks all watches off.
     pub(crate) fn cut_watches(&self) {
-        self.shared.cuts.send_modify(|cuts| *cuts += 1);
+        self.shared.cuts.send_replace(false);
+    }
+
+    /// Lets the current watches deliver nothing, and never end.
+    pub(crate) fn silence_watches(&self) {
+        self.shared.cuts.send_replace(true);
     }
 
     /// All requests so far.
@@ -227,10 +233,17 @@ fn expired() -> Response {
 }
 
 /// A streamed response that breaks off when watches are cut.
-fn cuttable(response: Response, mut cuts: watch::Receiver<u64>) -> Response {
+fn cuttable(response: Response, mut cuts: watch::Receiver<bool>) -> Response {
     let seen = cuts.clone();
     let cut = async move { drop(cuts.changed().await) };
-    let broken = stream::once(async move { seen.has_changed() }).filter_map(async |is_cut| {
+    let broken = stream::once(async move {
+        let is_cut = seen.has_changed();
+        if matches!(is_cut, Ok(true)) && *seen.borrow() {
+            futures::future::pending::<()>().await;
+        }
+        is_cut
+    })
+    .filter_map(async |is_cut| {
         let reset = || axum::Error::new(std::io::Error::from(std::io::ErrorKind::ConnectionReset));
         is_cut.is_ok_and(|is_cut| is_cut).then(|| Err(reset()))
     });

@@ -1,6 +1,7 @@
 //! Groups with sets: their verdict during moves, and manifests that lag behind the volumes or the backup.
 
 use serde_json::{Value, json};
+use synod_harness::eventually_blocking;
 
 use crate::backup::bucket;
 use crate::readiness::change;
@@ -113,4 +114,28 @@ fn bug_backup_that_does_not_fit_is_restored_only_after_a_fix() {
         assert!(cluster.group().status.unwrap().restored_from.is_some());
         assert_eq!(cluster.each("pods", "/metadata/name").len(), pods);
     }
+}
+
+#[test]
+fn bug_growth_continues_when_its_limit_is_removed_and_set_again() {
+    let cluster = TestCluster::start();
+    cluster.simulation.members.set_feature_level(4);
+    cluster.create_group_with(json!({"partitions": 2, "sets": 1, "maxSets": 2}));
+    cluster.wait_until_healthy(6);
+    cluster.simulation.members.set_state_bytes(900 * MIB);
+    eventually_blocking("the group grows", || {
+        cluster.patch_status(
+            "partitiongroup/sample",
+            json!({"sets": {"recommendedSince": "2020-01-01T00:00:00Z"}}),
+        );
+        cluster.trigger_reconciliation();
+        cluster.group().status.unwrap().sets.unwrap().grown_to == Some(2)
+    });
+    eventually_blocking("the group has grown", || {
+        cluster.simulation.members.swaps() == 3 && cluster.is_group_ready_with(6)
+    });
+    cluster.patch_group(json!({"spec": {"maxSets": null}}));
+    cluster.wait_for("Stalled", "TooFewSets", "");
+    cluster.patch_group(json!({"spec": {"maxSets": 2}}));
+    cluster.wait_for("Ready", "Reconciled", "");
 }

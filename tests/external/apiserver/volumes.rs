@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 use synod_harness::eventually_blocking;
 
+use crate::obstacles::limit;
 use crate::test_cluster::TestCluster;
 
 pub(crate) const CLASS: &str = r#"{
@@ -158,4 +159,40 @@ fn volumes_grow_by_the_replacements_that_the_status_advises() {
     }
     cluster.wait_until_healthy(3);
     assert_eq!(requested_sizes(&cluster), ["20Gi"; 3]);
+}
+
+#[test]
+fn bug_volumes_stay_if_a_quota_denies_the_spare_pods_of_a_misspelled_class() {
+    let cluster = TestCluster::start();
+    cluster.simulation.members.set_feature_level(4);
+    cluster.create_group_with(json!({"storage": {"storageClassName": "slow", "whenScaled": "Delete"}}));
+    cluster.wait_until_healthy(3);
+    let claims = cluster.each("persistentvolumeclaims", "/metadata/uid");
+    limit(&cluster, "persistentvolumeclaims", 3);
+    set_class(&cluster, "growin");
+
+    let reason = cluster.stall("blockedSince", "the StorageClass \"growin\" does not exist");
+    assert_eq!(reason, "UnknownStorageClass");
+    cluster.trigger_reconciliation();
+    cluster.trigger_reconciliation();
+    assert_eq!(cluster.each("persistentvolumeclaims", "/metadata/uid"), claims);
+
+    cluster.plane.apply(CLASS);
+    cluster.plane.kubectl(&["delete", "quota/few"]);
+    set_class(&cluster, "growing");
+    cluster.wait_until_healthy(3);
+    assert_eq!(classes(&cluster), ["growing"; 3]);
+}
+
+#[test]
+fn bug_kept_volumes_of_a_deleted_group_are_not_expanded() {
+    let cluster = TestCluster::start();
+    cluster.plane.apply(CLASS);
+    cluster.create_group();
+    cluster.wait_until_healthy(3);
+    bind(&cluster, 0..3);
+    crate::restore::delete_group(&cluster);
+    cluster.create_group_with(json!({"storage": {"size": "20Gi"}}));
+    cluster.wait_for("Ready", "VolumesKept", "");
+    assert_eq!(requested_sizes(&cluster), ["10Gi"; 3]);
 }

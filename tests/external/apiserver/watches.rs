@@ -10,7 +10,10 @@ use serde_json::json;
 use synod_harness::{check, eventually_blocking};
 use tokio::time::{Instant, sleep};
 
-use crate::proxy::{Decision, RecordedRequest};
+use crate::control_plane::ControlPlane;
+use crate::proxy::{Decision, Proxy, RecordedRequest};
+use crate::restore::members;
+use crate::simulation::Simulation;
 use crate::test_cluster::TestCluster;
 
 /// Number of resource kinds that the operator watches.
@@ -102,7 +105,10 @@ fn operator_lists_again_after_expired_watches(cluster: &TestCluster) {
     });
     eventually_blocking("all kinds are watched", || {
         let watched = cluster.proxy.requests_since(cut, |request| request.watches() && request.succeeded());
-        watched.len() == 2 * KINDS
+        // The first watch of each kind has expired.
+        let counts =
+            watched.iter().map(|it| (&it.path, watched.iter().filter(|other| other.path == it.path).count()));
+        BTreeSet::from_iter(counts.filter(|(_, count)| *count >= 2).map(|(path, _)| path)).len() == KINDS
     });
     cluster.proxy.decide(|_| Decision::Forward);
     eventually_blocking("the operator has reacted to all changes", || has_reacted(cluster, 3, "Retain"));
@@ -121,4 +127,76 @@ fn operator_reacts_to_changes_during_interrupted_watches_and_writes_nothing_else
     cluster.assert_no_writes();
     watches_resume_with_the_changes_of_the_meantime(&cluster);
     operator_lists_again_after_expired_watches(&cluster);
+}
+
+#[test]
+fn bug_operator_replaces_watches_that_have_died_silently() {
+    let cluster = TestCluster::start();
+    eventually_blocking("all kinds are watched", || {
+        let watched = cluster.proxy.traffic().into_iter().filter(|it| it.watches() && it.succeeded());
+        BTreeSet::from_iter(watched.map(|it| it.path)).len() == KINDS
+    });
+    cluster.proxy.silence_watches();
+    let silenced = Instant::now();
+    cluster.create_group_with(json!({"replicas": 1}));
+    cluster.wait_for("Ready", "Reconciled", "");
+    println!("figure: ready {:.1?} after the connections died", silenced.elapsed());
+}
+
+#[test]
+fn bug_operator_with_a_stale_cache_says_so_and_destroys_nothing() {
+    const STALE: &str = r#"synod_operator_watch_stale{watched_namespace="",resource="networkpolicies"}"#;
+    let cluster = TestCluster::start();
+    cluster.create_group_with(json!({"replicas": 5, "storage": {"whenScaled": "Delete"}}));
+    cluster.wait_until_healthy(5);
+    let uids = || ["pods", "persistentvolumeclaims"].map(|kind| cluster.each(kind, "/metadata/uid"));
+    let before = (uids(), members(&cluster));
+    cluster.proxy.decide(|it| {
+        if it.path.ends_with("/networkpolicies") { fail_watches(it) } else { Decision::Forward }
+    });
+    cluster.proxy.cut_watches();
+    assert_eq!(cluster.wait_for_text("Degraded", "cannot watch networkpolicies").reason, "StaleCache");
+    assert_eq!(cluster.operator.metrics()[STALE] as u8, 1);
+
+    cluster.patch_group(json!({"spec": {"replicas": 3, "pod": {"logLevel": "Warn"}}}));
+    cluster.wait_for("Degraded", "StaleCache", "");
+    cluster.assert_no_writes();
+    assert_eq!((uids(), members(&cluster)), before);
+    cluster.proxy.decide(|_| Decision::Forward);
+    cluster.wait_until_healthy(3);
+    assert_eq!(cluster.operator.metrics()[STALE] as u8, 0);
+}
+
+#[test]
+fn bug_forbidden_namespace_holds_up_only_its_own_groups() {
+    let plane = ControlPlane::from_pool();
+    let simulation = Simulation::start(&plane.kubeconfig("admin"));
+    let proxy = simulation.runtime.block_on(Proxy::start(&plane, "first"));
+    proxy.decide(|request| match request.path.contains("/namespaces/other/") {
+        true => Decision::Fail(axum::http::StatusCode::FORBIDDEN),
+        false => Decision::Forward,
+    });
+    let arguments =
+        ["--namespace=synod-system", "--controller-tls=none", "--watched-namespace=default,other"];
+    let _operator = plane.start_operator_at(&proxy.kubeconfig, "first", &arguments);
+    plane.kubectl(&["create", "namespace", "other"]);
+    for namespace in ["default", "other"] {
+        plane.apply(&format!(
+            "apiVersion: synod.dev/v1alpha1\nkind: PartitionGroup\nmetadata: {{name: a, namespace: {namespace}}}\n\
+             spec: {{partitions: 1, replicas: 1, security: {{tls: {{type: PlainText}}}}}}"
+        ));
+    }
+    let wait = |namespace| {
+        plane.kubectl(&[
+            "--namespace",
+            namespace,
+            "wait",
+            "--for=condition=Ready",
+            "partitiongroup/a",
+            "--timeout=120s",
+        ])
+    };
+    wait("default");
+    proxy.decide(|_| Decision::Forward);
+    wait("other");
 }

@@ -61,7 +61,8 @@ fn normalize(kind: &str, mut object: Value) -> Value {
     if let Some(annotations) = annotations.as_object_mut() {
         // These depend on the UID of the owner and on the time.
         annotations.retain(|name, _| {
-            !["synod.dev/applied", "synod.dev/certificates-since", TRIGGER].contains(&name.as_str())
+            !["synod.dev/applied", "synod.dev/certificates-since", "synod.dev/retried-at", TRIGGER]
+                .contains(&name.as_str())
         });
     }
     object["metadata"] = json!({

@@ -167,7 +167,8 @@ impl Members {
         state.addresses.insert(node.to_owned(), address);
         state.in_set.insert(node.to_owned(), is_in_set);
         for (partition, id) in state.replicas(node) {
-            state.partitions.entry(partition).and_modify(|membership| membership.restart(id));
+            let State { partitions, addresses, .. } = &mut *state;
+            partitions.entry(partition).and_modify(|it| it.restart(id, |node| addresses.contains_key(node)));
             state.faults.retain(|member, (_, until)| (*member, *until) != (id, Until::Restart));
         }
         address

@@ -30,9 +30,13 @@ impl Membership {
         }
     }
 
-    /// Starts a member again. The only one leads at once.
-    pub(super) fn restart(&mut self, id: u64) {
-        if self.members.len() == 1 && self.holds_data(id) {
+    /// Starts a member again. The only one leads at once, and so does one that completes a majority without a leader.
+    pub(super) fn restart(&mut self, id: u64, runs: impl Fn(&str) -> bool) {
+        let running =
+            self.members.iter().filter(|it| runs(&it.node) && self.started.contains(&it.id)).count();
+        if (self.members.len() == 1 || self.leader == 0 && running > self.members.len() / 2)
+            && self.holds_data(id)
+        {
             self.take_over(id);
         }
     }

@@ -1,5 +1,6 @@
 //! Simulated StatefulSet controller, disruption controller, scheduler and kubelets. Pods start and terminate immediately,
-//! except that an image with the tag `broken` never starts, and a claim of the class `missing` gets no volume.
+//! except that an image with the tag `broken` never starts, nor does a pod whose claim has the label `wiped`. A claim of the
+//! class `missing` gets no volume.
 //!
 //! Pod N runs on the Kubernetes node `worker-N`, or on `reserve` if that is cordoned. It gets no node if its claim has selected
 //! one that does not exist, or if it must be spread and `worker-N` has the label `crowded`.
@@ -200,7 +201,10 @@ impl Reconciler<'_> {
         }
         let images = pod.spec.iter().flat_map(|spec| &spec.containers).filter_map(|it| it.image.as_ref());
         let is_scheduled = pod.spec.as_ref().is_some_and(|spec| spec.node_name.is_some());
-        if !is_scheduled || images.into_iter().any(|image| image.ends_with(":broken")) {
+        if !is_scheduled
+            || images.into_iter().any(|image| image.ends_with(":broken"))
+            || self.lacks_volume(&name).await?
+        {
             return Ok(false);
         }
         let variables = &pod.spec.as_ref().unwrap().containers[0].env;
@@ -214,6 +218,14 @@ impl Reconciler<'_> {
         });
         let patch = Patch::Merge(json!({"status": status}));
         self.pods().patch_status(&name, &PatchParams::default(), &patch).await.map(|_| true)
+    }
+
+    async fn lacks_volume(&self, pod: &str) -> Result<bool, kube::Error> {
+        Ok(self
+            .claims()
+            .get_opt(&format!("data-{pod}"))
+            .await?
+            .is_some_and(|claim| claim.labels().contains_key("wiped")))
     }
 
     fn sets(&self) -> Api<StatefulSet> {
@@ -243,14 +255,24 @@ impl Reconciler<'_> {
         self.sets().patch(&self.set.name_any(), &parameters, &patch).await.map(drop)
     }
 
-    /// Allows the eviction of one pod if all pods are running, as the disruption controller of Kubernetes does. Without
+    /// Allows the eviction of one pod if enough others are running, as the disruption controller of Kubernetes does. Without
     /// this status, the API server rejects evictions.
     async fn update_budget(&self, running: i32, pods: i32) -> Result<(), kube::Error> {
         let budgets: Api<PodDisruptionBudget> = Api::namespaced(self.context.client.clone(), &self.namespace);
         let Some(budget) = budgets.get_opt(&self.set.name_any()).await? else { return Ok(()) };
-        let allows_one =
-            budget.spec.as_ref().is_some_and(|it| it.max_unavailable == Some(IntOrString::Int(1)));
-        let is_allowed = allows_one && running == pods && !self.context.members.are_evictions_blocked();
+        let spec = budget.spec.clone().unwrap_or_default();
+        let exempt = spec
+            .selector
+            .iter()
+            .flat_map(|it| it.match_expressions.iter().flatten())
+            .flat_map(|it| it.values.iter().flatten());
+        let needed = match (&spec.min_available, &spec.max_unavailable) {
+            (Some(IntOrString::Int(available)), _) => *available,
+            (_, Some(IntOrString::Int(unavailable))) => pods - unavailable,
+            _ => pods,
+        };
+        let is_allowed =
+            running - exempt.count() as i32 > needed && !self.context.members.are_evictions_blocked();
         let is_current = |status: &k8s_openapi::api::policy::v1::PodDisruptionBudgetStatus| {
             status.observed_generation == budget.metadata.generation
                 && status.disruptions_allowed == Some(i32::from(is_allowed))
