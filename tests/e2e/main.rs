@@ -11,6 +11,7 @@ mod backup;
 mod datastore;
 mod etcd_move;
 mod helm;
+mod hibernation;
 mod history;
 mod installations;
 mod kubectl;

@@ -195,6 +195,31 @@ fn group_becomes_whole_after_a_node_is_lost_during_a_move() {
 
 #[test]
 #[ignore = "needs the local cluster"]
+fn bug_group_becomes_whole_after_a_node_is_rebuilt_under_its_name() {
+    local::cluster();
+    let namespace = Namespace::exclusive("rebuilt-node");
+    let history = start(&namespace, 1);
+    let node = namespace.get("pod/zoned-p0-0")["spec"]["nodeName"].as_str().unwrap().to_owned();
+    let volume = namespace.get("persistentvolumeclaim/data-zoned-p0-0")["spec"]["volumeName"].clone();
+    let volume = namespace.get(&format!("persistentvolume/{}", volume.as_str().unwrap()));
+    Machines::cordon(vec![node.clone()]).keep_failovers_working();
+    // Otherwise, the operator could see the moment without a Node.
+    namespace.patch(GROUP, &json!({"spec": {"storage": {"whenNodeLost": "Retain"}}}));
+    let mut lost = LostNode::switch_off(&node);
+    lost.successor = node.trim_start_matches("node-").parse().unwrap();
+    std::fs::remove_dir_all(volume["spec"]["local"]["path"].as_str().unwrap()).unwrap();
+    drop(lost);
+    let rebuilt = Instant::now();
+    namespace.wait(GROUP, |group| condition(group, "Ready").2.contains("does not exist"));
+    namespace.patch(GROUP, &json!({"spec": {"storage": {"whenNodeLost": "Delete"}}}));
+    namespace.wait_ready("zoned");
+    println!("figure: ready {:.1?} after the node was rebuilt", rebuilt.elapsed());
+    wait_for_both_operators();
+    assert_is_whole(&namespace, &history, 1);
+}
+
+#[test]
+#[ignore = "needs the local cluster"]
 fn drain_does_not_wait_for_the_end_of_a_move() {
     local::cluster();
     let namespace = Namespace::exclusive("drained-move");

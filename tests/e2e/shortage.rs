@@ -74,6 +74,55 @@ fn exceeded_quota_is_reported_and_the_group_recovers_without_it() {
 }
 
 #[test]
+fn bug_effects_of_a_quota_end_with_it() {
+    let (namespace, group) = (Namespace::new("quota-effects"), "partitiongroup/small");
+    namespace.apply(SMALL);
+    namespace.wait_ready("small");
+    namespace.kubectl(&["create", "quota", "few", "--hard=pods=3"]);
+    namespace.wait("resourcequota/few", |quota| quota["status"]["used"]["pods"] == "3");
+    let scale_up = || {
+        namespace.kubectl(&["scale", group, "--replicas=5"]);
+        namespace.wait(group, |group| condition(group, "Ready").2.contains("exceeded quota"));
+    };
+    scale_up();
+    // Kubernetes computes the status of a budget when a pod changes.
+    namespace.kubectl(&["annotate", "pod/small-p0-0", "changed=yes"]);
+    namespace.wait("poddisruptionbudget/small-p0", |budget| budget["status"]["disruptionsAllowed"] == 0);
+    namespace.kubectl(&["scale", group, "--replicas=3"]);
+    namespace.wait_ready("small");
+    namespace.wait("poddisruptionbudget/small-p0", |budget| budget["status"]["disruptionsAllowed"] == 1);
+
+    scale_up();
+    // By then, Kubernetes waits for more than a minute between its attempts.
+    let retried =
+        || namespace.get("statefulset/small-p0")["metadata"]["annotations"]["synod.dev/retried-at"].clone();
+    for _ in 0..3 {
+        let before = retried();
+        namespace.wait("statefulset/small-p0", |_| retried() != before);
+    }
+    namespace.kubectl(&["delete", "quota", "few"]);
+    let created = namespace.wait("pod/small-p0-4", Value::is_object);
+    println!("figure: the denied pods existed {created:.1?} after the end of the quota");
+    namespace.wait_ready("small");
+}
+
+#[test]
+fn bug_volumes_stay_for_a_misspelled_class() {
+    let (namespace, group) = (Namespace::new("misspelled-class"), "partitiongroup/small");
+    namespace.apply(&SMALL.replace("whenDeleted: Retain", "whenScaled: Delete"));
+    namespace.wait_ready("small");
+    let volumes = || namespace.kubectl(&["get", "pvc", "--output=jsonpath={.items[*].spec.volumeName}"]);
+    let before = volumes();
+    namespace.kubectl(&["create", "quota", "few", "--hard=persistentvolumeclaims=3"]);
+    namespace.wait("resourcequota/few", |quota| quota["status"]["used"]["persistentvolumeclaims"] == "3");
+    namespace.patch(group, &json!({"spec": {"storage": {"storageClassName": "locall"}}}));
+    namespace.wait(group, |group| condition(group, "Ready").1 == "UnknownStorageClass");
+    namespace.patch(group, &json!({"spec": {"storage": {"storageClassName": "local"}}}));
+    namespace.wait_ready("small");
+    assert_eq!(volumes(), before);
+}
+
+#[test]
 fn missing_storage_class_is_reported_and_used_once_it_exists() {
     let namespace = Namespace::new("class");
     namespace.apply(&of_class("e2e-later"));

@@ -15,7 +15,7 @@ const KEYS: usize = 10;
 
 /// The tag of the release's image, and the feature levels of the release and of this version.
 const RELEASED: &str = "released";
-const OLD_LEVEL: u32 = 3;
+const OLD_LEVEL: u32 = 4;
 const NEW_LEVEL: u32 = 4;
 
 /// Installs the release with its own chart, and creates a group with data.
@@ -97,4 +97,32 @@ fn commands_upgrade_the_release_and_roll_back_with_helm_3() {
 #[ignore = "needs the local cluster"]
 fn commands_upgrade_the_release_and_roll_back_with_helm_4() {
     run_twice("helm4");
+}
+
+#[test]
+#[ignore = "needs the local cluster"]
+fn upgrade_of_only_the_operator_restarts_no_pod_with_a_pinned_image() {
+    local::cluster();
+    let [upgrade, _, _, definitions, _, _, pin, _] = blocks(PAGE, "sh");
+    let namespace = Namespace::exclusive("upgrade-pinned");
+    let (terminal, _cluster) = (Terminal::with_helm(&namespace, "helm"), EmptyCluster::new(&namespace));
+    install_release(&namespace, &terminal);
+    terminal.run(&format!("IMAGE={IMAGE} TAG={RELEASED}\n{pin}"));
+    assert_runs(&namespace, RELEASED, OLD_LEVEL);
+    let pods = || {
+        namespace.kubectl(&[
+            "get",
+            "pods",
+            "--selector=synod.dev/group",
+            "--output=jsonpath={.items[*].metadata.uid}",
+        ])
+    };
+    let before = pods();
+
+    terminal.run(&format!("TAG={VERSION}\n{definitions}{upgrade}"));
+    namespace.wait("poddisruptionbudget/sample-p0", |budget| budget["spec"]["minAvailable"] == 2);
+    // Only the new operator can report that this change is in effect.
+    namespace.patch(GROUP, &serde_json::json!({"spec": {"disruptionBudgets": true}}));
+    assert_runs(&namespace, RELEASED, OLD_LEVEL);
+    assert_eq!(pods(), before);
 }
