@@ -155,7 +155,7 @@ fn operator_restores_every_deleted_or_edited_object_under_load() {
         }
         for (what, path, spec) in [
             ("service/small", "/spec/selector", json!({"selector": {"synod.dev/group": "other"}})),
-            ("poddisruptionbudget/small-p0", "/spec/minAvailable", json!({"minAvailable": 0})),
+            ("poddisruptionbudget/small-p0", "/spec/maxUnavailable", json!({"maxUnavailable": 3})),
             ("networkpolicy/small-p0", "/spec/ingress", json!({"ingress": []})),
             (
                 "statefulset/small-p0",

@@ -142,7 +142,7 @@ fn operator_restores_its_fields(cluster: &TestCluster) {
     let rounds = 5;
     for round in 0..rounds {
         force_apply::<StatefulSet>(cluster, "sample-p0", round, &json!({"replicas": 1}));
-        force_apply::<PodDisruptionBudget>(cluster, "sample-p0", round, &json!({"minAvailable": 3}));
+        force_apply::<PodDisruptionBudget>(cluster, "sample-p0", round, &json!({"maxUnavailable": 0}));
         let other = json!({"selector": {"app.kubernetes.io/name": "other"}});
         force_apply::<Service>(cluster, "sample", round, &other);
         eventually_blocking("the objects match the spec again", || {
@@ -156,7 +156,7 @@ fn operator_restores_its_fields(cluster: &TestCluster) {
             );
             set["spec"]["replicas"] == 3
                 && set["status"]["observedGeneration"] == set["metadata"]["generation"]
-                && budget["spec"]["minAvailable"] == 2
+                && budget["spec"]["maxUnavailable"] == 1
                 && service["spec"]["selector"]["app.kubernetes.io/name"] != "other"
         });
     }

@@ -93,6 +93,8 @@ fn group_resumes_with_its_earlier_pods_and_a_bad_image_stops_at_one() {
     cluster.patch_group(json!({"spec": {"pod": {"image": "localhost/synod:broken"}}}));
     cluster.wait_for("Ready", "Hibernated", "");
 
+    // The volumes take a while to attach.
+    cluster.plane.kubectl(&["label", "pvc", "--all", "wiped=true"]);
     cluster.patch_group(json!({"spec": {"hibernated": false}}));
     let broken = || {
         cluster
@@ -101,6 +103,11 @@ fn group_resumes_with_its_earlier_pods_and_a_bad_image_stops_at_one() {
             .filter(|it| *it == "localhost/synod:broken")
             .count()
     };
+    eventually_blocking("the pods exist", || pods(&cluster) == 3);
+    cluster.operator.wait_for_reconciliations(5);
+    assert_eq!(broken(), 0, "a pod was replaced before it could start");
+    cluster.plane.kubectl(&["label", "pvc", "--all", "wiped-"]);
+    cluster.plane.kubectl(&["annotate", "statefulset/sample-p0", "attached=true"]);
     eventually_blocking("one pod is updated", || broken() > 0);
     cluster.operator.wait_for_reconciliations(5);
     assert_eq!((broken(), cluster.group().status.unwrap().ready_partitions), (1, 1));

@@ -3,7 +3,7 @@
 //! The operator first applies the rest of the spec, so that the pods stop with settled members. Then it scales each StatefulSet to 0,
 //! and records its size in the same write. From then on, these records are the state: nothing is planned until the field is false.
 //!
-//! The StatefulSets keep their pod templates until the pods exist again. So a new image or spec arrives as a rolling update, with its
+//! The StatefulSets keep their pod templates until the pods are ready again. So a new image or spec arrives as a rolling update, with its
 //! canary and its checks.
 
 use std::fmt::Debug;
@@ -17,6 +17,7 @@ use synod_controller::internal::membership::Step;
 use super::layout;
 use super::rollout::Rollout;
 use crate::kubernetes::group::node_set::{HIBERNATED_PODS, NodeSet, replica_count};
+use crate::kubernetes::group::observe::pod_state::pod_state;
 use crate::kubernetes::group::obstacle::ObstacleKind;
 use crate::kubernetes::group::partition::Partition;
 use crate::kubernetes::group::state::GroupState;
@@ -69,12 +70,22 @@ pub(crate) fn scaling(state: &GroupState<'_>, set: &NodeSet) -> Option<Scaling> 
         (true, _) => Some(Scaling::Stop(pods)),
         (false, true) => Some(Scaling::Resume(pods)),
         (false, false) => {
-            let was_hibernated =
-                state.group.status.iter().flat_map(|it| &it.conditions).any(|it| it.type_ == HIBERNATED);
-            let observed = stateful_set.status.as_ref().and_then(|status| status.observed_generation);
-            (was_hibernated && observed != stateful_set.metadata.generation).then_some(Scaling::Keep)
+            (is_resuming(state.group) && !has_started(state, set, pods)).then_some(Scaling::Keep)
         }
     }
+}
+
+/// The condition also ends after some minutes. Then a new spec can repair a template that no longer starts.
+fn is_resuming(group: &PartitionGroup) -> bool {
+    !group.spec.hibernated
+        && group.status.iter().flat_map(|it| &it.conditions).any(|it| it.type_ == HIBERNATED)
+}
+
+/// An update replaces pods that have never been ready without its checks.
+fn has_started(state: &GroupState<'_>, set: &NodeSet, pods: u32) -> bool {
+    let ready =
+        set.replicas.iter().filter(|it| it.ordinal < pods && pod_state(&state.scope, set, it).is_ready);
+    ready.count() == pods as usize
 }
 
 /// Why the pods must not stop yet.
