@@ -9,6 +9,7 @@
 //! - A member that has voted for another one ends its early campaigns, and polls only after an election timeout.
 //!
 //! Of the candidates of a term, only the one with the lowest ID continues its early campaigns. So it soon ends a split vote.
+//! If a rival has won, and the voters have not heard of that yet, its poll can cost one more election.
 
 use std::collections::{BTreeMap, BTreeSet};
 
