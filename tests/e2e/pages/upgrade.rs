@@ -120,9 +120,9 @@ fn upgrade_of_only_the_operator_restarts_no_pod_with_a_pinned_image() {
     let before = pods();
 
     terminal.run(&format!("TAG={VERSION}\n{definitions}{upgrade}"));
-    namespace.wait("poddisruptionbudget/sample-p0", |budget| budget["spec"]["minAvailable"] == 2);
-    // Only the new operator can report that this change is in effect.
-    namespace.patch(GROUP, &serde_json::json!({"spec": {"disruptionBudgets": true}}));
+    // Only the new operator puts this change into effect.
+    namespace.patch(GROUP, &serde_json::json!({"spec": {"disruptionBudgets": false}}));
+    namespace.wait("poddisruptionbudgets", |budgets| items(&budgets["items"]).is_empty());
     assert_runs(&namespace, RELEASED, OLD_LEVEL);
     assert_eq!(pods(), before);
 }

@@ -160,6 +160,10 @@ fn bug_operator_with_a_stale_cache_says_so_and_destroys_nothing() {
 
     cluster.patch_group(json!({"spec": {"replicas": 3, "pod": {"logLevel": "Warn"}}}));
     cluster.wait_for("Degraded", "StaleCache", "");
+    // The last write that follows from the new pod template.
+    cluster.plane.wait("poddisruptionbudget/sample-p0", |budget| {
+        budget["metadata"]["annotations"]["synod.dev/set-generation"] == "2"
+    });
     cluster.assert_no_writes();
     assert_eq!((uids(), members(&cluster)), before);
     cluster.proxy.decide(|_| Decision::Forward);

@@ -59,10 +59,16 @@ fn normalize(kind: &str, mut object: Value) -> Value {
         owners.map(|owner| json!([owner["kind"], owner["name"], owner["controller"]])).collect();
     let mut annotations = metadata["annotations"].clone();
     if let Some(annotations) = annotations.as_object_mut() {
-        // These depend on the UID of the owner and on the time.
+        // These depend on the UID of the owner, on the time, and on the number of writes.
         annotations.retain(|name, _| {
-            !["synod.dev/applied", "synod.dev/certificates-since", "synod.dev/retried-at", TRIGGER]
-                .contains(&name.as_str())
+            ![
+                "synod.dev/applied",
+                "synod.dev/certificates-since",
+                "synod.dev/retried-at",
+                "synod.dev/set-generation",
+                TRIGGER,
+            ]
+            .contains(&name.as_str())
         });
     }
     object["metadata"] = json!({

@@ -255,24 +255,14 @@ impl Reconciler<'_> {
         self.sets().patch(&self.set.name_any(), &parameters, &patch).await.map(drop)
     }
 
-    /// Allows the eviction of one pod if enough others are running, as the disruption controller of Kubernetes does. Without
+    /// Allows the eviction of one pod if all pods are running, as the disruption controller of Kubernetes does. Without
     /// this status, the API server rejects evictions.
     async fn update_budget(&self, running: i32, pods: i32) -> Result<(), kube::Error> {
         let budgets: Api<PodDisruptionBudget> = Api::namespaced(self.context.client.clone(), &self.namespace);
         let Some(budget) = budgets.get_opt(&self.set.name_any()).await? else { return Ok(()) };
-        let spec = budget.spec.clone().unwrap_or_default();
-        let exempt = spec
-            .selector
-            .iter()
-            .flat_map(|it| it.match_expressions.iter().flatten())
-            .flat_map(|it| it.values.iter().flatten());
-        let needed = match (&spec.min_available, &spec.max_unavailable) {
-            (Some(IntOrString::Int(available)), _) => *available,
-            (_, Some(IntOrString::Int(unavailable))) => pods - unavailable,
-            _ => pods,
-        };
-        let is_allowed =
-            running - exempt.count() as i32 > needed && !self.context.members.are_evictions_blocked();
+        let allows_one =
+            budget.spec.as_ref().is_some_and(|it| it.max_unavailable == Some(IntOrString::Int(1)));
+        let is_allowed = allows_one && running == pods && !self.context.members.are_evictions_blocked();
         let is_current = |status: &k8s_openapi::api::policy::v1::PodDisruptionBudgetStatus| {
             status.observed_generation == budget.metadata.generation
                 && status.disruptions_allowed == Some(i32::from(is_allowed))

@@ -89,6 +89,11 @@ impl NodeSet {
         }
     }
 
+    /// The generation of its StatefulSet that the controllers of Kubernetes have seen.
+    pub(crate) fn observed_generation(&self) -> Option<i64> {
+        self.stateful_set.as_deref()?.status.as_ref()?.observed_generation
+    }
+
     /// The largest size of the states in one of its pods.
     pub(crate) fn state_bytes(&self) -> u64 {
         self.replicas.iter().filter_map(|it| Some(it.report.as_ref()?.state_bytes)).max().unwrap_or(0)

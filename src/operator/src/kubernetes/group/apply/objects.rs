@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use kube::runtime::reflector::ObjectRef;
@@ -106,9 +105,6 @@ impl Writes<'_> {
             build::share(&mut desired, scope, &group.spec, &shared);
         }
         build::exempt(&mut desired.budgets, &scope.name, &drains::exempt_pods(state, Timestamp::now()));
-        if state.is_hibernated && hibernation::has_begun(group, &state.sets) {
-            desired.budgets.iter_mut().for_each(build::budgets::open);
-        }
         let startable = state
             .sets
             .iter()
@@ -185,7 +181,8 @@ impl Writes<'_> {
             || Some(volumes::request(&self.state.group.spec)),
             |it| it.annotations().get(volumes::REQUESTED).cloned(),
         );
-        SetSize { id: set.id, pods, existing, claim: template.cloned(), requested }
+        let observed_generation = set.observed_generation();
+        SetSize { id: set.id, pods, observed_generation, claim: template.cloned(), requested }
     }
 }
 
@@ -226,7 +223,7 @@ async fn apply_all(
         writer.apply(&cache.services, service).await?;
     }
     for budget in budgets {
-        apply_budget(writer, cache, budget).await.map_err(|error| match &error {
+        writer.apply(&cache.budgets, budget).await.map_err(|error| match &error {
             ApplyError::WriteFailed { source: kube::Error::Api(status), .. }
                 if matches!(status.code, 400 | 403 | 422) =>
             {
@@ -242,24 +239,4 @@ async fn apply_all(
         writer.apply(&cache.sets, set).await?;
     }
     Ok(())
-}
-
-/// Earlier releases wrote `maxUnavailable`, which excludes `minAvailable`. An apply removes it, unless another field manager shares it.
-async fn apply_budget(
-    writer: &mut Writer<'_>,
-    cache: &Cache,
-    budget: PodDisruptionBudget,
-) -> Result<(), ApplyError> {
-    let live = cache.budgets.get(&ObjectRef::new(&budget.name_any()).within(&writer.namespace));
-    let earlier = live.filter(|it| it.spec.iter().any(|spec| spec.max_unavailable.is_some()));
-    match (writer.apply(&cache.budgets, budget.clone()).await, earlier) {
-        (Err(ApplyError::WriteFailed { source: kube::Error::Api(status), .. }), Some(earlier))
-            if status.code == 422 =>
-        {
-            // With `minAvailable` in this patch, an earlier operator could not remove that field after a rollback.
-            metadata::merge(writer, &*earlier, Some(json!({"spec": {"maxUnavailable": null}}))).await?;
-            writer.apply(&cache.budgets, budget).await
-        }
-        (applied, _) => applied,
-    }
 }

@@ -2,7 +2,7 @@
 
 use std::fmt::Debug;
 
-use k8s_openapi::api::policy::v1::PodDisruptionBudgetSpec;
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
 use super::world::{SLOTS, Set, World};
@@ -26,12 +26,12 @@ pub(super) struct Retries {
 /// A PodDisruptionBudget.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Budget {
-    pub(super) spec: PodDisruptionBudgetSpec,
+    pub(super) object: PodDisruptionBudget,
     pub(super) exempt: Vec<usize>,
     /// From the status.
     desired_healthy: usize,
-    /// The spec and the pods for which the status was computed.
-    seen: Option<(PodDisruptionBudgetSpec, Vec<(i64, bool)>)>,
+    /// The object and the pods for which the status was computed.
+    seen: Option<(PodDisruptionBudget, Vec<(i64, bool)>)>,
 }
 
 impl World {
@@ -59,15 +59,15 @@ impl World {
             .iter()
             .enumerate()
             .filter_map(|(at, slot)| Some((slot.pod.as_ref()?.uid, self.is_ready(id, at))));
-        let current = Some((self.sets[id].budget.spec.clone(), pods.collect()));
+        let current = Some((self.sets[id].budget.object.clone(), pods.collect()));
         let Set { budget, pods, .. } = &mut self.sets[id];
         if budget.seen != current {
             budget.seen = current;
-            budget.desired_healthy = match (&budget.spec.min_available, &budget.spec.max_unavailable) {
-                (Some(IntOrString::Int(available)), _) => *available as usize,
-                (_, Some(IntOrString::Int(unavailable))) => pods.saturating_sub(*unavailable as usize),
-                _ => usize::MAX,
-            };
+            budget.desired_healthy =
+                match budget.object.spec.as_ref().and_then(|it| it.max_unavailable.as_ref()) {
+                    Some(IntOrString::Int(unavailable)) => pods.saturating_sub(*unavailable as usize),
+                    _ => usize::MAX,
+                };
         }
     }
 

@@ -27,7 +27,7 @@ use self::world::{Image, MISTYPED, REPLICAS_MAX, SLOTS, World};
 use super::Scope;
 use super::apply::act;
 use super::apply::build::{SetSize, budgets};
-use super::node_set::{NodeSet, SetId, replica_count};
+use super::node_set::{NodeSet, SetId};
 use super::observe::pod_state::pod_state;
 use super::observe::stored_layout::{StoredLayout, with_stored_sets};
 use super::obstacle::ObstacleKind;
@@ -207,18 +207,20 @@ impl Run {
         let exempt = drains::exempt_pods(state, Timestamp::from_second(world.now).unwrap());
         for (id, planned) in state.sets.iter().enumerate() {
             let (now, replicas, set) = (world.next_id(), self.cached.replicas(), &mut world.sets[id]);
-            let exempt = exempt.iter().filter(|it| it.0 == planned.id).map(|it| it.1 as usize).collect();
+            let exempt: Vec<_> =
+                exempt.iter().filter(|it| it.0 == planned.id).map(|it| it.1 as usize).collect();
             let size = SetSize {
                 id: planned.id,
                 pods: planned.pods,
-                existing: planned.stateful_set.as_deref().map_or(0, replica_count),
+                observed_generation: planned.observed_generation(),
                 ..SetSize::default()
             };
             let mut budget = budgets::budget("g", &size);
-            if !drains::allows_one(state, planned) {
+            if !drains::allows_one(state, planned) || !exempt.is_empty() {
                 budgets::close(&mut budget);
             }
-            (set.budget.spec, set.budget.exempt) = (budget.spec.unwrap(), exempt);
+            set.budget.object = budget;
+            set.budget.exempt = exempt;
             if retries::is_due(state, planned, Timestamp::from_second(now).unwrap()) {
                 set.retries.requested_at = Some(now);
             }
@@ -293,6 +295,7 @@ impl Run {
             Some(Scaling::Keep) => return self.check_copies(&before),
             None => (None, set.pods as usize),
         };
+        model.resizes += usize::from(model.pods != before.sets[id].pods);
         let kept = model.hibernated.unwrap_or(model.pods);
         let mut members = self.world.partitions.iter().flat_map(|partition| &partition.members);
         if members.any(|it| {

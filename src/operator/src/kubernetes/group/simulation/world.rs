@@ -83,6 +83,8 @@ pub(super) struct Set {
     pub(super) created: (i64, &'static str),
     /// The number of pods of the StatefulSet.
     pub(super) pods: usize,
+    /// How often that number has changed.
+    pub(super) resizes: usize,
     pub(super) slots: Vec<Slot>,
     /// The number of pods in the annotation of a hibernated StatefulSet.
     pub(super) hibernated: Option<usize>,
@@ -198,6 +200,7 @@ impl World {
                 budget: Budget::default(),
                 created: (0, "a"),
                 pods: replicas,
+                resizes: 0,
                 slots: slots.collect(),
                 hibernated: None,
                 retries: Retries::default(),
@@ -414,7 +417,8 @@ impl World {
 
     /// The Kubernetes objects of a set.
     pub(super) fn objects(&self, id: usize) -> NodeSet {
-        let Set { exists, created, pods, budget, hibernated, retries, .. } = &self.sets[id];
+        let Set { exists, created, pods, resizes, budget, hibernated, retries, .. } = &self.sets[id];
+        let generation = self.revisions.len() + resizes;
         let annotations = [
             (HIBERNATED_PODS, hibernated.map(|pods| pods.to_string())),
             (RETRIED_AT, retries.requested_at.map(time)),
@@ -422,9 +426,9 @@ impl World {
         let annotations: BTreeMap<_, _> =
             annotations.into_iter().filter_map(|(key, value)| Some((key, value?))).collect();
         let set = json!({
-            "metadata": {"generation": self.revisions.len(), "creationTimestamp": time(created.0), "annotations": annotations},
+            "metadata": {"generation": generation, "creationTimestamp": time(created.0), "annotations": annotations},
             "spec": {"replicas": pods, "selector": {}, "template": {}, "volumeClaimTemplates": [{"spec": {"storageClassName": created.1}}]},
-            "status": {"replicas": 0, "observedGeneration": self.revisions.len(), "updateRevision": (self.revisions.len() - 1).to_string()},
+            "status": {"replicas": 0, "observedGeneration": generation, "updateRevision": (self.revisions.len() - 1).to_string()},
         });
         let replica = |(ordinal, slot): (usize, &Slot)| {
             let host = slot.scheduled().map(|host| self.hosts[host]);

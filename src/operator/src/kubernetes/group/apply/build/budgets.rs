@@ -12,41 +12,39 @@ use crate::kubernetes::group::node_set::SetId;
 /// The label that a StatefulSet gives each of its pods.
 const POD_NAME: &str = "statefulset.kubernetes.io/pod-name";
 
+/// Annotation of a budget: the generation of its StatefulSet that the controllers of Kubernetes have seen.
+///
+/// They derive the number of needed pods from the StatefulSet, but only when a pod or the budget changes. Without this change, a
+/// scale-down of pods that a quota has denied would leave the budget waiting for them, and it would block all evictions.
+const SET_GENERATION: &str = "synod.dev/set-generation";
+
 /// Allows the eviction of one replica of a partition at a time. A replica is ready if it is a voter that has caught up.
 ///
 /// While another replica is not ready, this also protects replicas that are not: they might be needed for a majority
 /// soon. A single replica that is not ready can always be evicted, because no other replica can replace it.
-///
-/// The budget has the number of pods that must stay. With `maxUnavailable`, Kubernetes would derive that from the StatefulSet, but
-/// only when a pod changes: after a scale-down of pods that a quota has denied, it would block all evictions.
 pub(crate) fn budget(group: &str, size: &SetSize) -> PodDisruptionBudget {
     let id = size.id.namesake();
     let selector = LabelSelector { match_labels: Some(pod_labels(group, id)), ..LabelSelector::default() };
     let unhealthy = if size.pods > 1 { "IfHealthyBudget" } else { "AlwaysAllow" };
     let spec = PodDisruptionBudgetSpec {
-        // The budget is written first, so it shrinks only after the StatefulSet has.
-        min_available: Some(IntOrString::Int(size.pods.max(size.existing).saturating_sub(1).cast_signed())),
+        max_unavailable: Some(IntOrString::Int(1)),
         selector: Some(selector),
         unhealthy_pod_eviction_policy: Some(unhealthy.to_owned()),
         ..PodDisruptionBudgetSpec::default()
     };
-    let metadata = metadata(names::partition(group, id), labels::of_partition(group, id));
+    let mut metadata = metadata(names::partition(group, id), labels::of_partition(group, id));
+    // In its first generation, a StatefulSet has had only one size.
+    let changed = size.observed_generation.filter(|generation| *generation > 1);
+    metadata.annotations = changed.map(|it| [(SET_GENERATION.to_owned(), it.to_string())].into());
     PodDisruptionBudget { metadata, spec: Some(spec), ..PodDisruptionBudget::default() }
 }
 
-/// Lets a budget that allows one eviction allow none.
+/// Lets a budget allow no eviction.
 pub(crate) fn close(budget: &mut PodDisruptionBudget) {
-    if let Some(IntOrString::Int(pods)) = &mut budget.spec.get_or_insert_default().min_available {
-        *pods += 1;
-    }
+    budget.spec.get_or_insert_default().max_unavailable = Some(IntOrString::Int(0));
 }
 
-/// Lets the budget of stopped pods require none. Otherwise, the usual alerts of Kubernetes would report it.
-pub(crate) fn open(budget: &mut PodDisruptionBudget) {
-    budget.spec.get_or_insert_default().min_available = Some(IntOrString::Int(0));
-}
-
-/// Leaves the pods with these sets and ordinals out of their budgets, which then allow no other eviction: they need all remaining pods.
+/// Leaves the pods with these sets and ordinals out of their budgets, which then allow no other eviction.
 pub(crate) fn exempt(budgets: &mut [PodDisruptionBudget], group: &str, pods: &[(SetId, u32)]) {
     for budget in budgets {
         let own = pods.iter().filter(|(set, _)| names::partition(group, set.namesake()) == budget.name_any());
@@ -59,6 +57,7 @@ pub(crate) fn exempt(budgets: &mut [PodDisruptionBudget], group: &str, pods: &[(
             };
             let spec = budget.spec.get_or_insert_default();
             spec.selector.get_or_insert_default().match_expressions = Some(vec![rule]);
+            close(budget);
         }
     }
 }

@@ -52,9 +52,8 @@ pub(crate) struct SetSize {
     pub(crate) id: SetId,
     /// Number of pods.
     pub(crate) pods: u32,
-    /// The number of pods that the existing StatefulSet has.
-    pub(crate) existing: u32,
-
+    /// From the status of the existing StatefulSet.
+    pub(crate) observed_generation: Option<i64>,
     /// The claim template of the existing StatefulSet, which is immutable.
     pub(crate) claim: Option<PersistentVolumeClaim>,
     /// The annotation [`super::volumes::REQUESTED`].

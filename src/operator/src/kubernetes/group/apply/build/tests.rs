@@ -379,7 +379,7 @@ fn disruption_budget_protects_unready_replicas_that_might_be_needed() {
         let partitions = [SetSize { id: SetId(0), pods, ..Default::default() }];
         let objects = build(&scope, &spec("{partitions: 1}"), "image", "synod-system", &partitions);
         let budget = json_of(&objects.budgets[0]);
-        assert_eq!(budget["spec"]["minAvailable"], json!(pods - 1));
+        assert_eq!(budget["spec"]["maxUnavailable"], json!(1));
         assert_eq!(budget["spec"]["unhealthyPodEvictionPolicy"], json!(policy), "{pods} pods");
     }
 }
@@ -597,10 +597,10 @@ fn partitions_of_a_set_keep_their_services_and_share_its_other_objects() {
     let [service] = &of_second[..] else { panic!("{of_second:?}") };
     assert_eq!(service["metadata"]["name"], "sample-p1");
     assert_eq!(service["spec"]["selector"][labels::PARTITION], "0");
-    let available = |it: &DesiredObjects| {
-        Vec::from_iter(it.budgets.iter().map(|it| json_of(it)["spec"]["minAvailable"].clone()))
+    let unavailable = |it: &DesiredObjects| {
+        Vec::from_iter(it.budgets.iter().map(|it| json_of(it)["spec"]["maxUnavailable"].clone()))
     };
-    assert_eq!((available(&desired), available(&moving)), (vec![json!(2)], vec![json!(3)]));
+    assert_eq!((unavailable(&desired), unavailable(&moving)), (vec![json!(1)], vec![json!(0)]));
     assert_eq!(desired.sets[0].spec, moving.sets[0].spec, "another number of sets restarts no pod");
     assert_eq!(environment(&json_of(&desired.sets[0]))["SYNOD_IN_SET"], "true");
 }
