@@ -27,6 +27,7 @@ mod operator;
 mod pages;
 mod placement;
 mod plugin;
+mod primitives;
 mod protocols;
 mod quorum;
 mod reconciliation;

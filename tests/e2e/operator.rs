@@ -1,8 +1,10 @@
-//! Crashes of the operator during bootstrap and scaling.
+//! Crashes of the operator during bootstrap and scaling, and the silent loss of its connections.
 
-use crate::SMALL;
-use crate::kubectl::{Namespace, is_ready, kubectl, members};
+use std::process::Command;
+
+use crate::kubectl::{Namespace, get, is_ready, items, kubectl, members};
 use crate::workload::under_load;
+use crate::{SINGLE, SMALL, local};
 
 const OPERATORS: [&str; 4] = [
     "--namespace=synod-system",
@@ -42,4 +44,57 @@ fn scaling_completes_after_the_operator_was_killed() {
                 .wait("partitiongroup/small", |group| is_ready(group) && members(group, 0).len() == replicas);
         }
     });
+}
+
+/// Drops the packets of the connections that the operators have to the API server now, and allows new ones. It holds the names
+/// of the Kubernetes nodes that have the rules.
+struct DeadConnections(Vec<String>);
+
+impl DeadConnections {
+    fn start() -> Self {
+        let mut dead = Self(Vec::new());
+        for pod in items(&get("synod-system", "pods")["items"]) {
+            let address = pod["status"]["podIP"].as_str().unwrap();
+            let list = ["-Htn", "state", "established", "sport", "=", ":6443", "dst", address];
+            let sockets = String::from_utf8(Command::new("ss").args(list).output().unwrap().stdout).unwrap();
+            let ports = Vec::from_iter(sockets.lines().map(|it| it.rsplit(':').next().unwrap().trim()));
+            assert!(!ports.is_empty(), "the operator at {address} has no connection to the API server");
+            let ports = ports.join(",");
+            let node = pod["spec"]["nodeName"].as_str().unwrap();
+            let rules = format!(
+                "add table ip dead; add chain ip dead forward {{ type filter hook forward priority 0; }}; \
+                 add rule ip dead forward ip saddr {address} tcp sport {{ {ports} }} drop; \
+                 add rule ip dead forward ip daddr {address} tcp dport {{ {ports} }} drop"
+            );
+            assert!(nft(node, &rules));
+            dead.0.push(node.to_owned());
+        }
+        assert!(!dead.0.is_empty(), "no operator runs");
+        dead
+    }
+}
+
+impl Drop for DeadConnections {
+    fn drop(&mut self) {
+        for node in &self.0 {
+            // Two operators can share a node.
+            assert!(nft(node, "add table ip dead; delete table ip dead") || std::thread::panicking());
+        }
+    }
+}
+
+fn nft(node: &str, commands: &str) -> bool {
+    Command::new("ip").args(["netns", "exec", node, "nft", commands]).status().unwrap().success()
+}
+
+#[test]
+#[ignore = "needs the local cluster"]
+fn bug_operator_sees_a_new_group_after_its_connections_have_died() {
+    local::cluster();
+    let namespace = Namespace::exclusive("dead-connections");
+    let _dead = DeadConnections::start();
+    namespace.apply(SINGLE);
+    let seen = namespace.wait("statefulset/single-p0", serde_json::Value::is_object);
+    println!("figure: the operator acted {seen:.1?} after its connections had died");
+    namespace.wait_ready("single");
 }
