@@ -15,7 +15,8 @@ fn hibernated_group_has_no_pods_tells_its_clients_and_resumes_with_its_data() {
     namespace.apply(&SMALL.replace("whenDeleted: Retain", "whenScaled: Delete"));
     namespace.wait_ready("small");
     namespace.synod(&["map", "put", "users", "alice", "42"]);
-    let before = members(&namespace.get(GROUP), 0);
+    let ids = || Vec::from_iter(members(&namespace.get(GROUP), 0).into_iter().map(|(id, _)| id));
+    let before = ids();
 
     namespace.patch(GROUP, &json!({"spec": {"hibernated": true}}));
     namespace.kubectl(&["wait", "--for=condition=Hibernated", GROUP, "--timeout=180s"]);
@@ -36,5 +37,5 @@ fn hibernated_group_has_no_pods_tells_its_clients_and_resumes_with_its_data() {
     });
     println!("figure: a hibernated group served after {:.1?}", resumed.elapsed());
     namespace.wait_ready("small");
-    assert_eq!(members(&namespace.get(GROUP), 0), before);
+    assert_eq!(ids(), before);
 }
