@@ -13,7 +13,8 @@ const PAGE: &str = include_str!("../../../docs/upgrade.md");
 const GROUP: &str = "partitiongroup/sample";
 const KEYS: usize = 10;
 
-/// The tag of the release's image, and the feature levels of the release and of this version.
+/// The tag of the release's image, and the feature levels of the release and of this version. If the levels are equal, the
+/// commands that hold and raise the level run without an effect.
 const RELEASED: &str = "released";
 const OLD_LEVEL: u32 = 4;
 const NEW_LEVEL: u32 = 4;
