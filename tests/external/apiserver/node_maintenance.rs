@@ -201,6 +201,7 @@ fn drain_passes_a_blocked_budget_only_while_the_partition_can_spare_the_pod() {
         let patch = json!({"spec": {"paused": paused}}).to_string();
         cluster.plane.kubectl(&["patch", "partitiongroup/sample", "--type=merge", "--patch", &patch]);
         wait_for_exemptions(&cluster, &exempt);
+        assert_eq!(cluster.each("poddisruptionbudgets", "/spec/maxUnavailable"), [json!(u8::from(paused))]);
     }
 
     fail("sample-p0-3");

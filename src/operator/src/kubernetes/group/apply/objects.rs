@@ -82,7 +82,8 @@ impl Writes<'_> {
         for set in state.sets.iter().filter(|set| set.replicas.iter().any(|it| it.is_exempt)) {
             let name = ObjectRef::new(&scope.set(set.id)).within(&scope.namespace);
             let Some(budget) = context.cache.budgets.get(&name) else { continue };
-            let patch = json!({"spec": {"selector": {"matchExpressions": null}}});
+            let allowed = u8::from(drains::allows_one(state, set));
+            let patch = json!({"spec": {"selector": {"matchExpressions": null}, "maxUnavailable": allowed}});
             metadata::merge(&mut context.writer(scope, group, false), &*budget, Some(patch)).await?;
         }
         Ok(())
