@@ -1,6 +1,6 @@
 //! Crashes of the operator during bootstrap and scaling, and the silent loss of its connections.
 
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use crate::kubectl::{Namespace, get, is_ready, items, kubectl, members};
 use crate::workload::under_load;
@@ -63,14 +63,21 @@ impl DeadConnections {
             let node = pod["spec"]["nodeName"].as_str().unwrap();
             let rules = format!(
                 "add table ip dead; add chain ip dead forward {{ type filter hook forward priority 0; }}; \
-                 add rule ip dead forward ip saddr {address} tcp sport {{ {ports} }} drop; \
-                 add rule ip dead forward ip daddr {address} tcp dport {{ {ports} }} drop"
+                 add rule ip dead forward ip saddr {address} tcp sport {{ {ports} }} counter drop; \
+                 add rule ip dead forward ip daddr {address} tcp dport {{ {ports} }} counter drop"
             );
-            assert!(nft(node, &rules));
+            nft(node, &rules).unwrap();
             dead.0.push(node.to_owned());
         }
         assert!(!dead.0.is_empty(), "no operator runs");
         dead
+    }
+
+    fn have_dropped_packets(&self) -> bool {
+        self.0.iter().all(|node| {
+            let rules = nft(node, "list table ip dead").unwrap();
+            rules.lines().any(|rule| rule.contains("counter") && !rule.contains("packets 0 "))
+        })
     }
 }
 
@@ -78,13 +85,19 @@ impl Drop for DeadConnections {
     fn drop(&mut self) {
         for node in &self.0 {
             // Two operators can share a node.
-            assert!(nft(node, "add table ip dead; delete table ip dead") || std::thread::panicking());
+            assert!(
+                nft(node, "add table ip dead; delete table ip dead").is_some() || std::thread::panicking()
+            );
         }
     }
 }
 
-fn nft(node: &str, commands: &str) -> bool {
-    Command::new("ip").args(["netns", "exec", node, "nft", commands]).status().unwrap().success()
+/// The output of the commands, if they succeed.
+fn nft(node: &str, commands: &str) -> Option<String> {
+    let mut command = Command::new("ip");
+    let output =
+        command.args(["netns", "exec", node, "nft", commands]).stderr(Stdio::inherit()).output().unwrap();
+    output.status.success().then(|| String::from_utf8(output.stdout).unwrap())
 }
 
 #[test]
@@ -92,9 +105,10 @@ fn nft(node: &str, commands: &str) -> bool {
 fn bug_operator_sees_a_new_group_after_its_connections_have_died() {
     local::cluster();
     let namespace = Namespace::exclusive("dead-connections");
-    let _dead = DeadConnections::start();
+    let dead = DeadConnections::start();
     namespace.apply(SINGLE);
     let seen = namespace.wait("statefulset/single-p0", serde_json::Value::is_object);
     println!("figure: the operator acted {seen:.1?} after its connections had died");
+    assert!(dead.have_dropped_packets());
     namespace.wait_ready("single");
 }
