@@ -104,17 +104,23 @@ fn group_resumes_with_its_earlier_pods_and_a_bad_image_stops_at_one() {
             .count()
     };
     eventually_blocking("the pods exist", || pods(&cluster) == 3);
-    cluster.operator.wait_for_reconciliations(5);
-    assert_eq!(broken(), 0, "a pod was replaced before it could start");
+    for is_hibernated in [false, true, false] {
+        cluster.patch_group(json!({"spec": {"hibernated": is_hibernated}}));
+        cluster.wait_for("Hibernated", if is_hibernated { "Hibernating" } else { "Resuming" }, "");
+        cluster.operator.wait_for_reconciliations(5);
+        assert_eq!(broken(), 0, "a pod was replaced before it could start");
+    }
     cluster.plane.kubectl(&["label", "pvc", "--all", "wiped-"]);
     cluster.plane.kubectl(&["annotate", "statefulset/sample-p0", "attached=true"]);
     eventually_blocking("one pod is updated", || broken() > 0);
     cluster.operator.wait_for_reconciliations(5);
     assert_eq!((broken(), cluster.group().status.unwrap().ready_partitions), (1, 1));
-    assert_eq!(
-        cluster.each("statefulsets", "/metadata/annotations/synod.dev~1hibernated-pods"),
-        [json!(null)]
-    );
+    for record in ["hibernated-pods", "resumed-at"] {
+        assert_eq!(
+            cluster.each("statefulsets", &format!("/metadata/annotations/synod.dev~1{record}")),
+            [json!(null)]
+        );
+    }
 }
 
 #[test]

@@ -213,6 +213,9 @@ pub(crate) fn has_same_spec(a: &StatefulSet, b: &StatefulSet) -> bool {
 /// Annotation of the StatefulSet of a hibernated group: the number of pods that its members need when they start again.
 pub(crate) const HIBERNATED_PODS: &str = "synod.dev/hibernated-pods";
 
+/// Annotation of a StatefulSet after its hibernation, until its pods are ready: when it got them again.
+pub(crate) const RESUMED_AT: &str = "synod.dev/resumed-at";
+
 /// The number of pods that a StatefulSet has, or has again after its hibernation.
 pub(crate) fn replica_count(set: &StatefulSet) -> u32 {
     let hibernated = set.annotations().get(HIBERNATED_PODS).and_then(|pods| pods.parse().ok());

@@ -12,7 +12,9 @@ use super::destroy::Destroyer;
 use super::{metadata, retention, volumes};
 use crate::kubernetes::apply::{ApplyError, Writer};
 use crate::kubernetes::cache::Cache;
-use crate::kubernetes::group::node_set::{HIBERNATED_PODS, NodeSet, has_same_spec, replica_count};
+use crate::kubernetes::group::node_set::{
+    HIBERNATED_PODS, NodeSet, RESUMED_AT, has_same_spec, replica_count,
+};
 use crate::kubernetes::group::observe::kept_volumes;
 use crate::kubernetes::group::obstacle::ObstacleKind;
 use crate::kubernetes::group::plan::hibernation::{self, Scaling};
@@ -106,10 +108,8 @@ impl Writes<'_> {
             build::share(&mut desired, scope, &group.spec, &shared);
         }
         build::exempt(&mut desired.budgets, &scope.name, &drains::exempt_pods(state, Timestamp::now()));
-        let startable = state
-            .sets
-            .iter()
-            .filter(|set| self.is_startable(set) && hibernation::scaling(state, set).is_none());
+        let startable =
+            state.sets.iter().filter(|set| self.is_startable(set) && !hibernation::holds(state, set));
         let startable: BTreeSet<_> = startable.map(|set| scope.set(set.id)).collect();
         desired.sets.retain(|set| startable.contains(&set.name_any()));
         let mut writer = context.writer(scope, group, is_dry_run);
@@ -156,7 +156,7 @@ impl Writes<'_> {
         let Some(stateful_set) = set.stateful_set.as_deref() else { return false };
         let adopted_from = group.status.as_ref().and_then(|status| status.adopted_from.as_ref());
         let recorded = group.spec.storage.restore_from.as_ref().or(adopted_from).unwrap_or(&scope.uid);
-        hibernation::scaling(self.state, set).is_none()
+        !hibernation::holds(self.state, set)
             && !volumes::has_current_template(stateful_set, &group.spec)
             && set.replicas.iter().any(|replica| replica.desired)
             && !set.shrinks_first(group.spec.replicas)
@@ -189,14 +189,18 @@ impl Writes<'_> {
 
 /// A merge patch changes no template, and also removes a record that another field manager has restored.
 async fn stop_or_resume(writer: &mut Writer<'_>, state: &GroupState<'_>) -> Result<(), ApplyError> {
+    let now = Timestamp::now();
     for set in &state.sets {
         let Some(stateful_set) = set.stateful_set.as_deref() else { continue };
-        let (recorded, replicas) = match hibernation::scaling(state, set) {
-            Some(Scaling::Stop(pods)) => (Some(pods.to_string()), 0),
-            Some(Scaling::Resume(pods)) => (None, pods),
+        let (recorded, resumed, replicas) = match hibernation::scaling(state, set, now) {
+            Some(Scaling::Stop(pods)) => (Some(pods.to_string()), None, 0),
+            Some(Scaling::Resume(pods)) => (None, Some(format!("{now:.0}")), pods),
+            Some(Scaling::Release) => (None, None, replica_count(stateful_set)),
             Some(Scaling::Keep) | None => continue,
         };
-        let metadata = json!({"annotations": {HIBERNATED_PODS: recorded}, "resourceVersion": stateful_set.resource_version()});
+        let annotations = json!({HIBERNATED_PODS: recorded, RESUMED_AT: resumed});
+        let metadata =
+            json!({"annotations": annotations, "resourceVersion": stateful_set.resource_version()});
         metadata::merge(
             writer,
             stateful_set,

@@ -8,20 +8,22 @@
 
 use std::fmt::Debug;
 
-use k8s_openapi::jiff::Timestamp;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt as _;
-use synod_api::conditions::HIBERNATED;
 use synod_api::v1alpha1::PartitionGroup;
 use synod_controller::internal::membership::Step;
 
 use super::layout;
 use super::rollout::Rollout;
-use crate::kubernetes::group::node_set::{HIBERNATED_PODS, NodeSet, replica_count};
+use crate::kubernetes::group::node_set::{HIBERNATED_PODS, NodeSet, RESUMED_AT, replica_count};
 use crate::kubernetes::group::observe::pod_state::pod_state;
 use crate::kubernetes::group::obstacle::ObstacleKind;
 use crate::kubernetes::group::partition::Partition;
 use crate::kubernetes::group::state::GroupState;
 use crate::kubernetes::group::status::generation;
+
+/// After this time, pods that have not resumed count as an outage, and a new spec can repair a template that no longer starts.
+const RESUME_TIME: SignedDuration = SignedDuration::from_mins(4);
 
 /// Whether the pods were stopped, and must stay so. A paused group starts none.
 pub(crate) fn has_begun(group: &PartitionGroup, sets: &[NodeSet]) -> bool {
@@ -52,14 +54,22 @@ pub(crate) fn decide(state: &mut GroupState<'_>) {
 pub(crate) enum Scaling {
     /// It gets no pods, and records that it had this many.
     Stop(u32),
-    /// It gets this many pods again.
+    /// It gets this many pods again, and records the time.
     Resume(u32),
     /// It stays as it is, or missing.
     Keep,
+    /// It loses the record of the time, which ends its hibernation.
+    Release,
 }
 
-/// `None` if hibernation does not concern a set.
-pub(crate) fn scaling(state: &GroupState<'_>, set: &NodeSet) -> Option<Scaling> {
+/// Whether hibernation determines a StatefulSet, instead of the spec.
+pub(crate) fn holds(state: &GroupState<'_>, set: &NodeSet) -> bool {
+    let mut annotations = set.stateful_set.iter().flat_map(|it| it.annotations().keys());
+    state.is_hibernated || annotations.any(|key| key == HIBERNATED_PODS || key == RESUMED_AT)
+}
+
+/// `None` unless hibernation [`holds`] a set.
+pub(crate) fn scaling(state: &GroupState<'_>, set: &NodeSet, now: Timestamp) -> Option<Scaling> {
     let Some(stateful_set) = set.stateful_set.as_deref() else {
         return state.is_hibernated.then_some(Scaling::Keep);
     };
@@ -70,15 +80,18 @@ pub(crate) fn scaling(state: &GroupState<'_>, set: &NodeSet) -> Option<Scaling> 
         (true, _) => Some(Scaling::Stop(pods)),
         (false, true) => Some(Scaling::Resume(pods)),
         (false, false) => {
-            (is_resuming(state.group) && !has_started(state, set, pods)).then_some(Scaling::Keep)
+            let resumed = stateful_set.annotations().get(RESUMED_AT)?.parse();
+            // The clock of another operator can have been ahead.
+            let is_recent = resumed.is_ok_and(|time| now.duration_since(time).abs() < RESUME_TIME);
+            Some(if is_recent && !has_started(state, set, pods) { Scaling::Keep } else { Scaling::Release })
         }
     }
 }
 
-/// The condition also ends after some minutes. Then a new spec can repair a template that no longer starts.
-fn is_resuming(group: &PartitionGroup) -> bool {
-    !group.spec.hibernated
-        && group.status.iter().flat_map(|it| &it.conditions).any(|it| it.type_ == HIBERNATED)
+/// Whether pods of a hibernated group still have time to start.
+pub(crate) fn is_resuming(state: &GroupState<'_>, now: Timestamp) -> bool {
+    let starts = |set| matches!(scaling(state, set, now), Some(Scaling::Resume(_) | Scaling::Keep));
+    !state.is_hibernated && state.sets.iter().any(starts)
 }
 
 /// An update replaces pods that have never been ready without its checks.

@@ -33,6 +33,10 @@ impl Run {
         {
             return Err("hibernation: a pod runs".to_owned());
         }
+        let is_resumed = if_true(&status, conditions::READY).is_some_and(|it| it.0 != reasons::HIBERNATED);
+        if is_resumed && self.cached.sets.iter().any(|set| set.resumed.is_some()) {
+            return Err("hibernation: Ready, although a set has not got the spec".to_owned());
+        }
         Ok(status)
     }
 

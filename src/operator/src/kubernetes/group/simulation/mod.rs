@@ -33,7 +33,7 @@ use super::observe::stored_layout::{StoredLayout, with_stored_sets};
 use super::obstacle::ObstacleKind;
 use super::partition::Partition;
 use super::plan::guard::{Destruction, loses_data, permit};
-use super::plan::hibernation::{Scaling, scaling};
+use super::plan::hibernation::{Scaling, holds, scaling};
 use super::plan::rollout::Rollout;
 use super::plan::{self, canary, drains, retries};
 use super::state::GroupState;
@@ -225,7 +225,7 @@ impl Run {
                 set.retries.requested_at = Some(now);
             }
             let is_outdated = set.created.1 != self.cached.class && !planned.shrinks_first(replicas as u32);
-            if scaling(state, planned).is_none() && if set.exists { is_outdated } else { planned.pods > 0 } {
+            if !holds(state, planned) && if set.exists { is_outdated } else { planned.pods > 0 } {
                 set.pods = if set.exists { set.pods } else { planned.pods as usize };
                 (set.exists, set.created) = (true, (now, self.cached.class));
                 differed = Some("a StatefulSet".to_owned());
@@ -289,11 +289,13 @@ impl Run {
             self.world.sets[id].slots[ordinal as usize].claim.iter_mut().for_each(|it| it.is_deleted = true);
         }
         let model = &mut self.world.sets[id];
-        (model.hibernated, model.pods) = match scaling(state, set) {
-            Some(Scaling::Stop(pods)) => (Some(pods as usize), 0),
-            Some(Scaling::Resume(pods)) => (None, pods as usize),
+        let now = Timestamp::from_second(before.now).unwrap();
+        (model.hibernated, model.resumed, model.pods) = match scaling(state, set, now) {
+            Some(Scaling::Stop(pods)) => (Some(pods as usize), None, 0),
+            Some(Scaling::Resume(pods)) => (None, Some(before.now), pods as usize),
+            Some(Scaling::Release) => (None, None, model.pods),
             Some(Scaling::Keep) => return self.check_copies(&before),
-            None => (None, set.pods as usize),
+            None => (None, None, set.pods as usize),
         };
         model.resizes += usize::from(model.pods != before.sets[id].pods);
         let kept = model.hibernated.unwrap_or(model.pods);

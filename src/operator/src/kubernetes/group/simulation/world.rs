@@ -19,7 +19,7 @@ use super::controllers::{Budget, Retries};
 use super::hosts::{Host, State, ZONES};
 use crate::kubernetes::group::Scope;
 use crate::kubernetes::group::node_set::{
-    HIBERNATED_PODS, NodeReport, NodeSet, ReplicaObjects, SetId, parse_pod,
+    HIBERNATED_PODS, NodeReport, NodeSet, RESUMED_AT, ReplicaObjects, SetId, parse_pod,
 };
 use crate::kubernetes::group::observe::lookup::{is_used, pods_of_new_set};
 use crate::kubernetes::group::observe::lost_nodes::LostNode;
@@ -88,6 +88,8 @@ pub(super) struct Set {
     pub(super) slots: Vec<Slot>,
     /// The number of pods in the annotation of a hibernated StatefulSet.
     pub(super) hibernated: Option<usize>,
+    /// The time in the annotation of a StatefulSet that resumes.
+    pub(super) resumed: Option<i64>,
     pub(super) retries: Retries,
 }
 
@@ -203,6 +205,7 @@ impl World {
                 resizes: 0,
                 slots: slots.collect(),
                 hibernated: None,
+                resumed: None,
                 retries: Retries::default(),
             }
         };
@@ -417,10 +420,11 @@ impl World {
 
     /// The Kubernetes objects of a set.
     pub(super) fn objects(&self, id: usize) -> NodeSet {
-        let Set { exists, created, pods, resizes, budget, hibernated, retries, .. } = &self.sets[id];
+        let Set { exists, created, pods, resizes, budget, hibernated, resumed, retries, .. } = &self.sets[id];
         let generation = self.revisions.len() + resizes;
         let annotations = [
             (HIBERNATED_PODS, hibernated.map(|pods| pods.to_string())),
+            (RESUMED_AT, resumed.map(time)),
             (RETRIED_AT, retries.requested_at.map(time)),
         ];
         let annotations: BTreeMap<_, _> =

@@ -12,7 +12,7 @@ use crate::kubernetes::group::apply::volumes;
 use crate::kubernetes::group::node_set::{NodeSet, replica_count};
 use crate::kubernetes::group::observe::pod_state::pod_state;
 use crate::kubernetes::group::partition::Partition;
-use crate::kubernetes::group::plan::{layout, storage_class};
+use crate::kubernetes::group::plan::{hibernation, layout, storage_class};
 use crate::kubernetes::group::state::GroupState;
 
 /// Whether the status says that the current generation was applied. Earlier releases say so only with `Ready`.
@@ -54,12 +54,15 @@ fn of_partition(Partition { id, observation, placement, step, .. }: &Partition) 
     Some(format!("partition {id}: no leader has reached {} yet", node.name))
 }
 
-fn of_set(GroupState { scope, group, .. }: &GroupState<'_>, set: &NodeSet) -> Option<String> {
+fn of_set(state @ GroupState { scope, group, .. }: &GroupState<'_>, set: &NodeSet) -> Option<String> {
     let is_rolling = group.spec.update_policy.update_type == UpdateType::Rolling;
     let Some(stateful_set) = set.stateful_set.as_deref() else {
         set.replicas.iter().find(|replica| replica.desired)?;
         return Some(format!("partition {} has no StatefulSet yet", set.id));
     };
+    if hibernation::holds(state, set) {
+        return Some(format!("the pods of StatefulSet {} have not resumed yet", stateful_set.name_any()));
+    }
     if stateful_set.status.as_ref().and_then(|status| status.observed_generation)
         != stateful_set.metadata.generation
     {

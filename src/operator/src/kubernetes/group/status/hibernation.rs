@@ -1,30 +1,21 @@
 //! The status of a group that hibernates or resumes. Pure.
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
-use k8s_openapi::jiff::SignedDuration;
 use synod_api::conditions::{HIBERNATED, reasons};
 use synod_api::v1alpha1::PartitionStatus;
 use synod_api::{MemberRole, PartitionPhase};
 
 use super::{Report, truncated};
-use crate::kubernetes::condition::{NewCondition, find};
+use crate::kubernetes::condition::NewCondition;
 use crate::kubernetes::group::obstacle::ObstacleKind;
+use crate::kubernetes::group::plan::hibernation;
 
 /// What users and clients are told.
 pub(crate) const HIBERNATION_MESSAGE: &str =
     "the group is hibernated: to start it, set spec.hibernated to false";
 
-/// After this time, partitions that have not resumed count as an outage.
-const RESUME_TIME: SignedDuration = SignedDuration::from_mins(4);
-
 impl Report<'_> {
-    /// Whether the pods of a hibernated group were started a moment ago.
     pub(crate) fn is_resuming(&self) -> bool {
-        let last = self.group.status.as_ref().and_then(|status| find(&status.conditions, HIBERNATED));
-        let is_recent = |it: &Condition| {
-            it.status == "True" || self.now.duration_since(it.last_transition_time.0) < RESUME_TIME
-        };
-        !self.is_hibernated && !self.group.spec.hibernated && last.is_some_and(is_recent)
+        hibernation::is_resuming(self, self.now)
     }
 
     /// The condition `Hibernated`, if the group has it. `is_ready`: all members are.
