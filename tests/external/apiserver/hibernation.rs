@@ -124,6 +124,22 @@ fn group_resumes_with_its_earlier_pods_and_a_bad_image_stops_at_one() {
 }
 
 #[test]
+fn group_that_is_paused_while_it_resumes_becomes_ready() {
+    let cluster = TestCluster::start();
+    cluster.create_group_with(json!({"hibernated": true}));
+    cluster.wait_for("Ready", "Hibernated", "");
+    // The volumes take a while to attach.
+    cluster.plane.kubectl(&["label", "pvc", "--all", "wiped=true"]);
+    cluster.patch_group(json!({"spec": {"hibernated": false}}));
+    eventually_blocking("the pods exist", || pods(&cluster) == 3);
+    cluster.patch_group(json!({"spec": {"paused": true}}));
+    cluster.wait_for("Hibernated", "Resuming", "");
+    cluster.plane.kubectl(&["label", "pvc", "--all", "wiped-"]);
+    cluster.plane.kubectl(&["annotate", "statefulset/sample-p0", "attached=true"]);
+    cluster.wait_for("Ready", "Reconciled", "");
+}
+
+#[test]
 fn group_keeps_serving_while_its_pods_cannot_be_stopped() {
     let cluster = TestCluster::start();
     cluster.create_group();

@@ -94,6 +94,12 @@ impl NodeSet {
         self.stateful_set.as_deref()?.status.as_ref()?.observed_generation
     }
 
+    /// Whether its StatefulSet has a record of a hibernation. Then its template can be older than the spec.
+    pub(crate) fn has_not_resumed(&self) -> bool {
+        let mut annotations = self.stateful_set.iter().flat_map(|it| it.annotations().keys());
+        annotations.any(|key| key == HIBERNATED_PODS || key == RESUMED_AT)
+    }
+
     /// The largest size of the states in one of its pods.
     pub(crate) fn state_bytes(&self) -> u64 {
         self.replicas.iter().filter_map(|it| Some(it.report.as_ref()?.state_bytes)).max().unwrap_or(0)

@@ -91,6 +91,13 @@ impl Writes<'_> {
         Ok(())
     }
 
+    /// Removes the records of the sets that have resumed. In a paused group, they would count as a difference from the spec.
+    pub(crate) async fn end_resumes(&self) -> Result<(), ApplyError> {
+        let Self { context, state } = *self;
+        let mut writer = context.writer(&state.scope, state.group, false);
+        stop_or_resume(&mut writer, state, |scaling| *scaling == Scaling::Release).await
+    }
+
     /// Returns the first object that differs from the spec.
     pub(crate) async fn compare(&self) -> Result<Option<String>, GroupError> {
         Ok(self.apply(true, true).await?)
@@ -121,7 +128,7 @@ impl Writes<'_> {
             }
             error => error,
         })?;
-        stop_or_resume(&mut writer, state).await?;
+        stop_or_resume(&mut writer, state, |_| true).await?;
         metadata::apply(&mut writer, cache, state).await?;
         if group.spec.disruption_budgets == Some(false) {
             for set in &state.sets {
@@ -188,11 +195,15 @@ impl Writes<'_> {
 }
 
 /// A merge patch changes no template, and also removes a record that another field manager has restored.
-async fn stop_or_resume(writer: &mut Writer<'_>, state: &GroupState<'_>) -> Result<(), ApplyError> {
+async fn stop_or_resume(
+    writer: &mut Writer<'_>,
+    state: &GroupState<'_>,
+    is_selected: fn(&Scaling) -> bool,
+) -> Result<(), ApplyError> {
     let now = Timestamp::now();
     for set in &state.sets {
         let Some(stateful_set) = set.stateful_set.as_deref() else { continue };
-        let (recorded, resumed, replicas) = match hibernation::scaling(state, set, now) {
+        let (recorded, resumed, replicas) = match hibernation::scaling(state, set, now).filter(is_selected) {
             Some(Scaling::Stop(pods)) => (Some(pods.to_string()), None, 0),
             Some(Scaling::Resume(pods)) => (None, Some(format!("{now:.0}")), pods),
             Some(Scaling::Release) => (None, None, replica_count(stateful_set)),

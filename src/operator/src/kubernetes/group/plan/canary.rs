@@ -88,6 +88,9 @@ fn obstacle(scope: &Scope, set: &NodeSet, now: Timestamp) -> Option<String> {
     if !is_observed {
         return Some("Kubernetes has not observed its StatefulSet yet".to_owned());
     }
+    if set.has_not_resumed() {
+        return Some("its pods have not resumed yet".to_owned());
+    }
     let states = set.replicas.iter().map(|replica| (replica, pod_state(scope, set, replica)));
     let problems = states.filter_map(|(replica, pod)| {
         let since = replica.pod.as_deref().and_then(ready_since);
@@ -184,7 +187,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::kubernetes::group::node_set::{ReplicaObjects, SetId};
+    use crate::kubernetes::group::node_set::{RESUMED_AT, ReplicaObjects, SetId};
 
     fn group(name: &str, mut spec: Value, is_ready: bool, canary: Value) -> Arc<PartitionGroup> {
         spec["partitions"] = json!(1);
@@ -240,9 +243,13 @@ mod tests {
             ..Scope::default()
         };
         let start: Timestamp = "2026-01-01T00:00:00Z".parse().unwrap();
-        let obstacle = |observed: i64, revision: &str, ready: &str, seconds: i64| {
+        let with_annotations = |annotations: Value,
+                                observed: i64,
+                                revision: &str,
+                                ready: &str,
+                                seconds: i64| {
             let set = json!({
-                "metadata": {"generation": 2}, "spec": {"selector": {}, "template": {}},
+                "metadata": {"generation": 2, "annotations": annotations}, "spec": {"selector": {}, "template": {}},
                 "status": {"replicas": 1, "observedGeneration": observed, "updateRevision": "new"},
             });
             let pod = json!({
@@ -254,6 +261,11 @@ mod tests {
             let set =
                 NodeSet::new(SetId(0), Some(Arc::new(serde_json::from_value(set).unwrap())), vec![replica]);
             obstacle(&scope, &set, Timestamp::from_second(start.as_second() + seconds).unwrap())
+        };
+        let resuming = with_annotations(json!({RESUMED_AT: start.to_string()}), 2, "new", "True", 60);
+        assert_eq!(resuming.as_deref(), Some("its pods have not resumed yet"));
+        let obstacle = |observed, revision, ready, seconds| {
+            with_annotations(json!({}), observed, revision, ready, seconds)
         };
         assert!(obstacle(1, "old", "True", 60).unwrap().contains("not observed"));
         assert_eq!(obstacle(2, "old", "True", 60).unwrap(), "default/a-p0-0 differs from the spec");

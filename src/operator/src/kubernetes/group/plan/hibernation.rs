@@ -64,8 +64,7 @@ pub(crate) enum Scaling {
 
 /// Whether hibernation determines a StatefulSet, instead of the spec.
 pub(crate) fn holds(state: &GroupState<'_>, set: &NodeSet) -> bool {
-    let mut annotations = set.stateful_set.iter().flat_map(|it| it.annotations().keys());
-    state.is_hibernated || annotations.any(|key| key == HIBERNATED_PODS || key == RESUMED_AT)
+    state.is_hibernated || set.has_not_resumed()
 }
 
 /// `None` unless hibernation [`holds`] a set.
@@ -96,6 +95,8 @@ pub(crate) fn is_resuming(state: &GroupState<'_>, now: Timestamp) -> bool {
 
 /// An update replaces pods that have never been ready without its checks.
 fn has_started(state: &GroupState<'_>, set: &NodeSet, pods: u32) -> bool {
+    // The pod of a member that was removed meanwhile never becomes ready.
+    let pods = pods.min(set.pods);
     let ready =
         set.replicas.iter().filter(|it| it.ordinal < pods && pod_state(&state.scope, set, it).is_ready);
     ready.count() == pods as usize

@@ -88,3 +88,27 @@ fn hibernation_waits_for_a_move_and_resumes_with_the_pods_of_all_members() {
     assert_eq!(if_true(&run.turn().unwrap(), conditions::RECONCILING).unwrap().0, reasons::RESUMING);
     run.expect_advice(&[]);
 }
+
+#[test]
+fn resume_does_not_wait_for_the_pod_of_a_removed_member() {
+    let mut run = Run::in_zones(1);
+    run.world.edit().replicas = 5;
+    run.expect_advice(&[]);
+    run.set_hibernated(true);
+    assert!((0..20).any(|_| is_hibernated(&run.checked_turn().unwrap())));
+    run.world.edit().replicas = 3;
+    run.set_hibernated(false);
+    run.turn().unwrap();
+    run.world.advance();
+    let set_paused =
+        |run: &mut Run, is_paused| run.world.sets[0].slots[0].pod.as_mut().unwrap().is_paused = is_paused;
+    set_paused(&mut run, true);
+    assert!((0..20).any(|_| run.turn().is_ok()
+        && !run.world.partitions.iter().flat_map(|it| &it.members).any(|it| it.ordinal == 4)));
+    assert!(run.world.sets[0].resumed.is_some());
+    set_paused(&mut run, false);
+    assert!(
+        (0..10).any(|_| run.turn().is_ok() && run.world.sets[0].resumed.is_none()),
+        "the set is still held"
+    );
+}
