@@ -148,7 +148,11 @@ export class Nodes {
   async #connect(stallMs: number): Promise<Connection> {
     if (this.#untried.length === 0) await this.#discover(stallMs);
     const node = this.#untried.shift();
-    if (!node) throw new Failure("UNAVAILABLE", `group "${this.group}" has no nodes yet: ${this.#advice || "wait until it is ready"}`);
+    if (!node)
+      throw new Failure(
+        "UNAVAILABLE",
+        `group "${this.group}" has no nodes yet: ${this.#advice || "wait until it is ready"}`,
+      );
     this.#last = node.target;
     const grant = await this.#anyGrant();
     const request = encode(Group.method.describe.input, { group: this.group });
