@@ -24,6 +24,7 @@ fn hibernated_group_has_no_pods_tells_its_clients_and_resumes_with_its_data() {
     assert_eq!(condition(&namespace.get(GROUP), "Ready").1, "Hibernated");
     let (is_read, error) = namespace.try_synod(&["map", "get", "users", "alice", "--timeout=3s"]);
     assert!(!is_read && error.contains("the group is hibernated"), "{error}");
+    assert!(error.contains("hint: start the group"), "{error}");
     let (_, status) = namespace.try_synod(&["status"]);
     assert!(status.contains("the group is hibernated"), "{status}");
 

@@ -285,8 +285,14 @@ impl Target {
     /// Converts an error of the controller. Adds a hint if the controller is unavailable.
     fn unreachable(&self, error: synod_client::Error) -> Failure {
         let is_unavailable = matches!(error.code(), ErrorCode::Unavailable | ErrorCode::Timeout);
+        // The controller has answered for a hibernated group.
+        let hint = if error.message().contains("has no nodes: ") {
+            "start the group, and wait until it is ready".to_owned()
+        } else {
+            self.controller_hint()
+        };
         let failure = Failure::from(error);
-        if is_unavailable { failure.hint(self.controller_hint()) } else { failure }
+        if is_unavailable { failure.hint(hint) } else { failure }
     }
 
     fn controller_hint(&self) -> String {
