@@ -123,6 +123,23 @@ fn bug_volumes_stay_for_a_misspelled_class() {
 }
 
 #[test]
+fn bug_correction_of_a_misspelled_class_restarts_no_member() {
+    let (namespace, group) = (Namespace::new("corrected-class"), "partitiongroup/small");
+    namespace.apply(&SMALL.replace("whenDeleted: Retain", "whenScaled: Delete"));
+    namespace.wait_ready("small");
+    let pods = || namespace.kubectl(&["get", "pods", "--output=jsonpath={.items[*].metadata.uid}"]);
+    let before = pods();
+    for _ in 0..3 {
+        namespace.patch(group, &json!({"spec": {"storage": {"storageClassName": "locall"}}}));
+        namespace.wait("pod/small-p0-5", Value::is_object);
+        namespace.patch(group, &json!({"spec": {"storage": {"storageClassName": "local"}}}));
+        namespace.wait_ready("small");
+        namespace.wait("pods", |pods| pods["items"].as_array().is_some_and(|pods| pods.len() == 3));
+        assert_eq!(pods(), before);
+    }
+}
+
+#[test]
 fn missing_storage_class_is_reported_and_used_once_it_exists() {
     let namespace = Namespace::new("class");
     namespace.apply(&of_class("e2e-later"));

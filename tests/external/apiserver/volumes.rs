@@ -1,9 +1,15 @@
 //! Expansion of volumes, including those of replicas that are added later.
 
+use axum::http::Method;
+use k8s_openapi::api::apps::v1::StatefulSet;
+use kube::Api;
+use kube::api::{DeleteParams, Preconditions};
+use kube::runtime::wait::{await_condition, conditions};
 use serde_json::{Value, json};
 use synod_harness::eventually_blocking;
 
 use crate::obstacles::limit;
+use crate::proxy::Decision;
 use crate::test_cluster::TestCluster;
 
 pub(crate) const CLASS: &str = r#"{
@@ -87,7 +93,7 @@ fn classes(cluster: &TestCluster) -> Vec<Value> {
 }
 
 /// Changes the class. The times of objects have whole seconds, so this waits until the claims are from an earlier one.
-fn set_class(cluster: &TestCluster, class: &str) {
+pub(crate) fn set_class(cluster: &TestCluster, class: &str) {
     eventually_blocking("the claims are from an earlier second", || {
         let now = json!(format!("{:.0}", k8s_openapi::jiff::Timestamp::now()));
         let created = cluster.each("persistentvolumeclaims", "/metadata/creationTimestamp");
@@ -195,4 +201,34 @@ fn bug_kept_volumes_of_a_deleted_group_are_not_expanded() {
     cluster.create_group_with(json!({"storage": {"size": "20Gi"}}));
     cluster.wait_for("Ready", "VolumesKept", "");
     assert_eq!(requested_sizes(&cluster), ["10Gi"; 3]);
+}
+
+#[test]
+fn bug_stateful_set_does_not_return_with_its_earlier_claim_template() {
+    let cluster = TestCluster::start();
+    cluster.plane.apply(CLASS);
+    cluster.create_group();
+    cluster.wait_until_healthy(3);
+    let sets = Api::<StatefulSet>::default_namespaced(cluster.simulation.client.clone());
+    let uid =
+        cluster.plane.find("statefulset/sample-p0").unwrap()["metadata"]["uid"].as_str().map(str::to_owned);
+    // The StatefulSet disappears while the operator writes it.
+    cluster.proxy.rule(move |request| {
+        let (sets, uid) = (sets.clone(), uid.clone());
+        Box::pin(async move {
+            if request.method == Method::PATCH && request.path.contains("/statefulsets/") {
+                let preconditions = Some(Preconditions { uid: uid.clone(), resource_version: None });
+                drop(
+                    sets.delete("sample-p0", &DeleteParams { preconditions, ..DeleteParams::orphan() }).await,
+                );
+                await_condition(sets, "sample-p0", conditions::is_deleted(&uid.unwrap())).await.unwrap();
+            }
+            Decision::Forward
+        })
+    });
+    let change = json!({"storage": {"size": "20Gi"}, "pod": {"annotations": {"changed": "true"}}});
+    crate::readiness::change(&cluster, &change);
+    let deletions =
+        cluster.proxy.traffic().into_iter().filter(|it| it.method == Method::DELETE && it.succeeded());
+    assert_eq!(deletions.filter(|it| it.path.contains("/statefulsets/")).count(), 0);
 }

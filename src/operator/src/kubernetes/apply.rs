@@ -129,13 +129,14 @@ pub(crate) struct Writer<'a> {
 
 impl Writer<'_> {
     /// Applies `desired`, which must have a name, unless the live object matches it. `cache` holds the objects with the
-    /// labels of the operator.
+    /// labels of the operator. If `desired` has a UID, it only changes that object, and never creates it again.
     pub(crate) async fn apply<K: ManagedObject + 'static>(
         &mut self,
         cache: &Store<K>,
         mut desired: K,
     ) -> Result<(), ApplyError> {
         let name = desired.name_any();
+        let uid = desired.meta_mut().uid.take();
         desired.meta_mut().namespace = Some(self.namespace.clone());
         desired.meta_mut().owner_references = Some(vec![self.owner.clone()]);
         common_metadata::add(desired.meta_mut(), self.common);
@@ -154,6 +155,7 @@ impl Writer<'_> {
             // It might exist without the labels that the cache selects.
             None => api.get_opt(&name).await.map_err(failed)?.map(Arc::new),
         };
+        let is_gone = uid.is_some() && uid != live.as_ref().and_then(|live| live.uid());
         if let Some(live) = live {
             if !self.is_owned(&*live) {
                 return Err(ApplyError::NotOwned { kind: K::kind(&()).into_owned(), name });
@@ -163,9 +165,10 @@ impl Writer<'_> {
             }
         }
         self.note_difference(&desired);
-        if self.is_dry_run {
+        if self.is_dry_run || is_gone {
             return Ok(());
         }
+        desired.meta_mut().uid = uid;
         let parameters = PatchParams::apply(self.field_manager).force();
         let answer = api.patch(&name, &parameters, &Patch::Apply(&desired)).await.map_err(failed)?;
         tracing::debug!(kind = %K::kind(&()), namespace = self.namespace, name, "applied");

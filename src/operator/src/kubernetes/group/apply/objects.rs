@@ -1,6 +1,6 @@
 //! Writes the objects of a group, in an order that loses no volume and no pod.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
@@ -117,8 +117,12 @@ impl Writes<'_> {
         build::exempt(&mut desired.budgets, &scope.name, &drains::exempt_pods(state, Timestamp::now()));
         let startable =
             state.sets.iter().filter(|set| self.is_startable(set) && !hibernation::holds(state, set));
-        let startable: BTreeSet<_> = startable.map(|set| scope.set(set.id)).collect();
-        desired.sets.retain(|set| startable.contains(&set.name_any()));
+        let startable: BTreeMap<_, _> = startable.map(|set| (scope.set(set.id), set)).collect();
+        desired.sets.retain(|set| startable.contains_key(&set.name_any()));
+        for set in &mut desired.sets {
+            // It has the claim template of the observed StatefulSet, with which no other one may be created.
+            set.metadata.uid = startable[&set.name_any()].stateful_set.as_deref().and_then(|it| it.uid());
+        }
         let mut writer = context.writer(scope, group, is_dry_run);
         apply_all(&mut writer, cache, desired).await.map_err(|error| match error {
             ApplyError::NotOwned { kind, name }

@@ -6,6 +6,7 @@
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use k8s_openapi::jiff::Timestamp;
 use kube::api::{DeleteParams, Patch, PatchParams, Preconditions};
 use kube::{Api, Client, ResourceExt as _};
 use serde_json::json;
@@ -99,7 +100,7 @@ pub(crate) fn creates_claims_of(set: &StatefulSet, size: &str) -> bool {
 /// Deletes a StatefulSet and leaves its pods running, because its claim template is immutable. The next reconciliation
 /// creates another one, which adopts the pods.
 pub(crate) async fn delete_set(client: &Client, scope: &Scope, set: &StatefulSet) -> Result<(), ApplyError> {
-    if set.metadata.deletion_timestamp.is_some() {
+    if set.metadata.deletion_timestamp.is_some() || is_adopting(set, Timestamp::now()) {
         return Ok(());
     }
     let (api, name) = (Api::<StatefulSet>::namespaced(client.clone(), &scope.namespace), set.name_any());
@@ -110,6 +111,13 @@ pub(crate) async fn delete_set(client: &Client, scope: &Scope, set: &StatefulSet
         Err(source) => Err(ApplyError::WriteFailed { kind: "StatefulSet".to_owned(), name, source }),
         Ok(_) => Ok(()),
     }
+}
+
+/// Whether a new StatefulSet might still adopt pods. Kubernetes deletes those that it adopts during its own deletion.
+fn is_adopting(set: &StatefulSet, now: Timestamp) -> bool {
+    // A controller that cannot create a pod need not write the status.
+    let is_new = set.creation_timestamp().is_some_and(|it| now.duration_since(it.0).as_secs().abs() < 30);
+    is_new && set.status.as_ref().is_none_or(|status| status.observed_generation.is_none())
 }
 
 /// Whether the claim must request this size: it is larger than the requested one, or replaces a larger request that is
@@ -197,6 +205,20 @@ mod tests {
             let claim = claim(requested, capacity, "");
             assert_eq!(needs_request(&claim, size), expected, "{requested}, {capacity}: {size}");
         }
+    }
+
+    #[test]
+    fn stateful_set_adopts_until_it_is_observed_or_old() {
+        let is_adopting = |status: Value, now: &str| {
+            let set = json!({
+                "metadata": {"creationTimestamp": "2026-01-01T00:00:00Z"},
+                "spec": {"selector": {}, "template": {}}, "status": status,
+            });
+            is_adopting(&serde_json::from_value(set).unwrap(), now.parse().unwrap())
+        };
+        assert!(is_adopting(json!({"replicas": 0}), "2026-01-01T00:00:29Z"));
+        assert!(!is_adopting(json!({"replicas": 0}), "2026-01-01T00:00:30Z"));
+        assert!(!is_adopting(json!({"replicas": 0, "observedGeneration": 1}), "2026-01-01T00:00:01Z"));
     }
 
     #[test]
