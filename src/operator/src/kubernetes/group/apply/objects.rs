@@ -109,7 +109,14 @@ impl Writes<'_> {
         let ranges = cache.limit_ranges.state_filter(|it| it.metadata.namespace == group.metadata.namespace);
         let spec = build::with_default_requests(&group.spec, &ranges);
         let spec = build::with_operator_defaults(spec, &context.image, &context.cluster);
-        let sizes: Vec<_> = state.sets.iter().map(|set| self.size(set, can_shrink)).collect();
+        let mut sizes: Vec<_> = state.sets.iter().map(|set| self.size(set, can_shrink)).collect();
+        if is_dry_run {
+            // This record is no part of the spec, so it must not count as a difference.
+            for size in &mut sizes {
+                let budget = cache.budgets.get(&ObjectRef::new(&scope.set(size.id)).within(&scope.namespace));
+                size.observed_generation = budget.and_then(|budget| build::budgets::set_generation(&budget));
+            }
+        }
         let mut desired = build::build(scope, &spec, &context.image, &context.operator_namespace, &sizes);
         if let Some(shared) = shared(state) {
             build::share(&mut desired, scope, &group.spec, &shared);

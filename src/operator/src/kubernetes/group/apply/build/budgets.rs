@@ -39,6 +39,11 @@ pub(crate) fn budget(group: &str, size: &SetSize) -> PodDisruptionBudget {
     PodDisruptionBudget { metadata, spec: Some(spec), ..PodDisruptionBudget::default() }
 }
 
+/// The generation of its StatefulSet that an existing budget has recorded.
+pub(crate) fn set_generation(budget: &PodDisruptionBudget) -> Option<i64> {
+    budget.annotations().get(SET_GENERATION)?.parse().ok()
+}
+
 /// Lets a budget allow no eviction.
 pub(crate) fn close(budget: &mut PodDisruptionBudget) {
     budget.spec.get_or_insert_default().max_unavailable = Some(IntOrString::Int(0));
