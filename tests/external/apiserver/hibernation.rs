@@ -140,6 +140,19 @@ fn group_that_is_paused_while_it_resumes_becomes_ready() {
 }
 
 #[test]
+fn hibernation_names_the_misspelled_class_that_it_waits_for() {
+    let cluster = TestCluster::start();
+    cluster.simulation.members.set_feature_level(4);
+    cluster.create_group_with(json!({"storage": {"storageClassName": "slow", "whenScaled": "Delete"}}));
+    cluster.wait_until_healthy(3);
+    crate::obstacles::limit(&cluster, "persistentvolumeclaims", 3);
+    crate::volumes::set_class(&cluster, "fsat");
+    cluster.patch_group(json!({"spec": {"hibernated": true}}));
+    cluster.wait_for("Hibernated", "Hibernating", "the StorageClass \"fsat\" does not exist");
+    assert_eq!(cluster.group().status.unwrap().ready_members, 3);
+}
+
+#[test]
 fn group_keeps_serving_while_its_pods_cannot_be_stopped() {
     let cluster = TestCluster::start();
     cluster.create_group();

@@ -13,8 +13,8 @@ use kube::ResourceExt as _;
 use synod_api::v1alpha1::PartitionGroup;
 use synod_controller::internal::membership::Step;
 
-use super::layout;
 use super::rollout::Rollout;
+use super::{layout, storage_class};
 use crate::kubernetes::group::node_set::{HIBERNATED_PODS, NodeSet, RESUMED_AT, replica_count};
 use crate::kubernetes::group::observe::pod_state::pod_state;
 use crate::kubernetes::group::obstacle::ObstacleKind;
@@ -127,7 +127,9 @@ fn obstacle(state: &GroupState<'_>) -> Option<String> {
             .filter(|_| group.spec.backup.is_some())
             .find_map(|it| incomplete_backup(it, requested.0))
     };
-    deleted.or_else(|| generation::pending(state)).or_else(backup)
+    let pending =
+        || generation::pending(state).map(|it| storage_class::unknown(sets).map_or(it, str::to_owned));
+    deleted.or_else(pending).or_else(backup)
 }
 
 /// Why the backup of a partition might lack a write that was acknowledged before the request. While clients write, the queue of
