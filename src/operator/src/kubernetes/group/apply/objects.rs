@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use kube::runtime::reflector::ObjectRef;
@@ -125,11 +126,12 @@ impl Writes<'_> {
         let startable =
             state.sets.iter().filter(|set| self.is_startable(set) && !hibernation::holds(state, set));
         let startable: BTreeMap<_, _> = startable.map(|set| (scope.set(set.id), set)).collect();
-        desired.sets.retain(|set| startable.contains_key(&set.name_any()));
-        for set in &mut desired.sets {
+        desired.sets.retain_mut(|set| {
+            let Some(observed) = startable.get(&set.name_any()) else { return false };
             // It has the claim template of the observed StatefulSet, with which no other one may be created.
-            set.metadata.uid = startable[&set.name_any()].stateful_set.as_deref().and_then(|it| it.uid());
-        }
+            set.metadata.uid = observed.stateful_set.as_deref().and_then(StatefulSet::uid);
+            true
+        });
         let mut writer = context.writer(scope, group, is_dry_run);
         apply_all(&mut writer, cache, desired).await.map_err(|error| match error {
             ApplyError::NotOwned { kind, name }
