@@ -89,26 +89,50 @@ fn hibernation_waits_for_a_move_and_resumes_with_the_pods_of_all_members() {
     run.expect_advice(&[]);
 }
 
-#[test]
-fn resume_does_not_wait_for_the_pod_of_a_removed_member() {
+/// A group of five replicas that resumes with this many. Its first pod does not become ready.
+fn resuming_with(replicas: u32) -> Run {
     let mut run = Run::in_zones(1);
     run.world.edit().replicas = 5;
     run.expect_advice(&[]);
     run.set_hibernated(true);
     assert!((0..20).any(|_| is_hibernated(&run.checked_turn().unwrap())));
-    run.world.edit().replicas = 3;
+    run.world.edit().replicas = replicas;
     run.set_hibernated(false);
     run.turn().unwrap();
     run.world.advance();
-    let set_paused =
-        |run: &mut Run, is_paused| run.world.sets[0].slots[0].pod.as_mut().unwrap().is_paused = is_paused;
-    set_paused(&mut run, true);
-    assert!((0..20).any(|_| run.turn().is_ok()
-        && !run.world.partitions.iter().flat_map(|it| &it.members).any(|it| it.ordinal == 4)));
-    assert!(run.world.sets[0].resumed.is_some());
-    set_paused(&mut run, false);
-    assert!(
-        (0..10).any(|_| run.turn().is_ok() && run.world.sets[0].resumed.is_none()),
-        "the set is still held"
-    );
+    run.world.sets[0].slots[0].pod.as_mut().unwrap().is_paused = true;
+    run
+}
+
+/// Whether the world reaches a state within some turns, none of which may violate an invariant.
+fn reaches(run: &mut Run, turns: usize, is_reached: fn(&World) -> bool) -> bool {
+    (0..turns).any(|_| {
+        run.turn().unwrap();
+        is_reached(&run.world)
+    })
+}
+
+fn is_released(world: &World) -> bool {
+    world.sets[0].resumed.is_none()
+}
+
+#[test]
+fn resume_does_not_wait_for_the_pod_of_a_removed_member() {
+    let mut run = resuming_with(3);
+    assert!(reaches(&mut run, 20, |world| {
+        world.partitions.iter().flat_map(|it| &it.members).all(|it| it.ordinal != 4)
+    }));
+    assert!(!is_released(&run.world));
+    run.world.sets[0].slots[0].pod.as_mut().unwrap().is_paused = false;
+    assert!(reaches(&mut run, 10, is_released), "the set is still held");
+}
+
+#[test]
+fn resume_waits_four_minutes_for_a_pod() {
+    let mut run = resuming_with(5);
+    let resumed = run.world.sets[0].resumed.unwrap();
+    run.world.now = resumed + 220;
+    assert!(!reaches(&mut run, 1, is_released));
+    run.world.now = resumed + 240;
+    assert!(reaches(&mut run, 1, is_released));
 }
