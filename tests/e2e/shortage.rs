@@ -136,7 +136,24 @@ fn bug_correction_of_a_misspelled_class_restarts_no_member() {
         namespace.wait_ready("small");
         namespace.wait("pods", |pods| pods["items"].as_array().is_some_and(|pods| pods.len() == 3));
         assert_eq!(pods(), before);
+        namespace.wait("pvc", |claims| claims["items"].as_array().is_some_and(|claims| claims.len() == 3));
     }
+}
+
+#[test]
+fn bug_volumes_move_after_the_correction_of_a_misspelled_class() {
+    let (namespace, group) = (Namespace::new("new-class"), "partitiongroup/small");
+    let _class = ClusterObjects::apply(&namespace, &[storage_class("e2e-fast", "cluster/local-storage")]);
+    namespace.apply(&SMALL.replace("whenDeleted: Retain", "whenScaled: Delete"));
+    namespace.wait_ready("small");
+    namespace.patch(group, &json!({"spec": {"storage": {"storageClassName": "e2e-fsat"}}}));
+    namespace.wait("pod/small-p0-5", Value::is_object);
+    namespace.patch(group, &json!({"spec": {"storage": {"storageClassName": "e2e-fast"}}}));
+    namespace.wait_ready("small");
+    namespace.wait("pvc", |claims| {
+        let classes = claims["items"].as_array().into_iter().flatten();
+        Vec::from_iter(classes.map(|claim| &claim["spec"]["storageClassName"])) == ["e2e-fast"; 3]
+    });
 }
 
 #[test]

@@ -6,6 +6,7 @@ use kube::Api;
 use kube::api::{DeleteParams, Preconditions};
 use kube::runtime::wait::{await_condition, conditions};
 use serde_json::{Value, json};
+use synod_api::labels;
 use synod_harness::eventually_blocking;
 
 use crate::obstacles::limit;
@@ -188,6 +189,41 @@ fn bug_volumes_stay_if_a_quota_denies_the_spare_pods_of_a_misspelled_class() {
     set_class(&cluster, "growing");
     cluster.wait_until_healthy(3);
     assert_eq!(classes(&cluster), ["growing"; 3]);
+}
+
+#[test]
+fn bug_unbound_claim_of_a_removed_pod_does_not_keep_a_misspelled_class() {
+    let cluster = TestCluster::start();
+    cluster.create_group_with(json!({"storage": {"storageClassName": "fast"}}));
+    cluster.wait_until_healthy(3);
+    let data_of = cluster.plane.find("persistentvolumeclaim/data-sample-p0-0").unwrap()["metadata"].clone();
+    let leave = |ordinal: u32, class: &str, volume: &str| {
+        let metadata = json!({
+            "name": format!("data-sample-p0-{ordinal}"),
+            "labels": data_of["labels"],
+            "annotations": {labels::DATA_OF: data_of["annotations"][labels::DATA_OF]},
+        });
+        let spec = json!({
+            "accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "10Gi"}},
+            "storageClassName": class, "volumeName": volume,
+        });
+        let claim =
+            json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": spec});
+        cluster.plane.apply(&claim.to_string());
+    };
+    leave(3, "fast", "");
+    leave(4, "slow", "retained");
+    leave(5, "fsat", "");
+
+    let remaining = || {
+        let claims = cluster.plane.find("persistentvolumeclaims").unwrap();
+        let claims = claims["items"].as_array().unwrap().iter();
+        let kept = claims.filter(|claim| claim["metadata"]["deletionTimestamp"].is_null());
+        Vec::from_iter(kept.map(|claim| claim["spec"]["storageClassName"].clone()))
+    };
+    eventually_blocking("only the unusable claim is deleted", || {
+        remaining() == ["fast", "fast", "fast", "fast", "slow"]
+    });
 }
 
 #[test]

@@ -170,7 +170,11 @@ impl Writer<'_> {
         }
         desired.meta_mut().uid = uid;
         let parameters = PatchParams::apply(self.field_manager).force();
-        let answer = api.patch(&name, &parameters, &Patch::Apply(&desired)).await.map_err(failed)?;
+        let answer = match api.patch(&name, &parameters, &Patch::Apply(&desired)).await {
+            // The cache still had the object.
+            Err(kube::Error::Api(status)) if status.code == 409 && desired.uid().is_some() => return Ok(()),
+            answer => answer.map_err(failed)?,
+        };
         tracing::debug!(kind = %K::kind(&()), namespace = self.namespace, name, "applied");
         if !matches(&answer) {
             self.answers.record(&hash, &answer);

@@ -181,7 +181,7 @@ impl<'a> Destroyer<'a> {
         Ok(true)
     }
 
-    /// Deletes a claim of an earlier group with the same name, if it never had a volume.
+    /// Deletes a claim that no pod can use, if it never had a volume.
     pub(crate) async fn delete_leftover(self, claim: &PersistentVolumeClaim) -> Result<(), kube::Error> {
         match permit(Destruction::Leftover(claim)) {
             Ok(()) => unless_changed(self.delete_claim(claim).await),

@@ -120,8 +120,7 @@ impl GroupState<'_> {
     pub(crate) async fn apply_volumes(&mut self, context: &Context) -> Result<(), GroupError> {
         let released = async {
             if !self.is_read_only() && !self.obstacles.has(ObstacleKind::StaleCache) {
-                retention::delete_leftovers(Destroyer::new(context, self.group), &self.scope, &self.sets)
-                    .await?;
+                retention::delete_leftovers(context, self).await?;
             }
             retention::release_claims(context, self).await
         };

@@ -4,6 +4,8 @@
 //! operator deletes the claims if that is still the policy. With `whenScaled: Delete`, it deletes the claim of a member that has
 //! left.
 
+use std::sync::Arc;
+
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::api::{Patch, PatchParams};
@@ -16,6 +18,7 @@ use synod_api::{VolumePolicy, labels, names};
 use super::destroy::Destroyer;
 use crate::kubernetes::finalizer;
 use crate::kubernetes::group::node_set::NodeSet;
+use crate::kubernetes::group::plan::storage_class;
 use crate::kubernetes::group::state::GroupState;
 use crate::kubernetes::group::{Context, PODS_MAX, Scope};
 
@@ -102,18 +105,30 @@ pub(crate) async fn release_claims(context: &Context, state: &GroupState<'_>) ->
     Ok(())
 }
 
-/// Deletes the claims that keep a new group from starting, although they never had a volume.
-pub(crate) async fn delete_leftovers(
-    destroyer: Destroyer<'_>,
-    scope: &Scope,
-    sets: &[NodeSet],
-) -> Result<(), kube::Error> {
-    let replicas = sets.iter().filter(|set| set.stateful_set.is_none()).flat_map(|set| &set.replicas);
-    let claims: Vec<_> = replicas.filter_map(|replica| replica.claim.as_deref()).collect();
-    for claim in claims.into_iter().filter(|claim| !has_data_of(claim, scope)) {
-        destroyer.delete_leftover(claim).await?;
+/// Deletes the claims that a pod could not use, if they never had a volume: those of an earlier group with the same name, and
+/// those of removed pods with an earlier storage class.
+pub(crate) async fn delete_leftovers(context: &Context, state: &GroupState<'_>) -> Result<(), kube::Error> {
+    let destroyer = Destroyer::new(context, state.group);
+    for set in &state.sets {
+        for claim in leftovers(context, &state.scope, set) {
+            destroyer.delete_leftover(&claim).await?;
+        }
     }
     Ok(())
+}
+
+fn leftovers(context: &Context, scope: &Scope, set: &NodeSet) -> Vec<Arc<PersistentVolumeClaim>> {
+    let Some(stateful_set) = set.stateful_set.as_deref() else {
+        let claims = set.replicas.iter().filter_map(|replica| replica.claim.clone());
+        return claims.filter(|claim| !has_data_of(claim, scope)).collect();
+    };
+    let unused = (0..PODS_MAX).filter(|ordinal| set.replica(*ordinal).is_none());
+    let names = unused.map(|ordinal| ObjectRef::new(&scope.claim(set.id, ordinal)).within(&scope.namespace));
+    let claims = names.filter_map(|name| context.cache.claims.get(&name));
+    claims
+        .filter(|claim| claim.annotations().get(labels::DATA_OF) == Some(&scope.data_of))
+        .filter(|claim| storage_class::of_claim(claim) != storage_class::of_set(stateful_set))
+        .collect()
 }
 
 /// Whether a claim is not one of another group with the same name. Claims without the annotation were created by the user.

@@ -127,8 +127,8 @@ fn obstacle(state: &GroupState<'_>) -> Option<String> {
             .filter(|_| group.spec.backup.is_some())
             .find_map(|it| incomplete_backup(it, requested.0))
     };
-    let pending =
-        || generation::pending(state).map(|it| storage_class::unknown(sets).map_or(it, str::to_owned));
+    let class = storage_class::unknown(sets).map(|problem| format!("; {problem}")).unwrap_or_default();
+    let pending = || generation::pending(state).map(|cause| cause + &class);
     deleted.or_else(pending).or_else(backup)
 }
 

@@ -5,6 +5,8 @@
 //! the rolling update replaces these claims, too. Their members start empty, and catch up. No volume is replaced for a class that
 //! is not [known to exist](crate::kubernetes::group::observe::classes).
 
+use std::cmp::Ordering;
+
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::ResourceExt as _;
@@ -30,7 +32,7 @@ pub(crate) fn is_in_place(group: &PartitionGroup) -> bool {
         && status.and_then(|it| it.progress.as_ref()).is_some_and(|it| it.replaces_in_place)
 }
 
-fn of_claim(claim: &PersistentVolumeClaim) -> Option<&str> {
+pub(crate) fn of_claim(claim: &PersistentVolumeClaim) -> Option<&str> {
     claim.spec.as_ref()?.storage_class_name.as_deref()
 }
 
@@ -41,17 +43,22 @@ pub(crate) fn of_set(set: &StatefulSet) -> Option<&str> {
 
 /// Whether an earlier StatefulSet has created the claim of a replica with another class.
 ///
-/// Admission can change the class of a new claim, and fills in the default. So a claim of the current StatefulSet never differs,
+/// Admission can change the class of a new claim, and fills in the default. So a claim that is newer than the StatefulSet never differs,
 /// and none with a volume differs from the default.
 pub(crate) fn differs(set: &NodeSet, replica: &ReplicaObjects) -> bool {
     let Some((stateful_set, claim)) = set.stateful_set.as_deref().zip(replica.claim.as_deref()) else {
         return false;
     };
+    let is_earlier = match claim.creation_timestamp().cmp(&stateful_set.creation_timestamp()) {
+        // These times have only seconds, and the earlier StatefulSet creates claims until it is deleted.
+        Ordering::Equal => replica.is_empty() && of_set(stateful_set).is_some(),
+        order => order.is_lt(),
+    };
     replica.desired
         && of_claim(claim) != of_set(stateful_set)
         && (of_set(stateful_set).is_some() || replica.is_empty())
         && claim.annotations().contains_key(labels::DATA_OF)
-        && claim.creation_timestamp() < stateful_set.creation_timestamp()
+        && is_earlier
 }
 
 /// Why no volume is replaced by one of the new class, with the fix.
@@ -83,4 +90,37 @@ pub(crate) fn problem(
             None => format!("{claim} does not have the storage class \"{class}\": to move it, {fix}"),
         })
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use serde_json::{from_value, json};
+
+    use super::*;
+    use crate::kubernetes::group::node_set::SetId;
+
+    #[test]
+    fn bug_unbound_claim_differs_if_it_is_from_the_second_of_the_stateful_set() {
+        let created = json!("2026-01-01T00:00:00Z");
+        for (class, phase, expected) in
+            [(Some("fast"), "Pending", true), (Some("fast"), "Bound", false), (None, "Pending", false)]
+        {
+            let templates = json!([{"spec": {"storageClassName": class}}]);
+            let stateful_set = json!({
+                "metadata": {"creationTimestamp": created},
+                "spec": {"selector": {}, "template": {}, "volumeClaimTemplates": templates},
+            });
+            let claim = json!({
+                "metadata": {"creationTimestamp": created, "annotations": {labels::DATA_OF: "uid"}},
+                "spec": {"storageClassName": "fsat"},
+                "status": {"phase": phase},
+            });
+            let set = NodeSet::new(SetId(0), Some(Arc::new(from_value(stateful_set).unwrap())), Vec::new());
+            let claim = Some(Arc::new(from_value(claim).unwrap()));
+            let replica = ReplicaObjects { desired: true, claim, ..ReplicaObjects::default() };
+            assert_eq!(differs(&set, &replica), expected, "{class:?} {phase}");
+        }
+    }
 }
