@@ -14,18 +14,18 @@ pub(crate) const RETRIED_AT: &str = "synod.dev/retried-at";
 
 const INTERVAL: SignedDuration = SignedDuration::from_secs(30);
 
-/// Whether a set lacks a pod, and neither a retry nor any progress of the group is recent.
+/// Whether a set lacks a pod, and no retry is recent. Unless Kubernetes has denied that pod, it might be coming: then the group
+/// must have made no recent progress either.
 pub(crate) fn is_due(state: &GroupState<'_>, set: &NodeSet, now: Timestamp) -> bool {
     let Some(stateful_set) = set.stateful_set.as_deref().filter(|_| !state.is_hibernated) else {
         return false;
     };
-    let lacks_pod =
-        set.replicas.iter().any(|it| it.pod.is_none() && it.ordinal < replica_count(stateful_set));
-    let progress = state.group.status.as_ref().and_then(|status| status.progress.as_ref());
-    let Some(progressed) = progress.and_then(|it| it.progressed_at.as_ref()).filter(|_| lacks_pod) else {
-        return false;
-    };
-    let retried = stateful_set.annotations().get(RETRIED_AT).and_then(|time| time.parse().ok());
+    let mut missing =
+        set.replicas.iter().filter(|it| it.pod.is_none() && it.ordinal < replica_count(stateful_set));
     // The clock of another operator can have been ahead.
-    retried.into_iter().chain([progressed.0]).all(|time| now.duration_since(time).abs() >= INTERVAL)
+    let is_past = |time: Timestamp| now.duration_since(time).abs() >= INTERVAL;
+    let progress = state.group.status.as_ref().and_then(|status| status.progress.as_ref());
+    let is_stuck = progress.and_then(|it| it.progressed_at.as_ref()).is_some_and(|time| is_past(time.0));
+    let retried = stateful_set.annotations().get(RETRIED_AT).and_then(|time| time.parse().ok());
+    missing.any(|replica| is_stuck || replica.warning.is_some()) && retried.is_none_or(is_past)
 }
