@@ -9,7 +9,7 @@ use std::fmt::Debug;
 
 use k8s_openapi::jiff::Timestamp;
 use synod_api::v1alpha1::PartitionGroup;
-use synod_controller::internal::membership::{Node, can_decommission, keeps_spread};
+use synod_controller::internal::membership::{Node, Observation, can_decommission, keeps_spread};
 
 use super::storage_class;
 use crate::kubernetes::condition::PROGRESS_DEADLINE;
@@ -132,7 +132,13 @@ fn decide(set: &NodeSet, partitions: &[Partition], count: u32, to_spares: bool) 
     let is_target = |node: &Node| is_among(set, count, to_spares, &node.name);
     let crowding =
         partitions_on(!to_spares).filter(|_| all_respond).find_map(|it| keeps_spread(it, is_target).err());
-    if has_members(to_spares) || all_respond && crowding.is_none() {
+    // After `replicas` was lowered, the surplus members are on spare pods, although none has moved there.
+    let has_left = |observation: &Observation| {
+        let members = observation.leader_or_newest().into_iter().flat_map(|it| &it.members);
+        members.filter(|it| it.votes && is_among(set, count, false, &it.node)).count() < count as usize
+    };
+    let has_begun = if to_spares { partitions_on(true).any(has_left) } else { has_members(false) };
+    if has_begun || all_respond && crowding.is_none() {
         return to_spares.then_some(Spares { are_used: true, crowding: None });
     }
     (to_spares || has_members(true)).then_some(Spares { are_used: !to_spares, crowding })
