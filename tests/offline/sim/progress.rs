@@ -36,3 +36,14 @@ fn connected_quorum_commits_with_paxos() {
 fn connected_quorum_commits_with_log() {
     search(ProtocolKind::Log);
 }
+
+/// A leader with a hanging disk offered its place only to a member that reached no quorum. Another one kept leading with a
+/// quorum that included a hanging disk.
+#[test]
+fn bug_quorum_commits_beside_a_hanging_disk_and_cut_links() {
+    let command = "`SYNOD_SIM_PROGRESS_SEED=N cargo test --test sim commits_with_paxos -- --nocapture`";
+    for seed in [2_172, 2_798] {
+        run_each(command, seed..seed + 1, |seed| run_progress(ProtocolKind::Paxos, seed, false))
+            .assert_no_violation();
+    }
+}

@@ -82,6 +82,8 @@ pub(crate) struct Fitness {
     hangs_until: Monotonic,
     next_comparison: Monotonic,
     next_hand_over: Monotonic,
+    /// The members that have not taken the leadership when it was offered. They might reach no quorum, so others get a turn.
+    offered: Vec<MemberId>,
 }
 
 impl Fitness {

@@ -19,23 +19,32 @@ const OPTIONAL_LAG_MAX: u64 = 64;
 /// Interval at which a leader that should hand over looks for a successor.
 const SEARCH_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How well a member would lead, the best first. A leader hands over only to a better one, so the leadership never circles.
+/// How well a member would lead, the best first. A leader hands over only to a better one, so the leadership circles only while nothing is committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Rank {
     Fit,
     Slow,
     Full,
     Behind,
+    /// A leader that commits nothing, and does not hear from all voters. Another member might reach a working quorum.
+    Stranded,
+    Hanging,
 }
 
 fn lag(status: &Status, progress: &Progress) -> u64 {
     status.commit.get().saturating_sub(progress.matched.get())
 }
 
+fn misses_voter(status: &Status) -> bool {
+    status.progress.iter().any(|it| !it.active && status.membership.voters.contains(&it.member))
+}
+
 impl Fitness {
     fn rank(&self, status: &Status, progress: &Progress) -> Rank {
         let report = self.of(progress.member);
-        if lag(status, progress) > CAUGHT_UP_ENTRIES || !report.unfit.is_none_or(Unfit::keeps_up) {
+        if report.unfit == Some(Unfit::HangingDisk) {
+            Rank::Hanging
+        } else if lag(status, progress) > CAUGHT_UP_ENTRIES || !report.unfit.is_none_or(Unfit::keeps_up) {
             Rank::Behind
         } else if report.is_volume_full {
             Rank::Full
@@ -46,12 +55,13 @@ impl Fitness {
         }
     }
 
-    fn best_other(&self, status: &Status) -> Option<(Rank, MemberId)> {
+    fn best_other(&self, status: &Status, passed_over: &[MemberId]) -> Option<(Rank, MemberId)> {
         let voters = &status.membership.voters;
         let others = status
             .progress
             .iter()
-            .filter(|it| it.member != self.member && it.active && voters.contains(&it.member));
+            .filter(|it| it.member != self.member && it.active && voters.contains(&it.member))
+            .filter(|it| !passed_over.contains(&it.member));
         let best = others.max_by_key(|it| (Reverse(self.rank(status, it)), it.matched))?;
         Some((self.rank(status, best), best.member))
     }
@@ -63,7 +73,7 @@ impl Fitness {
     pub(crate) fn successor(&self, status: &Status, requested: Option<MemberId>) -> Result<MemberId, Error> {
         let conflict =
             |why: &str| Error::new(ErrorCode::Conflict, format!("cannot transfer leadership: {why}"));
-        let best = self.best_other(status);
+        let best = self.best_other(status, &[]);
         let Some(member) = requested else {
             return best.map(|(_, member)| member).ok_or_else(|| conflict("no other voter responds"));
         };
@@ -103,23 +113,31 @@ impl Fitness {
         protocol: &mut dyn Protocol,
     ) {
         let delays = self.disk.delays_commit(now, options, protocol.commit() > machine.applied().log_index);
-        let own = if delays && self.own.unfit == Some(Unfit::HangingDisk) {
+        let is_leader = protocol.leadership().role == Role::Leader;
+        let is_stranded = self.commits_nothing() && is_leader && misses_voter(&protocol.status());
+        let own = if is_stranded {
+            Rank::Stranded
+        } else if delays && self.own.unfit == Some(Unfit::HangingDisk) {
             Rank::Behind
         } else if self.own.is_volume_full && self.would_others_accept_writes(machine) {
             Rank::Full
         } else if delays || self.is_slow {
             Rank::Slow
         } else {
-            return;
+            return self.offered.clear();
         };
+        if !is_leader {
+            return self.offered.clear();
+        }
         // Before its first commit, a leader can have outdated reports.
-        if now < self.next_hand_over
-            || protocol.leadership().role != Role::Leader
-            || !(delays || protocol.is_settled_leader())
-        {
+        if now < self.next_hand_over || !(delays || is_stranded || protocol.is_settled_leader()) {
             return;
         }
-        let better = self.best_other(&protocol.status()).filter(|(rank, _)| *rank < own);
+        let better = self.best_other(&protocol.status(), &self.offered).filter(|(rank, _)| *rank < own);
+        match better {
+            Some((_, member)) => self.offered.push(member),
+            None => self.offered.clear(),
+        }
         let has_begun = better.is_some_and(|(_, member)| protocol.transfer(member).is_ok());
         self.next_hand_over = now + if has_begun { options.transfer_timeout } else { SEARCH_INTERVAL };
     }
