@@ -3,7 +3,8 @@
 pub use crate::config::Hosting;
 pub use crate::disk::replica_dir::{CatchUp, accept_snapshot, set_space_short};
 pub use crate::host::notice::{describe_etcd_port, set_gateway_notice};
-pub use crate::memory::responses::PagedResponse;
+pub use crate::net::gateway_server::Finite;
 pub use crate::node::dispatch::Shortcut;
 pub use crate::node::gateways::{GatewayPort, LateBind, PortTls};
+pub use crate::service::chunks::Chunks;
 pub use crate::service::{WholeRevisions, read_whole_revisions};

@@ -1,7 +1,7 @@
 //! Requests with many keys or large values have the same results as in etcd. `SYNOD_ETCD_KEYS` sets the number of keys.
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use synod_effort::variable_or;
+use synod_effort::{by_effort, variable_or};
 use synod_proto::etcd::etcdserverpb::watch_request::RequestUnion;
 use synod_proto::etcd::etcdserverpb::*;
 use synod_proto::etcd::mvccpb::event::EventType;
@@ -126,9 +126,40 @@ async fn deletion_returns_more_than_4_mib_of_previous_values(port: u16) {
     assert!(deleted.prev_kvs == stored);
 }
 
+/// With the full effort, the responses are larger than all memory for responses.
+async fn bug_reads_of_any_size_are_served(port: u16) {
+    let mut clients = Clients::connect(port).await;
+    let count = by_effort(600, 14_000);
+    fill(&mut clients, count, 10_000).await;
+    let mut kv = clients.kv.max_decoding_message_size(usize::MAX);
+    let range = RangeRequest { key: "k/".into(), range_end: "k0".into(), ..Default::default() };
+    let mut stored = kv.range(range.clone()).await.unwrap().into_inner().kvs;
+    assert!(stored.iter().map(|it| it.key.clone()).eq((0..count).map(key)));
+    stored.reverse();
+    let descending = RangeRequest { sort_order: range_request::SortOrder::Descend.into(), ..range };
+    let success = vec![RequestOp { request: Some(request_op::Request::RequestRange(descending)) }];
+    let mut done = kv.txn(TxnRequest { success, ..Default::default() }).await.unwrap().into_inner();
+    assert!(
+        matches!(done.responses.remove(0).response, Some(response_op::Response::ResponseRange(it)) if it.kvs == stored)
+    );
+}
+
+/// With `SYNOD_ETCD_KEYS=200000`, this passes more keys than a logged command can.
+async fn bug_last_key_of_many_is_found(port: u16) {
+    let mut clients = Clients::connect(port).await;
+    fill(&mut clients, keys(), 1).await;
+    let sort_order = range_request::SortOrder::Descend.into();
+    let last =
+        RangeRequest { key: "k/".into(), range_end: "k0".into(), limit: 1, sort_order, ..Default::default() };
+    let found = clients.kv.range(last).await.unwrap().into_inner();
+    assert_eq!((&found.kvs[0].key[..], found.count, found.more), (key(keys() - 1).as_bytes(), keys(), true));
+}
+
 test_with_both!(
     within super::deadline();
     prefix_of_many_keys_is_deleted_in_one_revision,
     lease_with_many_keys_is_revoked_in_one_revision,
     deletion_returns_more_than_4_mib_of_previous_values,
+    bug_reads_of_any_size_are_served,
+    bug_last_key_of_many_is_found,
 );

@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use parking_lot::Mutex;
 use prost::Message;
+use synod_node::internal::Chunks;
 use synod_node::{Primitive, Primitives};
 use synod_proto::etcd::etcdserverpb::request_op::Request as KeyOperation;
 use synod_proto::etcd::etcdserverpb::response_op::Response as Answer;
@@ -15,7 +16,7 @@ use synod_proto::keyspace::v1::check_identity_request::Requirement;
 use synod_proto::keyspace::v1::{
     CheckIdentityRequest, CheckIdentityResponse, Identity, TransactRequest, TransactResponse,
 };
-use synod_proto::primitive::v1::{command, query};
+use synod_proto::primitive::v1::{command, query, scan};
 use synod_types::{Error, ErrorCode, Index, PrimitiveKind};
 use tonic::{Code, Request, Status};
 
@@ -308,6 +309,48 @@ impl Caller {
     pub(super) async fn read_caught_up<R: Message + Default>(&self, query: query::Operation) -> Option<R> {
         let read = Operation::ReadHere(query, Index(self.shared.returned.load(Ordering::Relaxed)));
         Some(tokio::time::timeout(CATCH_UP_TIMEOUT, self.send(read)).await.ok()?.ok()?.0)
+    }
+
+    /// Starts a scan. A serializable one is as current as [`Caller::read_here`] without an index.
+    pub(super) async fn scan(&self, scan: &scan::Operation, is_serializable: bool) -> Result<Chunks, Error> {
+        self.admit().await?;
+        let identity = self.credentials.identity();
+        match self.scan_as(scan, is_serializable, &identity).await {
+            // This node might have an older key, or none yet.
+            Err(error) if error.code() == ErrorCode::Unauthenticated => {
+                let renewed = self.credentials.renewed(&identity).await?.ok_or(error)?;
+                self.scan_as(scan, is_serializable, &renewed).await
+            }
+            started => started,
+        }
+    }
+
+    async fn scan_as(
+        &self,
+        scan: &scan::Operation,
+        is_serializable: bool,
+        client: &Identity,
+    ) -> Result<Chunks, Error> {
+        let mut scan = scan.clone();
+        identity::add_to_scan(&mut scan, client.clone())?;
+        if !is_serializable {
+            let chunks = self.keyspace.scan(scan, None).await?;
+            self.shared.returned.fetch_max(chunks.index().get(), Ordering::Relaxed);
+            return Ok(chunks);
+        }
+        // The replica must know the user, too.
+        let least = Index(client.checked_index);
+        if self.has_leader() {
+            let returned = least.max(Index(self.shared.returned.load(Ordering::Relaxed)));
+            match tokio::time::timeout(CATCH_UP_TIMEOUT, self.keyspace.scan(scan.clone(), Some(returned)))
+                .await
+            {
+                Ok(Err(error)) if error.code() == ErrorCode::Unavailable => {}
+                Ok(started) => return started,
+                Err(_) => {}
+            }
+        }
+        self.keyspace.scan(scan, Some(least)).await
     }
 
     /// Checks who the caller is, on this node. Returns the current revision of the replica.

@@ -20,6 +20,7 @@ use synod_node::{Primitive, client_common_name};
 use synod_proto::keyspace::v1::{GetCredentialsRequest, GetCredentialsResponse, Identity};
 use synod_proto::primitive::v1::command::Operation as Write;
 use synod_proto::primitive::v1::query::Operation as Read;
+use synod_proto::primitive::v1::scan::Operation as Scan;
 use synod_types::{Error, ErrorCode, Index};
 use tonic::Request;
 use tonic::metadata::{AsciiMetadataValue, MetadataMap};
@@ -203,6 +204,17 @@ pub(super) fn add_to_read(read: &mut Read, identity: Identity) -> Result<(), Err
         Read::KeyspaceListUsers(request) => &mut request.identity,
         Read::KeyspaceExport(request) => &mut request.identity,
         _ => return Err(unchecked()),
+    };
+    *place = Some(identity);
+    Ok(())
+}
+
+/// Adds the identity of the client to a scan.
+pub(super) fn add_to_scan(scan: &mut Scan, identity: Identity) -> Result<(), Error> {
+    let place = match scan {
+        Scan::KeyspaceRange(request) => &mut request.identity,
+        Scan::KeyspaceTransact(request) => &mut request.identity,
+        Scan::MapList(_) | Scan::SetList(_) => return Err(unchecked()),
     };
     *place = Some(identity);
     Ok(())

@@ -6,26 +6,29 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::extract::{Request, State};
 use axum::http::request::Parts;
 use axum::http::{Extensions, HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
+use axum::{Extension, Router};
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
-use futures::stream::{self, BoxStream, Stream};
+use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
 use http_body_util::BodyExt as _;
 use prost::Message as _;
 use prost_reflect::{
     DescriptorPool, DeserializeOptions, DynamicMessage, MessageDescriptor, MethodDescriptor, SerializeOptions,
 };
+use synod_node::internal::Finite;
 use synod_proto::ETCD_DESCRIPTORS;
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};
 use tower::ServiceExt as _;
 
+use super::json_parts::{Converter, WHOLE_BYTES_MAX};
+use super::unary::HEADER_BYTES;
 use super::{FRAME_BYTES_MAX, websocket};
 
 /// Maximum size of a body: a frame in base64.
@@ -122,8 +125,15 @@ pub(super) struct Call {
     method: MethodDescriptor,
 }
 
-/// The responses of a call as JSON. An error is the last one.
-pub(super) type Texts = BoxStream<'static, Result<String, Status>>;
+/// A response as JSON, or a part of a large one.
+pub(super) struct Text {
+    pub(super) text: String,
+    /// Whether the next text belongs to the same response.
+    pub(super) continues: bool,
+}
+
+/// The responses of a call. An error is the last one.
+pub(super) type Texts = BoxStream<'static, Result<Text, Status>>;
 
 async fn handle(State(call): State<Arc<Call>>, request: Request) -> Response {
     if websocket::is_requested(request.headers()) {
@@ -150,15 +160,20 @@ impl Call {
         let (extensions, mut texts) = self.start(parts, Body::from(self.frames(&body)?)).await?;
         // Its error decides the status, also for a stream.
         let first = texts.try_next().await?;
+        if first.as_ref().is_some_and(|first| first.continues) {
+            // After an error, the connection ends before the body does.
+            let parts = stream::iter(first.map(Ok)).chain(texts).map_ok(|part| part.text);
+            return Ok((extensions, Extension(Finite), JSON, Body::from_stream(parts)).into_response());
+        }
         if !self.method.is_server_streaming() {
             // The call ends with its status.
             texts.try_next().await?;
-            let text = first.unwrap_or_else(|| "{}".to_owned());
+            let text = first.map_or_else(|| "{}".to_owned(), |first| first.text);
             let length = [(header::CONTENT_LENGTH, HeaderValue::from(text.len()))];
             return Ok((extensions, JSON, length, text).into_response());
         }
         let lines = stream::iter(first.map(Ok)).chain(texts).map(|text| {
-            let line = text.unwrap_or_else(|status| stream_error(&status)) + "\n";
+            let line = text.map_or_else(|status| stream_error(&status), |response| response.text) + "\n";
             Ok::<_, std::convert::Infallible>(line)
         });
         Ok((extensions, JSON, Body::from_stream(lines)).into_response())
@@ -186,11 +201,12 @@ impl Call {
         if let Some(status) = Status::from_header_map(response.headers()).filter(|it| it.code() != Code::Ok) {
             return Err(status);
         }
-        let (output, is_stream) = (self.method.output(), self.method.is_server_streaming());
         let extensions = std::mem::take(response.extensions_mut());
-        let texts = messages(response.into_body()).map(move |message| {
-            let text = json(&output, message?)?;
-            Ok(if is_stream { format!("{{\"result\":{text}}}") } else { text })
+        let method = self.method.clone();
+        let responses =
+            Responses { method, body: response.into_body(), received: BytesMut::new(), converter: None };
+        let texts = stream::try_unfold(responses, async |mut responses| {
+            Ok(responses.next().await?.map(|text| (text, responses)))
         });
         Ok((extensions, texts.fuse().boxed()))
     }
@@ -251,34 +267,64 @@ fn frames(body: &[u8], input: &MessageDescriptor, is_stream: bool) -> Result<Byt
     Ok(frames.freeze())
 }
 
-/// The messages in the body of a gRPC response, and the error at its end.
-fn messages(body: Body) -> impl Stream<Item = Result<Bytes, Status>> {
-    stream::try_unfold((body, BytesMut::new()), |(mut body, mut received)| async {
+/// The messages in the body of a gRPC response.
+struct Responses {
+    method: MethodDescriptor,
+    body: Body,
+    received: BytesMut,
+    /// Set during a large response of a unary call.
+    converter: Option<Converter>,
+}
+
+impl Responses {
+    /// The next text, or the error at the end of the body.
+    async fn next(&mut self) -> Result<Option<Text>, Status> {
         loop {
-            if let Some((header, rest)) = received.split_first_chunk::<5>() {
-                let [_, length @ ..] = header;
-                let length = u32::from_be_bytes(*length) as usize;
-                if rest.len() >= length {
-                    received.advance(5);
-                    let message = received.split_to(length).freeze();
-                    return Ok(Some((message, (body, received))));
-                }
+            if let Some(text) = self.convert()? {
+                return Ok(Some(text));
             }
-            let Some(frame) = body.frame().await else { return Ok(None) };
-            let frame = frame.map_err(|error| Status::unavailable(error.to_string()))?;
-            match frame.into_data() {
-                Ok(data) => received.extend_from_slice(&data),
+            let Some(frame) = self.body.frame().await else { return Ok(None) };
+            match frame.map_err(|error| Status::unavailable(error.to_string()))?.into_data() {
+                Ok(data) => self.received.extend_from_slice(&data),
                 Err(frame) => {
                     let status = frame.trailers_ref().and_then(Status::from_header_map);
                     return status.filter(|status| status.code() != Code::Ok).map_or(Ok(None), Err);
                 }
             }
         }
-    })
+    }
+
+    /// `None` if it needs more bytes.
+    fn convert(&mut self) -> Result<Option<Text>, Status> {
+        if let Some(converter) = &mut self.converter {
+            let text = converter.convert(&mut self.received)?;
+            let continues = self.converter.take_if(|converter| converter.is_done()).is_none();
+            return Ok((!text.is_empty()).then_some(Text { text, continues }));
+        }
+        let Some((&[_, length @ ..], rest)) = self.received.split_first_chunk::<HEADER_BYTES>() else {
+            return Ok(None);
+        };
+        let length = u32::from_be_bytes(length) as usize;
+        let is_stream = self.method.is_server_streaming();
+        if !is_stream && length > WHOLE_BYTES_MAX {
+            self.received.advance(HEADER_BYTES);
+            self.converter = Some(Converter::new(self.method.output(), length));
+            return self.convert();
+        }
+        if rest.len() < length {
+            return Ok(None);
+        }
+        self.received.advance(HEADER_BYTES);
+        let text = json(&self.method.output(), self.received.split_to(length).freeze())?;
+        Ok(Some(Text {
+            text: if is_stream { format!("{{\"result\":{text}}}") } else { text },
+            continues: false,
+        }))
+    }
 }
 
 /// A message as JSON, with the field names of etcd.
-fn json(descriptor: &MessageDescriptor, message: Bytes) -> Result<String, Status> {
+pub(super) fn json(descriptor: &MessageDescriptor, message: Bytes) -> Result<String, Status> {
     let unreadable = |error: String| Status::internal(format!("cannot convert the response: {error}"));
     let message =
         DynamicMessage::decode(descriptor.clone(), message).map_err(|it| unreadable(it.to_string()))?;

@@ -1,12 +1,9 @@
 //! The service `KV`: reads, writes and transactions.
 
-use std::time::Duration;
-
-use futures::StreamExt as _;
-use futures::stream::{self, BoxStream};
+use futures::stream::BoxStream;
+use futures::{StreamExt as _, TryStreamExt as _};
 use prost::Message;
 use synod_node::Unread;
-use synod_node::internal::PagedResponse;
 use synod_proto::etcd::etcdserverpb::kv_server::Kv;
 use synod_proto::etcd::etcdserverpb::range_request::{SortOrder, SortTarget};
 use synod_proto::etcd::etcdserverpb::request_op::Request as Operation;
@@ -15,159 +12,53 @@ use synod_proto::etcd::etcdserverpb::*;
 use synod_proto::keyspace::v1 as keyspace;
 use synod_proto::primitive::v1::command::Operation as Write;
 use synod_proto::primitive::v1::query::Operation as Read;
-use synod_types::{Error, ErrorCode, Index};
+use synod_proto::primitive::v1::scan::Operation as Scan;
+use synod_types::Index;
 use tonic::{Code, Request, Response, Status};
 
 use super::caller::{Caller, Gateway};
 use super::errors::{etcd, status};
-
-/// How often a range is read again from the start, because its revision was compacted in between.
-const ATTEMPTS: usize = 5;
-
-/// Maximum time that a range waits for the follower on this node. After that, the leader reads it.
-const FOLLOWER_TIMEOUT: Duration = Duration::from_millis(250);
+use super::reading::{PAGED_BYTES, Reading, WAITING_BYTES};
+use super::rest::Rest;
 
 /// A response of up to this size needs no reserved memory: its stream is larger, and streams are limited.
 const TINY_BYTES: usize = 128;
 
-/// The memory that is reserved for a chunk of a range.
-const CHUNK_BYTES: usize = 3 << 19;
+/// A larger transaction is written to the log even if it only reads, because the lowest `requestBytes` rejects its scan.
+const SCANNED_BYTES_MAX: usize = 60 << 10;
 
-/// A range that is read page by page, at one revision.
-struct Pages {
-    caller: Caller,
-    /// What is left to read; `None` after the last page.
-    next: Option<RangeRequest>,
-    /// The current revision and the index of the first page.
-    first: Option<(i64, Index)>,
-    only_counts: bool,
+fn scan_of(range: RangeRequest) -> Scan {
+    Scan::KeyspaceRange(keyspace::RangeRequest { range: Some(range), ..Default::default() })
 }
 
-impl Pages {
-    fn new(caller: Caller, range: RangeRequest) -> Self {
-        Self { caller, only_counts: range.count_only, next: Some(range), first: None }
-    }
-
-    /// The next page, or `None` after the last one. Only the counts of all pages together are the count of the range.
-    async fn next(&mut self) -> Result<Option<keyspace::RangeResponse>, Error> {
-        let Some(range) = self.next.take() else { return Ok(None) };
-        let read = query(range.clone());
-        // The rarer reads are boxed, which keeps the future of each call small.
-        let mut page: keyspace::RangeResponse = match self.first {
-            // The state of the first page is on this node, too, and its revision does not change.
-            Some((_, seen)) => Box::pin(self.caller.read_here(read, seen)).await?,
-            None if range.serializable => Box::pin(self.caller.read_here(read, Index(0))).await?,
-            None => {
-                let is_short = range.range_end.is_empty() || range.count_only || range.limit == 1;
-                let found = if is_short { None } else { Box::pin(self.read_on_follower(&range)).await };
-                let (page, seen) = match found {
-                    Some(found) => found,
-                    None => self.caller.read(read).await?,
-                };
-                self.first = Some((page.revision, seen));
-                page
-            }
-        };
-        let (revision, _) = *self.first.get_or_insert((page.revision, Index(0)));
-        page.more |= range.count_only && !self.only_counts && page.count > 0;
-        if !page.next_key.is_empty() {
-            let left = range.limit.saturating_sub(page.kvs.len() as i64);
-            self.next = Some(RangeRequest {
-                key: page.next_key.clone(),
-                revision: if range.revision > 0 { range.revision } else { revision },
-                count_only: range.count_only || (range.limit > 0 && left <= 0),
-                limit: if range.limit > 0 { left.max(0) } else { 0 },
-                ..range
-            });
-        }
-        Ok(Some(page))
-    }
-
-    /// Reads the first page of many keys on this node, at exactly the revision that the leader returns. The result is that of
-    /// the leader, but the keys do not cross the network twice. `None` if the leader must read the page.
-    async fn read_on_follower(&self, range: &RangeRequest) -> Option<(keyspace::RangeResponse, Index)> {
-        self.caller.keyspace.replica().ok().filter(|own| own.leader != Some(own.member))?;
-        let read = async {
-            let first = RangeRequest { key: range.key.clone(), count_only: true, ..Default::default() };
-            let (keyspace::RangeResponse { revision, .. }, seen) =
-                self.caller.read(query(first)).await.ok()?;
-            if range.revision > revision {
-                return None;
-            }
-            let at = if range.revision > 0 { range.revision } else { revision };
-            let page = self.caller.read_here(query(RangeRequest { revision: at, ..range.clone() }), seen);
-            Some((keyspace::RangeResponse { revision, ..page.await.ok()? }, seen))
-        };
-        tokio::time::timeout(FOLLOWER_TIMEOUT, read).await.ok()?
-    }
+const fn has_filter(range: &RangeRequest) -> bool {
+    (range.min_mod_revision | range.max_mod_revision | range.min_create_revision | range.max_create_revision)
+        != 0
 }
 
-fn query(range: RangeRequest) -> Read {
-    Read::KeyspaceRange(keyspace::RangeRequest { range: Some(range), ..Default::default() })
+/// Whether a range has the order of its keys.
+fn is_ascending(range: &RangeRequest) -> bool {
+    range.sort_target == i32::from(SortTarget::Key) && range.sort_order != i32::from(SortOrder::Descend)
 }
 
-/// Reads a range, and reserves memory for the response. Waits for the memory if the range fits alone.
-async fn read_range(caller: &Caller, range: &RangeRequest) -> Result<(RangeResponse, Option<Unread>), Error> {
-    let (mut memory, mut attempts) = (PagedResponse::default(), 1);
-    loop {
-        match read_pages(caller, range, &mut memory).await {
-            Ok(Some(response)) => return Ok((response, memory.finish())),
-            Ok(None) => caller.keyspace.until_turn(&mut memory).await?,
-            // The client has not asked for a revision, so it must not get an error about it.
-            Err(error)
-                if error.code() == ErrorCode::Compacted && range.revision <= 0 && attempts < ATTEMPTS =>
-            {
-                (memory, attempts) = (PagedResponse::default(), attempts + 1);
-            }
-            Err(error) => return Err(error),
-        }
-    }
+/// The operations of both branches of a transaction.
+fn operations(transaction: &TxnRequest) -> impl Iterator<Item = Option<&Operation>> {
+    transaction.success.iter().chain(&transaction.failure).map(|operation| operation.request.as_ref())
 }
 
-/// `None` if another range must get the memory first.
-async fn read_pages(
-    caller: &Caller,
-    range: &RangeRequest,
-    memory: &mut PagedResponse,
-) -> Result<Option<RangeResponse>, Error> {
-    let (mut pages, mut response) = (Pages::new(caller.clone(), range.clone()), RangeResponse::default());
-    while let Some(page) = pages.next().await? {
-        if !caller.keyspace.add_page(memory, page.kvs.iter().map(Message::encoded_len).sum()).await? {
-            return Ok(None);
-        }
-        if response.kvs.is_empty() {
-            response.kvs = page.kvs;
-        } else {
-            response.kvs.extend(page.kvs);
-        }
-        response.count += page.count;
-        response.more |= page.more;
-    }
-    response.header = caller.header(pages.first.map_or(0, |(revision, _)| revision));
-    Ok(Some(response))
+fn only_reads(transaction: &TxnRequest) -> bool {
+    operations(transaction).all(|operation| match operation {
+        Some(Operation::RequestTxn(nested)) => only_reads(nested),
+        operation => matches!(operation, Some(Operation::RequestRange(_))),
+    })
 }
 
-/// The chunks of a streamed range.
-fn chunks(pages: Pages) -> BoxStream<'static, Result<RangeStreamResponse, Status>> {
-    let chunks = stream::unfold(Some((pages, 0, false)), |state| async {
-        let (mut pages, mut count, mut more) = state?;
-        pages.caller = pages.caller.renewed();
-        let page = match pages.next().await {
-            Ok(page) => page.unwrap_or_default(),
-            Err(error) => return Some((Err(status(error)), None)),
-        };
-        count += page.count;
-        more |= page.more;
-        let mut chunk = RangeResponse { kvs: page.kvs, ..Default::default() };
-        let is_last = pages.next.is_none();
-        if is_last {
-            chunk.header = pages.caller.header(pages.first.map_or(0, |(revision, _)| revision));
-            (chunk.count, chunk.more) = (count, more);
-        }
-        let chunk = RangeStreamResponse { range_response: Some(chunk) };
-        Some((Ok(chunk), (!is_last).then_some((pages, count, more))))
-    });
-    chunks.boxed()
+/// Without a range, no flag allows an outdated comparison.
+fn is_serializable(transaction: &TxnRequest) -> bool {
+    let allows = |operation| {
+        matches!(operation, Some(&Operation::RequestRange(RangeRequest { serializable: true, .. })))
+    };
+    operations(transaction).next().is_some() && operations(transaction).all(allows)
 }
 
 impl Caller {
@@ -185,6 +76,47 @@ fn not_returned() -> Status {
 }
 
 impl Gateway {
+    /// Reads one key with a query, which is cheaper than a scan.
+    async fn get(&self, caller: &Caller, range: RangeRequest) -> Result<Response<RangeResponse>, Status> {
+        loop {
+            let query = Read::KeyspaceRange(keyspace::RangeRequest {
+                range: Some(range.clone()),
+                ..Default::default()
+            });
+            // The rarer reads are boxed, which keeps the future of each call small.
+            let found = if range.serializable {
+                Box::pin(caller.read_here(query, Index(0))).await
+            } else {
+                caller.read(query).await.map(|(found, _)| found)
+            };
+            let keyspace::RangeResponse { kvs, count, more, revision, .. } = found.map_err(status)?;
+            let mut unread = None;
+            if self.primitives.reserve_page(&mut unread, kvs.iter().map(Message::encoded_len).sum()).is_ok() {
+                return Ok(reserved(
+                    RangeResponse { header: caller.header(revision), kvs, more, count },
+                    unread,
+                ));
+            }
+            drop(kvs);
+            Box::pin(caller.keyspace.until_space()).await.map_err(status)?;
+        }
+    }
+
+    /// Serves a request with a scan. `start` makes a response that has only a header.
+    async fn scanned<R>(
+        &self,
+        caller: &Caller,
+        scan: Scan,
+        is_serializable: bool,
+        start: fn(Option<ResponseHeader>) -> R,
+    ) -> Result<Response<R>, Status> {
+        let (reading, unread) =
+            self.read(&caller.for_long_request(), &scan, is_serializable, WAITING_BYTES).await?;
+        let mut response = reserved(start(caller.header(reading.revision)), unread);
+        response.extensions_mut().insert(Rest::new(reading.length, reading.into_parts())?);
+        Ok(response)
+    }
+
     /// Deletes a range whose previous values do not fit into the result of a write. They are read at the revision before.
     async fn delete_and_read(
         &self,
@@ -192,21 +124,32 @@ impl Gateway {
         delete: DeleteRangeRequest,
     ) -> Result<Response<DeleteRangeResponse>, Status> {
         let DeleteRangeRequest { key, range_end, .. } = delete.clone();
-        let range = RangeRequest { key, range_end, ..Default::default() };
+        let read = async |revision| {
+            let range = RangeRequest {
+                key: key.clone(),
+                range_end: range_end.clone(),
+                revision,
+                ..Default::default()
+            };
+            self.read(caller, &scan_of(range), false, PAGED_BYTES).await
+        };
         // A range that the node cannot return must not be deleted.
-        let (mut before, mut unread) = read_range(caller, &range).await.map_err(status)?;
-        let mut deleted = caller.delete(DeleteRangeRequest { prev_kv: false, ..delete }).await?;
+        let mut before = read(0).await?;
+        Rest::check_length(before.0.length)?;
+        let deleted = caller.delete(DeleteRangeRequest { prev_kv: false, ..delete }).await?;
         if deleted.deleted == 0 {
             return Ok(Response::new(deleted));
         }
         let revision = deleted.header.map_or(0, |header| header.revision) - 1;
-        if before.header.is_none_or(|header| header.revision != revision) {
-            drop((before, unread));
-            let read = read_range(caller, &RangeRequest { revision, ..range }).await;
-            (before, unread) = read.map_err(|_| not_returned())?;
+        if before.0.revision != revision {
+            drop(before);
+            before = read(revision).await.map_err(|_| not_returned())?;
         }
-        deleted.prev_kvs = before.kvs;
-        Ok(reserved(deleted, unread))
+        let (reading, unread) = before;
+        let rest = previous_values(reading, deleted.deleted).map_err(|_| not_returned())?;
+        let mut response = reserved(deleted, unread);
+        response.extensions_mut().insert(rest);
+        Ok(response)
     }
 
     /// The response of a write, with memory until the client has received it.
@@ -218,6 +161,17 @@ impl Gateway {
         let unread = self.primitives.reserve(bytes).map_err(|_| not_returned())?;
         Ok(reserved(response, Some(unread)))
     }
+}
+
+/// The keys of a range with this count, as the field `prev_kvs`.
+fn previous_values(reading: Reading, count: i64) -> Result<Rest, Status> {
+    let length =
+        reading.length.saturating_sub(RangeResponse { count, ..Default::default() }.encoded_len() as u64);
+    let pages = reading.into_pages().map_err(|_| not_returned());
+    let parts = pages.map_ok(|(page, _)| {
+        DeleteRangeResponse { prev_kvs: page.kvs, ..Default::default() }.encode_to_vec().into()
+    });
+    Rest::new(length, parts.boxed())
 }
 
 /// A response that keeps its memory until the client has received it.
@@ -234,9 +188,12 @@ impl Kv for Gateway {
     async fn range(&self, request: Request<RangeRequest>) -> Result<Response<RangeResponse>, Status> {
         let caller = self.caller(&request)?;
         let range = request.into_inner();
-        let caller = if range.range_end.is_empty() { caller } else { caller.for_long_request() };
-        let (response, unread) = read_range(&caller, &range).await.map_err(status)?;
-        Ok(reserved(response, unread))
+        if range.range_end.is_empty() && is_ascending(&range) && !has_filter(&range) {
+            return self.get(&caller, range).await;
+        }
+        let is_serializable = range.serializable;
+        let start = |header| RangeResponse { header, ..Default::default() };
+        Box::pin(self.scanned(&caller, scan_of(range), is_serializable, start)).await
     }
 
     type RangeStreamStream = BoxStream<'static, Result<RangeStreamResponse, Status>>;
@@ -253,28 +210,17 @@ impl Kv for Gateway {
         if !is_default {
             return Err(Status::unimplemented("RangeStream does not support custom sort orders"));
         }
-        let filters = [
-            range.min_mod_revision,
-            range.max_mod_revision,
-            range.min_create_revision,
-            range.max_create_revision,
-        ];
-        if filters != [0; 4] {
+        if has_filter(&range) {
             return Err(Status::unimplemented("RangeStream does not support revision filters"));
         }
-        let caller = caller.for_long_request();
-        loop {
-            let mut chunks = chunks(Pages::new(caller.clone(), range.clone()));
-            let first = chunks.next().await.transpose()?;
-            // The node holds one chunk until the client has received it. Only the last one has a header.
-            let only =
-                first.as_ref().and_then(|it| it.range_response.as_ref()).filter(|it| it.header.is_some());
-            if let Ok(unread) = self.primitives.reserve(only.map_or(CHUNK_BYTES, Message::encoded_len)) {
-                return Ok(reserved(stream::iter(first.map(Ok)).chain(chunks).boxed(), Some(unread)));
-            }
-            drop((first, chunks));
-            caller.keyspace.until_space().await.map_err(status)?;
-        }
+        let is_serializable = range.serializable;
+        let (reading, unread) =
+            self.read(&caller.for_long_request(), &scan_of(range), is_serializable, PAGED_BYTES).await?;
+        let header = caller.header(reading.revision);
+        let chunks = reading.into_pages().map_ok(move |(page, is_last)| RangeStreamResponse {
+            range_response: Some(RangeResponse { header: header.filter(|_| is_last), ..page }),
+        });
+        Ok(reserved(chunks.boxed(), unread))
     }
 
     async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
@@ -306,7 +252,15 @@ impl Kv for Gateway {
 
     async fn txn(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
         let caller = self.caller(&request)?;
-        let response = caller.transact(request.into_inner()).await?;
+        let transaction = request.into_inner();
+        if only_reads(&transaction) && transaction.encoded_len() <= SCANNED_BYTES_MAX {
+            let is_serializable = is_serializable(&transaction);
+            let request = keyspace::TransactRequest { transaction: Some(transaction), ..Default::default() };
+            let start = |header| TxnResponse { header, ..Default::default() };
+            return Box::pin(self.scanned(&caller, Scan::KeyspaceTransact(request), is_serializable, start))
+                .await;
+        }
+        let response = caller.transact(transaction).await?;
         self.calls.transaction_puts.inc_by(puts_of(&response));
         self.written(response)
     }

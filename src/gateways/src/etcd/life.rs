@@ -28,7 +28,7 @@ pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often a gateway that can wait checks whether its keyspace was deleted.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-const READ_STATE: Read = Read::KeyspaceState(StateRequest {});
+pub(super) const READ_STATE: Read = Read::KeyspaceState(StateRequest {});
 
 /// Determines the response to each call, and to `/health`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

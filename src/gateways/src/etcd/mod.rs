@@ -24,11 +24,13 @@ mod election;
 mod errors;
 mod events;
 mod feed;
+mod field;
 mod front;
 mod host;
 mod http;
 mod identity;
 mod json;
+mod json_parts;
 mod kv;
 mod lease;
 mod life;
@@ -39,6 +41,8 @@ mod notice;
 mod outbox;
 mod port;
 mod queue;
+mod reading;
+mod rest;
 mod shortcut;
 mod snapshot;
 mod unary;
@@ -54,6 +58,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::body::Body;
 use synod_node::{ClientAccess, GatewayRoutes, Node, Primitives, StartError};
 use synod_proto::etcd::etcdserverpb::auth_server::AuthServer;
 use synod_proto::etcd::etcdserverpb::cluster_server::ClusterServer;
@@ -64,6 +69,7 @@ use synod_proto::etcd::v3electionpb::election_server::ElectionServer;
 use synod_proto::etcd::v3lockpb::lock_server::LockServer;
 use tonic::codec::CompressionEncoding::Gzip;
 use tonic::service::RoutesBuilder;
+use tower::util::MapResponseLayer;
 
 use self::caller::Gateway;
 use self::election::Elections;
@@ -190,6 +196,7 @@ fn routes_of(gateway: Arc<Gateway>, history: Option<Duration>) -> GatewayRoutes 
     let progress_interval = gateway.settings.progress_interval.max(Duration::from_millis(100));
     let watch = axum::routing::post(watch::serve).with_state((gateway.clone(), progress_interval));
     let grpc = routes.routes().into_axum_router().route("/etcdserverpb.Watch/Watch", watch);
+    let grpc = grpc.layer(MapResponseLayer::new(|response| rest::append(response, Body::new)));
     let grpc = calls::counted(grpc, gateway.calls.clone());
     GatewayRoutes { authenticated: json::routes(grpc.clone()).merge(grpc), open: http::routes(gateway) }
 }

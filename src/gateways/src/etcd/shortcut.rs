@@ -16,7 +16,7 @@ use tower::{Service as _, service_fn};
 
 use super::caller::Gateway;
 use super::unary::{Answer, decoded, encoded, only_message};
-use super::{calls, front, kv_server};
+use super::{calls, front, kv_server, rest};
 
 static ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
 
@@ -31,7 +31,9 @@ impl Shortcut for KvShortcut {
 
     fn serve(&self, request: Request) -> BoxFuture<'static, Result<Response, Infallible>> {
         let gateway = self.0.clone();
-        let mut service = service_fn(move |request: Request| answer(gateway.clone(), request));
+        let mut service = service_fn(move |request: Request| {
+            answer(gateway.clone(), request).map_ok(|response| rest::append(response, Answer::Other))
+        });
         calls::count(&self.0.calls, &mut service, request)
     }
 }

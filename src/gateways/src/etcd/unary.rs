@@ -19,7 +19,7 @@ use tonic::Status;
 use super::FRAME_BYTES_MAX;
 
 /// A gRPC message starts with one byte of flags and four bytes of length.
-const HEADER_BYTES: usize = 5;
+pub(super) const HEADER_BYTES: usize = 5;
 
 static STATUS: HeaderName = HeaderName::from_static("grpc-status");
 static OK: HeaderValue = HeaderValue::from_static("0");

@@ -23,10 +23,12 @@ use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
+use tokio_tungstenite::tungstenite::protocol::frame::Frame;
+use tokio_tungstenite::tungstenite::protocol::frame::coding::{Data, OpCode};
 use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
 use tonic::Status;
 
-use super::json::Call;
+use super::json::{Call, Text};
 
 /// The server proves with a hash of this text and of the key of the client that it knows the protocol.
 const PROTOCOL_ID: &[u8] = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
@@ -130,7 +132,7 @@ async fn receive(
 }
 
 /// Starts the call. Its memory stays reserved until the result is dropped.
-fn responses(call: &Call, parts: Parts, frames: Body) -> BoxStream<'_, Result<String, Status>> {
+fn responses(call: &Call, parts: Parts, frames: Body) -> BoxStream<'_, Result<Text, Status>> {
     let started = stream::once(call.start(parts, frames)).map_ok(|(extensions, texts)| {
         texts.inspect(move |_| {
             let _reserved = &extensions;
@@ -148,10 +150,18 @@ async fn respond(
 ) -> Result<(), Status> {
     let mut texts = responses(call, parts, frames);
     let mut pings = tokio::time::interval_at(tokio::time::Instant::now() + PING_INTERVAL, PING_INTERVAL);
+    let mut kind = Data::Text;
     loop {
         let message = tokio::select! {
             text = texts.next() => match text {
-                Some(text) => Message::text(text?),
+                // No other message can interrupt the fragments of one.
+                Some(Err(_)) if kind == Data::Continue => return Ok(()),
+                Some(Err(status)) => return Err(status),
+                Some(Ok(Text { text, continues })) => {
+                    let next_kind = if continues { Data::Continue } else { Data::Text };
+                    let code = OpCode::Data(std::mem::replace(&mut kind, next_kind));
+                    Message::Frame(Frame::message(text, code, !continues))
+                }
                 None => return Ok(()),
             },
             _ = pings.tick() => Message::Ping(Bytes::new()),

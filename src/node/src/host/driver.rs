@@ -150,6 +150,7 @@ impl Driver {
             audit: Audit::new(context.audit),
             context: Arc::new(context),
             clients: BTreeMap::new(),
+            scan_turns: scans::Turns::default(),
             addresses: BTreeMap::new(),
             unknown_senders: BTreeMap::new(),
             admin: BTreeMap::new(),
@@ -272,6 +273,7 @@ struct Worker {
     inbox: Arc<Inbox<Mail>>,
     context: Arc<DriverContext>,
     clients: BTreeMap<ClientId, Outbox>,
+    scan_turns: scans::Turns,
     audit: Audit,
     addresses: BTreeMap<MemberId, Address>,
     /// Reply addresses of senders that this replica does not know as members. It can lag behind.
@@ -525,7 +527,8 @@ impl Worker {
                 self.log_access((client, tag), index, None);
                 if let Some(outbox) = self.clients.get(&client) {
                     let metrics = self.context.metrics.clone();
-                    let reader = scans::Reader { outbox: outbox.clone(), tag, index, chunks, metrics };
+                    let turns = self.scan_turns.clone();
+                    let reader = scans::Reader { outbox: outbox.clone(), tag, index, chunks, metrics, turns };
                     self.context.runtime.spawn(reader.run());
                 }
             }

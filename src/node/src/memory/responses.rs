@@ -3,9 +3,6 @@
 //! The transport keeps a response until its client reads it, and a client can start thousands of calls. So the total size
 //! of unread responses is limited. At the limit, a read drops its result and is repeated when there is space. Small
 //! responses can use twice the limit, so that clients with large ones do not stop the others.
-//!
-//! Reads of several pages could wait for each other forever. So only one of them waits with its pages. The others drop theirs, and
-//! start again in turn.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -15,7 +12,7 @@ use axum::body::{Body, HttpBody};
 use axum::response::Response;
 use bytes::Bytes;
 use http_body::Frame;
-use tokio::sync::{Mutex, OwnedMutexGuard, watch};
+use tokio::sync::watch;
 
 use super::buffers::Buffers;
 
@@ -36,8 +33,6 @@ const PART_BYTES: usize = 16 << 10;
 pub(crate) struct Responses {
     unread: watch::Sender<usize>,
     buffers: Buffers,
-    /// Held by the read that can wait with its pages.
-    turn: Arc<Mutex<()>>,
 }
 
 impl Responses {
@@ -85,57 +80,8 @@ impl Responses {
 
     /// Waits until a large response has space.
     pub(crate) async fn has_space(&self) {
-        self.until_below(|| self.reads_max()).await;
-    }
-
-    async fn until_below(&self, max: impl Fn() -> usize) {
         // The sender exists as long as `self`.
-        let _ = self.unread.subscribe().wait_for(|unread| *unread < max()).await;
-    }
-
-    /// Whether a response could get another page if it were the only one.
-    pub(crate) fn can_grow(&self, response: &PagedResponse) -> bool {
-        response.bytes < self.large_max()
-    }
-
-    /// Reserves memory for another page, and waits if it is the turn of this response. After `false`, drop all pages, wait for
-    /// [the turn](Self::take_turn), and start again.
-    pub(crate) async fn add_page(&self, response: &mut PagedResponse, bytes: usize) -> bool {
-        let is_first = response.unread.is_none();
-        loop {
-            if let Some(page) = if is_first { self.reserve(bytes) } else { self.reserve_more(bytes) } {
-                response.unread.get_or_insert_with(|| Unread(Vec::new())).add(page);
-                response.bytes += bytes;
-                return true;
-            }
-            response.turn = response.turn.take().or_else(|| self.turn.clone().try_lock_owned().ok());
-            if response.turn.is_none() || !self.can_grow(response) {
-                return false;
-            }
-            self.until_below(|| if is_first { self.reads_max() } else { self.large_max() }).await;
-        }
-    }
-
-    /// Frees the memory of a response, and waits until it can start again.
-    pub(crate) async fn take_turn(&self, response: &mut PagedResponse) {
-        *response = PagedResponse::default();
-        response.turn = Some(self.turn.clone().lock_owned().await);
-        self.has_space().await;
-    }
-}
-
-/// The memory of a response that is read page by page.
-#[derive(Debug, Default)]
-pub struct PagedResponse {
-    unread: Option<Unread>,
-    bytes: usize,
-    turn: Option<OwnedMutexGuard<()>>,
-}
-
-impl PagedResponse {
-    /// The memory of all pages.
-    pub fn finish(self) -> Option<Unread> {
-        self.unread
+        let _ = self.unread.subscribe().wait_for(|unread| *unread < self.reads_max()).await;
     }
 }
 

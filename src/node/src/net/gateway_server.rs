@@ -40,6 +40,10 @@ const HTTP_2: [u8; 3] = *b"PRI";
 /// A client that is silent after this many bytes might have stopped in the middle of a response.
 const STALLED_BYTES: usize = 4 << 10;
 
+/// In the extensions of a response of unknown length: it is not a stream, so its client must keep reading.
+#[derive(Clone, Copy, Debug)]
+pub struct Finite;
+
 /// Returns the connections of HTTP/2, and the task that serves the others until the node stops.
 ///
 /// With `keeps_idle`, a silent connection is closed only if that memory is full, and the connection might hold a part of it.
@@ -116,7 +120,9 @@ impl Server {
             let call = Call::start(&calls);
             router.clone().oneshot(request.map(Body::new)).map_ok(|response| {
                 // Only a stream keeps the connection of a client that does not read.
-                let call = (!response.headers().contains_key(CONTENT_LENGTH)).then_some(call);
+                let is_finite = response.headers().contains_key(CONTENT_LENGTH)
+                    || response.extensions().get::<Finite>().is_some();
+                let call = (!is_finite).then_some(call);
                 response.map(|body| {
                     body.map_frame(move |frame| {
                         let _in_progress = &call;

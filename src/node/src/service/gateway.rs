@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prost::Message;
-use synod_proto::primitive::v1::{PrimitiveReference, Query, command, query};
+use synod_proto::primitive::v1::{PrimitiveReference, Query, command, query, scan};
 use synod_proto::session::v1::session_server::Session;
 use synod_proto::session::v1::{Consistency, Query as SessionQuery, Reply, reply, request};
 use synod_proto::types::v1::{Error as WireError, Member};
@@ -24,6 +24,7 @@ use tonic::{Extensions, Status};
 
 use super::admin::run_command;
 use super::calls::{Filter, RequestId, Target, UnaryService, Watching};
+use super::chunks::Chunks;
 use super::group_client::GroupClient;
 use super::session::SessionService;
 use crate::host::driver::Mail;
@@ -31,7 +32,7 @@ use crate::host::handle::Running;
 use crate::host::{Host, group_hash};
 use crate::memory::buffers::Buffers;
 use crate::memory::outbox::Outgoing;
-use crate::memory::responses::{PagedResponse, Unread};
+use crate::memory::responses::Unread;
 use crate::net::tls::{Peer, PeerIdentity};
 use crate::service::access::{Authenticator, Caller, ClientAccess};
 use crate::telemetry::measurements::Measurements;
@@ -467,26 +468,12 @@ impl Primitive {
         Self(self.0.with_client(self.0.client.for_long_request()))
     }
 
-    /// Reserves memory for the next page of a response. After `false`, drop all pages, call
-    /// [`Primitive::until_turn`] and start again.
+    /// Starts a scan of a snapshot that has the index `seen`. Without one, the scan is linearizable.
     ///
     /// # Errors
-    /// [`ErrorCode::ResourceExhausted`] if the response would not fit alone, and at the deadline of the call.
-    pub async fn add_page(&self, response: &mut PagedResponse, bytes: usize) -> Result<bool, Error> {
-        let responses = &self.0.client.host().responses;
-        match timeout_at(self.0.client.deadline(), responses.add_page(response, bytes)).await {
-            Ok(is_added) if is_added || responses.can_grow(response) => Ok(is_added),
-            _ => Err(no_memory()),
-        }
-    }
-
-    /// Waits until a response that had no memory can start again.
-    ///
-    /// # Errors
-    /// [`ErrorCode::ResourceExhausted`] at the deadline of the call.
-    pub async fn until_turn(&self, response: &mut PagedResponse) -> Result<(), Error> {
-        let turn = self.0.client.host().responses.take_turn(response);
-        timeout_at(self.0.client.deadline(), turn).await.map_err(|_| no_memory())
+    /// Those of the scan, and if the partition is not available.
+    pub async fn scan(&self, operation: scan::Operation, seen: Option<Index>) -> Result<Chunks, Error> {
+        Chunks::start(&self.0, operation, seen).await
     }
 }
 

@@ -454,6 +454,27 @@ impl GroupClient {
         Ok(Call { replica, summary, substitute, expired: Box::pin(self.caller.expired()) })
     }
 
+    /// As [`GroupClient::stream`], always on the replica on this node.
+    pub(crate) fn stream_here(&self, partition: u32, body: request::Body) -> Result<Call, Error> {
+        self.caller.check(&self.group, partition)?;
+        Ok(self.staying(Replica::Local(self.begin(self.host.running(&self.group, partition)?, body)?)))
+    }
+
+    /// As [`GroupClient::stream`], always on another node that leads.
+    pub(crate) async fn stream_on_leader(&self, partition: u32, body: request::Body) -> Result<Call, Error> {
+        self.caller.check(&self.group, partition)?;
+        let Route::Remote(address) = route(&self.host.running(&self.group, partition)?) else {
+            return Err(Error::new(ErrorCode::Unavailable, "no other node leads"));
+        };
+        let opened = self.host.forwarder.begin(&self.destination(address, partition), body).await?;
+        Ok(self.staying(Replica::Remote(Box::new(opened))))
+    }
+
+    /// A call that never moves to another replica.
+    fn staying(&self, replica: Replica) -> Call {
+        Call { replica, summary: None, substitute: None, expired: Box::pin(self.caller.expired()) }
+    }
+
     /// Sends a request with one response to a replica on this node. As for a forwarded request, the grant can have expired a moment
     /// ago. Its expiry does not end the wait, because the replica still executes the request.
     async fn ask(&self, running: Arc<Running>, body: &request::Body) -> Result<Reply, Error> {

@@ -5,6 +5,7 @@ pub(crate) mod access;
 mod admin;
 mod calls;
 mod changes;
+pub(crate) mod chunks;
 mod forward;
 mod gateway;
 pub(crate) mod group_client;

@@ -6,9 +6,14 @@ use synod_primitives::ScanChunks;
 use synod_proto::session::v1::{Chunk, Reply, reply};
 use synod_replica::Tag;
 use synod_types::{Error, ErrorCode, Index};
+use tokio::sync::Mutex;
 
 use crate::memory::outbox::{Outbox, Outgoing};
 use crate::telemetry::metrics::ReplicaMetrics;
+
+/// Lets the long scans of a replica take their steps in turn, so that any number of them delays other tasks as little as one.
+#[derive(Clone, Default)]
+pub(crate) struct Turns(Arc<Mutex<()>>);
 
 /// A scan that is being read.
 pub(crate) struct Reader {
@@ -17,12 +22,16 @@ pub(crate) struct Reader {
     pub(crate) index: Index,
     pub(crate) chunks: ScanChunks,
     pub(crate) metrics: Arc<ReplicaMetrics>,
+    pub(crate) turns: Turns,
 }
 
 impl Reader {
     /// Sends all chunks, unless the client disconnects or stops reading.
     pub(crate) async fn run(mut self) {
+        let turns = self.turns.0.clone();
+        let mut is_first = true;
         while self.outbox.reserve_chunk(self.tag, &self.metrics).await {
+            let _turn = if std::mem::take(&mut is_first) { None } else { Some(turns.lock().await) };
             let (body, is_last) = self.next();
             let reply = Reply { tag: self.tag, index: self.index.get(), body: Some(body) };
             let outgoing = Outgoing::of_replies([reply]);

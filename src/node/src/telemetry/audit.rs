@@ -16,6 +16,7 @@ use synod_proto::decode_request;
 use synod_proto::keyspace::v1::Identity;
 use synod_proto::primitive::v1::command::Operation as Write;
 use synod_proto::primitive::v1::query::Operation as Read;
+use synod_proto::primitive::v1::scan::Operation as Listing;
 use synod_proto::primitive::v1::{Command, Query, Scan};
 use synod_proto::session::v1::in_chosen_session::Request as InSession;
 use synod_proto::session::v1::{InChosenSession, Propose, Reply, Request, reply, request, watch};
@@ -89,7 +90,19 @@ impl Access {
             }
             request::Body::Scan(scan) => {
                 let scan = decode_request::<Scan>(scan.scan.clone()).ok()?.ok()?;
-                access(variant(scan.operation.as_ref()?), scan.primitive, "", None)
+                let operation = scan.operation?;
+                let name = variant(&operation);
+                match operation {
+                    Listing::KeyspaceRange(request) => {
+                        let read = Read::KeyspaceRange(request);
+                        access(name, scan.primitive, key_of_query(&read), reader(&read))
+                    }
+                    Listing::KeyspaceTransact(request) => {
+                        let write = Write::KeyspaceTransact(request);
+                        access(name, scan.primitive, &keys_of(&write), writer(&write))
+                    }
+                    Listing::MapList(_) | Listing::SetList(_) => access(name, scan.primitive, "", None),
+                }
             }
             request::Body::Watch(watch) => {
                 let key = match &watch.filter {

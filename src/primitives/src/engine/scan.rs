@@ -4,11 +4,12 @@ use bytes::Bytes;
 use prost::Message;
 use synod_proto::primitive::v1::Scan;
 use synod_storage::state::{Fault, KeyRange, StateRead, StateSnapshot, Table};
-use synod_types::{Error, Position, PrimitiveId};
+use synod_types::{Error, Position, PrimitiveId, PrimitiveKind};
 
 use crate::engine::context::{Environment, Failure, Outcome, View};
 use crate::engine::registry;
 use crate::engine::state_machine::{not_supported, state_machine};
+use crate::kinds::keyspace::Reading;
 use crate::records::item::Item;
 use crate::records::keys::{self, Record};
 use crate::records::purge;
@@ -87,6 +88,10 @@ fn start(
     registry::check(&*snapshot, PrimitiveId(*primitive), kind, *must_exist)?;
     let primitive = registry::records_of(PrimitiveId(*primitive), kind);
     let view = View::new(&*snapshot, *environment, primitive);
+    if kind == PrimitiveKind::Keyspace {
+        let reading = Box::new(Reading::start(&view, operation)?);
+        return Ok(ScanChunks { snapshot, source: Source::Keyspace(reading) });
+    }
     let listing = state_machine(kind).scan(&view, operation)?;
     let cleared_before = purge::cleared_before(&view)?;
     let Selection { prefix, start, end, limit } = listing.selection;
@@ -95,13 +100,13 @@ fn start(
     if let Some(end) = end {
         range = range.ending_before(&key(&end));
     }
-    Ok(ScanChunks {
+    let source = Source::Items {
         cleared_before,
         rest: Some(Rest { range, limit: if limit == 0 { u64::MAX } else { limit.into() } }),
         position: environment.position,
         read: listing.read,
-        snapshot,
-    })
+    };
+    Ok(ScanChunks { snapshot, source })
 }
 
 /// The part of a scan that is still to be read.
@@ -120,12 +125,20 @@ type ReadChunk = fn(&dyn StateRead, Rest, Position, u64) -> Outcome<Chunk>;
 /// A scan in progress. It keeps its snapshot in memory.
 pub struct ScanChunks {
     snapshot: Box<dyn StateSnapshot>,
-    /// None at the end.
-    rest: Option<Rest>,
-    position: Position,
-    /// Items with an earlier version were cleared.
-    cleared_before: u64,
-    read: ReadChunk,
+    source: Source,
+}
+
+enum Source {
+    Items {
+        /// None at the end.
+        rest: Option<Rest>,
+        position: Position,
+        /// Items with an earlier version were cleared.
+        cleared_before: u64,
+        read: ReadChunk,
+    },
+    Keyspace(Box<Reading>),
+    Done,
 }
 
 impl ScanChunks {
@@ -136,22 +149,33 @@ impl ScanChunks {
     /// # Errors
     /// [`Fault`] if the snapshot cannot be read.
     pub fn next_chunk(&mut self) -> Result<Option<Bytes>, Fault> {
-        let Some(rest) = self.rest.take() else {
-            return Ok(None);
-        };
-        match (self.read)(&*self.snapshot, rest, self.position, self.cleared_before) {
-            Ok((chunk, rest)) => {
-                self.rest = rest;
-                Ok(Some(chunk))
+        let (chunk, is_last) = match &mut self.source {
+            Source::Items { rest, position, cleared_before, read } => {
+                let Some(unread) = rest.take() else { return Ok(None) };
+                let (chunk, next) =
+                    read(&*self.snapshot, unread, *position, *cleared_before).map_err(fault)?;
+                *rest = next;
+                (chunk, rest.is_none())
             }
-            Err(Failure::Fault(fault)) => Err(fault),
-            Err(Failure::Rejected(error)) => Err(Fault(format!("a scan in progress was rejected: {error}"))),
+            Source::Keyspace(reading) => (reading.next_chunk(&*self.snapshot), reading.is_done()),
+            Source::Done => return Ok(None),
+        };
+        if is_last {
+            self.source = Source::Done;
         }
+        Ok(Some(chunk))
     }
 
     /// Whether the last chunk was returned.
     pub const fn is_done(&self) -> bool {
-        self.rest.is_none()
+        matches!(self.source, Source::Done | Source::Items { rest: None, .. })
+    }
+}
+
+fn fault(failure: Failure) -> Fault {
+    match failure {
+        Failure::Fault(fault) => fault,
+        Failure::Rejected(error) => Fault(format!("a scan in progress was rejected: {error}")),
     }
 }
 
@@ -191,7 +215,7 @@ mod tests {
     use synod_proto::primitive::v1::command::Operation as Command;
     use synod_proto::primitive::v1::scan::Operation;
     use synod_storage::state::StateStore as _;
-    use synod_types::{ErrorCode, PrimitiveKind};
+    use synod_types::ErrorCode;
 
     use super::*;
     use crate::testing::Machine;

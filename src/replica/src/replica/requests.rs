@@ -4,7 +4,7 @@ use bytes::Bytes;
 use synod_primitives as primitives;
 use synod_proto::log::v1::proposal::Body as ProposalBody;
 use synod_proto::log::v1::{CloseSession, OpenSession, Proposal, RaiseFeatureLevel};
-use synod_proto::primitive::v1::Command;
+use synod_proto::primitive::v1::{Command, Scan};
 use synod_proto::session::v1::{
     self as session, Consistency, InChosenSession, Request, Watching, in_chosen_session, reply, request,
 };
@@ -13,7 +13,7 @@ use synod_proto::{REQUEST_PARTS_MAX, decode_request};
 use synod_protocol::{Leadership, Role};
 use synod_storage::state::Fault;
 use synod_types::internal::Reason;
-use synod_types::{Error, ErrorCode, Index, Position, PrimitiveId, SessionId, Term};
+use synod_types::{Error, ErrorCode, Index, Position, PrimitiveId, PrimitiveKind, SessionId, Term};
 
 use crate::event::{ClientId, Effect, Options, Tag};
 use crate::leader::expiry::Renewal;
@@ -72,12 +72,10 @@ impl Replica {
                     let waiting = Waiting { client, user, tag, bytes, read: Read::Query(Box::new(decoded)) };
                     self.queue_read(query.consistency, query.seen_index, waiting)
                 }),
-            Some(request::Body::Scan(scan)) => {
-                decode(scan.scan, "scan", self.scan_bytes_max()).and_then(|(decoded, bytes)| {
-                    let waiting = Waiting { client, user, tag, bytes, read: Read::Scan(Box::new(decoded)) };
-                    self.queue_read(scan.consistency, scan.seen_index, waiting)
-                })
-            }
+            Some(request::Body::Scan(scan)) => self.decode_scan(scan.scan).and_then(|(decoded, bytes)| {
+                let waiting = Waiting { client, user, tag, bytes, read: Read::Scan(Box::new(decoded)) };
+                self.queue_read(scan.consistency, scan.seen_index, waiting)
+            }),
             Some(request::Body::Watch(watch)) => self.queue_watch(client, tag, watch),
             Some(request::Body::CancelWatch(cancel)) => {
                 self.watches.remove((client, cancel.watch));
@@ -231,7 +229,17 @@ impl Replica {
         Ok(())
     }
 
-    /// A scan contains at most the two keys of a range.
+    /// A scan of a keyspace can be a transaction, and so as large as a query.
+    fn decode_scan(&self, scan: Bytes) -> Result<(Scan, usize), Error> {
+        let (decoded, bytes) = decode::<Scan>(scan, "scan", self.query_bytes_max())?;
+        if decoded.operation.as_ref().and_then(|operation| operation.kind()) != Some(PrimitiveKind::Keyspace)
+        {
+            check_length("scan", bytes, self.scan_bytes_max())?;
+        }
+        Ok((decoded, bytes))
+    }
+
+    /// A listing contains at most the two keys of a range.
     fn scan_bytes_max(&self) -> u64 {
         self.machine.configuration().limits.key_bytes.saturating_mul(2).saturating_add(READ_OVERHEAD_BYTES)
     }

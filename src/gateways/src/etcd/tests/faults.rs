@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::poll;
-use synod_proto::etcd::etcdserverpb::kv_client::KvClient;
 use synod_proto::etcd::etcdserverpb::watch_request::RequestUnion;
 use synod_proto::etcd::etcdserverpb::*;
 use synod_proto::keyspace::v1::{GrantLeaseRequest, GrantLeaseResponse};
@@ -12,7 +11,7 @@ use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::{Delete, DeleteResponse};
 use synod_types::{ErrorCode, PrimitiveKind};
 use tonic::Code;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Endpoint;
 
 use super::super::caller::Gateway;
 use super::super::feed::Feed;
@@ -262,85 +261,6 @@ async fn client_version_that_is_not_utf_8_is_rejected() {
     request.metadata_mut().insert("client-api-version", b"\xff".try_into().unwrap());
     let rejected = server.clients().kv.txn(request).await.unwrap_err();
     assert_eq!(rejected.message(), "etcdserver: invalid client api version");
-}
-
-#[tokio::test]
-async fn streamed_range_waits_for_memory_for_unread_responses() {
-    let server = Server::start().await;
-    let mut clients = server.clients();
-    let put = PutRequest { key: "a".into(), value: vec![0_u8; 100_000].into(), ..Default::default() };
-    clients.kv.put(put).await.unwrap();
-    let range = RangeRequest { key: "a".into(), ..Default::default() };
-    let all = server.primitives.reserve(128 << 20).unwrap();
-    let mut waiting = Box::pin(clients.kv.range_stream(range));
-    assert_waits(&mut waiting, &server).await;
-    drop(all);
-    let mut chunks = waiting.await.unwrap().into_inner();
-    assert_eq!(chunks.message().await.unwrap().unwrap().range_response.unwrap().count, 1);
-}
-
-/// Checks that a call does not finish while many later ones do.
-async fn assert_waits(call: &mut (impl Future + Unpin), server: &Server) {
-    let mut clients = server.clients();
-    for _ in 0..50 {
-        assert!(poll!(&mut *call).is_pending());
-        clients.put("", "other").await.unwrap();
-    }
-}
-
-/// Puts 6 keys of 1 MB from `k` to `l`, which are several pages.
-async fn put_large_values(server: &Server) -> KvClient<Channel> {
-    let mut kv = server.clients().kv.max_decoding_message_size(64 << 20);
-    for number in 0..6 {
-        let (key, value) = (format!("k{number}").into(), vec![number; 1_000_000].into());
-        kv.put(PutRequest { key, value, ..Default::default() }).await.unwrap();
-    }
-    kv
-}
-
-#[tokio::test]
-async fn parallel_ranges_wait_for_memory_after_their_first_page() {
-    let server = Server::start().await;
-    let kv = put_large_values(&server).await;
-    // The first pages fit, and each of the others only alone.
-    let _taken = server.primitives.reserve((64 << 20) - 1).unwrap();
-    let range = RangeRequest { key: "k".into(), range_end: "l".into(), ..Default::default() };
-    let gateway = Gateway::new(server.primitives.clone(), "etcd".to_owned(), 2379);
-    let (keyspace, mut memory) = (gateway.trusted_caller().keyspace.for_long_request(), Default::default());
-    assert!(keyspace.add_page(&mut memory, 1 << 20).await.unwrap());
-    let other = server.primitives.reserve(64 << 20).unwrap();
-    let mut second_page = Box::pin(keyspace.add_page(&mut memory, 1 << 20));
-    assert!(poll!(&mut second_page).is_pending());
-    let lists = (0..4).map(|_| async { kv.clone().range(range.clone()).await.unwrap().into_inner() });
-    let mut lists = Box::pin(futures::future::join_all(lists));
-    assert_waits(&mut lists, &server).await;
-    drop(other);
-    assert!(second_page.await.unwrap());
-    drop(memory);
-    assert!(lists.await.iter().all(|list| list.kvs.len() == 6));
-
-    let mut memory = Default::default();
-    assert!(keyspace.add_page(&mut memory, 128 << 20).await.unwrap());
-    let too_large = keyspace.add_page(&mut memory, 1 << 20).await.unwrap_err();
-    assert_eq!(too_large.code(), ErrorCode::ResourceExhausted);
-}
-
-#[tokio::test]
-async fn large_deletion_returns_the_values_that_it_has_deleted_while_another_client_writes() {
-    let server = Server::start().await;
-    let (mut kv, mut other) = (put_large_values(&server).await, server.clients());
-    let delete = DeleteRangeRequest { key: "k".into(), range_end: "l".into(), prev_kv: true };
-    let deleting = tokio::spawn(async move { kv.delete_range(delete).await });
-    let mut written = Vec::new();
-    while !deleting.is_finished() {
-        written.push(other.put("", "k9").await.unwrap());
-    }
-    let deleted = deleting.await.unwrap().unwrap().into_inner();
-    let last = written.into_iter().rfind(|it| *it < deleted.header.unwrap().revision);
-    let revisions = Vec::from_iter(deleted.prev_kvs.iter().map(|it| it.mod_revision));
-    assert_eq!(revisions, Vec::from_iter((2..8).chain(last)));
-    assert_eq!(deleted.deleted, revisions.len() as i64);
-    assert!((0..6).zip(&deleted.prev_kvs).all(|(number, it)| it.value == vec![number; 1_000_000]));
 }
 
 #[tokio::test]

@@ -6,6 +6,7 @@ mod faults;
 mod life;
 mod port;
 mod queue;
+mod reads;
 mod shortcut;
 mod tls;
 

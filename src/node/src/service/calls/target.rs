@@ -270,7 +270,7 @@ impl Target {
     }
 
     /// Reads the description of the primitive from the leader.
-    pub(super) async fn reach_leader(&self) -> Result<Reply, WireError> {
+    pub(crate) async fn reach_leader(&self) -> Result<Reply, WireError> {
         self.query(self.partition, query::Operation::Describe(Describe::default())).await
     }
 

@@ -32,11 +32,11 @@ pub(super) fn holds(view: &View<'_>, compare: &Compare, budget: &mut Budget) -> 
     Ok(!is_empty || holds_for_none(compare))
 }
 
-fn holds_for_none(compare: &Compare) -> bool {
+pub(super) fn holds_for_none(compare: &Compare) -> bool {
     compare.target() != CompareTarget::Value && accepts(compare, &KeyValue::default())
 }
 
-fn accepts(compare: &Compare, found: &KeyValue) -> bool {
+pub(super) fn accepts(compare: &Compare, found: &KeyValue) -> bool {
     let (target, given) = (compare.target(), compare.target_union.as_ref());
     let stored = match target {
         CompareTarget::Version => found.version,

@@ -36,6 +36,7 @@ mod life_cycle;
 mod long_write;
 mod moves;
 mod range;
+mod reading;
 mod record;
 mod recovery;
 mod sort;
@@ -74,6 +75,7 @@ use synod_types::AccessLevel;
 
 pub(crate) use self::long_write::SUBKEY as LONG_WRITE;
 use self::moves::Move;
+pub(crate) use self::reading::Reading;
 use self::record::Header;
 pub(crate) use self::recovery::skip_revisions;
 use crate::engine::apply::Apply as _;

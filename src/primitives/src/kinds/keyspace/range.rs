@@ -149,12 +149,12 @@ impl Page<'_> {
 }
 
 /// The encoded fields of a stored version.
-fn fields(stored: &[u8]) -> Outcome<&[u8]> {
+pub(super) fn fields(stored: &[u8]) -> Outcome<&[u8]> {
     stored.strip_prefix(&[1]).ok_or_else(|| Failure::unreadable("key"))
 }
 
 /// Removes the value if only keys are requested. etcd 3.7 then omits the lease too, unless it sorts by value.
-fn omit_unwanted(request: &etcd::RangeRequest, found: &mut KeyValue) {
+pub(super) fn omit_unwanted(request: &etcd::RangeRequest, found: &mut KeyValue) {
     if request.keys_only {
         found.value = Bytes::new();
         if request.sort_target() != etcd::range_request::SortTarget::Value {

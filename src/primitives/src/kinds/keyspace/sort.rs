@@ -62,27 +62,53 @@ impl<'a> Sorting<'a> {
             && is_within(found.create_revision, request.min_create_revision, request.max_create_revision)
     }
 
-    /// Sorts keys that are in ascending order.
-    pub(super) fn sort(&self, view: &View<'_>, found: &mut [KeyValue]) -> Outcome<()> {
-        let compared = |found: &KeyValue| match self.target {
+    /// The order of the response, unless that is the ascending order of the keys.
+    pub(super) fn order(&self) -> Option<Order> {
+        Some(self.any_order()).filter(|order| order.target != SortTarget::Key || order.is_descending)
+    }
+
+    fn any_order(&self) -> Order {
+        Order { target: self.target, is_descending: self.order == SortOrder::Descend }
+    }
+
+    /// How many bytes of a key a comparison can read.
+    pub(super) const fn compared_bytes(&self, found: &KeyValue) -> usize {
+        match self.target {
             SortTarget::Key => found.key.len(),
             SortTarget::Value => found.value.len(),
             _ => 0,
-        };
-        let pass: u64 = found.iter().map(|found| COMPARISON + metered::comparing(compared(found))).sum();
+        }
+    }
+
+    /// Sorts keys that are in ascending order.
+    pub(super) fn sort(&self, view: &View<'_>, found: &mut [KeyValue]) -> Outcome<()> {
+        let pass: u64 =
+            found.iter().map(|found| COMPARISON + metered::comparing(self.compared_bytes(found))).sum();
         let meter = view.environment.meter;
         meter.charge(pass * u64::from(found.len().next_power_of_two().ilog2()));
         metered::check_budget(meter, Ok(()))?;
-        let compare = |one: &KeyValue, other: &KeyValue| match self.target {
+        let order = self.any_order();
+        found.sort_by(|one, other| order.compare(one, other));
+        Ok(())
+    }
+}
+
+/// The order of a response. Keys that are equal in it stay in ascending order.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Order {
+    target: SortTarget,
+    is_descending: bool,
+}
+
+impl Order {
+    pub(super) fn compare(self, one: &KeyValue, other: &KeyValue) -> Ordering {
+        let ordering = match self.target {
             SortTarget::Key => one.key.cmp(&other.key),
             SortTarget::Version => one.version.cmp(&other.version),
             SortTarget::Create => one.create_revision.cmp(&other.create_revision),
             SortTarget::Mod => one.mod_revision.cmp(&other.mod_revision),
             SortTarget::Value => one.value.cmp(&other.value),
         };
-        let is_descending = self.order == SortOrder::Descend;
-        let directed = |ordering: Ordering| if is_descending { ordering.reverse() } else { ordering };
-        found.sort_by(|one, other| directed(compare(one, other)));
-        Ok(())
+        if self.is_descending { ordering.reverse() } else { ordering }
     }
 }

@@ -67,7 +67,7 @@ impl Keyspace {
         Self { machine, id }
     }
 
-    fn transact(&mut self, transaction: TxnRequest) -> Result<TransactResponse, ErrorCode> {
+    pub(super) fn transact(&mut self, transaction: TxnRequest) -> Result<TransactResponse, ErrorCode> {
         let request = TransactRequest { transaction: Some(transaction), ..Default::default() };
         self.machine.apply(self.id, Operation::KeyspaceTransact(request))
     }

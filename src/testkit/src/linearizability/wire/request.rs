@@ -138,6 +138,7 @@ pub fn scan(partition: PartitionId, scan: &Scan) -> Option<Input> {
         ScanOperation::SetList(request) => {
             Input::Set(set::Input { shard, action: set::Action::List(request.prefix.clone()) })
         }
+        ScanOperation::KeyspaceRange(_) | ScanOperation::KeyspaceTransact(_) => return None,
     })
 }
 

@@ -634,16 +634,20 @@ class Usage(_message.Message):
     def __init__(self, bytes: _Optional[int] = ..., length: _Optional[int] = ..., backlog: _Optional[int] = ..., dead_letters: _Optional[int] = ..., waiters: _Optional[int] = ..., is_upper_bound: _Optional[bool] = ...) -> None: ...
 
 class Scan(_message.Message):
-    __slots__ = ("primitive", "must_exist", "map_list", "set_list")
+    __slots__ = ("primitive", "must_exist", "map_list", "set_list", "keyspace_range", "keyspace_transact")
     PRIMITIVE_FIELD_NUMBER: _ClassVar[int]
     MUST_EXIST_FIELD_NUMBER: _ClassVar[int]
     MAP_LIST_FIELD_NUMBER: _ClassVar[int]
     SET_LIST_FIELD_NUMBER: _ClassVar[int]
+    KEYSPACE_RANGE_FIELD_NUMBER: _ClassVar[int]
+    KEYSPACE_TRANSACT_FIELD_NUMBER: _ClassVar[int]
     primitive: int
     must_exist: bool
     map_list: _map_pb2.ListRequest
     set_list: _set_pb2.ListRequest
-    def __init__(self, primitive: _Optional[int] = ..., must_exist: _Optional[bool] = ..., map_list: _Optional[_Union[_map_pb2.ListRequest, _Mapping]] = ..., set_list: _Optional[_Union[_set_pb2.ListRequest, _Mapping]] = ...) -> None: ...
+    keyspace_range: _keyspace_pb2.RangeRequest
+    keyspace_transact: _keyspace_pb2.TransactRequest
+    def __init__(self, primitive: _Optional[int] = ..., must_exist: _Optional[bool] = ..., map_list: _Optional[_Union[_map_pb2.ListRequest, _Mapping]] = ..., set_list: _Optional[_Union[_set_pb2.ListRequest, _Mapping]] = ..., keyspace_range: _Optional[_Union[_keyspace_pb2.RangeRequest, _Mapping]] = ..., keyspace_transact: _Optional[_Union[_keyspace_pb2.TransactRequest, _Mapping]] = ...) -> None: ...
 
 class Event(_message.Message):
     __slots__ = ("position", "index", "primitive", "counter", "value", "map", "set", "lock", "election", "multimap", "hash", "list", "indexed_map", "queue", "keyspace", "stream", "bloom", "hyperloglog", "count_min", "top_k", "t_digest", "objects")
