@@ -252,6 +252,15 @@ groups:
         {{- else }}The {{ $labels.kind }}s in partition {{ $labels.partition }} of {{ $labels.group }} have{{ end }} new dead letters.
       description: Fix the worker, and then redrive the messages.
       runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synoddeadlettersgrowing
+  - alert: SynodEtcdPortMissing
+    expr: |
+      group by (group, instance) (synod_replica_failed and on (job, instance) synod_node_etcd_port_missing == 1)
+    for: 1m
+    labels: {severity: critical}
+    annotations:
+      summary: '{{ $labels.instance }} of {{ $labels.group }} cannot open its etcd port, so clients might reach another server there.'
+      description: Stop the program that has the port, such as an old etcd, and keep it from starting again.
+      runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodetcdportmissing
   - alert: SynodCertificateExpiring
     expr: |
       group by (group) (

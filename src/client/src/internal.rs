@@ -4,7 +4,10 @@ use std::ops::Range;
 use std::time::Duration;
 
 use futures::future::join_all;
+use futures::stream::BoxStream;
 use synod_proto::GRANT_METADATA;
+use synod_proto::admin::v1::etcd_probe_client::EtcdProbeClient;
+use synod_proto::admin::v1::{HandshakeRequest, HandshakeResponse};
 use synod_proto::group::v1::group_client::GroupClient;
 use synod_proto::group::v1::{DescribeRequest, EtcdPort};
 use synod_proto::keyspace::v1::{
@@ -15,6 +18,7 @@ use synod_proto::primitive::v1::command::Operation as Write;
 use synod_proto::primitive::v1::query::Operation as Read;
 use tokio::time::timeout;
 use tonic::metadata::MetadataValue;
+use tonic::{Request, Response, Status, Streaming};
 
 use crate::connection::pool::channel_to_replica;
 use crate::partition::Consistency;
@@ -59,13 +63,32 @@ pub async fn etcd_ports(Keyspace { handle }: &Keyspace) -> Vec<(String, Result<O
 
 async fn etcd_port(group: &Group, address: &str) -> Result<Option<EtcdPort>> {
     let topology = group.topology();
-    let mut request = tonic::Request::new(DescribeRequest { group: topology.full_name() });
+    let request = granted(group, DescribeRequest { group: topology.full_name() });
+    let mut client = GroupClient::new(channel_to_replica(address, &topology.trust)?);
+    Ok(in_time(client.describe(request)).await?.etcd_port)
+}
+
+/// Starts a TLS handshake with the etcd port of the node at an address of [`etcd_ports`].
+pub async fn etcd_handshake(
+    Keyspace { handle }: &Keyspace,
+    address: &str,
+    requests: BoxStream<'static, HandshakeRequest>,
+) -> Result<Streaming<HandshakeResponse>> {
+    let mut client = EtcdProbeClient::new(channel_to_replica(address, &handle.group.topology().trust)?);
+    in_time(client.handshake(granted(&handle.group, requests))).await
+}
+
+fn granted<T>(group: &Group, message: T) -> Request<T> {
+    let mut request = Request::new(message);
     if let Some(grant) = group.grants().signed() {
         request.metadata_mut().insert_bin(GRANT_METADATA, MetadataValue::from_bytes(&grant));
     }
-    let mut client = GroupClient::new(channel_to_replica(address, &topology.trust)?);
-    match timeout(DESCRIBE_TIMEOUT, client.describe(request)).await {
-        Ok(Ok(response)) => Ok(response.into_inner().etcd_port),
+    request
+}
+
+async fn in_time<T>(call: impl Future<Output = std::result::Result<Response<T>, Status>>) -> Result<T> {
+    match timeout(DESCRIBE_TIMEOUT, call).await {
+        Ok(Ok(response)) => Ok(response.into_inner()),
         Ok(Err(status)) => Err(Error::from_status(&status)),
         Err(_) => Err(Error::new(ErrorCode::Timeout, "no response")),
     }

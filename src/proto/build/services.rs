@@ -76,8 +76,11 @@ fn server(tonic: Builder, service: &Service) -> syn::Result<File> {
     Ok(file)
 }
 
-/// Implements `ByName` of `src/by_name.rs` for the server of a service.
+/// Implements `ByName` of `src/by_name.rs` for the server of a service with unary methods.
 fn by_name(service: &Service) -> String {
+    if unary(service).next().is_none() {
+        return String::new();
+    }
     let arms = unary(service).map(|method| format!("{:?} => {},", method.proto_name, over_bytes(method)));
     let (name, module) = (&service.name, snake_case(&service.name));
     format!(

@@ -318,6 +318,27 @@ tests:
     - {value: 1, labels: 'ALERTS{alertname="SynodCertificateExpiring", alertstate="firing", severity="warning", group="shop/a"}'}
   - {expr: 'ALERTS{alertstate="firing"}', eval_time: 20m, exp_samples: []}
 
+# One node lacks its etcd port for a moment after a takeover, and later for 10 minutes.
+- interval: 1m
+  input_series:
+  - series: 'synod_replica_failed{group="shop/a", partition="0", job="synod", instance="n0"}'
+    values: 0x30
+  - series: 'synod_replica_failed{group="shop/a", partition="0", job="synod", instance="n1"}'
+    values: 0x30
+  - series: 'synod_replica_has_leader{group="shop/a", partition="0", job="synod", instance="n0"}'
+    values: 1x30
+  - series: 'synod_node_etcd_port_missing{job="synod", instance="n0"}'
+    values: 0x30
+  - series: 'synod_node_etcd_port_missing{job="synod", instance="n1"}'
+    values: 0 1 0x7 1x9 0x10
+  promql_expr_test:
+  - {expr: 'ALERTS{alertstate="firing"}', eval_time: 2m, exp_samples: []}
+  - expr: 'ALERTS{alertstate="firing"}'
+    eval_time: 15m
+    exp_samples:
+    - {value: 1, labels: 'ALERTS{alertname="SynodEtcdPortMissing", alertstate="firing", severity="critical", group="shop/a", instance="n1"}'}
+  - {expr: 'ALERTS{alertstate="firing"}', eval_time: 25m, exp_samples: []}
+
 # Uploads continue after a leader change, and stop after 30 minutes.
 - interval: 1m
   input_series:

@@ -161,7 +161,7 @@ pub async fn serve(
     let allowed_origins = settings.allowed_origins.clone();
     let gateway = Gateway::new(node.primitives(), options.keyspace, options.port);
     let gateway = Arc::new(gateway.with_settings(settings));
-    let port = port::of(&gateway, address).await;
+    let port = port::of(&gateway, address, options.history).await;
     let front = |routes| front::layer(routes, allowed_origins, address.ip().is_loopback());
     node.add_gateway_on(port, |_| routes_of(gateway, options.history), front)
 }

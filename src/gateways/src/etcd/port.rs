@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures::{StreamExt as _, stream};
 use synod_node::internal::{GatewayPort, LateBind, PortTls, describe_etcd_port};
+use synod_proto::group::v1::EtcdPort;
 use synod_proto::keyspace::v1::state_response::State as Stored;
 use synod_proto::keyspace::v1::{StateRequest, StateResponse};
 use synod_proto::primitive::v1::query::Operation as Read;
@@ -18,7 +19,11 @@ use super::shortcut::KvShortcut;
 /// Interval between the attempts to bind the port. It adds to the pause of a move.
 const BIND_INTERVAL: Duration = Duration::from_millis(50);
 
-pub(super) async fn of(gateway: &Arc<Gateway>, address: SocketAddr) -> GatewayPort {
+pub(super) async fn of(
+    gateway: &Arc<Gateway>,
+    address: SocketAddr,
+    history: Option<Duration>,
+) -> GatewayPort {
     let settings = &gateway.settings;
     let tls = match &settings.tls_dir {
         Some(dir) if settings.access.is_some() || !gateway.primitives.has_tls() => PortTls::Own(dir.clone()),
@@ -27,7 +32,16 @@ pub(super) async fn of(gateway: &Arc<Gateway>, address: SocketAddr) -> GatewayPo
     };
     let port =
         GatewayPort { address, name: "etcd", tls, access: settings.access, late: None, shortcut: None };
-    describe_etcd_port(&gateway.primitives, &port, &gateway.name, settings.await_import);
+    let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
+    let described = EtcdPort {
+        keyspace: gateway.name.clone(),
+        awaits_import: settings.await_import,
+        history_ms: history.map_or(0, millis),
+        progress_interval_ms: millis(settings.progress_interval),
+        allowed_origins: settings.allowed_origins.clone(),
+        ..EtcdPort::default()
+    };
+    describe_etcd_port(&gateway.primitives, &port, described);
     let late = if settings.binds_late { Some(late_bind(gateway.clone()).await) } else { None };
     GatewayPort { late, shortcut: Some(Box::new(KvShortcut(gateway.clone()))), ..port }
 }
@@ -43,7 +57,8 @@ async fn late_bind(gateway: Arc<Gateway>) -> LateBind {
         gateway.gate().expect_import();
         loop {
             sleep(BIND_INTERVAL).await;
-            let mut tries = match gateway.state().await {
+            let state = gateway.state().await;
+            let mut tries = match state {
                 State::Serving | State::Frozen => true,
                 State::AwaitingImport => !gateway.settings.await_import,
                 State::CatchingUp | State::Draining => false,
@@ -55,7 +70,7 @@ async fn late_bind(gateway: Arc<Gateway>) -> LateBind {
                 (tries, is_unsure) = (stored != Stored::CatchingUp, false);
             }
             if tries {
-                return Some(((), (gateway, false)));
+                return Some((matches!(state, State::Serving | State::Frozen), (gateway, false)));
             }
         }
     });

@@ -9,9 +9,11 @@ use synod_proto::admin::v1::{Replica, Role};
 use synod_proto::group::v1::EtcdPort;
 use tokio::time::timeout;
 
+use super::Host;
 use crate::node::gateways::{GatewayPort, PortTls};
 use crate::service::Primitives;
 use crate::service::access::ClientAccess;
+use crate::service::etcd_probe::Admission;
 
 /// Maximum time by which a gateway delays a status. After it, the previous notice applies.
 const TIMEOUT: Duration = Duration::from_millis(200);
@@ -24,13 +26,24 @@ pub(crate) struct GatewayNotice {
     source: OnceLock<Source>,
     last: Mutex<String>,
     pub(crate) etcd_port: OnceLock<EtcdPort>,
+    pub(crate) etcd_admission: OnceLock<Admission>,
 }
 
 impl GatewayNotice {
-    /// Only a leader has a notice, because a follower can be behind.
-    pub(crate) async fn of(&self, replica: &Replica) -> String {
-        let source = self.source.get().filter(|_| replica.role() == Role::Leader);
-        let Some(notice) = source.and_then(|source| source(replica.partition)) else { return String::new() };
+    /// Only a leader reports the state of the gateway, because a follower can be behind.
+    pub(crate) async fn of(&self, replica: &Replica, host: &Host) -> String {
+        let Some(notice) = self.source.get().and_then(|source| source(replica.partition)) else {
+            return String::new();
+        };
+        if host.metrics.etcd_port_missing.get() > 0 {
+            return format!(
+                "node {} cannot open its etcd port: stop the program that has the port, such as an old etcd",
+                host.config().name
+            );
+        }
+        if replica.role() != Role::Leader {
+            return String::new();
+        }
         if let Ok(notice) = timeout(TIMEOUT, notice).await {
             *self.last.lock() = notice;
         }
@@ -48,15 +61,14 @@ pub fn set_gateway_notice(
     primitives.0.gateway_notice.source.get_or_init(|| source);
 }
 
-/// Makes the node report the settings of its etcd port. Only the first call has an effect.
-pub fn describe_etcd_port(primitives: &Primitives, port: &GatewayPort, keyspace: &str, awaits_import: bool) {
+/// Makes the node report its etcd port, with the settings of the gateway in `described`. Only the first call has an effect.
+pub fn describe_etcd_port(primitives: &Primitives, port: &GatewayPort, described: EtcdPort) {
     let has_own_certificates = matches!(port.tls, PortTls::Own(_));
     let of_clients = primitives.has_tls().then_some(primitives.0.config().client_access);
     primitives.0.gateway_notice.etcd_port.get_or_init(|| EtcdPort {
-        keyspace: keyspace.to_owned(),
         has_tls: has_own_certificates || (matches!(port.tls, PortTls::OfNode) && primitives.has_tls()),
         has_own_certificates,
         requires_certificate: port.access.or(of_clients) == Some(ClientAccess::Restricted),
-        awaits_import,
+        ..described
     });
 }

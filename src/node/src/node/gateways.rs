@@ -25,7 +25,9 @@ use crate::net::accept::{Acceptor, connection_limit};
 use crate::net::gateway_server;
 use crate::net::tls::{self, ETCD, Port, Tls};
 use crate::service::access::{Authenticator, ClientAccess};
+use crate::service::etcd_probe::Admission;
 use crate::service::{GatewayRoutes, Primitives};
+use crate::telemetry::metrics::IntGauge;
 
 /// Flow control window of a gateway's stream. Go clients send one frame per message, and the HTTP/2 library closes a
 /// connection with about 33,000 unread small frames. So a client must have to wait before that.
@@ -66,8 +68,8 @@ pub enum PortTls {
 pub struct LateBind {
     /// Whether to try at the start.
     pub tries_now: bool,
-    /// Has an item for each later attempt.
-    pub attempts: BoxStream<'static, ()>,
+    /// Has an item for each later attempt: whether clients already depend on the port.
+    pub attempts: BoxStream<'static, bool>,
 }
 
 impl Node {
@@ -221,11 +223,16 @@ impl Node {
             return Err(ListenError { address, purpose: name, source }.into());
         }
         let runtime = self.connections.clone();
-        let (address, listener) = within(&runtime, || bind(address, name, late))?;
+        let (address, listener) =
+            within(&runtime, || bind(address, name, late, self.host.metrics.etcd_port_missing.clone()))?;
         if let Some(own) = tls.clone().filter(|_| is_own) {
             self.servers.spawn(until_shutdown(own.watch_files(), self.shutdown.subscribe()));
         }
         let guard = self.guard(Authenticator::new(tls.as_ref(), access).for_gateway(name, is_own));
+        if let Some(tls) = tls.clone().filter(|_| name == ETCD) {
+            let authenticator = guard.authenticator.clone();
+            self.host.gateway_notice.etcd_admission.get_or_init(|| Admission { tls, authenticator });
+        }
         within(&runtime, || {
             let shortcut = shortcut.map(|shortcut| (guard.clone(), shortcut));
             let routes = front(self.guarded(routes(self.primitives()), guard));
@@ -235,11 +242,12 @@ impl Node {
     }
 }
 
-/// Returns the address, and the listener as soon as it is bound.
+/// Returns the address, and the listener as soon as it is bound. `is_missing` is 1 while a port that is needed is not bound.
 fn bind(
     address: SocketAddr,
     name: &'static str,
     late: Option<LateBind>,
+    is_missing: IntGauge,
 ) -> Result<(SocketAddr, BoxFuture<'static, TcpListener>), ListenError> {
     let now = |listener: TcpListener| (bound(&listener), ready(listener).boxed());
     let Some(LateBind { tries_now, mut attempts }) = late else { return listen(address, name).map(now) };
@@ -252,8 +260,10 @@ fn bind(
     tracing::warn!(%address, gateway = name, "port stays closed until it is free and the gateway serves");
     let listener = async move {
         let mut last_error = io::ErrorKind::AddrInUse;
-        while attempts.next().await.is_some() {
-            match listen(address, name) {
+        while let Some(is_needed) = attempts.next().await {
+            let attempt = listen(address, name);
+            is_missing.set(i64::from(is_needed && attempt.is_err()));
+            match attempt {
                 Ok(listener) => {
                     tracing::info!(%address, gateway = name, "port opened");
                     return listener;

@@ -66,7 +66,7 @@ impl Admin for AdminService {
         for handle in self.host.handles() {
             if administrator.can_administer(handle.group()) {
                 let mut replica = describe(&handle).await;
-                replica.gateway_notice = self.host.gateway_notice.of(&replica).await;
+                replica.gateway_notice = self.host.gateway_notice.of(&replica, &self.host).await;
                 if self.host.config().protocol == protocol::ProtocolKind::Log {
                     replica.configuration.get_or_insert_default();
                 }

@@ -6,6 +6,7 @@ mod admin;
 mod calls;
 mod changes;
 pub(crate) mod chunks;
+pub(crate) mod etcd_probe;
 mod forward;
 mod gateway;
 pub(crate) mod group_client;

@@ -202,6 +202,7 @@ pub(crate) struct Metrics {
     peer_connections: IntGauge,
     peer_connection_failures: Counter,
     peer_messages_dropped: Counter,
+    pub(crate) etcd_port_missing: IntGauge,
     resident: IntGauge,
 }
 
@@ -223,6 +224,7 @@ impl Metrics {
             peer_connections: IntGauge::default(),
             peer_connection_failures: Counter::default(),
             peer_messages_dropped: Counter::default(),
+            etcd_port_missing: IntGauge::default(),
             resident: IntGauge::default(),
             replicas,
         };
@@ -255,6 +257,8 @@ impl Metrics {
             help,
             crate::memory::requests::REJECTED.clone(),
         );
+        let help = "1 if the node has data for etcd clients, but cannot open their port";
+        registry.register("node_etcd_port_missing", help, self.etcd_port_missing.clone());
         let help = "Resident memory of the process";
         registry.register_with_unit("node_resident_memory", help, Unit::Bytes, self.resident.clone());
         self.register_deprecated(&mut registry);

@@ -10,7 +10,7 @@ use synod_proto::admin::v1::{AddLearnerRequest, DiscardRequest, Role};
 use super::*;
 
 /// Documented metric families. On the page, counters and histograms have suffixes.
-const NAMES: [&str; 68] = [
+const NAMES: [&str; 69] = [
     "synod_backlog_messages",
     "synod_dead_letters",
     "synod_delayed_messages",
@@ -18,6 +18,7 @@ const NAMES: [&str; 68] = [
     "synod_node_certificate_expiry_timestamp_seconds",
     "synod_node_connections",
     "synod_node_connections_refused",
+    "synod_node_etcd_port_missing",
     "synod_node_handshake_failures",
     "synod_node_peer_connection_failures",
     "synod_node_peer_connections",

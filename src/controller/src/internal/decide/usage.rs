@@ -119,7 +119,7 @@ impl Usage {
         })
     }
 
-    /// Why a gateway rejects calls, as the leader reports it.
+    /// The first reason why a gateway does not serve its clients.
     pub fn gateway_notice(&self) -> Option<String> {
         self.replicas.values().find_map(gateway_notice)
     }

@@ -53,7 +53,7 @@ impl Server {
         let (node, any) = (group.nodes.get_mut(&0).unwrap(), SocketAddr::from((group.address, 0)));
         let primitives = node.primitives();
         let gateway = Arc::new(Gateway::new(primitives.clone(), options().keyspace, options().port));
-        let port = super::port::of(&gateway, any).await;
+        let port = super::port::of(&gateway, any, None).await;
         let front = |routes| super::front::layer(routes, Vec::new(), false);
         let address = node.add_gateway_on(port, |_| routes_of(gateway, None), front).unwrap();
         Self { group, address, primitives }

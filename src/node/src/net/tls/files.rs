@@ -64,7 +64,7 @@ pub(crate) struct Credentials {
     /// Accepts clients without a certificate.
     pub(super) for_clients: Arc<ServerConfig>,
     /// As `for_clients`, also for HTTP/1.
-    pub(super) for_gateways: Arc<ServerConfig>,
+    pub(crate) for_gateways: Arc<ServerConfig>,
     /// For other nodes and administrators.
     pub(super) with_client_certificates: Arc<ServerConfig>,
     pub(super) outbound: Arc<ClientConfig>,

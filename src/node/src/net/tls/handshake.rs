@@ -134,16 +134,14 @@ impl Handshaker {
         };
         let stream = TlsAcceptor::from(config.clone()).accept(connection).await?;
         let (own, chain) = (current.memberships(), stream.get_ref().1.peer_certificates());
-        let identity = match self.port {
-            Port::Clients | Port::Gateway if chain.is_some() => {
-                PeerIdentity::Certified(Arc::new(memberships(chain)))
+        let mut peer = Peer::of_client(chain, address);
+        match self.port {
+            Port::Clients | Port::Gateway => {}
+            Port::Nodes => peer.identity = PeerIdentity::Certified(verify_peer(own, chain)?),
+            Port::Administrators => {
+                peer.identity = PeerIdentity::Certified(verify_administrator(own, chain)?)
             }
-            Port::Clients | Port::Gateway => PeerIdentity::Missing,
-            Port::Nodes => PeerIdentity::Certified(verify_peer(own, chain)?),
-            Port::Administrators => PeerIdentity::Certified(verify_administrator(own, chain)?),
-        };
-        let common_name = chain.and_then(|chain| common_name(chain.first()?)).map(Arc::from);
-        let peer = Peer { identity, address, common_name };
+        }
         Ok(ServerConnection::new(stream, peer))
     }
 
@@ -153,6 +151,16 @@ impl Handshaker {
             tracing::warn!(%from, port = ?self.port, %error, "TLS handshake failed");
         }
         None
+    }
+}
+
+impl Peer {
+    /// A client that has presented this chain of certificates.
+    pub(crate) fn of_client(chain: Option<&[CertificateDer<'_>]>, address: SocketAddr) -> Self {
+        let identity =
+            chain.map_or(PeerIdentity::Missing, |_| PeerIdentity::Certified(Arc::new(memberships(chain))));
+        let common_name = chain.and_then(|chain| common_name(chain.first()?)).map(Arc::from);
+        Self { identity, address, common_name }
     }
 }
 

@@ -194,6 +194,9 @@ type EtcdPort struct {
 	HasOwnCertificates  bool                   `protobuf:"varint,3,opt,name=has_own_certificates,json=hasOwnCertificates,proto3" json:"has_own_certificates,omitempty"`
 	RequiresCertificate bool                   `protobuf:"varint,4,opt,name=requires_certificate,json=requiresCertificate,proto3" json:"requires_certificate,omitempty"`
 	AwaitsImport        bool                   `protobuf:"varint,5,opt,name=awaits_import,json=awaitsImport,proto3" json:"awaits_import,omitempty"`
+	HistoryMs           uint64                 `protobuf:"varint,6,opt,name=history_ms,json=historyMs,proto3" json:"history_ms,omitempty"`
+	ProgressIntervalMs  uint64                 `protobuf:"varint,7,opt,name=progress_interval_ms,json=progressIntervalMs,proto3" json:"progress_interval_ms,omitempty"`
+	AllowedOrigins      []string               `protobuf:"bytes,8,rep,name=allowed_origins,json=allowedOrigins,proto3" json:"allowed_origins,omitempty"`
 	unknownFields       protoimpl.UnknownFields
 	sizeCache           protoimpl.SizeCache
 }
@@ -261,6 +264,27 @@ func (x *EtcdPort) GetAwaitsImport() bool {
 		return x.AwaitsImport
 	}
 	return false
+}
+
+func (x *EtcdPort) GetHistoryMs() uint64 {
+	if x != nil {
+		return x.HistoryMs
+	}
+	return 0
+}
+
+func (x *EtcdPort) GetProgressIntervalMs() uint64 {
+	if x != nil {
+		return x.ProgressIntervalMs
+	}
+	return 0
+}
+
+func (x *EtcdPort) GetAllowedOrigins() []string {
+	if x != nil {
+		return x.AllowedOrigins
+	}
+	return nil
 }
 
 type ListPrimitivesRequest struct {
@@ -2233,13 +2257,17 @@ const file_synod_group_v1_group_proto_rawDesc = "" +
 	"\n" +
 	"partitions\x18\x02 \x01(\rR\n" +
 	"partitions\x125\n" +
-	"\tetcd_port\x18\x03 \x01(\v2\x18.synod.group.v1.EtcdPortR\betcdPort\"\xc9\x01\n" +
+	"\tetcd_port\x18\x03 \x01(\v2\x18.synod.group.v1.EtcdPortR\betcdPort\"\xc3\x02\n" +
 	"\bEtcdPort\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x17\n" +
 	"\ahas_tls\x18\x02 \x01(\bR\x06hasTls\x120\n" +
 	"\x14has_own_certificates\x18\x03 \x01(\bR\x12hasOwnCertificates\x121\n" +
 	"\x14requires_certificate\x18\x04 \x01(\bR\x13requiresCertificate\x12#\n" +
-	"\rawaits_import\x18\x05 \x01(\bR\fawaitsImport\"n\n" +
+	"\rawaits_import\x18\x05 \x01(\bR\fawaitsImport\x12\x1d\n" +
+	"\n" +
+	"history_ms\x18\x06 \x01(\x04R\thistoryMs\x120\n" +
+	"\x14progress_interval_ms\x18\a \x01(\x04R\x12progressIntervalMs\x12'\n" +
+	"\x0fallowed_origins\x18\b \x03(\tR\x0eallowedOrigins\"n\n" +
 	"\x15ListPrimitivesRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12 \n" +
 	"\vapplication\x18\x02 \x01(\tR\vapplication\x12\x1d\n" +

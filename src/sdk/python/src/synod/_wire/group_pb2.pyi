@@ -35,18 +35,24 @@ class DescribeResponse(_message.Message):
     def __init__(self, group: _Optional[str] = ..., partitions: _Optional[int] = ..., etcd_port: _Optional[_Union[EtcdPort, _Mapping]] = ...) -> None: ...
 
 class EtcdPort(_message.Message):
-    __slots__ = ("keyspace", "has_tls", "has_own_certificates", "requires_certificate", "awaits_import")
+    __slots__ = ("keyspace", "has_tls", "has_own_certificates", "requires_certificate", "awaits_import", "history_ms", "progress_interval_ms", "allowed_origins")
     KEYSPACE_FIELD_NUMBER: _ClassVar[int]
     HAS_TLS_FIELD_NUMBER: _ClassVar[int]
     HAS_OWN_CERTIFICATES_FIELD_NUMBER: _ClassVar[int]
     REQUIRES_CERTIFICATE_FIELD_NUMBER: _ClassVar[int]
     AWAITS_IMPORT_FIELD_NUMBER: _ClassVar[int]
+    HISTORY_MS_FIELD_NUMBER: _ClassVar[int]
+    PROGRESS_INTERVAL_MS_FIELD_NUMBER: _ClassVar[int]
+    ALLOWED_ORIGINS_FIELD_NUMBER: _ClassVar[int]
     keyspace: str
     has_tls: bool
     has_own_certificates: bool
     requires_certificate: bool
     awaits_import: bool
-    def __init__(self, keyspace: _Optional[str] = ..., has_tls: _Optional[bool] = ..., has_own_certificates: _Optional[bool] = ..., requires_certificate: _Optional[bool] = ..., awaits_import: _Optional[bool] = ...) -> None: ...
+    history_ms: int
+    progress_interval_ms: int
+    allowed_origins: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, keyspace: _Optional[str] = ..., has_tls: _Optional[bool] = ..., has_own_certificates: _Optional[bool] = ..., requires_certificate: _Optional[bool] = ..., awaits_import: _Optional[bool] = ..., history_ms: _Optional[int] = ..., progress_interval_ms: _Optional[int] = ..., allowed_origins: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ListPrimitivesRequest(_message.Message):
     __slots__ = ("group", "application", "with_usage")
