@@ -6,7 +6,7 @@ use synod_harness::eventually;
 
 use super::client::Client;
 use super::load::Load;
-use super::site::{ABORT, CONFIRMED, Plan, Site, Version};
+use super::site::{ABORT, CONFIRMED, Plan, Site, UNCHANGED, Version};
 
 #[tokio::test]
 #[ignore = "needs ETCD"]
@@ -51,7 +51,7 @@ async fn member_that_the_stop_command_has_missed_prevents_the_commit() {
     let incomplete = ["--yes", "--stop-command", "kill -KILL $(cat m0.pid m1.pid)"];
     site.import(&incomplete).exits(4, &["etcd still answers", &site.url(2)]).await;
     assert_eq!(site.state().await["stage"], "sealed");
-    site.import(CONFIRMED).succeeds().await;
+    site.import(UNCHANGED).succeeds().await;
     load.verify_move().await;
 }
 
@@ -107,9 +107,9 @@ async fn mistyped_stop_command_thaws_etcd_while_it_has_a_quorum() {
     site.import(&["--yes", "--stop-command", "false"]).exits(4, &["--yes", "--abort"]).await;
     assert_eq!(site.state().await["stage"], "sealed");
     (0..3).for_each(|machine| site.kill_member(machine));
-    site.import(&mistyped).exits(4, &["127", "--yes"]).await;
+    site.import(&[&mistyped[..], &["--assume-unchanged"]].concat()).exits(4, &["127", "--yes"]).await;
     assert_eq!(site.state().await["stage"], "sealed");
-    site.import(&["--yes", "--stop-command", "true"]).succeeds().await;
+    site.import(&["--yes", "--stop-command", "true", "--assume-unchanged"]).succeeds().await;
     load.verify_move().await;
 }
 

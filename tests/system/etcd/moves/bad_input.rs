@@ -1,6 +1,7 @@
 //! Problems that end a move before the freeze, with their remedies.
 
 use rustix::process::Signal;
+use synod_harness::Certificates;
 use synod_proto::etcd::etcdserverpb::alarm_request::AlarmAction;
 use synod_proto::etcd::etcdserverpb::{AlarmRequest, AlarmType, CompactionRequest, StatusRequest};
 use tokio::io::{self, AsyncReadExt as _, AsyncWriteExt as _};
@@ -154,4 +155,36 @@ async fn bug_check_covers_the_etcd_port_and_the_syntax_of_the_stop_command_with_
     site.synod(&plain).exits(2, &["requires TLS", "requires a client certificate"]).await;
     let allowed = ["--check", "--keyspace=typo", "--allow-port-mismatch", "--stop-command", "sh stop"];
     ends_before_the_freeze(&site, site.import(&allowed), 0, &["serves the keyspace", "passed"]).await;
+}
+
+#[tokio::test]
+#[ignore = "needs ETCD"]
+async fn bug_check_tries_the_certificates_of_clients_and_compares_the_settings_with_real_etcd() {
+    let mut site = Site::start(Plan { has_tls: true, ..Plan::ONE }).await;
+    let flags = ["--max-txn-ops=300", "--max-request-bytes=2000000", "--auto-compaction-retention=5m"];
+    site.restart_member_with(0, &flags);
+    site.client().header().await;
+    let other_ca = Certificates::for_host("127.0.0.1");
+    other_ca.issue_with(&[], |_| {}).write(&site.path("foreign"), &other_ca.pem());
+    let with = |name: &str| {
+        let files = [format!("--check-cert={name}/tls.crt"), format!("--check-key={name}/tls.key")];
+        site.import(&["--check", &files[0], &files[1]])
+    };
+    let texts = [
+        "admits this command",
+        "admits the client with server/tls.crt",
+        "version 1",
+        "--max-txn-ops 300: raise limits.transactionOperations",
+        "set limits.requestBytes to 2000000",
+        "--quota-backend-bytes 8000000000",
+        "--max-age 5m",
+        "ok: etcd has --client-cert-auth true",
+    ];
+    ends_before_the_freeze(&site, with("server"), 0, &texts).await;
+    ends_before_the_freeze(&site, with("foreign"), 2, &["rejects the client with foreign/tls.crt"]).await;
+
+    site.etcd_tls_dir = "foreign";
+    site.restart_node(0);
+    let texts = ["reject the certificate of the etcd port", "--etcd-tls-dir", "--allow-port-mismatch"];
+    ends_before_the_freeze(&site, site.import(CONFIRMED), 2, &texts).await;
 }

@@ -42,6 +42,7 @@ calls! {
     "Auth/UserGrantRole": AuthUserGrantRoleRequest => AuthUserGrantRoleResponse,
     "Auth/UserList": AuthUserListRequest => AuthUserListResponse,
     "Cluster/MemberAdd": MemberAddRequest => MemberAddResponse,
+    "Cluster/MemberList": MemberListRequest => MemberListResponse,
     "Cluster/MemberRemove": MemberRemoveRequest => MemberRemoveResponse,
     "KV/Compact": CompactionRequest => CompactionResponse,
     "KV/DeleteRange": DeleteRangeRequest => DeleteRangeResponse,

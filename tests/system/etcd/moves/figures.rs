@@ -1,10 +1,12 @@
 //! Measures a move of `SYNOD_MOVE_MEGABYTES`, while `SYNOD_MOVE_WRITERS` further clients write as fast as etcd allows.
+//! etcd has `SYNOD_MOVE_LEASES` further leases, and is retired if `SYNOD_MOVE_RETIRE` is 1.
 
 use std::time::Instant;
 
+use futures::{StreamExt as _, stream};
 use synod_effort::variable_or;
 use synod_proto::etcd::etcdserverpb::request_op::Request::RequestPut;
-use synod_proto::etcd::etcdserverpb::{RangeRequest, RequestOp, TxnRequest};
+use synod_proto::etcd::etcdserverpb::{LeaseGrantRequest, RangeRequest, RequestOp, TxnRequest};
 use tokio::task::JoinSet;
 
 use super::client::{Client, below, put};
@@ -46,13 +48,21 @@ async fn command_moves_a_busy_etcd_in_less_than_256_mib() {
     let site = Site::start(plan).await;
     let (megabytes, mut client) = (variable_or::<i64>("SYNOD_MOVE_MEGABYTES", 10, 10), site.client());
     fill(&mut client, megabytes * BATCHES_PER_MEGABYTE).await;
+    let grants = stream::iter(0..variable_or::<usize>("SYNOD_MOVE_LEASES", 100, 100));
+    grants
+        .for_each_concurrent(64, async |_| {
+            drop(client.clone().call(LeaseGrantRequest { ttl: 3_600, id: 0 }).await)
+        })
+        .await;
     let (mut load, mut writers) = (Load::start(site.client()).await, JoinSet::new());
     for writer in 0..variable_or::<usize>("SYNOD_MOVE_WRITERS", 1, 1) {
         writers.spawn(write_constantly(client.impatient(writer), writer));
     }
     let (first, start) = (client.header().await.revision, Instant::now());
     let stop = "grep VmHWM /proc/$PPID/status; sh stop";
-    let ended = site.import(&["--yes", "--stop-command", stop]).output().await;
+    let mut options = vec!["--yes", "--stop-command", stop];
+    options.extend((variable_or("SYNOD_MOVE_RETIRE", 0, 0) == 1).then_some("--retire"));
+    let ended = site.import(&options).output().await;
     let seconds = start.elapsed().as_secs_f64();
     drop(writers);
     assert_eq!(ended.code, Some(0), "{ended:?}");

@@ -7,7 +7,8 @@ use tokio::time::sleep;
 
 use super::command::Running;
 use super::load::Load;
-use super::site::{ABORT, CONFIRMED, Plan, Site, Version};
+use super::retirement::assert_retired;
+use super::site::{ABORT, CONFIRMED, Plan, RETIRING, Site, UNCHANGED, Version};
 
 const STEPS: [&str; 10] =
     ["check", "copy", "follow", "verify", "freeze", "finish", "stop", "commit", "thaw", "abort"];
@@ -42,6 +43,9 @@ async fn kill(
     match victim {
         Victim::Command => {
             command.kill().await;
+            // Without a retirement, a stopped etcd is no evidence for the next command.
+            let might_stop = options == CONFIRMED && matches!(step, "finish" | "stop" | "commit");
+            let options = if might_stop { UNCHANGED } else { options };
             let mut second = site.paused_at(step, options).await;
             enter_step(&mut second, seed).await;
             second.kill().await;
@@ -91,17 +95,42 @@ async fn kill_at_each_step(version: Version, victim: Victim) {
     }
 }
 
+/// The steps before the freeze are those of every move.
+async fn kill_at_each_step_of_a_retirement(version: Version, victim: Victim) {
+    let first_seed = variable_or::<u64>("SYNOD_MOVE_SEED", 0, 0) + version as u64;
+    for (step, seed) in
+        ["freeze", "finish", "shrink", "retire", "commit", "stop"].into_iter().zip(first_seed..)
+    {
+        println!("== kill at the step {step}");
+        let mut site = Site::start(Plan { version, ..Plan::THREE }).await;
+        let mut load = Load::start(site.client()).await;
+        let command = if victim == Victim::Command && matches!(step, "commit" | "stop") {
+            // A second command could complete the step, and would not pause there.
+            site.paused_at(step, RETIRING).await.kill().await;
+            site.import(RETIRING)
+        } else {
+            kill(&mut site, &mut load, victim, step, RETIRING, seed).await
+        };
+        command.succeeds().await;
+        site.assert_synod_serves().await;
+        load.verify_move().await;
+        drop(load);
+        assert_retired(&mut site).await;
+    }
+}
+
 macro_rules! matrix {
-    ($($name:ident: $version:ident, $victim:ident;)*) => {$(
+    ($test:ident: $($name:ident: $version:ident, $victim:ident;)*) => {$(
         #[tokio::test]
         #[ignore = "needs ETCD and the full effort"]
         async fn $name() {
-            kill_at_each_step(Version::$version, Victim::$victim).await;
+            $test(Version::$version, Victim::$victim).await;
         }
     )*};
 }
 
 matrix! {
+    kill_at_each_step:
     move_from_3_4_survives_killed_command: V34, Command;
     move_from_3_4_survives_killed_etcd_leader: V34, EtcdLeader;
     move_from_3_4_survives_killed_synod_leader: V34, SynodLeader;
@@ -111,4 +140,13 @@ matrix! {
     move_from_3_7_survives_killed_command: V37, Command;
     move_from_3_7_survives_killed_etcd_leader: V37, EtcdLeader;
     move_from_3_7_survives_killed_synod_leader: V37, SynodLeader;
+}
+
+matrix! {
+    kill_at_each_step_of_a_retirement:
+    retirement_of_3_4_survives_killed_command: V34, Command;
+    retirement_of_3_5_survives_killed_command: V35, Command;
+    retirement_of_3_6_survives_killed_command: V36, Command;
+    retirement_of_3_7_survives_killed_command: V37, Command;
+    retirement_of_3_7_survives_killed_synod_leader: V37, SynodLeader;
 }

@@ -159,3 +159,23 @@ async fn bug_rerun_with_wrong_tls_options_does_not_take_etcd_for_stopped() {
     site.import(CONFIRMED).succeeds().await;
     load.verify_move().await;
 }
+
+#[tokio::test]
+#[ignore = "needs ETCD"]
+async fn bug_rerun_does_not_commit_a_copy_that_it_cannot_compare_with_real_etcd() {
+    let mut site = Site::start(Plan::ONE).await;
+    let mut load = Load::start(site.client()).await;
+    site.paused_at("stop", CONFIRMED).await.kill().await;
+    site.client().disarm().await;
+    load.progresses().await;
+    site.kill_member(0);
+    let impatient = [CONFIRMED, &["--timeout=3s"]].concat();
+    site.import(&impatient)
+        .exits(4, &["might be out of date", "start a majority", "--assume-unchanged"])
+        .await;
+    assert_eq!(site.state().await["stage"], "sealed");
+    site.restart_etcd();
+    site.client().header().await;
+    site.import(CONFIRMED).exits(0, &["has lifted the freeze"]).await;
+    load.verify_move().await;
+}

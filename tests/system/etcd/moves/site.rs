@@ -7,6 +7,7 @@ use std::ops::Range;
 use std::path::PathBuf;
 
 use rcgen::DnType;
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use synod_harness::{Certificates, Contact, Pair, Process, endpoint, eventually, ports};
 use synod_proto::admin::v1::Role;
@@ -24,6 +25,7 @@ use crate::etcd::server::Etcd;
 /// The ports of the first machine. Those of a node follow from its client port.
 const CLIENT_PORT: usize = 4_400;
 const ADMIN_PORT: usize = CLIENT_PORT + 3;
+const METRICS_PORT: usize = CLIENT_PORT + 3_412;
 const ETCD_PORT: usize = CLIENT_PORT - 3_299;
 const ETCD_PEER_PORT: usize = ETCD_PORT + 1;
 
@@ -39,23 +41,31 @@ done
 /// The options that confirm a move.
 pub(super) const CONFIRMED: &[&str] = &["--yes", "--stop-command", "sh stop"];
 
+/// The options that confirm a move which retires etcd.
+pub(super) const RETIRING: &[&str] = &["--yes", "--stop-command", "sh stop", "--retire"];
+
+/// The options that finish a move whose etcd is gone.
+pub(super) const UNCHANGED: &[&str] = &["--yes", "--stop-command", "sh stop", "--assume-unchanged"];
+
 pub(super) const ABORT: &[&str] = &["--abort"];
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Version {
     V34,
     V35,
+    V36,
     V37,
 }
 
 impl Version {
-    pub(super) const ALL: [Self; 3] = [Self::V34, Self::V35, Self::V37];
+    pub(super) const ALL: [Self; 4] = [Self::V34, Self::V35, Self::V36, Self::V37];
 
     fn program(self) -> PathBuf {
         let latest = Etcd::program();
         let name = match self {
             Self::V34 => "etcd34",
             Self::V35 => "etcd35",
+            Self::V36 => "etcd36",
             Self::V37 => return latest,
         };
         std::env::var_os(name.to_uppercase()).map_or_else(|| latest.with_file_name(name), PathBuf::from)
@@ -83,6 +93,8 @@ impl Plan {
 pub(super) struct Site {
     members: BTreeMap<usize, Process>,
     nodes: BTreeMap<usize, Process>,
+    /// The certificates with which the nodes start their etcd port.
+    pub(super) etcd_tls_dir: &'static str,
     plan: Plan,
     etcd: PathBuf,
     /// The cluster ID of etcd.
@@ -98,8 +110,17 @@ impl Site {
         let etcd = plan.version.program();
         let host = ports::unique_address();
         let (ca, dir) = (Certificates::for_host(host), tempfile::tempdir().unwrap());
-        let mut site =
-            Self { members: BTreeMap::new(), nodes: BTreeMap::new(), plan, etcd, source: 0, host, ca, dir };
+        let mut site = Self {
+            members: BTreeMap::new(),
+            nodes: BTreeMap::new(),
+            etcd_tls_dir: "server",
+            plan,
+            etcd,
+            source: 0,
+            host,
+            ca,
+            dir,
+        };
         site.write_files();
         site.restart_etcd();
         site.machines().for_each(|machine| site.restart_node(machine));
@@ -132,6 +153,12 @@ impl Site {
         }
     }
 
+    /// The metrics of the member of etcd or of the Synod node on a machine.
+    pub(super) async fn metrics(&self, machine: usize, is_of_etcd: bool) -> String {
+        let address = self.address(machine, if is_of_etcd { ETCD_PORT } else { METRICS_PORT });
+        synod_harness::http::get(address, "/metrics").await.unwrap().body
+    }
+
     fn certificate(&self, user: &str) -> Pair {
         self.ca.issue_with(&[], |params| params.distinguished_name.push(DnType::CommonName, user))
     }
@@ -141,7 +168,7 @@ impl Site {
         self.dir.path().join(name)
     }
 
-    fn machines(&self) -> Range<usize> {
+    pub(super) fn machines(&self) -> Range<usize> {
         0..self.plan.machines
     }
 
@@ -227,6 +254,10 @@ impl Site {
 
     /// Kills a member of etcd if it runs, and starts it.
     pub(super) fn restart_member(&mut self, machine: usize) {
+        self.restart_member_with(machine, &[]);
+    }
+
+    pub(super) fn restart_member_with(&mut self, machine: usize, flags: &[&str]) {
         self.kill_member(machine);
         let (url, peer) = (self.url(machine), self.peer_url(machine));
         let mut command = self.command(&self.etcd, &self.member_options(machine));
@@ -238,7 +269,7 @@ impl Site {
             "--listen-peer-urls",
             &peer,
         ]);
-        command.args(["--bcrypt-cost=4", "--quota-backend-bytes=8000000000"]);
+        command.args(["--bcrypt-cost=4", "--quota-backend-bytes=8000000000"]).args(flags);
         command.arg(format!("--election-timeout={}", self.plan.election_timeout_ms));
         if self.plan.has_tls {
             command.args(["--cert-file=server/tls.crt", "--key-file=server/tls.key"]);
@@ -247,6 +278,12 @@ impl Site {
         let process = Process::spawn(command.as_std_mut(), self.path(&format!("m{machine}.log")));
         fs::write(self.path(&format!("m{machine}.pid")), format!("{}\n", process.id())).unwrap();
         self.members.insert(machine, process);
+    }
+
+    /// The member keeps its ports, but answers neither clients nor other members.
+    pub(super) fn cut_off_member(&self, machine: usize) {
+        let pid = Pid::from_raw(self.members[&machine].id().try_into().unwrap()).unwrap();
+        kill_process(pid, Signal::STOP).unwrap();
     }
 
     pub(super) fn restart_etcd(&mut self) {
@@ -263,7 +300,7 @@ impl Site {
         let line = format!("node --name n{machine} --data-dir n{machine} --listen {}", self.host);
         let mut command = self.command(binary(), &line);
         command.args(["--exit-with-parent", "--wal-segment-bytes=8Mi"]);
-        command.args(self.plan.has_tls.then_some("--etcd-tls-dir=server"));
+        command.args(self.plan.has_tls.then(|| format!("--etcd-tls-dir={}", self.etcd_tls_dir)));
         let process = Process::spawn(command.as_std_mut(), self.path(&format!("n{machine}.log")));
         self.nodes.insert(machine, process);
     }

@@ -126,3 +126,41 @@ async fn move_follows_a_compaction_and_a_revision_that_is_larger_than_a_request(
         client.assert_rejects(count_at(full - 2), Code::OutOfRange).await;
     }
 }
+
+#[tokio::test]
+#[ignore = "needs ETCD"]
+async fn bug_pause_reads_only_the_leases_that_can_have_changed_in_real_etcd() {
+    let site = Site::start(Plan::ONE).await;
+    let mut client = site.client();
+    let mut ids = Vec::new();
+    for id in [7].into_iter().chain([0; 50]) {
+        ids.push(client.call(LeaseGrantRequest { ttl: 600, id }).await.id);
+    }
+    let reads = async || {
+        let page = site.metrics(0, true).await;
+        let line = page
+            .lines()
+            .find(|line| line.starts_with("grpc_server_started_total") && line.contains("LeaseTimeToLive"));
+        line.unwrap().rsplit(' ').next().unwrap().parse::<u32>().unwrap()
+    };
+    let mut command =
+        site.paused_at("freeze", &["--yes", "--stop-command", "echo stopping; sleep 600"]).await;
+    // Two leases get another TTL under their ID, one ends, and one is new.
+    for id in &ids[..3] {
+        client.call(LeaseRevokeRequest { id: *id }).await;
+    }
+    for id in [ids[0], ids[1], 0] {
+        ids.push(client.call(LeaseGrantRequest { ttl: 900, id }).await.id);
+    }
+    client.call(PutRequest { lease: ids[1], ..put("lock", "") }).await;
+    let before = reads().await;
+    command.proceed();
+    let command = command.until("stopping").await;
+    assert_eq!(reads().await - before, 3);
+    command.terminate();
+    command.ended().await;
+    site.import(CONFIRMED).succeeds().await;
+    for (id, ttl) in [(ids[0], 900), (ids[1], 900), (ids[2], 0), (ids[3], 600), (ids[53], 900)] {
+        assert_eq!(client.call(LeaseTimeToLiveRequest { id, keys: false }).await.granted_ttl, ttl);
+    }
+}

@@ -35,11 +35,11 @@ const PAGES_PER_STEP: u64 = 16;
 /// must be unused, and stays empty unless the whole import succeeds. Then the TTLs of all leases start again.
 ///
 /// With --from, the command copies etcd, follows its changes and compares both sides. After a confirmation, it freezes etcd, has
-/// it stopped, and takes over. Repeat the command to continue after an interruption.
+/// it stopped or retires it, and takes over. Repeat the command to continue after an interruption.
 #[derive(clap::Args)]
 #[command(after_help = "Examples:\n  etcdctl snapshot save etcd.db\n  synod import etcd etcd.db\n  \
     synod import etcd --from http://etcd-1:2379 --check\n  \
-    synod import etcd --from http://etcd-1:2379 --yes --stop-command ./stop-etcd")]
+    synod import etcd --from http://etcd-1:2379 --retire --yes --stop-command ./stop-etcd")]
 pub(super) struct Source {
     /// File that `etcdctl snapshot save` has written.
     #[arg(value_name = "FILE", required_unless_present = "from", conflicts_with = "live")]

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use synod_etcd_file::Snapshot;
 use synod_proto::etcd::etcdserverpb::{self as pb, AlarmType, StatusResponse};
+use synod_proto::group::v1::EtcdPort;
 use synod_proto::keyspace::v1::r#move::Stage;
 use synod_proto::keyspace::v1::state_response::State;
 use synod_proto::keyspace::v1::{Move, StateResponse};
@@ -23,23 +24,28 @@ use crate::output::quoted;
 const SUPPORTED: [&str; 4] = ["3.4", "3.5", "3.6", "3.7"];
 
 const NOTES: [&str; 3] = [
-    "not checked: the etcd port of the group needs the certificates and advertised URLs that the etcd clients expect",
+    "not checked: the etcd port of the group needs the advertised URLs that the etcd clients expect",
     "/health of etcd fails during the freeze: remove probes that restart members, and jobs that disarm alarms",
     "tokens of etcd become invalid: restart clients that do not authenticate again by themselves",
 ];
 
-type Statuses = [Result<StatusResponse, Failure>];
+pub(super) type Statuses = [Result<StatusResponse, Failure>];
 
 impl Mover<'_> {
     /// Lists all problems of a new move.
     pub(super) async fn check(&mut self, state: StateResponse) -> Result<(), Failure> {
         let mut findings = Findings::default();
-        self.check_group(state, &mut findings).await?;
+        let port = self.check_group(state, &mut findings).await?;
         check_syntax(self.options, &mut findings).await;
-        if let Err(failure) = self.check_etcd(&mut findings).await {
+        if let Err(failure) = self.check_etcd(port.as_ref(), &mut findings).await {
             findings.add(&failure);
         }
         NOTES.into_iter().for_each(note);
+        if !self.options.retire {
+            note(
+                "without --retire, etcd accepts writes again if its members restart and a program disarms its alarm",
+            );
+        }
         findings.verdict()
     }
 
@@ -103,9 +109,21 @@ impl Mover<'_> {
         if let Some(denied) = denial(&statuses) {
             findings.add(denied);
         } else if statuses.iter().any(Result::is_ok) {
-            let answer = timeout(ATTEMPT, self.etcd.call(Link::has_accounts)).await;
-            if let Ok(Err(failure)) = answer {
-                findings.add(&failure);
+            let asking = async {
+                self.etcd.call(Link::has_accounts).await?;
+                self.etcd.call(Link::revision).await
+            };
+            match timeout(ATTEMPT, asking).await {
+                Ok(Err(failure)) => findings.add(&failure),
+                Ok(Ok(revision)) if progress.stage() == Stage::Sealed && revision < progress.revision => {
+                    let message = format!(
+                        "etcd has lost writes: it has revision {revision}, and the copy {}",
+                        progress.revision
+                    );
+                    let remedy = "stop it, and start the member that was the last one, or finish with --assume-unchanged";
+                    findings.add(&Failure::new(Exit::CONDITION, message).hint(remedy));
+                }
+                _ => {}
             }
         } else if progress.stage() == Stage::Sealed {
             for member in &self.etcd.members {
@@ -166,14 +184,20 @@ impl Mover<'_> {
             .await
     }
 
-    async fn check_group(&self, mut state: StateResponse, findings: &mut Findings) -> Result<(), Failure> {
+    /// Returns an etcd port of the group.
+    async fn check_group(
+        &self,
+        mut state: StateResponse,
+        findings: &mut Findings,
+    ) -> Result<Option<EtcdPort>, Failure> {
         let deadline = Instant::now() + LEVEL_WAIT;
         while !state.supports_moves && Instant::now() < deadline {
             sleep(GLANCE).await;
             state = self.group.state().await?;
         }
+        let mut port = None;
         if state.supports_moves {
-            self.check_ports(findings).await;
+            port = self.check_ports(findings).await;
         } else {
             findings.problem(
                 "a move needs feature level 4",
@@ -186,10 +210,10 @@ impl Mover<'_> {
                 format!("use a new group, or delete all its data: synod primitive delete keyspace {name}");
             findings.problem(format!("the keyspace {name} was already written"), &remedy);
         }
-        Ok(())
+        Ok(port)
     }
 
-    async fn check_etcd(&mut self, findings: &mut Findings) -> Result<(), Failure> {
+    async fn check_etcd(&mut self, port: Option<&EtcdPort>, findings: &mut Findings) -> Result<(), Failure> {
         let statuses = self.survey().await?;
         let is_tested = self.check_versions(&statuses, findings);
         let clusters: BTreeSet<u64> = statuses.iter().flatten().map(cluster_id).collect();
@@ -210,6 +234,11 @@ impl Mover<'_> {
             );
         }
         self.check_members(&statuses, findings).await?;
+        if let Err(failure) = self.check_leader().await {
+            findings.add(&failure);
+        }
+        let quota_bytes = statuses.iter().flatten().map(|status| status.db_size_quota.unsigned_abs()).max();
+        self.compare_settings(port, quota_bytes.unwrap_or(0)).await;
         for alarm in self.etcd.call(Link::alarms).await? {
             findings.add(&foreign_alarm(&alarm));
         }
@@ -253,9 +282,6 @@ impl Mover<'_> {
         for version in &untested {
             let remedy = "use etcd 3.4 to 3.7, update Synod, or import a snapshot file";
             findings.problem(format!("the move is not tested with etcd version {}", quoted(version)), remedy);
-        }
-        if versions.iter().any(|version| minor(version) == "3.6") {
-            note("the move is tested with etcd 3.5 and 3.7, but not with 3.6: try it on a copy first");
         }
         // This call goes through the log, where a member with 3.4 cannot apply it.
         self.etcd.has_auth_status =

@@ -37,21 +37,28 @@ impl Mover<'_> {
         self.accept_users(&snapshot).await
     }
 
-    /// Returns whether all leases that etcd has listed could be read.
+    /// Reads the TTL of each lease that is not [settled](Mover::settled_leases). Returns whether all could be read.
     pub(super) async fn copy_leases(&mut self) -> Result<bool, Halt> {
-        let etcd = &self.etcd;
-        let ids = etcd.call(Link::leases).await?.into_iter().map(|lease| lease.id);
-        let reading = stream::iter(ids).map(|id| etcd.call(move |link: Link| link.lease(id)));
-        let mut leases: BTreeMap<i64, u64> = reading.buffer_unordered(LEASES_AT_ONCE).try_collect().await?;
-        let listed = leases.len();
-        leases.retain(|_, ttl_ms| *ttl_ms > 0);
-        let is_complete = leases.len() == listed;
-
         let known = self.take_inventory().await?;
+        let etcd = &self.etcd;
+        let mut leases = BTreeMap::new();
+        let mut unread = Vec::new();
+        for id in etcd.call(Link::leases).await?.into_iter().map(|lease| lease.id) {
+            match known.leases.get(&id).filter(|_| self.settled_leases.contains(&id)) {
+                Some(ttl_ms) => leases.extend([(id, *ttl_ms)]),
+                None => unread.push(id),
+            }
+        }
+        let reading = stream::iter(unread).map(|id| etcd.call(move |link: Link| link.lease(id)));
+        let read: Vec<(i64, u64)> = reading.buffer_unordered(LEASES_AT_ONCE).try_collect().await?;
+        let is_complete = read.iter().all(|(_, ttl_ms)| *ttl_ms > 0);
+        leases.extend(read.into_iter().filter(|(_, ttl_ms)| *ttl_ms > 0));
+
         let gone = known.leases.iter().filter(|(id, _)| !leases.contains_key(*id));
         self.send(gone.map(lease).map(Ok), remove).await?;
         let new = leases.iter().filter(|(id, ttl_ms)| known.leases.get(*id) != Some(*ttl_ms));
         self.send(new.map(lease).map(Ok), add).await?;
+        self.settled_leases = leases.keys().copied().filter(|id| self.etcd.has_chosen(*id)).collect();
         self.inventory = Some(Inventory { leases, ..known });
         Ok(is_complete)
     }

@@ -22,6 +22,8 @@ pub(super) enum Phase {
     Commit,
     Thaw,
     Abort,
+    Shrink,
+    Retire,
 }
 
 pub(super) struct Dialog {

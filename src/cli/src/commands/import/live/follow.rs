@@ -29,10 +29,14 @@ impl Mover<'_> {
         self.dialog.enter(Phase::Verify).await;
         self.verify().await?;
         self.await_confirmation().await?;
+        self.check_leader().await?;
         self.etcd.statuses(GLANCE).await;
         self.copy_users().await?;
         self.copy_leases().await?;
         self.repeat_compaction().await?;
+        self.approach().await?;
+        // Many leases can have changed while all were read.
+        self.copy_leases().await?;
         self.approach().await?;
         self.recheck(None).await?;
         self.dialog.enter(Phase::Freeze).await;
@@ -73,6 +77,7 @@ impl Mover<'_> {
                 if let Some(Item::Version(version)) = &record.item {
                     fits(version, &self.group.limits).map_err(Halt::Unfit)?;
                     self.last_key = version.key.clone();
+                    self.settled_leases.remove(&version.lease);
                 }
             }
             self.group.step(Step::Add(add)).await?;
@@ -108,8 +113,8 @@ impl Mover<'_> {
         while !self.is_confirmed {
             self.group.own_state().await?;
             self.keep_up().await?;
-            let question = "The copy equals etcd, and follows it. Freeze etcd, so that it rejects writes, and take over?";
-            let answer = if has_terminal() { self.dialog.poll(question).await } else { None };
+            let question = format!("The copy equals etcd, and follows it. {}", self.options.question());
+            let answer = if has_terminal() { self.dialog.poll(&question).await } else { None };
             match answer {
                 Some(true) => self.is_confirmed = true,
                 Some(false) => return Err(Failure::usage("the freeze was not confirmed").into()),

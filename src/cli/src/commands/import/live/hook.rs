@@ -18,7 +18,7 @@ use crate::exit::{Exit, Failure};
 use crate::output::{duration, quoted};
 
 /// Time in which a process that was killed releases its port.
-const EXIT_WAIT: Duration = Duration::from_secs(2);
+pub(super) const EXIT_WAIT: Duration = Duration::from_secs(2);
 
 /// Why etcd might still run.
 #[derive(Debug, PartialEq)]
@@ -49,11 +49,16 @@ pub(super) async fn check_syntax(options: &Options, findings: &mut Findings) {
     }
 }
 
-pub(super) async fn stop_members(options: &Options) -> Result<(), Unstopped> {
+/// `situation` is the sentence before the question.
+pub(super) async fn stop_members(options: &Options, situation: &str) -> Result<(), Unstopped> {
     if let Some(script) = &options.stop_command {
         return run(script, options.stop_timeout).await;
     }
-    if confirms("etcd is frozen. Stop all its members now. Are they stopped, and unable to restart?").await {
+    if confirms(&format!(
+        "{situation} Stop all members of etcd now. Are they stopped, and unable to restart?"
+    ))
+    .await
+    {
         return Ok(());
     }
     Err(Failure::usage("the stop of etcd was not confirmed").into())

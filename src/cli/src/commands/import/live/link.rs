@@ -8,6 +8,7 @@ use synod_proto::etcd::etcdserverpb::cluster_client::ClusterClient;
 use synod_proto::etcd::etcdserverpb::kv_client::KvClient;
 use synod_proto::etcd::etcdserverpb::lease_client::LeaseClient;
 use synod_proto::etcd::etcdserverpb::maintenance_client::MaintenanceClient;
+use synod_proto::etcd::etcdserverpb::request_op::Request as Operation;
 use synod_proto::etcd::etcdserverpb::watch_client::WatchClient;
 use synod_proto::etcd::etcdserverpb::watch_request::RequestUnion;
 use synod_proto::etcd::etcdserverpb::{self as pb, AlarmType, RangeRequest, RangeResponse};
@@ -76,6 +77,63 @@ impl Link {
         self.clone().revision().await?;
         let request = self.request(pb::MemberListRequest::default());
         Ok(ClusterClient::new(self.channel).member_list(request).await?.into_inner().members)
+    }
+
+    /// As [`Link::status`], only from a member of the cluster.
+    pub(super) async fn own_status(self) -> Result<pb::StatusResponse, Status> {
+        let status = self.clone().status().await?;
+        self.check(status.header.as_ref()).map(|()| status)
+    }
+
+    /// The ID of the member, and the members that it knows, also without a leader.
+    pub(super) async fn local_members(self) -> Result<(u64, Vec<pb::Member>), Status> {
+        let request = self.request(pb::MemberListRequest::default());
+        let list = ClusterClient::new(self.channel.clone()).member_list(request).await?.into_inner();
+        self.check(list.header.as_ref())?;
+        Ok((list.header.unwrap_or_default().member_id, list.members))
+    }
+
+    pub(super) async fn remove_member(self, id: u64) -> Result<(), Status> {
+        self.clone().revision().await?;
+        let request = self.request(pb::MemberRemoveRequest { id });
+        ClusterClient::new(self.channel).member_remove(request).await.map(drop)
+    }
+
+    /// Adds a voter to a cluster with one member. Fails if it has others.
+    pub(super) async fn add_second_member(self, peer_url: &str) -> Result<(), Status> {
+        let others = || Status::aborted("etcd has another member");
+        if self.clone().members().await?.len() != 1 {
+            return Err(others());
+        }
+        let request =
+            self.request(pb::MemberAddRequest { peer_ur_ls: vec![peer_url.to_owned()], is_learner: false });
+        let members = ClusterClient::new(self.channel).member_add(request).await?.into_inner().members;
+        if members.len() == 2 { Ok(()) } else { Err(others()) }
+    }
+
+    /// The limit of a request, or `searched + 1` if it is greater. Sends a read, whose rejection names the limit.
+    pub(super) async fn request_bytes_max(self, searched: u64) -> Result<u64, Status> {
+        const TRANSPORT_EXTRA_BYTES: u64 = 512 << 10;
+        let range_end = vec![0; (searched + TRANSPORT_EXTRA_BYTES) as usize].into();
+        let Err(status) = self.range(RangeRequest { range_end, serializable: true, ..probe(0) }).await else {
+            return Ok(searched + 1);
+        };
+        let max = status
+            .message()
+            .rsplit_once(" vs. ")
+            .and_then(|(_, max)| max.trim_end_matches(')').parse::<u64>().ok());
+        max.map(|max| max.saturating_sub(TRANSPORT_EXTRA_BYTES)).ok_or(status)
+    }
+
+    /// Whether a transaction can have this many operations. None of them is executed.
+    pub(super) async fn accepts_operations(self, count: u64) -> Result<bool, Status> {
+        let read = pb::RequestOp { request: Some(Operation::RequestRange(probe(0))) };
+        let request =
+            self.request(pb::TxnRequest { failure: vec![read; count as usize], ..Default::default() });
+        match KvClient::new(self.channel).txn(request).await {
+            Err(status) if status.message().contains("too many operations") => Ok(false),
+            answer => answer.map(|_| true),
+        }
     }
 
     /// `None` if the revision was compacted.

@@ -11,17 +11,22 @@ mod destination;
 mod dialog;
 mod feed;
 mod findings;
+mod flags;
 mod follow;
 mod hook;
 mod link;
 mod options;
 mod port;
+mod retire;
+mod settings;
 mod snapshot;
 mod source;
 mod spool;
 mod switch;
+mod tls;
 mod verify;
 
+use std::collections::HashSet;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -107,6 +112,9 @@ struct Mover<'a> {
     /// That of the copy, if this run knows it.
     inventory: Option<Inventory>,
     last_key: Bytes,
+    /// The leases whose TTL this run has read and need not read again. A client can grant a lease again under its ID, with
+    /// another TTL. So these are only leases whose ID etcd has chosen, and that no key was put with since.
+    settled_leases: HashSet<i64>,
     /// The oldest revision of etcd, and when it was read.
     compacted: i64,
     compacted_at: Instant,
@@ -114,10 +122,14 @@ struct Mover<'a> {
     armed: Option<u64>,
     /// A freeze that must not be committed, even if the group has not stored that yet.
     given_up: Option<u64>,
+    /// The freeze that this command has watched until etcd was gone.
+    watched: Option<u64>,
     frozen_at: Option<Instant>,
     setbacks: u32,
     /// The revision at the commit.
     committed: Option<i64>,
+    /// Whether the stop command follows the commit.
+    is_retired: bool,
 }
 
 /// Returns nothing after a check or an abort.
@@ -142,13 +154,16 @@ pub(super) async fn run(
             feed: None,
             inventory: None,
             last_key: link::zero(),
+            settled_leases: HashSet::new(),
             compacted: 1,
             compacted_at: Instant::now(),
             armed: None,
             given_up: None,
+            watched: None,
             frozen_at: None,
             setbacks: 0,
             committed: None,
+            is_retired: false,
         };
         mover.run().boxed_local().await
     };
@@ -166,6 +181,9 @@ impl Mover<'_> {
             }
         }
         let Some(revision) = self.committed else { return Ok(None) };
+        if self.is_retired {
+            stop.or(self.free_ports()).await?;
+        }
         self.report_pause();
         let imported = stop.or(self.describe(revision)).await;
         imported
@@ -186,7 +204,12 @@ impl Mover<'_> {
             );
             return Err(Failure::new(Exit::CONDITION, "cannot abort: the move is complete").hint(hint));
         } else if state.moved_from != 0 {
-            self.check_moved(&state).await?;
+            self.is_retired = options.retire && !options.check && self.must_stop(state.moved_from).await?;
+            if self.is_retired {
+                self.etcd.cluster_id = state.moved_from;
+            } else {
+                self.check_moved(&state).await?;
+            }
             findings::note("the move is already complete");
             self.committed = Some(state.revision);
             return Ok(None);
@@ -216,12 +239,27 @@ impl Mover<'_> {
             return self.check_during(stage).await;
         }
         if self.options.abort {
+            if stage == Stage::Sealed
+                && let Some(last) = retire::last_member(&self.etcd).await
+            {
+                let hint = format!(
+                    "finish the move with --yes and --stop-command; to return to etcd instead, {} (at {}), and repeat this command",
+                    retire::REVIVAL,
+                    last.url
+                );
+                return Err(Failure::new(Exit::CONDITION, "cannot abort yet: etcd is retired").hint(hint));
+            }
             self.etcd.patience = self.timeout;
         } else if matches!(stage, Stage::Freezing | Stage::Sealed) && !self.is_confirmed {
-            if !confirms("etcd might be frozen. Finish the move?").await {
+            if !confirms(&format!("etcd might be frozen. {}", self.options.question())).await {
                 return Err(unconfirmed());
             }
             self.is_confirmed = true;
+        }
+        if !self.options.abort && !self.options.check_cert.is_empty() {
+            let mut findings = findings::Findings::default();
+            self.check_ports(&mut findings).await;
+            findings.verdict()?;
         }
         let stored = progress.source.iter().flat_map(|source| &source.endpoints);
         self.urls.extend(stored.filter(|url| !self.options.from.contains(url)).cloned());

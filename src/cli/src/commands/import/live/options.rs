@@ -23,7 +23,7 @@ pub(crate) struct Options {
 
     /// PEM file of CA certificates for verifying etcd.
     #[arg(long, value_name = "FILE", value_parser = input::text_of_file)]
-    from_ca: Option<String>,
+    pub(super) from_ca: Option<String>,
 
     /// PEM file of a client certificate for etcd.
     #[arg(long, value_name = "FILE", value_parser = input::text_of_file, requires_all = ["from_key", "from_ca"])]
@@ -41,6 +41,18 @@ pub(crate) struct Options {
     #[arg(long, value_name = "FILE", value_parser = input::text_of_file, requires = "from_user")]
     from_password_file: Option<String>,
 
+    /// File with the settings of etcd: its configuration, variables, systemd unit or pod manifest [default: its command line].
+    #[arg(long, value_name = "FILE", value_parser = input::text_of_file)]
+    pub(super) from_settings: Option<String>,
+
+    /// PEM file of another client's certificate, which the etcd port of the group must admit. Can be repeated.
+    #[arg(long, value_name = "FILE", requires_all = ["check_key", "from_ca"])]
+    pub(super) check_cert: Vec<String>,
+
+    /// PEM file of the private key for each --check-cert, in the same order.
+    #[arg(long, value_name = "FILE", value_parser = input::text_of_file, requires = "check_cert")]
+    pub(super) check_key: Vec<String>,
+
     /// List the problems that would stop the move, and change nothing.
     #[arg(long, conflicts_with_all = ["abort", "yes"])]
     pub(super) check: bool,
@@ -56,6 +68,16 @@ pub(crate) struct Options {
     /// Freeze and stop etcd without asking.
     #[arg(long, requires = "stop_command")]
     pub(super) yes: bool,
+
+    /// Change the membership of etcd so that it never has a quorum again, even if its members restart.
+    ///
+    /// The group then takes over before --stop-command runs. An abort cannot undo the removal of members.
+    #[arg(long)]
+    pub(super) retire: bool,
+
+    /// Commit the copy although etcd does not answer. Writes that etcd has accepted since the freeze are lost.
+    #[arg(long, conflicts_with_all = ["abort", "check"])]
+    pub(super) assume_unchanged: bool,
 
     /// Shell command that stops all members of etcd [default: ask on the terminal].
     ///
@@ -83,10 +105,24 @@ impl Options {
 
     pub(super) fn tls(&self) -> Option<ClientTlsConfig> {
         let config = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(self.from_ca.as_ref()?));
-        Some(match (&self.from_cert, &self.from_key) {
-            (Some(certificate), Some(key)) => config.identity(Identity::from_pem(certificate, key)),
-            _ => config,
+        Some(match self.identity() {
+            Some((certificate, key)) => config.identity(Identity::from_pem(certificate, key)),
+            None => config,
         })
+    }
+
+    /// The certificate and the key of this command.
+    pub(super) fn identity(&self) -> Option<(&str, &str)> {
+        self.from_cert.as_deref().zip(self.from_key.as_deref())
+    }
+
+    /// What the user confirms.
+    pub(super) const fn question(&self) -> &'static str {
+        if self.retire {
+            "Freeze etcd, remove its members, and take over? etcd then never accepts a write again, unless you restore it by hand."
+        } else {
+            "Freeze etcd, so that it rejects writes, and take over?"
+        }
     }
 
     /// The name and the password.

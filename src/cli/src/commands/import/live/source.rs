@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{join_all, select_all};
 use parking_lot::Mutex;
 use synod_proto::etcd::etcdserverpb::StatusResponse;
 use tokio::net::TcpStream;
@@ -76,9 +76,16 @@ impl Member {
         self.is_open().await && self.error().await.is_some_and(|status| status.source().is_some())
     }
 
-    async fn is_open(&self) -> bool {
+    /// A refusal decides at once. Silence decides only after three attempts, because a packet can be lost.
+    pub(super) async fn is_open(&self) -> bool {
         let address = self.url.rsplit('/').next().unwrap_or_default();
-        matches!(timeout(GLANCE, TcpStream::connect(address)).await, Ok(Ok(_)))
+        let attempts = [0, 1, 2].map(|number| {
+            Box::pin(async move {
+                sleep(GLANCE / 3 * number).await;
+                TcpStream::connect(address).await
+            })
+        });
+        timeout(2 * GLANCE, select_all(attempts)).await.is_ok_and(|(first, ..)| first.is_ok())
     }
 
     /// `None` if a call succeeds or has no response.
@@ -191,6 +198,12 @@ impl Etcd {
         join_all(asking).await
     }
 
+    /// Whether a member has chosen the ID of a lease. Such an ID starts with 15 bits of that of the member, and never repeats.
+    pub(super) fn has_chosen(&self, lease_id: i64) -> bool {
+        let prefix = lease_id.cast_unsigned() >> 48;
+        prefix != 0 && self.reached.lock().iter().any(|member_id| member_id & 0x7fff == prefix)
+    }
+
     pub(super) fn has_reached(&self, member_id: u64) -> bool {
         self.reached.lock().contains(&member_id)
     }
@@ -213,7 +226,7 @@ fn is_from_etcd(status: &Status) -> bool {
         && (status.code() != Code::Unavailable || status.message().starts_with("etcdserver: "))
 }
 
-fn failure(url: &str, status: &Status) -> Failure {
+pub(super) fn failure(url: &str, status: &Status) -> Failure {
     let why: String =
         status.source().map_or_else(|| status.message().to_owned(), cause).chars().take(300).collect();
     if is_denied(status) {

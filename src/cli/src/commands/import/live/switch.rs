@@ -2,7 +2,7 @@
 
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
-use synod_proto::etcd::etcdserverpb::Member;
+use synod_proto::etcd::etcdserverpb as pb;
 use synod_proto::keyspace::v1::import_request::{Commit, Step};
 use synod_proto::keyspace::v1::r#move::Stage;
 use tokio::time::{Instant, sleep, timeout};
@@ -13,15 +13,33 @@ use super::feed::Feed;
 use super::findings::note;
 use super::hook::{Unstopped, check_gone, stop_members};
 use super::link::Link;
-use super::source::{ATTEMPT, is_denied};
+use super::retire::{REVIVAL, last_member};
+use super::source::{ATTEMPT, Member, is_denied};
 use super::{Halt, Mover, RETRY_PAUSE, SETBACKS_MAX};
 use crate::commands::import::etcd::token_key;
 use crate::exit::{Exit, Failure};
 
-const LIFTED: &str = "another program has lifted the freeze of etcd";
+pub(super) const LIFTED: &str = "another program has lifted the freeze of etcd";
 const USERS_CHANGED: &str = "the users of etcd have changed during the freeze";
-const MEMBER_ADDED: &str = "a member was added to etcd during the freeze";
+pub(super) const MEMBER_ADDED: &str = "a member was added to etcd during the freeze";
 const REMEDY: &str = "stop the programs that disarm alarms, change users or add members";
+
+/// What can show that etcd has not changed since the seal. A minority or its data files cannot: the others might have continued.
+enum Evidence {
+    Quorum,
+    /// That of a retired etcd.
+    LastMember(Member),
+    Nothing,
+}
+
+fn no_evidence() -> Failure {
+    let message =
+        "the copy might be out of date: etcd has no quorum, and might have accepted writes since the freeze";
+    Failure::new(Exit::CONDITION, message).hint(format!(
+        "start a majority of its members; if etcd is retired, {REVIVAL}\n\
+         hint: if you know that no program has disarmed its alarm, add --assume-unchanged"
+    ))
+}
 
 impl Mover<'_> {
     pub(super) async fn freeze(&mut self) -> Result<(), Halt> {
@@ -51,26 +69,48 @@ impl Mover<'_> {
     }
 
     pub(super) async fn take_over(&mut self) -> Result<(), Halt> {
-        self.dialog.enter(Phase::Stop).await;
+        self.dialog.enter(if self.options.retire { Phase::Shrink } else { Phase::Stop }).await;
         // Fails if the commit would, before etcd is stopped for it.
         self.group.advance(Stage::Sealed).await?;
-        let has_quorum = match self.look().await {
-            Ok(has_quorum) => has_quorum,
+        match self.await_evidence().await {
             Err(change) => return self.retreat(change).await,
-        };
-        let revision = self.group.progress.revision;
-        if !has_quorum {
-            note("etcd does not answer, so the command cannot check that it has stayed frozen");
-        } else if self.armed.is_none() {
-            // An earlier command has sealed the copy. Only a watch sees a write between the last look and the stop.
-            self.feed.get_or_insert_with(|| Feed::after(revision, &self.etcd, self.options.temp_dir()));
-            // A look does not see the users of etcd 3.4.
-            if !self.etcd.has_auth_status && !self.has_current_users().await? {
-                return self.retreat(USERS_CHANGED).await;
+            Ok(Evidence::LastMember(last)) => return self.commit_after(last).await,
+            Ok(Evidence::Quorum) => {
+                if self.armed.is_none() {
+                    // An earlier command has sealed the copy. Only a watch sees a write between the last look and the stop.
+                    let revision = self.group.progress.revision;
+                    self.feed
+                        .get_or_insert_with(|| Feed::after(revision, &self.etcd, self.options.temp_dir()));
+                    // A look does not see the users of etcd 3.4.
+                    if !self.etcd.has_auth_status && !self.has_current_users().await? {
+                        return self.retreat(USERS_CHANGED).await;
+                    }
+                }
+                if self.options.retire {
+                    return self.retire().await;
+                }
             }
+            Ok(Evidence::Nothing) if self.has_watched() => {}
+            Ok(Evidence::Nothing) if self.options.assume_unchanged => {
+                note(
+                    "etcd does not answer, so the command cannot check that it has stayed frozen, or retire it",
+                );
+                self.dialog.enter(Phase::Stop).await;
+            }
+            Ok(Evidence::Nothing) => return Err(no_evidence().into()),
         }
         self.stop().await?;
+        self.watched = Some(self.group.progress.freeze_id);
+        self.commit().await
+    }
+
+    fn has_watched(&self) -> bool {
+        self.watched == Some(self.group.progress.freeze_id)
+    }
+
+    pub(super) async fn commit(&mut self) -> Result<(), Halt> {
         self.dialog.enter(Phase::Commit).await;
+        let revision = self.group.progress.revision;
         let (users_enabled, auth_revision) = self.group.auth_status();
         let commit = Commit { token_key: token_key(users_enabled)?, auth_revision, skip_revisions: false };
         self.group.step(Step::Commit(commit)).await?;
@@ -78,10 +118,27 @@ impl Mover<'_> {
         Ok(())
     }
 
+    /// Waits as long as an election can take. The error is a change since the seal.
+    async fn await_evidence(&self) -> Result<Evidence, &'static str> {
+        let start = Instant::now();
+        loop {
+            if self.look().await? {
+                return Ok(Evidence::Quorum);
+            }
+            if let Some(last) = last_member(&self.etcd).await {
+                return Ok(Evidence::LastMember(last));
+            }
+            if self.options.assume_unchanged || self.has_watched() || start.elapsed() >= self.timeout {
+                return Ok(Evidence::Nothing);
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+
     /// Watches etcd until it is gone.
     async fn stop(&mut self) -> Result<(), Halt> {
         let stopping = async {
-            stop_members(self.options).await?;
+            stop_members(self.options, "etcd is frozen.").await?;
             check_gone(self.options, &self.urls).await.map_err(Unstopped::from)
         };
         let stopped = tokio::select! {
@@ -137,7 +194,7 @@ impl Mover<'_> {
     }
 
     /// Fails if a member shows a change since the seal. Returns whether a quorum has confirmed that there is none.
-    async fn look(&self) -> Result<bool, &'static str> {
+    pub(super) async fn look(&self) -> Result<bool, &'static str> {
         if self.has_seen_write() {
             return Err(LIFTED);
         }
@@ -159,7 +216,7 @@ impl Mover<'_> {
     }
 
     /// A rerun can only count: it cannot ask a stopped member for its ID.
-    fn has_new_member(&self, members: &[Member]) -> bool {
+    pub(super) fn has_new_member(&self, members: &[pb::Member]) -> bool {
         match self.armed {
             Some(_) => !members.iter().all(|member| self.has_url_of(member)),
             None => members.len() > self.urls.len(),
@@ -167,7 +224,7 @@ impl Mover<'_> {
     }
 
     /// Ends this freeze, to try another one.
-    async fn retreat(&mut self, change: &str) -> Result<(), Halt> {
+    pub(super) async fn retreat(&mut self, change: &str) -> Result<(), Halt> {
         self.give_up_freeze().await?;
         self.setbacks += 1;
         if self.setbacks >= SETBACKS_MAX {
@@ -177,7 +234,7 @@ impl Mover<'_> {
         Ok(())
     }
 
-    async fn give_up_freeze(&mut self) -> Result<(), Halt> {
+    pub(super) async fn give_up_freeze(&mut self) -> Result<(), Halt> {
         self.given_up = Some(self.group.progress.freeze_id);
         self.group.advance(Stage::Thawing).await
     }
@@ -190,7 +247,11 @@ impl Mover<'_> {
     }
 
     pub(super) async fn disarm(&mut self, id: u64) -> Result<(), Failure> {
-        self.etcd.call(move |link: Link| link.set_frozen(id, false)).await?;
+        self.etcd.call(move |link: Link| link.set_frozen(id, false)).await.map_err(|failure| {
+            let hint =
+                format!("{}; if it is retired, {REVIVAL}", failure.hint.as_deref().unwrap_or_default());
+            if failure.exit == Exit::UNAVAILABLE { failure.hint(hint) } else { failure }
+        })?;
         let alarms = self.etcd.call(Link::alarms).await?;
         if alarms.iter().any(|alarm| alarm.member_id == id) {
             return Err(Failure::new(Exit::UNAVAILABLE, "another command has frozen etcd again"));
@@ -200,6 +261,7 @@ impl Mover<'_> {
         }
         self.armed = None;
         self.report_pause();
+        self.note_removed_members().await;
         Ok(())
     }
 }
@@ -209,7 +271,7 @@ async fn members_if_unchanged(
     link: Link,
     revision: i64,
     users: Option<(bool, u64)>,
-) -> Result<Result<Vec<Member>, &'static str>, Status> {
+) -> Result<Result<Vec<pb::Member>, &'static str>, Status> {
     // The first call also works without a quorum.
     if link.clone().local_revision().await? > revision
         || !link.clone().rejects_writes().await?
