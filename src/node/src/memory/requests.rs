@@ -52,11 +52,12 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 pub(super) const HEADER_BYTES: usize = 5;
 
 /// The methods with a stream of requests. The request of any other method is complete only at the end of the body.
-const STREAMS: [&str; 8] = [
+const STREAMS: [&str; 9] = [
     ".Session/Stream",
     ".Group/Batch",
     ".Group/Consume",
     ".Group/PutObject",
+    ".EtcdProbe/Handshake",
     ".Watch/Watch",
     ".Lease/LeaseKeepAlive",
     "/Produce",
