@@ -14,8 +14,11 @@ use syn::{
 
 use super::{files_below, root};
 
-/// The users of a keyspace are those of the etcd gateway, whose clients manage them.
-const OMITTED: [&str; 6] = [
+/// The users of a keyspace are those of the etcd gateway, whose clients manage them. Only that gateway scans a keyspace: other
+/// clients read it in pages.
+const OMITTED: [&str; 8] = [
+    "List::KeyspaceRange",
+    "List::KeyspaceTransact",
     "Write::KeyspaceChangeUsers",
     "Read::KeyspaceCheckIdentity",
     "Read::KeyspaceGetCredentials",
