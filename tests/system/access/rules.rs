@@ -58,6 +58,7 @@ pub(crate) const RULES: &[(&str, Rule, &[&str])] = &[
         ],
     ),
     ("synod.admin.v1.Admin", Rule::AdministratorsWhoRead, &["ExportBackup"]),
+    ("synod.admin.v1.EtcdProbe", Rule::Users, &["Handshake"]),
     ("synod.peer.v1.Peer", Rule::Replicas, &["Stream", "InstallSnapshot", "OfferFiles", "ReadPieces"]),
     (
         "synod.controller.v1.Controller",
