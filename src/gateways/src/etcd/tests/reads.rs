@@ -47,7 +47,8 @@ async fn assert_waits(call: &mut (impl Future + Unpin), server: &Server) {
 async fn put_large_values(server: &Server) -> KvClient<Channel> {
     let mut kv = server.clients().kv.max_decoding_message_size(64 << 20);
     for number in 0..6 {
-        let (key, value) = (format!("k{number}").into(), vec![number; 1_000_000].into());
+        let key = format!("k{number}").into();
+        let value = vec![number; 1_000_000].into();
         kv.put(PutRequest { key, value, ..Default::default() }).await.unwrap();
     }
     kv
@@ -56,7 +57,8 @@ async fn put_large_values(server: &Server) -> KvClient<Channel> {
 #[tokio::test]
 async fn large_deletion_returns_the_values_that_it_has_deleted_while_another_client_writes() {
     let server = Server::start().await;
-    let (mut kv, mut other) = (put_large_values(&server).await, server.clients());
+    let mut kv = put_large_values(&server).await;
+    let mut other = server.clients();
     let delete = DeleteRangeRequest { key: "k".into(), range_end: "l".into(), prev_kv: true };
     let deleting = tokio::spawn(async move { kv.delete_range(delete).await });
     let mut written = Vec::new();
@@ -169,6 +171,7 @@ async fn stalled_read_ends_and_frees_its_memory() {
     let _others = server.primitives.reserve((64 << 20) - (100 << 10)).unwrap();
     let has_space = || server.primitives.reserve_page(&mut None, 1 << 20).is_ok();
     assert!(!has_space());
+    // The limit of 5 minutes is what this tests. The paused clock skips it.
     tokio::time::pause();
     tokio::time::sleep(std::time::Duration::from_secs(301)).await;
     tokio::time::resume();
