@@ -1,8 +1,10 @@
 //! The sample group from the README, used from a pod without a configured address.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
-use crate::kubectl::{Namespace, get, is_ready, kubectl, members, wait, wait_until};
+use serde_json::Value;
+
+use crate::kubectl::{Namespace, get, is_ready, items, kubectl, members, wait, wait_until};
 use crate::{PRIMITIVES, SAMPLE, local};
 
 #[test]
@@ -37,7 +39,7 @@ fn sample_is_ready_under_the_rules_of_admission() {
     assert!(!is_removed && output.contains("the label team is required"), "{output}");
 }
 
-/// Checks that nothing is written during two periodic reconciliations of the group.
+/// Checks that the operator writes nothing during two periodic reconciliations of the group.
 fn assert_no_writes_without_changes(namespace: &Namespace) {
     wait_until("the deletion of earlier namespaces, whose writes would count", || {
         let left =
@@ -47,21 +49,37 @@ fn assert_no_writes_without_changes(namespace: &Namespace) {
     namespace.wait("poddisruptionbudgets", |budgets| {
         budgets["items"].as_array().unwrap().iter().all(|budget| budget["status"]["currentHealthy"] == 3)
     });
-    // The first one completes the updates that follow from the previous steps.
-    wait_for_reconciliations(1);
-    let before = writes();
-    wait_for_reconciliations(2);
-    assert_eq!(before, writes(), "the operator writes to a settled group");
+    let status = || namespace.get("partitiongroup/sample")["status"].take();
+    let terms =
+        |status: &Value| Vec::from_iter(items(&status["partitions"]).iter().map(|it| it["term"].clone()));
+    // A busy host can cause an election, which the status must report.
+    wait_until("two reconciliations without an election", || {
+        let earlier = status();
+        // The first one completes the updates that follow from the previous steps.
+        wait_for_reconciliations(1);
+        let before = writes();
+        wait_for_reconciliations(2);
+        let (after, later) = (writes(), status());
+        if terms(&earlier) != terms(&later) {
+            return Err(format!("{earlier} became {later}"));
+        }
+        assert_eq!(before, after, "the operator writes to a settled group: {earlier} became {later}");
+        Ok(())
+    });
+}
+
+/// The metrics of the active operator.
+fn metrics() -> String {
+    let lease = get("synod-system", "lease/synod-operator");
+    let pod = lease["spec"]["holderIdentity"].as_str().unwrap();
+    kubectl(&["get", "--raw", &format!("/api/v1/namespaces/synod-system/pods/{pod}:9090/proxy/metrics")])
 }
 
 /// Waits until the active operator has completed this number of further reconciliations of groups.
 fn wait_for_reconciliations(count: u64) {
     const SERIES: &str = "synod_operator_reconcile_seconds_count{controller=\"PartitionGroup\"} ";
-    let lease = get("synod-system", "lease/synod-operator");
-    let pod = lease["spec"]["holderIdentity"].as_str().unwrap();
-    let path = format!("/api/v1/namespaces/synod-system/pods/{pod}:9090/proxy/metrics");
     let completed = || -> u64 {
-        let page = kubectl(&["get", "--raw", &path]);
+        let page = metrics();
         page.lines().find_map(|line| line.strip_prefix(SERIES)?.parse().ok()).expect(&page)
     };
     let before = completed();
@@ -71,37 +89,15 @@ fn wait_for_reconciliations(count: u64) {
     });
 }
 
-/// The number of write requests to the API server for objects of groups, by verb and resource.
-fn writes() -> BTreeMap<String, f64> {
-    const RESOURCES: [&str; 10] = [
-        "partitiongroups",
-        "primitives",
-        "statefulsets",
-        "services",
-        "serviceaccounts",
-        "poddisruptionbudgets",
-        "networkpolicies",
-        "configmaps",
-        "pods",
-        "persistentvolumeclaims",
-    ];
-    const VERBS: [&str; 6] = ["APPLY", "PATCH", "POST", "PUT", "DELETE", "UPDATE"];
-    let label = |line: &str, name: &str| {
-        let (_, rest) = line.split_once(&format!("{name}=\""))?;
-        rest.split('"').next().map(str::to_owned)
-    };
-    let mut counts = BTreeMap::new();
-    for line in kubectl(&["get", "--raw", "/metrics"]).lines() {
-        if !line.starts_with("apiserver_request_total{") {
-            continue;
-        }
-        let (Some(resource), Some(verb)) = (label(line, "resource"), label(line, "verb")) else { continue };
-        if RESOURCES.contains(&resource.as_str()) && VERBS.contains(&verb.as_str()) {
-            let count: f64 = line.rsplit(' ').next().and_then(|count| count.parse().ok()).unwrap_or(0.0);
-            *counts.entry(format!("{verb} {resource}")).or_insert(0.0) += count;
-        }
-    }
-    assert!(!counts.is_empty(), "the API server has no request metrics");
+/// The numbers of the operator's write requests, by verb and resource. Those of the API server would include the requests of
+/// Kubernetes itself.
+fn writes() -> BTreeSet<String> {
+    const UNRELATED: [&str; 3] = ["leases", "tokenreviews", "subjectaccessreviews"];
+    let page = metrics();
+    let counts = page.lines().filter_map(|line| line.strip_prefix("synod_operator_api_writes_total"));
+    let related = counts.filter(|count| !UNRELATED.iter().any(|resource| count.contains(resource)));
+    let counts = BTreeSet::from_iter(related.map(str::to_owned));
+    assert!(counts.iter().any(|count| count.contains("partitiongroups/status")), "{page}");
     counts
 }
 
