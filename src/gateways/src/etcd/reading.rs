@@ -92,10 +92,8 @@ impl Gateway {
         let mut waiting = None;
         self.primitives.reserve_page(&mut waiting, length.min(waiting_bytes) as usize).ok()?;
         let queued = length.saturating_sub(waiting_bytes).min(QUEUED_BYTES) as usize;
-        Some(Memory {
-            waiting,
-            queued: (queued > 0).then(|| self.primitives.reserve(queued)).transpose().ok()?,
-        })
+        let queued = waiting.as_ref().filter(|_| queued > 0).map(|waiting| waiting.beside(queued));
+        Some(Memory { waiting, queued })
     }
 }
 

@@ -94,6 +94,18 @@ impl Unread {
     pub fn add(&mut self, part: Self) {
         self.0.extend(part.0);
     }
+
+    /// Reserves a part of the same response that is freed on its own. The response was admitted, so no limit applies.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn beside(&self, bytes: usize) -> Self {
+        let all = self.0[0].all.clone();
+        all.send_if_modified(|unread| {
+            *unread += bytes;
+            false
+        });
+        Self(vec![Arc::new(Reservation { all, bytes })])
+    }
 }
 
 #[derive(Debug)]

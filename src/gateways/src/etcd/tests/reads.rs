@@ -3,7 +3,7 @@
 use futures::{StreamExt as _, poll};
 use http_body_util::BodyExt as _;
 use prost::Message as _;
-use synod_harness::{endpoint, soon};
+use synod_harness::{Group, endpoint, soon};
 use synod_proto::etcd::etcdserverpb::kv_client::KvClient;
 use synod_proto::etcd::etcdserverpb::range_request::{SortOrder, SortTarget};
 use synod_proto::etcd::etcdserverpb::request_op::Request as Operation;
@@ -11,6 +11,7 @@ use synod_proto::etcd::etcdserverpb::response_op::Response as Answer;
 use synod_proto::etcd::etcdserverpb::*;
 use synod_proto::keyspace::v1 as keyspace;
 use synod_proto::primitive::v1::scan::Operation as Scan;
+use synod_proto::types::v1::Limits;
 use tonic::body::Body;
 use tonic::transport::Channel;
 use tower::ServiceExt as _;
@@ -89,6 +90,16 @@ async fn parallel_ranges_wait_for_memory() {
     assert_waits(&mut lists, &server).await;
     drop(other);
     assert!(lists.await.iter().all(|list| list.kvs.len() == 6));
+}
+
+#[tokio::test]
+async fn bug_range_starts_in_the_last_free_memory_of_a_small_state() {
+    let mut group = Group::default();
+    group.settings.limits = Some(Limits { state_bytes: 9 << 20, ..Default::default() });
+    let server = Server::of(group).await;
+    let mut kv = put_large_values(&server).await;
+    let _taken = server.primitives.reserve((10 << 20) - 1).unwrap();
+    assert_eq!(soon("the range", kv.range(large_values())).await.unwrap().into_inner().count, 6);
 }
 
 #[tokio::test]
