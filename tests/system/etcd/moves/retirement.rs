@@ -5,7 +5,7 @@ use std::fs;
 use futures::future::join_all;
 use synod_harness::eventually;
 use synod_proto::etcd::etcdserverpb::alarm_request::AlarmAction;
-use synod_proto::etcd::etcdserverpb::{AlarmRequest, AlarmType, MemberListRequest};
+use synod_proto::etcd::etcdserverpb::{AlarmRequest, AlarmType, MemberAddRequest, MemberListRequest};
 use tonic::Code;
 
 use super::client::{Client, below, put};
@@ -163,4 +163,49 @@ async fn writes_after_a_disarmed_alarm_are_moved_by_a_retirement_and_survive_the
     load.has_watched(revision).await;
     site.move_back().await;
     load.verify(3).await;
+}
+
+#[tokio::test]
+#[ignore = "needs ETCD and the full effort"]
+async fn bug_second_abort_keeps_the_copy_if_the_wrong_member_was_revived() {
+    let mut site = Site::start(Plan::THREE).await;
+    let behind = (site.leader_of_etcd().await + 1) % 3;
+    site.kill_member(behind);
+    site.client().call(put("key/a", "1")).await;
+    site.paused_at("commit", RETIRING).await.kill().await;
+    let last = last_member(&site).await;
+    site.machines().for_each(|machine| site.kill_member(machine));
+    site.import(&["--abort", "--timeout", "2s"]).exits(5, &["--force-new-cluster"]).await;
+
+    site.restart_member_with(behind, &["--force-new-cluster"]);
+    for options in [ABORT, RETIRING] {
+        site.import(options).exits(4, &["etcd has lost writes", "--abort --assume-unchanged"]).await;
+        assert_eq!(site.state().await["stage"], "thawing");
+    }
+    site.kill_member(behind);
+    site.restart_member_with(last, &["--force-new-cluster"]);
+    site.import(ABORT).succeeds().await;
+    assert_eq!(site.client().call(below("key")).await.count, 1);
+}
+
+#[tokio::test]
+#[ignore = "needs ETCD and the full effort"]
+async fn bug_write_just_before_the_retirement_prevents_the_commit_and_names_the_last_member() {
+    let mut site = Site::start(Plan::THREE).await;
+    site.paused_at("retire", RETIRING).await.kill().await;
+    let last = site.leader_of_etcd().await;
+    let mut client = Client::new(vec![site.channel(last, "root")]);
+    client.disarm().await;
+    client.call(put("key/a", "1")).await;
+    // As the command does if its last look has just missed the write.
+    let peer_ur_ls = vec!["unix://retired-by-synod:0".to_owned()];
+    client.call(MemberAddRequest { peer_ur_ls, is_learner: false }).await;
+
+    let named = format!("its last member is at {}", site.url(last));
+    site.import(RETIRING).exits(4, &[&named, "--force-new-cluster"]).await;
+    site.restart_member_with(last, &["--force-new-cluster"]);
+    client.header().await;
+    site.import(RETIRING).succeeds().await;
+    site.assert_synod_serves().await;
+    assert_eq!(site.client().call(below("key")).await.count, 1);
 }

@@ -24,7 +24,7 @@ use crate::output::quoted;
 const SUPPORTED: [&str; 4] = ["3.4", "3.5", "3.6", "3.7"];
 
 const NOTES: [&str; 3] = [
-    "not checked: the etcd port of the group needs the advertised URLs that the etcd clients expect",
+    "not checked: the etcd port of the group needs the advertised URLs that the etcd clients expect, in etcd.advertiseUrls",
     "/health of etcd fails during the freeze: remove probes that restart members, and jobs that disarm alarms",
     "tokens of etcd become invalid: restart clients that do not authenticate again by themselves",
 ];
@@ -115,13 +115,10 @@ impl Mover<'_> {
             };
             match timeout(ATTEMPT, asking).await {
                 Ok(Err(failure)) => findings.add(&failure),
-                Ok(Ok(revision)) if progress.stage() == Stage::Sealed && revision < progress.revision => {
-                    let message = format!(
-                        "etcd has lost writes: it has revision {revision}, and the copy {}",
-                        progress.revision
-                    );
-                    let remedy = "stop it, and start the member that was the last one, or finish with --assume-unchanged";
-                    findings.add(&Failure::new(Exit::CONDITION, message).hint(remedy));
+                Ok(Ok(revision)) if progress.stage() == Stage::Sealed => {
+                    if let Err(failure) = self.check_no_loss(revision, progress) {
+                        findings.add(&failure);
+                    }
                 }
                 _ => {}
             }
@@ -301,6 +298,9 @@ impl Mover<'_> {
                         missing.remove(index);
                         note(&format!("{}; this member must not start after the move", failure.message));
                     }
+                    None if failure.exit == Exit::UNAVAILABLE => findings.add(&failure.clone().hint(
+                        "if this is a member, start it, and check its URL, --from-ca and --from-cert; otherwise, remove it from --from",
+                    )),
                     None => findings.add(failure),
                 },
             }

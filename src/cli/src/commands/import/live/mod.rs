@@ -302,10 +302,14 @@ impl Mover<'_> {
             (_, Some(Stage::Copying | Stage::Following)) => self.discard().await?,
             (Goal::Abort, Some(_)) => {
                 self.thaw().await?;
+                self.note_removed_members().await;
                 self.discard().await?;
             }
             (_, Some(_)) => {
                 self.thaw().await?;
+                if goal == Goal::Suspend {
+                    self.note_removed_members().await;
+                }
                 self.group.advance(Stage::Following).await?;
             }
         }
@@ -361,7 +365,12 @@ impl Mover<'_> {
                 let hint = format!("`synod keyspace state {}` shows its progress", quoted(self.name));
                 return Err(Failure::from(Halt::Replaced).hint(hint));
             }
-            Err(other) => notice(&format!("cannot clean up: {}", Failure::from(other).message)),
+            Err(other) => {
+                let message = Failure::from(other).message;
+                if message != Failure::from(halt.clone()).message {
+                    notice(&format!("cannot clean up: {message}"));
+                }
+            }
         }
         Err(halt.into())
     }
@@ -394,8 +403,11 @@ impl Mover<'_> {
             Some(Stage::Sealed) => {
                 "etcd is frozen or stopped, so writes fail: repeat the command to finish (in a script, with --yes), or use --abort while etcd runs"
             }
-            Some(Stage::Freezing | Stage::Thawing) => {
+            Some(Stage::Freezing) => {
                 "etcd might be frozen until the command is repeated, with --yes or --abort"
+            }
+            Some(Stage::Thawing) => {
+                "etcd might be frozen until the command is repeated, with --yes or --abort; both now need a running etcd"
             }
         };
         let hint =

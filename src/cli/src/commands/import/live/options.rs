@@ -76,7 +76,9 @@ pub(crate) struct Options {
     pub(super) retire: bool,
 
     /// Commit the copy although etcd does not answer. Writes that etcd has accepted since the freeze are lost.
-    #[arg(long, conflicts_with_all = ["abort", "check"])]
+    ///
+    /// With --abort, discard the copy although it has writes that etcd has lost.
+    #[arg(long, conflicts_with = "check")]
     pub(super) assume_unchanged: bool,
 
     /// Shell command that stops all members of etcd [default: ask on the terminal].

@@ -26,13 +26,13 @@ use crate::exit::{Exit, Failure};
 const ABSENT_VOTER: &str = "unix://retired-by-synod:0";
 
 /// Another member can lack writes.
-pub(super) const REVIVAL: &str = "start its last member, and no other, once with --force-new-cluster";
+pub(super) const REVIVAL: &str =
+    "start its last member, whose log names retired-by-synod, once with --force-new-cluster";
 
 /// A port that is open and silent for this long belongs to a member: without a quorum, a restarted one answers nothing.
 const SILENCE: Duration = Duration::from_millis(1_500);
 
-const UNSTOPPED: &str =
-    "the move is complete, but clients of that address fail: stop all members of etcd, or repeat the command";
+const UNSTOPPED: &str = "the move is complete, but clients of the last member fail: stop all members of etcd, or repeat the command";
 
 /// How an attempt to take the quorum away has ended.
 enum Attempt {
@@ -222,7 +222,7 @@ impl Mover<'_> {
         };
         if members.len() < self.options.from.len() {
             note(&format!(
-                "etcd has {} of the {} members in --from: add each removed one with `etcdctl member add` and an empty data directory",
+                "etcd has {} of the {} members in --from: add the removed ones, one at a time, with `etcdctl member add` and an empty data directory",
                 members.len(),
                 self.options.from.len()
             ));
@@ -263,7 +263,7 @@ fn member_id(status: &StatusResponse) -> u64 {
 
 fn no_leader() -> Failure {
     Failure::new(Exit::UNAVAILABLE, "no URL of --from reaches the leader of etcd, which --retire needs")
-        .hint("correct its URL, or move the leadership to another member")
+        .hint("start the members that have stopped, correct the URL of the leader, or move the leadership to another member")
 }
 
 fn still_runs(url: &str) -> Failure {

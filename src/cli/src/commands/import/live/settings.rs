@@ -197,7 +197,7 @@ fn compaction(flags: &Flags, history: Duration) -> Setting {
     const FLAG: &str = "auto-compaction-retention";
     let Some(retention) = flags.get(FLAG).filter(|retention| *retention != "0") else {
         let change = format!(
-            "the group compacts revisions after {}: to keep them, set etcd.historyHours to 0",
+            "the group compacts revisions after {}, unless you set etcd.historyHours to 0",
             duration(history)
         );
         return setting(FLAG, 0, history.is_zero(), change);

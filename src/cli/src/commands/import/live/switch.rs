@@ -3,6 +3,7 @@
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use synod_proto::etcd::etcdserverpb as pb;
+use synod_proto::keyspace::v1::Move;
 use synod_proto::keyspace::v1::import_request::{Commit, Step};
 use synod_proto::keyspace::v1::r#move::Stage;
 use tokio::time::{Instant, sleep, timeout};
@@ -39,6 +40,12 @@ fn no_evidence() -> Failure {
         "start a majority of its members; if etcd is retired, {REVIVAL}\n\
          hint: if you know that no program has disarmed its alarm, add --assume-unchanged"
     ))
+}
+
+fn with_revival(failure: Failure) -> Failure {
+    let hint =
+        format!("{}\nhint: if etcd is retired, {REVIVAL}", failure.hint.as_deref().unwrap_or_default());
+    if failure.exit == Exit::UNAVAILABLE { failure.hint(hint) } else { failure }
 }
 
 impl Mover<'_> {
@@ -243,15 +250,38 @@ impl Mover<'_> {
     pub(super) async fn thaw(&mut self) -> Result<(), Halt> {
         self.dialog.enter(Phase::Thaw).await;
         self.give_up_freeze().await?;
+        let revision = tokio::select! {
+            revision = self.etcd.call(Link::revision) => revision.map_err(with_revival)?,
+            Some(last) = last_member(&self.etcd) => {
+                let message = format!("cannot make etcd writable: it is retired, and its last member is at {}", last.url);
+                return Err(Failure::new(Exit::CONDITION, message).hint(REVIVAL).into());
+            }
+        };
+        // Only a later command can find an etcd that was started from the data of the wrong member.
+        if self.armed.is_none() {
+            self.check_no_loss(revision, &self.group.progress)?;
+        }
         Ok(self.disarm(self.group.progress.freeze_id).await?)
     }
 
+    /// Fails if the copy has writes that etcd with this revision lacks.
+    pub(super) fn check_no_loss(&self, revision: i64, progress: &Move) -> Result<(), Failure> {
+        let copied = progress.revision;
+        if revision >= copied || (self.options.abort && self.options.assume_unchanged) {
+            return Ok(());
+        }
+        let other_way = if progress.stage() == Stage::Thawing {
+            "to give up these writes instead, use --abort --assume-unchanged"
+        } else {
+            "to commit the copy instead, stop etcd, and then add --assume-unchanged"
+        };
+        let message = format!("etcd has lost writes: it has revision {revision}, and the copy {copied}");
+        Err(Failure::new(Exit::CONDITION, message)
+            .hint(format!("stop this member, and start the one that has the writes; {other_way}")))
+    }
+
     pub(super) async fn disarm(&mut self, id: u64) -> Result<(), Failure> {
-        self.etcd.call(move |link: Link| link.set_frozen(id, false)).await.map_err(|failure| {
-            let hint =
-                format!("{}; if it is retired, {REVIVAL}", failure.hint.as_deref().unwrap_or_default());
-            if failure.exit == Exit::UNAVAILABLE { failure.hint(hint) } else { failure }
-        })?;
+        self.etcd.call(move |link: Link| link.set_frozen(id, false)).await.map_err(with_revival)?;
         let alarms = self.etcd.call(Link::alarms).await?;
         if alarms.iter().any(|alarm| alarm.member_id == id) {
             return Err(Failure::new(Exit::UNAVAILABLE, "another command has frozen etcd again"));
@@ -261,7 +291,6 @@ impl Mover<'_> {
         }
         self.armed = None;
         self.report_pause();
-        self.note_removed_members().await;
         Ok(())
     }
 }
