@@ -136,7 +136,9 @@ fn bug_correction_of_a_misspelled_class_restarts_no_member() {
         namespace.wait_ready("small");
         namespace.wait("pods", |pods| pods["items"].as_array().is_some_and(|pods| pods.len() == 3));
         assert_eq!(pods(), before);
-        namespace.wait("pvc", |claims| claims["items"].as_array().is_some_and(|claims| claims.len() == 3));
+        namespace.wait("persistentvolumeclaims", |claims| {
+            claims["items"].as_array().is_some_and(|claims| claims.len() == 3)
+        });
     }
 }
 
@@ -150,7 +152,7 @@ fn bug_volumes_move_after_the_correction_of_a_misspelled_class() {
     namespace.wait("pod/small-p0-5", Value::is_object);
     namespace.patch(group, &json!({"spec": {"storage": {"storageClassName": "e2e-fast"}}}));
     namespace.wait_ready("small");
-    namespace.wait("pvc", |claims| {
+    namespace.wait("persistentvolumeclaims", |claims| {
         let classes = claims["items"].as_array().into_iter().flatten();
         Vec::from_iter(classes.map(|claim| &claim["spec"]["storageClassName"])) == ["e2e-fast"; 3]
     });

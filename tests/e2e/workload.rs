@@ -32,9 +32,10 @@ pub(crate) fn under_load(namespace: &Namespace, what: &str, change: impl FnOnce(
 pub(crate) fn fill(namespace: &Namespace, keys: usize) {
     let operator = get("synod-system", "deployment/synod-operator");
     let image = operator["spec"]["template"]["spec"]["containers"][0]["image"].as_str().unwrap();
-    let command = format!(
-        "bench --fill --keys={keys} --value-bytes=100000 --clients=4 --duration-s=1 --rate=1 --timeout=60s"
-    );
+    // The command fails unless an operation ends during its measurement.
+    let measurement = "--mix=get=1 --rate=10 --warmup-s=0 --duration-s=3";
+    let command =
+        format!("bench --fill --keys={keys} --value-bytes=100000 --clients=4 --timeout=60s {measurement}");
     namespace.run_pod("fill", image, &Vec::from_iter(command.split(' ')));
     namespace.kubectl(&["delete", "pod/fill"]);
 }
