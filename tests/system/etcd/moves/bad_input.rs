@@ -162,8 +162,11 @@ async fn bug_check_covers_the_etcd_port_and_the_syntax_of_the_stop_command_with_
 async fn bug_check_tries_the_certificates_of_clients_and_compares_the_settings_with_real_etcd() {
     let mut site = Site::start(Plan { has_tls: true, ..Plan::ONE }).await;
     let flags = ["--max-txn-ops=300", "--max-request-bytes=2000000", "--auto-compaction-retention=5m"];
+    // A node that has just started would take the port of the member.
+    site.kill_node(0);
     site.restart_member_with(0, &flags);
     site.client().header().await;
+    site.restart_node(0);
     let other_ca = Certificates::for_host("127.0.0.1");
     other_ca.issue_with(&[], |_| {}).write(&site.path("foreign"), &other_ca.pem());
     let with = |name: &str| {

@@ -169,6 +169,8 @@ async fn writes_after_a_disarmed_alarm_are_moved_by_a_retirement_and_survive_the
 #[ignore = "needs ETCD and the full effort"]
 async fn bug_second_abort_keeps_the_copy_if_the_wrong_member_was_revived() {
     let mut site = Site::start(Plan::THREE).await;
+    // From now on, no node takes a free port.
+    site.paused_at("follow", RETIRING).await.kill().await;
     let behind = (site.leader_of_etcd().await + 1) % 3;
     site.kill_member(behind);
     site.client().call(put("key/a", "1")).await;
