@@ -99,12 +99,14 @@ impl Unread {
     #[doc(hidden)]
     #[must_use]
     pub fn beside(&self, bytes: usize) -> Self {
-        let all = self.0[0].all.clone();
-        all.send_if_modified(|unread| {
-            *unread += bytes;
-            false
+        let reservation = self.0.first().map(|part| {
+            part.all.send_if_modified(|unread| {
+                *unread += bytes;
+                false
+            });
+            Arc::new(Reservation { all: part.all.clone(), bytes })
         });
-        Self(vec![Arc::new(Reservation { all, bytes })])
+        Self(Vec::from_iter(reservation))
     }
 }
 
