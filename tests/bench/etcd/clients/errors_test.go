@@ -22,9 +22,7 @@ import (
 	rpc "go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	v3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
-	"google.golang.org/grpc/status"
 )
 
 // Returns a check of the result of a call. The client maps an error only if it has the exact text.
@@ -173,8 +171,8 @@ func TestMillionKeysAreStreamedAndDeleted(t *testing.T) {
 		v3.OpGet("", v3.WithPrefix()),
 		v3.OpGet("", v3.WithPrefix(), v3.WithSort(v3.SortByValue, v3.SortDescend)),
 	} {
-		if _, err := c.Do(ctx, operation); err != rpc.ErrTooManyRequests && status.Code(err) != codes.ResourceExhausted {
-			t.Errorf("got %v, expected a rejection", err)
+		if found := len(must(c.Do(ctx, operation)).Get().Kvs); found != 1_000_000 {
+			t.Errorf("got %d keys", found)
 		}
 	}
 	if count := must(c.Get(ctx, "", v3.WithPrefix(), v3.WithLimit(500))).Count; count != 1_000_000 {
