@@ -135,6 +135,10 @@ features! {
         /// A new, restored or recovered partition gets a new cluster ID. Revisions follow a slower clock than other numbers.
         Epochs,
     }
+    5 => {
+        /// A running partition can begin an epoch, because its volumes are copies.
+        DeclaredCopies,
+    }
 }
 
 impl FeatureLevel {
