@@ -274,12 +274,12 @@ spec:
                         - secretName
                         type: object
                       id:
-                        description: ID of the backup, as in `synod backup list` and in `status.backup.id` of the original group. Cannot change after the restore has started. Defaults to the only backup in the source.
-                        maxLength: 63
+                        description: ID of the backup, as in `synod backup list` and in `status.backup.id` of the original group. Cannot change after the restore has started. `ID@BRANCH` selects a branch of a backup that has forked. Defaults to the only backup in the source.
+                        maxLength: 1024
                         type: string
                         x-kubernetes-validations:
                         - messageExpression: '''"%s" is not the ID of a backup: use one from synod backup list''.format([self])'
-                          rule: self.matches('^[0-9a-zA-Z][0-9a-zA-Z._-]*$')
+                          rule: self.matches('^[0-9a-zA-Z][0-9a-zA-Z._-]{0,62}(@[0-9]+(,[0-9]+)*)?$')
                       keepTime:
                         description: Whether TTLs, delays and maximum ages continue from the restored time, so that data stays which would have expired since. Defaults to false.
                         type: boolean
@@ -2454,6 +2454,9 @@ spec:
               restoredFrom:
                 description: The backup from which the group has started, or is being restored.
                 properties:
+                  group:
+                    description: The group that has written the backup, as `namespace/name`. While that group exists in this namespace, clients that name no group do not get this one.
+                    type: string
                   id:
                     description: ID of the restored backup.
                     type: string

@@ -31,6 +31,7 @@ mod primitives;
 mod protocols;
 mod quorum;
 mod reconciliation;
+mod restored_namespace;
 mod sample;
 mod scale;
 mod security;

@@ -285,6 +285,13 @@ groups:
     annotations:
       summary: The backup of {{ $labels.group }} lacks the recent writes.
       runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodbackuplate
+  - alert: SynodBackupForked
+    expr: |
+      max by (group) (max_over_time(synod_backup_forked[5m])) == 1
+    labels: {severity: warning}
+    annotations:
+      summary: Two groups have written the backup of {{ $labels.group }}, so a restore must name one of them.
+      runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodbackupforked
   - alert: SynodBackupFailing
     expr: |
       max by (group) (max_over_time(synod_backup_failing[5m])) == 1

@@ -142,6 +142,12 @@ pub mod reasons {
     pub const UPLOAD_FAILED: &str = "UploadFailed";
     /// The group uploads its backup, but has not started from the newest backup of an earlier group with its name.
     pub const EARLIER_BACKUP: &str = "EarlierBackup";
+    /// The group uploads its backup, but another group has written the same history at the same time.
+    pub const FORKED: &str = "Forked";
+    /// The group uploads its backup, but has started from volumes that lack writes of a backup.
+    pub const LATER_WRITES: &str = "LaterWrites";
+    /// The uploads are too slow, so the backup lacks recent writes.
+    pub const BEHIND: &str = "Behind";
     /// The latest verification of the backup has failed. The message has the cause.
     pub const VERIFICATION_FAILED: &str = "VerificationFailed";
     /// The group of the primitive does not exist.

@@ -25,6 +25,8 @@ pub const PROTOCOL: &str = "synod.dev/protocol";
 pub const ACCEPT_QUORUM: &str = "synod.dev/accept-quorum";
 /// Annotation of a volume claim: the number of sets and pods of that group, and the size of the state, in JSON.
 pub const LAYOUT: &str = "synod.dev/layout";
+/// Annotation of a volume claim: its own UID. A claim that a tool has restored has that of the original.
+pub const CLAIM_UID: &str = "synod.dev/claim-uid";
 
 /// Annotation of a pod whose group sets no image: the image of the operator that created its template.
 pub const OPERATOR_IMAGE: &str = "synod.dev/operator-image";

@@ -6,18 +6,24 @@
 //!
 //! ```text
 //!   ID/PARTITION/heads/TIMELINE
+//!   ID/PARTITION/heads/TIMELINE-discarded-TIME
 //!   ID/PARTITION/bases/TIMELINE-INDEX-INDEX-TIME-TERM
 //!   ID/PARTITION/log/TIMELINE-AFTER-LAST-TIME-TERM
 //!   ID/PARTITION/packs/TIME-DIGEST
 //!   ID/owners/GROUP-PARTITIONS-PARTITION-BOOTSTRAP
 //!   ID/verified/last
+//!   ID/ancestry/follows-TIME-ID, ID/ancestry/complete, ID/ancestry/discarded-TIME
 //! ```
 //!
 //! The objects and messages of a base are in *packs*, which it shares with other bases. A missing or damaged segment is a *hole*,
 //! and divides its timeline into *runs*, each of which begins with a base.
 //!
+//! Each timeline names its parent, and each backup names those of earlier groups with its name. If a parent is written after its
+//! child has begun, the history has *forked* into *branches*.
+//!
 //! Invariants:
-//! - Only the group that owns an ID writes or deletes there.
+//! - Only the group that owns an ID writes or deletes there, or a copy of that group.
+//! - No branch hides or deletes another, and a restore never chooses between them.
 //! - Writes never wait for the backup, and its memory is bounded.
 //! - Objects contain only committed entries. Two leaders can upload at once: they need no lock, and their segments can overlap.
 //! - The time of an object was confirmed by a quorum: the timeline has all writes that were acknowledged before it.
@@ -54,6 +60,7 @@ pub use write::shared::Status;
 /// For the other crates of Synod. These items can change in any release.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::read::{check_new_group, plan_if_exists, verify};
-    pub use crate::write::follow_volume;
+    pub use crate::read::branches::without_branch;
+    pub use crate::read::{check_new_group, discard, plan_if_exists, source_warning, verify};
+    pub use crate::write::{follow_volume, status_at};
 }

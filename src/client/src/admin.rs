@@ -195,6 +195,17 @@ impl Admin {
         Ok(LogIndex(done.log_index))
     }
 
+    /// Begins an epoch in a partition that has started from copied or older volumes, so that its fencing tokens, versions and
+    /// revisions rise. `epoch` is a random number, with which a repetition has no effect. Send it to the leader.
+    ///
+    /// # Errors
+    /// As [`Admin::status`]. [`ErrorCode::NotSupported`](synod_types::ErrorCode::NotSupported) below feature level 5.
+    pub async fn begin_epoch(&self, replica: ReplicaName<'_>, epoch: u64) -> Result<()> {
+        let ReplicaName { group, partition } = replica;
+        let request = wire::BeginEpochRequest { group: group.to_owned(), partition: partition.get(), epoch };
+        self.client.clone().begin_epoch(request).await.map(drop).map_err(failed)
+    }
+
     /// Removes the messages, objects and past versions of which no member has an intact copy, and returns their names. With
     /// `dry_run`, only returns the names. Send it to the leader.
     ///

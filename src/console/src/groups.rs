@@ -29,6 +29,9 @@ const PROBLEMS: [(&str, &str); 9] = [
     (conditions::ETCD_EXPOSED, "True"),
 ];
 
+/// Reasons that need the attention of the user, although the backup works.
+const OF_COPIES: [&str; 2] = [reasons::FORKED, reasons::LATER_WRITES];
+
 /// Reasons that end without an action of the user.
 const CHANGES: [&str; 7] = [
     reasons::APPLYING,
@@ -61,7 +64,8 @@ struct Problem<'a> {
 /// The most severe problem is first.
 fn problems(status: &PartitionGroupStatus) -> Vec<Problem<'_>> {
     let found = PROBLEMS.into_iter().filter_map(|(condition, bad)| {
-        let reason = &status.conditions.iter().find(|it| it.type_ == condition && it.status == bad)?.reason;
+        let found = status.conditions.iter().find(|it| it.type_ == condition);
+        let reason = &found.filter(|it| it.status == bad || OF_COPIES.contains(&it.reason.as_str()))?.reason;
         let health = match condition {
             conditions::QUORUM_LOST => Health::Unavailable,
             _ if CHANGES.contains(&reason.as_str()) => Health::Changing,

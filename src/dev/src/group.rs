@@ -426,6 +426,9 @@ impl Group {
                 .collect(),
         };
         let mut group = view.describe();
+        let source = self.state.restore().map(|restore| restore.group());
+        let source = source.or_else(|| spec.bootstrap.as_ref().map(|_| String::new()));
+        group.origin = source.map(|group| synod_proto::controller::v1::Origin { group });
         if let Some(sets) = &self.sets {
             sets::add_to_wire(sets, &mut group);
         }

@@ -96,6 +96,10 @@ impl Machines {
                 "backup.id: the restored backup has the same ID: use a new one, and restart the nodes",
             ));
         }
+        let warning = synod_controller::internal::backup::source_warning(&planned, now_ms());
+        if let Some(warning) = warning.filter(|_| from.time_ms() == Ok(None)) {
+            (pace.report)(&format!("warning: {warning}"));
+        }
         // A destination that is down must not prevent a restore.
         match self.check_backup_id_is_unused(file).await {
             Err(error) if error.code() == ErrorCode::AlreadyExists => return Err(error),

@@ -147,6 +147,28 @@ fn bug_group_that_is_restored_with_its_objects_continues_with_its_data() {
     assert!(deletion_times(&cluster).iter().all(Value::is_string), "the claims were those of the group");
 }
 
+#[test]
+fn bug_group_begins_an_epoch_if_most_of_its_claims_are_copies() {
+    let cluster = TestCluster::start();
+    cluster.create_group();
+    cluster.wait_for("Ready", "Reconciled", "");
+    let claims = "persistentvolumeclaims";
+    for (copies, epochs) in [(&["data-sample-p0-0"][..], 0), (&["data-sample-p0-0", "data-sample-p0-2"], 1)] {
+        cluster.patch_group(json!({"spec": {"paused": true}}));
+        cluster.wait_for("Ready", "Reconciled", "");
+        cluster.plane.kubectl(
+            &[&["annotate", "--overwrite", claims], copies, &["synod.dev/claim-uid=original"]].concat(),
+        );
+        cluster.assert_no_writes();
+        cluster.patch_group(json!({"spec": {"paused": false}}));
+        eventually_blocking("the claims are those of the group", || {
+            cluster.each(claims, "/metadata/annotations/synod.dev~1claim-uid")
+                == cluster.each(claims, "/metadata/uid")
+        });
+        assert_eq!(cluster.simulation.members.epochs(), epochs);
+    }
+}
+
 fn deletion_times(cluster: &TestCluster) -> Vec<Value> {
     cluster.each("persistentvolumeclaims", "/metadata/deletionTimestamp")
 }

@@ -381,6 +381,19 @@ tests:
     - {value: 1, labels: 'ALERTS{alertname="SynodBackupGap", alertstate="firing", severity="warning", group="shop/a"}'}
   - {expr: 'ALERTS{alertstate="firing"}', eval_time: 155m, exp_samples: []}
 
+# A backup forks, and one branch is discarded.
+- interval: 1m
+  input_series:
+  - series: 'synod_backup_forked{group="shop/a", partition="0", job="synod", instance="n0"}'
+    values: 0 0 1x9 0x20
+  promql_expr_test:
+  - {expr: 'ALERTS{alertstate="firing"}', eval_time: 1m, exp_samples: []}
+  - expr: 'ALERTS{alertstate="firing"}'
+    eval_time: 3m
+    exp_samples:
+    - {value: 1, labels: 'ALERTS{alertname="SynodBackupForked", alertstate="firing", severity="warning", group="shop/a"}'}
+  - {expr: 'ALERTS{alertstate="firing"}', eval_time: 20m, exp_samples: []}
+
 # A verification fails.
 - interval: 1m
   input_series:

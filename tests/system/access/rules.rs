@@ -52,6 +52,7 @@ pub(crate) const RULES: &[(&str, Rule, &[&str])] = &[
             "Configure",
             "Snapshot",
             "DiscardLost",
+            "BeginEpoch",
             "CreateBackup",
             "PlanRestore",
             "Restore",

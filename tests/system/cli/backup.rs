@@ -193,6 +193,32 @@ async fn bug_same_manifest_brings_a_group_back_after_each_loss() {
 }
 
 #[tokio::test]
+async fn bug_rehearsal_with_the_same_manifest_forks_the_backup_until_it_is_discarded() {
+    let (production, rehearsal) = (Setup::start().await, Setup::start().await);
+    let spec = json!({"partitions": 1, "replicas": 1, "backup": {"destination": production.store, "restoreIfExists": true}});
+    production.create("shop", spec.clone()).await;
+    production.wait_for("shop", None).await;
+    production.ok("synod value set owner production -g shop && synod backup create -g shop").await;
+    rehearsal.create("shop", spec.clone()).await;
+    rehearsal.wait_for("shop", None).await;
+    rehearsal.ok("synod value set owner rehearsal -g shop && synod backup create -g shop").await;
+    let is_forked =
+        async || rehearsal.run("synod status -g shop").await.out.contains("the backup has forked");
+    eventually("the rehearsal reports the fork", is_forked).await;
+    production.ok("synod group delete shop").await;
+    rehearsal.ok("synod backup create -g shop && synod group delete shop").await;
+
+    production.create("shop", spec).await;
+    production.wait_for("shop", Some("the backup has forked")).await;
+    let list = production.json("synod backup list FROM").await;
+    let fork = list[0]["fork"].as_str().unwrap();
+    let later = fork.split_once(" (begun later").unwrap().0.rsplit(' ').next().unwrap();
+    production.ok(&format!("synod backup discard {later} FROM")).await;
+    production.wait_for("shop", None).await;
+    assert_eq!(production.ok("synod value get owner -g shop").await, "production\n");
+}
+
+#[tokio::test]
 async fn bug_restore_says_its_time_and_can_keep_what_has_expired_since() {
     let setup = Setup::start().await;
     let put = format!("synod map put users alice 1 --ttl {}s", by_effort(25, 60));
@@ -221,6 +247,7 @@ async fn file_of_a_group_without_a_destination_is_restored_unless_it_is_truncate
     setup.ok("synod map clear users && synod backup verify --from out/sample.synod").await;
     setup.ok("synod backup restore copy --from out/sample.synod --replicas 1").await;
     assert_eq!(setup.ok("synod map get users bob -g copy; synod queue pop jobs -g copy").await, "2\nfirst\n");
+    assert_eq!(setup.ok("synod map len users").await, "0\n", "a client without a name finds the original");
 
     setup
         .fails(

@@ -450,6 +450,57 @@ async fn lost_group_is_restored_from_its_backup_which_no_new_group_overwrites() 
 }
 
 #[tokio::test]
+async fn bug_older_volume_begins_an_epoch_and_reports_the_later_writes() {
+    let mut machines = Machines::new(2).await;
+    let dir = machines.dir.path().to_owned();
+    let copy = |from: &str, to: &str| {
+        let _ = fs::remove_dir_all(dir.join(to));
+        assert!(
+            std::process::Command::new("cp")
+                .args(["-a", from, to])
+                .current_dir(&dir)
+                .status()
+                .unwrap()
+                .success()
+        );
+    };
+    let store = format!("{{url: 'file://{}/store'}}", dir.display());
+    machines.write("group.yaml", "a", &format!("partitions: 2\nbackup: {{id: one, destination: {store}}}"));
+    machines.start("a").await;
+    machines.ok("group init").await;
+    machines.ok("backup create").await;
+    machines.kill("a").await;
+    copy("data/a", "older");
+    machines.start("a").await;
+    let write = async |machines: &Machines| -> u64 {
+        machines.ok("value set motto new").await;
+        serde_json::from_str::<Value>(&machines.ok("value get motto -o json").await).unwrap()["version"]
+            .as_u64()
+            .unwrap()
+    };
+    for _ in 0..5 {
+        write(&machines).await;
+    }
+    let issued = write(&machines).await;
+    machines.ok("backup create").await;
+    machines.kill("a").await;
+
+    copy("older", "data/a");
+    machines.start("a").await;
+    eventually("the group has begun an epoch", async || {
+        let status = machines.run("status").await.out;
+        (status.contains("the backup one has later writes") && !status.contains("can repeat"))
+            .then_some(())
+            .ok_or(status)
+    })
+    .await;
+    machines.ok("backup create").await;
+    assert!(write(&machines).await > issued);
+    machines.ok("backup verify --from store").await;
+    machines.fails("backup discard one --from store", 4, "not one of several branches").await;
+}
+
+#[tokio::test]
 async fn wrong_file_names_its_field_and_changes_nothing() {
     let mut machines = Machines::new(1).await;
     let node = format!("node --data-dir data/a --listen {} --wal-segment-bytes 8Mi", machines.host);

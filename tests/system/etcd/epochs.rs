@@ -91,6 +91,24 @@ async fn bug_restore_of_level_3_begins_an_epoch_unless_the_level_is_held_and_an_
 }
 
 #[tokio::test]
+async fn declared_copy_begins_an_epoch_and_ends_its_running_watches() {
+    let dir = tempfile::tempdir().unwrap();
+    let dev = start(dir.path(), "replicas: 3").await;
+    let seen = put(&dev, 0).await;
+    let create = WatchCreateRequest { key: "key".into(), ..Default::default() };
+    let request = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
+    let requests = tokio_stream::once(request).chain(tokio_stream::pending());
+    let mut watch = clients(&dev, 1).await.watch.watch(requests).await.unwrap().into_inner();
+    assert!(watch.next().await.unwrap().unwrap().created);
+
+    run(&dev, &["group"], Path::new("begin-epoch")).await;
+    let ended = timeout(DEADLINE, watch.next()).await.unwrap().unwrap().unwrap();
+    assert!(ended.canceled && ended.compact_revision > seen.revision, "{ended:?}");
+    eventually("the node knows the epoch", async || put(&dev, 0).await.cluster_id != seen.cluster_id).await;
+    check_new_epoch(&dev, seen).await;
+}
+
+#[tokio::test]
 async fn bug_each_import_of_a_snapshot_with_a_bump_begins_an_epoch() {
     let dir = tempfile::tempdir().unwrap();
     let (dev, file) = (start(dir.path(), "replicas: 1").await, dir.path().join("backup.db"));

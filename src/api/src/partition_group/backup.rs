@@ -262,9 +262,9 @@ pub struct FromBackupSpec {
     pub time: String,
 
     /// ID of the backup, as in `synod backup list` and in `status.backup.id` of the original group. Cannot change after the
-    /// restore has started. Defaults to the only backup in the source.
+    /// restore has started. `ID@BRANCH` selects a branch of a backup that has forked. Defaults to the only backup in the source.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(max = 63))]
+    #[schemars(length(max = 1024))]
     #[x_kube(validation = id_is_valid())]
     pub id: Option<String>,
 

@@ -151,7 +151,7 @@ pub(super) fn time_is_valid() -> Rule {
 
 pub(super) fn id_is_valid() -> Rule {
     rule_with(
-        "self.matches('^[0-9a-zA-Z][0-9a-zA-Z._-]*$')",
+        "self.matches('^[0-9a-zA-Z][0-9a-zA-Z._-]{0,62}(@[0-9]+(,[0-9]+)*)?$')",
         "\"%s\" is not the ID of a backup: use one from synod backup list",
         &["self"],
     )

@@ -75,6 +75,11 @@ pub struct RestoredFrom {
 
     /// Time to which the group is restored, in the format of RFC 3339.
     pub time: String,
+
+    /// The group that has written the backup, as `namespace/name`. While that group exists in this namespace, clients that name no
+    /// group do not get this one.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub group: String,
 }
 
 /// Progress of the restore from a backup.
@@ -114,6 +119,6 @@ impl Verification {
 impl RestoredFrom {
     /// A backup and a time.
     pub const fn new(id: String, time: String) -> Self {
-        Self { id, time }
+        Self { id, time, group: String::new() }
     }
 }

@@ -6,7 +6,7 @@
 //! | segment | [`Header`] | [`Entries`] |
 //! | base | [`Header`] | the [pairs of the state](super::state) |
 //! | pack | pairs | pairs |
-//! | owner | empty | none |
+//! | owner, mark | empty | none |
 //! | verification | [`Verification`] | none |
 
 use bytes::Bytes;
@@ -45,6 +45,83 @@ pub(crate) struct Header {
     /// Those of the state after the last entry. Missing in objects of earlier releases, and in a segment that is not the last of its round.
     #[prost(message, optional, tag = "10")]
     pub(crate) sizes: Option<Sizes>,
+    /// In a head and a base. Missing if an earlier release has begun the timeline, or has written it last.
+    #[prost(message, optional, tag = "11")]
+    pub(crate) origin: Option<Origin>,
+    /// In a head and a base, oldest first. Those before the timeline are of its ancestors.
+    #[prost(message, repeated, tag = "12")]
+    pub(crate) silences: Vec<Silence>,
+    /// The epoch of the state.
+    #[prost(fixed64, tag = "13")]
+    pub(crate) epoch: u64,
+    /// In a head and a base, for the time of the retention.
+    #[prost(message, optional, tag = "14")]
+    pub(crate) later_writes: Option<LaterWrites>,
+}
+
+/// How a timeline has begun.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Origin {
+    /// The timeline that it follows, and the time until which that had the history of this group. 0 for the first one.
+    #[prost(uint64, tag = "1")]
+    pub(crate) parent: u64,
+    #[prost(uint64, tag = "2")]
+    pub(crate) parent_ms: u64,
+    /// Its first state.
+    #[prost(uint64, tag = "3")]
+    pub(crate) log_index: u64,
+    #[prost(message, required, tag = "4")]
+    pub(crate) hash: Hash,
+    #[prost(uint64, tag = "5")]
+    pub(crate) time_ms: u64,
+    #[prost(enumeration = "Cause", tag = "6")]
+    pub(crate) cause: i32,
+    /// The last timelines of the other branches at that time.
+    #[prost(uint64, repeated, tag = "7")]
+    pub(crate) rivals: Vec<u64>,
+}
+
+/// Why a leader has not continued the parent of a timeline.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
+pub(crate) enum Cause {
+    /// It did not have the next entries, or the time went back.
+    Gap = 0,
+    /// The parent has entries that the group lacks, because it has started from copied or older volumes.
+    OlderState = 1,
+    /// A copy of the group has continued the parent.
+    Displaced = 2,
+}
+
+/// A period without an entry or a round: no leader ran, or the clocks have jumped over it.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub(crate) struct Silence {
+    #[prost(uint64, tag = "1")]
+    pub(crate) from_ms: u64,
+    #[prost(uint64, tag = "2")]
+    pub(crate) until_ms: u64,
+}
+
+impl Silence {
+    pub(crate) const fn ms(self) -> u64 {
+        self.until_ms.saturating_sub(self.from_ms)
+    }
+}
+
+/// A backup with writes that the group lacks.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct LaterWrites {
+    #[prost(string, tag = "1")]
+    pub(crate) id: String,
+    /// The time and the number at its end.
+    #[prost(uint64, tag = "2")]
+    pub(crate) until_ms: u64,
+    #[prost(uint64, tag = "3")]
+    pub(crate) number: u64,
+    /// When the group has found it, and its epoch then.
+    #[prost(uint64, tag = "4")]
+    pub(crate) found_ms: u64,
+    #[prost(fixed64, tag = "5")]
+    pub(crate) epoch: u64,
 }
 
 /// The size of a state in memory, and that of its objects and messages.

@@ -2,6 +2,8 @@
 
 use super::messages::{Hash, Pack};
 
+const DISCARDED: &str = "-discarded-";
+
 /// The name and size of an object in a store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Object {
@@ -53,6 +55,17 @@ impl Folder {
         format!("{}/{timeline:013}", self.dir(Kind::Head))
     }
 
+    /// The mark that the branch which ends with a timeline is discarded, unless it is written after a time.
+    pub(crate) fn discarded(&self, timeline: u64, until_ms: u64) -> String {
+        format!("{}{DISCARDED}{until_ms}", self.head(timeline))
+    }
+
+    /// The timeline and the time in such a mark.
+    pub(crate) fn parse_discarded(object: &Object) -> Option<(u64, u64)> {
+        let (timeline, until_ms) = object.name.rsplit('/').next()?.split_once(DISCARDED)?;
+        Some((timeline.parse().ok()?, until_ms.parse().ok()?))
+    }
+
     pub(crate) fn object(&self, piece: &Piece) -> Object {
         let Piece { timeline, after, last, time_ms, term, bytes } = *piece;
         let dir = self.dir(if after == last { Kind::Base } else { Kind::Segment });
@@ -99,4 +112,39 @@ pub(crate) fn verification_dir(id: &str) -> String {
 
 pub(crate) fn verification(id: &str) -> String {
     format!("{}/last", verification_dir(id))
+}
+
+/// How a backup relates to those of other groups with the same name. All is in the name, so no key is needed to read it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Mark {
+    /// When this backup began, the first partition of the one with this ID ended at this time.
+    Follows(String, u64),
+    /// All marks `Follows` were written.
+    Complete,
+    /// This backup is discarded, unless its first partition is written after this time.
+    Discarded(u64),
+}
+
+impl Mark {
+    pub(crate) fn dir(id: &str) -> String {
+        format!("{id}/ancestry")
+    }
+
+    pub(crate) fn name(&self, id: &str) -> String {
+        let dir = Self::dir(id);
+        match self {
+            Self::Follows(other, until_ms) => format!("{dir}/follows-{until_ms}-{other}"),
+            Self::Complete => format!("{dir}/complete"),
+            Self::Discarded(until_ms) => format!("{dir}/discarded-{until_ms}"),
+        }
+    }
+
+    pub(crate) fn parse(object: &Object) -> Option<Self> {
+        match Vec::from_iter(object.name.rsplit('/').next()?.splitn(3, '-'))[..] {
+            ["follows", until_ms, other] => Some(Self::Follows(other.to_owned(), until_ms.parse().ok()?)),
+            ["complete"] => Some(Self::Complete),
+            ["discarded", until_ms] => Some(Self::Discarded(until_ms.parse().ok()?)),
+            _ => None,
+        }
+    }
 }

@@ -29,6 +29,12 @@ pub(crate) struct Timeline {
     pub(crate) last: u64,
     /// The timeline has all writes before this time.
     pub(crate) until_ms: u64,
+    /// After this time, it belongs to another branch than the selected one.
+    pub(super) leaves_ms: u64,
+    /// Whether it is the last one of a branch. Only heads and bases decide that.
+    pub(crate) is_tip: bool,
+    /// The times in the marks that discard its branch.
+    pub(crate) discarded_ms: Vec<u64>,
 }
 
 #[derive(Clone, Debug)]
@@ -140,6 +146,7 @@ impl Catalog {
     /// Reads the heads and the bases.
     pub(crate) fn without_segments(bucket: &Bucket, folder: Folder) -> Result<Self> {
         let heads = bucket.store.list(&folder.dir(Kind::Head))?;
+        let marks: Vec<_> = heads.iter().filter_map(Folder::parse_discarded).collect();
         let heads: Vec<_> = heads.into_iter().filter_map(|it| Some((folder.parse_head(&it)?, it))).collect();
         let headers = in_parallel(&heads, |(id, object)| Ok((*id, header(bucket, object)?)))?;
         let (mut headers, mut timelines) = (BTreeMap::from_iter(headers), Vec::new());
@@ -156,6 +163,7 @@ impl Catalog {
         }
         for (id, header) in headers {
             let mut timeline = Timeline::new(id, header);
+            timeline.discarded_ms = marks.iter().filter(|(of, _)| *of == id).map(|(_, ms)| *ms).collect();
             for base in all.iter().filter(|base| base.timeline == id) {
                 timeline.extend_to(base);
                 timeline.bases.push(*base);
@@ -164,13 +172,15 @@ impl Catalog {
         }
         let mut catalog = Self { folder, timelines };
         catalog.end_replaced();
+        catalog.find_tips();
         Ok(catalog)
     }
 
-    /// Ends each timeline where a later one has entries that it lacks. So members that continue after a recovery has dropped them,
-    /// or a clock that was far ahead, cannot make it look newer.
+    /// Ends each timeline where a later one without an origin has entries that it lacks. Earlier releases have relied on that, so that
+    /// members that continue after a recovery has dropped them, or a clock that was far ahead, cannot make it look newer.
     fn end_replaced(&mut self) {
-        let starts: Vec<_> = self.timelines.iter().filter_map(|it| it.bases.first().copied()).collect();
+        let without_origin = self.timelines.iter().filter(|it| it.origin().is_none());
+        let starts: Vec<_> = without_origin.filter_map(|it| it.bases.first().copied()).collect();
         for timeline in &mut self.timelines {
             let later =
                 starts.iter().filter(|base| base.timeline > timeline.id && base.last >= timeline.last);
@@ -182,13 +192,17 @@ impl Catalog {
     pub(crate) fn newest(&self) -> Option<&Timeline> {
         // If the last one is unreadable, its end is unknown.
         let unreadable = self.timelines.last().filter(|timeline| timeline.header.is_err());
-        unreadable.or_else(|| self.timelines.iter().max_by_key(|timeline| (timeline.until_ms, timeline.id)))
+        unreadable.or_else(|| self.tips().max_by_key(|timeline| (timeline.until_ms, timeline.id)))
     }
 
     /// The times to which the partition can be restored, oldest first.
     pub(crate) fn windows(&self) -> Vec<BackupWindow> {
         let mut all: Vec<_> =
             self.timelines.iter().flat_map(Timeline::runs).filter_map(|it| it.window()).collect();
+        // A clock that was ahead has left times that are still to come.
+        let end_ms = self.tips().map(|tip| tip.until_ms).max().unwrap_or_default();
+        all.retain(|window| window.from_ms <= end_ms);
+        all.iter_mut().for_each(|window| window.until_ms = window.until_ms.min(end_ms));
         all.sort_unstable_by_key(|window| window.from_ms);
         let mut joined: Vec<BackupWindow> = Vec::new();
         for window in all {
@@ -216,7 +230,18 @@ impl Timeline {
     fn new(id: u64, header: Result<(Header, KeyId)>) -> Self {
         let (last, until_ms) =
             header.as_ref().map_or((0, 0), |(header, _)| (header.log_index, header.time_ms));
-        Self { id, header, bases: Vec::new(), segments: Vec::new(), holes: Vec::new(), last, until_ms }
+        Self {
+            id,
+            header,
+            bases: Vec::new(),
+            segments: Vec::new(),
+            holes: Vec::new(),
+            last,
+            until_ms,
+            leaves_ms: u64::MAX,
+            is_tip: false,
+            discarded_ms: Vec::new(),
+        }
     }
 
     fn find_holes(&mut self, folder: &Folder) {
@@ -248,13 +273,12 @@ impl Timeline {
             let (bases, segments, holes) =
                 (bases.to_vec(), segments.copied().collect(), Vec::from_iter(hole.copied()));
             runs.push(Self {
-                id: self.id,
-                header: self.header.clone(),
                 bases,
                 segments,
                 holes,
                 last,
                 until_ms,
+                ..Self::new(self.id, self.header.clone())
             });
             rest = later;
         }
@@ -271,7 +295,8 @@ impl Timeline {
     }
 
     fn extend_to(&mut self, piece: &Piece) {
-        (self.last, self.until_ms) = (self.last.max(piece.last), self.until_ms.max(piece.time_ms));
+        (self.last, self.until_ms) =
+            (self.last.max(piece.last), self.until_ms.max(piece.time_ms).min(self.leaves_ms));
     }
 
     pub(crate) fn window(&self) -> Option<BackupWindow> {

@@ -1,7 +1,10 @@
 //! Lists, plans, restores and verifies backups.
 
+mod ancestry;
+pub(crate) mod branches;
 pub(crate) mod catalog;
 mod cut;
+pub(crate) mod namesakes;
 mod plan;
 pub(crate) mod progress;
 pub(crate) mod replay;
@@ -22,18 +25,23 @@ use synod_storage::state::{ChunkDir, MemoryStore};
 use synod_types::{Error, ErrorCode, Limits, Result};
 use tempfile::TempDir;
 
+use self::branches::{timelines_in, without_branch};
 use self::catalog::{Catalog, common_windows, list_packs};
+use self::namesakes::Namesakes;
 use self::progress::{OnProgress, Progress};
 use self::replay::{each_partition, replay};
 use crate::format::keys::Keys;
 use crate::format::messages::Verification;
-use crate::format::names::{self, Folder};
+use crate::format::names::{self, Folder, Kind};
 use crate::location::{Location, Settings, check_id};
 use crate::store::bucket::Bucket;
 use crate::store::{self, in_parallel, local_error};
 use crate::time::{format_time, now_ms};
 
 const WARNINGS_MAX: usize = 20;
+
+/// An idle group writes its heads at least this often.
+const RUNNING_MS: u64 = 60_000;
 
 /// The backup of one group. Times are in milliseconds since 1970, and 0 means never.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -61,6 +69,8 @@ pub struct Summary {
     pub verification_problem: Option<String>,
     /// A reason why a restore can fail, if the names, the heads or the last verification show one.
     pub problem: Option<String>,
+    /// If two groups have written this history at the same time: its branches, and how to select or discard one.
+    pub fork: Option<String>,
 }
 
 /// The result of a successful verification.
@@ -111,7 +121,8 @@ impl Repository {
     /// # Errors
     /// If the store fails.
     pub fn list(&self) -> Result<Vec<Summary>> {
-        self.ids()?.into_iter().map(|id| self.summary(id)).collect()
+        let namesakes = Namesakes::of_all(&self.bucket)?;
+        self.ids()?.into_iter().map(|id| self.summary(id, &namesakes)).collect()
     }
 
     fn ids(&self) -> Result<Vec<String>> {
@@ -125,14 +136,17 @@ impl Repository {
         Ok(ids)
     }
 
-    fn summary(&self, id: String) -> Result<Summary> {
+    fn summary(&self, id: String, namesakes: &[Namesakes]) -> Result<Summary> {
         let (bucket, mut bytes) = (&self.bucket, 0);
-        let mut catalogs = in_parallel(&plan::catalogs(bucket, &id)?, |it| it.with_all_segments(bucket))?;
+        let mut catalogs = plan::catalogs(bucket, &id)?;
+        let fork = catalogs.iter().find_map(Catalog::fork);
+        let segments = in_parallel(&catalogs, |it| catalog::list(bucket, &it.folder, Kind::Segment))?;
         let verification = bucket.verification(&id)?;
-        for catalog in &mut catalogs {
-            let pieces = catalog.timelines.iter().flat_map(|it| it.bases.iter().chain(&it.segments));
-            bytes += pieces.map(|it| it.bytes).sum::<u64>();
-            bytes += list_packs(bucket, &catalog.folder)?.iter().map(|it| it.bytes).sum::<u64>();
+        for (catalog, segments) in catalogs.iter_mut().zip(segments) {
+            let packs = list_packs(bucket, &catalog.folder)?;
+            bytes += catalog.bases().chain(&segments).map(|it| it.bytes).sum::<u64>();
+            bytes += packs.iter().map(|it| it.bytes).sum::<u64>();
+            *catalog = catalog.without_discarded().with(&segments);
             catalog.remove(&verification.unusable.iter().cloned().collect());
         }
         let newest = catalogs.first().and_then(Catalog::newest);
@@ -158,13 +172,15 @@ impl Repository {
             verified_ms: verification.time_ms,
             verification_problem: verification.problem,
             problem: complete.err().or(damage).map(|error| error.to_string()).or(found),
+            fork: fork.or_else(|| namesakes.iter().find_map(|it| it.fork(Some(&id)))),
             id,
         })
     }
 
-    fn choose(&self, id: Option<&str>) -> Result<String> {
+    /// The ID of a backup, or of the backup of a branch.
+    fn choose(&self, name: Option<&str>) -> Result<String> {
         let ids = self.ids()?;
-        let (code, problem) = match (id, ids.as_slice()) {
+        let (code, problem) = match (name.map(without_branch), ids.as_slice()) {
             (None, [only]) => return Ok(only.clone()),
             (Some(id), _) if ids.iter().any(|known| known == id) => return Ok(id.to_owned()),
             (_, []) => return Err(Error::new(ErrorCode::NotFound, "the location contains no backup")),
@@ -183,13 +199,15 @@ impl Repository {
         Err(Error::new(code, format!("{problem}: use one of the IDs {}", newest.join(", "))))
     }
 
-    /// Selects the writes before a time, or all writes. Without an ID, the location must have only one backup.
+    /// Selects the writes before a time, or all writes. Without an ID, the location must have only one backup. If the backup has
+    /// forked before that time, the ID must name a branch, as in [`Summary::fork`].
     ///
     /// # Errors
     /// If the backup does not cover the time, lacks an object, or cannot be read. The message names the cause.
     pub fn plan(&self, id: Option<&str>, time_ms: Option<u64>) -> Result<RestorePlan> {
+        let named = timelines_in(id)?;
         let id = self.choose(id)?;
-        let plan = plan::plan(&self.bucket.afresh(), &id, time_ms)?;
+        let plan = plan::plan(&self.bucket.afresh(), &id, &named, time_ms)?;
         let highest_number = search::highest_number(&self.bucket, &id)?.max(plan.highest_number);
         Ok(RestorePlan { highest_number, ..plan })
     }
@@ -306,14 +324,20 @@ pub fn verify(
     scratch: &Path,
     progress: OnProgress<'_>,
 ) -> Result<(Verified, Vec<String>)> {
+    let named = timelines_in(id)?;
     let (id, scratch) = (repository.choose(id)?, Scratch::new(scratch)?);
     let own = Repository { bucket: repository.bucket.afresh() };
-    // A wrong key of the caller, an outage or an earlier time says nothing about the end of the backup.
-    let says_nothing = |error: &Error| error.is_retryable() || error.code() == ErrorCode::Forbidden;
-    let plan = plan::plan(&own.bucket, &id, time_ms);
+    let fork = plan::catalogs(&own.bucket, &id)?.iter().find_map(Catalog::fork);
+    // A wrong key of the caller, an outage, a fork or an earlier time says nothing about the end of the backup.
+    let says_nothing = |error: &Error| {
+        error.is_retryable()
+            || error.code() == ErrorCode::Forbidden
+            || fork.is_some() && error.code() == ErrorCode::Conflict
+    };
+    let plan = plan::plan(&own.bucket, &id, &named, time_ms);
     let restored = plan.and_then(|plan| Ok((own.restore_all(&plan, &scratch, progress)?, plan)));
     let (mut is_recorded, mut record) = (false, Verification::default());
-    if time_ms.is_none() && !restored.as_ref().is_err_and(says_nothing) {
+    if time_ms.is_none() && named.is_empty() && !restored.as_ref().is_err_and(says_nothing) {
         let problem = restored.as_ref().err().map(ToString::to_string);
         let findings = scrub::scrub(&own.bucket, &id, &own.bucket.verification(&id)?)?;
         record = Verification { time_ms: now_ms(), problem, ..findings };
@@ -329,7 +353,10 @@ pub fn verify(
             format_time(hole.time_ms)
         )
     });
-    let warnings = holes.chain(unusable).take(WARNINGS_MAX).collect();
+    // The credentials can be limited to this backup.
+    let namesakes = Namesakes::of_all(&own.bucket).unwrap_or_default();
+    let forks = fork.into_iter().chain(namesakes.iter().filter_map(|it| it.fork(Some(&id))));
+    let warnings = forks.chain(holes).chain(unusable).take(WARNINGS_MAX).collect();
     restored.map(|(partitions, plan)| (Verified { plan, partitions, is_recorded }, warnings))
 }
 
@@ -349,12 +376,46 @@ pub fn plan_if_exists(settings: &Settings, group: &str, id: Option<&str>) -> Res
             check_id(id)?;
             (!store.children(id)?.is_empty()).then(|| id.to_owned())
         }
-        None => search::newest_of(bucket, group, &settings.id)?.map(|(_, id)| id),
+        None => {
+            let namesakes = Namesakes::of(bucket, group, &mut BTreeSet::from([settings.id.clone()]))?;
+            namesakes.newest()?.map(|it| it.id.clone())
+        }
     };
     let Some(id) = id else { return Ok(None) };
     repository.plan(Some(&id), None).map(Some).map_err(|error| {
         let code = if error.code() == ErrorCode::NotFound { ErrorCode::Corrupt } else { error.code() };
         Error::new(code, format!("the backup \"{id}\" exists, but: {}", error.message()))
+    })
+}
+
+/// Gives up a branch of a backup that has forked, or a backup that has forked from another one. Returns its end. This deletes nothing,
+/// and has no effect after a further write.
+///
+/// # Errors
+/// [`ErrorCode::Conflict`] if it is not one of several branches. Otherwise as [`Repository::plan`].
+pub fn discard(repository: &Repository, name: &str) -> Result<u64> {
+    let bucket = &repository.bucket;
+    let named = timelines_in(Some(name))?;
+    let id = repository.choose(Some(name))?;
+    if named.is_empty() {
+        for namesakes in Namesakes::of_all(bucket)? {
+            if let Some(until_ms) = namesakes.discard(bucket, &id)? {
+                return Ok(until_ms);
+            }
+        }
+    }
+    branches::discard(bucket, &plan::catalogs(bucket, &id)?, &named)
+}
+
+/// A warning for a restore of the end of a backup, if its group seems to be running.
+pub fn source_warning(plan: &RestorePlan, now_ms: u64) -> Option<String> {
+    let age_ms = now_ms.saturating_sub(plan.cuts.iter().map(|cut| cut.time_ms).max()?);
+    (age_ms <= RUNNING_MS).then(|| {
+        format!(
+            "{} has written this backup {}s ago. If it still runs, both groups grant the same locks: let no program use both",
+            plan.group,
+            age_ms / 1_000
+        )
     })
 }
 

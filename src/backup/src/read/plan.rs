@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use synod_proto::admin::v1::{RestoreCut, RestorePlan};
 use synod_types::{Error, ErrorCode, Result};
 
+use super::branches;
 use super::catalog::{Catalog, Timeline, advice};
 use super::cut::{SKEW_MS, Track, behind_a_base, settle};
 use super::sizes::with_sizes;
@@ -50,17 +51,24 @@ pub(crate) fn check_complete<'a>(
     }
 }
 
+/// `named` has the timelines in the name of a branch.
+pub(crate) fn plan(bucket: &Bucket, id: &str, named: &[u64], time_ms: Option<u64>) -> Result<RestorePlan> {
+    let all = catalogs(bucket, id)?;
+    let plan = plan_branch(bucket, id, &branches::select(&all, named, time_ms)?, time_ms)?;
+    let headers = all.iter().flat_map(|catalog| &catalog.timelines).filter_map(|it| it.header().ok());
+    Ok(RestorePlan { highest_number: headers.map(|header| header.number).max().unwrap_or_default(), ..plan })
+}
+
 /// Lists only the segments near the time, unless something is missing there.
-pub(crate) fn plan(bucket: &Bucket, id: &str, time_ms: Option<u64>) -> Result<RestorePlan> {
-    let heads = catalogs(bucket, id)?;
+fn plan_branch(bucket: &Bucket, id: &str, heads: &[Catalog], time_ms: Option<u64>) -> Result<RestorePlan> {
     let margin_ms = if heads.len() > 1 { 4 * SKEW_MS } else { 0 };
-    let near = in_parallel(&heads, |it| it.with_segments_near(bucket, time_ms, margin_ms))?;
+    let near = in_parallel(heads, |it| it.with_segments_near(bucket, time_ms, margin_ms))?;
     match plan_in(bucket, id, &near, time_ms) {
         Err(error) if is_damage(&error) => {}
         planned => return planned,
     }
-    heads.iter().try_for_each(|catalog| select(&heads, catalog, time_ms).map(drop))?;
-    let mut all = in_parallel(&heads, |it| it.with_all_segments(bucket))?;
+    heads.iter().try_for_each(|catalog| select(heads, catalog, time_ms).map(drop))?;
+    let mut all = in_parallel(heads, |it| it.with_all_segments(bucket))?;
     let (mut removed, mut cause) = (BTreeSet::new(), None);
     for _ in 0..ATTEMPTS_MAX {
         let error = match plan_in(bucket, id, &all, time_ms) {
@@ -112,16 +120,13 @@ fn plan_in(bucket: &Bucket, id: &str, all: &[Catalog], time_ms: Option<u64>) -> 
     }
     let ends: Vec<_> = chosen.iter().zip(&cuts).collect();
     let bytes = in_parallel(&ends, |((folder, run), cut)| bytes_until(bucket, folder, run, cut.log_index))?;
-    let headers =
-        all.iter().flat_map(|catalog| &catalog.timelines).filter_map(|timeline| timeline.header().ok());
     Ok(RestorePlan {
         backup_id: id.to_owned(),
         group: header.group.clone(),
         time_ms: cuts.iter().map(|cut| cut.time_ms).min().unwrap_or_default(),
         cuts: with_sizes(bucket, &ends)?,
-        highest_number: headers.map(|header| header.number).max().unwrap_or_default(),
         bytes: bytes.iter().sum(),
-        keeps_time: false,
+        ..RestorePlan::default()
     })
 }
 

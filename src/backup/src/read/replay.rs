@@ -7,11 +7,11 @@ use synod_replica::{Features, History, wire};
 use synod_storage::state::{KeyRange, MemoryStore, StateRead as _, StateStore as _, Table};
 use synod_types::{Error, ErrorCode, LogIndex, Result, Term};
 
-use super::catalog::{Catalog, Timeline, list_after};
+use super::catalog::{Catalog, Timeline, list, list_after};
 use super::progress::{OnProgress, Progress};
 use crate::format::frames::{Frames, damaged};
 use crate::format::messages::{Entries, Entry, Header};
-use crate::format::names::{Folder, Piece};
+use crate::format::names::{Folder, Kind, Piece};
 use crate::format::state;
 use crate::location::check_id;
 use crate::store::bucket::{BLOCK_BYTES, Bucket, is_damage, read_ahead};
@@ -30,17 +30,16 @@ fn segments(
     last: u64,
 ) -> Result<Vec<Piece>> {
     let id = timeline.id;
-    let from = |after| {
-        let mut listed =
-            list_after(bucket, folder, (id, after), move |it| (it.timeline, it.after) >= (id, last))?;
+    let chain = |mut listed: Vec<Piece>| {
         listed.retain(|segment| segment.timeline == id);
         Timeline { segments: listed, ..timeline.clone() }
             .chain(folder, base.last, last)
             .collect::<Result<_>>()
     };
-    match from(base.last) {
-        // The segment of the next leader can begin before the base.
-        Err(error) if error.code() == ErrorCode::NotFound => from(0),
+    match chain(list_after(bucket, folder, (id, base.last), move |it| (it.timeline, it.after) >= (id, last))?)
+    {
+        // The segment of the next leader can begin before the base, and some stores list in no order.
+        Err(error) if error.code() == ErrorCode::NotFound => chain(list(bucket, folder, Kind::Segment)?),
         found => found,
     }
 }

@@ -3,16 +3,12 @@
 use synod_replica::internal::number_by_clock;
 use synod_types::{LogTime, Result};
 
-use super::catalog::{Catalog, common_windows};
-use super::plan::catalogs;
+use super::catalog::Catalog;
 use crate::format::names::Folder;
-use crate::format::owner::{self, Owner};
+use crate::format::owner::Owner;
 use crate::location::check_id;
 use crate::store::bucket::Bucket;
 use crate::store::in_parallel;
-
-/// A group that is lost within this time, and before all its partitions had a base, has left no backup.
-const START_MS: u64 = 3_600_000;
 
 /// No clock that is about right gives a higher number.
 const NUMBER_MAX: u64 = 1 << 52;
@@ -22,36 +18,20 @@ pub(super) fn names(bucket: &Bucket) -> Result<Vec<String>> {
     Ok(bucket.store.children("")?.into_iter().filter(|id| check_id(id).is_ok()).collect())
 }
 
-/// The end and the ID of the newest backup, other than `own`, that a group with this name can have written.
-pub(crate) fn newest_of(bucket: &Bucket, group: &str, own: &str) -> Result<Option<(u64, String)>> {
-    let ids: Vec<_> = names(bucket)?.into_iter().filter(|id| id != own).collect();
-    let ends = in_parallel(&ids, |id| Ok(end_of(bucket, id, group)?.map(|until_ms| (until_ms, id.clone()))))?;
-    Ok(ends.into_iter().flatten().max())
+/// These IDs with the partitions that have claimed them.
+pub(super) fn owners(bucket: &Bucket, ids: Vec<String>) -> Result<Vec<(String, Vec<Owner>)>> {
+    let owners = in_parallel(&ids, |id| bucket.owners(id))?;
+    Ok(ids.into_iter().zip(owners).collect())
 }
 
-/// `None` only if the backup is known to be of another group, or to have never been complete.
-fn end_of(bucket: &Bucket, id: &str, group: &str) -> Result<Option<u64>> {
-    let owners = bucket.owners(id)?;
-    let own = owners.iter().find(|it| it.group == owner::digest(group));
-    if own.is_none() && !owners.is_empty() {
-        return Ok(None);
-    }
-    let all = catalogs(bucket, id)?;
-    let newest = || all.iter().filter_map(Catalog::newest);
-    let until_ms = newest().map(|it| it.until_ms).max();
-    let is_out = match own {
-        None => newest().any(|it| it.header().is_ok_and(|header| header.group != group)),
-        Some(Owner { partitions, bootstrapped_ms, .. }) => {
-            let windows: Vec<_> = all.iter().map(Catalog::windows).collect();
-            // Without its head, a timeline looks shorter than it is.
-            let is_known = newest().all(|it| it.header().is_ok_and(|header| header.base.is_some()));
-            let is_apart =
-                is_known && windows.iter().all(|it| !it.is_empty()) && common_windows(&windows).is_empty();
-            until_ms < Some(bootstrapped_ms.saturating_add(START_MS))
-                && (all.len() < *partitions as usize || is_apart)
-        }
-    };
-    Ok(until_ms.filter(|_| !is_out))
+/// The newest backup that a partition has written under another ID, for example before its volumes were restored.
+pub(crate) fn under_another_id(bucket: &Bucket, owner: Owner, own: &str) -> Result<Option<Catalog>> {
+    let mut all = owners(bucket, names(bucket)?)?;
+    all.retain(|(id, owners)| id != own && owners.contains(&owner));
+    let catalogs = in_parallel(&all, |(id, _)| {
+        Catalog::without_segments(bucket, Folder { id: id.clone(), partition: owner.partition })
+    })?;
+    Ok(catalogs.into_iter().max_by_key(|it| it.newest().map(|newest| newest.until_ms)))
 }
 
 /// The highest number of the other groups in the store that can be read, if it is ahead of the clock. Some of them can stem from the

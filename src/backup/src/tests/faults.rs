@@ -295,6 +295,9 @@ fn lost_branch_of_a_recovery_is_never_mixed_in() {
     let after_ms = world.count(&mut survivor, 2);
     // The dropped members come back, and go on for longer.
     let late_ms = world.count(&mut lost, 4);
+    assert_fails(world.hits_at(None), "the backup has forked");
+    let dropped = format!("{ID}@{START_MS}");
+    crate::internal::discard(&world.repository(), &dropped).unwrap();
     let restored = [Some(before_ms), Some(after_ms), None].map(|time_ms| world.hits_at(time_ms).unwrap());
     assert_eq!(restored, [5, 3, 3]);
     assert_fails(world.hits_at(Some(late_ms)), "outside the window");
@@ -356,6 +359,7 @@ fn failed_retention_is_reported_and_repeated() {
     let mut world = World::new();
     (world.settings.base_interval, world.settings.retention) =
         (Duration::from_hours(1), Duration::from_hours(1));
+    world.settings.upload_interval = Duration::from_hours(1);
     let mut leader = world.leader();
     world.store.keeps_all.store(true, SeqCst);
     for _ in 0..4 {
@@ -404,4 +408,47 @@ fn new_key_starts_a_base_and_old_objects_need_the_old_key() {
     assert_fails(world.hits_at(Some(before_ms)), "wrong key");
     assert!(!world.warnings().is_empty());
     assert_eq!(world.windows()[0].0, 0, "a verification without a key does not shorten the window");
+}
+
+#[test]
+fn bug_store_that_lists_in_no_order_restores_every_time() {
+    let world = World::new();
+    let mut leader = world.leader();
+    let times: Vec<_> = (0..4).map(|_| world.count(&mut leader, 1)).collect();
+    world.store.is_unordered.store(true, SeqCst);
+    assert_eq!(Vec::from_iter(times.iter().map(|ms| world.hits_at(Some(*ms)).unwrap())), [1, 2, 3, 4]);
+}
+
+#[test]
+fn bug_head_that_cannot_be_replaced_stops_neither_bases_nor_the_retention() {
+    let mut world = World::new();
+    (world.settings.base_interval, world.settings.retention) =
+        (Duration::from_secs(4), Duration::from_secs(5));
+    let mut leader = world.leader();
+    world.store.set(full_for("/heads/"));
+    for _ in 0..30 {
+        world.pass(1_000);
+        leader.propose(increment());
+        assert_fails(leader.round(), "no space");
+    }
+    assert!(leader.status().last_base_ms > START_MS + 20_000 && world.files("bases").len() <= 5);
+    assert_eq!(world.hits_at(None), Ok(30));
+}
+
+#[test]
+fn bug_backup_that_falls_behind_reports_its_age() {
+    let world = World::new();
+    let machine = initial_state(0, 1);
+    let state = Mutex::new(copy_of(&machine));
+    let source = move || Ok(Checkpoint::of(&lock(&state), START_MS));
+    let uploader = crate::Uploader::start(world.settings.clone(), &machine, source).unwrap();
+    let status = |age_ms| {
+        crate::internal::status_at(&uploader, world.settings.upload_interval, START_MS + age_ms).of_leader
+    };
+    while status(0).is_none_or(|it| it.windows.is_empty()) {
+        let (done, flushed) = mpsc::channel();
+        uploader.flush(move || done.send(()).unwrap());
+        flushed.recv().unwrap();
+    }
+    assert_eq!([20_000, 70_000].map(|age_ms| status(age_ms).unwrap().behind_ms), [0, 70_000]);
 }

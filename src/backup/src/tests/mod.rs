@@ -7,6 +7,8 @@ mod cuts;
 mod damage;
 mod epochs;
 mod faults;
+mod fork_search;
+mod forks;
 mod holes;
 mod layers;
 mod more_partitions;
@@ -35,7 +37,7 @@ use synod_proto::types::v1::Member;
 use synod_protocol::{Entry, EntryKind};
 use synod_replica::machine::{AppliedEntry, Machine, Outcome};
 use synod_replica::{BootstrapConfiguration, Configuration, Features, History};
-use synod_storage::state::MemoryStore;
+use synod_storage::state::{KeyRange, MemoryStore, StateStore as _, Table};
 use synod_types::{
     Error, ErrorCode, FeatureLevel, Limits, LogTime, PartitionId, PrimitiveId, PrimitiveKind, Result,
     SlotTable, Term,
@@ -79,6 +81,17 @@ fn state_of(bootstrap: &BootstrapConfiguration) -> Machine {
     let mut store = MemoryStore::default();
     bootstrap.write(&mut store).unwrap();
     Machine::load(Box::new(store), History::default(), Features::default()).unwrap()
+}
+
+fn copy_of(machine: &Machine) -> Machine {
+    let mut store = MemoryStore::default();
+    for table in Table::ALL {
+        for (key, value) in machine.store().scan(table, KeyRange::all()).map(|pair| pair.unwrap()) {
+            store.put(table, &key, &value).unwrap();
+        }
+    }
+    store.commit().unwrap();
+    Machine::load(Box::new(store), History::after(machine.applied().position), Features::default()).unwrap()
 }
 
 /// A command for the primitive with this name, without a session.
@@ -134,7 +147,11 @@ fn id(kind: PrimitiveKind, name: &str) -> PrimitiveId {
 }
 
 fn increment() -> Proposal {
-    command("hits", Write::CounterIncrement(counter::IncrementRequest { delta: 1, ..Default::default() }))
+    add(1)
+}
+
+fn add(delta: i64) -> Proposal {
+    command("hits", Write::CounterIncrement(counter::IncrementRequest { delta, ..Default::default() }))
 }
 
 fn hits(machine: &Machine) -> i64 {
@@ -153,15 +170,25 @@ struct Faulty {
     /// Whether the listing of all backups fails.
     has_no_root: AtomicBool,
     on_write: Mutex<Option<Arc<Fault>>>,
+    /// Whether a listing begins with its last name.
+    is_unordered: AtomicBool,
     /// The number of objects in all listings.
     listed: AtomicU64,
 }
 
 impl Faulty {
     fn new(store: Objects) -> Arc<Self> {
-        let [is_unreachable, keeps_all, has_no_root] = [false; 3].map(AtomicBool::new);
+        let [is_unreachable, keeps_all, has_no_root, is_unordered] = [false; 4].map(AtomicBool::new);
         let (on_write, listed) = Default::default();
-        Arc::new(Self { store: Arc::new(store), is_unreachable, keeps_all, has_no_root, on_write, listed })
+        Arc::new(Self {
+            store: Arc::new(store),
+            is_unreachable,
+            keeps_all,
+            has_no_root,
+            is_unordered,
+            on_write,
+            listed,
+        })
     }
 
     fn reach(&self) -> Result<&dyn Store> {
@@ -183,6 +210,12 @@ impl Store for Faulty {
     }
 
     fn list_after(&self, dir: &str, after: &str, is_last: IsLast) -> Result<Vec<Object>> {
+        if self.is_unordered.load(SeqCst) {
+            let mut objects = self.reach()?.list_after(dir, after, Arc::new(|_| false))?;
+            objects.sort_unstable_by(|one, other| other.name.cmp(&one.name));
+            objects.truncate(objects.iter().position(&*is_last).map_or(usize::MAX, |last| last + 1));
+            return Ok(objects);
+        }
         let objects = self.reach()?.list_after(dir, after, is_last)?;
         self.listed.fetch_add(objects.len() as u64, SeqCst);
         Ok(objects)
@@ -249,12 +282,28 @@ impl World {
 
     /// A leader with a queue of this size, whose clock is ahead by `skew_ms`.
     fn node_with(&self, machine: Machine, queue_bytes: usize, skew_ms: u64) -> Node {
+        let clock = self.clock.clone();
+        self.node_with_clock(machine, queue_bytes, Arc::new(move || clock.load(SeqCst) + skew_ms))
+    }
+
+    /// A leader that starts with a copy of a state, in the next term.
+    fn start_from(&self, volume: &Machine) -> Node {
+        let mut node = self.node_with(copy_of(volume), 1 << 20, 0);
+        node.term = node.term.next();
+        node
+    }
+
+    fn node_with_clock(
+        &self,
+        machine: Machine,
+        queue_bytes: usize,
+        now_ms: Arc<dyn Fn() -> u64 + Send + Sync>,
+    ) -> Node {
         let (shared, partition) = (
             Shared::new(Queue::new(&machine, queue_bytes), Some(self.dir.path().to_owned())),
             machine.configuration().placement.partition,
         );
-        let (term, clock, store) = (machine.applied().term, self.clock.clone(), self.store.clone());
-        let now_ms: Arc<dyn Fn() -> u64 + Send + Sync> = Arc::new(move || clock.load(SeqCst) + skew_ms);
+        let (term, store) = (machine.applied().term, self.store.clone());
         let (machine, leads) = (Arc::new(Mutex::new(machine)), Arc::new(AtomicBool::new(true)));
         let (state, is_leader, time_ms) = (machine.clone(), leads.clone(), now_ms.clone());
         let source = Box::new(move || {
@@ -366,6 +415,20 @@ impl Node {
         let (outcome, entry) = apply(&mut lock(&self.machine), self.term, proposal);
         self.change_queue(|queue| queue.push(&entry, (self.now_ms)(), true));
         outcome
+    }
+
+    fn volume(&self) -> Machine {
+        copy_of(&lock(&self.machine))
+    }
+
+    /// Proposes the epoch that the backup asks for, as a node does.
+    fn begin_needed_epoch(&self) -> bool {
+        let needed = lock(&self.shared.status).needed_epoch;
+        needed.is_some_and(|begin| {
+            self.propose(Proposal { body: Some(Body::BeginEpoch(begin)), ..Proposal::default() })
+                .result
+                .is_ok()
+        })
     }
 
     /// Also waits for the files of the queue.

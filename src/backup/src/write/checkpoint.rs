@@ -39,6 +39,7 @@ impl Checkpoint {
                 state_bytes: store.bytes(),
                 disk_bytes: store.disk_bytes() + store.payload_bytes(),
             }),
+            epoch: synod_primitives::internal::epoch(store).unwrap_or_default(),
             ..Header::default()
         };
         let partition = configuration.placement.partition.get();

@@ -6,11 +6,13 @@ mod claim;
 mod entry;
 mod export;
 mod job;
+mod lookout;
 mod note;
 pub(crate) mod queue;
 mod retention;
 pub(crate) mod shared;
 mod spill;
+mod tail;
 pub(crate) mod writer;
 
 use std::sync::Arc;
@@ -35,6 +37,9 @@ const EXPORT_INTERVAL: Duration = Duration::from_millis(200);
 /// The files of the queue use at most one part in this number of the space that the volume has left, and at most this size.
 const VOLUME_SHARE: u64 = 4;
 const QUEUE_FILE_BYTES_MAX: u64 = 8 << 30;
+
+/// A backup is behind if its end is this much older than the intervals explain.
+const BEHIND_MS: u64 = 10_000;
 
 /// Maximum number of requests that wait for the next round.
 const REQUESTS_MAX: usize = 64;
@@ -167,4 +172,15 @@ pub fn follow_volume(uploader: &Uploader, spare_bytes: u64) {
         let share = spare_bytes.saturating_add(queue.block_bytes()) / VOLUME_SHARE;
         queue.limit_blocks(share.min(QUEUE_FILE_BYTES_MAX));
     });
+}
+
+/// As [`Uploader::status`], and says if the backup is behind. A round ends only when it has caught up, so it cannot report that.
+pub fn status_at(uploader: &Uploader, upload_interval: Duration, now_ms: u64) -> Status {
+    let mut status = uploader.status();
+    if let Some(of_leader) = &mut status.of_leader {
+        let age_ms = of_leader.windows.last().map_or(0, |it| now_ms.saturating_sub(it.until_ms));
+        let usual_ms = tail::idle_ms(upload_interval) + 2 * crate::time::millis(upload_interval);
+        of_leader.behind_ms = if age_ms > usual_ms + BEHIND_MS { age_ms } else { 0 };
+    }
+    status
 }

@@ -171,6 +171,12 @@ impl Queue {
         (own == hash).then_some(count)
     }
 
+    /// Whether the queue shows that a point is not in its history. It cannot tell for those before its start, or after its end.
+    pub(super) fn contradicts(&self, point: Point) -> bool {
+        let known = self.start.0..=self.start.0 + self.entries.len() as u64;
+        known.contains(&point.0) && self.count_to(point).is_none()
+    }
+
     /// Drops the entries up to a point. Returns their blocks, because closing a file can take long.
     pub(super) fn trim(&mut self, stored: Point) -> Vec<Block> {
         let dropped: Vec<_> =

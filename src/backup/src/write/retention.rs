@@ -7,7 +7,7 @@ use synod_types::Result;
 
 use crate::format::messages::Hole;
 use crate::format::names::{Folder, Kind, Piece};
-use crate::read::catalog::{self, Catalog};
+use crate::read::catalog::{self, Catalog, Timeline};
 use crate::store::bucket::Bucket;
 use crate::store::in_parallel;
 
@@ -19,8 +19,6 @@ pub(super) struct Retention {
     pub(super) current: u64,
     /// The newest intact base at this time stays, with everything after it.
     pub(super) horizon_ms: u64,
-    /// This many bases and their segments stay in any case. So a clock that jumps ahead does not delete the whole window.
-    pub(super) bases_min: u64,
     pub(super) unusable: BTreeSet<String>,
     /// A file that was not written for this time will never be finished.
     pub(super) unfinished: Duration,
@@ -31,21 +29,23 @@ impl Retention {
     ///
     /// Bases go before their segments and packs, and heads last. So an interruption leaves no window that cannot be restored.
     pub(super) fn run(&self) -> Result<Vec<Hole>> {
-        let Self { bucket, folder, current, bases_min, .. } = self;
+        let Self { bucket, folder, current, .. } = self;
+        let horizon_ms = self.horizon_ms;
         let catalog = Catalog::without_segments(bucket, folder.clone())?;
         let is_intact = |base: &Piece| !self.unusable.contains(&folder.object(base).name);
-        let mut times: Vec<_> =
-            catalog.bases().filter(|base| is_intact(base)).map(|base| base.time_ms).collect();
-        times.sort_unstable();
-        let kept = times.iter().rev().take(usize::try_from(*bases_min).unwrap_or(usize::MAX));
-        let horizon_ms = kept.copied().fold(self.horizon_ms, u64::min);
+        // Until a user has decided, each group removes only from its own timeline.
+        let is_forked = catalog.branches().len() > 1;
         let mut segments = catalog::list(bucket, folder, Kind::Segment)?;
         let (mut bases, mut heads, mut needed, mut holes) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
         for (promised, timeline) in catalog.timelines.iter().zip(catalog.clone().with(&segments).timelines) {
+            if is_forked && timeline.id != *current {
+                needed.push((timeline.id, 0));
+                continue;
+            }
             let times = timeline.segments.iter().map(|it| it.time_ms);
             if timeline.id != *current && times.fold(timeline.until_ms, u64::max) < horizon_ms {
                 bases.extend(timeline.bases);
-                heads.push(folder.head(timeline.id));
+                heads.push(promised);
                 continue;
             }
             // A listing can miss a segment that is uploaded meanwhile.
@@ -66,11 +66,25 @@ impl Retention {
         bases.iter().try_for_each(|base| bucket.store.delete(&folder.object(base).name))?;
         in_parallel(&segments, |segment| bucket.store.delete(&folder.object(segment).name))?;
         self.delete_packs(catalog.bases().filter(|base| !bases.contains(base)), horizon_ms)?;
-        heads.iter().try_for_each(|head| bucket.store.delete(head))?;
+        self.delete_heads(&catalog, &heads)?;
         for kind in [Kind::Base, Kind::Pack, Kind::Segment, Kind::Head] {
             bucket.store.delete_unfinished(&folder.dir(kind), self.unfinished)?;
         }
         Ok(holes)
+    }
+
+    /// Deletes the heads of expired timelines, parents first. One stays while it links a tip to an ancestor that has not expired, for
+    /// example because its clock was ahead: without the link, that would look like a fork.
+    fn delete_heads(&self, catalog: &Catalog, expired: &[&Timeline]) -> Result<()> {
+        let Self { bucket, folder, .. } = self;
+        let stays = |timeline: &Timeline| expired.iter().all(|it| it.id != timeline.id);
+        for timeline in expired.iter().filter(|it| it.is_tip || !catalog.lineage(it).any(stays)) {
+            bucket.store.delete(&folder.head(timeline.id))?;
+            for until_ms in &timeline.discarded_ms {
+                bucket.store.delete(&folder.discarded(timeline.id, *until_ms))?;
+            }
+        }
+        Ok(())
     }
 
     /// Deletes the packs from before the horizon that no base needs. A base that is on its way has only newer ones, and those of the

@@ -5,6 +5,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use synod_proto::admin::v1::{BackupStatus, CreateBackupResponse};
+use synod_proto::log::v1::BeginEpoch;
 use synod_replica::machine::Machine;
 use synod_types::Result;
 
@@ -31,6 +32,9 @@ pub struct Status {
     pub uploaded_bytes: u64,
     /// The number of failed attempts since the start.
     pub errors: u64,
+    /// Internal: what the leader must propose, because the backup has writes that the group lacks.
+    #[doc(hidden)]
+    pub needed_epoch: Option<BeginEpoch>,
 }
 
 /// What the next round has to do.

@@ -6,31 +6,30 @@ use std::time::Duration;
 
 use prost::Message as _;
 use synod_proto::admin::v1::{BackupStatus, CreateBackupResponse};
+use synod_proto::log::v1::BeginEpoch;
 use synod_types::{Error, ErrorCode, Result};
 
 use super::base::Upload;
 use super::checkpoint::{Checkpoint, Source};
-use super::entry::Queued;
 use super::job::Job;
+use super::lookout::Lookout;
 use super::note::Note;
 use super::retention::Retention;
 use super::shared::{Reply, Shared, lock};
-use crate::format::frames::{FRAME_BYTES, Version};
+use super::tail::{Parent, Tail, has_other_entries};
+use crate::format::frames::Version;
 use crate::format::keys::Keys;
-use crate::format::messages::{Entries, Header, Hole, LastBase, Step, Verification};
+use crate::format::messages::{Cause, Entries, Header, Hole, LastBase, LaterWrites, Verification};
 use crate::format::names::{Folder, Piece};
 use crate::location::Settings;
-use crate::read::catalog::Catalog;
+use crate::read::catalog::{Catalog, header};
 use crate::read::search;
 use crate::store::bucket::Bucket;
 use crate::store::{Object, Store};
-use crate::time::millis;
+use crate::time::{format_time, millis};
 
 /// A follower asks the store what it can drop from this size of its queue on.
 const FOLLOWER_BYTES: usize = 1 << 20;
-
-/// Without new entries, the head is written after this many upload intervals.
-const IDLE_INTERVALS: u64 = 5;
 
 /// A base is due after this many segments, and if they are larger than both the last base and `SEGMENT_BYTES_MIN`.
 const SEGMENTS_MAX: u64 = 10_000;
@@ -44,22 +43,7 @@ const BASE_RETRY_MS_MAX: u64 = 300_000;
 /// Objects stay this much longer than the retention, or twice as long, so that a restore that has begun can end.
 const GRACE: Duration = Duration::from_hours(24);
 
-/// Without new entries, the head is written at least this often, or in each round.
-const IDLE_MS_MAX: u64 = 60_000;
-
-/// A head that is further ahead of the clock would give its time to all later entries.
-const CLOCK_STEP_MS_MAX: u64 = 30_000;
-
 pub(crate) type Opener = Box<dyn Fn() -> Result<Arc<dyn Store>> + Send>;
-
-/// The end of the timeline that a leader continues.
-struct Tail {
-    timeline: u64,
-    /// Without a base, it is not stored.
-    head: Header,
-    /// The log index and the time in the stored head.
-    stored: (u64, u64),
-}
 
 /// What a writer knows while its replica leads.
 #[derive(Default)]
@@ -68,6 +52,10 @@ struct Leading {
     /// Whether the backup is known to belong to this group.
     is_owner: bool,
     tail: Option<Tail>,
+    /// What the next new timeline follows.
+    parent: Option<Parent>,
+    /// The time of the last round.
+    last_ms: u64,
     /// The upload of a base of the tail's timeline.
     base: Option<Job<(LastBase, u64)>>,
     /// The requests that wait for the next base, for the one in progress, and for the head after it.
@@ -82,15 +70,14 @@ struct Leading {
     holes: Vec<Hole>,
     /// Whether the tail cannot be restored from its newest base.
     is_broken: bool,
-    /// The name and the start of this group, until the search for the backup of an earlier one has a result.
-    to_search: Option<(String, u64)>,
-    next_search_ms: u64,
-    /// The end and the ID of that backup.
-    search: Option<Job<Option<(u64, String)>>>,
-    earlier: Option<(u64, String)>,
+    lookout: Option<Lookout>,
     retention_problem: Option<Error>,
     next_retention_ms: u64,
     catalog: Option<Catalog>,
+    /// The epoch of the last checkpoint.
+    epoch: u64,
+    /// The fork in the catalog.
+    fork: Option<String>,
     verification: Verification,
     next_catalog_ms: u64,
 }
@@ -99,6 +86,28 @@ impl Leading {
     fn unusable(&self) -> BTreeSet<String> {
         self.verification.unusable.iter().cloned().collect()
     }
+
+    /// Keeps the remaining time of each interval if the clocks were set back.
+    fn follow_clock(&mut self, now_ms: u64) {
+        let back_ms = std::mem::replace(&mut self.last_ms, now_ms).saturating_sub(now_ms);
+        let own = [&mut self.next_base_ms, &mut self.next_catalog_ms, &mut self.next_retention_ms];
+        for due_ms in own.into_iter().chain(self.lookout.as_mut().map(|it| &mut it.next_ms)) {
+            *due_ms = due_ms.saturating_sub(back_ms);
+        }
+    }
+
+    /// Gives up the tail, so that the next base begins a timeline.
+    fn leave_tail(&mut self, cause: Cause) {
+        if let Some(tail) = self.tail.take() {
+            self.parent = tail.into_parent(cause, self.parent.take());
+        }
+    }
+
+    fn later_writes(&self) -> Option<&LaterWrites> {
+        let head = self.tail.as_ref().map(|tail| &tail.head).or(self.parent.as_ref().map(|it| &it.head));
+        head?.later_writes.as_ref()
+    }
+
     fn fail_requests(&mut self, error: &Error) {
         for requests in [&mut self.next_requests, &mut self.base_requests, &mut self.head_requests] {
             requests.drain(..).for_each(|reply| reply(Err(error.clone())));
@@ -193,7 +202,9 @@ impl Writer {
 
     fn follow(&mut self, not_leader: &Error) {
         std::mem::take(&mut self.leading).fail_requests(not_leader);
-        lock(&self.shared.status).of_leader = None;
+        let mut status = lock(&self.shared.status);
+        (status.of_leader, status.needed_epoch) = (None, None);
+        drop(status);
         // The leader reports errors of the store.
         if self.note_beginning().and_then(|()| self.drop_stored()).is_err() {
             (self.store, self.followed) = (None, None);
@@ -216,15 +227,20 @@ impl Writer {
         }
         drop(queue);
         let (bucket, mut found) = (self.bucket()?, None);
+        let can_be_own = |head: &Header| !lock(&self.shared.queue).contradicts((head.log_index, head.hash));
         // A listing costs much more than a read. It is needed only if the head stands still.
         if let Some((timeline, last)) = self.followed {
             let object = Object { name: self.folder.head(timeline), bytes: 1 };
             let (head, _) = bucket.first_message::<Header>(&object)?;
-            found = (head.log_index > last).then_some((timeline, head));
+            found = (head.log_index > last && can_be_own(&head)).then_some((timeline, head));
         }
         if found.is_none() {
             let catalog = Catalog::without_segments(&bucket, self.folder.clone())?;
-            found = catalog.newest().and_then(|newest| Some((newest.id, newest.header().ok()?.clone())));
+            let heads = catalog.tips().filter_map(|tip| Some((tip.id, tip.header().ok()?.clone())));
+            let is_own = |head: &Header| {
+                self.shared.entries_after((head.log_index, head.hash), head.log_index).is_some()
+            };
+            found = heads.filter(|(_, it)| can_be_own(it)).max_by_key(|(_, it)| (is_own(it), it.time_ms));
         }
         if let Some((timeline, head)) = found {
             self.shared.trim((head.log_index, head.hash));
@@ -235,19 +251,23 @@ impl Writer {
 
     fn lead(&mut self, bucket: &Bucket, mut checkpoint: Checkpoint, writes_head: bool) -> Result<()> {
         if !self.leading.is_owner {
-            self.take_over(bucket, &checkpoint)?;
-            // The state must not be older than the head.
-            checkpoint = (self.source)()?;
+            checkpoint = self.take_over(bucket, &checkpoint)?;
         }
         let now_ms = checkpoint.header.time_ms;
+        self.leading.follow_clock(now_ms);
+        self.leading.epoch = checkpoint.header.epoch;
         let has_new_base = self.finish_base(now_ms);
         // A state in which the store changes costs memory.
         let Checkpoint { header, state, .. } = checkpoint;
         drop(state);
+        // The queues of all replicas keep what the stored head lacks.
+        let is_urgent = writes_head || has_new_base || lock(&self.shared.queue).is_filling();
+        self.check_head(bucket, &header, is_urgent)?;
         let is_continued = self.upload_segments(bucket, &header)?;
-        self.write_head(bucket, writes_head || has_new_base || !is_continued)?;
+        // A store can refuse further versions of the head. Bases and the retention do not need it.
+        let written = self.write_head(bucket, is_urgent || !is_continued);
         if !is_continued && self.leading.base.is_none() {
-            self.leading.tail = None;
+            self.leading.leave_tail(Cause::Gap);
         }
         // A base needs the latest findings. A new timeline follows all that exist, and begins only when the store responds.
         if now_ms >= self.leading.next_catalog_ms || self.is_base_due(bucket, now_ms) {
@@ -255,7 +275,7 @@ impl Writer {
         }
         if !self.leading.is_owner {
             self.shared.wake();
-            return Ok(());
+            return written;
         }
         if self.is_base_due(bucket, now_ms) {
             self.start_base(bucket)?;
@@ -264,24 +284,32 @@ impl Writer {
         if self.finish_retention(now_ms) {
             self.read_catalog(bucket, now_ms)?;
         }
-        self.search_earlier(bucket, now_ms)
+        if let Some(lookout) = &mut self.leading.lookout {
+            lookout.advance(&self.shared, bucket, &self.folder.id, now_ms, self.is_eager)?;
+        }
+        written
     }
 
-    fn search_earlier(&mut self, bucket: &Bucket, now_ms: u64) -> Result<()> {
-        let leading = &mut self.leading;
-        let is_due = leading.search.is_none() && now_ms >= leading.next_search_ms;
-        if let Some((group, bootstrapped_ms)) = leading.to_search.clone().filter(|_| is_due) {
-            let (bucket, id) = (bucket.clone(), self.folder.id.clone());
-            // A group on kept volumes has written that backup itself.
-            let is_earlier = move |(until_ms, _): &(u64, String)| *until_ms < bootstrapped_ms;
-            let work = move |_: &_| Ok(search::newest_of(&bucket, &group, &id)?.filter(is_earlier));
-            leading.search = Some(Job::start(&self.shared, work)?);
-        }
-        match Job::finish(&mut leading.search, self.is_eager) {
-            Some(Err(error)) if error.is_retryable() => leading.next_search_ms = now_ms + CATALOG_INTERVAL_MS,
-            // The backup does not depend on it, and the credentials can be limited to its own ID.
-            Some(found) => (leading.earlier, leading.to_search) = (found.ok().flatten(), None),
-            None => {}
+    /// Before a round writes, it leaves the timeline if a copy of the group has continued it.
+    fn check_head(&mut self, bucket: &Bucket, state: &Header, is_urgent: bool) -> Result<()> {
+        let writes = |tail: &&Tail| {
+            tail.head.base.is_some() && state.log_index > tail.stored.0
+                || tail.is_head_due(state.log_index, state.time_ms, is_urgent)
+        };
+        let Some(tail) = self.leading.tail.as_ref().filter(writes).filter(|_| !self.is_export) else {
+            return Ok(());
+        };
+        let object = Object { name: self.folder.head(tail.timeline), bytes: 1 };
+        let Ok((head, _)) = header(bucket, &object)? else { return Ok(()) };
+        // The next leader also has other entries. Then there is no further checkpoint.
+        if has_other_entries(&self.shared, &head, state)
+            && has_other_entries(&self.shared, &head, &(self.source)()?.header)
+        {
+            let leading = &mut self.leading;
+            leading.base = None;
+            leading.next_requests.append(&mut leading.base_requests);
+            leading.next_requests.append(&mut leading.head_requests);
+            leading.leave_tail(Cause::Displaced);
         }
         Ok(())
     }
@@ -293,6 +321,9 @@ impl Writer {
         let has_bases = |catalog: &Catalog| catalog.bases().next().is_some();
         // Someone has emptied the store.
         leading.is_owner &= has_bases(&catalog) || !leading.catalog.as_ref().is_some_and(has_bases);
+        let own = leading.tail.as_ref().and_then(|tail| catalog.timeline(tail.timeline));
+        let own = own.map(|it| format!("; this group writes {}", catalog.name_of(it))).unwrap_or_default();
+        leading.fork = catalog.fork().map(|fork| fork + &own);
         catalog.remove_bases(&leading.unusable());
         catalog.add_holes(&leading.verification.holes);
         catalog.add_holes(&leading.holes);
@@ -305,14 +336,18 @@ impl Writer {
         let Leading { tail, catalog, is_broken, .. } = &mut self.leading;
         let own = tail.as_ref().and_then(|tail| Some((tail.timeline, tail.head.base?.time_ms)));
         *is_broken = own.filter(|_| !self.is_export).is_some_and(|(id, base_ms)| {
-            let timeline = catalog.iter().flat_map(|it| &it.timelines).find(|it| it.id == id);
-            let run = timeline.and_then(|timeline| timeline.runs().pop());
-            run.is_none_or(|run| !run.holes.is_empty() || run.bases.iter().all(|it| it.time_ms < base_ms))
+            let run = catalog.as_ref().and_then(|it| it.timeline(id)?.runs().pop());
+            // A group that has left the timeline to this one can have written a segment at the same moment.
+            let mut origins = catalog.iter().flat_map(|it| &it.timelines).filter_map(|it| it.origin());
+            origins.any(|it| (it.parent, it.cause()) == (id, Cause::Displaced) && it.time_ms >= base_ms)
+                || run.is_none_or(|run| {
+                    !run.holes.is_empty() || run.bases.iter().all(|it| it.time_ms < base_ms)
+                })
         });
     }
 
-    /// Makes sure that the backup belongs to this group, and finds its tail.
-    fn take_over(&mut self, bucket: &Bucket, checkpoint: &Checkpoint) -> Result<()> {
+    /// Makes sure that the backup belongs to this group, and finds its tail. Returns a state that is not older than any head.
+    fn take_over(&mut self, bucket: &Bucket, checkpoint: &Checkpoint) -> Result<Checkpoint> {
         let (own, now_ms) = (checkpoint.owner(), checkpoint.header.time_ms);
         let leading = &mut self.leading;
         (leading.tail, leading.base, leading.catalog, leading.retention) = (None, None, None, None);
@@ -322,6 +357,7 @@ impl Writer {
         // The status must not show the backup of another group.
         let (catalog, verification) =
             (self.leading.catalog.take(), std::mem::take(&mut self.leading.verification));
+        let (fork, mut elsewhere) = (self.leading.fork.take(), None);
         if let Some(catalog) = catalog.as_ref().filter(|_| !self.is_export) {
             let owners = bucket.owners(&self.folder.id)?;
             let is_empty = owners.is_empty() && catalog.bases().next().is_none();
@@ -331,21 +367,31 @@ impl Writer {
             }
             own.claim(bucket, catalog, &owners)?;
             self.note.iter().filter(|note| !note.exists()).for_each(Note::write);
-            if own.partition == 0
-                && now_ms < own.bootstrapped_ms.saturating_add(millis(self.settings.retention))
-            {
-                self.leading.to_search = Some((checkpoint.header.group.clone(), own.bootstrapped_ms));
+            if own.partition == 0 {
+                let is_recent = now_ms < own.bootstrapped_ms.saturating_add(millis(self.settings.retention));
+                let group = checkpoint.header.group.clone();
+                self.leading.lookout = Some(Lookout::new(group, is_recent.then_some(own.bootstrapped_ms)));
+            }
+            if catalog.timelines.is_empty() {
+                // The credentials can be limited to this backup.
+                elsewhere = search::under_another_id(bucket, own, &self.folder.id).ok().flatten();
             }
         }
-        let newest = catalog.as_ref().and_then(Catalog::newest).filter(|it| !it.bases.is_empty());
-        self.leading.tail = newest.and_then(|newest| {
-            let head = newest.header().ok().filter(|head| head.base.is_some())?.clone();
-            Some(Tail { timeline: newest.id, stored: (head.log_index, head.time_ms), head })
-        });
-        (self.leading.catalog, self.leading.verification, self.leading.is_owner) =
-            (catalog, verification, true);
+        let checkpoint = (self.source)()?;
+        let find = |catalog: &Catalog| Parent::find(catalog, &self.shared, &checkpoint.header);
+        let parent = catalog.as_ref().and_then(find);
+        let has_base = |it: &Parent| {
+            it.head.base.is_some()
+                && catalog.iter().flat_map(Catalog::bases).any(|base| base.timeline == it.timeline)
+        };
+        let continued = parent.as_ref().filter(|it| it.cause == Cause::Gap && has_base(it));
+        let leading = &mut self.leading;
+        leading.tail = continued.map(|parent| Tail::continuing(parent, self.settings.upload_interval));
+        leading.parent = parent.or_else(|| Some(Parent { timeline: 0, ..find(&elsewhere?)? }));
+        (leading.catalog, leading.verification, leading.fork) = (catalog, verification, fork);
+        leading.is_owner = true;
         self.check_tail();
-        Ok(())
+        Ok(checkpoint)
     }
 
     /// Returns whether a base is complete.
@@ -375,55 +421,46 @@ impl Writer {
 
     /// Advances the tail to a checkpoint. Returns false if the queue does not continue it.
     fn upload_segments(&mut self, bucket: &Bucket, until: &Header) -> Result<bool> {
-        let Some(Tail { timeline, head, .. }) = &mut self.leading.tail else { return Ok(false) };
-        if head.time_ms > until.time_ms + CLOCK_STEP_MS_MAX || head.log_index > until.log_index {
+        let Some(tail) = self.leading.tail.as_mut().filter(|tail| tail.can_reach(until)) else {
             return Ok(false);
-        }
-        while (head.log_index, head.hash) != (until.log_index, until.hash) {
-            let point = (head.log_index, head.hash);
-            let entries = self.shared.entries_after(point, until.log_index);
-            let Some((header, frames)) = entries.and_then(|entries| segment(head, until, entries)) else {
+        };
+        while (tail.head.log_index, tail.head.hash) != (until.log_index, until.hash) {
+            let after = tail.head.log_index;
+            let entries = self.shared.entries_after((after, tail.head.hash), until.log_index);
+            let Some((header, frames)) = entries.and_then(|entries| tail.segment(until, entries)) else {
                 return Ok(false);
             };
-            let (after, last, time_ms) = (head.log_index, header.log_index, header.time_ms);
-            let piece =
-                Piece { timeline: *timeline, after, last, time_ms, term: self.leading.term, bytes: 0 };
-            let frames =
+            let (timeline, last, time_ms) = (tail.timeline, header.log_index, header.time_ms);
+            let piece = Piece { timeline, after, last, time_ms, term: self.leading.term, bytes: 0 };
+            let encoded =
                 std::iter::once(header.encode_to_vec()).chain(frames.iter().map(Entries::encode_to_vec));
-            let bytes = bucket.write(&self.folder.object(&piece).name, Version::Plain, 0, frames.map(Ok))?;
-            lock(&self.shared.status).uploaded_bytes += bytes;
-            let base = head.base.map(|base| LastBase {
-                segments: base.segments + 1,
-                segment_bytes: base.segment_bytes + bytes,
-                ..base
-            });
-            *head = Header { base, steps: Vec::new(), ..header };
+            let bytes = bucket.write(&self.folder.object(&piece).name, Version::Plain, 0, encoded.map(Ok))?;
+            tail.add_segment(&header, &frames, bytes);
+            let mut status = lock(&self.shared.status);
+            status.uploaded_bytes += bytes;
+            // A round that catches up can take long.
+            let window = status.of_leader.as_mut().and_then(|it| it.windows.last_mut());
+            if let Some(window) = window.filter(|_| tail.head.base.is_some() && !self.leading.is_broken) {
+                window.until_ms = window.until_ms.max(time_ms);
+            }
         }
-        (head.time_ms, head.sizes) = (head.time_ms.max(until.time_ms), until.sizes);
+        tail.reach(until);
         Ok(true)
     }
 
     fn write_head(&mut self, bucket: &Bucket, is_urgent: bool) -> Result<()> {
-        let Some(Tail { timeline, head, stored }) = &mut self.leading.tail else { return Ok(()) };
-        if let Some(base) = head.base {
-            // The queues of all replicas keep what the stored head lacks.
-            let is_urgent = is_urgent || lock(&self.shared.queue).is_filling();
-            let interval_ms = millis(self.settings.upload_interval);
-            let idle_ms = IDLE_MS_MAX.min(IDLE_INTERVALS * interval_ms);
-            // The window of the group opens only when all heads have passed the first bases of all partitions.
-            let is_first = stored.1 < base.time_ms + idle_ms;
-            // Some stores limit the writes to one name, and each one can leave a version.
-            let delay_ms = if head.log_index > stored.0 || is_first { interval_ms / 2 } else { idle_ms };
-            let has_changed = head.log_index > stored.0 || head.time_ms > stored.1;
-            if has_changed && is_urgent || head.time_ms >= stored.1 + delay_ms.max(1) {
-                bucket.write_message(&self.folder.head(*timeline), head)?;
-                *stored = (head.log_index, head.time_ms);
-            }
+        let Some(tail) = &mut self.leading.tail else { return Ok(()) };
+        let Header { log_index, hash, time_ms, base, .. } = tail.head;
+        if tail.is_head_due(log_index, time_ms, is_urgent) {
+            bucket.write_message(&self.folder.head(tail.timeline), &tail.head)?;
+            tail.stored = (log_index, time_ms);
+        }
+        if let Some(base) = base {
             let response = CreateBackupResponse { time_ms: base.time_ms, bytes: base.bytes };
             self.leading.head_requests.drain(..).for_each(|reply| reply(Ok(response)));
         }
-        if head.base.is_none() || stored.0 == head.log_index {
-            self.shared.trim((head.log_index, head.hash));
+        if base.is_none() || tail.stored.0 == log_index {
+            self.shared.trim((log_index, hash));
         }
         Ok(())
     }
@@ -445,21 +482,18 @@ impl Writer {
     /// Uploads the current state: in the timeline of the tail, or as the start of a new one.
     fn start_base(&mut self, bucket: &Bucket) -> Result<()> {
         let mut checkpoint = (self.source)()?;
-        let tail = match (self.upload_segments(bucket, &checkpoint.header)?, &mut self.leading.tail) {
-            (true, Some(tail)) => tail,
-            (_, tail) => {
-                let known = self.leading.catalog.iter().flat_map(|it| &it.timelines).map(|it| it.id + 1);
-                let timeline = known.fold(checkpoint.header.time_ms, u64::max);
-                tracing::info!(
-                    backup = self.folder.id,
-                    partition = self.folder.partition,
-                    timeline,
-                    "new timeline"
-                );
-                tail.insert(Tail { timeline, head: checkpoint.header.clone(), stored: (0, 0) })
-            }
-        };
-        checkpoint.header.time_ms = tail.head.time_ms;
+        if !self.upload_segments(bucket, &checkpoint.header)? {
+            self.leading.leave_tail(Cause::Gap);
+        }
+        let Leading { tail, catalog, parent, .. } = &mut self.leading;
+        let tail = tail.get_or_insert_with(|| {
+            let interval = self.settings.upload_interval;
+            let tail = Tail::beginning(catalog.as_ref(), parent.as_ref(), &checkpoint.header, interval);
+            let (backup, partition) = (&self.folder.id, self.folder.partition);
+            tracing::info!(backup, partition, timeline = tail.timeline, "new timeline");
+            tail
+        });
+        checkpoint.header = Header { base: None, ..tail.head.clone() };
         // The program that receives an export can be older.
         checkpoint.has_packs &= !self.is_export;
         let upload = Upload {
@@ -483,19 +517,16 @@ impl Writer {
 
     fn start_retention(&mut self, bucket: &Bucket, now_ms: u64) -> Result<()> {
         let (leading, retention) = (&mut self.leading, self.settings.retention);
-        let Some(Tail { timeline, .. }) = leading.tail.as_ref().filter(|tail| tail.head.base.is_some())
-        else {
-            return Ok(());
-        };
+        let unusable = leading.unusable();
+        let Some(tail) = leading.tail.as_mut().filter(|tail| tail.head.base.is_some()) else { return Ok(()) };
         if leading.retention.is_none() && now_ms >= leading.next_retention_ms {
             let interval_ms = RETENTION_INTERVAL_MS.min(millis(retention));
             let pass = Retention {
                 bucket: bucket.clone(),
                 folder: self.folder.clone(),
-                current: *timeline,
-                horizon_ms: now_ms.saturating_sub(millis(retention.saturating_add(retention.min(GRACE)))),
-                bases_min: 1 + millis(retention) / millis(self.settings.base_interval).max(1),
-                unusable: leading.unusable(),
+                current: tail.timeline,
+                horizon_ms: tail.expire(retention.saturating_add(retention.min(GRACE))),
+                unusable,
                 unfinished: Duration::from_millis(interval_ms),
             };
             leading.next_retention_ms = now_ms + interval_ms;
@@ -517,9 +548,14 @@ impl Writer {
     }
 
     fn publish(&mut self, error: Option<&Error>) {
-        let Leading { tail, catalog, verification, base_problem, retention_problem, earlier, .. } =
+        let later_writes = self.leading.later_writes().cloned();
+        let needed_epoch = later_writes.as_ref().filter(|it| it.epoch == self.leading.epoch);
+        let needed_epoch = needed_epoch
+            .map(|it| BeginEpoch { epoch: it.epoch.wrapping_add(it.found_ms), highest_number: it.number });
+        let Leading { tail, catalog, verification, base_problem, retention_problem, lookout, fork, .. } =
             &mut self.leading;
-        let (earlier_until_ms, earlier_id) = earlier.clone().unwrap_or_default();
+        let (earlier_until_ms, earlier_id) =
+            lookout.as_ref().and_then(|it| it.earlier.clone()).unwrap_or_default();
         if let Some(tail) = tail
             && let Some(own) =
                 catalog.iter_mut().flat_map(|it| &mut it.timelines).find(|it| it.id == tail.timeline)
@@ -527,10 +563,15 @@ impl Writer {
             own.until_ms = own.until_ms.max(tail.stored.1);
         }
         let problem = error.or(base_problem.as_ref()).or(retention_problem.as_ref());
+        // Another branch says nothing about the backup of this group.
+        let own = tail.as_ref().zip(catalog.as_ref()).and_then(|(tail, all)| {
+            Some(all.branch(all.timeline(tail.timeline).filter(|_| all.tips().nth(1).is_some())?))
+        });
+        let catalog = own.as_ref().or(catalog.as_ref());
         let status = BackupStatus {
-            windows: catalog.as_ref().map(Catalog::windows).unwrap_or_default(),
+            windows: catalog.map(Catalog::windows).unwrap_or_default(),
             last_base_ms: catalog
-                .iter()
+                .into_iter()
                 .flat_map(Catalog::bases)
                 .map(|base| base.time_ms)
                 .max()
@@ -541,10 +582,25 @@ impl Writer {
             verification_problem: verification.problem.clone().unwrap_or_default(),
             earlier_id,
             earlier_until_ms,
+            fork: fork.clone().or_else(|| lookout.as_ref()?.fork.clone()).unwrap_or_default(),
+            later_writes: later_writes.map(|it| describe(&it, needed_epoch.is_some())).unwrap_or_default(),
+            behind_ms: 0,
         };
-        let before = lock(&self.shared.status).of_leader.replace(status);
+        let mut shared = lock(&self.shared.status);
+        let is_news = std::mem::replace(&mut shared.needed_epoch, needed_epoch) != needed_epoch;
+        let before = shared.of_leader.replace(status.clone()).unwrap_or_default();
+        drop(shared);
+        // The replica proposes it when the next round asks for a checkpoint.
+        if is_news {
+            self.shared.wake();
+        }
         let (backup, partition) = (&self.folder.id, self.folder.partition);
-        match (before.is_some_and(|before| !before.problem.is_empty()), problem) {
+        for (before, now) in [(&before.fork, &status.fork), (&before.later_writes, &status.later_writes)] {
+            if before.is_empty() && !now.is_empty() {
+                tracing::warn!(backup, partition, "{now}");
+            }
+        }
+        match (!before.problem.is_empty(), problem) {
             (false, Some(error)) if !self.is_export => {
                 tracing::warn!(backup, partition, %error, "backup fails");
             }
@@ -554,27 +610,14 @@ impl Writer {
     }
 }
 
-/// The header and the other frames of the segment that continues a head. `None` without entries.
-fn segment(head: &Header, until: &Header, entries: Vec<Queued>) -> Option<(Header, Vec<Entries>)> {
-    let mut header = Header { time_ms: head.time_ms, sizes: None, ..until.clone() };
-    let (mut frames, mut frame_bytes) = (Vec::<Entries>::new(), 0);
-    for Queued { mut entry, steps, number } in entries {
-        // No write in it was acknowledged before the time of the head, and times never decrease.
-        entry.time_ms = entry.time_ms.max(header.time_ms);
-        header.steps.extend(steps.into_iter().map(|step| Step { time_ms: entry.time_ms, ..step }));
-        (header.log_index, header.hash, header.time_ms, header.number) =
-            (entry.log_index, entry.hash, entry.time_ms, number);
-        frame_bytes += entry.data.len();
-        match frames.last_mut().filter(|_| frame_bytes < FRAME_BYTES) {
-            Some(frame) => frame.entries.push(entry),
-            None => {
-                frame_bytes = entry.data.len();
-                frames.push(Entries { entries: vec![entry] });
-            }
-        }
-    }
-    if header.log_index == until.log_index {
-        (header.time_ms, header.sizes) = (header.time_ms.max(until.time_ms), until.sizes);
-    }
-    (!frames.is_empty()).then_some((header, frames))
+fn describe(LaterWrites { id, until_ms, .. }: &LaterWrites, needs_epoch: bool) -> String {
+    let numbers = if needs_epoch {
+        "; tokens and revisions can repeat until an epoch begins, which needs feature level 5"
+    } else {
+        ""
+    };
+    format!(
+        "the group has started from copied or older volumes, and the backup {id} has later writes: to get them back, restore the time {}{numbers}",
+        format_time(*until_ms)
+    )
 }

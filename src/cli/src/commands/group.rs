@@ -1,5 +1,8 @@
 //! `synod group`.
 
+use std::hash::{BuildHasher as _, RandomState};
+
+use super::backup::leaders::Leaders;
 use super::description::Group;
 use super::machines::GroupVerb;
 use super::removed;
@@ -49,6 +52,11 @@ enum Verb {
         /// Name of the group.
         name: String,
     },
+    /// Declare that a group has started from copied or older volumes, so that its fencing tokens, versions and revisions rise.
+    ///
+    /// Watches must then read again, and etcd clients see a new cluster ID. Data, sessions and locks stay. A group does this by itself
+    /// if its backup has later writes, or if a tool has restored its volume claims.
+    BeginEpoch,
     #[command(flatten)]
     OnMachines(GroupVerb),
 }
@@ -95,6 +103,13 @@ impl Arguments {
                     controller.delete_group(namespace, &name).await.map(|()| what)
                 };
                 removed::report(&target.query(delete).await?);
+            }
+            Verb::BeginEpoch => {
+                let leaders = Leaders::of(&target).await?;
+                let epoch = RandomState::new().hash_one(()) | 1;
+                leaders.call(async |admin, replica| admin.begin_epoch(replica, epoch).await).await?;
+                let text = format!("{} has begun an epoch", leaders.name);
+                printer.result(&serde_json::json!({"group": leaders.name}), &text)?;
             }
             Verb::OnMachines(verb) => verb.run(&target, printing).await?,
         }

@@ -57,6 +57,7 @@ impl GroupView<'_> {
             atomix_2019_endpoints: Vec::new(),
             sets: None,
             restore: self.restore(&problems),
+            origin: None,
         }
     }
 

@@ -55,13 +55,24 @@ impl<D: Directory> ControllerService<D> {
         Ok(request)
     }
 
-    /// Finds a group. The name can be empty if the namespace has only one group.
+    /// Finds a group. The name can be empty if the namespace has only one group, apart from copies that were restored from it.
     fn resolve(&self, namespace: &str, name: &str) -> Result<(GroupKey, Arc<Group>), Error> {
         let namespace = or_default(namespace, DEFAULT_NAMESPACE);
         let groups = self.directory.groups().borrow().clone();
         let here: Vec<_> = groups.iter().filter(|((space, _), _)| *space == namespace).collect();
-        let found = match here.as_slice() {
-            [one] if name.is_empty() => Some(one),
+        // A group that has not read its backup yet serves no one.
+        let is_copy = |own: &Group| {
+            let is_source = |source: &str, other: &Group| {
+                other.name != own.name
+                    && (source.is_empty() || source.split_once('/') == Some((namespace, &other.name)))
+            };
+            own.origin
+                .as_ref()
+                .is_some_and(|origin| here.iter().any(|(_, other)| is_source(&origin.group, other)))
+        };
+        let originals: Vec<_> = here.iter().filter(|(_, group)| name.is_empty() && !is_copy(group)).collect();
+        let found = match originals[..] {
+            [one] => Some(one),
             _ => here.iter().find(|((_, candidate), _)| candidate == name),
         };
         if let Some((key, group)) = found {

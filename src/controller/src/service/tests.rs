@@ -10,7 +10,7 @@ use synod_api::v1alpha1::PartitionGroup;
 use synod_proto::controller::v1::controller_client::ControllerClient;
 use synod_proto::controller::v1::{
     CreateGroupRequest, CreatePrimitiveRequest, DeleteGroupRequest, GetGroupRequest, GetPrimitiveRequest,
-    Group, ListGroupsRequest, ListPrimitivesRequest, WatchGroupsRequest, WatchGroupsResponse,
+    Group, ListGroupsRequest, ListPrimitivesRequest, Origin, WatchGroupsRequest, WatchGroupsResponse,
 };
 use synod_proto::types::v1 as wire;
 use synod_types::{Error, ErrorCode};
@@ -198,4 +198,28 @@ async fn primitive_requests_with_unknown_type_or_group_are_rejected() {
     list.0.publish(named("default", "sample"));
     let request = ListPrimitivesRequest { group: "other".into(), ..ListPrimitivesRequest::default() };
     assert_eq!(rejection(client.list_primitives(request).await).0, ErrorCode::NotFound);
+}
+
+#[tokio::test]
+async fn bug_restored_copy_does_not_change_which_group_a_client_finds() {
+    let (list, mut client) = serve().await;
+    let restored = |name: &str, source: &str| Group {
+        origin: Some(Origin { group: source.into() }),
+        ..named("shop", name)
+    };
+    let mut found = async || client.get_group(get("shop", "")).await.map(|it| it.into_inner().name).ok();
+    for original in
+        [named("shop", "orders"), restored("orders", "shop/orders"), restored("orders", "shop/lost")]
+    {
+        list.0.publish(original);
+        for source in ["", "shop/orders"] {
+            list.0.publish(restored("copy", source));
+            assert_eq!(found().await.as_deref(), Some("orders"));
+        }
+    }
+    list.0.publish(restored("stock", "other/orders"));
+    assert_eq!(found().await, None, "this one is no copy of a group here");
+    list.0.remove("shop", "stock");
+    list.0.remove("shop", "orders");
+    assert_eq!(found().await.as_deref(), Some("copy"));
 }

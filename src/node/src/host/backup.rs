@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use synod_backup::{Checkpoint, Settings, Status, Uploader};
 use synod_proto::admin::v1::{BackupStatus, CreateBackupResponse, ExportBackupResponse};
+use synod_proto::log::v1::proposal;
 use synod_proto::session::v1::{KeepAlive, Request, reply, request};
 use synod_protocol::{Leadership, Role};
 use synod_replica::internal::{Input, Replica};
@@ -60,12 +61,18 @@ pub(crate) enum BackupMail {
 pub(crate) struct Backups {
     inbox: Arc<Inbox<Mail>>,
     continuous: Option<(Uploader, BackupMetrics)>,
+    upload_interval: Duration,
     exports: Vec<Uploader>,
     /// The checkpoints that wait for the confirmation of the leadership, with the time of their request.
     unconfirmed: BTreeMap<Tag, (u64, blocking::Sender<Result<Checkpoint, Error>>)>,
     last_tag: Tag,
     /// The last term in which this replica has applied an entry of its own.
     led: Term,
+}
+
+/// All times in a backup are those that the members agree on, so that one wrong clock changes nothing.
+fn now_ms(replica: &Replica) -> u64 {
+    replica.agreed_wall_ms(SystemClock.now(), SystemClock.wall_ms())
 }
 
 fn stopped() -> Error {
@@ -95,6 +102,7 @@ impl Backups {
         inbox: Arc<Inbox<Mail>>,
     ) -> Result<Self, Error> {
         replica.handle(SystemClock.now(), Input::RecordEntries(backup.is_some()));
+        let upload_interval = backup.as_ref().map(|(it, _)| it.upload_interval).unwrap_or_default();
         let mut continuous = None;
         if let Some((settings, metrics)) = backup {
             continuous =
@@ -103,6 +111,7 @@ impl Backups {
         Ok(Self {
             inbox,
             continuous,
+            upload_interval,
             exports: Vec::new(),
             unconfirmed: BTreeMap::new(),
             last_tag: 0,
@@ -118,7 +127,7 @@ impl Backups {
         arrivals: &VecDeque<(LogIndex, Monotonic)>,
     ) {
         let (Leadership { role, term, .. }, now, wall_ms) =
-            (replica.leadership(), SystemClock.now(), SystemClock.wall_ms());
+            (replica.leadership(), SystemClock.now(), now_ms(replica));
         for entry in entries {
             let write = arrivals.get(arrivals.partition_point(|(last, _)| *last < entry.applied.log_index));
             let age_ms = write.map_or(0, |(_, arrived)| now.since(*arrived).as_millis() as u64);
@@ -137,12 +146,13 @@ impl Backups {
     pub(super) fn process(&mut self, mail: BackupMail, replica: &mut Replica) {
         match (mail, &self.continuous) {
             (BackupMail::Checkpoint(answer), _) => {
+                self.begin_needed_epoch(replica);
                 self.last_tag += 1;
                 // A failed replica never replies.
                 while self.unconfirmed.len() >= UNCONFIRMED_MAX {
                     self.unconfirmed.pop_first();
                 }
-                self.unconfirmed.insert(self.last_tag, (SystemClock.wall_ms(), answer));
+                self.unconfirmed.insert(self.last_tag, (now_ms(replica), answer));
                 // A keep-alive without a session is a linearizable read of nothing.
                 let body = Some(request::Body::KeepAlive(KeepAlive { session_id: 0 }));
                 replica
@@ -208,7 +218,7 @@ impl Backups {
 
     fn status(&self, replica: &Replica) -> Status {
         let Some((uploader, _)) = &self.continuous else { return Status::default() };
-        let mut status = uploader.status();
+        let mut status = synod_backup::internal::status_at(uploader, self.upload_interval, now_ms(replica));
         status.of_leader.take_if(|_| replica.leadership().role != Role::Leader);
         if let Some(failing) = status.of_leader.as_mut().filter(|it| !it.problem.is_empty())
             && let Err(loss) = check_nothing_lost(replica)
@@ -216,6 +226,15 @@ impl Backups {
             failing.problem = format!("{}; {}", loss.message(), failing.problem);
         }
         status
+    }
+
+    /// Begins an epoch if the backup has shown that the state is an older one. No one waits for the reply: until the epoch has begun,
+    /// the backup asks again.
+    fn begin_needed_epoch(&self, replica: &mut Replica) {
+        if let Some(begin) = self.continuous.as_ref().and_then(|(uploader, _)| uploader.status().needed_epoch)
+        {
+            replica.handle(SystemClock.now(), Input::Propose(0, proposal::Body::BeginEpoch(begin)));
+        }
     }
 
     /// Updates the metrics and the limits of the queue, and forgets the exports that have ended.

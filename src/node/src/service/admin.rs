@@ -8,16 +8,17 @@ use futures::stream::BoxStream;
 use synod_primitives::Placement;
 use synod_proto::admin::v1::admin_server::Admin;
 use synod_proto::admin::v1::{
-    AddLearnerRequest, AddLearnerResponse, BootstrapRequest, BootstrapResponse,
-    Configuration as WireConfiguration, ConfigureRequest, ConfigureResponse, CreateBackupRequest,
-    CreateBackupResponse, DiscardLostRequest, DiscardLostResponse, DiscardRequest, DiscardResponse,
-    ExportBackupRequest, ExportBackupResponse, MemberStatus, MemberSwap, Phase, PlanRestoreRequest,
-    PlanRestoreResponse, PrepareRequest, PrepareResponse, PromoteRequest, PromoteResponse,
-    RaiseFeatureLevelRequest, RaiseFeatureLevelResponse, RecoverRequest, RecoverResponse, RemoveRequest,
-    RemoveResponse, Replica, RestoreRequest, RestoreResponse, Role, SetLimitsRequest, SetLimitsResponse,
-    SnapshotRequest, SnapshotResponse, StatusRequest, StatusResponse, SwapRequest, SwapResponse,
-    TransferLeadershipRequest, TransferLeadershipResponse, VolumeStatus,
+    AddLearnerRequest, AddLearnerResponse, BeginEpochRequest, BeginEpochResponse, BootstrapRequest,
+    BootstrapResponse, Configuration as WireConfiguration, ConfigureRequest, ConfigureResponse,
+    CreateBackupRequest, CreateBackupResponse, DiscardLostRequest, DiscardLostResponse, DiscardRequest,
+    DiscardResponse, ExportBackupRequest, ExportBackupResponse, MemberStatus, MemberSwap, Phase,
+    PlanRestoreRequest, PlanRestoreResponse, PrepareRequest, PrepareResponse, PromoteRequest,
+    PromoteResponse, RaiseFeatureLevelRequest, RaiseFeatureLevelResponse, RecoverRequest, RecoverResponse,
+    RemoveRequest, RemoveResponse, Replica, RestoreRequest, RestoreResponse, Role, SetLimitsRequest,
+    SetLimitsResponse, SnapshotRequest, SnapshotResponse, StatusRequest, StatusResponse, SwapRequest,
+    SwapResponse, TransferLeadershipRequest, TransferLeadershipResponse, VolumeStatus,
 };
+use synod_proto::log::v1::BeginEpoch;
 use synod_proto::log::v1::proposal::Body;
 use synod_proto::types::v1::{Limits as WireLimits, MemberRole};
 use synod_protocol as protocol;
@@ -229,6 +230,23 @@ impl Admin for AdminService {
     ) -> Result<Response<DiscardLostResponse>, Status> {
         let DiscardLostRequest { group, partition, dry_run } = authorized(request, |request| &request.group)?;
         self.host.discard_lost(&group, partition, dry_run).await.map(Response::new).map_err(status)
+    }
+
+    async fn begin_epoch(
+        &self,
+        request: Request<BeginEpochRequest>,
+    ) -> Result<Response<BeginEpochResponse>, Status> {
+        let BeginEpochRequest { group, partition, epoch } = authorized(request, |request| &request.group)?;
+        if epoch == 0 {
+            return Err(status(Error::new(
+                ErrorCode::Invalid,
+                "invalid epoch: use a random number, and not 0",
+            )));
+        }
+        let body = Body::BeginEpoch(BeginEpoch { epoch, highest_number: 0 });
+        let running = self.host.running(&group, partition).map_err(status)?;
+        ask(&running, |answer| Mail::Propose(body, answer)).await.map_err(status)?;
+        Ok(Response::new(BeginEpochResponse {}))
     }
 
     async fn create_backup(

@@ -7,7 +7,7 @@ use synod_backup::Status;
 use super::metrics::{Counter, IntGauge, Labels, number};
 
 /// The name, unit and help of each gauge, in the order of the values in [`BackupMetrics::observe`].
-const GAUGES: [(&str, Option<Unit>, &str); 8] = [
+const GAUGES: [(&str, Option<Unit>, &str); 10] = [
     (
         "window_start_timestamp",
         Some(Unit::Seconds),
@@ -24,6 +24,8 @@ const GAUGES: [(&str, Option<Unit>, &str); 8] = [
     ("verification_failed", None, "1 if the last verification has failed"),
     ("failing", None, "1 if the last attempt to write or delete an object has failed"),
     ("queued", Some(Unit::Bytes), "Size of the log entries that wait for their upload"),
+    ("forked", None, "1 if two groups have written the history of the backup at the same time"),
+    ("later_writes", None, "1 if the group has started from volumes that lack writes of a backup"),
 ];
 
 pub(crate) struct BackupFamilies {
@@ -85,6 +87,8 @@ impl BackupMetrics {
             u64::from(!own.verification_problem.is_empty()),
             u64::from(!own.problem.is_empty()),
             own.queued_bytes,
+            u64::from(!own.fork.is_empty()),
+            u64::from(!own.later_writes.is_empty()),
         ];
         for (gauge, value) in self.gauges.iter().zip(values) {
             gauge.set(number(value));

@@ -168,6 +168,12 @@ fn describe(group: &PartitionGroup) -> Option<wire::Group> {
             .restore
             .clone()
             .map(|it| wire::RestoreProgress { percent: it.percent, failure: it.failure }),
+        origin: match &status.restored_from {
+            // An earlier release has not recorded the group.
+            Some(from) => Some(from.group.clone()).filter(|source| !source.is_empty()),
+            None => group.spec.bootstrap.as_ref().filter(|_| !is_ready).map(|_| String::new()),
+        }
+        .map(|group| wire::Origin { group }),
         namespace: namespace_of(group),
         name: group.name_any(),
         revision: 0,

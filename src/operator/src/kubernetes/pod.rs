@@ -20,6 +20,7 @@ pub(crate) struct PodSpec {
     pub(crate) node_name: Option<String>,
     pub(crate) readiness_gates: Vec<PodReadinessGate>,
     pub(crate) containers: Vec<Container>,
+    pub(crate) init_containers: Vec<Container>,
 }
 
 #[derive(Clone, Debug, Deserialize)]

@@ -106,6 +106,12 @@ impl WallTime {
         Some(Self { earliest_ms, latest_ms: *clocks_ms.get(clocks_ms.len() / 2)? })
     }
 
+    /// The reading of one clock if it is about right. Otherwise the time that the clocks agree on, closest to `expected_ms`.
+    pub(crate) fn check(self, own_ms: u64, expected_ms: Option<u64>) -> u64 {
+        let agreed_ms = expected_ms.unwrap_or(own_ms).clamp(self.earliest_ms, self.latest_ms);
+        if own_ms.abs_diff(agreed_ms) <= 2 * TOLERANCE_MS { own_ms } else { agreed_ms }
+    }
+
     /// The correction of a log time with this offset, if it needs one. Log time has lost at most `uncounted`.
     pub(crate) fn correct(
         self,
@@ -149,6 +155,17 @@ mod tests {
             assert_eq!(corrected(&[TIME, wrong_ms, TIME], Some(0)), None);
             let later_ms = TIME + 60_000;
             assert_eq!(corrected(&[later_ms, wrong_ms, later_ms], Some(0)), Some((59_000, later_ms)));
+        }
+    }
+
+    #[test]
+    fn own_clock_counts_only_while_it_is_about_right() {
+        let check =
+            |clocks_ms: &[u64]| WallTime::of(clocks_ms.to_vec()).unwrap().check(clocks_ms[0], Some(TIME));
+        assert_eq!(check(&[TIME + 300, TIME, TIME]), TIME + 300);
+        for wrong_ms in [0, TIME + YEAR_MS] {
+            assert_eq!([check(&[wrong_ms, TIME]), check(&[wrong_ms, TIME, TIME])], [TIME; 2]);
+            assert_eq!([check(&[TIME, wrong_ms]), check(&[wrong_ms])], [TIME, wrong_ms]);
         }
     }
 

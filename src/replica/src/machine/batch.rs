@@ -195,6 +195,7 @@ impl Machine {
                     lost.pieces.iter().filter_map(primitives::internal::piece_from_wire).collect();
                 Ok(self.discard_lost(&pieces)?)
             }
+            (Some(Body::BeginEpoch(begin)), _) => Ok(self.begin_epoch(begin)?),
             (None, _) => {
                 return Err(Fault("a proposal was not decoded".to_owned()));
             }

@@ -90,6 +90,7 @@ const ADDED: &[Addition] = &[
     Addition::field(Feature::KeyspaceMoves, "skipping revisions", &[4, 1315, 4, 3]),
     Addition::field(Feature::KeyspaceMoves, "skipping revisions", &[4, 1315, 12]),
     Addition::field(Feature::KeyspaceMoves, "freezing a keyspace", &[4, 1316]),
+    Addition::field(Feature::DeclaredCopies, "beginning an epoch", &[40]),
 ];
 
 /// Something that a feature level added to the log.
@@ -252,7 +253,8 @@ impl Features {
                     | Body::CloseSession(_)
                     | Body::SetLimits(_)
                     | Body::RejectedCommand(_)
-                    | Body::DiscardLost(_),
+                    | Body::DiscardLost(_)
+                    | Body::BeginEpoch(_),
                 ) => None,
                 None => return Err(unknown()),
             });

@@ -1,12 +1,13 @@
-//! What backups need of the state machine: applied entries that can be replayed, and the start of a new group from a state.
+//! What backups need of the state machine: applied entries that can be replayed, and the start of a new group or a copy from a state.
 
 use bytes::Bytes;
 use prost::Message as _;
-use synod_primitives::internal::{GAP, Loss, NUMBERS_PER_MS, skip_lost};
+use synod_primitives::internal::{GAP, Loss, NUMBERS_PER_MS, epoch, skip_lost};
 use synod_primitives::{self as primitives, Placement, TransactionStep};
+use synod_proto::log::v1::BeginEpoch;
 use synod_proto::map::v1::Transaction;
 use synod_protocol::{EntryKind, Membership};
-use synod_storage::state::StateHash;
+use synod_storage::state::{Fault, StateHash};
 use synod_types::internal::Feature;
 use synod_types::{Error, ErrorCode, Index, LogTime, Position, SessionId};
 
@@ -56,6 +57,28 @@ impl Machine {
     pub fn start_new_group(&mut self, bootstrap: &BootstrapConfiguration, highest: u64) -> Result<(), Error> {
         self.check_placement(&bootstrap.configuration)?;
         self.start_as_share(bootstrap, highest, &[])
+    }
+
+    /// Lets all numbers jump as in a restore. Sessions and locks stay: the partition can be the original after all, and their holders
+    /// would not learn of an early end in time.
+    pub(super) fn begin_epoch(&mut self, begin: BeginEpoch) -> Result<(), Fault> {
+        if epoch(&*self.store)? == begin.epoch {
+            return Ok(());
+        }
+        let now = LogTime(self.query_environment().wall_ms());
+        let applied = &mut self.context.applied;
+        let highest = begin.highest_number.max(applied.index.get()).max(applied.position.get());
+        let floor = highest.max(number_by_clock(now));
+        let gap = if highest < floor { 1 } else { GAP };
+        applied.index = Index(floor.saturating_add(gap));
+        applied.position = Position(applied.index.get());
+        self.history.restart(applied.position);
+        let environment = self.context.environment(self.context.applied.index, SessionId::default());
+        let clock_ms = floor.saturating_sub(GAP) / NUMBERS_PER_MS;
+        let loss = Loss { floor, length: gap, epoch: begin.epoch, clock_ms, age_ms: 0 };
+        skip_lost(&mut *self.store, environment, loss)?;
+        // A session that began after the copy must not continue as if it still had its locks.
+        chosen_sessions::reject_before(&mut *self.store, now.get())
     }
 
     /// Ends all transactions, because their records name the old partitions. Then keeps only what belongs to the new one.

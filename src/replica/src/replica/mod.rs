@@ -262,6 +262,17 @@ impl Replica {
         synod_primitives::name_of(self.machine.store(), self.legacy.current_id(&self.machine, client, id))
     }
 
+    /// The wall time that the members agree on, given what the clock of this one shows.
+    pub fn agreed_wall_ms(&self, now: Monotonic, own_ms: u64) -> u64 {
+        let (time, counted) = self.last_timestamp;
+        let since = self.clock.now().saturating_sub(counted) + now.since(self.now);
+        let time = time.plus_ms(u64::try_from(since.as_millis()).unwrap_or(u64::MAX));
+        let expected_ms =
+            self.machine.applied().wall_offset_ms.map(|it| time.get().saturating_add_signed(it));
+        let agreed = self.wall_clocks.agreed(now, self.machine.members());
+        agreed.map_or(own_ms, |agreed| agreed.check(own_ms, expected_ms))
+    }
+
     /// The swap of two members that is in progress.
     pub fn current_swap(&self) -> Option<synod_protocol::internal::Swap> {
         self.protocol.current_swap()

@@ -153,7 +153,8 @@ impl Replica {
             | ProposalBody::RaiseFeatureLevel(RaiseFeatureLevel { level: _ })
             | ProposalBody::SetLimits(_)
             | ProposalBody::RejectedCommand(_)
-            | ProposalBody::DiscardLost(_) => Ok(()),
+            | ProposalBody::DiscardLost(_)
+            | ProposalBody::BeginEpoch(_) => Ok(()),
         }
     }
 

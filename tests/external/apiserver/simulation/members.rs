@@ -20,9 +20,9 @@ use synod_proto::admin::v1::{
     TransferLeadershipRequest, TransferLeadershipResponse,
 };
 use synod_proto::admin::v1::{
-    BackupStatus, CreateBackupRequest, CreateBackupResponse, DiscardLostRequest, DiscardLostResponse,
-    ExportBackupRequest, ExportBackupResponse, PlanRestoreRequest, PlanRestoreResponse, RestoreCut,
-    RestorePlan, RestoreRequest, RestoreResponse, SwapRequest, SwapResponse,
+    BackupStatus, BeginEpochRequest, BeginEpochResponse, CreateBackupRequest, CreateBackupResponse,
+    DiscardLostRequest, DiscardLostResponse, ExportBackupRequest, ExportBackupResponse, PlanRestoreRequest,
+    PlanRestoreResponse, RestoreCut, RestorePlan, RestoreRequest, RestoreResponse, SwapRequest, SwapResponse,
 };
 use synod_proto::primitive::v1::{Command, Query, command};
 use synod_proto::session::v1::session_server::{Session, SessionServer};
@@ -55,6 +55,8 @@ pub(crate) struct Members {
 
 #[derive(Default)]
 struct State {
+    /// The epochs that were begun.
+    epochs: BTreeSet<u64>,
     /// The node name for each address of a running pod.
     nodes: HashMap<IpAddr, String>,
     /// The address for each node name.
@@ -172,6 +174,10 @@ impl Members {
             state.faults.retain(|member, (_, until)| (*member, *until) != (id, Until::Restart));
         }
         address
+    }
+
+    pub(crate) fn epochs(&self) -> usize {
+        self.state().epochs.len()
     }
 
     /// Stops a node and keeps its volume.
@@ -604,6 +610,16 @@ impl Admin for Service {
         self.0.handle(request, "discard lost", |state, _, DiscardLostRequest { dry_run, .. }| {
             state.faults.retain(|_, (_, until)| dry_run || *until != Until::DiscardLost);
             Ok(DiscardLostResponse::default())
+        })
+    }
+
+    async fn begin_epoch(
+        &self,
+        request: Request<BeginEpochRequest>,
+    ) -> Result<Response<BeginEpochResponse>, Status> {
+        self.0.handle(request, "begin epoch", |state, _, request| {
+            state.epochs.insert(request.epoch);
+            Ok(BeginEpochResponse {})
         })
     }
 

@@ -19,32 +19,32 @@ const INTERVAL: Duration = Duration::from_millis(200);
 const CONCURRENCY: usize = 8;
 
 /// The leaders of a group.
-pub(super) struct Leaders<'a> {
+pub(crate) struct Leaders<'a> {
     target: &'a Target,
     group: Group,
     trust: Trust,
     /// As "namespace/name".
-    pub(super) name: String,
+    pub(crate) name: String,
 }
 
 impl<'a> Leaders<'a> {
-    pub(super) async fn of(target: &'a Target) -> Result<Self, Failure> {
+    pub(crate) async fn of(target: &'a Target) -> Result<Self, Failure> {
         let (group, trust) = target.administer().await?;
         Ok(Self { target, name: format!("{}/{}", group.namespace, group.name), group, trust })
     }
 
     /// Looks the leaders up again, after one has changed.
-    pub(super) async fn refresh(&mut self) -> Result<(), Failure> {
+    pub(crate) async fn refresh(&mut self) -> Result<(), Failure> {
         self.group = self.target.describe().await?;
         Ok(())
     }
 
-    pub(super) fn partitions(&self) -> u32 {
+    pub(crate) fn partitions(&self) -> u32 {
         u32::try_from(self.group.partitions.len()).unwrap_or(u32::MAX)
     }
 
     /// Returns the permissions of the user for the data, if the group checks them.
-    pub(super) async fn grant(&self) -> Result<Option<Grant>, Failure> {
+    pub(crate) async fn grant(&self) -> Result<Option<Grant>, Failure> {
         let Group { namespace, name, requires_grant, .. } = &self.group;
         let grant =
             async |controller: &Controller, _: &str| controller.grant(namespace, name, Vec::new()).await;
@@ -52,7 +52,7 @@ impl<'a> Leaders<'a> {
     }
 
     /// Returns the results in the order of the partitions.
-    pub(super) async fn call<T>(
+    pub(crate) async fn call<T>(
         &self,
         call: impl AsyncFn(&Admin, ReplicaName<'_>) -> synod_client::Result<T>,
     ) -> Result<Vec<T>, Failure> {

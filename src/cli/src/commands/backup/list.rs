@@ -45,6 +45,9 @@ struct Backup {
     verified: Option<String>,
     verification_problem: Option<String>,
     problem: Option<String>,
+    /// The branches, if two groups have written this history at the same time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    fork: Option<String>,
 }
 
 #[derive(Serialize)]
@@ -77,6 +80,7 @@ impl From<Summary> for Backup {
             verified: time(summary.verified_ms),
             verification_problem: summary.verification_problem,
             problem: summary.problem,
+            fork: summary.fork,
         }
     }
 }
@@ -100,7 +104,9 @@ impl Row for WindowRow<'_> {
             backup.bytes.map(|bytes| HumanBytes(bytes).to_string()),
             verified,
         ];
-        let problem = backup.problem.clone().or(backup.verification_problem.clone()).unwrap_or_default();
+        let problem = [&backup.fork, &backup.problem, &backup.verification_problem].into_iter().flatten();
+        let problem =
+            Vec::from_iter(problem.take(1 + usize::from(backup.fork.is_some())).cloned()).join("; ");
         cells.into_iter().map(|cell| cell.unwrap_or_else(|| "-".to_owned())).chain([problem]).collect()
     }
 }
@@ -152,5 +158,6 @@ async fn of_group(target: &Target) -> Result<Backup, Failure> {
         verified: time(verified.verified_ms),
         verification_problem: Some(verified.verification_problem).filter(|problem| !problem.is_empty()),
         problem: problems.next().map(|(partition, it)| format!("partition {partition}: {}", it.problem)),
+        fork: statuses.iter().map(|it| it.fork.clone()).find(|fork| !fork.is_empty()),
     })
 }

@@ -1,7 +1,8 @@
 //! `synod backup`.
 
 mod create;
-mod leaders;
+mod discard;
+pub(super) mod leaders;
 mod list;
 mod restore;
 mod source;
@@ -44,6 +45,11 @@ enum Verb {
     /// The nodes of the new group read the backup, with the Secrets that are named like the directories in --credentials and
     /// --keys. For other settings of the group, use --dry-run and edit the manifest. On Kubernetes, run this with `kubectl synod`.
     Restore(restore::Arguments),
+    /// Give up one branch of a backup that has forked, so that restores take the other one.
+    ///
+    /// A backup forks if two groups write it at the same time, for example a group and a copy of its machines. Stop the copy first: a
+    /// further write brings the fork back. This deletes nothing. Its ID still selects the branch until it expires.
+    Discard(discard::Arguments),
 }
 
 impl Arguments {
@@ -54,6 +60,7 @@ impl Arguments {
             Verb::List(arguments) => arguments.run(&target, printing).await,
             Verb::Verify(arguments) => arguments.run(printing).await,
             Verb::Restore(arguments) => arguments.run(target, printing).await,
+            Verb::Discard(arguments) => arguments.run(printing).await,
         }?;
         Ok(Exit::SUCCESS)
     }

@@ -8,6 +8,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use synod_api::v1alpha1::manifest::{self, Severity};
 use synod_api::{API_VERSION, LATEST, PARTITIONS_MAX};
+use synod_backup::internal::source_warning;
 use synod_backup::{Credentials, Repository, format_time};
 use synod_client::controller::Group;
 use synod_proto::internal::restore_progress;
@@ -91,7 +92,12 @@ impl Arguments {
             });
             let plan = plan.await?;
             until = Some(format_time(plan.time_ms));
-            (self.partitions, self.source.id) = (u32::try_from(plan.cuts.len()).ok(), Some(plan.backup_id));
+            let now_ms = u64::try_from(Timestamp::now().as_millisecond()).unwrap_or_default();
+            if let Some(warning) = source_warning(&plan, now_ms).filter(|_| self.source.time.0.is_none()) {
+                progress::notice(&format!("warning: {warning}"));
+            }
+            self.partitions = u32::try_from(plan.cuts.len()).ok();
+            self.source.id.get_or_insert(plan.backup_id);
         }
         let manifest = self.manifest(&target)?;
         if self.dry_run {

@@ -45,7 +45,7 @@ pub(super) struct Source {
     #[command(flatten)]
     pub(super) secrets: Secrets,
 
-    /// ID of the backup, from `synod backup list` [default: the only backup in the store].
+    /// ID of the backup, from `synod backup list`, or ID@NUMBER for a branch of one that has forked [default: the only backup in the store].
     #[arg(long, value_name = "ID", env = "SYNOD_BACKUP_ID")]
     pub(super) id: Option<String>,
 

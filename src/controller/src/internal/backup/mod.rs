@@ -7,7 +7,7 @@ pub mod status;
 pub mod variables;
 
 pub use synod_backup::format_time;
-pub use synod_backup::internal::check_new_group;
+pub use synod_backup::internal::{check_new_group, source_warning};
 
 pub use check::check;
 pub use restore::{ABANDONED, Restore};

@@ -5,6 +5,7 @@ use std::time::Duration;
 use prost::Message as _;
 use serde::{Deserialize, Serialize};
 use synod_api::{FromBackupSpec, LATEST};
+use synod_backup::internal::without_branch;
 use synod_proto::admin::v1::{
     BootstrapRequest, PlanRestoreRequest, RestorePlan, RestoreRequest, RestoreResponse,
 };
@@ -102,6 +103,12 @@ impl Restore {
         format!("the backup {} as of {}, which is {age:#} ago", self.id, self.time())
     }
 
+    /// Internal: the group that has written the backup, as `namespace/name`.
+    #[doc(hidden)]
+    pub fn group(&self) -> String {
+        self.decoded().unwrap_or_default().group
+    }
+
     /// Internal: the estimated size of the state of each partition, in a group with this number of them.
     #[doc(hidden)]
     pub fn state_sizes(&self, partitions: u32) -> Vec<u64> {
@@ -112,7 +119,8 @@ impl Restore {
 
     /// Why a spec is invalid after this decision: it requests something else.
     pub fn conflict(&self, from: &FromBackupSpec) -> Option<String> {
-        let is_same = from.time == self.requested && from.id.as_ref().is_none_or(|id| *id == self.id);
+        let is_same =
+            from.time == self.requested && from.id.as_ref().is_none_or(|id| without_branch(id) == self.id);
         (!is_same).then(|| {
             format!(
                 "the group has started from the backup {} with time: {}, and a restore never overwrites a group: revert \

@@ -24,6 +24,14 @@ fn truncated(text: &str) -> String {
     message::truncated(text, message::BYTES_MAX)
 }
 
+/// How far the backup of a leader is behind, if it is.
+pub fn behind(leader: &wire::BackupStatus) -> Option<String> {
+    let age = jiff::SignedDuration::from_secs((leader.behind_ms / 1_000).cast_signed());
+    (leader.behind_ms > 0).then(|| {
+        format!("the backup is {age:#} behind, because the store takes the writes too slowly: check the store and the network")
+    })
+}
+
 fn second_of(time: &str) -> i64 {
     time.parse().map_or(0, Timestamp::as_second)
 }
@@ -77,10 +85,15 @@ pub fn reason(
         Some(Problem { partition, problem, next: None })
     };
     let problems: Vec<_> = (0..).zip(leaders).filter_map(of_leader).collect();
+    let of_slow = |(partition, leader): (u32, &Option<&wire::BackupStatus>)| {
+        Some(Problem { partition, problem: behind((*leader)?)?, next: None })
+    };
+    let slow: Vec<_> = (0..).zip(leaders).filter_map(of_slow).collect();
     let unverified = obstacle.or_else(|| status.last_verification.as_ref()?.message.clone());
     let starting = starting(leaders);
     match unverified {
         _ if !problems.is_empty() => (reasons::UPLOAD_FAILED, summarize("", &problems)),
+        _ if !slow.is_empty() => (reasons::BEHIND, summarize("", &slow)),
         Some(problem) => (reasons::VERIFICATION_FAILED, truncated(&problem)),
         None if starting.is_empty() => (reasons::CURRENT, "all partitions upload their writes".to_owned()),
         None => (
@@ -98,6 +111,18 @@ pub fn condition(
     restored: Option<&str>,
 ) -> (bool, &'static str, String) {
     let (reason, message) = reason(leaders, status, obstacle);
+    let first = |text: fn(&wire::BackupStatus) -> &String| {
+        leaders.iter().flatten().map(|it| text(it)).find(|it| !it.is_empty()).map(|it| truncated(it))
+    };
+    // A fork is also the cause if a verification fails.
+    if let Some(fork) =
+        first(|it| &it.fork).filter(|_| [reasons::CURRENT, reasons::VERIFICATION_FAILED].contains(&reason))
+    {
+        return (reason == reasons::CURRENT, reasons::FORKED, fork);
+    }
+    if let Some(later) = first(|it| &it.later_writes).filter(|_| reason == reasons::CURRENT) {
+        return (true, reasons::LATER_WRITES, later);
+    }
     let is_ignored =
         |it: &&wire::BackupStatus| !it.earlier_id.is_empty() && Some(it.earlier_id.as_str()) != restored;
     match leaders.iter().copied().flatten().find(is_ignored) {
@@ -182,6 +207,21 @@ mod tests {
         }
         let gap = "true Current: all partitions upload their writes, but the backup has a gap from 1970-01-01T00:00:02Z";
         assert!(message(&new, Some("old")).starts_with(gap));
+    }
+
+    #[test]
+    fn condition_names_a_fork_later_writes_and_the_age_of_a_slow_backup() {
+        let message = |leader: &wire::BackupStatus| {
+            let leaders = [Some(leader)];
+            let (is_true, reason, message) = condition(&leaders, &of("id", &leaders, None, None), None, None);
+            format!("{is_true} {reason}: {message}")
+        };
+        let mut leader = wire::BackupStatus { later_writes: "later".into(), ..leader(&[(1, 2)]) };
+        assert_eq!(message(&leader), "true LaterWrites: later");
+        leader.fork = "forked".into();
+        assert_eq!(message(&leader), "true Forked: forked");
+        leader.behind_ms = 70_500;
+        assert!(message(&leader).starts_with("false Behind: partition 0: the backup is 1m 10s behind"));
     }
 
     #[test]

@@ -180,7 +180,10 @@ fn backup_warning(backup: &admin::BackupStatus) -> Option<String> {
         ("the backup has failed its verification", &backup.verification_problem),
     ];
     let problem = problems.into_iter().find(|(_, cause)| !cause.is_empty());
-    problem.map(|(what, cause)| format!("{what}: {}", truncated(cause, LOST_BYTES_MAX))).or_else(|| {
+    let problem = problem.map(|(what, cause)| format!("{what}: {}", truncated(cause, LOST_BYTES_MAX)));
+    let of_copy = [&backup.fork, &backup.later_writes].into_iter().find(|it| !it.is_empty());
+    let of_copy = of_copy.map(|message| truncated(message, crate::message::BYTES_MAX));
+    problem.or_else(|| crate::internal::backup::status::behind(backup)).or(of_copy).or_else(|| {
         let [before, after] = backup.windows.last_chunk()?;
         let [from, until] = [before.until_ms, after.from_ms].map(synod_backup::format_time);
         Some(format!("the backup has a gap from {from} to {until}"))

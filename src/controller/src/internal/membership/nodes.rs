@@ -5,7 +5,9 @@ use std::time::Duration;
 use std::{io, iter};
 
 use synod_proto::admin::v1::admin_client::AdminClient;
-use synod_proto::admin::v1::{PlanRestoreRequest, RestorePlan, StatusRequest, StatusResponse};
+use synod_proto::admin::v1::{
+    BeginEpochRequest, PlanRestoreRequest, RestorePlan, StatusRequest, StatusResponse,
+};
 use synod_proto::types::v1 as wire;
 use synod_types::{Error, ErrorCode};
 use tokio::time::timeout;
@@ -16,6 +18,8 @@ use crate::channel::{NodeTls, endpoint};
 
 /// Maximum size of a status response. Sufficient for a node with thousands of replicas.
 const STATUS_BYTES_MAX: usize = 64 << 20;
+
+const EPOCH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A silent connection is replaced. After a network partition, TCP alone can take minutes to resume it.
 const PING_INTERVAL: Duration = Duration::from_secs(2);
@@ -128,6 +132,12 @@ impl Nodes {
     /// Removes a node.
     pub fn remove(&mut self, name: &str) {
         self.channels.remove(name);
+    }
+
+    /// Internal: lets the leader on a node begin an epoch.
+    #[doc(hidden)]
+    pub async fn begin_epoch(&self, leader: &str, request: BeginEpochRequest) -> Result<(), Error> {
+        within(EPOCH_TIMEOUT, self.client(leader)?.begin_epoch(request)).await.map(drop)
     }
 
     pub(super) fn channels(&self) -> impl Iterator<Item = (&String, &AdminChannel)> {

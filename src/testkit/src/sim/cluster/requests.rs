@@ -1,13 +1,16 @@
-//! A reader cannot write, an ID of the first release finds its primitive, and an administrator cannot discard intact data.
+//! A reader cannot write, an ID of the first release finds its primitive, an administrator cannot discard intact data, and an
+//! epoch raises the numbers once.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use synod_primitives::internal::GAP;
+use synod_proto::log::v1::{BeginEpoch, proposal};
 use synod_proto::primitive::v1::Command;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::value::v1::SetRequest;
 use synod_replica::Caller;
-use synod_replica::internal::Input;
+use synod_replica::internal::{Input, number_by_clock};
 use synod_types::{AccessLevel, ErrorCode, PrimitiveId, PrimitiveKind};
 
 use super::Cluster;
@@ -44,6 +47,23 @@ impl Cluster {
         )?;
 
         self.administer(0, Input::DiscardLost)?;
-        self.require(INVARIANT, (self.records() != written).then(|| "intact data was discarded".to_owned()))
+        self.require(INVARIANT, (self.records() != written).then(|| "intact data was discarded".to_owned()))?;
+        self.check_epoch()
+    }
+
+    fn check_epoch(&mut self) -> Check {
+        let applied = |it: &Self| it.worlds[0].checker.committed_log.machine().applied();
+        let (before, records) = (applied(self), self.records());
+        // The original is ahead of the clock, so each further epoch would add a gap.
+        let issued = 2 * number_by_clock(before.time).max(before.index.get());
+        let begin = proposal::Body::BeginEpoch(BeginEpoch { epoch: 7, highest_number: issued });
+        for _ in 0..2 {
+            self.administer(0, |request| Input::Propose(request, begin.clone()))?;
+            let (index, position) = (applied(self).index.get(), applied(self).position.get());
+            let is_raised = [index, position].iter().all(|it| (issued + GAP..issued + 2 * GAP).contains(it));
+            let problem = || format!("after an epoch above {issued}, the numbers are {index} and {position}");
+            self.require(INVARIANT, (!is_raised || self.records() < records).then(problem))?;
+        }
+        Ok(())
     }
 }

@@ -4,6 +4,7 @@ pub(crate) mod act;
 pub(crate) mod bootstrap;
 pub(crate) mod build;
 pub(crate) mod certificates;
+mod copies;
 pub(crate) mod destroy;
 pub(crate) mod metadata;
 pub(crate) mod objects;
@@ -129,6 +130,8 @@ impl GroupState<'_> {
         if !self.is_read_only() && self.obstacles.kept_volumes().is_none() {
             let problem = volumes::resize(&context.client, self).await;
             self.obstacles.add(ObstacleKind::VolumeNotExpanded, problem);
+            let pending = self.adopt_copies(context).await?;
+            self.obstacles.add(ObstacleKind::Pending, pending);
         }
         outcome
     }

@@ -54,11 +54,24 @@ pub(crate) fn pod_state(scope: &Scope, set: &NodeSet, replica: &ReplicaObjects) 
         is_ready: is_ready(pod),
         has_worked: all
             .any(|other| other.labels().get(REVISION) == pod.labels().get(REVISION) && was_ready(other)),
-        is_outdated: changes_class || has_old_template(pod),
+        is_outdated: (changes_class || has_old_template(pod)) && !waits_for_files(pod, set),
         needs_new_claim: changes_class || replica.gives_up_volume,
         is_claim_deleted: replica.is_claim_deleted(),
         ..state
     }
+}
+
+/// Whether a tool is restoring the files of a pod. It has then created the pod before the StatefulSet, with an init container that
+/// waits for the files. A successor of the pod would start without them.
+fn waits_for_files(pod: &Pod, set: &NodeSet) -> bool {
+    let Some(set) = set.stateful_set.as_deref() else { return false };
+    let own = || set.spec.template.spec.iter().flat_map(|spec| spec.init_containers.iter().flatten());
+    let mut added = pod.spec.init_containers.iter().filter(|it| own().all(|own| own.name != it.name));
+    let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
+    let is_initialized = conditions.any(|it| it.type_ == "Initialized" && it.status == "True");
+    !is_initialized
+        && added.next().is_some()
+        && pod.metadata.creation_timestamp <= set.metadata.creation_timestamp
 }
 
 /// Whether an update gives a pod another image, which can have an older version.

@@ -34,7 +34,11 @@ pub(crate) async fn status(context: &Context, report: &Report<'_>) -> PartitionG
     let Report { state: GroupState { scope, group, .. }, now, .. } = *report;
     let (mut status, before) = (report.status(), group.status.as_ref());
     let restored = from_backup::decided(&report.partitions);
-    let restored = restored.map(|restore| RestoredFrom::new(restore.id.clone(), restore.time()));
+    let restored = restored.map(|restore| {
+        let mut from = RestoredFrom::new(restore.id.clone(), restore.time());
+        from.group = restore.group();
+        from
+    });
     status.restored_from = restored.or_else(|| before?.restored_from.clone());
     if group.spec.backup.is_none() {
         return status;

@@ -116,8 +116,9 @@ fn event_of(condition: Condition) -> Event {
             | conditions::ACCESS_CONTROLLED
             | conditions::BACKED_UP
     );
-    let is_problem =
-        should_be_true != (condition.status == "True") || condition.reason == reasons::EARLIER_BACKUP;
+    let is_problem = should_be_true != (condition.status == "True")
+        || [reasons::EARLIER_BACKUP, reasons::FORKED, reasons::LATER_WRITES]
+            .contains(&condition.reason.as_str());
     let is_neutral = matches!(
         condition.type_.as_str(),
         conditions::PROGRESSING | conditions::PAUSED | conditions::HIBERNATED

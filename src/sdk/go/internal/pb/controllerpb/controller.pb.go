@@ -687,6 +687,7 @@ type Group struct {
 	Atomix_2019Endpoints []string               `protobuf:"bytes,13,rep,name=atomix_2019_endpoints,json=atomix2019Endpoints,proto3" json:"atomix_2019_endpoints,omitempty"`
 	Sets                 *Sets                  `protobuf:"bytes,14,opt,name=sets,proto3" json:"sets,omitempty"`
 	Restore              *RestoreProgress       `protobuf:"bytes,15,opt,name=restore,proto3" json:"restore,omitempty"`
+	Origin               *Origin                `protobuf:"bytes,40,opt,name=origin,proto3" json:"origin,omitempty"`
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
 }
@@ -826,6 +827,57 @@ func (x *Group) GetRestore() *RestoreProgress {
 	return nil
 }
 
+func (x *Group) GetOrigin() *Origin {
+	if x != nil {
+		return x.Origin
+	}
+	return nil
+}
+
+type Origin struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Origin) Reset() {
+	*x = Origin{}
+	mi := &file_synod_controller_v1_controller_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Origin) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Origin) ProtoMessage() {}
+
+func (x *Origin) ProtoReflect() protoreflect.Message {
+	mi := &file_synod_controller_v1_controller_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Origin.ProtoReflect.Descriptor instead.
+func (*Origin) Descriptor() ([]byte, []int) {
+	return file_synod_controller_v1_controller_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *Origin) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
 type RestoreProgress struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Percent       uint32                 `protobuf:"varint,1,opt,name=percent,proto3" json:"percent,omitempty"`
@@ -836,7 +888,7 @@ type RestoreProgress struct {
 
 func (x *RestoreProgress) Reset() {
 	*x = RestoreProgress{}
-	mi := &file_synod_controller_v1_controller_proto_msgTypes[13]
+	mi := &file_synod_controller_v1_controller_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -848,7 +900,7 @@ func (x *RestoreProgress) String() string {
 func (*RestoreProgress) ProtoMessage() {}
 
 func (x *RestoreProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_controller_v1_controller_proto_msgTypes[13]
+	mi := &file_synod_controller_v1_controller_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -861,7 +913,7 @@ func (x *RestoreProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreProgress.ProtoReflect.Descriptor instead.
 func (*RestoreProgress) Descriptor() ([]byte, []int) {
-	return file_synod_controller_v1_controller_proto_rawDescGZIP(), []int{13}
+	return file_synod_controller_v1_controller_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RestoreProgress) GetPercent() uint32 {
@@ -888,7 +940,7 @@ type MovedSlot struct {
 
 func (x *MovedSlot) Reset() {
 	*x = MovedSlot{}
-	mi := &file_synod_controller_v1_controller_proto_msgTypes[14]
+	mi := &file_synod_controller_v1_controller_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -900,7 +952,7 @@ func (x *MovedSlot) String() string {
 func (*MovedSlot) ProtoMessage() {}
 
 func (x *MovedSlot) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_controller_v1_controller_proto_msgTypes[14]
+	mi := &file_synod_controller_v1_controller_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -913,7 +965,7 @@ func (x *MovedSlot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MovedSlot.ProtoReflect.Descriptor instead.
 func (*MovedSlot) Descriptor() ([]byte, []int) {
-	return file_synod_controller_v1_controller_proto_rawDescGZIP(), []int{14}
+	return file_synod_controller_v1_controller_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *MovedSlot) GetSlot() uint32 {
@@ -943,7 +995,7 @@ type Partition struct {
 
 func (x *Partition) Reset() {
 	*x = Partition{}
-	mi := &file_synod_controller_v1_controller_proto_msgTypes[15]
+	mi := &file_synod_controller_v1_controller_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -955,7 +1007,7 @@ func (x *Partition) String() string {
 func (*Partition) ProtoMessage() {}
 
 func (x *Partition) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_controller_v1_controller_proto_msgTypes[15]
+	mi := &file_synod_controller_v1_controller_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -968,7 +1020,7 @@ func (x *Partition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Partition.ProtoReflect.Descriptor instead.
 func (*Partition) Descriptor() ([]byte, []int) {
-	return file_synod_controller_v1_controller_proto_rawDescGZIP(), []int{15}
+	return file_synod_controller_v1_controller_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Partition) GetId() uint32 {
@@ -1019,7 +1071,7 @@ type Sets struct {
 
 func (x *Sets) Reset() {
 	*x = Sets{}
-	mi := &file_synod_controller_v1_controller_proto_msgTypes[16]
+	mi := &file_synod_controller_v1_controller_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1031,7 +1083,7 @@ func (x *Sets) String() string {
 func (*Sets) ProtoMessage() {}
 
 func (x *Sets) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_controller_v1_controller_proto_msgTypes[16]
+	mi := &file_synod_controller_v1_controller_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1044,7 +1096,7 @@ func (x *Sets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Sets.ProtoReflect.Descriptor instead.
 func (*Sets) Descriptor() ([]byte, []int) {
-	return file_synod_controller_v1_controller_proto_rawDescGZIP(), []int{16}
+	return file_synod_controller_v1_controller_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Sets) GetDesired() uint32 {
@@ -1098,7 +1150,7 @@ type Placement struct {
 
 func (x *Placement) Reset() {
 	*x = Placement{}
-	mi := &file_synod_controller_v1_controller_proto_msgTypes[17]
+	mi := &file_synod_controller_v1_controller_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1110,7 +1162,7 @@ func (x *Placement) String() string {
 func (*Placement) ProtoMessage() {}
 
 func (x *Placement) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_controller_v1_controller_proto_msgTypes[17]
+	mi := &file_synod_controller_v1_controller_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1123,7 +1175,7 @@ func (x *Placement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Placement.ProtoReflect.Descriptor instead.
 func (*Placement) Descriptor() ([]byte, []int) {
-	return file_synod_controller_v1_controller_proto_rawDescGZIP(), []int{17}
+	return file_synod_controller_v1_controller_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Placement) GetSet() uint32 {
@@ -1199,7 +1251,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_synod_controller_v1_controller_proto_msgTypes[18]
+	mi := &file_synod_controller_v1_controller_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1211,7 +1263,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_controller_v1_controller_proto_msgTypes[18]
+	mi := &file_synod_controller_v1_controller_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1224,7 +1276,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_synod_controller_v1_controller_proto_rawDescGZIP(), []int{18}
+	return file_synod_controller_v1_controller_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Member) GetId() uint64 {
@@ -1301,7 +1353,7 @@ type ListPrimitivesRequest struct {
 
 func (x *ListPrimitivesRequest) Reset() {
 	*x = ListPrimitivesRequest{}
-	mi := &file_synod_controller_v1_controller_proto_msgTypes[19]
+	mi := &file_synod_controller_v1_controller_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1313,7 +1365,7 @@ func (x *ListPrimitivesRequest) String() string {
 func (*ListPrimitivesRequest) ProtoMessage() {}
 
 func (x *ListPrimitivesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_controller_v1_controller_proto_msgTypes[19]
+	mi := &file_synod_controller_v1_controller_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1326,7 +1378,7 @@ func (x *ListPrimitivesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPrimitivesRequest.ProtoReflect.Descriptor instead.
 func (*ListPrimitivesRequest) Descriptor() ([]byte, []int) {
-	return file_synod_controller_v1_controller_proto_rawDescGZIP(), []int{19}
+	return file_synod_controller_v1_controller_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ListPrimitivesRequest) GetNamespace() string {
@@ -1359,7 +1411,7 @@ type ListPrimitivesResponse struct {
 
 func (x *ListPrimitivesResponse) Reset() {
 	*x = ListPrimitivesResponse{}
-	mi := &file_synod_controller_v1_controller_proto_msgTypes[20]
+	mi := &file_synod_controller_v1_controller_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1371,7 +1423,7 @@ func (x *ListPrimitivesResponse) String() string {
 func (*ListPrimitivesResponse) ProtoMessage() {}
 
 func (x *ListPrimitivesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_controller_v1_controller_proto_msgTypes[20]
+	mi := &file_synod_controller_v1_controller_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1384,7 +1436,7 @@ func (x *ListPrimitivesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPrimitivesResponse.ProtoReflect.Descriptor instead.
 func (*ListPrimitivesResponse) Descriptor() ([]byte, []int) {
-	return file_synod_controller_v1_controller_proto_rawDescGZIP(), []int{20}
+	return file_synod_controller_v1_controller_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ListPrimitivesResponse) GetPrimitives() []*Primitive {
@@ -1407,7 +1459,7 @@ type GetPrimitiveRequest struct {
 
 func (x *GetPrimitiveRequest) Reset() {
 	*x = GetPrimitiveRequest{}
-	mi := &file_synod_controller_v1_controller_proto_msgTypes[21]
+	mi := &file_synod_controller_v1_controller_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1419,7 +1471,7 @@ func (x *GetPrimitiveRequest) String() string {
 func (*GetPrimitiveRequest) ProtoMessage() {}
 
 func (x *GetPrimitiveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_controller_v1_controller_proto_msgTypes[21]
+	mi := &file_synod_controller_v1_controller_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1432,7 +1484,7 @@ func (x *GetPrimitiveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPrimitiveRequest.ProtoReflect.Descriptor instead.
 func (*GetPrimitiveRequest) Descriptor() ([]byte, []int) {
-	return file_synod_controller_v1_controller_proto_rawDescGZIP(), []int{21}
+	return file_synod_controller_v1_controller_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *GetPrimitiveRequest) GetNamespace() string {
@@ -1479,7 +1531,7 @@ type CreatePrimitiveRequest struct {
 
 func (x *CreatePrimitiveRequest) Reset() {
 	*x = CreatePrimitiveRequest{}
-	mi := &file_synod_controller_v1_controller_proto_msgTypes[22]
+	mi := &file_synod_controller_v1_controller_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1491,7 +1543,7 @@ func (x *CreatePrimitiveRequest) String() string {
 func (*CreatePrimitiveRequest) ProtoMessage() {}
 
 func (x *CreatePrimitiveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_controller_v1_controller_proto_msgTypes[22]
+	mi := &file_synod_controller_v1_controller_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1504,7 +1556,7 @@ func (x *CreatePrimitiveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreatePrimitiveRequest.ProtoReflect.Descriptor instead.
 func (*CreatePrimitiveRequest) Descriptor() ([]byte, []int) {
-	return file_synod_controller_v1_controller_proto_rawDescGZIP(), []int{22}
+	return file_synod_controller_v1_controller_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *CreatePrimitiveRequest) GetManifest() string {
@@ -1527,7 +1579,7 @@ type DeletePrimitiveRequest struct {
 
 func (x *DeletePrimitiveRequest) Reset() {
 	*x = DeletePrimitiveRequest{}
-	mi := &file_synod_controller_v1_controller_proto_msgTypes[23]
+	mi := &file_synod_controller_v1_controller_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1539,7 +1591,7 @@ func (x *DeletePrimitiveRequest) String() string {
 func (*DeletePrimitiveRequest) ProtoMessage() {}
 
 func (x *DeletePrimitiveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_controller_v1_controller_proto_msgTypes[23]
+	mi := &file_synod_controller_v1_controller_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1552,7 +1604,7 @@ func (x *DeletePrimitiveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletePrimitiveRequest.ProtoReflect.Descriptor instead.
 func (*DeletePrimitiveRequest) Descriptor() ([]byte, []int) {
-	return file_synod_controller_v1_controller_proto_rawDescGZIP(), []int{23}
+	return file_synod_controller_v1_controller_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *DeletePrimitiveRequest) GetNamespace() string {
@@ -1598,7 +1650,7 @@ type DeletePrimitiveResponse struct {
 
 func (x *DeletePrimitiveResponse) Reset() {
 	*x = DeletePrimitiveResponse{}
-	mi := &file_synod_controller_v1_controller_proto_msgTypes[24]
+	mi := &file_synod_controller_v1_controller_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1610,7 +1662,7 @@ func (x *DeletePrimitiveResponse) String() string {
 func (*DeletePrimitiveResponse) ProtoMessage() {}
 
 func (x *DeletePrimitiveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_controller_v1_controller_proto_msgTypes[24]
+	mi := &file_synod_controller_v1_controller_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1623,7 +1675,7 @@ func (x *DeletePrimitiveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletePrimitiveResponse.ProtoReflect.Descriptor instead.
 func (*DeletePrimitiveResponse) Descriptor() ([]byte, []int) {
-	return file_synod_controller_v1_controller_proto_rawDescGZIP(), []int{24}
+	return file_synod_controller_v1_controller_proto_rawDescGZIP(), []int{25}
 }
 
 type Primitive struct {
@@ -1642,7 +1694,7 @@ type Primitive struct {
 
 func (x *Primitive) Reset() {
 	*x = Primitive{}
-	mi := &file_synod_controller_v1_controller_proto_msgTypes[25]
+	mi := &file_synod_controller_v1_controller_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1654,7 +1706,7 @@ func (x *Primitive) String() string {
 func (*Primitive) ProtoMessage() {}
 
 func (x *Primitive) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_controller_v1_controller_proto_msgTypes[25]
+	mi := &file_synod_controller_v1_controller_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1667,7 +1719,7 @@ func (x *Primitive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Primitive.ProtoReflect.Descriptor instead.
 func (*Primitive) Descriptor() ([]byte, []int) {
-	return file_synod_controller_v1_controller_proto_rawDescGZIP(), []int{25}
+	return file_synod_controller_v1_controller_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Primitive) GetNamespace() string {
@@ -1763,7 +1815,7 @@ const file_synod_controller_v1_controller_proto_rawDesc = "" +
 	"\x10GetGrantResponse\x12\x14\n" +
 	"\x05grant\x18\x01 \x01(\fR\x05grant\x12\x1f\n" +
 	"\vlifetime_ms\x18\x02 \x01(\x04R\n" +
-	"lifetimeMs\"\xb5\x04\n" +
+	"lifetimeMs\"\xea\x04\n" +
 	"\x05Group\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1a\n" +
@@ -1783,7 +1835,10 @@ const file_synod_controller_v1_controller_proto_rawDesc = "" +
 	"\x0erequires_grant\x18\f \x01(\bR\rrequiresGrant\x122\n" +
 	"\x15atomix_2019_endpoints\x18\r \x03(\tR\x13atomix2019Endpoints\x12-\n" +
 	"\x04sets\x18\x0e \x01(\v2\x19.synod.controller.v1.SetsR\x04sets\x12>\n" +
-	"\arestore\x18\x0f \x01(\v2$.synod.controller.v1.RestoreProgressR\arestore\"E\n" +
+	"\arestore\x18\x0f \x01(\v2$.synod.controller.v1.RestoreProgressR\arestore\x123\n" +
+	"\x06origin\x18( \x01(\v2\x1b.synod.controller.v1.OriginR\x06origin\"\x1e\n" +
+	"\x06Origin\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\"E\n" +
 	"\x0fRestoreProgress\x12\x18\n" +
 	"\apercent\x18\x01 \x01(\rR\apercent\x12\x18\n" +
 	"\afailure\x18\x02 \x01(\tR\afailure\"=\n" +
@@ -1893,7 +1948,7 @@ func file_synod_controller_v1_controller_proto_rawDescGZIP() []byte {
 }
 
 var file_synod_controller_v1_controller_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_synod_controller_v1_controller_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
+var file_synod_controller_v1_controller_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_synod_controller_v1_controller_proto_goTypes = []any{
 	(Role)(0),                           // 0: synod.controller.v1.Role
 	(*ListGroupsRequest)(nil),           // 1: synod.controller.v1.ListGroupsRequest
@@ -1909,62 +1964,64 @@ var file_synod_controller_v1_controller_proto_goTypes = []any{
 	(*GetGrantRequest)(nil),             // 11: synod.controller.v1.GetGrantRequest
 	(*GetGrantResponse)(nil),            // 12: synod.controller.v1.GetGrantResponse
 	(*Group)(nil),                       // 13: synod.controller.v1.Group
-	(*RestoreProgress)(nil),             // 14: synod.controller.v1.RestoreProgress
-	(*MovedSlot)(nil),                   // 15: synod.controller.v1.MovedSlot
-	(*Partition)(nil),                   // 16: synod.controller.v1.Partition
-	(*Sets)(nil),                        // 17: synod.controller.v1.Sets
-	(*Placement)(nil),                   // 18: synod.controller.v1.Placement
-	(*Member)(nil),                      // 19: synod.controller.v1.Member
-	(*ListPrimitivesRequest)(nil),       // 20: synod.controller.v1.ListPrimitivesRequest
-	(*ListPrimitivesResponse)(nil),      // 21: synod.controller.v1.ListPrimitivesResponse
-	(*GetPrimitiveRequest)(nil),         // 22: synod.controller.v1.GetPrimitiveRequest
-	(*CreatePrimitiveRequest)(nil),      // 23: synod.controller.v1.CreatePrimitiveRequest
-	(*DeletePrimitiveRequest)(nil),      // 24: synod.controller.v1.DeletePrimitiveRequest
-	(*DeletePrimitiveResponse)(nil),     // 25: synod.controller.v1.DeletePrimitiveResponse
-	(*Primitive)(nil),                   // 26: synod.controller.v1.Primitive
-	(*commandpb.Options)(nil),           // 27: synod.primitive.v1.Options
-	(*commandpb.Usage)(nil),             // 28: synod.primitive.v1.Usage
+	(*Origin)(nil),                      // 14: synod.controller.v1.Origin
+	(*RestoreProgress)(nil),             // 15: synod.controller.v1.RestoreProgress
+	(*MovedSlot)(nil),                   // 16: synod.controller.v1.MovedSlot
+	(*Partition)(nil),                   // 17: synod.controller.v1.Partition
+	(*Sets)(nil),                        // 18: synod.controller.v1.Sets
+	(*Placement)(nil),                   // 19: synod.controller.v1.Placement
+	(*Member)(nil),                      // 20: synod.controller.v1.Member
+	(*ListPrimitivesRequest)(nil),       // 21: synod.controller.v1.ListPrimitivesRequest
+	(*ListPrimitivesResponse)(nil),      // 22: synod.controller.v1.ListPrimitivesResponse
+	(*GetPrimitiveRequest)(nil),         // 23: synod.controller.v1.GetPrimitiveRequest
+	(*CreatePrimitiveRequest)(nil),      // 24: synod.controller.v1.CreatePrimitiveRequest
+	(*DeletePrimitiveRequest)(nil),      // 25: synod.controller.v1.DeletePrimitiveRequest
+	(*DeletePrimitiveResponse)(nil),     // 26: synod.controller.v1.DeletePrimitiveResponse
+	(*Primitive)(nil),                   // 27: synod.controller.v1.Primitive
+	(*commandpb.Options)(nil),           // 28: synod.primitive.v1.Options
+	(*commandpb.Usage)(nil),             // 29: synod.primitive.v1.Usage
 }
 var file_synod_controller_v1_controller_proto_depIdxs = []int32{
 	13, // 0: synod.controller.v1.ListGroupsResponse.groups:type_name -> synod.controller.v1.Group
 	13, // 1: synod.controller.v1.WatchGroupsResponse.group:type_name -> synod.controller.v1.Group
-	15, // 2: synod.controller.v1.Group.moved_slots:type_name -> synod.controller.v1.MovedSlot
-	16, // 3: synod.controller.v1.Group.partitions:type_name -> synod.controller.v1.Partition
-	17, // 4: synod.controller.v1.Group.sets:type_name -> synod.controller.v1.Sets
-	14, // 5: synod.controller.v1.Group.restore:type_name -> synod.controller.v1.RestoreProgress
-	19, // 6: synod.controller.v1.Partition.members:type_name -> synod.controller.v1.Member
-	18, // 7: synod.controller.v1.Partition.placement:type_name -> synod.controller.v1.Placement
-	0,  // 8: synod.controller.v1.Member.role:type_name -> synod.controller.v1.Role
-	26, // 9: synod.controller.v1.ListPrimitivesResponse.primitives:type_name -> synod.controller.v1.Primitive
-	27, // 10: synod.controller.v1.Primitive.options:type_name -> synod.primitive.v1.Options
-	28, // 11: synod.controller.v1.Primitive.usage:type_name -> synod.primitive.v1.Usage
-	1,  // 12: synod.controller.v1.Controller.ListGroups:input_type -> synod.controller.v1.ListGroupsRequest
-	3,  // 13: synod.controller.v1.Controller.GetGroup:input_type -> synod.controller.v1.GetGroupRequest
-	4,  // 14: synod.controller.v1.Controller.WatchGroups:input_type -> synod.controller.v1.WatchGroupsRequest
-	6,  // 15: synod.controller.v1.Controller.CreateGroup:input_type -> synod.controller.v1.CreateGroupRequest
-	7,  // 16: synod.controller.v1.Controller.DeleteGroup:input_type -> synod.controller.v1.DeleteGroupRequest
-	9,  // 17: synod.controller.v1.Controller.GetAdminCertificate:input_type -> synod.controller.v1.GetAdminCertificateRequest
-	11, // 18: synod.controller.v1.Controller.GetGrant:input_type -> synod.controller.v1.GetGrantRequest
-	20, // 19: synod.controller.v1.Controller.ListPrimitives:input_type -> synod.controller.v1.ListPrimitivesRequest
-	22, // 20: synod.controller.v1.Controller.GetPrimitive:input_type -> synod.controller.v1.GetPrimitiveRequest
-	23, // 21: synod.controller.v1.Controller.CreatePrimitive:input_type -> synod.controller.v1.CreatePrimitiveRequest
-	24, // 22: synod.controller.v1.Controller.DeletePrimitive:input_type -> synod.controller.v1.DeletePrimitiveRequest
-	2,  // 23: synod.controller.v1.Controller.ListGroups:output_type -> synod.controller.v1.ListGroupsResponse
-	13, // 24: synod.controller.v1.Controller.GetGroup:output_type -> synod.controller.v1.Group
-	5,  // 25: synod.controller.v1.Controller.WatchGroups:output_type -> synod.controller.v1.WatchGroupsResponse
-	13, // 26: synod.controller.v1.Controller.CreateGroup:output_type -> synod.controller.v1.Group
-	8,  // 27: synod.controller.v1.Controller.DeleteGroup:output_type -> synod.controller.v1.DeleteGroupResponse
-	10, // 28: synod.controller.v1.Controller.GetAdminCertificate:output_type -> synod.controller.v1.GetAdminCertificateResponse
-	12, // 29: synod.controller.v1.Controller.GetGrant:output_type -> synod.controller.v1.GetGrantResponse
-	21, // 30: synod.controller.v1.Controller.ListPrimitives:output_type -> synod.controller.v1.ListPrimitivesResponse
-	26, // 31: synod.controller.v1.Controller.GetPrimitive:output_type -> synod.controller.v1.Primitive
-	26, // 32: synod.controller.v1.Controller.CreatePrimitive:output_type -> synod.controller.v1.Primitive
-	25, // 33: synod.controller.v1.Controller.DeletePrimitive:output_type -> synod.controller.v1.DeletePrimitiveResponse
-	23, // [23:34] is the sub-list for method output_type
-	12, // [12:23] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	16, // 2: synod.controller.v1.Group.moved_slots:type_name -> synod.controller.v1.MovedSlot
+	17, // 3: synod.controller.v1.Group.partitions:type_name -> synod.controller.v1.Partition
+	18, // 4: synod.controller.v1.Group.sets:type_name -> synod.controller.v1.Sets
+	15, // 5: synod.controller.v1.Group.restore:type_name -> synod.controller.v1.RestoreProgress
+	14, // 6: synod.controller.v1.Group.origin:type_name -> synod.controller.v1.Origin
+	20, // 7: synod.controller.v1.Partition.members:type_name -> synod.controller.v1.Member
+	19, // 8: synod.controller.v1.Partition.placement:type_name -> synod.controller.v1.Placement
+	0,  // 9: synod.controller.v1.Member.role:type_name -> synod.controller.v1.Role
+	27, // 10: synod.controller.v1.ListPrimitivesResponse.primitives:type_name -> synod.controller.v1.Primitive
+	28, // 11: synod.controller.v1.Primitive.options:type_name -> synod.primitive.v1.Options
+	29, // 12: synod.controller.v1.Primitive.usage:type_name -> synod.primitive.v1.Usage
+	1,  // 13: synod.controller.v1.Controller.ListGroups:input_type -> synod.controller.v1.ListGroupsRequest
+	3,  // 14: synod.controller.v1.Controller.GetGroup:input_type -> synod.controller.v1.GetGroupRequest
+	4,  // 15: synod.controller.v1.Controller.WatchGroups:input_type -> synod.controller.v1.WatchGroupsRequest
+	6,  // 16: synod.controller.v1.Controller.CreateGroup:input_type -> synod.controller.v1.CreateGroupRequest
+	7,  // 17: synod.controller.v1.Controller.DeleteGroup:input_type -> synod.controller.v1.DeleteGroupRequest
+	9,  // 18: synod.controller.v1.Controller.GetAdminCertificate:input_type -> synod.controller.v1.GetAdminCertificateRequest
+	11, // 19: synod.controller.v1.Controller.GetGrant:input_type -> synod.controller.v1.GetGrantRequest
+	21, // 20: synod.controller.v1.Controller.ListPrimitives:input_type -> synod.controller.v1.ListPrimitivesRequest
+	23, // 21: synod.controller.v1.Controller.GetPrimitive:input_type -> synod.controller.v1.GetPrimitiveRequest
+	24, // 22: synod.controller.v1.Controller.CreatePrimitive:input_type -> synod.controller.v1.CreatePrimitiveRequest
+	25, // 23: synod.controller.v1.Controller.DeletePrimitive:input_type -> synod.controller.v1.DeletePrimitiveRequest
+	2,  // 24: synod.controller.v1.Controller.ListGroups:output_type -> synod.controller.v1.ListGroupsResponse
+	13, // 25: synod.controller.v1.Controller.GetGroup:output_type -> synod.controller.v1.Group
+	5,  // 26: synod.controller.v1.Controller.WatchGroups:output_type -> synod.controller.v1.WatchGroupsResponse
+	13, // 27: synod.controller.v1.Controller.CreateGroup:output_type -> synod.controller.v1.Group
+	8,  // 28: synod.controller.v1.Controller.DeleteGroup:output_type -> synod.controller.v1.DeleteGroupResponse
+	10, // 29: synod.controller.v1.Controller.GetAdminCertificate:output_type -> synod.controller.v1.GetAdminCertificateResponse
+	12, // 30: synod.controller.v1.Controller.GetGrant:output_type -> synod.controller.v1.GetGrantResponse
+	22, // 31: synod.controller.v1.Controller.ListPrimitives:output_type -> synod.controller.v1.ListPrimitivesResponse
+	27, // 32: synod.controller.v1.Controller.GetPrimitive:output_type -> synod.controller.v1.Primitive
+	27, // 33: synod.controller.v1.Controller.CreatePrimitive:output_type -> synod.controller.v1.Primitive
+	26, // 34: synod.controller.v1.Controller.DeletePrimitive:output_type -> synod.controller.v1.DeletePrimitiveResponse
+	24, // [24:35] is the sub-list for method output_type
+	13, // [13:24] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_synod_controller_v1_controller_proto_init() }
@@ -1972,7 +2029,7 @@ func file_synod_controller_v1_controller_proto_init() {
 	if File_synod_controller_v1_controller_proto != nil {
 		return
 	}
-	file_synod_controller_v1_controller_proto_msgTypes[17].OneofWrappers = []any{}
+	file_synod_controller_v1_controller_proto_msgTypes[18].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		TypeRegistry: registry.Types,
@@ -1981,7 +2038,7 @@ func file_synod_controller_v1_controller_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_synod_controller_v1_controller_proto_rawDesc), len(file_synod_controller_v1_controller_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   26,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

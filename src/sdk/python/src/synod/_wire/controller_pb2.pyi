@@ -111,7 +111,7 @@ class GetGrantResponse(_message.Message):
     def __init__(self, grant: _Optional[bytes] = ..., lifetime_ms: _Optional[int] = ...) -> None: ...
 
 class Group(_message.Message):
-    __slots__ = ("namespace", "name", "revision", "protocol", "replicas", "slots", "moved_slots", "partitions", "ready", "message", "ca_pem", "requires_grant", "atomix_2019_endpoints", "sets", "restore")
+    __slots__ = ("namespace", "name", "revision", "protocol", "replicas", "slots", "moved_slots", "partitions", "ready", "message", "ca_pem", "requires_grant", "atomix_2019_endpoints", "sets", "restore", "origin")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
@@ -127,6 +127,7 @@ class Group(_message.Message):
     ATOMIX_2019_ENDPOINTS_FIELD_NUMBER: _ClassVar[int]
     SETS_FIELD_NUMBER: _ClassVar[int]
     RESTORE_FIELD_NUMBER: _ClassVar[int]
+    ORIGIN_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     name: str
     revision: int
@@ -142,7 +143,14 @@ class Group(_message.Message):
     atomix_2019_endpoints: _containers.RepeatedScalarFieldContainer[str]
     sets: Sets
     restore: RestoreProgress
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., revision: _Optional[int] = ..., protocol: _Optional[str] = ..., replicas: _Optional[int] = ..., slots: _Optional[int] = ..., moved_slots: _Optional[_Iterable[_Union[MovedSlot, _Mapping]]] = ..., partitions: _Optional[_Iterable[_Union[Partition, _Mapping]]] = ..., ready: _Optional[bool] = ..., message: _Optional[str] = ..., ca_pem: _Optional[str] = ..., requires_grant: _Optional[bool] = ..., atomix_2019_endpoints: _Optional[_Iterable[str]] = ..., sets: _Optional[_Union[Sets, _Mapping]] = ..., restore: _Optional[_Union[RestoreProgress, _Mapping]] = ...) -> None: ...
+    origin: Origin
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., revision: _Optional[int] = ..., protocol: _Optional[str] = ..., replicas: _Optional[int] = ..., slots: _Optional[int] = ..., moved_slots: _Optional[_Iterable[_Union[MovedSlot, _Mapping]]] = ..., partitions: _Optional[_Iterable[_Union[Partition, _Mapping]]] = ..., ready: _Optional[bool] = ..., message: _Optional[str] = ..., ca_pem: _Optional[str] = ..., requires_grant: _Optional[bool] = ..., atomix_2019_endpoints: _Optional[_Iterable[str]] = ..., sets: _Optional[_Union[Sets, _Mapping]] = ..., restore: _Optional[_Union[RestoreProgress, _Mapping]] = ..., origin: _Optional[_Union[Origin, _Mapping]] = ...) -> None: ...
+
+class Origin(_message.Message):
+    __slots__ = ("group",)
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    group: str
+    def __init__(self, group: _Optional[str] = ...) -> None: ...
 
 class RestoreProgress(_message.Message):
     __slots__ = ("percent", "failure")

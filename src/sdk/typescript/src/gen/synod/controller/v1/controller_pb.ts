@@ -14,7 +14,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file synod/controller/v1/controller.proto.
  */
 export const file_synod_controller_v1_controller: GenFile = /*@__PURE__*/
-  fileDesc("CiRzeW5vZC9jb250cm9sbGVyL3YxL2NvbnRyb2xsZXIucHJvdG8SE3N5bm9kLmNvbnRyb2xsZXIudjEiJgoRTGlzdEdyb3Vwc1JlcXVlc3QSEQoJbmFtZXNwYWNlGAEgASgJIkAKEkxpc3RHcm91cHNSZXNwb25zZRIqCgZncm91cHMYASADKAsyGi5zeW5vZC5jb250cm9sbGVyLnYxLkdyb3VwIjIKD0dldEdyb3VwUmVxdWVzdBIRCgluYW1lc3BhY2UYASABKAkSDAoEbmFtZRgCIAEoCSI1ChJXYXRjaEdyb3Vwc1JlcXVlc3QSEQoJbmFtZXNwYWNlGAEgASgJEgwKBG5hbWUYAiABKAkiUQoTV2F0Y2hHcm91cHNSZXNwb25zZRIpCgVncm91cBgBIAEoCzIaLnN5bm9kLmNvbnRyb2xsZXIudjEuR3JvdXASDwoHZGVsZXRlZBgCIAEoCCImChJDcmVhdGVHcm91cFJlcXVlc3QSEAoIbWFuaWZlc3QYASABKAkiNQoSRGVsZXRlR3JvdXBSZXF1ZXN0EhEKCW5hbWVzcGFjZRgBIAEoCRIMCgRuYW1lGAIgASgJIhUKE0RlbGV0ZUdyb3VwUmVzcG9uc2UiPQoaR2V0QWRtaW5DZXJ0aWZpY2F0ZVJlcXVlc3QSEQoJbmFtZXNwYWNlGAEgASgJEgwKBG5hbWUYAiABKAkiRwobR2V0QWRtaW5DZXJ0aWZpY2F0ZVJlc3BvbnNlEhcKD2NlcnRpZmljYXRlX3BlbRgBIAEoCRIPCgdrZXlfcGVtGAIgASgJIkgKD0dldEdyYW50UmVxdWVzdBIRCgluYW1lc3BhY2UYASABKAkSDAoEbmFtZRgCIAEoCRIUCgxhcHBsaWNhdGlvbnMYAyADKAkiNgoQR2V0R3JhbnRSZXNwb25zZRINCgVncmFudBgBIAEoDBITCgtsaWZldGltZV9tcxgCIAEoBCKdAwoFR3JvdXASEQoJbmFtZXNwYWNlGAEgASgJEgwKBG5hbWUYAiABKAkSEAoIcmV2aXNpb24YAyABKAQSEAoIcHJvdG9jb2wYBCABKAkSEAoIcmVwbGljYXMYBSABKA0SDQoFc2xvdHMYBiABKA0SMwoLbW92ZWRfc2xvdHMYByADKAsyHi5zeW5vZC5jb250cm9sbGVyLnYxLk1vdmVkU2xvdBIyCgpwYXJ0aXRpb25zGAggAygLMh4uc3lub2QuY29udHJvbGxlci52MS5QYXJ0aXRpb24SDQoFcmVhZHkYCSABKAgSDwoHbWVzc2FnZRgKIAEoCRIOCgZjYV9wZW0YCyABKAkSFgoOcmVxdWlyZXNfZ3JhbnQYDCABKAgSHQoVYXRvbWl4XzIwMTlfZW5kcG9pbnRzGA0gAygJEicKBHNldHMYDiABKAsyGS5zeW5vZC5jb250cm9sbGVyLnYxLlNldHMSNQoHcmVzdG9yZRgPIAEoCzIkLnN5bm9kLmNvbnRyb2xsZXIudjEuUmVzdG9yZVByb2dyZXNzIjMKD1Jlc3RvcmVQcm9ncmVzcxIPCgdwZXJjZW50GAEgASgNEg8KB2ZhaWx1cmUYAiABKAkiLAoJTW92ZWRTbG90EgwKBHNsb3QYASABKA0SEQoJcGFydGl0aW9uGAIgASgNIpYBCglQYXJ0aXRpb24SCgoCaWQYASABKA0SDgoGbGVhZGVyGAIgASgEEgwKBHRlcm0YAyABKAQSLAoHbWVtYmVycxgEIAMoCzIbLnN5bm9kLmNvbnRyb2xsZXIudjEuTWVtYmVyEjEKCXBsYWNlbWVudBgFIAEoCzIeLnN5bm9kLmNvbnRyb2xsZXIudjEuUGxhY2VtZW50Il4KBFNldHMSDwoHZGVzaXJlZBgBIAEoDRIPCgdjdXJyZW50GAIgASgNEg4KBm1vdmluZxgDIAEoDRITCgtyZWNvbW1lbmRlZBgEIAEoDRIPCgdtZXNzYWdlGAUgASgJIr4BCglQbGFjZW1lbnQSCwoDc2V0GAEgASgNEhYKCW1vdmluZ190bxgCIAEoDUgAiAEBEhUKDW1vdmVkX21lbWJlcnMYAyABKA0SDwoHbWVzc2FnZRgEIAEoCRIQCghpc19zdHVjaxgFIAEoCBITCgtzdGF0ZV9ieXRlcxgGIAEoBBISCgpkaXNrX2J5dGVzGAcgASgEEhsKE3JlcXVlc3RzX3Blcl9zZWNvbmQYCCABKARCDAoKX21vdmluZ190byKwAQoGTWVtYmVyEgoKAmlkGAEgASgEEgwKBG5vZGUYAiABKAkSJwoEcm9sZRgDIAEoDjIZLnN5bm9kLmNvbnRyb2xsZXIudjEuUm9sZRIQCghlbmRwb2ludBgEIAEoCRINCgVyZWFkeRgFIAEoCBILCgNsYWcYBiABKAQSDwoHbWVzc2FnZRgHIAEoCRIWCg5hZG1pbl9lbmRwb2ludBgIIAEoCRIMCgR6b25lGAkgASgJIk4KFUxpc3RQcmltaXRpdmVzUmVxdWVzdBIRCgluYW1lc3BhY2UYASABKAkSDQoFZ3JvdXAYAiABKAkSEwoLYXBwbGljYXRpb24YAyABKAkiTAoWTGlzdFByaW1pdGl2ZXNSZXNwb25zZRIyCgpwcmltaXRpdmVzGAEgAygLMh4uc3lub2QuY29udHJvbGxlci52MS5QcmltaXRpdmUiaAoTR2V0UHJpbWl0aXZlUmVxdWVzdBIRCgluYW1lc3BhY2UYASABKAkSDQoFZ3JvdXAYAiABKAkSEwoLYXBwbGljYXRpb24YAyABKAkSDAoEa2luZBgEIAEoCRIMCgRuYW1lGAUgASgJIioKFkNyZWF0ZVByaW1pdGl2ZVJlcXVlc3QSEAoIbWFuaWZlc3QYASABKAkiawoWRGVsZXRlUHJpbWl0aXZlUmVxdWVzdBIRCgluYW1lc3BhY2UYASABKAkSDQoFZ3JvdXAYAiABKAkSEwoLYXBwbGljYXRpb24YAyABKAkSDAoEa2luZBgEIAEoCRIMCgRuYW1lGAUgASgJIhkKF0RlbGV0ZVByaW1pdGl2ZVJlc3BvbnNlIsoBCglQcmltaXRpdmUSEQoJbmFtZXNwYWNlGAEgASgJEg0KBWdyb3VwGAIgASgJEhMKC2FwcGxpY2F0aW9uGAMgASgJEgwKBGtpbmQYBCABKAkSDAoEbmFtZRgFIAEoCRISCgpwYXJ0aXRpb25zGAYgAygNEiwKB29wdGlvbnMYByABKAsyGy5zeW5vZC5wcmltaXRpdmUudjEuT3B0aW9ucxIoCgV1c2FnZRgIIAEoCzIZLnN5bm9kLnByaW1pdGl2ZS52MS5Vc2FnZSpmCgRSb2xlEhQKEFJPTEVfVU5TUEVDSUZJRUQQABIPCgtST0xFX0xFQURFUhABEhEKDVJPTEVfRk9MTE9XRVIQAhISCg5ST0xFX0NBTkRJREFURRADEhAKDFJPTEVfTEVBUk5FUhAEMrkICgpDb250cm9sbGVyEl0KCkxpc3RHcm91cHMSJi5zeW5vZC5jb250cm9sbGVyLnYxLkxpc3RHcm91cHNSZXF1ZXN0Gicuc3lub2QuY29udHJvbGxlci52MS5MaXN0R3JvdXBzUmVzcG9uc2USTAoIR2V0R3JvdXASJC5zeW5vZC5jb250cm9sbGVyLnYxLkdldEdyb3VwUmVxdWVzdBoaLnN5bm9kLmNvbnRyb2xsZXIudjEuR3JvdXASYgoLV2F0Y2hHcm91cHMSJy5zeW5vZC5jb250cm9sbGVyLnYxLldhdGNoR3JvdXBzUmVxdWVzdBooLnN5bm9kLmNvbnRyb2xsZXIudjEuV2F0Y2hHcm91cHNSZXNwb25zZTABElIKC0NyZWF0ZUdyb3VwEicuc3lub2QuY29udHJvbGxlci52MS5DcmVhdGVHcm91cFJlcXVlc3QaGi5zeW5vZC5jb250cm9sbGVyLnYxLkdyb3VwEmAKC0RlbGV0ZUdyb3VwEicuc3lub2QuY29udHJvbGxlci52MS5EZWxldGVHcm91cFJlcXVlc3QaKC5zeW5vZC5jb250cm9sbGVyLnYxLkRlbGV0ZUdyb3VwUmVzcG9uc2USeAoTR2V0QWRtaW5DZXJ0aWZpY2F0ZRIvLnN5bm9kLmNvbnRyb2xsZXIudjEuR2V0QWRtaW5DZXJ0aWZpY2F0ZVJlcXVlc3QaMC5zeW5vZC5jb250cm9sbGVyLnYxLkdldEFkbWluQ2VydGlmaWNhdGVSZXNwb25zZRJXCghHZXRHcmFudBIkLnN5bm9kLmNvbnRyb2xsZXIudjEuR2V0R3JhbnRSZXF1ZXN0GiUuc3lub2QuY29udHJvbGxlci52MS5HZXRHcmFudFJlc3BvbnNlEmkKDkxpc3RQcmltaXRpdmVzEiouc3lub2QuY29udHJvbGxlci52MS5MaXN0UHJpbWl0aXZlc1JlcXVlc3QaKy5zeW5vZC5jb250cm9sbGVyLnYxLkxpc3RQcmltaXRpdmVzUmVzcG9uc2USWAoMR2V0UHJpbWl0aXZlEiguc3lub2QuY29udHJvbGxlci52MS5HZXRQcmltaXRpdmVSZXF1ZXN0Gh4uc3lub2QuY29udHJvbGxlci52MS5QcmltaXRpdmUSXgoPQ3JlYXRlUHJpbWl0aXZlEisuc3lub2QuY29udHJvbGxlci52MS5DcmVhdGVQcmltaXRpdmVSZXF1ZXN0Gh4uc3lub2QuY29udHJvbGxlci52MS5QcmltaXRpdmUSbAoPRGVsZXRlUHJpbWl0aXZlEisuc3lub2QuY29udHJvbGxlci52MS5EZWxldGVQcmltaXRpdmVSZXF1ZXN0Giwuc3lub2QuY29udHJvbGxlci52MS5EZWxldGVQcmltaXRpdmVSZXNwb25zZWIGcHJvdG8z", [file_synod_primitive_v1_command]);
+  fileDesc("CiRzeW5vZC9jb250cm9sbGVyL3YxL2NvbnRyb2xsZXIucHJvdG8SE3N5bm9kLmNvbnRyb2xsZXIudjEiJgoRTGlzdEdyb3Vwc1JlcXVlc3QSEQoJbmFtZXNwYWNlGAEgASgJIkAKEkxpc3RHcm91cHNSZXNwb25zZRIqCgZncm91cHMYASADKAsyGi5zeW5vZC5jb250cm9sbGVyLnYxLkdyb3VwIjIKD0dldEdyb3VwUmVxdWVzdBIRCgluYW1lc3BhY2UYASABKAkSDAoEbmFtZRgCIAEoCSI1ChJXYXRjaEdyb3Vwc1JlcXVlc3QSEQoJbmFtZXNwYWNlGAEgASgJEgwKBG5hbWUYAiABKAkiUQoTV2F0Y2hHcm91cHNSZXNwb25zZRIpCgVncm91cBgBIAEoCzIaLnN5bm9kLmNvbnRyb2xsZXIudjEuR3JvdXASDwoHZGVsZXRlZBgCIAEoCCImChJDcmVhdGVHcm91cFJlcXVlc3QSEAoIbWFuaWZlc3QYASABKAkiNQoSRGVsZXRlR3JvdXBSZXF1ZXN0EhEKCW5hbWVzcGFjZRgBIAEoCRIMCgRuYW1lGAIgASgJIhUKE0RlbGV0ZUdyb3VwUmVzcG9uc2UiPQoaR2V0QWRtaW5DZXJ0aWZpY2F0ZVJlcXVlc3QSEQoJbmFtZXNwYWNlGAEgASgJEgwKBG5hbWUYAiABKAkiRwobR2V0QWRtaW5DZXJ0aWZpY2F0ZVJlc3BvbnNlEhcKD2NlcnRpZmljYXRlX3BlbRgBIAEoCRIPCgdrZXlfcGVtGAIgASgJIkgKD0dldEdyYW50UmVxdWVzdBIRCgluYW1lc3BhY2UYASABKAkSDAoEbmFtZRgCIAEoCRIUCgxhcHBsaWNhdGlvbnMYAyADKAkiNgoQR2V0R3JhbnRSZXNwb25zZRINCgVncmFudBgBIAEoDBITCgtsaWZldGltZV9tcxgCIAEoBCLKAwoFR3JvdXASEQoJbmFtZXNwYWNlGAEgASgJEgwKBG5hbWUYAiABKAkSEAoIcmV2aXNpb24YAyABKAQSEAoIcHJvdG9jb2wYBCABKAkSEAoIcmVwbGljYXMYBSABKA0SDQoFc2xvdHMYBiABKA0SMwoLbW92ZWRfc2xvdHMYByADKAsyHi5zeW5vZC5jb250cm9sbGVyLnYxLk1vdmVkU2xvdBIyCgpwYXJ0aXRpb25zGAggAygLMh4uc3lub2QuY29udHJvbGxlci52MS5QYXJ0aXRpb24SDQoFcmVhZHkYCSABKAgSDwoHbWVzc2FnZRgKIAEoCRIOCgZjYV9wZW0YCyABKAkSFgoOcmVxdWlyZXNfZ3JhbnQYDCABKAgSHQoVYXRvbWl4XzIwMTlfZW5kcG9pbnRzGA0gAygJEicKBHNldHMYDiABKAsyGS5zeW5vZC5jb250cm9sbGVyLnYxLlNldHMSNQoHcmVzdG9yZRgPIAEoCzIkLnN5bm9kLmNvbnRyb2xsZXIudjEuUmVzdG9yZVByb2dyZXNzEisKBm9yaWdpbhgoIAEoCzIbLnN5bm9kLmNvbnRyb2xsZXIudjEuT3JpZ2luIhcKBk9yaWdpbhINCgVncm91cBgBIAEoCSIzCg9SZXN0b3JlUHJvZ3Jlc3MSDwoHcGVyY2VudBgBIAEoDRIPCgdmYWlsdXJlGAIgASgJIiwKCU1vdmVkU2xvdBIMCgRzbG90GAEgASgNEhEKCXBhcnRpdGlvbhgCIAEoDSKWAQoJUGFydGl0aW9uEgoKAmlkGAEgASgNEg4KBmxlYWRlchgCIAEoBBIMCgR0ZXJtGAMgASgEEiwKB21lbWJlcnMYBCADKAsyGy5zeW5vZC5jb250cm9sbGVyLnYxLk1lbWJlchIxCglwbGFjZW1lbnQYBSABKAsyHi5zeW5vZC5jb250cm9sbGVyLnYxLlBsYWNlbWVudCJeCgRTZXRzEg8KB2Rlc2lyZWQYASABKA0SDwoHY3VycmVudBgCIAEoDRIOCgZtb3ZpbmcYAyABKA0SEwoLcmVjb21tZW5kZWQYBCABKA0SDwoHbWVzc2FnZRgFIAEoCSK+AQoJUGxhY2VtZW50EgsKA3NldBgBIAEoDRIWCgltb3ZpbmdfdG8YAiABKA1IAIgBARIVCg1tb3ZlZF9tZW1iZXJzGAMgASgNEg8KB21lc3NhZ2UYBCABKAkSEAoIaXNfc3R1Y2sYBSABKAgSEwoLc3RhdGVfYnl0ZXMYBiABKAQSEgoKZGlza19ieXRlcxgHIAEoBBIbChNyZXF1ZXN0c19wZXJfc2Vjb25kGAggASgEQgwKCl9tb3ZpbmdfdG8isAEKBk1lbWJlchIKCgJpZBgBIAEoBBIMCgRub2RlGAIgASgJEicKBHJvbGUYAyABKA4yGS5zeW5vZC5jb250cm9sbGVyLnYxLlJvbGUSEAoIZW5kcG9pbnQYBCABKAkSDQoFcmVhZHkYBSABKAgSCwoDbGFnGAYgASgEEg8KB21lc3NhZ2UYByABKAkSFgoOYWRtaW5fZW5kcG9pbnQYCCABKAkSDAoEem9uZRgJIAEoCSJOChVMaXN0UHJpbWl0aXZlc1JlcXVlc3QSEQoJbmFtZXNwYWNlGAEgASgJEg0KBWdyb3VwGAIgASgJEhMKC2FwcGxpY2F0aW9uGAMgASgJIkwKFkxpc3RQcmltaXRpdmVzUmVzcG9uc2USMgoKcHJpbWl0aXZlcxgBIAMoCzIeLnN5bm9kLmNvbnRyb2xsZXIudjEuUHJpbWl0aXZlImgKE0dldFByaW1pdGl2ZVJlcXVlc3QSEQoJbmFtZXNwYWNlGAEgASgJEg0KBWdyb3VwGAIgASgJEhMKC2FwcGxpY2F0aW9uGAMgASgJEgwKBGtpbmQYBCABKAkSDAoEbmFtZRgFIAEoCSIqChZDcmVhdGVQcmltaXRpdmVSZXF1ZXN0EhAKCG1hbmlmZXN0GAEgASgJImsKFkRlbGV0ZVByaW1pdGl2ZVJlcXVlc3QSEQoJbmFtZXNwYWNlGAEgASgJEg0KBWdyb3VwGAIgASgJEhMKC2FwcGxpY2F0aW9uGAMgASgJEgwKBGtpbmQYBCABKAkSDAoEbmFtZRgFIAEoCSIZChdEZWxldGVQcmltaXRpdmVSZXNwb25zZSLKAQoJUHJpbWl0aXZlEhEKCW5hbWVzcGFjZRgBIAEoCRINCgVncm91cBgCIAEoCRITCgthcHBsaWNhdGlvbhgDIAEoCRIMCgRraW5kGAQgASgJEgwKBG5hbWUYBSABKAkSEgoKcGFydGl0aW9ucxgGIAMoDRIsCgdvcHRpb25zGAcgASgLMhsuc3lub2QucHJpbWl0aXZlLnYxLk9wdGlvbnMSKAoFdXNhZ2UYCCABKAsyGS5zeW5vZC5wcmltaXRpdmUudjEuVXNhZ2UqZgoEUm9sZRIUChBST0xFX1VOU1BFQ0lGSUVEEAASDwoLUk9MRV9MRUFERVIQARIRCg1ST0xFX0ZPTExPV0VSEAISEgoOUk9MRV9DQU5ESURBVEUQAxIQCgxST0xFX0xFQVJORVIQBDK5CAoKQ29udHJvbGxlchJdCgpMaXN0R3JvdXBzEiYuc3lub2QuY29udHJvbGxlci52MS5MaXN0R3JvdXBzUmVxdWVzdBonLnN5bm9kLmNvbnRyb2xsZXIudjEuTGlzdEdyb3Vwc1Jlc3BvbnNlEkwKCEdldEdyb3VwEiQuc3lub2QuY29udHJvbGxlci52MS5HZXRHcm91cFJlcXVlc3QaGi5zeW5vZC5jb250cm9sbGVyLnYxLkdyb3VwEmIKC1dhdGNoR3JvdXBzEicuc3lub2QuY29udHJvbGxlci52MS5XYXRjaEdyb3Vwc1JlcXVlc3QaKC5zeW5vZC5jb250cm9sbGVyLnYxLldhdGNoR3JvdXBzUmVzcG9uc2UwARJSCgtDcmVhdGVHcm91cBInLnN5bm9kLmNvbnRyb2xsZXIudjEuQ3JlYXRlR3JvdXBSZXF1ZXN0Ghouc3lub2QuY29udHJvbGxlci52MS5Hcm91cBJgCgtEZWxldGVHcm91cBInLnN5bm9kLmNvbnRyb2xsZXIudjEuRGVsZXRlR3JvdXBSZXF1ZXN0Giguc3lub2QuY29udHJvbGxlci52MS5EZWxldGVHcm91cFJlc3BvbnNlEngKE0dldEFkbWluQ2VydGlmaWNhdGUSLy5zeW5vZC5jb250cm9sbGVyLnYxLkdldEFkbWluQ2VydGlmaWNhdGVSZXF1ZXN0GjAuc3lub2QuY29udHJvbGxlci52MS5HZXRBZG1pbkNlcnRpZmljYXRlUmVzcG9uc2USVwoIR2V0R3JhbnQSJC5zeW5vZC5jb250cm9sbGVyLnYxLkdldEdyYW50UmVxdWVzdBolLnN5bm9kLmNvbnRyb2xsZXIudjEuR2V0R3JhbnRSZXNwb25zZRJpCg5MaXN0UHJpbWl0aXZlcxIqLnN5bm9kLmNvbnRyb2xsZXIudjEuTGlzdFByaW1pdGl2ZXNSZXF1ZXN0Gisuc3lub2QuY29udHJvbGxlci52MS5MaXN0UHJpbWl0aXZlc1Jlc3BvbnNlElgKDEdldFByaW1pdGl2ZRIoLnN5bm9kLmNvbnRyb2xsZXIudjEuR2V0UHJpbWl0aXZlUmVxdWVzdBoeLnN5bm9kLmNvbnRyb2xsZXIudjEuUHJpbWl0aXZlEl4KD0NyZWF0ZVByaW1pdGl2ZRIrLnN5bm9kLmNvbnRyb2xsZXIudjEuQ3JlYXRlUHJpbWl0aXZlUmVxdWVzdBoeLnN5bm9kLmNvbnRyb2xsZXIudjEuUHJpbWl0aXZlEmwKD0RlbGV0ZVByaW1pdGl2ZRIrLnN5bm9kLmNvbnRyb2xsZXIudjEuRGVsZXRlUHJpbWl0aXZlUmVxdWVzdBosLnN5bm9kLmNvbnRyb2xsZXIudjEuRGVsZXRlUHJpbWl0aXZlUmVzcG9uc2ViBnByb3RvMw", [file_synod_primitive_v1_command]);
 
 /**
  * @generated from message synod.controller.v1.ListGroupsRequest
@@ -386,6 +386,13 @@ export type Group = Message<"synod.controller.v1.Group"> & {
    * @generated from field: synod.controller.v1.RestoreProgress restore = 15;
    */
   restore?: RestoreProgress;
+
+  /**
+   * Set if the group starts from a backup.
+   *
+   * @generated from field: synod.controller.v1.Origin origin = 40;
+   */
+  origin?: Origin;
 };
 
 /**
@@ -394,6 +401,27 @@ export type Group = Message<"synod.controller.v1.Group"> & {
  */
 export const GroupSchema: GenMessage<Group> = /*@__PURE__*/
   messageDesc(file_synod_controller_v1_controller, 12);
+
+/**
+ * The group whose backup another one starts from.
+ *
+ * @generated from message synod.controller.v1.Origin
+ */
+export type Origin = Message<"synod.controller.v1.Origin"> & {
+  /**
+   * As "namespace/name". Empty until the backup has been read.
+   *
+   * @generated from field: string group = 1;
+   */
+  group: string;
+};
+
+/**
+ * Describes the message synod.controller.v1.Origin.
+ * Use `create(OriginSchema)` to create a new message.
+ */
+export const OriginSchema: GenMessage<Origin> = /*@__PURE__*/
+  messageDesc(file_synod_controller_v1_controller, 13);
 
 /**
  * @generated from message synod.controller.v1.RestoreProgress
@@ -419,7 +447,7 @@ export type RestoreProgress = Message<"synod.controller.v1.RestoreProgress"> & {
  * Use `create(RestoreProgressSchema)` to create a new message.
  */
 export const RestoreProgressSchema: GenMessage<RestoreProgress> = /*@__PURE__*/
-  messageDesc(file_synod_controller_v1_controller, 13);
+  messageDesc(file_synod_controller_v1_controller, 14);
 
 /**
  * @generated from message synod.controller.v1.MovedSlot
@@ -441,7 +469,7 @@ export type MovedSlot = Message<"synod.controller.v1.MovedSlot"> & {
  * Use `create(MovedSlotSchema)` to create a new message.
  */
 export const MovedSlotSchema: GenMessage<MovedSlot> = /*@__PURE__*/
-  messageDesc(file_synod_controller_v1_controller, 14);
+  messageDesc(file_synod_controller_v1_controller, 15);
 
 /**
  * @generated from message synod.controller.v1.Partition
@@ -482,7 +510,7 @@ export type Partition = Message<"synod.controller.v1.Partition"> & {
  * Use `create(PartitionSchema)` to create a new message.
  */
 export const PartitionSchema: GenMessage<Partition> = /*@__PURE__*/
-  messageDesc(file_synod_controller_v1_controller, 15);
+  messageDesc(file_synod_controller_v1_controller, 16);
 
 /**
  * A set is as many nodes as a partition has replicas. They host the same partitions.
@@ -529,7 +557,7 @@ export type Sets = Message<"synod.controller.v1.Sets"> & {
  * Use `create(SetsSchema)` to create a new message.
  */
 export const SetsSchema: GenMessage<Sets> = /*@__PURE__*/
-  messageDesc(file_synod_controller_v1_controller, 16);
+  messageDesc(file_synod_controller_v1_controller, 17);
 
 /**
  * Where a partition lives. Its sizes and its load are rounded.
@@ -595,7 +623,7 @@ export type Placement = Message<"synod.controller.v1.Placement"> & {
  * Use `create(PlacementSchema)` to create a new message.
  */
 export const PlacementSchema: GenMessage<Placement> = /*@__PURE__*/
-  messageDesc(file_synod_controller_v1_controller, 17);
+  messageDesc(file_synod_controller_v1_controller, 18);
 
 /**
  * @generated from message synod.controller.v1.Member
@@ -664,7 +692,7 @@ export type Member = Message<"synod.controller.v1.Member"> & {
  * Use `create(MemberSchema)` to create a new message.
  */
 export const MemberSchema: GenMessage<Member> = /*@__PURE__*/
-  messageDesc(file_synod_controller_v1_controller, 18);
+  messageDesc(file_synod_controller_v1_controller, 19);
 
 /**
  * @generated from message synod.controller.v1.ListPrimitivesRequest
@@ -695,7 +723,7 @@ export type ListPrimitivesRequest = Message<"synod.controller.v1.ListPrimitivesR
  * Use `create(ListPrimitivesRequestSchema)` to create a new message.
  */
 export const ListPrimitivesRequestSchema: GenMessage<ListPrimitivesRequest> = /*@__PURE__*/
-  messageDesc(file_synod_controller_v1_controller, 19);
+  messageDesc(file_synod_controller_v1_controller, 20);
 
 /**
  * @generated from message synod.controller.v1.ListPrimitivesResponse
@@ -712,7 +740,7 @@ export type ListPrimitivesResponse = Message<"synod.controller.v1.ListPrimitives
  * Use `create(ListPrimitivesResponseSchema)` to create a new message.
  */
 export const ListPrimitivesResponseSchema: GenMessage<ListPrimitivesResponse> = /*@__PURE__*/
-  messageDesc(file_synod_controller_v1_controller, 20);
+  messageDesc(file_synod_controller_v1_controller, 21);
 
 /**
  * @generated from message synod.controller.v1.GetPrimitiveRequest
@@ -749,7 +777,7 @@ export type GetPrimitiveRequest = Message<"synod.controller.v1.GetPrimitiveReque
  * Use `create(GetPrimitiveRequestSchema)` to create a new message.
  */
 export const GetPrimitiveRequestSchema: GenMessage<GetPrimitiveRequest> = /*@__PURE__*/
-  messageDesc(file_synod_controller_v1_controller, 21);
+  messageDesc(file_synod_controller_v1_controller, 22);
 
 /**
  * @generated from message synod.controller.v1.CreatePrimitiveRequest
@@ -768,7 +796,7 @@ export type CreatePrimitiveRequest = Message<"synod.controller.v1.CreatePrimitiv
  * Use `create(CreatePrimitiveRequestSchema)` to create a new message.
  */
 export const CreatePrimitiveRequestSchema: GenMessage<CreatePrimitiveRequest> = /*@__PURE__*/
-  messageDesc(file_synod_controller_v1_controller, 22);
+  messageDesc(file_synod_controller_v1_controller, 23);
 
 /**
  * @generated from message synod.controller.v1.DeletePrimitiveRequest
@@ -805,7 +833,7 @@ export type DeletePrimitiveRequest = Message<"synod.controller.v1.DeletePrimitiv
  * Use `create(DeletePrimitiveRequestSchema)` to create a new message.
  */
 export const DeletePrimitiveRequestSchema: GenMessage<DeletePrimitiveRequest> = /*@__PURE__*/
-  messageDesc(file_synod_controller_v1_controller, 23);
+  messageDesc(file_synod_controller_v1_controller, 24);
 
 /**
  * @generated from message synod.controller.v1.DeletePrimitiveResponse
@@ -818,7 +846,7 @@ export type DeletePrimitiveResponse = Message<"synod.controller.v1.DeletePrimiti
  * Use `create(DeletePrimitiveResponseSchema)` to create a new message.
  */
 export const DeletePrimitiveResponseSchema: GenMessage<DeletePrimitiveResponse> = /*@__PURE__*/
-  messageDesc(file_synod_controller_v1_controller, 24);
+  messageDesc(file_synod_controller_v1_controller, 25);
 
 /**
  * @generated from message synod.controller.v1.Primitive
@@ -876,7 +904,7 @@ export type Primitive = Message<"synod.controller.v1.Primitive"> & {
  * Use `create(PrimitiveSchema)` to create a new message.
  */
 export const PrimitiveSchema: GenMessage<Primitive> = /*@__PURE__*/
-  messageDesc(file_synod_controller_v1_controller, 25);
+  messageDesc(file_synod_controller_v1_controller, 26);
 
 /**
  * @generated from enum synod.controller.v1.Role

@@ -1,0 +1,149 @@
+//! The branches of a whole backup: their names for users, and the selection of one for a restore.
+//!
+//! A branch is named `ID@TIMELINE`, after its tip in one partition. In the other partitions, the branch with the same rank belongs to
+//! it, unless the name lists one of their timelines, too.
+
+use synod_types::{Error, ErrorCode, Result};
+
+use super::catalog::{Catalog, Timeline};
+use crate::store::bucket::Bucket;
+use crate::time::format_time;
+
+/// A message names at most this many branches.
+pub(super) const NAMED_MAX: usize = 4;
+
+/// The ID in the name of a backup or of a branch.
+pub fn without_branch(name: &str) -> &str {
+    name.split('@').next().unwrap_or(name)
+}
+
+/// The timelines in the name of a branch.
+pub(super) fn timelines_in(name: Option<&str>) -> Result<Vec<u64>> {
+    let Some((_, timelines)) = name.and_then(|name| name.split_once('@')) else { return Ok(Vec::new()) };
+    timelines.split(',').map(str::parse).collect::<std::result::Result<_, _>>().map_err(|_| {
+        Error::new(ErrorCode::Invalid, "invalid branch: use ID@NUMBER, as `synod backup list` shows it")
+    })
+}
+
+impl Catalog {
+    pub(crate) fn name_of(&self, timeline: &Timeline) -> String {
+        format!("{}@{}", self.folder.id, timeline.id)
+    }
+
+    /// The branches and what to do about them, if the history has forked.
+    pub(crate) fn fork(&self) -> Option<String> {
+        let branches = Some(self.branches()).filter(|all| all.len() > 1)?;
+        let first = branches.first().map(|tip| self.departures(tip)).unwrap_or_default();
+        let describe = |tip: &&Timeline| {
+            let since = self.departures(tip).into_iter().find(|ms| !first.contains(ms));
+            let since = since.map(|ms| format!("a copy since {}, ", format_time(ms))).unwrap_or_default();
+            format!("{} ({since}written until {})", self.name_of(tip), format_time(tip.until_ms))
+        };
+        let named: Vec<_> = branches.iter().take(NAMED_MAX).map(describe).collect();
+        Some(format!(
+            "the backup has forked into {}: restore one of these as the ID, or give one up with `synod backup discard`",
+            named.join(" and ")
+        ))
+    }
+
+    /// The rank of the branch that ends with one of these timelines, or alone has it.
+    fn rank_of(&self, timelines: &[u64]) -> Option<usize> {
+        let tips = Some(self.ranked_tips()).filter(|tips| tips.len() > 1)?;
+        timelines.iter().find_map(|id| {
+            let has = |(_, tip): &(usize, &&Timeline)| self.lineage(tip).any(|it| it.id == *id);
+            let mut with = tips.iter().enumerate().filter(has);
+            let alone = with.next().filter(|_| with.next().is_none()).map(|(rank, _)| rank);
+            tips.iter().position(|tip| tip.id == *id).or(alone)
+        })
+    }
+
+    /// The only timeline that a restore of a single branch can use for a time. `named` decides between several.
+    fn keep_claim(mut self, time_ms: u64, named: &[u64]) -> Result<Self> {
+        let claims = self.claims(time_ms);
+        let chosen = match claims[..] {
+            [] => None,
+            [only] => Some(only.id),
+            _ => Some(claims.iter().map(|it| it.id).find(|id| named.contains(id)).ok_or_else(|| {
+                let names: Vec<_> = claims.iter().take(NAMED_MAX).map(|it| self.name_of(it)).collect();
+                let message = format!(
+                    "the clocks of partition {} have shown {} more than once, first in {}: use one of these as the ID, or another time",
+                    self.folder.partition,
+                    format_time(time_ms),
+                    names.join(", then in ")
+                );
+                Error::new(ErrorCode::Conflict, message)
+            })?),
+        };
+        for timeline in self.timelines.iter_mut().filter(|it| Some(it.id) != chosen && it.covers(time_ms)) {
+            timeline.leaves_ms = time_ms.saturating_sub(1);
+            timeline.until_ms = timeline.leaves_ms;
+        }
+        Ok(self)
+    }
+
+    /// The only branch, or any of several that share a time.
+    fn unforked(&self, time_ms: Option<u64>) -> Result<Self> {
+        let Some(fork) = self.fork() else { return Ok(self.without_discarded()) };
+        let mut all: Vec<_> = self.branches().into_iter().map(|tip| self.branch(tip)).collect();
+        let claims = |branch: &Self| Some(Vec::from_iter(branch.claims(time_ms?).iter().map(|it| it.id)));
+        let first = all.swap_remove(0);
+        match claims(&first).filter(|ids| all.iter().all(|it| claims(it).as_ref() == Some(ids))) {
+            Some(ids) if !ids.is_empty() => Ok(first),
+            _ => Err(Error::new(ErrorCode::Conflict, fork)),
+        }
+    }
+}
+
+/// For each partition with several tips, that of the named branch.
+fn named_tips<'a>(all: &'a [Catalog], named: &[u64]) -> Result<Vec<Option<&'a Timeline>>> {
+    if let Some(id) = named.iter().find(|id| all.iter().all(|it| it.timeline(**id).is_none())) {
+        let message = format!("the backup has no branch {id}: see `synod backup list`");
+        return Err(Error::new(ErrorCode::NotFound, message));
+    }
+    let rank = all.iter().find_map(|catalog| catalog.rank_of(named));
+    let tip = |catalog: &'a Catalog| {
+        let tips = catalog.ranked_tips();
+        let Some(rank) = catalog.rank_of(named).or(rank).filter(|_| tips.len() > 1) else { return Ok(None) };
+        tips.get(rank).copied().map(Some).ok_or_else(|| {
+            let numbers: Vec<_> = tips.iter().map(|tip| tip.id.to_string()).collect();
+            let message = format!(
+                "partition {} has other branches: append a comma and one of {} to the ID",
+                catalog.folder.partition,
+                numbers.join(", ")
+            );
+            Error::new(ErrorCode::Conflict, message)
+        })
+    };
+    all.iter().map(tip).collect()
+}
+
+/// The catalogs without all that competes for a time, or for the end.
+pub(super) fn select(all: &[Catalog], named: &[u64], time_ms: Option<u64>) -> Result<Vec<Catalog>> {
+    let select = |(catalog, tip): (&Catalog, Option<&Timeline>)| {
+        let branch = tip.map_or_else(|| catalog.unforked(time_ms), |tip| Ok(catalog.branch(tip)))?;
+        match time_ms {
+            Some(ms) => branch.keep_claim(ms, named),
+            None => Ok(branch),
+        }
+    };
+    all.iter().zip(named_tips(all, named)?).map(select).collect()
+}
+
+/// Marks a branch as discarded, and returns its end. A repetition continues after an interruption.
+pub(super) fn discard(bucket: &Bucket, all: &[Catalog], named: &[u64]) -> Result<u64> {
+    let tips = all.iter().zip(named_tips(all, named)?);
+    let tips: Vec<_> = tips.filter_map(|(catalog, tip)| Some((catalog, tip?))).collect();
+    let is_last = |(catalog, tip): &(&Catalog, &Timeline)| {
+        catalog.tips().all(|other| other.id == tip.id || other.is_discarded())
+    };
+    let until_ms = tips.iter().map(|(_, tip)| tip.until_ms).max().filter(|_| !tips.iter().any(is_last));
+    let until_ms = until_ms.ok_or_else(|| {
+        let message =
+            "nothing was discarded, because this is not one of several branches: see `synod backup list`";
+        Error::new(ErrorCode::Conflict, message)
+    })?;
+    for (catalog, tip) in tips {
+        bucket.write_message(&catalog.folder.discarded(tip.id, tip.until_ms), &())?;
+    }
+    Ok(until_ms)
+}

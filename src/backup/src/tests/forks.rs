@@ -1,0 +1,259 @@
+//! Copies of a group, and clocks that jump: no branch hides another, and no time changes its state.
+
+use std::sync::atomic::AtomicI64;
+use std::time::Duration;
+
+use super::*;
+use crate::internal::{discard, plan_if_exists};
+
+const HOUR_MS: i64 = 3_600_000;
+const GROUP: &str = "default/group-1800000000000";
+
+fn hits_of(world: &World, id: &str, time_ms: Option<u64>) -> Result<i64> {
+    let repository = world.repository();
+    let plan = repository.plan(Some(id), time_ms)?;
+    let replay = |partition| repository.replay(&plan, partition, MemoryStore::default(), &mut |_| {});
+    (0..plan.cuts.len() as u32).map(|partition| replay(partition).map(|machine| hits(&machine))).sum()
+}
+
+/// The names of the branches in a message.
+fn branches(message: &str) -> Vec<String> {
+    message.split(' ').filter(|word| word.contains('@')).map(str::to_owned).collect()
+}
+
+fn fork_of(world: &World, id: &str) -> Option<String> {
+    world.repository().list().unwrap().into_iter().find(|it| it.id == id).unwrap().fork
+}
+
+/// Each of these leaders adds its number, and uploads, every 10 seconds.
+fn run(world: &World, nodes: &mut [(&mut Node, i64)], times: u32) -> u64 {
+    for _ in 0..times {
+        world.pass(10_000);
+        for (node, delta) in nodes.iter_mut() {
+            world.pass(1);
+            node.propose(add(*delta));
+            world.pass(1);
+            node.upload();
+        }
+    }
+    world.pass(0)
+}
+
+#[test]
+fn bug_copy_of_the_volumes_forks_the_backup_and_a_restore_must_choose() {
+    let world = World::new();
+    let mut original = world.leader();
+    let shared_ms = run(&world, &mut [(&mut original, 1)], 2);
+    let mut copy = world.start_from(&original.volume());
+    run(&world, &mut [(&mut original, 1)], 1);
+    let forked_ms = run(&world, &mut [(&mut copy, 100), (&mut original, 1)], 1);
+    run(&world, &mut [(&mut original, 1), (&mut copy, 100)], 4);
+
+    let fork = fork_of(&world, ID).unwrap();
+    let [first, second] = &branches(&fork)[..] else { panic!("{fork}") };
+    assert!(fork.contains(&format!("{second} (a copy since")), "{fork}");
+    assert!(original.status().fork.ends_with(&format!("this group writes {first}")));
+    assert!(copy.status().fork.ends_with(&format!("this group writes {second}")));
+    assert_eq!((copy.begin_needed_epoch(), original.begin_needed_epoch()), (true, false));
+    for time_ms in [None, Some(forked_ms)] {
+        assert_fails(world.hits_at(time_ms), &fork);
+        assert_fails(world.verify(time_ms), &fork);
+    }
+    assert_eq!(original.status().verification_problem, "");
+    assert_eq!(world.hits_at(Some(shared_ms)), Ok(2));
+    assert_eq!([first, second].map(|id| hits_of(&world, id, None).unwrap()), [8, 502]);
+    assert_eq!([first, second].map(|id| hits_of(&world, id, Some(forked_ms)).unwrap()), [4, 102]);
+
+    assert_fails(discard(&world.repository(), ID), "not one of several branches");
+    assert_fails(discard(&world.repository(), "one@7"), "has no branch 7");
+    assert_fails(hits_of(&world, "one@first", None), "invalid branch");
+    for _ in 0..2 {
+        discard(&world.repository(), second).unwrap();
+    }
+    assert_fails(discard(&world.repository(), first), "not one of several branches");
+    run(&world, &mut [(&mut original, 1)], 4);
+    assert_eq!(
+        (world.hits_at(None), fork_of(&world, ID), original.status().fork),
+        (Ok(12), None, String::new())
+    );
+    assert_eq!(hits_of(&world, second, None), Ok(502), "a discarded branch stays until it expires");
+    run(&world, &mut [(&mut copy, 100)], 1);
+    assert_fails(world.hits_at(None), "the backup has forked");
+}
+
+#[test]
+fn bug_one_name_selects_the_original_in_all_partitions_whoever_has_continued_the_timeline() {
+    let world = World::new();
+    let [mut busy, mut idle] = [0, 1].map(|it| world.node_with(initial_state(it, 2), 1 << 20, 0));
+    run(&world, &mut [(&mut busy, 1), (&mut idle, 1)], 2);
+    let [mut busy_copy, mut idle_copy] = [&busy, &idle].map(|it| world.start_from(&it.volume()));
+    run(&world, &mut [(&mut busy, 1)], 1);
+    run(&world, &mut [(&mut busy_copy, 100), (&mut idle_copy, 100), (&mut busy, 1), (&mut idle, 1)], 8);
+    assert!(!idle.begin_needed_epoch(), "a copy does not disturb the clients of the original");
+    let named = branches(&fork_of(&world, ID).unwrap());
+    assert_eq!(Vec::from_iter(named.iter().map(|id| hits_of(&world, id, None).unwrap())), [21, 1_604]);
+    discard(&world.repository(), &named[1]).unwrap();
+    assert_eq!(hits_of(&world, ID, None), Ok(21));
+}
+
+#[test]
+fn bug_retention_of_one_branch_leaves_the_other() {
+    let mut world = World::new();
+    (world.settings.base_interval, world.settings.retention) =
+        (Duration::from_secs(20), Duration::from_secs(20));
+    let mut original = world.leader();
+    let mut copy = world.start_from(&original.volume());
+    run(&world, &mut [(&mut original, 1), (&mut copy, 100)], 2);
+    run(&world, &mut [(&mut copy, 100)], 12);
+    let named = branches(&fork_of(&world, ID).unwrap());
+    assert_eq!(hits_of(&world, &named[0], None), Ok(2));
+    discard(&world.repository(), &named[0]).unwrap();
+    run(&world, &mut [(&mut copy, 100)], 3);
+    assert_eq!((world.files("heads").len(), world.hits_at(None)), (1, Ok(1_700)));
+}
+
+#[test]
+fn bug_older_volumes_begin_an_epoch_and_report_the_later_writes() {
+    for id in [ID, "adopted"] {
+        let mut world = World::new();
+        let mut original = world.leader();
+        run(&world, &mut [(&mut original, 1)], 1);
+        let snapshot = original.volume();
+        let end_ms = run(&world, &mut [(&mut original, 1)], 3);
+        let issued = original.propose(increment()).index;
+        world.settings.id = id.to_owned();
+        world.pass(1_000);
+        let mut restored = world.start_from(&snapshot);
+        restored.upload();
+        // The first leader ends before its proposal, and the next one makes up for that.
+        let mut next = world.start_from(&restored.volume());
+        next.upload();
+        assert!(next.status().later_writes.contains("can repeat"));
+        assert!(next.begin_needed_epoch() && next.propose(add(100)).index > issued);
+        run(&world, &mut [(&mut next, 100)], 4);
+        let status = next.status();
+        let expected = format!(
+            "the backup one has later writes: to get them back, restore the time {}",
+            crate::format_time(end_ms)
+        );
+        assert!(status.later_writes.ends_with(&expected) && !next.begin_needed_epoch(), "{status:?}");
+        assert_eq!((status.fork.as_str(), fork_of(&world, id)), ("", None));
+        assert_eq!((hits_of(&world, id, None), hits_of(&world, ID, Some(end_ms))), (Ok(501), Ok(4)));
+    }
+}
+
+#[test]
+fn own_volumes_need_no_epoch() {
+    for (id, unsaved) in [(ID, 0), (ID, 1), ("adopted", 0), ("adopted", 1)] {
+        let mut world = World::new();
+        let mut original = world.leader();
+        run(&world, &mut [(&mut original, 1)], 2);
+        original.propose(add(0));
+        (unsaved == 0).then(|| original.upload());
+        world.settings.id = id.to_owned();
+        let mut restarted = world.start_from(&original.volume());
+        run(&world, &mut [(&mut restarted, 1)], 4);
+        let status = restarted.status();
+        assert_eq!(
+            (status.fork + &status.later_writes, restarted.begin_needed_epoch()),
+            (String::new(), false)
+        );
+        assert_eq!(hits_of(&world, id, None), Ok(6));
+    }
+}
+
+/// The leader of a group that `restoreIfExists` has started under a new ID.
+fn restore_if_exists(world: &mut World, id: &str) -> Result<Node> {
+    world.settings.id = id.to_owned();
+    let plan = plan_if_exists(&world.settings, GROUP, None)?.unwrap();
+    let mut bootstrap = bootstrap(0, 1, world.pass(1_000));
+    bootstrap.configuration.group = GROUP.to_owned();
+    let machine = world.repository().restore(&plan, &bootstrap, MemoryStore::default(), &mut |_| Ok(()))?;
+    Ok(world.node_with(machine, 1 << 20, 0))
+}
+
+#[test]
+fn bug_rehearsal_with_the_same_manifest_does_not_replace_the_real_backup() {
+    let mut world = World::new();
+    let mut production = world.leader();
+    run(&world, &mut [(&mut production, 1)], 1);
+    let mut rehearsal = restore_if_exists(&mut world, "rehearsal").unwrap();
+    run(&world, &mut [(&mut rehearsal, 100), (&mut production, 1)], 6);
+    run(&world, &mut [(&mut rehearsal, 100)], 1);
+    let expected = "have written rehearsal (begun later, written until";
+    for message in [production.status().fork, rehearsal.status().fork, fork_of(&world, ID).unwrap()] {
+        assert!(message.contains("rehearsal (begun later, written until"), "{message}");
+    }
+    let verify =
+        crate::internal::verify(&world.repository(), Some(ID), None, &world.path("scratch"), &mut |_| {});
+    assert!(verify.unwrap().1[0].contains(expected));
+    assert_fails(restore_if_exists(&mut world, "real"), expected);
+    discard(&world.repository(), "rehearsal").unwrap();
+    assert_fails(discard(&world.repository(), ID), "not one of several branches");
+    let mut real = restore_if_exists(&mut world, "real").unwrap();
+    run(&world, &mut [(&mut real, 1)], 3);
+    assert_eq!((hits_of(&world, "real", None), real.status().fork), (Ok(10), String::new()));
+}
+
+#[test]
+fn bug_successor_with_a_slow_clock_is_still_the_newest_backup() {
+    let mut world = World::new();
+    let mut first = world.node_with(initial_state(0, 1), 1 << 20, 3_600_000);
+    run(&world, &mut [(&mut first, 1)], 1);
+    let mut second = restore_if_exists(&mut world, "second").unwrap();
+    run(&world, &mut [(&mut second, 1)], 1);
+    assert_eq!(hits(&restore_if_exists(&mut world, "third").unwrap().volume()), 2);
+}
+
+/// A leader whose clocks are all wrong by the same amount.
+pub(super) fn with_clock(world: &World, machine: Machine, error_ms: &Arc<AtomicI64>) -> Node {
+    let (clock, error_ms) = (world.clock.clone(), error_ms.clone());
+    let now_ms = move || clock.load(SeqCst).saturating_add_signed(error_ms.load(SeqCst));
+    world.node_with_clock(machine, 1 << 20, Arc::new(now_ms))
+}
+
+#[test]
+fn bug_clock_that_was_wrong_changes_neither_earlier_nor_later_times() {
+    for wrong_ms in [-2 * HOUR_MS, 2 * HOUR_MS, 9_000 * HOUR_MS] {
+        let mut world = World::new();
+        (world.settings.base_interval, world.settings.retention) =
+            (Duration::from_hours(1), Duration::from_mins(2));
+        let error_ms = Arc::default();
+        let mut leader = with_clock(&world, initial_state(0, 1), &error_ms);
+        let mut expected = Vec::new();
+        for (count, error) in (1..).zip([0, 0, 0, wrong_ms, 0, 0, 0]) {
+            error_ms.store(error, SeqCst);
+            // Many bases, as a busy group has.
+            leader.create_base().unwrap();
+            let time_ms = run(&world, &mut [(&mut leader, 1)], 1);
+            expected.extend((error == 0).then_some((time_ms, count)));
+            for (time_ms, count) in &expected {
+                assert_eq!(world.hits_at(Some(*time_ms)), Ok(*count), "{wrong_ms}");
+            }
+        }
+        assert_eq!((world.hits_at(None), fork_of(&world, ID)), (Ok(7), None));
+        assert_eq!(leader.status().windows.last().unwrap().until_ms, world.pass(0));
+        assert_fails(world.hits_at(Some(world.pass(0) + 5_000)), "outside the window");
+        // The retention does not wait for the date that the clock has shown.
+        let early_ms = expected[3].0;
+        for _ in 0..5 {
+            run(&world, &mut [(&mut leader, 1)], 12);
+            leader.create_base().unwrap();
+        }
+        assert_fails(world.hits_at(Some(early_ms)), "outside the window");
+    }
+}
+
+#[test]
+fn time_that_the_clocks_have_shown_twice_needs_a_choice() {
+    let (world, error_ms) = (World::new(), Arc::default());
+    let mut leader = with_clock(&world, initial_state(0, 1), &error_ms);
+    let twice_ms = run(&world, &mut [(&mut leader, 1)], 3);
+    run(&world, &mut [(&mut leader, 1)], 4);
+    error_ms.store(-65_000, SeqCst);
+    run(&world, &mut [(&mut leader, 100)], 3);
+    let message = world.hits_at(Some(twice_ms)).unwrap_err().message().replace([',', ':'], "");
+    let restored =
+        branches(&message).iter().map(|id| hits_of(&world, id, Some(twice_ms)).unwrap()).collect::<Vec<_>>();
+    assert_eq!((restored, world.hits_at(None), fork_of(&world, ID)), (vec![3, 207], Ok(307), None));
+}
