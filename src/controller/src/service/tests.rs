@@ -207,7 +207,8 @@ async fn bug_restored_copy_does_not_change_which_group_a_client_finds() {
         origin: Some(Origin { group: source.into() }),
         ..named("shop", name)
     };
-    let mut found = async || client.get_group(get("shop", "")).await.map(|it| it.into_inner().name).ok();
+    let request = GetGroupRequest { namespace: "shop".into(), ..Default::default() };
+    let mut found = async || client.get_group(request.clone()).await.map(|it| it.into_inner().name).ok();
     for original in
         [named("shop", "orders"), restored("orders", "shop/orders"), restored("orders", "shop/lost")]
     {
