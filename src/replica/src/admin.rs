@@ -128,7 +128,7 @@ impl Administration<'_> {
             return Err(not_leader(self.protocol, self.member));
         }
         let body = Some(Body::RaiseFeatureLevel(RaiseFeatureLevel { level: level.get() }));
-        self.proposals.push(Proposal { body, ..Proposal::default() }, Waiter::Admin(request));
+        self.proposals.push_own(Proposal { body, ..Proposal::default() }, Waiter::Admin(request));
         Ok(())
     }
 
@@ -144,7 +144,7 @@ impl Administration<'_> {
             self.machine,
             self.protocol.leadership().term,
         )?;
-        self.proposals.push(proposal, Waiter::Admin(request));
+        self.proposals.push_own(proposal, Waiter::Admin(request));
         Ok(())
     }
 

@@ -117,7 +117,7 @@ impl Leading {
         for session in self.expiry.take_due(active, EXPIRIES_MAX) {
             let body = Some(Body::CloseSession(CloseSession { expired: true }));
             let proposal = Proposal { session_id: session.get(), body, ..Proposal::default() };
-            proposals.push(proposal, Waiter::Expiry(session));
+            proposals.push_expiry(proposal, session, now);
         }
         if self.not_before <= now { self.eviction.evict(now, machine, uses, proposals) } else { Ok(()) }
     }

@@ -4,6 +4,7 @@
 //! Keep-alives are counted separately, so that no number of reads can end a session.
 
 pub(crate) mod reply_budget;
+pub(crate) mod turns;
 pub(crate) mod usage;
 pub(crate) mod watches;
 
@@ -15,6 +16,7 @@ use synod_protocol::ReadReady;
 use synod_types::{Index, LogIndex, SessionId};
 
 use crate::event::{ClientId, Tag};
+use crate::reads::turns::{Application, Reader, Turns};
 use crate::reads::usage::{Usage, User};
 use crate::reads::watches::Filter;
 
@@ -67,10 +69,12 @@ pub(crate) struct Reads {
     sequential: BTreeMap<(Index, u64), Waiting>,
     /// Reads that could be served, except that their client must first receive earlier replies, or other reads
     /// have used the work of the step.
-    postponed: BTreeMap<ClientId, VecDeque<Waiting>>,
+    postponed: BTreeMap<Reader, VecDeque<Waiting>>,
+    /// The number of readers in `postponed`.
+    backlogs: BTreeMap<Application, usize>,
     /// The clients that had postponed reads when stalled reads were last taken, and have had none of them served since.
-    stalled: BTreeSet<ClientId>,
-    last_served: ClientId,
+    stalled: BTreeSet<Reader>,
+    last_served: Reader,
     last_context: u64,
     arrivals: u64,
     /// The last sequential read that had arrived when overdue reads were last taken.
@@ -144,38 +148,72 @@ impl Reads {
     }
 
     /// Puts a read aside for a later step.
-    pub(crate) fn postpone(&mut self, waiting: Waiting) {
+    pub(crate) fn postpone(&mut self, application: Application, waiting: Waiting) {
         self.reserve(&waiting);
-        self.postponed.entry(waiting.client).or_default().push_back(waiting);
+        let reads = self.postponed.entry((waiting.client, application)).or_default();
+        *self.backlogs.entry(application).or_default() += usize::from(reads.is_empty());
+        reads.push_back(waiting);
     }
 
-    /// The clients with postponed reads, beginning after the one whose read was taken last.
-    pub(crate) fn postponed_clients(&self) -> VecDeque<ClientId> {
+    /// Whether reads are postponed, but none of this application.
+    pub(crate) fn has_backlog_only_of_others(&self, application: Application) -> bool {
+        !self.backlogs.is_empty() && !self.backlogs.contains_key(&application)
+    }
+
+    /// The turns of the readers with postponed reads, beginning after the one whose read was taken last.
+    pub(crate) fn turns(&self) -> Turns {
         if self.postponed.is_empty() {
-            return VecDeque::new();
+            Turns::default()
+        } else {
+            Turns::new(self.postponed.keys().copied(), self.last_served)
         }
-        let mut clients: VecDeque<_> = self.postponed.keys().copied().collect();
-        clients.rotate_left(clients.partition_point(|client| *client <= self.last_served));
-        clients
     }
 
-    /// Takes the oldest postponed read of a client.
-    pub(crate) fn take_postponed(&mut self, client: ClientId) -> Option<Waiting> {
-        let Entry::Occupied(mut queue) = self.postponed.entry(client) else { return None };
-        let waiting = queue.get_mut().pop_front()?;
-        if queue.get().is_empty() {
-            queue.remove();
+    /// Takes the oldest postponed read of a reader.
+    pub(crate) fn take_postponed(&mut self, reader: Reader) -> Option<Waiting> {
+        let waiting = self.take_at(reader, 0)?;
+        self.stalled.remove(&reader);
+        self.last_served = reader;
+        Some(waiting)
+    }
+
+    fn take_at(&mut self, reader: Reader, position: usize) -> Option<Waiting> {
+        let reads = self.postponed.get_mut(&reader)?;
+        let waiting = reads.remove(position)?;
+        if reads.is_empty() {
+            self.remove_reader(reader);
         }
-        self.stalled.remove(&client);
-        self.last_served = client;
         self.release(&waiting);
         Some(waiting)
     }
 
+    fn remove_reader(&mut self, reader: Reader) -> Option<VecDeque<Waiting>> {
+        let reads = self.postponed.remove(&reader)?;
+        if let Entry::Occupied(mut readers) = self.backlogs.entry(reader.1) {
+            *readers.get_mut() -= 1;
+            if *readers.get() == 0 {
+                readers.remove();
+            }
+        }
+        Some(reads)
+    }
+
+    fn postponed_of(&self, client: ClientId) -> impl Iterator<Item = (&Reader, &VecDeque<Waiting>)> {
+        self.postponed.range((client, Application::MIN)..=(client, Application::MAX))
+    }
+
+    /// Removes a postponed read. Returns whether there was one.
+    pub(crate) fn cancel(&mut self, client: ClientId, tag: Tag) -> bool {
+        let place = self
+            .postponed_of(client)
+            .find_map(|(reader, reads)| Some((*reader, reads.iter().position(|it| it.tag == tag)?)));
+        place.and_then(|(reader, position)| self.take_at(reader, position)).is_some()
+    }
+
     /// Takes the postponed reads of the clients that have made no progress since the previous call.
     pub(crate) fn take_stalled(&mut self) -> Vec<Waiting> {
-        let stalled =
-            self.stalled.iter().filter_map(|client| self.postponed.remove(client)).flatten().collect();
+        let stalled = std::mem::take(&mut self.stalled);
+        let stalled = stalled.into_iter().filter_map(|reader| self.remove_reader(reader)).flatten().collect();
         self.stalled = self.postponed.keys().copied().collect();
         self.taken(stalled)
     }
@@ -251,6 +289,8 @@ impl Reads {
         self.confirming.iter_mut().for_each(|(_, reads)| reads.retain(keep));
         self.confirmed.iter_mut().for_each(|(_, reads)| reads.retain(keep));
         self.sequential.retain(|_, waiting| keep(waiting));
-        self.postponed.remove(&client);
+        for reader in Vec::from_iter(self.postponed_of(client).map(|(reader, _)| *reader)) {
+            self.remove_reader(reader);
+        }
     }
 }

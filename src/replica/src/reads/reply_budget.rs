@@ -52,6 +52,10 @@ impl Replies {
         self.unsent.entry(client).or_insert((user, 0));
     }
 
+    pub(crate) fn is_connected(&self, client: ClientId) -> bool {
+        self.unsent.contains_key(&client)
+    }
+
     /// Forgets a client: the driver has dropped its replies.
     pub(crate) fn disconnect(&mut self, client: ClientId) {
         self.unsent.remove(&client);

@@ -10,6 +10,7 @@ mod space;
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use synod_proto::log::v1::Batch;
 use synod_proto::types::v1::Member;
 use synod_protocol::{
     Entry, Leadership, Message, MessageKind, Output, Protocol, Rejected, Role, SnapshotMetadata,
@@ -397,6 +398,11 @@ impl Replica {
         self.proposals.in_flight()
     }
 
+    /// The application that writes most, if this replica leads and gets more writes than the partition can store. Cheap.
+    pub fn overload(&self) -> Option<&str> {
+        self.proposals.overload(self.now)
+    }
+
     /// For the released replica, which has no fitness.
     pub(crate) fn has_caught_up(&self) -> bool {
         self.lag() <= CAUGHT_UP_ENTRIES
@@ -444,11 +450,13 @@ impl Replica {
     ///
     /// An entry is applied here only when it is durable here. While earlier entries wait for the disk, a separate entry
     /// for new writes would not make their replies any faster. They wait instead, and share one entry, one disk write
-    /// and one message to each member. They also wait while committed entries do, or while many bytes wait for their commit.
+    /// and one message to each member. They also wait while committed entries do, or while more bytes wait for their commit
+    /// than the members store in time.
     fn can_propose(&self) -> bool {
         (!self.fitness.disk.is_busy() || !self.proposals.has_proposed())
             && self.deferred.is_empty()
             && !self.requests.holds_writes()
+            && !self.proposals.is_window_full()
             && self.proposals.proposed_bytes() < self.buffer_bytes(PROPOSED_BYTES_MAX)
     }
 
@@ -516,6 +524,7 @@ impl Replica {
             self.carry_out(output)?;
             self.apply_deferred()?;
         }
+        self.answer_refused();
         // Drop the snapshots that the protocol did not accept.
         self.received.clear();
         self.replies.set_total_max(self.buffer_bytes(self.options.reply_bytes_max));
@@ -586,6 +595,7 @@ impl Replica {
     /// Proposes the queued writes. Without any, proposes an empty batch if a timer is due, the leader change must be
     /// announced, or wall time must be corrected.
     fn propose(&mut self) {
+        self.proposals.sort_backlog(self.now, &self.machine, &self.options);
         while self.can_propose() {
             let space = self.admit_to_volume();
             let frees_chunks = space >= Space::Full && self.is_time_to_free_chunks();
@@ -595,20 +605,31 @@ impl Replica {
             if !entry.is_due() && !self.proposals.has_queued() && !frees_chunks {
                 return;
             }
-            let neighbor_bytes = space::neighbor_bytes(&self.machine);
+            let batch = Batch {
+                time_ms: entry.time.get(),
+                leader_change: entry.announces,
+                proposals: Vec::new(),
+                timers_max: self.options.timers_per_entry_max,
+                wall_offset_ms: entry.wall_offset_ms,
+                volume_full: space >= Space::Full,
+                neighbor_bytes: space::neighbor_bytes(&self.machine),
+            };
             let (batch, waiters) = self.proposals.next_batch(
-                entry,
-                space >= Space::Full,
-                neighbor_bytes,
+                batch,
+                self.now,
                 &self.options,
-                |proposal| {
-                    space::shorten(proposal, space, &self.machine);
-                },
+                |client| self.replies.is_connected(client),
+                |proposal| space::shorten(proposal, space, &self.machine),
             );
             let bytes = batch.len();
             match self.protocol.propose(batch) {
                 Ok(index) => {
-                    self.proposals.proposed(index, self.protocol.leadership().term, bytes, waiters);
+                    self.proposals.proposed(
+                        (index, self.protocol.leadership().term),
+                        self.now,
+                        bytes,
+                        waiters,
+                    );
                     leading.proposed(index, entry, &self.clock);
                 }
                 Err(rejected) => {
@@ -633,7 +654,14 @@ impl Replica {
         }
     }
 
+    fn answer_refused(&mut self) {
+        for (waiter, error) in self.proposals.take_refused() {
+            self.reply_to_waiter(waiter, &error);
+        }
+    }
+
     fn fail_pending(&mut self) {
+        self.answer_refused();
         let (queued, proposed) = self.proposals.take_all();
         let not_leader = self.not_leader();
         for waiter in queued {

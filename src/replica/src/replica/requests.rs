@@ -14,6 +14,7 @@ use synod_protocol::{Leadership, Role};
 use synod_storage::state::Fault;
 use synod_types::internal::Reason;
 use synod_types::{Error, ErrorCode, Index, Position, PrimitiveId, PrimitiveKind, SessionId, Term};
+use xxhash_rust::xxh3::xxh3_64;
 
 use crate::event::{ClientId, Effect, Options, Tag};
 use crate::leader::expiry::Renewal;
@@ -21,17 +22,22 @@ use crate::leader::not_leader;
 use crate::machine::check_open;
 use crate::machine::chosen_sessions::{self, Name};
 use crate::reads::reply_budget::payload_bytes;
+use crate::reads::turns::Application;
 use crate::reads::usage::user_share;
 use crate::reads::watches::{Filter, Keys};
 use crate::reads::{LARGE_BYTES_MAX, Read, Waiting};
 use crate::replica::{Replica, compacted, placement};
 use crate::writes::proposals::Waiter;
+use crate::writes::queue::{Class, Subject};
 
 /// Maximum size of an encoded scan, in addition to its keys.
 const READ_OVERHEAD_BYTES: u64 = 1_024;
 
 /// Maximum length of the names by which watches can filter, such as the request IDs of a lock.
 const NAME_BYTES_MAX: u64 = 255;
+
+/// Beyond the limits of reads, one more part in this number is reserved for applications whose reads do not wait.
+const READ_RESERVE_SHARE: usize = 8;
 
 impl Replica {
     pub(super) fn request(&mut self, client: ClientId, request: Request) {
@@ -54,13 +60,14 @@ impl Replica {
             Some(request::Body::Open(open)) => {
                 let open = OpenSession { timeout_ms: open.timeout_ms, client: open.client };
                 let body = Some(ProposalBody::OpenSession(open));
-                self.queue(client, Proposal { body, ..Proposal::default() }, Waiter::Opener(client, tag))
+                self.queue(
+                    client,
+                    Proposal { body, ..Proposal::default() },
+                    Waiter::Opener(client, tag),
+                    Subject::default(),
+                )
             }
-            Some(request::Body::Close(close)) => {
-                let body = Some(ProposalBody::CloseSession(CloseSession { expired: false }));
-                let proposal = Proposal { session_id: close.session_id, body, ..Proposal::default() };
-                self.queue(client, proposal, Waiter::Client(client, tag))
-            }
+            Some(request::Body::Close(close)) => self.close(client, tag, close.session_id, None),
             Some(request::Body::KeepAlive(keep_alive)) => {
                 let read = Read::KeepAlive(SessionId(keep_alive.session_id));
                 let waiting = Waiting { client, user, tag, bytes: 0, read };
@@ -78,7 +85,9 @@ impl Replica {
             }),
             Some(request::Body::Watch(watch)) => self.queue_watch(client, tag, watch),
             Some(request::Body::CancelWatch(cancel)) => {
-                self.watches.remove((client, cancel.watch));
+                if !self.watches.remove((client, cancel.watch)) {
+                    self.cancel(client, cancel.watch);
+                }
                 self.reply(client, tag, reply::Body::Result(Bytes::new()));
                 Ok(())
             }
@@ -112,12 +121,41 @@ impl Replica {
             self.reply(client, tag, reply::Body::Result(Bytes::new()));
             return Ok(());
         }
-        let body = if is_close && session_id != 0 {
-            request::Body::Close(session::Close { session_id })
+        if is_close && session_id != 0 {
+            return self.close(
+                client,
+                tag,
+                session_id,
+                session.uuid.first_chunk().copied().map(u128::from_be_bytes),
+            );
+        }
+        self.admit(client, tag, Some(request::Body::KeepAlive(session::KeepAlive { session_id })))
+    }
+
+    fn close(
+        &mut self,
+        client: ClientId,
+        tag: Tag,
+        session_id: u64,
+        uuid: Option<u128>,
+    ) -> Result<(), Error> {
+        let body = Some(ProposalBody::CloseSession(CloseSession { expired: false }));
+        let subject = Subject { primitive: 0, class: Class::Release, closes: uuid };
+        self.queue(
+            client,
+            Proposal { session_id, body, ..Proposal::default() },
+            Waiter::Client(client, tag),
+            subject,
+        )
+    }
+
+    /// Drops a write or a read that waits behind others, because its caller has given up.
+    fn cancel(&mut self, client: ClientId, tag: Tag) {
+        if self.reads.cancel(client, tag) {
+            self.reject_request(client, tag, &Error::new(ErrorCode::Cancelled, "the read was canceled"));
         } else {
-            request::Body::KeepAlive(session::KeepAlive { session_id })
-        };
-        self.admit(client, tag, Some(body))
+            self.proposals.cancel(client, tag);
+        }
     }
 
     fn propose_command(
@@ -138,7 +176,7 @@ impl Replica {
         let body = Some(ProposalBody::Command(command));
         let proposal =
             Proposal { session_id, sequence, acknowledged, body, chosen_session, ..Proposal::default() };
-        self.queue(client, proposal, waiter)
+        self.queue(client, proposal, waiter, Subject::default())
     }
 
     /// Checks what a client writes to the log, before it is logged: a log entry that is larger than promised would stop
@@ -158,7 +196,14 @@ impl Replica {
         }
     }
 
-    fn queue(&mut self, client: ClientId, proposal: Proposal, waiter: Waiter) -> Result<(), Error> {
+    /// `subject` is needed unless the proposal has a command.
+    fn queue(
+        &mut self,
+        client: ClientId,
+        proposal: Proposal,
+        waiter: Waiter,
+        subject: Subject,
+    ) -> Result<(), Error> {
         let decoded = match &proposal.body {
             Some(ProposalBody::Command(command)) => placement::check_command(&self.machine, command)?,
             _ => None,
@@ -167,13 +212,13 @@ impl Replica {
         if self.protocol.leadership().role != Role::Leader {
             return Err(self.not_leader());
         }
-        if self.proposals.in_flight() + self.answers.len() >= self.options.writes_in_flight_max {
-            return Err(exhausted("writes", self.options.writes_in_flight_max));
-        }
-        let bytes_max = self.buffer_bytes(self.options.writes_queued_bytes_max);
-        if self.proposals.queued_bytes() >= bytes_max {
-            return Err(exhausted("bytes of writes", bytes_max));
-        }
+        let (writes_max, bytes_max) =
+            (self.options.writes_in_flight_max, self.buffer_bytes(self.options.writes_queued_bytes_max));
+        let full = if self.proposals.in_flight() + self.answers.len() >= writes_max {
+            Some(("writes", writes_max))
+        } else {
+            (self.proposals.queued_bytes() >= bytes_max).then_some(("bytes of writes", bytes_max))
+        };
         if self.replies.is_exceeded(client) {
             let message = "this client has too many unread replies: read them, then try again";
             return Err(Reason::TooManyRequests.error(message));
@@ -188,21 +233,34 @@ impl Replica {
         if let Err(fault) = self.machine.read_ahead(&proposal, command.as_deref(), &self.repairs.lost) {
             return Err(self.repairs.error_for(fault)?.with_ambiguity(has_session));
         }
-        self.proposals.push(proposal, waiter);
-        Ok(())
+        self.proposals.push(proposal, waiter, command.as_deref().map_or(subject, Subject::of), self.now);
+        match full {
+            Some((what, limit)) if !self.proposals.make_room(self.now, &self.machine, &self.options) => {
+                Err(exhausted(what, limit))
+            }
+            _ => Ok(()),
+        }
     }
 
     fn queue_read(&mut self, consistency: i32, seen_index: u64, waiting: Waiting) -> Result<(), Error> {
         let Options { reads_in_flight_max, client_reads_in_flight_max, .. } = self.options;
         let in_flight = self.reads.in_flight(&waiting);
-        if in_flight.total() >= reads_in_flight_max {
-            return Err(exhausted("reads", reads_in_flight_max));
-        }
-        if in_flight.exceeds_share(waiting.user, 1, reads_in_flight_max) {
-            return Err(exhausted("reads of this user", user_share(reads_in_flight_max)));
-        }
-        if in_flight.of_client(waiting.client) >= client_reads_in_flight_max {
-            return Err(exhausted("reads of this client", client_reads_in_flight_max));
+        let full = if in_flight.total() >= reads_in_flight_max {
+            Some(("reads", reads_in_flight_max))
+        } else if in_flight.exceeds_share(waiting.user, 1, reads_in_flight_max) {
+            Some(("reads of this user", user_share(reads_in_flight_max)))
+        } else {
+            let is_full = in_flight.of_client(waiting.client) >= client_reads_in_flight_max;
+            is_full.then_some(("reads of this client", client_reads_in_flight_max))
+        };
+        if let Some((what, limit)) = full {
+            // A node forwards the reads of all applications as one client.
+            let has_reserve =
+                in_flight.total() < reads_in_flight_max + reads_in_flight_max / READ_RESERVE_SHARE;
+            let is_bystander = |application| self.reads.has_backlog_only_of_others(application);
+            if !(has_reserve && self.application_of(&waiting).is_some_and(is_bystander)) {
+                return Err(exhausted(what, limit));
+            }
         }
         let seen = Index(seen_index);
         if !self.reads.fits(&waiting, seen > self.machine.applied().index) {
@@ -296,19 +354,32 @@ impl Replica {
         )
     }
 
-    /// Serves reads until this flush has done its work. Clients whose reads were postponed take turns.
+    /// The hash of the application that a query or a scan reads.
+    fn application_of(&self, waiting: &Waiting) -> Option<Application> {
+        let primitive = match &waiting.read {
+            Read::Query(query) => query.primitive,
+            Read::Scan(scan) => scan.primitive,
+            Read::KeepAlive(_) | Read::Watch(..) => return None,
+        };
+        let name = primitives::name_of(self.machine.store(), PrimitiveId(primitive))
+            .map(|(application, _)| application);
+        Some(xxh3_64(name.unwrap_or_default().as_bytes()))
+    }
+
+    /// Serves reads until this flush has done its work. Applications whose reads were postponed take turns.
     pub(super) fn serve_reads(&mut self) -> Result<(), Fault> {
         let (start, max) = (self.machine.meter().total(), self.options.step_work_max);
         let has_work_left = |replica: &Self| replica.machine.meter().since(start) < max;
-        let mut turns = self.reads.postponed_clients();
+        let mut turns = self.reads.turns();
         while has_work_left(self)
-            && let Some(client) = turns.pop_front()
+            && let Some(reader) = turns.next_reader()
         {
-            if self.replies.has_capacity(client)
-                && let Some(waiting) = self.reads.take_postponed(client)
+            if self.replies.has_capacity(reader.0)
+                && let Some(waiting) = self.reads.take_postponed(reader)
             {
+                let before = self.machine.meter().total();
                 self.serve(waiting)?;
-                turns.push_back(client);
+                turns.served(reader, self.machine.meter().since(before));
             }
         }
         let applied = self.machine.applied();
@@ -320,7 +391,7 @@ impl Replica {
             // All other replies are small, or sent no faster than the client receives them.
             let can_serve = has_work_left(self) && self.replies.has_capacity(waiting.client);
             if matches!(waiting.read, Read::Query(_)) && !can_serve {
-                self.reads.postpone(waiting);
+                self.reads.postpone(self.application_of(&waiting).unwrap_or_default(), waiting);
             } else {
                 self.serve(waiting)?;
             }

@@ -1,6 +1,7 @@
 //! Tests of a replica with a single-member partition, in one thread. The simulator tests groups of several members.
 
 mod access;
+mod admission;
 mod budgets;
 mod chosen_sessions;
 mod eviction;

@@ -52,7 +52,7 @@ impl Partition {
     }
 
     /// One flush and its effects. Returns its work.
-    fn step(&mut self) -> u64 {
+    pub(super) fn step(&mut self) -> u64 {
         let start = self.replica.machine().meter().total();
         for effect in self.replica.flush(self.now) {
             self.carry_out(effect);

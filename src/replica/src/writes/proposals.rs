@@ -1,15 +1,22 @@
 //! Writes in flight: queued, batched into entries, and answered when the entry is applied.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message as _;
 use synod_proto::log::v1::{Batch, Proposal};
-use synod_types::{LogIndex, PrimitiveId, SessionId, Term};
+use synod_types::{Error, LogIndex, Monotonic, PrimitiveId, SessionId, Term};
 
+use super::queue::{Class, Queue, Subject, Write};
+use super::window::Window;
 use crate::event::{ClientId, Options, Tag};
-use crate::leader::NextEntry;
 use crate::legacy::LegacyWrite;
+use crate::machine::Machine;
+
+/// An overload is reported for this long, so that a status does not change with each gap in it.
+const OVERLOAD_LINGER: Duration = Duration::from_secs(5);
 
 /// The requester that waits for the outcome of a proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,27 +35,42 @@ pub(crate) enum Waiter {
     Admin(u64),
 }
 
+/// An entry that waits for its commit.
+#[derive(Debug)]
+struct Proposed {
+    term: Term,
+    at: Monotonic,
+    bytes: usize,
+    /// The size of all waiting entries up to this one, when it was proposed.
+    waiting_bytes: usize,
+    waiters: Vec<Waiter>,
+}
+
 /// Writes that have not been answered yet.
 #[derive(Debug, Default)]
 pub(crate) struct Proposals {
-    /// The writes that were not proposed yet, each with its size in a batch.
-    queued: VecDeque<(Proposal, Waiter, usize)>,
-    queued_bytes: usize,
-    /// By log entry: the term in which it was proposed, its size, and the waiting requesters in order.
-    proposed: BTreeMap<LogIndex, (Term, usize, Vec<Waiter>)>,
+    /// Administrative commands and evictions. They go before the writes of clients, so that an operator can change the limits of
+    /// an overloaded partition, and caches hold their limits.
+    own: VecDeque<(Proposal, Waiter)>,
+    queue: Queue,
+    window: Window,
+    proposed: BTreeMap<LogIndex, Proposed>,
     proposed_bytes: usize,
-    in_flight: usize,
+    /// The number of writes in `own` and `proposed`.
+    proposed_writes: usize,
+    /// When a standing queue was last seen, and its heaviest application.
+    overload: Option<(Monotonic, Arc<str>)>,
 }
 
 impl Proposals {
     /// Number of writes in flight.
     pub(crate) const fn in_flight(&self) -> usize {
-        self.in_flight
+        self.queue.len() + self.proposed_writes
     }
 
     /// Total size of the writes that wait to be proposed.
     pub(crate) const fn queued_bytes(&self) -> usize {
-        self.queued_bytes
+        self.queue.bytes()
     }
 
     /// Total size of the proposed entries that have not been applied yet.
@@ -56,9 +78,14 @@ impl Proposals {
         self.proposed_bytes
     }
 
+    /// Whether the log has as many waiting bytes as it can commit in time.
+    pub(crate) const fn is_window_full(&self) -> bool {
+        self.proposed_bytes >= self.window.bytes()
+    }
+
     /// Whether writes wait to be proposed.
     pub(crate) fn has_queued(&self) -> bool {
-        !self.queued.is_empty()
+        self.queue.len() > 0 || !self.own.is_empty()
     }
 
     /// Whether a proposed entry has not been applied yet.
@@ -66,61 +93,93 @@ impl Proposals {
         !self.proposed.is_empty()
     }
 
-    /// Queues a write. Administrative commands and evictions go before the writes of clients, so that an operator can change
-    /// the limits of an overloaded partition, and caches hold their limits. Otherwise, the order is kept.
-    pub(crate) fn push(&mut self, proposal: Proposal, waiter: Waiter) {
-        let bytes = len_in_batch(&proposal);
-        self.in_flight += 1;
-        self.queued_bytes += bytes;
-        let is_urgent = |waiter: &Waiter| matches!(waiter, Waiter::Admin(_) | Waiter::Eviction(_));
-        let position = if is_urgent(&waiter) {
-            self.queued.iter().take_while(|(_, queued, _)| is_urgent(queued)).count()
-        } else {
-            self.queued.len()
-        };
-        self.queued.insert(position, (proposal, waiter, bytes));
+    /// The application that writes most, if more writes arrive than the partition can store.
+    pub(crate) fn overload(&self, now: Monotonic) -> Option<&str> {
+        self.overload.as_ref().filter(|(seen, _)| now.since(*seen) < OVERLOAD_LINGER).map(|(_, name)| &**name)
+    }
+
+    /// Queues a proposal of the leader or of an administrator.
+    pub(crate) fn push_own(&mut self, proposal: Proposal, waiter: Waiter) {
+        self.proposed_writes += 1;
+        self.own.push_back((proposal, waiter));
+    }
+
+    /// Queues the write of a client.
+    pub(crate) fn push(&mut self, proposal: Proposal, waiter: Waiter, subject: Subject, now: Monotonic) {
+        self.queue.push(Write { bytes: len_in_batch(&proposal), proposal, waiter, since: now, subject });
+    }
+
+    /// Queues the end of a session that has expired. It waits for none of its writes.
+    pub(crate) fn push_expiry(&mut self, proposal: Proposal, session: SessionId, now: Monotonic) {
+        self.push(
+            proposal,
+            Waiter::Expiry(session),
+            Subject { class: Class::Renewal, ..Subject::default() },
+            now,
+        );
+    }
+
+    /// See [`Queue::make_room`].
+    pub(crate) fn make_room(&mut self, now: Monotonic, machine: &Machine, options: &Options) -> bool {
+        self.queue.make_room(now, machine, self.entry_bytes(options))
+    }
+
+    /// See [`Queue::cancel`].
+    pub(crate) fn cancel(&mut self, client: ClientId, tag: Tag) {
+        self.queue.cancel(client, tag);
+    }
+
+    /// The size from which on an entry is complete. Two fit into the window, so that followers store one while the leader stores the next.
+    fn entry_bytes(&self, options: &Options) -> usize {
+        options.batch_bytes_max.min(self.window.bytes() / 2)
+    }
+
+    /// Admits or refuses the writes that have arrived, if there is a backlog.
+    pub(crate) fn sort_backlog(&mut self, now: Monotonic, machine: &Machine, options: &Options) {
+        let entry_bytes = self.entry_bytes(options);
+        self.queue.sort_backlog(now, machine, entry_bytes);
+        if let Some(application) = self.queue.heaviest(now, entry_bytes) {
+            self.overload = Some((now, application));
+        }
+    }
+
+    /// Takes the writes that will not be proposed, with their errors.
+    pub(crate) fn take_refused(&mut self) -> Vec<(Waiter, Error)> {
+        std::mem::take(&mut self.queue.refused)
     }
 
     /// Removes the matching writes from the queue, and returns their waiters.
     pub(crate) fn remove_queued(&mut self, matches: impl Fn(&Proposal) -> bool) -> Vec<Waiter> {
-        let mut removed = Vec::new();
-        self.queued.retain(|(proposal, waiter, bytes)| {
-            let is_removed = matches(proposal);
-            if is_removed {
-                self.queued_bytes -= bytes;
-                removed.push(*waiter);
-            }
-            !is_removed
-        });
-        self.in_flight -= removed.len();
-        removed
+        self.queue.take(matches)
     }
 
     /// Takes a batch from the queue: as many writes as fit, but at least one. `shorten` can make each one smaller.
     pub(crate) fn next_batch(
         &mut self,
-        entry: NextEntry,
-        volume_full: bool,
-        neighbor_bytes: u64,
+        mut batch: Batch,
+        now: Monotonic,
         options: &Options,
+        is_connected: impl Fn(ClientId) -> bool,
         shorten: impl Fn(&mut Proposal),
     ) -> (Bytes, Vec<Waiter>) {
-        let mut batch = Batch {
-            time_ms: entry.time.get(),
-            leader_change: entry.announces,
-            proposals: Vec::new(),
-            timers_max: options.timers_per_entry_max,
-            wall_offset_ms: entry.wall_offset_ms,
-            volume_full,
-            neighbor_bytes,
-        };
-        let (bytes_max, mut bytes, mut waiters) = (options.batch_bytes_max, batch.encoded_len(), Vec::new());
-        while let Some((mut proposal, waiter, proposal_bytes)) = self
-            .queued
-            .pop_front_if(|(_, _, proposal_bytes)| waiters.is_empty() || bytes + *proposal_bytes <= bytes_max)
-        {
+        let (entry_bytes, mut bytes, mut waiters) =
+            (self.entry_bytes(options), batch.encoded_len(), Vec::new());
+        while waiters.is_empty() || bytes < entry_bytes {
+            let bytes_max =
+                if waiters.is_empty() { usize::MAX } else { options.batch_bytes_max.saturating_sub(bytes) };
+            let (mut proposal, waiter, proposal_bytes) = if self.own.is_empty() {
+                let Some(write) = self.queue.pop(now, bytes_max, &is_connected) else { break };
+                self.proposed_writes += 1;
+                (write.proposal, write.waiter, write.bytes)
+            } else {
+                let Some((proposal, waiter)) = self.own.pop_front_if(|(it, _)| len_in_batch(it) <= bytes_max)
+                else {
+                    break;
+                };
+                let proposal_bytes = len_in_batch(&proposal);
+                (proposal, waiter, proposal_bytes)
+            };
             bytes += proposal_bytes;
-            self.queued_bytes -= proposal_bytes;
             shorten(&mut proposal);
             batch.proposals.push(proposal);
             waiters.push(waiter);
@@ -129,36 +188,44 @@ impl Proposals {
     }
 
     /// Records that a batch was proposed as this entry.
-    pub(crate) fn proposed(&mut self, index: LogIndex, term: Term, bytes: usize, waiters: Vec<Waiter>) {
+    pub(crate) fn proposed(
+        &mut self,
+        (index, term): (LogIndex, Term),
+        now: Monotonic,
+        bytes: usize,
+        waiters: Vec<Waiter>,
+    ) {
         self.proposed_bytes += bytes;
-        self.proposed.insert(index, (term, bytes, waiters));
+        self.proposed
+            .insert(index, Proposed { term, at: now, bytes, waiting_bytes: self.proposed_bytes, waiters });
     }
 
     /// Takes the waiters of an entry that is being applied. Returns none if another leader proposed the entry.
-    pub(crate) fn applied(&mut self, index: LogIndex, term: Term) -> Vec<Waiter> {
-        let Some((proposed_in, bytes, waiters)) = self.proposed.remove(&index) else { return Vec::new() };
-        self.in_flight -= waiters.len();
-        self.proposed_bytes -= bytes;
-        if proposed_in == term { waiters } else { Vec::new() }
+    pub(crate) fn applied(&mut self, index: LogIndex, term: Term, now: Monotonic) -> Vec<Waiter> {
+        let Some(entry) = self.proposed.remove(&index) else { return Vec::new() };
+        self.proposed_writes -= entry.waiters.len();
+        self.proposed_bytes -= entry.bytes;
+        self.window.committed(now.since(entry.at), entry.bytes, entry.waiting_bytes, entry.waiters.len());
+        if entry.term == term { entry.waiters } else { Vec::new() }
     }
 
     /// Clears all writes after leadership was lost. Returns first the waiters whose write was never proposed, then the
     /// waiters whose write might still be committed.
     pub(crate) fn take_all(&mut self) -> (Vec<Waiter>, Vec<Waiter>) {
-        (self.in_flight, self.queued_bytes, self.proposed_bytes) = (0, 0, 0);
-        let queued = self.queued.drain(..).map(|(_, waiter, _)| waiter).collect();
-        let proposed = std::mem::take(&mut self.proposed).into_values().flat_map(|(.., waiters)| waiters);
+        (self.proposed_writes, self.proposed_bytes, self.overload) = (0, 0, None);
+        let queued = self.own.drain(..).map(|(_, waiter)| waiter).chain(self.queue.take(|_| true)).collect();
+        let proposed = std::mem::take(&mut self.proposed).into_values().flat_map(|it| it.waiters);
         (queued, proposed.collect())
     }
 
     /// Removes writes that were taken from the queue but could not be proposed.
-    pub(crate) fn rejected(&mut self, waiters: &[Waiter]) {
-        self.in_flight -= waiters.len();
+    pub(crate) const fn rejected(&mut self, waiters: &[Waiter]) {
+        self.proposed_writes -= waiters.len();
     }
 }
 
 /// The size that a proposal adds to an encoded batch: its length prefix, one byte for the field number, and itself.
-fn len_in_batch(proposal: &Proposal) -> usize {
+pub(super) fn len_in_batch(proposal: &Proposal) -> usize {
     let bytes = proposal.encoded_len();
     1 + prost::length_delimiter_len(bytes) + bytes
 }

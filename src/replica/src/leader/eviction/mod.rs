@@ -129,7 +129,7 @@ impl Eviction {
             let operation = Some(Operation::Evict(Evict { victims: victims.chosen }));
             let command = Command { primitive: cache.get(), operation, ..Command::default() };
             let body = Some(Body::Command(command.encode_to_vec().into()));
-            proposals.push(Proposal { body, ..Proposal::default() }, Waiter::Eviction(cache));
+            proposals.push_own(Proposal { body, ..Proposal::default() }, Waiter::Eviction(cache));
         }
         Ok(())
     }

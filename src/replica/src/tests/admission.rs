@@ -1,0 +1,275 @@
+//! Admission: more requests arrive than a partition can serve.
+
+use synod_proto::session::v1::{InChosenSession, in_chosen_session};
+use synod_proto::types::v1::ChosenSession;
+
+use super::*;
+
+/// The disk stores four megabytes a second, and a sync takes this long in addition.
+const SYNC: Duration = Duration::from_millis(2);
+const VALUE_BYTES: usize = 50_000;
+
+/// The puts of that size that the disk stores in a second.
+const CAPACITY: usize = 76;
+
+fn first_use(application: &str, name: &str, operation: Operation) -> Bytes {
+    let kind = operation.kind().unwrap();
+    let create =
+        Create { application: application.into(), kind: kind.number(), name: name.into(), options: None };
+    let primitive = PrimitiveId::of(application, kind, name).get();
+    Command { primitive, first_use: Some(create), operation: Some(operation), ..Default::default() }
+        .encode_to_vec()
+        .into()
+}
+
+fn write(command: Bytes) -> request::Body {
+    request::Body::Propose(Propose { command, ..Default::default() })
+}
+
+fn numbered(session_id: u64, sequence: u64, command: Bytes) -> request::Body {
+    request::Body::Propose(Propose { session_id, sequence, acknowledged: 0, command })
+}
+
+fn bulk() -> Bytes {
+    first_use("bulk", "files", put("key", &"x".repeat(VALUE_BYTES)))
+}
+
+/// A partition with a slow disk. Each call is a client of its own.
+struct Loaded {
+    partition: Partition,
+    /// When the pending write of the disk ends.
+    durable_at: Option<Monotonic>,
+    logged_bytes: usize,
+    last_client: ClientId,
+    /// When each waiting call was made, and when its caller gives up.
+    waiting: BTreeMap<ClientId, (Monotonic, Monotonic)>,
+    /// How long each call took, and the index or the error in its reply.
+    ended: BTreeMap<ClientId, (Duration, Result<Index, ErrorCode>)>,
+}
+
+impl Loaded {
+    fn with(options: Options) -> Self {
+        let (waiting, ended) = Default::default();
+        let partition = Partition::with(Limits::default(), options);
+        Self { partition, durable_at: None, logged_bytes: 0, last_client: 100, waiting, ended }
+    }
+
+    fn call_within(&mut self, timeout: Duration, body: request::Body) -> ClientId {
+        self.partition.disk_works = false;
+        self.last_client += 1;
+        self.waiting.insert(self.last_client, (self.partition.now, self.partition.now + timeout));
+        self.partition.report(Input::Request(self.last_client, Request { tag: 1, body: Some(body) }));
+        self.last_client
+    }
+
+    fn call(&mut self, body: request::Body) -> ClientId {
+        self.call_within(Duration::from_secs(3_600), body)
+    }
+
+    fn run(&mut self, duration: Duration) {
+        let end = self.partition.now + duration;
+        let partition = &mut self.partition;
+        while partition.now < end {
+            if self.durable_at.take_if(|at| *at <= partition.now).is_some() {
+                let token = partition.writes.remove(0).token;
+                partition.report(Input::Persisted(token));
+            }
+            partition.flush();
+            if let Some(write) = partition.writes.first().filter(|_| self.durable_at.is_none()) {
+                let bytes: usize = write.entries.iter().map(|entry| entry.data.len()).sum();
+                self.durable_at = Some(partition.now + SYNC + Duration::from_micros(bytes as u64 / 4));
+                self.logged_bytes += bytes;
+            }
+            let now = partition.now;
+            self.waiting.retain(|client, (since, deadline)| {
+                let outcome = match partition.replies.remove(&(*client, 1)).and_then(|mut it| it.pop()) {
+                    Some((_, reply::Body::Error(error))) => Err(ErrorCode::from_number(error.code)),
+                    Some((index, _)) => Ok(index),
+                    None if now >= *deadline => Err(ErrorCode::Timeout),
+                    None => return true,
+                };
+                self.ended.insert(*client, (now.since(*since), outcome));
+                partition.report(Input::Disconnected(*client));
+                false
+            });
+            partition.now = self.durable_at.map_or(end, |at| at.min(end)).min(now + ms(20));
+        }
+    }
+
+    fn finish(&mut self) {
+        while !self.waiting.is_empty() {
+            self.run(ms(100));
+        }
+    }
+
+    fn successes(&self) -> usize {
+        self.ended.values().filter(|(_, outcome)| outcome.is_ok()).count()
+    }
+
+    fn index(&self, call: ClientId) -> Index {
+        self.ended[&call].1.unwrap()
+    }
+
+    /// Ten times the capacity arrives, and a quiet application writes ten times a second. Returns the calls of that.
+    fn flood(&mut self, seconds: usize, timeout: Duration) -> Vec<ClientId> {
+        let tenth = |_| {
+            for _ in 0..CAPACITY {
+                self.call_within(timeout, write(bulk()));
+                self.run(Duration::from_micros(1_250));
+            }
+            let quiet = self.call(write(first_use("quiet", "hits", increment())));
+            self.run(ms(5));
+            quiet
+        };
+        (0..10 * seconds).map(tenth).collect()
+    }
+}
+
+#[test]
+fn bug_flood_is_served_near_the_capacity_and_delays_no_other_application() {
+    for timeout in [1, 3, 10, 60].map(Duration::from_secs) {
+        let mut loaded = Loaded::with(Options { writes_queued_bytes_max: 48 << 20, ..Options::default() });
+        let early = loaded.flood(4, timeout);
+        let before = loaded.successes();
+        let late = loaded.flood(16, timeout);
+        let of_bulk = loaded.successes() - before - late.len();
+        assert!(
+            of_bulk * 10 >= 16 * CAPACITY * 8,
+            "{of_bulk} puts in 16 seconds with a timeout of {timeout:?}"
+        );
+        assert_eq!(loaded.partition.replica.overload(), Some("bulk"));
+        loaded.finish();
+        let slowest = |calls: &[ClientId]| {
+            calls.iter().map(|it| loaded.ended[it].1.map(|_| loaded.ended[it].0).unwrap()).max()
+        };
+        assert!(slowest(&early) < Some(ms(1_200)) && slowest(&late) < Some(ms(300)), "{:?}", slowest(&late));
+        let refused = loaded
+            .ended
+            .values()
+            .filter(|(took, it)| *it == Err(ErrorCode::ResourceExhausted) && *took < ms(50));
+        assert!(refused.count() > 16 * CAPACITY * 7, "most are pushed back at once");
+
+        loaded.run(ms(500));
+        let next = loaded.call(write(bulk()));
+        loaded.run(Duration::from_secs(6));
+        assert!(loaded.ended[&next].0 < ms(100) && loaded.partition.replica.overload().is_none());
+    }
+}
+
+#[test]
+fn burst_is_served_however_long_it_waits() {
+    let mut loaded = Loaded::with(Options::default());
+    for _ in 0..12 * CAPACITY {
+        loaded.call(write(bulk()));
+    }
+    loaded.finish();
+    assert_eq!(loaded.successes(), 12 * CAPACITY);
+}
+
+#[test]
+fn bug_retry_takes_the_place_of_its_original_and_an_abandoned_write_is_not_logged() {
+    let mut loaded = Loaded::with(Options::default());
+    let session = Some(ChosenSession {
+        uuid: (7_u128 << 76 | 1 << 120).to_be_bytes().to_vec().into(),
+        timeout_ms: 60_000,
+    });
+    let attempt = |sequence| {
+        let request = Some(in_chosen_session::Request::Propose(Propose {
+            sequence,
+            command: bulk(),
+            ..Default::default()
+        }));
+        request::Body::InChosenSession(InChosenSession { session: session.clone(), request })
+    };
+    let ahead: Vec<_> = (0..3 * CAPACITY).map(|_| loaded.call(write(bulk()))).collect();
+    for sequence in 1..=20 {
+        loaded.call_within(ms(500), attempt(sequence));
+    }
+    let canceled = loaded.call(write(bulk()));
+    let behind = loaded.call(write(bulk()));
+    loaded.run(ms(600));
+    let cancel = request::Body::CancelWatch(CancelWatch { watch: 1 });
+    loaded.partition.report(Input::Request(canceled, Request { tag: 2, body: Some(cancel) }));
+    let retries: Vec<_> = (1..=14).map(|sequence| loaded.call(attempt(sequence))).collect();
+    loaded.finish();
+    assert!(retries.iter().all(|it| loaded.index(*it) <= loaded.index(behind)));
+    assert_eq!(loaded.ended[&canceled].1, Err(ErrorCode::Unavailable));
+    assert_eq!(loaded.logged_bytes / VALUE_BYTES, ahead.len() + retries.len() + 1);
+
+    // A retry of an executed write needs neither its content nor its turn.
+    let ahead: Vec<_> = (0..CAPACITY).map(|_| loaded.call(write(bulk()))).collect();
+    let (before, repeated) = (loaded.logged_bytes, loaded.call(attempt(1)));
+    loaded.finish();
+    assert!(loaded.ended[&repeated].1.is_ok() && loaded.ended[&repeated].0 < loaded.ended[&ahead[9]].0);
+    assert_eq!((loaded.logged_bytes - before) / VALUE_BYTES, ahead.len());
+}
+
+#[test]
+fn renewal_goes_first_and_a_release_follows_the_writes_of_its_session_and_its_lock() {
+    let mut loaded = Loaded::with(Options::default());
+    let [busy, idle] = [(); 2].map(|()| loaded.partition.open(60_000));
+    let of_lock = |name, operation| first_use("bulk", name, operation);
+    let release = |name| of_lock(name, Operation::LockRelease(lock::ReleaseRequest::default()));
+    let ahead: Vec<_> = (0..3 * CAPACITY).map(|_| loaded.call(write(bulk()))).collect();
+    let in_order = [
+        loaded.call(numbered(busy, 1, bulk())),
+        loaded.call(numbered(busy, 2, first_use("quiet", "hits", increment()))),
+        loaded.call(numbered(busy, 3, release("a"))),
+        loaded.call(request::Body::Close(Close { session_id: busy })),
+    ];
+    let acquired = loaded.call(write(of_lock("b", Operation::LockAcquire(lock::AcquireRequest::default()))));
+    let withdrawn = loaded.call(write(release("b")));
+    let urgent = [
+        loaded.call(numbered(busy, 4, of_lock("a", Operation::LockRenew(lock::RenewRequest::default())))),
+        loaded.call(numbered(idle, 1, release("c"))),
+    ];
+    loaded.finish();
+    let took = |call: &ClientId| loaded.ended[call].0;
+    assert!(urgent.iter().all(|it| took(it) <= took(&ahead[1])));
+    assert!(in_order.is_sorted_by_key(took) && took(&in_order[0]) >= took(ahead.last().unwrap()));
+    assert!(loaded.index(in_order[0]) <= loaded.index(in_order[1]), "the session was still open");
+    assert!(took(&acquired) <= took(&withdrawn) && took(&withdrawn) >= took(ahead.last().unwrap()));
+}
+
+#[test]
+fn bug_application_that_fills_the_queue_leaves_room_for_another() {
+    let mut loaded = Loaded::with(Options { writes_in_flight_max: 50, ..Options::default() });
+    let of_bulk: Vec<_> = (0..60).map(|_| loaded.call(write(bulk()))).collect();
+    let quiet = loaded.call(write(first_use("quiet", "hits", increment())));
+    assert_eq!(loaded.partition.replica.writes_in_flight(), 50);
+    loaded.finish();
+    let served: Vec<_> = of_bulk.iter().map(|it| loaded.ended[it].1.is_ok()).collect();
+    assert_eq!(served, [[true; 49].as_slice(), &[false; 11]].concat());
+    assert!(loaded.ended[&quiet].1.is_ok());
+}
+
+#[test]
+fn bug_many_readers_of_one_application_do_not_delay_another() {
+    let options = Options { step_work_max: 1, reads_in_flight_max: 100, ..Options::default() };
+    let mut partition = Partition::with(Limits::default(), options);
+    let mut read = |application: &str| {
+        partition.call(write(first_use(application, "hits", increment()))).unwrap();
+        get(PrimitiveId::of(application, PrimitiveKind::Counter, "hits"), Consistency::Sequential, 0)
+    };
+    let (of_bulk, of_quiet) = (read("bulk"), read("quiet"));
+    let send = |partition: &mut Partition, client, body: &request::Body| {
+        partition.report(Input::Request(client, Request { tag: 1, body: Some(body.clone()) }));
+    };
+    (100..200).for_each(|client| send(&mut partition, client, &of_bulk));
+    partition.step();
+    (200..210).for_each(|client| send(&mut partition, client, &of_bulk));
+    send(&mut partition, 300, &of_quiet);
+    let cancel = request::Body::CancelWatch(CancelWatch { watch: 1 });
+    partition.report(Input::Request(199, Request { tag: 2, body: Some(cancel) }));
+    for _ in 0..3 {
+        partition.step();
+    }
+    let code = |client| match &partition.replies[&(client, 1)][0].1 {
+        reply::Body::Error(error) => Some(ErrorCode::from_number(error.code)),
+        _ => None,
+    };
+    assert_eq!(
+        [300, 209, 199].map(code),
+        [None, Some(ErrorCode::ResourceExhausted), Some(ErrorCode::Cancelled)]
+    );
+}
