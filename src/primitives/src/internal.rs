@@ -8,4 +8,6 @@ pub use crate::engine::recovery::epoch::{GAP, Loss, NUMBERS_PER_MS, epoch, set_e
 pub use crate::engine::references::{References, piece_from_wire, piece_to_wire};
 pub use crate::engine::split::{end_transaction, keep_share};
 pub use crate::features::leases::leader_changed;
+pub use crate::features::undo::extract::Settled;
+pub use crate::features::undo::layout::can_undo;
 pub use crate::records::contents::{free_unused_chunks, has_unused_chunks};

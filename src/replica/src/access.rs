@@ -74,12 +74,20 @@ pub(crate) fn check_command(
     restriction: &Restriction,
     command: &Command,
 ) -> Result<Result<(), Error>, Fault> {
+    if is_for_group(command) {
+        return Ok(check(restriction, group, None));
+    }
     match application_of_command(store, command)? {
         Some(application) => Ok(check(restriction, group, Some(&application))),
         // It does nothing.
         None if matches!(command.operation, Some(Write::Delete(_))) => Ok(Ok(())),
         None => Ok(Err(missing())),
     }
+}
+
+/// Whether a command requires the permission for all applications. The records of an undo can affect the whole partition.
+const fn is_for_group(command: &Command) -> bool {
+    matches!(command.operation, Some(Write::Undo(_)))
 }
 
 /// The error for a primitive without an application: the client must create it first.
@@ -125,6 +133,7 @@ impl Callers {
                 let restriction = caller.restriction(level);
                 if let Some(nowhere) = restriction.as_ref().filter(|it| it.applications.is_empty()) {
                     let application = application_of_command(machine.store(), command).ok().flatten();
+                    let application = application.filter(|_| !is_for_group(command));
                     let group = &machine.configuration().group;
                     return Err(denial(nowhere, group, application.as_deref()));
                 }

@@ -138,6 +138,8 @@ features! {
     5 => {
         /// A running partition can begin an epoch, because its volumes are copies.
         DeclaredCopies,
+        /// A primitive can return from a backup into a running partition.
+        Undo,
     }
 }
 

@@ -25,6 +25,8 @@ use crate::records::{contents, deadlines};
 
 const FORMAT: u8 = 1;
 
+const UNREADABLE: &str = "cannot read a stored";
+
 /// The work of adding an event to the history, in addition to its bytes.
 const EVENT_WORK: u64 = 300;
 
@@ -67,7 +69,12 @@ impl Failure {
 
     /// Stored data cannot be decoded: a newer version of Synod wrote it, or it is damaged.
     pub(crate) fn unreadable(name: &str) -> Self {
-        Self::Fault(Fault(format!("cannot read a stored {name}: unknown format or damaged")))
+        Self::Fault(Fault(format!("{UNREADABLE} {name}: unknown format or damaged")))
+    }
+
+    /// Whether this is [`Self::unreadable`], which is the same on all replicas.
+    pub(crate) fn is_unreadable(&self) -> bool {
+        matches!(self, Self::Fault(Fault(message)) if message.starts_with(UNREADABLE))
     }
 }
 
@@ -541,6 +548,11 @@ impl Context<'_> {
     /// Sets a chunk of a content.
     pub(crate) fn put_chunk(&mut self, content: u64, number: u64, data: &[u8]) -> Result<(), Fault> {
         self.store.put(Table::Chunks, &keys::chunk(self.records, content, number), data).map(drop)
+    }
+
+    /// Removes a chunk of a content.
+    pub(crate) fn delete_chunk(&mut self, content: u64, number: u64) -> Result<(), Fault> {
+        self.store.delete(Table::Chunks, &keys::chunk(self.records, content, number)).map(drop)
     }
 
     /// Removes all chunks of a content, however many there are. Later reads can still find them.

@@ -20,6 +20,7 @@ use synod_proto::map::v1::transact_request::operation::Operation as Part;
 use synod_proto::primitive::v1::Command;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::transfer_request::Step;
+use synod_proto::primitive::v1::undo;
 use synod_storage::state::{Fault, StateRead, StateStore, Table};
 use synod_types::internal::{Feature, Reason};
 use synod_types::{Error, ErrorCode, Limits, PrimitiveKind, REDUCE_STATE, SessionId};
@@ -296,6 +297,7 @@ pub fn volume_full() -> Error {
 fn adds_data(operation: &Operation) -> bool {
     match (operation, operation.kind()) {
         (Operation::Create(_), _) => true,
+        (Operation::Undo(undo), _) => matches!(undo.step, Some(undo::Step::Add(_))),
         (_, Some(kind)) => state_machine(kind).adds_data(operation),
         (_, None) => false,
     }

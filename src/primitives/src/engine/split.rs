@@ -14,11 +14,12 @@ use crate::engine::{recovery, registry, timers};
 use crate::features::cache;
 use crate::features::stages::{Stage, TransactionStep, open_steps};
 use crate::features::transfers::{TRANSFERS, Transfers};
+use crate::features::undo::{UNDOS, Undos};
 use crate::kinds::keyspace;
 use crate::records::item::Item;
 use crate::records::{collection, contents, count};
 
-/// Ends one transaction or transfer, as the leader would, and returns whether there was one. `committed` has the decisions
+/// Ends one transaction or transfer, as the leader would, or then continues an undo. Returns whether there was one. `committed` has the decisions
 /// of the other partitions. Each call needs an index of its own.
 ///
 /// # Errors
@@ -33,7 +34,9 @@ pub fn end_transaction(
     expect_no_rejection(finish_removals(store, environment))?;
     let here = environment.placement.partition.get();
     let open = open_steps(&*store, here)?.into_iter().next();
-    let Some((primitive, TransactionStep { transaction, stage, .. })) = open else { return Ok(false) };
+    let Some((primitive, TransactionStep { transaction, stage, .. })) = open else {
+        return continue_undo(store, environment);
+    };
     let operation = if stage == Stage::Committed {
         Operation::MapForget(ForgetRequest { begun_at: transaction.begun_at })
     } else if primitive != TRANSFERS && transaction.decided_by == here {
@@ -49,6 +52,16 @@ pub fn end_transaction(
         run(store, environment, primitive, (None, None), operation, changes)
     };
     expect_no_rejection(ended.map(drop)).map(|()| true)
+}
+
+/// Fires the timer of an undo that is committed, and returns whether there was one.
+fn continue_undo(store: &mut dyn StateStore, environment: Environment<'_>) -> Result<bool, Fault> {
+    let until = environment.now.plus_ms(contents::PAUSE_MS_MAX);
+    let Some(due) = timers::take_first(store, until, |primitive, _| primitive == UNDOS)? else {
+        return Ok(false);
+    };
+    expect_no_rejection(Undos { store, environment, changes: &mut Vec::new() }.timer_fired(&due.subkey))
+        .map(|()| true)
 }
 
 /// Removes what belongs to other partitions than that of `environment`. The state was that of `parent`, one of `parents`

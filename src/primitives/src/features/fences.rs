@@ -168,6 +168,28 @@ pub(crate) fn confirm(
     Ok(())
 }
 
+/// Remembers the tokens among the records of a copy, unless the primitive has seen greater ones.
+pub(crate) fn adopt(
+    store: &mut dyn StateStore,
+    environment: &Environment<'_>,
+    primitive: PrimitiveId,
+    copy: u64,
+) -> Outcome<()> {
+    let tokens = View::new(&*store, *environment, PrimitiveId(copy)).scan(Record::Fence).take(LOCKS_MAX + 1);
+    for (lock, stored) in tokens.collect::<Result<Vec<_>, _>>()? {
+        let Some(lock) = keys::subkey_number(&lock) else { continue };
+        let (view, fence) = (View::new(&*store, *environment, primitive), decode(&stored)?);
+        let is_outdated = match find(&view, lock)? {
+            Some(seen) => decode(&seen)? >= fence,
+            None => is_below_floor(&view, fence)?,
+        };
+        if !is_outdated {
+            remember(store, environment, primitive, &FenceGuard { lock, fence })?;
+        }
+    }
+    Ok(())
+}
+
 /// Whether the primitive remembers fencing tokens.
 pub(crate) fn is_guarded(view: &View<'_>) -> Outcome<bool> {
     Ok(view.scan(Record::Fence).next().transpose()?.is_some())

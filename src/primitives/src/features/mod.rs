@@ -12,6 +12,7 @@ pub(crate) mod sketch;
 pub(crate) mod stages;
 pub(crate) mod transfers;
 mod ttl;
+pub(crate) mod undo;
 pub(crate) mod usage;
 pub(crate) mod versions;
 pub(crate) mod waiting;

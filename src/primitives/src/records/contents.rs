@@ -144,6 +144,22 @@ pub(crate) fn discard_payloads(
     }
 }
 
+/// Lets timers remove the records of contents from all tables.
+pub(crate) fn discard_later(
+    store: &mut dyn StateStore,
+    environment: &Environment<'_>,
+    contents: u64,
+) -> Result<(), Fault> {
+    let (timer, prefix) =
+        (Timer { deadline: environment.now, index: environment.index }, contents.to_be_bytes());
+    for steps in [RECORDS, CHUNKS, ARCHIVE, PAYLOADS] {
+        if store.keys(steps.table, KeyRange::prefix(prefix)).next().is_some() {
+            timers::set(store, timer, steps.continues, &prefix)?;
+        }
+    }
+    Ok(())
+}
+
 fn steps_of(primitive: PrimitiveId) -> Option<&'static Steps> {
     [&RECORDS, &CHUNKS, &ARCHIVE, &PAYLOADS].into_iter().find(|steps| steps.continues == primitive)
 }

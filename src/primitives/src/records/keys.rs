@@ -76,6 +76,7 @@
 //! | all | `Node` | tree(8) node(8) | {elements, children}, see `tree.rs` |
 //! | none: primitive 0 | `Unused` | contents(8), or contents(8) content(8) | 1, for the chunks with this prefix |
 //! | none: primitive 4 | `Transaction` | partition(4) index(8) | {list or queue, timer, partition of the source?, value in escrow?, whether it is from the end, its gap or receipt?} |
+//! | none: number 2^62 | `Header` | index(8) | {index, session, `Create`, `Undo.Begin`, `UndoResponse`, {next place, moved parts, greatest version to replace?, last place, index of the creation}?}; its copy has the contents index and index + 2^62, see `undo/staging.rs` |
 //! | all | `Fence` | lock(8) | 1, fence (u64, little-endian) |
 //! | all | `Fence` | none, with more than 1,000 locks | {contents, floor, previous and current generation: {index, tokens, greatest}}; the contents have further tokens, by index(8) lock(8) |
 //!
@@ -124,6 +125,7 @@
 //!
 //! The timer of primitive 0 ends the session in its subkey. The timer of primitive 1 removes the records with the prefix in its
 //! subkey, that of primitive 2 the chunks, that of primitive 3 the records of `Archive`, and that of primitive 5 those of `Payloads`. That of primitive 4 has the subkey of a transfer.
+//! Primitive 6 has the subkey of an undo, in `Timers` and in `Ownership`.
 //! The subkeys of deadlines of objects are `u` upload ID, `o` name and `c` content(8).
 //! Those of a queue are a receipt(8), a subkey of `Item` for a TTL, record(1) and that subkey for a delay, and `window of` ID.
 //!

@@ -9,6 +9,7 @@ use synod_proto::log::v1::proposal::Body;
 use synod_proto::log::v1::{OpenSession, Proposal, Restriction};
 use synod_proto::primitive::v1::Command;
 use synod_proto::primitive::v1::command::Operation;
+use synod_proto::primitive::v1::undo;
 use synod_proto::types::v1 as wire;
 use synod_storage::state::Fault;
 use synod_types::internal::{Feature, Reason};
@@ -403,7 +404,12 @@ impl Machine {
             ..self.context.environment(self.context.applied.index, session)
         };
         let primitive = PrimitiveId(command.primitive);
-        let is_configured = matches!(command.operation, Some(Operation::Create(_) | Operation::Delete(_)));
+        let undo =
+            if let Some(Operation::Undo(undo)) = &command.operation { undo.step.as_ref() } else { None };
+        let least_index = if let Some(undo::Step::Raise(raise)) = undo { raise.index } else { 0 };
+        let is_undone = matches!(undo, Some(undo::Step::Commit(_)));
+        let is_configured =
+            is_undone || matches!(command.operation, Some(Operation::Create(_) | Operation::Delete(_)));
         let can_create = is_configured || (command.first_use.is_some() && might_have_legacy_id(command));
         let records = self.store.len();
         let observer = StepObserver::before(&*self.store, &environment, command)?;
@@ -413,7 +419,10 @@ impl Machine {
         if let Some(observer) = observer {
             self.steps.extend(observer.after(&*self.store)?);
         }
-        if can_create && self.store.len() > records {
+        if result.is_ok() {
+            self.context.applied.index = self.context.applied.index.max(Index(least_index));
+        }
+        if is_undone || (can_create && self.store.len() > records) {
             self.legacy_ids.add(&*self.store, primitive, self.context.applied.position)?;
         }
         if is_configured {

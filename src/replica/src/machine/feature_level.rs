@@ -91,6 +91,7 @@ const ADDED: &[Addition] = &[
     Addition::field(Feature::KeyspaceMoves, "skipping revisions", &[4, 1315, 12]),
     Addition::field(Feature::KeyspaceMoves, "freezing a keyspace", &[4, 1316]),
     Addition::field(Feature::DeclaredCopies, "beginning an epoch", &[40]),
+    Addition::field(Feature::Undo, "an undo", &[4, 9]),
 ];
 
 /// Something that a feature level added to the log.

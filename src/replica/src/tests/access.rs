@@ -191,3 +191,22 @@ fn bug_reader_cannot_store_a_fencing_token() {
     assert_eq!(read(None), Ok(()));
     assert_eq!(read(Some(FenceGuard { lock: 1, fence: u64::MAX })), Err(ErrorCode::Forbidden));
 }
+
+#[test]
+fn undo_requires_the_permission_to_administer_all_applications_and_raises_the_index() {
+    use synod_proto::primitive::v1::{Undo, undo};
+    let mut partition = Partition::new();
+    let own = partition.create_in("shop", "orders").unwrap();
+    let raise =
+        || Operation::Undo(Undo { id: 0, step: Some(undo::Step::Raise(undo::Raise { index: 1 << 40 })) });
+    for denied in
+        [caller(1, Some(AccessLevel::Write), &[]), caller(1, None, &[("shop", AccessLevel::Administer)])]
+    {
+        partition.act_as(Some(denied));
+        assert_eq!(partition.propose(0, 0, 0, own, raise()).map(drop), Err(ErrorCode::Forbidden));
+    }
+    assert!(partition.open(10_000) < 1 << 40);
+    partition.act_as(Some(caller(1, Some(AccessLevel::Administer), &[])));
+    partition.propose(0, 0, 0, own, raise()).unwrap();
+    assert!(partition.open(10_000) > 1 << 40, "the ID of a session is an index");
+}

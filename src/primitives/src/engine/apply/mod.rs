@@ -17,6 +17,7 @@ use crate::engine::timers::Due;
 use crate::engine::{metered, ownership, quota, registry, timers};
 use crate::features::cache::Cache;
 use crate::features::transfers::{TRANSFERS, Transfers};
+use crate::features::undo::{UNDOS, Undos};
 use crate::features::{cache, fences, moves, versions};
 use crate::kinds::map;
 use crate::records::keys::{self, Timer};
@@ -141,6 +142,9 @@ fn dispatch(
                 fences::remember(store, &environment, primitive, &guard)?;
             }
             encode(Ok(created))
+        }
+        Operation::Undo(undo) => {
+            encode(Undos { store, environment, changes }.step(primitive, first_use, undo))
         }
         Operation::Delete(_) => encode(delete(store, environment, primitive, changes)),
         Operation::Evict(evict) => encode(cache::evict(store, environment, primitive, evict, changes)),
@@ -328,6 +332,9 @@ pub(crate) fn fire(
         unfinished.extend(Transfers { store, environment, changes }.timer_fired(&due.subkey)?);
         return Ok(());
     }
+    if due.primitive == UNDOS {
+        return Undos { store, environment, changes }.timer_fired(&due.subkey);
+    }
     let found = registry::find(store, due.primitive)?;
     let is_cache = found.is_some_and(|found| found.is_cache);
     if let Some(Found { kind, .. }) = found.filter(|_| due.subkey == cache::COUNT) {
@@ -408,6 +415,9 @@ fn end_session_in(
     owned: Vec<Vec<u8>>,
     changes: &mut Vec<Change>,
 ) -> Outcome<()> {
+    if primitive == UNDOS {
+        return Undos { store, environment, changes }.session_ended(owned);
+    }
     let Some(kind) = registry::kind_of(store, primitive)? else {
         return Ok(());
     };

@@ -88,8 +88,15 @@ pub(crate) fn create(
     Ok(CreateResponse { created: true })
 }
 
+/// Lets an existing primitive disappear when it is no longer in use.
+pub(crate) fn make_temporary(store: &mut dyn StateStore, description: Description) -> Outcome<()> {
+    let key = keys::registry_id(PrimitiveId(description.primitive));
+    store.put(Table::Registry, &key, &encode(&Description { temporary: true, ..description }))?;
+    Ok(())
+}
+
 /// Rejects a name that the application uses for another primitive.
-pub(super) fn check_name(
+pub(crate) fn check_name(
     store: &dyn StateRead,
     application: &str,
     name: &str,

@@ -7,7 +7,7 @@ mod create;
 mod delete;
 mod describe;
 
-pub(crate) use create::{Lifetime, create};
+pub(crate) use create::{Lifetime, check_name, create, make_temporary};
 pub(crate) use delete::{delete, remove};
 pub(crate) use describe::describe;
 

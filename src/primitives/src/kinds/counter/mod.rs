@@ -9,6 +9,7 @@ mod decrement;
 mod get;
 mod increment;
 mod set;
+mod undo;
 mod update;
 
 use bytes::Bytes;

@@ -11,6 +11,7 @@ mod get;
 mod increment;
 mod remove;
 mod set;
+mod undo;
 
 #[cfg(test)]
 mod tests;

@@ -9,6 +9,7 @@ mod clear;
 mod get;
 mod list;
 mod remove;
+mod undo;
 mod update;
 
 #[cfg(test)]

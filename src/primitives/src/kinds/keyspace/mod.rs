@@ -41,6 +41,7 @@ mod record;
 mod recovery;
 mod sort;
 mod transact;
+mod undo;
 mod users;
 mod write;
 

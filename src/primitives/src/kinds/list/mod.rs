@@ -10,6 +10,7 @@ mod insert;
 mod remove;
 mod set;
 mod trim;
+mod undo;
 
 #[cfg(test)]
 mod tests;

@@ -18,6 +18,7 @@ mod put;
 mod remove;
 mod transact;
 mod transaction;
+mod undo;
 mod update;
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ mod get;
 mod remove;
 mod replace;
 mod sample;
+mod undo;
 
 #[cfg(test)]
 mod tests;

@@ -22,6 +22,7 @@ mod files;
 mod read;
 mod record;
 mod transition;
+mod undo;
 
 #[cfg(test)]
 mod tests;

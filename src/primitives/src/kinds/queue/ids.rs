@@ -100,6 +100,18 @@ impl Transition<'_, '_> {
         self.store_id(id, &Entry { place: message.place().to_vec(), window })
     }
 
+    /// Gives an ID the duplicate window that it has in other contents, unless it has one here.
+    pub(super) fn adopt_window(&mut self, contents: u64, id: &[u8]) -> Outcome<()> {
+        let end = Entry::read(&self.view().within(contents), id)?.window.map(|it| it.timer().deadline);
+        let entry = Entry::read(&self.view(), id)?;
+        let Some(end) = end.filter(|end| *end > self.context.now() && entry.window.is_none()) else {
+            return Ok(());
+        };
+        self.header.windows += 1;
+        let window = Some(deadlines::set(&mut self.contents(), end, &deadline_of(id))?.into());
+        self.store_id(id, &Entry { window, ..entry })
+    }
+
     /// Records that a message has left.
     pub(super) fn unbind_id(&mut self, message: &Stored) -> Outcome<()> {
         let id = message.id.as_bytes();

@@ -39,6 +39,7 @@ mod reject;
 mod retry;
 mod timer;
 mod transition;
+mod undo;
 mod withdraw;
 
 #[cfg(test)]

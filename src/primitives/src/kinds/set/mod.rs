@@ -11,6 +11,7 @@ mod contains;
 mod len;
 mod list;
 mod remove;
+mod undo;
 
 #[cfg(test)]
 mod tests;

@@ -36,6 +36,7 @@ mod recovery;
 mod redrive;
 mod subject;
 mod transition;
+mod undo;
 
 #[cfg(test)]
 mod tests;

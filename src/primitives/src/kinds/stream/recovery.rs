@@ -8,9 +8,14 @@ use crate::records::keys::Record;
 
 /// Skips the sequence numbers that lost entries might have issued.
 pub(crate) fn skip_sequences(context: &mut Context<'_>, gap: Gap) -> Outcome<()> {
+    skip_to(context, |last| gap.after(last))
+}
+
+/// Replaces the last sequence number by one that is not smaller.
+pub(super) fn skip_to(context: &mut Context<'_>, after: impl FnOnce(u64) -> u64) -> Outcome<()> {
     let mut transition = Transition::start(context)?;
     let before = transition.header.last_sequence;
-    let after = gap.after(before);
+    let after = after(before);
     transition.header.last_sequence = after;
     // A consumer that has passed all messages still has.
     for (name, stored) in transition.view().scan(Record::Consumer).collect::<Result<Vec<_>, _>>()? {

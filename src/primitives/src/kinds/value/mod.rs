@@ -9,6 +9,7 @@ mod delete;
 mod get;
 mod insert;
 mod set;
+mod undo;
 mod update;
 
 #[cfg(test)]

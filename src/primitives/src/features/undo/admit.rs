@@ -1,0 +1,65 @@
+//! What an undo checks before it changes anything.
+
+use synod_proto::primitive::v1::undo::Begin;
+use synod_proto::primitive::v1::{Create, UndoResponse};
+use synod_types::internal::Reason;
+use synod_types::{Application, ErrorCode, PrimitiveId, PrimitiveKind, PrimitiveName};
+
+use super::layout::{self, Way};
+use crate::engine::context::{Failure, Outcome, View};
+use crate::engine::{quota, registry};
+
+/// The ID and the type of a primitive.
+pub(super) fn identify(create: &Create) -> Outcome<(PrimitiveId, PrimitiveKind)> {
+    let application = Application::new(create.application.clone())?;
+    let name = PrimitiveName::new(create.name.clone())?;
+    let unknown = || Failure::invalid_field("kind", format!("unknown primitive type number {}", create.kind));
+    let kind = PrimitiveKind::from_number(create.kind).ok_or_else(unknown)?;
+    Ok((PrimitiveId::of(application.as_str(), kind, name.as_str()), kind))
+}
+
+/// Checks that the primitive of a view can take a copy, and that the partition has space for it.
+pub(super) fn check(view: &View<'_>, create: Option<&Create>, begin: Begin) -> Outcome<UndoResponse> {
+    let unnamed = || Failure::invalid_field("first_use", "the undo must name its primitive: set first_use");
+    let create = create.ok_or_else(unnamed)?;
+    let (primitive, kind) = identify(create)?;
+    if primitive != view.primitive {
+        return Err(unnamed());
+    }
+    let level = view.environment.level.get();
+    if begin.level > level {
+        let message = format!(
+            "the backup has feature level {}, but the partition has level {level}: update Synod on all replicas",
+            begin.level
+        );
+        return Err(Failure::rejected(ErrorCode::NotSupported, message));
+    }
+    registry::check_name(view.store, &create.application, &create.name, primitive)?;
+    let is_kept = matches!(layout::of(kind)?.way(view, begin.replace)?, Way::Keep);
+    if !is_kept {
+        check_space(view, begin)?;
+    }
+    Ok(UndoResponse { exists: registry::exists(view.store, primitive, kind)?, is_kept, ..Default::default() })
+}
+
+/// An undo must not fill the partition only to fail: that would reject the writes of other clients.
+fn check_space(view: &View<'_>, begin: Begin) -> Outcome<()> {
+    let (store, limits) = (view.store, view.limits());
+    let state = store.bytes().saturating_add(view.environment.meter.neighbor_bytes());
+    let message_limit = quota::message_limit(store)?.unwrap_or_else(|| quota::message_bytes_max(limits));
+    for (needed, used, limit, field) in [
+        (begin.state_bytes, state, limits.state_bytes, "stateBytes"),
+        (begin.object_bytes, store.disk_bytes(), limits.object_bytes, "objectBytes"),
+        (begin.message_bytes, store.payload_bytes(), message_limit, "messageBytes"),
+    ] {
+        let free = limit.saturating_sub(used);
+        if needed > free {
+            let message = format!(
+                "the undo needs {needed} bytes in addition to the existing data, but only {free} are free: delete data, or \
+                 raise spec.limits.{field}"
+            );
+            return Err(Failure::because(Reason::PartitionFull, message));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,98 @@
+//! How the messages of a queue return in an [undo](crate::features::undo): at the end, each with its ID, record and state.
+//!
+//! A message is missing if the queue does not know its ID. One that was running gets a new receipt, which no client has.
+
+use synod_proto::queue::v1::event::{DeadLettered, Event as EventKind, Pushed};
+use synod_types::LogTime;
+
+use super::Queue;
+use super::delays::Delay;
+use super::ids;
+use super::lookup::Found;
+use super::record::{Header, ID, POSTPONED, RETRYING, Stored};
+use super::transition::Transition;
+use crate::engine::context::{Context, Failure, Outcome, View};
+use crate::features::undo::Staged;
+use crate::features::undo::merge::{Index, Keys, Step, Taken, ttl_ms};
+use crate::records::keys::Record;
+
+/// The message of a step, with the ID that it had.
+fn copy(view: &View<'_>, step: &Step<'_>) -> Outcome<Stored> {
+    let found = Found::read(&view.within(step.staged.contents), step.record, step.key)?;
+    let found = found.ok_or_else(|| Failure::unreadable("message"))?;
+    let id = found.id(Header::read(&view.within(step.staged.own))?.contents);
+    Ok(Stored { id, ..found.message })
+}
+
+impl Keys for Queue {
+    /// The duplicate windows come last, or they would make their own messages look known.
+    fn index(&self) -> Index {
+        Index::Contents(&[Record::Holder, Record::Item, RETRYING, POSTPONED, Record::Dead, ID])
+    }
+
+    fn begin(&self, context: &mut Context<'_>, _: Staged, replace: bool) -> Outcome<u64> {
+        if replace {
+            let mut transition = Transition::start(context)?;
+            transition.clear()?;
+            transition.finish()?;
+        }
+        Ok(0)
+    }
+
+    /// The commit has removed all messages that are to be replaced.
+    fn version(&self, _: &View<'_>, _: &[u8]) -> Outcome<Option<u64>> {
+        Ok(None)
+    }
+
+    fn rival(&self, view: &View<'_>, step: &Step<'_>) -> Outcome<Option<u64>> {
+        if step.record == ID {
+            return Ok(None);
+        }
+        let (id, contents) = (copy(view, step)?.id, view.within(Header::read(view)?.contents));
+        let is_known =
+            !id.is_empty() && (ids::is_taken(&contents, &id)? || Found::by_id(&contents, &id)?.is_some());
+        Ok(is_known.then_some(u64::MAX))
+    }
+
+    fn remove(&self, _: &mut Context<'_>, _: &[u8]) -> Outcome<()> {
+        Ok(())
+    }
+
+    fn take(&self, context: &mut Context<'_>, step: &Step<'_>) -> Outcome<Taken> {
+        if step.record == ID {
+            let mut transition = Transition::start(context)?;
+            transition.adopt_window(step.staged.contents, step.key)?;
+            return transition.finish().map(|_| Taken::Skipped);
+        }
+        let (copy, now) = (copy(&context.view(), step)?, context.now());
+        let can_expire = step.record != Record::Dead && copy.visibility_ms == 0;
+        if can_expire && ttl_ms(context, copy.deadline_ms.map(LogTime)).is_none() {
+            return Ok(Taken::Skipped);
+        }
+        let value = copy.value(&context.view().within(step.staged.contents))?;
+        copy.remove_payload(&mut context.within(step.staged.contents))?;
+        let due =
+            copy.timer.filter(|_| step.record != Record::Item).map_or(now, |it| it.timer().deadline.max(now));
+        let mut transition = Transition::start(context)?;
+        let order = transition.header.next_order(false);
+        let Stored { value, payload, long_order, offset, .. } =
+            Stored::new(&mut transition.contents(), value, order)?;
+        let mut message = Stored { value, payload, long_order, offset, taker: 0, timer: None, ..copy };
+        transition.bind_id(&message, 0)?;
+        transition.report(1, EventKind::Pushed(Pushed { count: 1 }));
+        let (number, visibility_ms) = (transition.next_receipt(), message.visibility_ms);
+        if step.record == Record::Dead {
+            transition.report(1, EventKind::DeadLettered(DeadLettered { count: 1 }));
+            transition.store_dead(message, number)?;
+        } else if visibility_ms > 0 {
+            transition.locate(&mut message, Record::Holder, number)?;
+            transition.hide(message, number, due, visibility_ms)?;
+        } else {
+            transition.add(
+                message,
+                Delay { length_ms: due.get() - now.get(), has_failed: step.record == RETRYING },
+            )?;
+        }
+        transition.finish().map(|_| Taken::Restored)
+    }
+}
