@@ -1,4 +1,4 @@
-//! The requests with which the command line copies and freezes a whole keyspace. They are not part of the API.
+//! The requests with which the command line copies and freezes a whole keyspace, and undoes a loss. They are not part of the API.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -16,13 +16,17 @@ use synod_proto::keyspace::v1::{
 };
 use synod_proto::primitive::v1::command::Operation as Write;
 use synod_proto::primitive::v1::query::Operation as Read;
+use synod_proto::primitive::v1::{Command, Create, Undo, UndoResponse};
+use synod_types::{PartitionId, PrimitiveId, PrimitiveKind};
 use tokio::time::timeout;
 use tonic::metadata::MetadataValue;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::connection::pool::channel_to_replica;
+use crate::handle::decode;
 use crate::partition::Consistency;
-use crate::{Error, ErrorCode, Group, Keyspace, List, Result};
+use crate::partition::pipeline::SessionScope;
+use crate::{Error, ErrorCode, Group, Keyspace, List, Result, clock};
 
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -34,6 +38,28 @@ pub async fn trim_list(list: &List, range: Range<u64>) -> Result<u64> {
 /// Executes a step of an import.
 pub async fn import_step(Keyspace { handle }: &Keyspace, request: ImportRequest) -> Result<ImportResponse> {
     handle.write(handle.name_partition(), Write::KeyspaceImport(request)).await
+}
+
+/// Executes a step of an undo. Only one that is about the whole partition names no primitive.
+pub async fn undo_step(
+    group: &Group,
+    partition: PartitionId,
+    create: Option<&Create>,
+    undo: Undo,
+) -> Result<UndoResponse> {
+    let named = create.and_then(|create| Some((PrimitiveKind::from_number(create.kind)?, create)));
+    let primitive = named.map_or(0, |(kind, it)| PrimitiveId::of(&it.application, kind, &it.name).get());
+    let operation = Some(Write::Undo(undo));
+    let command = Command { primitive, first_use: create.cloned(), operation, ..Command::default() };
+    let deadline = clock::now() + group.request_timeout();
+    group.authorized(deadline).await?;
+    let answer =
+        group.partition(partition)?.write(command.encode_to_vec().into(), SessionScope::Any, deadline).await;
+    let about = |error: Error| match named {
+        Some((kind, create)) => error.context(format!("{kind} \"{}\"", create.name)),
+        None => error,
+    };
+    decode(answer.map_err(about)?.result)
 }
 
 /// Reads a page of an export.

@@ -6,7 +6,7 @@ use synod_types::PrimitiveKind;
 use super::synod::Synod;
 
 /// A write, a read, and a word that the read must print. A new type does not compile without them.
-const fn example(kind: PrimitiveKind) -> (&'static str, &'static str, &'static str) {
+pub(super) const fn example(kind: PrimitiveKind) -> (&'static str, &'static str, &'static str) {
     use PrimitiveKind as Kind;
     match kind {
         Kind::Counter => ("increment NAME --by 7", "get NAME", "7"),

@@ -570,3 +570,15 @@ async fn node_rejects_an_etcd_port_that_could_not_open() {
         assert!(output.code != 0 && output.err.contains(message), "{fields}: {output:?}");
     }
 }
+
+#[tokio::test]
+async fn deleted_map_returns_from_a_file_into_the_running_group() {
+    let mut machines = Machines::new(2).await;
+    machines.write("group.yaml", "a", "partitions: 2");
+    machines.start("a").await;
+    for line in ["group init", "map put m k v", "backup create --file b.synod", "primitive delete map m"] {
+        machines.ok(line).await;
+    }
+    machines.ok("backup undo map m --from b.synod").await;
+    assert_eq!(machines.ok("map get m k").await, "v\n");
+}

@@ -19,5 +19,6 @@ mod removals;
 mod rules;
 mod run;
 mod synod;
+mod undo;
 mod watches;
 mod workers;

@@ -11,6 +11,7 @@ pub(crate) mod replay;
 mod scrub;
 pub(crate) mod search;
 pub(crate) mod sizes;
+pub(crate) mod undo;
 
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -71,7 +71,7 @@ enum Verb {
         /// Name of the primitive.
         name: String,
     },
-    /// Delete a primitive with all its data. This cannot be undone.
+    /// Delete a primitive with all its data. Only `synod backup undo` can bring it back.
     Delete {
         /// Type of the primitive, for example map.
         kind: PrimitiveKind,

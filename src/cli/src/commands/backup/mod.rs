@@ -6,6 +6,7 @@ pub(super) mod leaders;
 mod list;
 mod restore;
 mod source;
+mod undo;
 mod verify;
 
 use indicatif::ProgressBar;
@@ -50,6 +51,12 @@ enum Verb {
     /// A backup forks if two groups write it at the same time, for example a group and a copy of its machines. Stop the copy first: a
     /// further write brings the fork back. This deletes nothing. Its ID still selects the branch until it expires.
     Discard(discard::Arguments),
+    /// Bring a primitive or an application from a backup back into the running group.
+    ///
+    /// This keeps TTLs, options, job records and consumers. It adds the keys and messages that are missing, and overwrites
+    /// nothing without --replace. A counter, value, list, stream or sketch that has data stays as it is: exit code 4. An
+    /// interrupted command can be repeated. It requires feature level 5, and the permission to delete the data of all applications.
+    Undo(undo::Arguments),
 }
 
 impl Arguments {
@@ -61,6 +68,7 @@ impl Arguments {
             Verb::Verify(arguments) => arguments.run(printing).await,
             Verb::Restore(arguments) => arguments.run(target, printing).await,
             Verb::Discard(arguments) => arguments.run(printing).await,
+            Verb::Undo(arguments) => arguments.run(&target, printing).await,
         }?;
         Ok(Exit::SUCCESS)
     }
