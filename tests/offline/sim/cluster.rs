@@ -56,6 +56,11 @@ fn readers_old_clients_and_administrators_change_only_what_they_should() {
 }
 
 #[test]
+fn interrupted_undo_can_be_repeated_and_leaves_nothing() {
+    check(Subject::Undo, by_effort(3, 60));
+}
+
+#[test]
 fn same_seed_gives_same_cluster_run() {
     let run = || run_cluster(by_effort(Subject::Requests, Subject::Faults), 1, true).trace.unwrap();
     let (once, again) = (run(), run());

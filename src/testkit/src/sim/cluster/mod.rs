@@ -13,6 +13,7 @@ mod host;
 mod logs;
 mod requests;
 mod space;
+mod undo;
 
 use std::time::Duration;
 
@@ -53,6 +54,8 @@ pub enum Subject {
     Fences,
     /// Requests that the usual clients and the operator do not send.
     Requests,
+    /// Deleted primitives return from an earlier state.
+    Undo,
 }
 
 /// Runs a simulation, optionally with event logs. [`Report::answers`] counts the writes that a journal has made durable.
@@ -69,6 +72,7 @@ pub fn run_cluster(subject: Subject, seed: u64, trace: bool) -> Report {
         Subject::Ends => cluster.check_ends(),
         Subject::Fences => cluster.check_fences(),
         Subject::Requests => cluster.check_requests(),
+        Subject::Undo => cluster.check_undo(seed),
     };
     let first = cluster.worlds[0].report();
     let traces = cluster.worlds.into_iter().enumerate();
@@ -118,7 +122,7 @@ impl Cluster {
         let (mut random, is_scripted) = (SeededRandom::new(seed), subject != Subject::Faults);
         let plan = if is_scripted { scripted_plan(&mut random) } else { faults::plan(&mut random) };
         let partitions = match subject {
-            Subject::Ends | Subject::Fences | Subject::Requests => 1,
+            Subject::Ends | Subject::Fences | Subject::Requests | Subject::Undo => 1,
             Subject::Faults | Subject::Volume => 2,
             Subject::Fitness | Subject::SharedLimit => NODES,
         };

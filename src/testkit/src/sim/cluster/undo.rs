@@ -1,0 +1,145 @@
+//! Deleted primitives return from an earlier state, while nodes lose power and the client gives up at any step.
+
+use std::time::Duration;
+
+use prost::Message as _;
+use synod_primitives::internal::{Settled, can_undo};
+use synod_proto::primitive::v1::command::Operation;
+use synod_proto::primitive::v1::undo::{Add, Begin, Commit, Finish, Raise, Record, Step};
+use synod_proto::primitive::v1::{Delete, Undo, UndoResponse};
+use synod_proto::samples::typical;
+use synod_proto::session::v1::{Open, Propose, reply, request};
+use synod_types::{Error, ErrorCode, PrimitiveKind};
+
+use super::{Cluster, NODES, PATIENCE};
+use crate::sim::direct::{Purpose, Target, pulse};
+use crate::sim::invariants::{Check, Violation};
+
+const INVARIANT: &str = "undo";
+
+const SESSION_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// After this time without a reply, a request is sent again.
+const RETRY: Duration = Duration::from_secs(1);
+
+/// A primitive in a state of the partition.
+struct Copy {
+    begin: Begin,
+    length: Option<u64>,
+    records: Vec<Record>,
+}
+
+impl Cluster {
+    pub(super) fn check_undo(&mut self, seed: u64) -> Check {
+        self.start_pulses();
+        self.wait_until_running()?;
+        self.execute(INVARIANT, 0, &pulse())?;
+        let baseline = self.records();
+        // Three seeds cover all types.
+        for kind in
+            PrimitiveKind::ALL.into_iter().filter(|kind| can_undo(*kind)).skip(seed as usize % 3).step_by(3)
+        {
+            // The pulses delete the counter for work.
+            let target = Target { kind, purpose: Purpose::Surviving };
+            for write in typical::writes_before_reads(kind, 5) {
+                self.execute(INVARIANT, 0, &target.first_use(write))?;
+            }
+            let (copy, delete) = (self.copy(target)?, target.command(Operation::Delete(Delete {})));
+            self.execute(INVARIANT, 0, &delete)?;
+            while !self.try_undo(target, &copy)? {}
+            let found = self.copy(target)?.length;
+            let problem = format!("the {kind} has the length {found:?} instead of {:?}", copy.length);
+            self.require(INVARIANT, (found != copy.length).then_some(problem))?;
+            self.execute(INVARIANT, 0, &delete)?;
+        }
+        self.wait("leftovers", 4 * SESSION_TIMEOUT, |it| {
+            (it.records() != baseline).then(|| format!("{} records stay instead of {baseline}", it.records()))
+        })
+    }
+
+    /// Reads a primitive that must exist.
+    fn copy(&self, target: Target) -> Result<Copy, Violation> {
+        let machine = self.worlds[0].checker.committed_log.machine();
+        let missing = || Error::new(ErrorCode::NotFound, format!("{target:?} is missing"));
+        let read = || {
+            let state =
+                Settled::new(machine.store().fork().ok_or_else(missing)?, machine.query_environment(), &[])?;
+            let found = state
+                .primitives()?
+                .into_iter()
+                .find(|(_, it)| it.primitive == target.id())
+                .ok_or_else(missing)?;
+            let ((begin, length), mut records) = (state.measure(&found, &|_| true)?, Vec::new());
+            state.records(&found, &|_| true, &mut |record| {
+                records.push(record);
+                Ok(())
+            })?;
+            Ok(Copy { begin, length, records })
+        };
+        read().map_err(|error: Error| Violation::new(INVARIANT, error.to_string()))
+    }
+
+    /// Returns whether the undo has ended. Otherwise, its session expires.
+    fn try_undo(&mut self, target: Target, copy: &Copy) -> Result<bool, Violation> {
+        let open = Open { timeout_ms: SESSION_TIMEOUT.as_millis() as u64, ..Open::default() };
+        let reply::Body::Opened(opened) = self.ask(&request::Body::Open(open))? else { return Ok(false) };
+        let index =
+            self.worlds[0].checker.committed_log.machine().applied().index.get() + self.random.below(1_000);
+        let begin = Begin { replace: self.random.one_in(2), ..copy.begin };
+        let adds = copy.records.chunks(4).map(|records| Step::Add(Add { records: records.to_vec() }));
+        let steps = [Step::Begin(begin)]
+            .into_iter()
+            .chain(adds)
+            .chain([Step::Raise(Raise { index }), Step::Commit(Commit {})]);
+        let mut id = 0;
+        for (sequence, step) in (1..).zip(steps.chain(std::iter::repeat(Step::Finish(Finish {})))) {
+            match self.random.below(16) {
+                0 => return Ok(false),
+                1 => self.cut_power(0..NODES),
+                2 => self.leader(0).map(|leader| self.cut_power([leader]))?,
+                _ => {}
+            }
+            let command =
+                target.first_use(Operation::Undo(Undo { id, step: Some(step) })).encode_to_vec().into();
+            let propose =
+                Propose { session_id: opened.session_id, sequence, acknowledged: sequence - 1, command };
+            let response = match self.ask(&request::Body::Propose(propose))? {
+                reply::Body::Result(result) => UndoResponse::decode(result).unwrap_or_default(),
+                reply::Body::Error(error)
+                    if ErrorCode::from_number(error.code) == ErrorCode::SessionNotFound =>
+                {
+                    break;
+                }
+                other => return Err(Violation::new(INVARIANT, format!("{target:?}: {other:?}"))),
+            };
+            self.require(INVARIANT, Some(response.problem).filter(|problem| !problem.is_empty()))?;
+            if response.has_ended || response.is_kept {
+                return Ok(true);
+            }
+            id = id.max(response.id);
+        }
+        Ok(false)
+    }
+
+    /// Sends a request to the leader until it has a final reply.
+    fn ask(&mut self, body: &request::Body) -> Result<reply::Body, Violation> {
+        let deadline = self.now + PATIENCE;
+        while self.now < deadline {
+            let leader = self.leader(0)?;
+            let (client, retry_at) = (self.worlds[0].send_direct(leader, body.clone()), self.now + RETRY);
+            while self.now < retry_at {
+                self.tick()?;
+                match self.worlds[0].take_reply(client) {
+                    Some(reply::Body::Error(error))
+                        if matches!(
+                            ErrorCode::from_number(error.code),
+                            ErrorCode::NotLeader | ErrorCode::Unavailable
+                        ) => {}
+                    Some(reply) => return Ok(reply),
+                    None => {}
+                }
+            }
+        }
+        Err(Violation::new("liveness", format!("a step of an undo has no reply after {PATIENCE:?}")))
+    }
+}
