@@ -180,6 +180,55 @@ fn larger_group_has_exactly_the_transactions_that_committed() {
     assert_fails(restore_into(&world.repository(), &plan, 4, world.pass(0)), "or a multiple");
 }
 
+#[test]
+fn undo_reads_exactly_the_transactions_that_committed() {
+    use crate::internal::{Part, Selection, extract};
+    let (mut random, mut world) = (SeededRandom::new(21), World::new());
+    world.store = Faulty::new(Objects::new(InMemory::new(), Vec::new()));
+    let node = |partition| world.node_with(initial_state(partition, PARTITIONS), 1 << 20, 0);
+    let mut nodes: Vec<_> = (0..PARTITIONS).map(node).collect();
+    let mut clients: Vec<_> = (0..6).map(|number| Client::new(number, &mut random)).collect();
+    for (partition, name) in clients.iter().filter(|it| it.is_transfer).map(|it| &it.places[1]) {
+        let insert = list::InsertRequest { values: vec!["moved".into()], ..Default::default() };
+        nodes[*partition as usize].propose(command(name, Write::ListInsert(insert))).result.unwrap();
+    }
+    let (slots, scratch) = (SlotTable::new(PARTITIONS).unwrap(), tempfile::tempdir().unwrap());
+    let all = Selection {
+        application: "default".into(),
+        primitive: None,
+        new_name: None,
+        slots,
+        part_bytes: Some(1),
+    };
+    while let Some(client) = random.pick(&(0..6).filter(|it| !clients[*it].is_done()).collect::<Vec<_>>()) {
+        clients[client].step(&nodes, world.pass(10));
+        world.pass(60_000);
+        nodes.iter_mut().for_each(Node::upload);
+        // The lists with a value, and the subkeys of all records.
+        let (plan, mut found) = (world.repository().plan(None, None).unwrap(), Vec::new());
+        let mut keep = |part| {
+            match part {
+                Part::Share(share) => {
+                    found.extend((share.length > Some(0)).then_some(share.description.name.into_bytes()))
+                }
+                Part::Records(records) => found.extend(records.iter().map(|record| record.key[1..].to_vec())),
+            }
+            Ok(())
+        };
+        extract(&world.repository(), (&plan, &all), scratch.path(), &mut |_| (), &mut keep).unwrap();
+        for client in &clients {
+            for (at, (_, name)) in client.places.iter().enumerate() {
+                let is_source = client.is_transfer && at == 1;
+                assert_eq!(
+                    found.iter().any(|it| it == name.as_bytes()),
+                    client.committed_ms.is_some() != is_source,
+                    "{name}"
+                );
+            }
+        }
+    }
+}
+
 /// Runs clients with `tick_ms` between two entries. The backup begins after `unseen` entries. Returns how many cuts have moved or
 /// were rejected.
 fn run(seed: u64, tick_ms: u64, skews_ms: [u64; 3], unseen: usize) -> usize {
