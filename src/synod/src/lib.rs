@@ -18,6 +18,7 @@ use std::sync::LazyLock;
 
 use clap::{FromArgMatches as _, Parser};
 use synod_commands::{bench, commands, exit, kubectl};
+use synod_node::internal::LogOutput;
 
 static VERSION: LazyLock<String> = LazyLock::new(|| [synod_commands::VERSION, env!("COMMIT_NOTE")].concat());
 
@@ -61,11 +62,14 @@ pub fn run() -> ExitCode {
         synod_commands::parse(help::with_groups(internal::program()), std::env::args_os().collect());
     let Arguments { logging, command } =
         Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
-    logging.start(match command {
+    let (filter, output) = match command {
         // The commands report outages and lost locks themselves.
-        Command::Client(_) | Command::Bench(_) => "warn,synod_client=error,synod_client::worker=warn",
-        Command::Atomix(_) | Command::Dev(_) | Command::Node(_) | Command::Operator { .. } => "info",
-    });
+        Command::Client(_) | Command::Bench(_) => ("warn,synod_client=error,synod_client::worker=warn", None),
+        Command::Atomix(_) | Command::Dev(_) | Command::Node(_) | Command::Operator { .. } => {
+            ("info", LogOutput::to_standard_error().ok())
+        }
+    };
+    logging.start(filter, output);
     let result = match command {
         Command::Client(command) => Ok(command.run(internal::program)),
         Command::Atomix(arguments) => Ok(commands::run(arguments.run())),
@@ -79,6 +83,7 @@ pub fn run() -> ExitCode {
             "this build has no operator: build again without --no-default-features, or use the Synod image"
         )),
     };
+    output.inspect(|output| output.finish());
     match result {
         Ok(code) => code,
         Err(error) => {

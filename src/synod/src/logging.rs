@@ -2,7 +2,11 @@
 
 use std::io::IsTerminal as _;
 
+use synod_node::internal::{LogLine, LogOutput};
+use tracing::Metadata;
 use tracing_subscriber::EnvFilter;
+use tracing_subscriber::fmt::MakeWriter;
+use tracing_subscriber::fmt::writer::BoxMakeWriter;
 
 /// The modules that log and had another path in a release: the earlier path, and the current one.
 const MOVED: [(&str, &str); 22] = [
@@ -59,7 +63,8 @@ enum Format {
 
 impl Arguments {
     /// Starts logging. Uses `default` if no filter is set, or if the filter is invalid, which is logged as a warning.
-    pub(crate) fn start(&self, default: &'static str) {
+    /// Without an `output`, each thread writes its own lines.
+    pub(crate) fn start(&self, default: &'static str, output: Option<&'static LogOutput>) {
         let configured = self.log.as_deref().filter(|filter| !filter.is_empty()).unwrap_or(default);
         let (filter, problem) = match EnvFilter::try_new(with_moved_modules(configured)) {
             Ok(filter) => (filter, None),
@@ -67,7 +72,9 @@ impl Arguments {
         };
         // Reporting a failed write to standard error would panic if standard error is closed.
         let builder = tracing_subscriber::fmt().log_internal_errors(false);
-        let builder = builder.with_env_filter(filter).with_writer(std::io::stderr);
+        let writer =
+            output.map_or_else(|| BoxMakeWriter::new(std::io::stderr), |it| BoxMakeWriter::new(Queued(it)));
+        let builder = builder.with_env_filter(filter).with_writer(writer);
         match self.log_format {
             Format::Text => builder.with_ansi(std::io::stderr().is_terminal()).init(),
             Format::Json => builder.json().init(),
@@ -75,6 +82,20 @@ impl Arguments {
         if let Some(error) = problem {
             tracing::warn!(filter = configured, default, %error, "invalid log filter, using the default");
         }
+    }
+}
+
+struct Queued(&'static LogOutput);
+
+impl MakeWriter<'_> for Queued {
+    type Writer = LogLine<'static>;
+
+    fn make_writer(&self) -> Self::Writer {
+        self.0.line("")
+    }
+
+    fn make_writer_for(&self, metadata: &Metadata<'_>) -> Self::Writer {
+        self.0.line(metadata.target())
     }
 }
 

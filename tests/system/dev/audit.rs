@@ -1,7 +1,15 @@
 //! The audit log of nodes.
 
+use std::fs::File;
+use std::io::{BufRead as _, BufReader};
+use std::process::Command;
+
 use synod_client::ErrorCode;
-use synod_tests::running::Dev;
+use synod_harness::{DEADLINE, ProcessGroup};
+use synod_proto::map::v1::PutRequest;
+use synod_proto::map::v1::map_client::MapClient;
+use synod_proto::primitive::v1::PrimitiveReference;
+use synod_tests::running::{Dev, binary};
 
 use super::manifests::{group, write};
 
@@ -32,4 +40,45 @@ async fn audit_log_has_writes_with_result_but_no_values() {
         assert!(expected.iter().all(|part| line.contains(part)), "{line}\nexpected {expected:?}");
     }
     assert!(!log.contains("secret"));
+}
+
+#[tokio::test]
+async fn bug_node_serves_while_its_log_is_blocked_and_reports_each_missing_audit_line() {
+    const PUTS: u64 = 1_200;
+    let dir = tempfile::tempdir().unwrap();
+    let pipe = dir.path().join("pipe");
+    assert!(Command::new("mkfifo").arg(&pipe).status().unwrap().success());
+    // Otherwise, opening one end would wait for the other one.
+    let both_ends = File::options().read(true).write(true).open(&pipe).unwrap();
+    let reader = BufReader::new(File::open(&pipe).unwrap());
+    let group = ProcessGroup::default().with_config(move |node| {
+        node.program = Command::new("sh");
+        node.program.args(["-c", r#"exec "$@" 2>"$0""#]).arg(&pipe).arg(binary());
+        node.arguments =
+            vec!["--audit=writes".into(), "--log-format=json".into(), "--log=error,synod::audit=info".into()];
+    });
+    let group = group.started(1).await.bootstrapped(1).await;
+    drop(both_ends);
+
+    let mut maps = MapClient::new(group.channel(0).await);
+    let primitive = Some(PrimitiveReference { name: "m".into(), ..Default::default() });
+    let put = |key: String| PutRequest { primitive: primitive.clone(), key, ..Default::default() };
+    maps.put(put("first".into())).await.unwrap();
+    for _ in 0..PUTS {
+        // The key is too long, but the log has it.
+        let rejected = maps.put(put("k".repeat(16_000))).await.unwrap_err();
+        assert_eq!(rejected.code(), tonic::Code::InvalidArgument, "{rejected}");
+    }
+
+    let read = tokio::task::spawn_blocking(|| {
+        let mut written = 0;
+        reader.lines().find_map(|line| {
+            let entry: serde_json::Value = serde_json::from_str(&line.unwrap()).unwrap();
+            written += u64::from(entry["fields"]["result"] == "INVALID");
+            Some((written, entry["fields"]["lines"].as_u64().filter(|_| entry["target"] == "synod::audit")?))
+        })
+    });
+    let (written, dropped) = tokio::time::timeout(DEADLINE, read).await.unwrap().unwrap().unwrap();
+    assert!(written > 1_000 && dropped > 0, "{written} lines, and {dropped} dropped");
+    assert_eq!(written + dropped, PUTS);
 }

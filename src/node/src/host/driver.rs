@@ -491,6 +491,7 @@ impl Worker {
 
     fn send_to_client(&self, client: ClientId, outgoing: Outgoing) {
         if let Some(outbox) = self.clients.get(&client) {
+            self.audit.flush();
             // If the client is gone, the reader of its stream reports that.
             outbox.send(outgoing);
         }
@@ -525,6 +526,7 @@ impl Worker {
             }
             Effect::Scan { client, tag, index, chunks } => {
                 self.log_access((client, tag), index, None);
+                self.audit.flush();
                 if let Some(outbox) = self.clients.get(&client) {
                     let metrics = self.context.metrics.clone();
                     let turns = self.scan_turns.clone();

@@ -26,7 +26,7 @@ use synod_types::{Error, ErrorCode, Index, PrimitiveId};
 use crate::memory::outbox::Outgoing;
 
 /// The target of the log messages, for filters.
-const TARGET: &str = "synod::audit";
+pub(super) const TARGET: &str = "synod::audit";
 
 /// Maximum size of the key in an entry, or of all keys of a transaction. The replica has not checked their size yet.
 const KEY_BYTES_MAX: usize = 16 << 10;
@@ -264,6 +264,13 @@ impl Audit {
         // Without a look at the state, there is no index.
         let index = Some(index).filter(|index| *index != Index(0));
         self.log(replica, client, Access { name, ..access }, index, result);
+    }
+
+    /// Waits for the logged accesses to leave the process. Call it before their replies do.
+    pub(crate) fn flush(&self) {
+        if self.level != AuditLevel::None {
+            super::log_output::flush();
+        }
     }
 
     /// Logs the accesses of a client that is gone.

@@ -21,6 +21,7 @@ use synod_types::ErrorCode;
 use super::backup::BackupFamilies;
 use super::certificate::Expiry;
 use super::health;
+use super::log_output::DROPPED;
 use super::measurements::PeerTraffic;
 use crate::net::tls::Tls;
 
@@ -257,6 +258,10 @@ impl Metrics {
             help,
             crate::memory::requests::REJECTED.clone(),
         );
+        let help = "Ordinary log lines that were dropped, because the log output was blocked or closed";
+        registry.register("node_log_lines_dropped", help, DROPPED.ordinary.clone());
+        let help = "Lines of the audit log that were dropped, because the log output was blocked or closed";
+        registry.register("node_audit_lines_dropped", help, DROPPED.audit.clone());
         let help = "1 if the node has data for etcd clients, but cannot open their port";
         registry.register("node_etcd_port_missing", help, self.etcd_port_missing.clone());
         let help = "Resident memory of the process";

@@ -6,6 +6,7 @@ pub(crate) mod backup;
 mod certificate;
 pub(crate) mod health;
 pub(crate) mod http;
+pub(crate) mod log_output;
 pub(crate) mod measurements;
 pub(crate) mod metrics;
 pub(crate) mod slow_requests;

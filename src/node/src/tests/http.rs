@@ -10,16 +10,18 @@ use synod_proto::admin::v1::{AddLearnerRequest, DiscardRequest, Role};
 use super::*;
 
 /// Documented metric families. On the page, counters and histograms have suffixes.
-const NAMES: [&str; 69] = [
+const NAMES: [&str; 71] = [
     "synod_backlog_messages",
     "synod_dead_letters",
     "synod_delayed_messages",
+    "synod_node_audit_lines_dropped",
     "synod_node_build",
     "synod_node_certificate_expiry_timestamp_seconds",
     "synod_node_connections",
     "synod_node_connections_refused",
     "synod_node_etcd_port_missing",
     "synod_node_handshake_failures",
+    "synod_node_log_lines_dropped",
     "synod_node_peer_connection_failures",
     "synod_node_peer_connections",
     "synod_node_peer_links",
