@@ -140,6 +140,8 @@ features! {
         DeclaredCopies,
         /// A primitive can return from a backup into a running partition.
         Undo,
+        /// Locks, semaphores and elections can use half of the reserve of a full partition.
+        CoordinationReserve,
     }
 }
 

@@ -6,6 +6,7 @@
 //! | command | ceiling |
 //! |---|---|
 //! | [adds data](crate::engine::state_machine::StateMachine::adds_data) | the limit |
+//! | adds a lock, a permit or a candidate | the limit and [half of its reserve](with_coordination) |
 //! | needs some space to empty the partition, such as the fetch of a message | the limit and its reserve |
 //! | [ends something](crate::engine::state_machine::StateMachine::ends_something), such as a lock or a transaction | none |
 //!
@@ -39,6 +40,22 @@ const SMALL_RESULT_BYTES: u64 = 1_024;
 /// The size of the state at which its reserve is used up.
 pub const fn state_bytes_with_reserve(limits: &Limits) -> u64 {
     limits.state_bytes.saturating_add(limits.state_bytes / RESERVE_SHARE)
+}
+
+/// The size up to which locks, semaphores and elections can grow what has this limit. The rest of the reserve stays for the commands
+/// that empty a partition.
+pub(crate) const fn with_coordination(limit: u64) -> u64 {
+    limit.saturating_add(limit / (2 * RESERVE_SHARE))
+}
+
+/// Whether a command can use the room of locks, semaphores and elections.
+pub(crate) fn is_coordination(environment: &Environment<'_>, operation: &Operation) -> bool {
+    let kind = match operation {
+        Operation::Create(create) => PrimitiveKind::from_number(create.kind),
+        _ => operation.kind(),
+    };
+    environment.has(Feature::CoordinationReserve)
+        && matches!(kind, Some(PrimitiveKind::Lock | PrimitiveKind::Semaphore | PrimitiveKind::Election))
 }
 
 /// The maximum size of the messages on disk, unless they have a limit of their own. At the first feature level, they are part of the state, so it is never less than that.
@@ -104,7 +121,10 @@ impl Quota {
             Some(operation) if environment.has(Feature::ExactReturns) && ends_transfer(operation) => u64::MAX,
             // It adds a few bytes to each message, and no text if the partition is full.
             Some(Operation::QueueReject(_)) if environment.has(Feature::MessageRecords) => u64::MAX,
-            Some(operation) if adds_data(operation) => limits.state_bytes,
+            Some(operation) if adds_data(operation) => match is_coordination(environment, operation) {
+                true => with_coordination(limits.state_bytes),
+                false => limits.state_bytes,
+            },
             Some(operation) if ends_something(operation) => u64::MAX,
             _ => state_bytes_with_reserve(limits),
         };
@@ -381,6 +401,38 @@ mod tests {
             let deleted = machine.apply(primitive, Operation::Delete(Delete {}));
             assert_eq!(deleted, Ok(DeleteResponse { deleted: true }));
         }
+    }
+
+    fn acquire(machine: &mut Machine, name: &str) -> Result<(), ErrorCode> {
+        let lock = machine.create_on_first_use(PrimitiveKind::Lock, name);
+        let request =
+            AcquireRequest { request_id: "a".into(), mode: Mode::Write.into(), ..Default::default() };
+        machine.apply(lock, Operation::LockAcquire(request))
+    }
+
+    #[test]
+    fn bug_full_partition_grants_locks_permits_and_leadership_up_to_a_sixteenth_of_its_limit() {
+        let (mut machine, map) = full();
+        machine.session = SessionId(7);
+        machine.limits.state_bytes = machine.store.bytes();
+        let limit = machine.limits.state_bytes;
+        let mut earlier = machine.restored();
+        earlier.level = synod_types::FeatureLevel(4);
+        assert_eq!(acquire(&mut earlier, "l"), Err(ErrorCode::ResourceExhausted));
+
+        for kind in [PrimitiveKind::Lock, PrimitiveKind::Semaphore, PrimitiveKind::Election] {
+            let primitive = machine.create(kind, kind.as_str());
+            let command = synod_proto::samples::typical::commands(kind, 0).0;
+            let before = machine.store.bytes();
+            assert_eq!(machine.apply::<()>(primitive, command), Ok(()), "{kind}");
+            assert!(machine.store.bytes() > before, "{kind}");
+        }
+        let held = (0..100).take_while(|number| acquire(&mut machine, &number.to_string()).is_ok()).count();
+        assert!((3..100).contains(&held), "{held} locks");
+        assert!((limit + limit / 20..=limit + limit / 16).contains(&machine.store.bytes()));
+        assert_eq!(put(&mut machine, map, 1_000, 1), Err(ErrorCode::ResourceExhausted));
+        machine.end_session(SessionId(7));
+        assert_eq!(acquire(&mut machine, "next"), Ok(()));
     }
 
     #[test]

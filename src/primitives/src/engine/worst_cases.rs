@@ -164,7 +164,9 @@ fn full_partition_accepts_every_command_that_adds_nothing() {
                 assert_eq!(result_if_full, Ok(()), "{sample:?}: {}", full.last_error());
                 accepted += 1;
             } else if state_machine(kind).adds_data(&sample) {
-                assert!(full.store.bytes() <= before, "{sample:?}");
+                let has_room = quota::is_coordination(&full.environment(), &sample);
+                let ceiling = if has_room { before + before / 16 } else { before };
+                assert!(full.store.bytes() <= ceiling, "{sample:?}");
             }
         }
         assert!(accepted > 0, "{kind}");

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use synod_proto::lock::v1::{AcquireRequest, Mode};
 use synod_proto::log::v1::proposal::Body;
 use synod_proto::map::v1::PutRequest;
 use synod_proto::primitive::v1::Command;
@@ -12,7 +13,7 @@ use synod_proto::primitive::v1::command::Operation;
 use synod_replica::internal::Input;
 use synod_types::internal::Reason;
 use synod_types::internal::space::{Volume, pressure};
-use synod_types::{PrimitiveKind, Random as _, StatePressure};
+use synod_types::{PrimitiveId, PrimitiveKind, Random as _, StatePressure};
 
 use super::{Cluster, NODES};
 use crate::sim::direct::{Purpose, Target};
@@ -79,9 +80,30 @@ impl Cluster {
                     .then(|| format!("a full set shows {shown} bytes"))
             })
         })?;
+        (0..self.worlds.len()).try_for_each(|number| self.check_grants_locks(number))?;
         self.check_accepts(2)?;
         self.clear(0)?;
         self.check_accepts(1)
+    }
+
+    /// The locks take more space than the put that a full partition has rejected.
+    pub(super) fn check_grants_locks(&mut self, number: usize) -> Check {
+        (0..5).try_for_each(|lock| {
+            let create = creation(PrimitiveKind::Lock, format!("bystander-{lock}"));
+            let acquire = AcquireRequest {
+                request_id: "bystander".into(),
+                mode: Mode::Write.into(),
+                lease_ms: Some(60_000),
+                ..Default::default()
+            };
+            let command = Command {
+                primitive: PrimitiveId::of(&create.application, PrimitiveKind::Lock, &create.name).get(),
+                first_use: Some(create),
+                operation: Some(Operation::LockAcquire(acquire)),
+                ..Default::default()
+            };
+            self.execute(INVARIANT, number, &command)
+        })
     }
 
     /// A put of a new key, with a value that cannot be compressed.

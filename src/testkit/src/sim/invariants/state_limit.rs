@@ -76,7 +76,15 @@ impl StateLimit {
 /// The size up to which a command can grow the state. `None` if it might end something, now or with a TTL, which is always possible.
 fn ceiling(operation: &Operation, limits: &Limits, level: FeatureLevel) -> Option<u64> {
     use PrimitiveKind::{Counter, Election, Keyspace, Lock, Objects, Semaphore};
+    let with_locks = limits.state_bytes + limits.state_bytes / 16;
     match operation {
+        Operation::LockAcquire(_) if level.has(Feature::CoordinationReserve) => Some(with_locks),
+        Operation::Create(create)
+            if level.has(Feature::CoordinationReserve)
+                && [Lock, Semaphore, Election].iter().any(|kind| kind.number() == create.kind) =>
+        {
+            Some(with_locks)
+        }
         Operation::Create(_)
         | Operation::ValueSet(_)
         | Operation::MapPut(_)
