@@ -36,6 +36,7 @@ use crate::memory::buffers::Buffers;
 use crate::memory::outbox::{Outbox, Outgoing};
 use crate::net::peers::{Address, Peers};
 use crate::service::scans;
+use crate::telemetry::accounts::{Accounts, Origin, stored_names};
 use crate::telemetry::audit::{Audit, AuditLevel, Source};
 use crate::telemetry::health::Health;
 use crate::telemetry::metrics::ReplicaMetrics;
@@ -57,8 +58,8 @@ pub(crate) enum Mail {
     Input(Input),
     /// A message from another member.
     Message(Message, Sender),
-    /// A new client, the outbox for its replies, and where it is, for the audit log.
-    Connect(ClientId, Outbox, Option<Source>),
+    /// A new client, the outbox for its replies, and who it is, for the accounts and the audit log.
+    Connect(ClientId, Outbox, Origin, Option<Source>),
     /// Requests of a client, their size in bytes, and the time of their arrival.
     Requests(ClientId, Vec<Request>, usize, Monotonic),
     /// The trace IDs of the last requests of a client.
@@ -126,7 +127,7 @@ impl Driver {
         inbox: Arc<Inbox<Mail>>,
         replica: Replica,
         writer: Writer,
-        (backups, health, share): (Backups, Health, Share),
+        (backups, health, accounts, share): (Backups, Health, Accounts, Share),
         context: DriverContext,
         runtime: &tokio::runtime::Handle,
     ) -> Self {
@@ -141,6 +142,7 @@ impl Driver {
             writer,
             backups,
             health,
+            accounts,
             share,
             requests: 0,
             slow: SlowRequests::default(),
@@ -260,6 +262,7 @@ struct Worker {
     writer: Writer,
     backups: Backups,
     health: Health,
+    accounts: Accounts,
     /// This replica's part of the memory and the disk of the node.
     share: Share,
     /// The requests since the last count.
@@ -272,7 +275,7 @@ struct Worker {
     is_executing: Arc<AtomicBool>,
     inbox: Arc<Inbox<Mail>>,
     context: Arc<DriverContext>,
-    clients: BTreeMap<ClientId, Outbox>,
+    clients: BTreeMap<ClientId, (Outbox, Origin)>,
     scan_turns: scans::Turns,
     audit: Audit,
     addresses: BTreeMap<MemberId, Address>,
@@ -357,8 +360,8 @@ impl Worker {
                 self.replica.handle(now, input);
             }
             Mail::Input(input) => self.replica.handle(now, input),
-            Mail::Connect(client, outbox, source) => {
-                self.clients.insert(client, outbox);
+            Mail::Connect(client, outbox, origin, source) => {
+                self.clients.insert(client, (outbox, origin));
                 self.audit.connected(client, source);
             }
             Mail::Message(message, Sender { address, fitness }) => {
@@ -369,21 +372,8 @@ impl Worker {
                 self.replica.handle(now, Input::PeerFitness(message.from, fitness));
                 self.replica.handle(now, Input::Message(message));
             }
-            // The core would keep reads and watches of a client that is gone.
-            Mail::Requests(client, ..) if !self.clients.contains_key(&client) => {}
-            Mail::Requests(client, mut requests, bytes, arrived) => {
-                self.context.metrics.requests(requests.len(), bytes);
-                self.requests += requests.len();
-                let name_of = |id| self.replica.name_of(client, id);
-                if let Some(rejected) =
-                    self.audit.received(&self.context.name, client, &mut requests, name_of)
-                {
-                    self.send_to_client(client, rejected);
-                }
-                for request in requests {
-                    self.slow.received(client, &request, arrived);
-                    self.replica.handle(now, Input::Request(client, request));
-                }
+            Mail::Requests(client, requests, bytes, arrived) => {
+                self.receive(client, requests, bytes, arrived, now)
             }
             Mail::TraceIds(client, ids) => self.slow.identify(client, &ids),
             Mail::Disconnect(client) => {
@@ -417,6 +407,30 @@ impl Worker {
         }
     }
 
+    fn receive(
+        &mut self,
+        client: ClientId,
+        mut requests: Vec<Request>,
+        bytes: usize,
+        arrived: Monotonic,
+        now: Monotonic,
+    ) {
+        // The core would keep reads and watches of a client that is gone.
+        let Some((_, origin)) = self.clients.get(&client) else { return };
+        self.context.metrics.requests(requests.len(), bytes);
+        self.requests += requests.len();
+        let name_of = |id| self.replica.name_of(client, id);
+        if let Some(rejected) = self.audit.received(&self.context.name, client, &mut requests, name_of) {
+            self.send_to_client(client, rejected);
+        }
+        for request in requests {
+            self.slow.received(client, &request, arrived);
+            self.accounts
+                .received((client, origin), &request, arrived, |id| stored_names(&self.replica, client, id));
+            self.replica.handle(now, Input::Request(client, request));
+        }
+    }
+
     /// Starts a request of an operator under a new number.
     fn administer(&mut self, answer: oneshot::Sender<Result<u64, Error>>, input: impl FnOnce(u64) -> Input) {
         self.last_admin += 1;
@@ -441,6 +455,7 @@ impl Worker {
             return;
         }
         let mut outgoing: BTreeMap<ClientId, Outgoing> = BTreeMap::new();
+        let mut now = None;
         for effect in effects {
             match effect {
                 Effect::Reply { client: backup::CLIENT, tag, body, .. } => {
@@ -451,6 +466,11 @@ impl Worker {
                         self.context.metrics.error(error.code);
                     }
                     self.slow.answered((client, tag), &body);
+                    self.accounts.answered(
+                        (client, tag),
+                        Some(&body),
+                        *now.get_or_insert_with(|| SystemClock.now()),
+                    );
                     self.log_access((client, tag), index, Some(&body));
                     let reply = Reply { tag, index: index.get(), body: Some(body) };
                     let queue = outgoing.entry(client).or_default();
@@ -490,7 +510,7 @@ impl Worker {
     }
 
     fn send_to_client(&self, client: ClientId, outgoing: Outgoing) {
-        if let Some(outbox) = self.clients.get(&client) {
+        if let Some((outbox, _)) = self.clients.get(&client) {
             self.audit.flush();
             // If the client is gone, the reader of its stream reports that.
             outbox.send(outgoing);
@@ -525,9 +545,10 @@ impl Worker {
                 );
             }
             Effect::Scan { client, tag, index, chunks } => {
+                self.accounts.answered((client, tag), None, SystemClock.now());
                 self.log_access((client, tag), index, None);
                 self.audit.flush();
-                if let Some(outbox) = self.clients.get(&client) {
+                if let Some((outbox, _)) = self.clients.get(&client) {
                     let metrics = self.context.metrics.clone();
                     let turns = self.scan_turns.clone();
                     let reader = scans::Reader { outbox: outbox.clone(), tag, index, chunks, metrics, turns };
@@ -614,7 +635,7 @@ impl Worker {
         let (metrics, now) = (&self.context.metrics, SystemClock.now());
         metrics.step_finished(now.since(begin));
         if let Some(request) = self.slow.step_finished(now) {
-            request.log(&self.context.name);
+            request.log(&self.context.name, &self.accounts);
         }
         metrics.observe(&self.replica, self.clients.len());
         let applied = self.replica.machine().applied().log_index;
@@ -638,6 +659,7 @@ impl Worker {
             if !self.has_failed {
                 self.health.observe(&status, &self.replica, volume);
             }
+            self.accounts.observe(&self.replica, now);
             self.context.buffers.set_state_bytes(&self.context.name, memory_share(self.replica.machine()));
             self.warn_of_pressure(&status, shared_bytes);
         }

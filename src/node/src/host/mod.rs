@@ -61,6 +61,7 @@ use crate::memory::buffers::Buffers;
 use crate::memory::responses::Responses;
 use crate::net::peers::{Address, Peers};
 use crate::service::{Destination, Forwarder, finisher};
+use crate::telemetry::accounts::Accounts;
 use crate::telemetry::metrics::Metrics;
 
 /// Upper bound of a log entry's overhead in addition to its largest request.
@@ -291,9 +292,12 @@ impl Host {
         });
         let backups = Backups::start(backup, &mut replica, inbox.clone())?;
         let health = self.metrics.health.of(handle.group(), handle.partition());
+        let key = (handle.group().to_owned(), handle.partition());
+        let accounts = Accounts::new(self.metrics.ledger.clone(), key, SystemClock.now());
         let share = Share::new(&self.space);
         let runtime = self.hosting.replicas.as_ref().unwrap_or(&self.runtime);
-        let driver = Driver::start(inbox, replica, writer, (backups, health, share), context, runtime);
+        let driver =
+            Driver::start(inbox, replica, writer, (backups, health, accounts, share), context, runtime);
         handle.set(State::Running(Arc::new(Running::new(identity.member, slots, driver))));
         tracing::info!(replica = handle.name(), member = %identity.member, "replica started");
         Ok(())

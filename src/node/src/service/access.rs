@@ -18,6 +18,7 @@
 mod administer;
 
 use std::collections::{BTreeMap, HashMap};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -38,6 +39,7 @@ use crate::host::driver::Mail;
 use crate::host::handle::Running;
 use crate::net::tls::{ETCD, Memberships, Peer, PeerIdentity, Tls};
 use crate::service::status;
+use crate::telemetry::accounts::Origin;
 use crate::telemetry::audit::{AuditLevel, Source};
 
 /// Maximum number of verified grants that are remembered.
@@ -355,6 +357,15 @@ impl Caller {
             Self::Granted(grant) => grant.user.name.clone(),
         };
         Some(Source { user, address: Peer::address_of(extensions) })
+    }
+
+    /// Who the sender is, for the accounts of a replica.
+    pub(crate) fn origin(&self, address: Option<IpAddr>, program: Option<Arc<str>>) -> Origin {
+        let user = match self {
+            Self::Connection(_) => None,
+            Self::Granted(grant) => Some(grant.user.clone()),
+        };
+        Origin::new(user, address, program)
     }
 
     /// Tells a replica which user a client is. Must precede the requests of the client.

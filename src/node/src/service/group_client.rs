@@ -3,6 +3,7 @@
 //! A replica on this node knows the leader of its partition. For other partitions, the node asks the one that has answered last
 //! time, then the [`partition_addresses`](crate::Config::partition_addresses), and follows their hints.
 
+use std::net::IpAddr;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -25,7 +26,7 @@ use crate::host::Host;
 use crate::host::driver::{Mail, Summary};
 use crate::host::handle::Running;
 use crate::memory::outbox::{OutboxReceiver, Outgoing, outbox};
-use crate::net::tls::PeerIdentity;
+use crate::net::tls::{Peer, PeerIdentity};
 use crate::service::access::{Caller, ClientAccess};
 use crate::service::forward::{Destination, Opened};
 use crate::service::patience::{request_patience, silence_of_lost_leader};
@@ -73,6 +74,7 @@ pub(crate) struct GroupClient {
     host: Arc<Host>,
     group: Arc<str>,
     caller: Caller,
+    address: Option<IpAddr>,
     source: Option<Source>,
     trace_id: Option<TraceId>,
     deadline: Instant,
@@ -118,6 +120,7 @@ impl GroupClient {
             host: host.clone(),
             group,
             caller,
+            address: Peer::address_of(extensions).map(|it| it.ip()),
             source,
             trace_id: TraceId::of_call(metadata, extensions),
             deadline,
@@ -487,7 +490,12 @@ impl GroupClient {
     fn begin(&self, running: Arc<Running>, body: request::Body) -> Result<Local, Error> {
         let client = self.host.next_client();
         let (sender, receiver) = outbox();
-        running.send(Mail::Connect(client, sender, self.source.clone()));
+        running.send(Mail::Connect(
+            client,
+            sender,
+            self.caller.origin(self.address, None),
+            self.source.clone(),
+        ));
         self.caller.introduce(client, &running);
         let local = Local { running, client, receiver };
         local.running.send_requests(client, vec![Request { tag: 1, body: Some(body) }])?;

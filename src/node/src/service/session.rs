@@ -25,6 +25,7 @@ use crate::host::driver::{Mail, Summary};
 use crate::host::handle::{Running, is_keep_alive};
 use crate::memory::outbox::{Outbox, OutboxReceiver, Outgoing, WeakOutbox, outbox};
 use crate::memory::streams::Requests;
+use crate::net::tls::Peer;
 use crate::service::abandoned_transactions::check_reads_outcome;
 use crate::service::access::{Authenticator, Caller};
 use crate::service::forward::{Destination, FORWARDER};
@@ -33,6 +34,7 @@ use crate::service::relay::{is_for_any_replica, relay};
 use crate::service::status;
 use crate::service::unfit::{has_substitute, moved, until, until_cut_off};
 use crate::service::waits::Waits;
+use crate::telemetry::accounts::Origin;
 use crate::telemetry::audit::Source;
 use crate::telemetry::trace_id::TraceId;
 
@@ -59,6 +61,7 @@ impl SessionService {
         self.host.drain.admit_stream().map_err(status)?;
         let caller = Caller::of(request.extensions());
         let source = caller.source(request.extensions(), self.host.config().audit);
+        let address = Peer::address_of(request.extensions()).map(|it| it.ip());
         // A client of release `cd5f0c6` cannot authenticate.
         let can_be_legacy = caller.is_unchecked() && !request.metadata().contains_key(CURRENT_IDS_METADATA);
         let mut frames = request.into_inner();
@@ -99,7 +102,9 @@ impl SessionService {
         tracing::debug!(group, partition, client, "client connected");
         let partitions = replica.slots.partitions();
         let (sender, receiver) = outbox();
-        let connection = Connection::new(self.host.clone(), replica, sender, source, client == FORWARDER);
+        let origin = caller.origin(address, Some(client.as_str().into()));
+        let connection =
+            Connection::new(self.host.clone(), replica, sender, origin, source, client == FORWARDER);
         let replies = ReplyStream::new(receiver, connection.clone());
         caller.introduce(connection.client, &connection.replica);
         if can_be_legacy {
@@ -202,11 +207,12 @@ impl Connection {
         host: Arc<Host>,
         replica: Arc<Running>,
         outbox: Outbox,
+        origin: Origin,
         source: Option<Source>,
         is_node: bool,
     ) -> Self {
         let (client, weak) = (host.next_client(), outbox.downgrade());
-        replica.send(Mail::Connect(client, outbox, source));
+        replica.send(Mail::Connect(client, outbox, origin, source));
         Self { host, replica, client, outbox: weak, flow: Arc::default(), is_node }
     }
 

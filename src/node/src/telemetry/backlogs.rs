@@ -7,9 +7,8 @@ use synod_primitives::{Environment, Meter, descriptions, query};
 use synod_proto::primitive::v1::query::Operation;
 use synod_proto::primitive::v1::{Description, MessageState, Query};
 use synod_proto::{queue, stream};
-use synod_replica::machine::Machine;
 use synod_storage::state::StateRead;
-use synod_types::{LogTime, PrimitiveKind};
+use synod_types::PrimitiveKind;
 
 /// The work after which a count ends. Its result is then too low.
 const WORK_MAX: u64 = 10 * Meter::BUDGET;
@@ -87,31 +86,9 @@ fn insert<R: Ord>(
     if list.len() > max { list.pop() } else { None }
 }
 
-/// Takes a snapshot in constant time, and returns the count, which can run on any thread.
-pub(super) fn count_later(machine: &Machine, now: LogTime) -> impl FnOnce() -> Backlogs + Send + use<> {
-    let (store, current) = (machine.store().snapshot(), machine.query_environment());
-    let (limits, placement) = (current.limits.clone(), current.placement.clone());
-    let Environment { level, index, position, leader_since, wall_offset_ms, .. } = current;
-    let Environment { session, sequence, acknowledged, user, .. } = current;
-    move || {
-        let (meter, of_pending) = (Meter::default(), Meter::default());
-        let environment = Environment {
-            level,
-            meter: &meter,
-            limits: &limits,
-            placement: &placement,
-            index,
-            position,
-            now,
-            leader_since,
-            wall_offset_ms,
-            session,
-            sequence,
-            acknowledged,
-            user,
-        };
-        Reader { store: &*store, environment, of_pending: &of_pending }.count()
-    }
+/// Counts the messages of a partition.
+pub(super) fn count(store: &dyn StateRead, environment: Environment<'_>) -> Backlogs {
+    Reader { store, environment, of_pending: &Meter::default() }.count()
 }
 
 struct Reader<'a> {

@@ -6,28 +6,19 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc::{self, Receiver, TryRecvError};
-use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::registry::Registry;
-use rustix::time::{ClockId, clock_gettime};
 use synod_protocol::Role;
 use synod_replica::Status;
 use synod_replica::internal::{Replica, Unfit};
-use synod_replica::machine::Machine;
 use synod_types::internal::space::Volume;
-use synod_types::{LogTime, MemberId, Quorums};
+use synod_types::{MemberId, Quorums};
 
 use super::backlogs::{self, Backlogs, Named};
 use super::metrics::IntGauge;
-
-/// Minimum time between two samples of backlogs.
-const SAMPLE_INTERVAL: Duration = Duration::from_secs(2);
-
-/// The pause after a sample is this many times its CPU time, so sampling takes at most 1 % of a core.
-const PAUSE_FACTOR: u32 = 100;
+use super::sampler::Sampler;
 
 type Labels = Vec<(&'static str, String)>;
 
@@ -193,21 +184,13 @@ impl Families {
             of_status: series(),
             of_disk: series(),
             of_backlogs: series(),
-            sampling: None,
-            next_sample: Instant::now(),
+            backlogs: Sampler::new(backlogs::count),
         }
     }
 
     fn get(&self, metric: Metric) -> Option<&Family<Labels, IntGauge>> {
         self.families.iter().find(|(known, _)| *known == metric).map(|(_, family)| family)
     }
-}
-
-/// The values that are too slow for the thread of the replica.
-#[derive(Debug, Default)]
-struct Sample {
-    backlogs: Option<Backlogs>,
-    took: Duration,
 }
 
 /// A metric, the labels in addition to those of the replica, and the value.
@@ -227,25 +210,15 @@ pub(crate) struct Health {
     of_status: Series,
     of_disk: Series,
     of_backlogs: Series,
-    /// The sample in progress.
-    sampling: Option<Receiver<Sample>>,
-    next_sample: Instant,
+    backlogs: Sampler<Backlogs>,
 }
 
 impl Health {
     /// Updates the series, and starts the next sample if it is due.
     pub(crate) fn observe(&mut self, status: &Status, replica: &Replica, volume: Option<Volume>) {
         let is_leader = status.protocol.leadership.role == Role::Leader;
-        match self.sampling.as_ref().map(Receiver::try_recv) {
-            Some(Err(TryRecvError::Empty)) => {}
-            Some(finished) => {
-                let Sample { backlogs, took } = finished.unwrap_or_default();
-                self.of_backlogs.show(backlogs.map(of_backlogs).unwrap_or_default());
-                self.sampling = None;
-                self.next_sample = Instant::now() + SAMPLE_INTERVAL.max(took * PAUSE_FACTOR);
-            }
-            None if !is_leader || Instant::now() < self.next_sample => {}
-            None => self.sampling = Some(start_sample(replica.machine(), replica.query_time())),
+        if let Some(backlogs) = self.backlogs.poll(replica, is_leader) {
+            self.of_backlogs.show(of_backlogs(backlogs));
         }
         if !is_leader {
             self.of_backlogs.show(Vec::new());
@@ -263,7 +236,7 @@ impl Health {
         for series in [&mut self.of_status, &mut self.of_disk, &mut self.of_backlogs] {
             series.show(Vec::new());
         }
-        self.next_sample = Instant::now();
+        self.backlogs.reset();
     }
 
     /// Shows one series of each metric, for the reference.
@@ -292,24 +265,6 @@ impl Drop for Series {
     fn drop(&mut self) {
         self.current.by_id.lock().remove(&self.id);
     }
-}
-
-/// The CPU time of this thread.
-fn cpu_time() -> Duration {
-    clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default()
-}
-
-fn start_sample(machine: &Machine, now: LogTime) -> Receiver<Sample> {
-    let count = backlogs::count_later(machine, now);
-    let (sender, receiver) = mpsc::channel();
-    tokio::task::spawn_blocking(move || {
-        let begin = cpu_time();
-        let backlogs = Some(count());
-        let took = cpu_time().saturating_sub(begin);
-        // The replica might have stopped.
-        let _ = sender.send(Sample { backlogs, took });
-    });
-    receiver
 }
 
 fn of_status(Status { protocol, members, .. }: &Status, replica: &Replica) -> Vec<Value> {

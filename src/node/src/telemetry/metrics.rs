@@ -18,6 +18,7 @@ use synod_replica::Status;
 use synod_replica::internal::Replica;
 use synod_types::ErrorCode;
 
+use super::accounts::Ledger;
 use super::backup::BackupFamilies;
 use super::certificate::Expiry;
 use super::health;
@@ -197,6 +198,7 @@ pub(crate) struct Metrics {
     replicas: Families,
     pub(crate) backups: BackupFamilies,
     pub(crate) health: health::Families,
+    pub(crate) ledger: Arc<Ledger>,
     connections: Family<[(&'static str, &'static str); 1], IntGauge>,
     handshake_failures: Family<[(&'static str, &'static str); 1], Counter>,
     pub(crate) peer_traffic: PeerTraffic,
@@ -218,6 +220,7 @@ impl Metrics {
         let metrics = Self {
             backups: BackupFamilies::new(&mut registry),
             health: health::Families::new(&mut registry),
+            ledger: Arc::default(),
             registry: Mutex::new(registry),
             connections: Family::default(),
             handshake_failures: Family::default(),
@@ -266,6 +269,7 @@ impl Metrics {
         registry.register("node_etcd_port_missing", help, self.etcd_port_missing.clone());
         let help = "Resident memory of the process";
         registry.register_with_unit("node_resident_memory", help, Unit::Bytes, self.resident.clone());
+        registry.register_collector(Box::new(self.ledger.clone()));
         self.register_deprecated(&mut registry);
     }
 
@@ -364,6 +368,7 @@ pub fn sample_metrics() -> String {
     metrics.backups.of("group", 0);
     let mut health = metrics.health.of("group", 0);
     health.show_examples();
+    metrics.ledger.show_examples();
     metrics.add_certificate(None);
     metrics.connections("clients");
     metrics.handshake_failures("clients");

@@ -1,4 +1,4 @@
-//! Logs slow requests with where their time went. Never logs names, keys or values.
+//! Logs slow requests with where their time went. Of names, it logs only the application, and never keys or values.
 //!
 //! A replica traces one write and one read at a time, so all other requests cost only two comparisons. That is enough: the work of
 //! a request has a budget, so a request is slow only if the disk, the other replicas or the thread are, and these delay all
@@ -13,8 +13,10 @@ use synod_proto::session::v1::in_chosen_session::Request as InSession;
 use synod_proto::session::v1::{InChosenSession, Request, reply, request};
 use synod_protocol::Token;
 use synod_replica::{ClientId, Tag};
-use synod_types::{ErrorCode, Monotonic};
+use synod_types::{ErrorCode, Monotonic, PrimitiveId};
 
+use super::accounts::Accounts;
+use super::accounts::subject::Subject;
 use super::audit::variant;
 use super::trace_id::TraceId;
 
@@ -78,6 +80,7 @@ impl Trace {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct SlowRequest {
     operation: String,
+    primitive: PrimitiveId,
     bytes: usize,
     result: &'static str,
     times: Times,
@@ -87,12 +90,13 @@ pub(crate) struct SlowRequest {
 }
 
 impl SlowRequest {
-    pub(crate) fn log(&self, replica: &str) {
-        let Self { operation, bytes, result, times, trace_id, suppressed } = self;
+    pub(crate) fn log(&self, replica: &str, accounts: &Accounts) {
+        let Self { operation, primitive, bytes, result, times, trace_id, suppressed } = self;
         let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         tracing::warn!(
             target: TARGET,
             replica,
+            application = accounts.application_of(*primitive),
             operation,
             bytes,
             result,
@@ -213,6 +217,7 @@ impl SlowRequests {
             self.next_log = now + LOG_INTERVAL;
             message = Some(SlowRequest {
                 operation: trace.operation().unwrap_or_default(),
+                primitive: Subject::Read(&trace.encoded).primitive(),
                 bytes: trace.encoded.len(),
                 result: trace.result.unwrap_or("unanswered"),
                 times: trace.times,
@@ -240,7 +245,7 @@ mod tests {
 
     fn put(tag: Tag) -> Request {
         let put = PutRequest { key: "secret".into(), value: "secret".into(), ..PutRequest::default() };
-        let command = Command { operation: Some(Operation::MapPut(put)), ..Command::default() };
+        let command = Command { primitive: 7, operation: Some(Operation::MapPut(put)), ..Command::default() };
         let propose = Propose { command: command.encode_to_vec().into(), ..Propose::default() };
         Request { tag, body: Some(request::Body::Propose(propose)) }
     }
@@ -274,6 +279,7 @@ mod tests {
         let [queue, execution, disk, replication] = [10, 3, 700, 200].map(Duration::from_millis);
         assert_eq!(message.times, Times { queue, execution, disk, replication });
         assert_eq!((message.operation.as_str(), message.result), ("MapPut", "ok"));
+        assert_eq!(message.primitive, PrimitiveId(7));
         assert!(!format!("{message:?}").contains("secret"));
     }
 

@@ -10,10 +10,16 @@ use synod_proto::admin::v1::{AddLearnerRequest, DiscardRequest, Role};
 use super::*;
 
 /// Documented metric families. On the page, counters and histograms have suffixes.
-const NAMES: [&str; 71] = [
+const NAMES: [&str; 77] = [
+    "synod_application_rejections",
+    "synod_application_request_bytes",
+    "synod_application_requests",
+    "synod_application_stored_bytes",
+    "synod_application_waiting_seconds",
     "synod_backlog_messages",
     "synod_dead_letters",
     "synod_delayed_messages",
+    "synod_finished_jobs",
     "synod_node_audit_lines_dropped",
     "synod_node_build",
     "synod_node_certificate_expiry_timestamp_seconds",
@@ -127,7 +133,14 @@ async fn metrics_page_is_valid_and_contains_documented_metrics() {
     let push = PushRequest { primitive: named("a\"}\\"), values: vec!["job".into()], ..Default::default() };
     QueueClient::new(cluster.channel(leader).await).push(push).await.unwrap();
     let of_queue = r#"application="default",kind="queue",name="a\"}\\",consumer=""} 1"#;
-    page_where(&cluster.nodes[&leader], |page| page.contains(of_queue) && has_disk(page)).await;
+    accounts::finish_jobs(cluster.channel(leader).await, "done", 1).await;
+    let has_accounts = |page: &str| {
+        page.contains("synod_finished_jobs_total{") && page.contains("synod_application_stored_bytes{")
+    };
+    page_where(&cluster.nodes[&leader], |page| {
+        page.contains(of_queue) && has_disk(page) && has_accounts(page)
+    })
+    .await;
     let answer = get(&cluster.nodes[&leader], "/metrics").await;
     assert_eq!(answer.status, 200);
     let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";

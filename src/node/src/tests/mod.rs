@@ -1,5 +1,6 @@
 //! Tests with groups of complete nodes in one process, with real sockets and disks.
 
+mod accounts;
 mod backlogs;
 mod backup;
 mod budgets;

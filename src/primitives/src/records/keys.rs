@@ -226,6 +226,11 @@ pub(crate) fn registry_ids() -> KeyRange {
     KeyRange::prefix(*b"i")
 }
 
+/// The keys of all primitives by application and name.
+pub(crate) fn registry_names() -> KeyRange {
+    KeyRange::prefix(*b"n")
+}
+
 /// A key of `Registry` for the state of a cache.
 pub(crate) fn registry_cache(primitive: PrimitiveId) -> [u8; 9] {
     tagged(b'c', primitive.get())

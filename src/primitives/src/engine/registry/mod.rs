@@ -6,6 +6,7 @@
 mod create;
 mod delete;
 mod describe;
+pub(crate) mod sizes;
 
 pub(crate) use create::{Lifetime, check_name, create, make_temporary};
 pub(crate) use delete::{delete, remove};

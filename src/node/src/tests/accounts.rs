@@ -1,0 +1,57 @@
+//! The accounts of applications.
+
+use synod_proto::map::v1 as map;
+use synod_proto::map::v1::map_client::MapClient;
+use synod_proto::queue::v1::queue_client::QueueClient;
+use synod_proto::queue::v1::{AcknowledgeRequest, PushRequest, ReceiveRequest};
+
+use super::*;
+
+/// Pushes jobs to a queue, and acknowledges each of them twice.
+pub(super) async fn finish_jobs(channel: Channel, name: &str, count: u64) {
+    let mut queues = QueueClient::new(channel);
+    let values = vec!["job".into(); count as usize];
+    queues.push(PushRequest { primitive: named(name), values, ..Default::default() }).await.unwrap();
+    let receive = ReceiveRequest {
+        primitive: named(name),
+        request_id: "r".into(),
+        count,
+        visibility_ms: 3_600_000,
+        ..Default::default()
+    };
+    let messages = queues.receive(receive).await.unwrap().into_inner().messages;
+    let receipts = messages.iter().map(|it| it.receipt).collect();
+    let request = AcknowledgeRequest { primitive: named(name), receipts };
+    for _ in 0..2 {
+        queues.acknowledge(request.clone()).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn bug_metrics_have_the_requests_and_bytes_of_each_application_and_the_jobs_of_each_queue() {
+    let cluster = Cluster::of_partitions(1, 1).await;
+    let mut maps = MapClient::new(cluster.channel(0).await);
+    let primitive = Some(PrimitiveReference { application: "blog".into(), ..named("pages").unwrap() });
+    let value = vec![0; 100_000].into();
+    let put =
+        map::PutRequest { primitive: primitive.clone(), key: "home".into(), value, ..Default::default() };
+    maps.put(put).await.unwrap();
+    for _ in 0..50 {
+        maps.get(map::GetRequest { primitive: primitive.clone(), key: "home".into(), ..Default::default() })
+            .await
+            .unwrap();
+    }
+    finish_jobs(cluster.channel(0).await, "mail", 7).await;
+
+    http::page_where(&cluster.nodes[&0], |page| {
+        let value = |name: &str, labels: &str| {
+            let start = format!("synod_{name}{{group=\"{GROUP}\",partition=\"0\",application={labels}}} ");
+            page.lines().find_map(|line| line.strip_prefix(&start)?.parse::<f64>().ok()).unwrap_or(-1.0)
+        };
+        (51.0..55.0).contains(&value("application_requests_total", r#""blog""#))
+            && value("application_waiting_seconds_total", r#""blog""#) > 0.0
+            && (100_000.0..101_000.0).contains(&value("application_stored_bytes", r#""blog""#))
+            && value("finished_jobs_total", r#""default",name="mail""#) == 7.0
+    })
+    .await;
+}
