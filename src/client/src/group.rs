@@ -212,6 +212,11 @@ impl Group {
         Ok(self.partitions()?.connections.runtime())
     }
 
+    /// The connection to a node.
+    pub(crate) fn channel(&self, address: &str) -> Result<tonic::transport::Channel> {
+        self.partitions()?.connections.to(address, &self.topology().trust)
+    }
+
     /// The last known topology: partitions, replicas and leaders.
     pub fn topology(&self) -> Arc<Topology> {
         self.shared.topology.borrow().clone()

@@ -1,5 +1,6 @@
-//! The requests with which the command line copies and freezes a whole keyspace, and undoes a loss. They are not part of the API.
+//! The requests with which the command line moves a keyspace, undoes a loss and reads the load. They are not part of the API.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -7,7 +8,8 @@ use futures::future::join_all;
 use futures::stream::BoxStream;
 use synod_proto::GRANT_METADATA;
 use synod_proto::admin::v1::etcd_probe_client::EtcdProbeClient;
-use synod_proto::admin::v1::{HandshakeRequest, HandshakeResponse};
+use synod_proto::admin::v1::load_client::LoadClient;
+use synod_proto::admin::v1::{HandshakeRequest, HandshakeResponse, TopRequest, TopResponse};
 use synod_proto::group::v1::group_client::GroupClient;
 use synod_proto::group::v1::{DescribeRequest, EtcdPort};
 use synod_proto::keyspace::v1::{
@@ -102,6 +104,20 @@ pub async fn etcd_handshake(
 ) -> Result<Streaming<HandshakeResponse>> {
     let mut client = EtcdProbeClient::new(channel_to_replica(address, &handle.group.topology().trust)?);
     in_time(client.handshake(granted(&handle.group, requests))).await
+}
+
+/// The address and the accounts of each known node.
+pub async fn top(group: &Group) -> Result<Vec<(String, Result<TopResponse>)>> {
+    group.authorized(crate::clock::now() + group.request_timeout()).await?;
+    let topology = group.topology();
+    let addresses =
+        BTreeSet::from_iter(group.partition_ids().flat_map(|id| topology.partition(id).endpoints));
+    let ask = async |address: &String| {
+        let request = granted(group, TopRequest { group: topology.full_name(), application: String::new() });
+        in_time(LoadClient::new(group.channel(address)?).top(request)).await
+    };
+    let responses = join_all(addresses.iter().map(ask)).await;
+    Ok(addresses.into_iter().zip(responses).collect())
 }
 
 fn granted<T>(group: &Group, message: T) -> Request<T> {

@@ -13,6 +13,7 @@ use axum::routing::{Route, post};
 use synod_proto::DESCRIPTORS;
 use synod_proto::admin::v1::admin_server::AdminServer;
 use synod_proto::admin::v1::etcd_probe_server::EtcdProbeServer;
+use synod_proto::admin::v1::load_server::LoadServer;
 use synod_proto::peer::v1::Hello;
 use synod_proto::peer::v1::peer_server::PeerServer;
 use synod_proto::session::v1::session_server::SessionServer;
@@ -45,6 +46,7 @@ use crate::net::peers::{MESSAGE_BYTES_MAX, Peers};
 use crate::net::tls::{self, Port, Tls, TlsError};
 use crate::service::access::{Authenticator, mark_session_stream};
 use crate::service::etcd_probe::{EtcdProbeService, RECORDS_BYTES_MAX};
+use crate::service::load::LoadService;
 use crate::service::waiting_calls::WaitingCalls;
 use crate::service::{
     AdminService, PeerService, SERVICE_NAMES, SessionService, UnaryService, add_services, health,
@@ -367,6 +369,7 @@ fn client_routes(
     let mut routes = RoutesBuilder::default();
     routes.add_service(SessionServer::new(session.clone()).max_decoding_message_size(FRAME_BYTES_MAX));
     add_services(&mut routes, &unary);
+    routes.add_service(LoadServer::new(LoadService::new(host.clone())));
     routes.add_service(
         EtcdProbeServer::new(EtcdProbeService(host.clone())).max_decoding_message_size(RECORDS_BYTES_MAX),
     );

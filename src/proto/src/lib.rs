@@ -38,6 +38,7 @@ pub mod samples;
 mod server;
 #[cfg(feature = "grpc")]
 mod status_details;
+mod top;
 mod usage;
 
 #[cfg(feature = "grpc")]

@@ -3,3 +3,4 @@
 mod corked;
 mod errors;
 mod requests;
+mod top;

@@ -235,6 +235,37 @@ async fn export_requires_an_administrator_who_can_read_all_data() {
 }
 
 #[tokio::test]
+async fn top_has_only_the_names_of_applications_that_the_user_can_read() {
+    use synod_proto::admin::v1::{TopRequest, load_client::LoadClient};
+    let (group, ca) = start().await;
+    let channel = ca.connect(group.ports[&0].client, None).await.unwrap();
+    let everything = sign(&ca, &grant(Some(AccessLevel::Write)));
+    for application in ["cart", "till"] {
+        let primitive =
+            PrimitiveReference { application: application.into(), name: "hits".into(), ..Default::default() };
+        let request = synod_proto::counter::v1::IncrementRequest { primitive: Some(primitive), delta: 1 };
+        let mut counters = synod_proto::counter::v1::counter_client::CounterClient::new(channel.clone());
+        counters.increment(with_grant(request, Some(&everything))).await.unwrap();
+    }
+    let names = async |signed: &[u8]| {
+        let request = with_grant(TopRequest::default(), Some(signed));
+        let top = LoadClient::new(channel.clone()).top(request).await.unwrap().into_inner();
+        let lists = [top.applications, top.primitives, top.clients];
+        std::collections::BTreeSet::from_iter(lists.into_iter().flatten().map(|it| it.application))
+    };
+    synod_harness::eventually("both applications have accounts", async || {
+        synod_harness::check(names(&everything).await, |it| it.contains("cart") && it.contains("till"))
+    })
+    .await;
+    let cart = ApplicationGrant { application: "cart".into(), level: AccessLevel::Read.number() };
+    assert_eq!(
+        Vec::from_iter(names(&sign(&ca, &Grant { applications: vec![cart], ..grant(None) })).await),
+        ["cart"]
+    );
+    assert!(names(&sign(&ca, &grant(None))).await.is_empty());
+}
+
+#[tokio::test]
 async fn denial_names_the_command_that_grants_the_permission() {
     let (group, ca) = start().await;
     let channel = ca.connect(group.ports[&0].client, None).await.unwrap();

@@ -60,6 +60,8 @@ pub(crate) const RULES: &[(&str, Rule, &[&str])] = &[
     ),
     ("synod.admin.v1.Admin", Rule::AdministratorsWhoRead, &["ExportBackup"]),
     ("synod.admin.v1.EtcdProbe", Rule::Users, &["Handshake"]),
+    // It returns only the applications that the caller can read.
+    ("synod.admin.v1.Load", Rule::Users, &["Top"]),
     ("synod.peer.v1.Peer", Rule::Replicas, &["Stream", "InstallSnapshot", "OfferFiles", "ReadPieces"]),
     (
         "synod.controller.v1.Controller",

@@ -19,6 +19,7 @@ mod removals;
 mod rules;
 mod run;
 mod synod;
+mod top;
 mod undo;
 mod watches;
 mod workers;

@@ -43,6 +43,7 @@ mod sketches;
 mod status;
 mod stream;
 mod t_digest;
+mod top;
 mod top_k;
 mod ttls;
 mod validate;
@@ -86,6 +87,7 @@ macro_rules! commands {
                 $Kind(verbs::Arguments<$module::Verb>),
             )+
             Status(status::Arguments),
+            Top(top::Arguments),
             Group(group::Arguments),
             Primitive(primitive::Arguments),
             Member(member::Arguments),
@@ -102,6 +104,7 @@ macro_rules! commands {
                 match self {
                     $(Self::$Kind(arguments) => arguments.run(PrimitiveKind::$Kind).await,)+
                     Self::Status(arguments) => arguments.run().await,
+                    Self::Top(arguments) => arguments.run().await,
                     Self::Group(arguments) => arguments.run().await,
                     Self::Primitive(arguments) => arguments.run().await,
                     Self::Member(arguments) => arguments.run().await,

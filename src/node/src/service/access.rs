@@ -326,11 +326,18 @@ impl Caller {
     /// # Errors
     /// [`ErrorCode::Forbidden`].
     pub(crate) fn check_application(&self, application: &str) -> Result<(), Error> {
-        let Self::Granted(grant) = self else { return Ok(()) };
-        if grant.user.level.is_some() || grant.user.applications.contains_key(application) {
-            return Ok(());
+        match self {
+            Self::Granted(grant) if !self.can_read(application) => {
+                Err(AccessLevel::Read.denial(&grant.user.name, &grant.group, Some(application)))
+            }
+            _ => Ok(()),
         }
-        Err(AccessLevel::Read.denial(&grant.user.name, &grant.group, Some(application)))
+    }
+
+    /// Whether the sender can read an application, in the partitions that it can access.
+    pub(crate) fn can_read(&self, application: &str) -> bool {
+        let Self::Granted(grant) = self else { return true };
+        grant.user.level.is_some() || grant.user.applications.contains_key(application)
     }
 
     /// Whether the node accepts every sender.

@@ -11,16 +11,19 @@ use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
-use synod_proto::admin::v1::Account;
+use synod_proto::admin::v1::{Account, TopResponse};
 
 use super::Tables;
 use super::sizes::Sizes;
-use super::table::Counts;
+use super::table::{Counts, Table};
 use crate::telemetry::metrics::number;
 
 /// How many applications and queues of a replica have series.
 pub(super) const APPLICATIONS_MAX: usize = 32;
 const QUEUES_MAX: usize = 100;
+
+/// How many of the busiest and of the largest accounts a node returns.
+const TOP_MAX: usize = 200;
 
 /// A group and a partition.
 pub(super) type Key = (String, u32);
@@ -39,6 +42,30 @@ pub(super) struct Report {
 pub(crate) struct Ledger(pub(super) Mutex<BTreeMap<Key, Arc<Report>>>);
 
 impl Ledger {
+    /// The accounts of a group, of the partitions and applications that a caller can see.
+    pub(crate) fn top(
+        &self,
+        group: &str,
+        has_partition: impl Fn(u32) -> bool,
+        has_application: impl Fn(&str) -> bool,
+    ) -> TopResponse {
+        let reports = self.0.lock().clone();
+        let reports =
+            reports.into_iter().filter(|((of, partition), _)| of == group && has_partition(*partition));
+        let parts = reports.map(|(_, report)| {
+            let list = |table: &Table, sizes: &[Account]| {
+                let all = table.rows().filter_map(|row| row.rates(report.span)).chain(sizes.iter().cloned());
+                all.filter(|it| has_application(&it.application)).collect()
+            };
+            TopResponse {
+                applications: list(&report.tables.applications, &report.sizes.applications),
+                primitives: list(&report.tables.primitives, &report.sizes.primitives),
+                clients: list(&report.tables.clients, &[]),
+            }
+        });
+        TopResponse::sum(parts, TOP_MAX)
+    }
+
     /// Adds one series of each metric, for the reference.
     pub(in crate::telemetry) fn show_examples(&self) {
         let sizes = Sizes::of([Default::default()].into_iter());
