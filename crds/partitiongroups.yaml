@@ -529,6 +529,15 @@ spec:
               limits:
                 description: Limits of each partition. They can change on a running group.
                 properties:
+                  applicationBytes:
+                    description: 'Maximum size of the primitives of each application on each partition, in bytes: in memory and on disk. Beyond it, writes of that application that add data are rejected; reads and deletes continue. 1048576 (1 MiB) to 1099511627776 (1 TiB). Requires feature level 5. Defaults to no limit. Can have a unit, for example `64Ki` or `100MB`.'
+                    maximum: 1099511627776
+                    minimum: 1048576
+                    pattern: ^[0-9]{1,13}([.][0-9]{1,3})?( ?([KMGT]iB?|[kMGT]B?|KB|B))?$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'the size is out of range: use 1Mi to 1Ti'
+                      rule: self != string(self) || [quantity(self.replace(' ', '').replace('KB', 'k').replace('B', '')).asApproximateFloat()].all(n, n >= 1048576.0 && n <= 1099511627776.0)
                   historyBytes:
                     description: Maximum size of the changes that each partition keeps for watchers that lag, in bytes. Changes older than 10 seconds use at most 16 MiB of it. 1048576 (1 MiB) to 1073741824 (1 GiB). Defaults to 134217728 (128 MiB). Can have a unit, for example `64Ki` or `100MB`.
                     maximum: 1073741824

@@ -464,6 +464,9 @@
     - spec: {partitions: 1, limits: {objectBytes: 9999999999999Ti}}
       path: spec.limits.objectBytes
       message: "the size is out of range: use 1Mi to 1Ti"
+    - spec: {partitions: 1, limits: {applicationBytes: 1MB}}
+      path: spec.limits.applicationBytes
+      message: "the size is out of range: use 1Mi to 1Ti"
     - spec: {partitions: 1, limits: {messageBytes: 1MB}}
       path: spec.limits.messageBytes
       message: "the size is out of range: use 1Mi to 1Ti"

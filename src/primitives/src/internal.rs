@@ -1,5 +1,6 @@
 //! Items for the other crates of Synod. They can change in any release.
 
+pub use crate::engine::account::{application_limit, set_application_limit};
 pub use crate::engine::apply::apply_in_place;
 pub use crate::engine::deferred::{Completed, Deferred};
 pub use crate::engine::files::{discard_lost, might_need, might_read_files, name_pieces, read_ahead};

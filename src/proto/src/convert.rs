@@ -88,6 +88,7 @@ impl From<&Limits> for wire::Limits {
             state_bytes,
             object_bytes,
             message_bytes: 0,
+            application_bytes: 0,
         }
     }
 }

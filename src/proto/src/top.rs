@@ -36,6 +36,7 @@ fn add(sums: &mut BTreeMap<([String; 5], u32), Account>, new: Account) {
         sum.rejections_per_second += new.rejections_per_second;
         sum.waiting_seconds_per_second += new.waiting_seconds_per_second;
         sum.stored_bytes += new.stored_bytes;
+        sum.share_of_limit = sum.share_of_limit.into_iter().chain(new.share_of_limit).reduce(f64::max);
     });
     sum.or_insert(new);
 }

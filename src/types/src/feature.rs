@@ -142,6 +142,8 @@ features! {
         Undo,
         /// Locks, semaphores and elections can use half of the reserve of a full partition.
         CoordinationReserve,
+        /// The stored bytes of each application can have a limit.
+        ApplicationLimit,
     }
 }
 

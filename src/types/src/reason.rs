@@ -72,6 +72,7 @@ reasons! {
     KeyspaceFrozen = 35, Conflict, Some("the keyspace is frozen");
     // Only the gateway for etcd reports it, so it is never the result of a logged command.
     KeyspaceAwaitingImport = 36, Conflict, Some("the keyspace is awaiting an import");
+    ApplicationFull = 60, ResourceExhausted, None;
 }
 
 impl Reason {

@@ -52,8 +52,8 @@ fn page_lists_every_limit_of_the_spec_with_default_and_range() {
             continue;
         }
         let row = rows.get(name.as_str()).unwrap_or_else(|| panic!("{name} is missing in limits.md"));
-        if name == "messageBytes" {
-            // Its default follows the volume and the other limits.
+        if name == "messageBytes" || name == "applicationBytes" {
+            // They have no fixed default.
             assert_eq!(
                 [row[1], row[2]].map(amount),
                 ["minimum", "maximum"].map(|it| field[it].as_u64().unwrap())

@@ -42,6 +42,11 @@ fn partitions_of_a_set_stop_at_their_common_limit() {
 }
 
 #[test]
+fn application_stops_at_its_limit_and_stops_no_other() {
+    check(Subject::ApplicationLimit, by_effort(3, 10));
+}
+
+#[test]
 fn leases_end_in_time_and_nothing_piles_up_under_new_leaders() {
     check(Subject::Ends, by_effort(1, 40));
     // It needs more than 5,000 writes.

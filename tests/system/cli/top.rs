@@ -27,3 +27,20 @@ async fn top_names_the_busiest_and_the_largest_of_all_nodes_as_text() {
     assert!(text.contains("pages") && !text.contains('\u{202e}'), "{text}");
     assert_eq!(synod.run(&words("top --rows 0")).await.code, 2);
 }
+
+#[tokio::test]
+async fn application_at_its_limit_reads_and_deletes_and_stops_no_other() {
+    let synod = Synod::with_spec("partitions: 1, replicas: 3, limits: {applicationBytes: 1Mi}").await;
+    let value = vec![b'v'; 600_000];
+    let put = async |line: &str| synod.run_with_input(&words(line), &value).await;
+    assert_eq!(put("map put pages a - -a blog").await.code, 0);
+    synod.wait_until("top", |top| top["applications"][0]["share_of_limit"].as_f64() > Some(0.55)).await;
+    let rejected = put("map put pages b - -a blog").await;
+    for part in ["the application is full: \"blog\"", "limit of 1048576", "spec.limits.applicationBytes"] {
+        assert!(rejected.err.contains(part), "{}", rejected.err);
+    }
+    assert_eq!(put("map put pages a - -a shop").await.code, 0);
+    assert!(synod.line("map get pages a -a blog").await.len() >= value.len());
+    synod.line("map remove pages a -a blog").await;
+    assert_eq!(put("map put pages b - -a blog").await.code, 0);
+}

@@ -87,6 +87,13 @@ pub struct LimitsSpec {
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "crate::size::optional")]
     #[schemars(range(min = 1_048_576, max = 1_099_511_627_776_u64))]
     pub message_bytes: Option<u64>,
+
+    /// Maximum size of the primitives of each application on each partition, in bytes: in memory and on disk. Beyond it, writes
+    /// of that application that add data are rejected; reads and deletes continue. 1048576 (1 MiB) to 1099511627776 (1 TiB).
+    /// Requires feature level 5. Defaults to no limit.
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "crate::size::optional")]
+    #[schemars(range(min = 1_048_576, max = 1_099_511_627_776_u64))]
+    pub application_bytes: Option<u64>,
 }
 
 impl LimitsSpec {
@@ -138,6 +145,7 @@ impl From<&Limits> for LimitsSpec {
             state_bytes: Some(state_bytes),
             object_bytes: Some(object_bytes),
             message_bytes: None,
+            application_bytes: None,
         }
     }
 }

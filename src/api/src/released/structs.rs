@@ -129,7 +129,7 @@ adapters! {
         history_bytes: Option<u64>,
         state_bytes: Option<u64>,
         object_bytes: Option<u64>,
-    } lacks(message_bytes);
+    } lacks(message_bytes, application_bytes);
 
     #[derive(Default, Eq)]
     ProtocolSpec {

@@ -150,19 +150,26 @@ struct Application {
     #[serde(flatten)]
     load: Load,
     stored_bytes: u64,
+    share_of_limit: Option<f64>,
 }
 
 impl Application {
     fn of(account: Account) -> Self {
-        Self { load: Load::of(&account), stored_bytes: account.stored_bytes }
+        Self {
+            load: Load::of(&account),
+            stored_bytes: account.stored_bytes,
+            share_of_limit: account.share_of_limit,
+        }
     }
 }
 
 impl Row for Application {
-    const HEADERS: &[&str] = &["APPLICATION", "REQUESTS/S", "BYTES/S", "REJECTED/S", "WAIT", "STORED"];
+    const HEADERS: &[&str] =
+        &["APPLICATION", "REQUESTS/S", "BYTES/S", "REJECTED/S", "WAIT", "STORED", "OF LIMIT"];
 
     fn cells(&self) -> Vec<String> {
-        self.load.cells(&[], &[HumanBytes(self.stored_bytes).to_string()])
+        let share = self.share_of_limit.map(|share| format!("{:.0}%", share * 100.0)).unwrap_or_default();
+        self.load.cells(&[], &[HumanBytes(self.stored_bytes).to_string(), share])
     }
 }
 

@@ -97,7 +97,10 @@ pub(super) fn status(error: Error) -> Status {
             etcd(Code::Unavailable, LEADER_CHANGED)
         }
         ErrorCode::ResourceExhausted
-            if matches!(reason, Some(Reason::PartitionFull | Reason::VolumeFull)) =>
+            if matches!(
+                reason,
+                Some(Reason::PartitionFull | Reason::VolumeFull | Reason::ApplicationFull)
+            ) =>
         {
             etcd(Code::ResourceExhausted, "mvcc: database space exceeded")
         }

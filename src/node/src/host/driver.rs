@@ -648,6 +648,9 @@ impl Worker {
             let message_limit = synod_primitives::internal::message_limit(self.replica.machine().store());
             let shared_bytes = status.state_bytes + self.replica.neighbor_state_bytes();
             metrics.observe_counts(&status, shared_bytes, message_limit.ok().flatten());
+            let application_limit =
+                synod_primitives::internal::application_limit(self.replica.machine().store());
+            metrics.application_limit(application_limit.unwrap_or(0));
             let spare_bytes = volume.map_or(u64::MAX, |it| it.free_bytes.saturating_sub(it.reserve_bytes));
             self.backups.measure(&mut self.replica, spare_bytes);
             let requests = std::mem::take(&mut self.requests) as f64;

@@ -196,7 +196,8 @@ impl Admin for AdminService {
         let given = limits.unwrap_or_default();
         let limits = Limits::from(&given);
         self.host.check_limits(&limits).map_err(status)?;
-        let body = Body::SetLimits(WireLimits { message_bytes: given.message_bytes, ..(&limits).into() });
+        let WireLimits { message_bytes, application_bytes, .. } = given;
+        let body = Body::SetLimits(WireLimits { message_bytes, application_bytes, ..(&limits).into() });
         let running = self.host.running(&group, partition).map_err(status)?;
         ask(&running, |answer| Mail::Propose(body, answer)).await.map_err(status)?;
         Ok(Response::new(SetLimitsResponse {}))
@@ -433,6 +434,8 @@ fn inspect(core: &synod_replica::internal::Replica, base: Replica) -> Replica {
     let status = core.status();
     let message_bytes =
         synod_primitives::internal::message_limit(core.machine().store()).ok().flatten().unwrap_or_default();
+    let application_bytes =
+        synod_primitives::internal::application_limit(core.machine().store()).unwrap_or_default();
     Replica {
         swap: core
             .current_swap()
@@ -442,7 +445,7 @@ fn inspect(core: &synod_replica::internal::Replica, base: Replica) -> Replica {
         neighbor_state_bytes: core.neighbor_state_bytes(),
         is_blocked: Some(core.blocked().is_some()),
         problem: problem_text(core.blocked().as_ref().or(status.snapshot_problem.as_ref())),
-        limits: Some(WireLimits { message_bytes, ..(&status.limits).into() }),
+        limits: Some(WireLimits { message_bytes, application_bytes, ..(&status.limits).into() }),
         damaged_pieces: core.damaged_pieces() as u64,
         lost: core.lost_pieces().take(LOST_NAMES_MAX).map(|(_, name)| name.clone()).collect(),
         ..running_replica(base, &status)

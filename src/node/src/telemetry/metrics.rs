@@ -163,6 +163,7 @@ of_each_replica! {
     object_limit_bytes: IntGauge = IntGauge::default, "replica_object_limit" (Bytes), "Maximum size of these objects; beyond it, uploads are rejected";
     message_bytes: IntGauge = IntGauge::default, "replica_message" (Bytes), "Size of the messages of the streams and queues of the partition, which are on disk";
     message_limit_bytes: IntGauge = IntGauge::default, "replica_message_limit" (Bytes), "Maximum size of these messages; beyond it, new ones are rejected";
+    application_limit_bytes: IntGauge = IntGauge::default, "replica_application_limit" (Bytes), "Maximum size of each application on the partition, or 0; beyond it, its writes that add data are rejected";
     watches: IntGauge = IntGauge::default, "replica_watches", "Watches served by this replica";
     clients: IntGauge = IntGauge::default, "replica_clients", "Session streams and calls served by this replica";
     queue_length: IntGauge = IntGauge::default, "replica_queue_length", "Items in the replica's queue at the start of its last step";
@@ -413,6 +414,11 @@ impl ReplicaMetrics {
         self.message_limit_bytes.set(number(message_limit.unwrap_or_else(shared_limit)));
         self.watches.set(number(status.watches));
         self.states_differ.set(i64::from(status.state_difference.is_some()));
+    }
+
+    /// Records the limit of each application.
+    pub(crate) fn application_limit(&self, bytes: u64) {
+        self.application_limit_bytes.set(number(bytes));
     }
 
     /// Marks the replica as running.

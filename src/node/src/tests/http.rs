@@ -10,7 +10,7 @@ use synod_proto::admin::v1::{AddLearnerRequest, DiscardRequest, Role};
 use super::*;
 
 /// Documented metric families. On the page, counters and histograms have suffixes.
-const NAMES: [&str; 77] = [
+const NAMES: [&str; 78] = [
     "synod_application_rejections",
     "synod_application_request_bytes",
     "synod_application_requests",
@@ -37,6 +37,7 @@ const NAMES: [&str; 77] = [
     "synod_node_rejected_incomplete_requests",
     "synod_node_resident_memory_bytes",
     "synod_oldest_ready_message_age_seconds",
+    "synod_replica_application_limit_bytes",
     "synod_replica_applied_index",
     "synod_replica_applied_log_index",
     "synod_replica_backlog_messages",

@@ -47,6 +47,8 @@ pub struct Meter {
     is_volume_full: AtomicBool,
     /// How much of the limit of the state the current entry assigns to other partitions.
     neighbor_bytes: AtomicU64,
+    /// The limit of the stored bytes of each application, or 0.
+    application_limit: AtomicU64,
     /// `None` if operations must do everything themselves.
     deferred: Option<Mutex<Deferred>>,
     has_deferred: AtomicBool,
@@ -65,6 +67,10 @@ impl Meter {
 
     pub(crate) fn neighbor_bytes(&self) -> u64 {
         self.neighbor_bytes.load(Relaxed)
+    }
+
+    pub(crate) fn application_limit(&self) -> u64 {
+        self.application_limit.load(Relaxed)
     }
 
     /// Whether operations can leave work to the caller.
@@ -182,6 +188,11 @@ impl Meter {
     /// Sets whether the following commands find the volume full.
     pub fn set_volume_full(&self, is_full: bool) {
         self.is_volume_full.store(is_full, Relaxed);
+    }
+
+    /// Sets the limit of each application for the following commands and timers. 0: no limit.
+    pub fn set_application_limit(&self, bytes: u64) {
+        self.application_limit.store(bytes, Relaxed);
     }
 
     /// Sets how much of the limit of the state the following commands must leave to other partitions.

@@ -1,6 +1,7 @@
 //! What runs the commands, queries and timers of all types: dispatch, validation, context and registry.
 
 pub(crate) mod access;
+pub(crate) mod account;
 pub(crate) mod apply;
 pub(crate) mod bounds;
 pub(crate) mod change;

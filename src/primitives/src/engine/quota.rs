@@ -135,6 +135,17 @@ impl Quota {
         Ok(Self { before: store.bytes(), messages_before: store.payload_bytes(), objects_before, ceiling })
     }
 
+    /// The size up to which the command that has run can grow an application with this limit. One that needs the reserve of a
+    /// partition has no such bound, because it serves to empty the application.
+    pub(crate) fn ceiling_of_application(&self, environment: &Environment<'_>, limit: u64) -> u64 {
+        let state_bytes = environment.limits.state_bytes;
+        match self.ceiling {
+            ceiling if ceiling == state_bytes || environment.meter.has_added_data() => limit,
+            ceiling if ceiling == with_coordination(state_bytes) => with_coordination(limit),
+            _ => u64::MAX,
+        }
+    }
+
     /// Rejects a command that has added too much, or whose session has no space for its result.
     pub(crate) fn check_effect(
         &self,

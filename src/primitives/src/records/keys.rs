@@ -17,6 +17,8 @@
 //! | `Registry` | `f` | 1, the number after which the counters of new primitives start(8) | recovery |
 //! | `Registry` | `r` | 1, the number that replaces `f` for keyspaces(8) | restore and recovery, from feature level 4 on |
 //! | `Registry` | `m` | 1, the limit of the messages in bytes(8) | changes of the limits |
+//! | `Registry` | `a` | 1, the limit of each application in bytes(8) | changes of the limits |
+//! | `Registry` | `u` application | {bytes, time ms of the next count, next key of a count in progress?, its bytes, its work} | commands of an application with a limit and many primitives |
 //! | `Ownership` | session(8) primitive(8) subkey | 1 | locks and elections, for requests and candidates of a session |
 //! | `Ownership` | session(8) 0(8) sequence(8) primitive(8) request ID | 1 | lock commands that a session has not acknowledged |
 //! | `Timers` | deadline ms(8) index(8) primitive(8) subkey | 1 | TTLs, leases, waits |
@@ -152,6 +154,9 @@ use synod_types::{Index, LogTime, PrimitiveId, SessionId};
 /// The key of the limit of the messages.
 pub(crate) const REGISTRY_MESSAGE_LIMIT: &[u8] = b"m";
 
+/// The key of the limit of each application.
+pub(crate) const REGISTRY_APPLICATION_LIMIT: &[u8] = b"a";
+
 /// The key of `Meta` for the times that leases do not count.
 pub(crate) const META_GAPS: &[u8] = b"gaps";
 
@@ -229,6 +234,11 @@ pub(crate) fn registry_ids() -> KeyRange {
 /// The keys of all primitives by application and name.
 pub(crate) fn registry_names() -> KeyRange {
     KeyRange::prefix(*b"n")
+}
+
+/// A key of `Registry` for the account of an application.
+pub(crate) fn registry_account(application: &str) -> InlineKey {
+    join([b"u", application.as_bytes()])
 }
 
 /// A key of `Registry` for the state of a cache.

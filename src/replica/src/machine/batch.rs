@@ -208,6 +208,8 @@ impl Machine {
     fn set_limits(&mut self, limits: &wire::Limits) -> Result<(), Fault> {
         self.context.configuration.limits = limits.into();
         primitives::internal::set_message_limit(&mut *self.store, limits.message_bytes)?;
+        primitives::internal::set_application_limit(&mut *self.store, limits.application_bytes)?;
+        self.context.meter.set_application_limit(limits.application_bytes);
         self.context.configuration.save(&mut *self.store)
     }
 

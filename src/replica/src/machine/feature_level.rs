@@ -92,6 +92,7 @@ const ADDED: &[Addition] = &[
     Addition::field(Feature::KeyspaceMoves, "freezing a keyspace", &[4, 1316]),
     Addition::field(Feature::DeclaredCopies, "beginning an epoch", &[40]),
     Addition::field(Feature::Undo, "an undo", &[4, 9]),
+    Addition::field(Feature::ApplicationLimit, "a limit of the applications", &[8, 60]),
 ];
 
 /// Something that a feature level added to the log.
@@ -437,6 +438,14 @@ mod tests {
         }
         assert!(!is_rejected(&import(0, Step::Commit(Commit::default())), 3));
         assert!(is_rejected(&import(1, Step::Advance(Advance { stage: 99, ..Default::default() })), 4));
+    }
+
+    #[test]
+    fn limit_of_applications_requires_level_5() {
+        let limits = synod_proto::types::v1::Limits { application_bytes: 1 << 20, ..Default::default() };
+        let proposal = Proposal { body: Some(Body::SetLimits(limits)), ..Proposal::default() };
+        let check = |level| Features::default().check_proposal(&proposal, None, FeatureLevel(level)).is_ok();
+        assert_eq!([4, 5].map(check), [false, true]);
     }
 
     #[test]

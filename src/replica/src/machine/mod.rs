@@ -166,6 +166,7 @@ impl Machine {
         }
         features.check_level(configuration.feature_level)?;
         let context = Context { configuration, applied: Applied::load(&*store)?, meter: Meter::deferring() };
+        context.meter.set_application_limit(synod_primitives::internal::application_limit(&*store)?);
         let members = Members::load(&*store)?;
         let position = context.applied.position;
         let history = if history.is_empty() { History::after(position) } else { history };

@@ -414,7 +414,8 @@ impl Running {
             }),
             // Older nodes lack some limits, which then have their defaults.
             limits: replica.limits.zip(limits).map(|(reported, known)| {
-                Box::new(WireLimits { message_bytes: reported.message_bytes, ..(&known).into() })
+                let WireLimits { message_bytes, application_bytes, .. } = reported;
+                Box::new(WireLimits { message_bytes, application_bytes, ..(&known).into() })
             }),
         }
     }

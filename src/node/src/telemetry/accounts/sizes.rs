@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use synod_primitives::Environment;
-use synod_primitives::internal::stored_sizes;
+use synod_primitives::internal::{application_limit, stored_sizes};
 use synod_proto::admin::v1::Account;
 use synod_proto::primitive::v1::Description;
 use synod_storage::state::StateRead;
@@ -19,7 +19,12 @@ pub(super) struct Sizes {
 
 impl Sizes {
     pub(super) fn count(store: &dyn StateRead, environment: Environment<'_>) -> Self {
-        Self::of(stored_sizes(store, environment))
+        let mut sizes = Self::of(stored_sizes(store, environment));
+        let limit = application_limit(store).ok().filter(|limit| *limit > 0);
+        for application in &mut sizes.applications {
+            application.share_of_limit = limit.map(|limit| application.stored_bytes as f64 / limit as f64);
+        }
+        sizes
     }
 
     /// The primitives of an application must follow each other.

@@ -8,6 +8,7 @@ use synod_storage::state::{Fault, StateStore};
 use synod_types::internal::Feature;
 use synod_types::{Error, ErrorCode, LogTime, PrimitiveId, PrimitiveKind, SessionId};
 
+use crate::engine::account::{self, Account};
 use crate::engine::context::{Context, Environment, Failure, Outcome, View};
 use crate::engine::metered::Metered;
 use crate::engine::quota::Quota;
@@ -45,7 +46,8 @@ pub(crate) trait Apply: Sized {
 
 /// Executes a command and returns its encoded response, or the error that is its result.
 ///
-/// Events for watchers are appended to `changes`. A rejected command changes nothing and appends no event.
+/// Events for watchers are appended to `changes`. A rejected command appends no event, and changes nothing but the count of an
+/// application with a limit.
 ///
 /// # Errors
 /// [`Fault`] if the store fails: the replica must stop.
@@ -70,11 +72,21 @@ pub fn apply_in_place(
     changes: &mut Vec<Change>,
 ) -> Result<Result<Bytes, Error>, Fault> {
     let (meter, is_limited, seen) = (environment.meter, environment.has(Feature::WorkBudget), changes.len());
+    let account = match Account::open(store, environment, command) {
+        Ok(account) => account,
+        Err(Failure::Rejected(error)) => return Ok(Err(error)),
+        Err(Failure::Fault(fault)) => return Err(fault),
+    };
     meter.begin(is_limited, true);
     if environment.has(Feature::LargeCommands) {
         meter.allow_earning();
     }
-    let mut store = if is_limited { Metered::with_journal(store, meter) } else { Metered::new(store, meter) };
+    let unmetered = store;
+    let mut store = if is_limited {
+        Metered::with_journal(&mut *unmetered, meter)
+    } else {
+        Metered::new(&mut *unmetered, meter)
+    };
     let has_references = matches!(
         command.operation,
         Some(Operation::StreamFetch(_) | Operation::QueueReceive(_) | Operation::QueuePop(_))
@@ -83,6 +95,10 @@ pub fn apply_in_place(
         let response = dispatch(&mut store, environment, command, changes)?;
         meter.charge(metered::copying(response.len()));
         quota.check_effect(&store, &environment, response.len())?;
+        if let Some(account) = &account {
+            let limit = meter.application_limit();
+            account.check(&store, limit, quota.ceiling_of_application(&environment, limit))?;
+        }
         Ok(response)
     });
     match metered::check_budget(meter, outcome) {
@@ -91,6 +107,8 @@ pub fn apply_in_place(
             if !has_references {
                 meter.forget_result();
             }
+            drop(store);
+            account.map_or(Ok(()), |account| account.close(unmetered, environment))?;
             Ok(Ok(response))
         }
         Err(Failure::Rejected(error)) => {
@@ -265,6 +283,7 @@ pub(crate) fn remove_unused(
         && !fences::is_guarded(&view)?
     {
         registry::remove(store, &description)?;
+        account::forget_if_empty(store, &environment, &description.application)?;
     }
     Ok(())
 }

@@ -48,6 +48,8 @@ pub enum Subject {
     Volume,
     /// Data fills the common limit of a set.
     SharedLimit,
+    /// Data fills the limit of an application.
+    ApplicationLimit,
     /// A long lease and short-lived primitives under new leaders.
     Ends,
     /// More locks guard a primitive than it remembers.
@@ -69,6 +71,7 @@ pub fn run_cluster(subject: Subject, seed: u64, trace: bool) -> Report {
         Subject::Fitness => cluster.check_fitness(seed),
         Subject::Volume => cluster.check_volume(seed),
         Subject::SharedLimit => cluster.check_shared_limit(),
+        Subject::ApplicationLimit => cluster.check_application_limit(),
         Subject::Ends => cluster.check_ends(),
         Subject::Fences => cluster.check_fences(),
         Subject::Requests => cluster.check_requests(),
@@ -122,7 +125,11 @@ impl Cluster {
         let (mut random, is_scripted) = (SeededRandom::new(seed), subject != Subject::Faults);
         let plan = if is_scripted { scripted_plan(&mut random) } else { faults::plan(&mut random) };
         let partitions = match subject {
-            Subject::Ends | Subject::Fences | Subject::Requests | Subject::Undo => 1,
+            Subject::ApplicationLimit
+            | Subject::Ends
+            | Subject::Fences
+            | Subject::Requests
+            | Subject::Undo => 1,
             Subject::Faults | Subject::Volume => 2,
             Subject::Fitness | Subject::SharedLimit => NODES,
         };

@@ -8,8 +8,9 @@ use std::time::Duration;
 use synod_proto::lock::v1::{AcquireRequest, Mode};
 use synod_proto::log::v1::proposal::Body;
 use synod_proto::map::v1::PutRequest;
-use synod_proto::primitive::v1::Command;
 use synod_proto::primitive::v1::command::Operation;
+use synod_proto::primitive::v1::{Command, Create};
+use synod_proto::types::v1 as wire;
 use synod_replica::internal::Input;
 use synod_types::internal::Reason;
 use synod_types::internal::space::{Volume, pressure};
@@ -28,6 +29,12 @@ const SHARED_BYTES: u64 = 256 << 10;
 
 /// The time after a deletion in which its space must return.
 const RETURN: Duration = Duration::from_secs(10);
+
+/// The command that creates a map.
+fn creating(create: Create) -> Command {
+    let primitive = PrimitiveId::of(&create.application, MAP.kind, &create.name).get();
+    Command { primitive, operation: Some(Operation::Create(create)), ..Default::default() }
+}
 
 impl Cluster {
     pub(super) fn check_volume(&mut self, seed: u64) -> Check {
@@ -86,8 +93,30 @@ impl Cluster {
         self.check_accepts(1)
     }
 
+    /// In half of the runs, the application has so many primitives that its count is stored.
+    pub(super) fn check_application_limit(&mut self) -> Check {
+        const LIMIT: u64 = 96 << 10;
+        for number in 0..20 * self.random.below(2) {
+            self.execute(INVARIANT, 0, &creating(creation(MAP.kind, number.to_string())))?;
+        }
+        let limits = wire::Limits { application_bytes: LIMIT, ..(&self.worlds[0].plan.limits).into() };
+        self.administer(0, |request| Input::Propose(request, Body::SetLimits(limits)))?;
+        let sizes = (LIMIT - 2 * VALUE_BYTES, LIMIT + VALUE_BYTES);
+        self.fill(1, Reason::ApplicationFull, sizes)?;
+        self.cut_power(0..NODES);
+        self.fill(1, Reason::ApplicationFull, sizes)?;
+        self.check_grants_locks(0)?;
+        let bystander =
+            creating(Create { application: "bystander".into(), ..creation(MAP.kind, MAP.name()) });
+        self.execute(INVARIANT, 0, &bystander)?;
+        let put = Command { primitive: bystander.primitive, first_use: None, ..self.put() };
+        self.execute(INVARIANT, 0, &put)?;
+        self.clear(0)?;
+        self.check_accepts(0)
+    }
+
     /// The locks take more space than the put that a full partition has rejected.
-    pub(super) fn check_grants_locks(&mut self, number: usize) -> Check {
+    fn check_grants_locks(&mut self, number: usize) -> Check {
         (0..5).try_for_each(|lock| {
             let create = creation(PrimitiveKind::Lock, format!("bystander-{lock}"));
             let acquire = AcquireRequest {

@@ -99,6 +99,9 @@ impl Destination {
         let hint = match error.code() {
             ErrorCode::Invalid if is_add => "change this item in etcd, or raise the limit in spec.limits",
             _ if is_full(&error) => "raise spec.limits.stateBytes, or compact etcd: its history counts, too",
+            _ if synod_types::Error::from(error.clone()).reason() == Some(Reason::ApplicationFull) => {
+                "raise spec.limits.applicationBytes, or compact etcd: its history counts, too"
+            }
             _ => return Err(self.rejected(error).await),
         };
         Err(Halt::Unfit(Failure { exit: Exit::USAGE, ..Failure::from(error) }.hint(hint)))

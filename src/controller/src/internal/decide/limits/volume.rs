@@ -60,10 +60,13 @@ pub fn target(
 ) -> WireLimits {
     let given = spec.limits.clone().unwrap_or_default();
     let leader = observation.leader().filter(|(_, leader)| leader.feature_level.has(Feature::MessageLimit));
+    let has_accounts = leader.is_some_and(|(_, leader)| leader.feature_level.has(Feature::ApplicationLimit));
+    let application_bytes = given.application_bytes.filter(|_| has_accounts).unwrap_or(0);
     let Some(stored) = leader.and_then(|(node, _)| usage.of(&node.name)).filter(|_| !volumes.is_empty())
     else {
         return WireLimits {
             message_bytes: leader.and(given.message_bytes).unwrap_or(0),
+            application_bytes,
             ..(&limits).into()
         };
     };
@@ -81,7 +84,11 @@ pub fn target(
     };
     // Without `objectBytes`, the limit is always set: errors and warnings then name the volume as its cause.
     let default = if given.object_bytes.is_some() && messages == shared { 0 } else { messages };
-    WireLimits { message_bytes: given.message_bytes.unwrap_or(default), ..(&limits).into() }
+    WireLimits {
+        message_bytes: given.message_bytes.unwrap_or(default),
+        application_bytes,
+        ..(&limits).into()
+    }
 }
 
 #[cfg(test)]

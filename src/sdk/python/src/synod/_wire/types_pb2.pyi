@@ -182,7 +182,7 @@ class Member(_message.Message):
     def __init__(self, id: _Optional[int] = ..., node: _Optional[str] = ..., peer_address: _Optional[str] = ..., client_address: _Optional[str] = ..., role: _Optional[_Union[MemberRole, str]] = ...) -> None: ...
 
 class Limits(_message.Message):
-    __slots__ = ("request_bytes", "key_bytes", "value_bytes", "transaction_operations", "sessions", "session_result_bytes", "waiters", "history_changes", "history_bytes", "state_bytes", "object_bytes", "message_bytes")
+    __slots__ = ("request_bytes", "key_bytes", "value_bytes", "transaction_operations", "sessions", "session_result_bytes", "waiters", "history_changes", "history_bytes", "state_bytes", "object_bytes", "message_bytes", "application_bytes")
     REQUEST_BYTES_FIELD_NUMBER: _ClassVar[int]
     KEY_BYTES_FIELD_NUMBER: _ClassVar[int]
     VALUE_BYTES_FIELD_NUMBER: _ClassVar[int]
@@ -195,6 +195,7 @@ class Limits(_message.Message):
     STATE_BYTES_FIELD_NUMBER: _ClassVar[int]
     OBJECT_BYTES_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    APPLICATION_BYTES_FIELD_NUMBER: _ClassVar[int]
     request_bytes: int
     key_bytes: int
     value_bytes: int
@@ -207,4 +208,5 @@ class Limits(_message.Message):
     state_bytes: int
     object_bytes: int
     message_bytes: int
-    def __init__(self, request_bytes: _Optional[int] = ..., key_bytes: _Optional[int] = ..., value_bytes: _Optional[int] = ..., transaction_operations: _Optional[int] = ..., sessions: _Optional[int] = ..., session_result_bytes: _Optional[int] = ..., waiters: _Optional[int] = ..., history_changes: _Optional[int] = ..., history_bytes: _Optional[int] = ..., state_bytes: _Optional[int] = ..., object_bytes: _Optional[int] = ..., message_bytes: _Optional[int] = ...) -> None: ...
+    application_bytes: int
+    def __init__(self, request_bytes: _Optional[int] = ..., key_bytes: _Optional[int] = ..., value_bytes: _Optional[int] = ..., transaction_operations: _Optional[int] = ..., sessions: _Optional[int] = ..., session_result_bytes: _Optional[int] = ..., waiters: _Optional[int] = ..., history_changes: _Optional[int] = ..., history_bytes: _Optional[int] = ..., state_bytes: _Optional[int] = ..., object_bytes: _Optional[int] = ..., message_bytes: _Optional[int] = ..., application_bytes: _Optional[int] = ...) -> None: ...
