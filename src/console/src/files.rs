@@ -24,6 +24,7 @@ const FILES: &[(&str, &str)] = &files![
     "icon.svg",
     "index.html",
     "job.js",
+    "load.js",
     "main.js",
     "missing.js",
     "page.js",

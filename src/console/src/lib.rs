@@ -21,6 +21,7 @@ mod groups;
 mod host;
 #[doc(hidden)]
 pub mod internal;
+mod load;
 mod metrics;
 mod parameters;
 mod primitives;

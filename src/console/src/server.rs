@@ -20,7 +20,7 @@ use tokio::time::{sleep, timeout};
 use crate::host::Hosts;
 use crate::parameters::Parameters;
 use crate::viewer::Viewer;
-use crate::{Console, files, groups, metrics, primitives, reads};
+use crate::{Console, files, groups, load, metrics, primitives, reads};
 
 /// Maximum number of open connections. Further ones wait.
 const CONNECTIONS_MAX: usize = 256;
@@ -128,6 +128,7 @@ async fn api(console: &Console, route: &str, request: &Parts) -> Result<Response
     let value = match route.split_once('/').unwrap_or((route, "")) {
         ("groups", "") => groups::list(&viewer, parameters).await?,
         ("group", "") => groups::get(&viewer, parameters).await?,
+        ("load", "") => load::get(&viewer, parameters).await?,
         ("metrics", "") => metrics::get(&viewer, parameters).await?,
         ("primitives", "") => primitives::list(&viewer, parameters).await?,
         ("read", name) => reads::read(&viewer, name, parameters).await?,

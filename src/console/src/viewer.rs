@@ -65,6 +65,17 @@ impl<'a> Viewer<'a> {
         Ok((DataAccess { group, grant }, caller.until_revoked(permission).boxed()))
     }
 
+    /// Whether the viewer can read the data of all applications of a group.
+    pub(crate) async fn reads_all(&self, (namespace, name): &GroupKey) -> Result<bool, Error> {
+        for verb in [Verb::Get, Verb::Update, Verb::Delete] {
+            match self.check(&Permission::new(verb, Resource::GroupData, namespace).named(name)).await {
+                Err(error) if error.code() == ErrorCode::Forbidden => {}
+                checked => return checked.map(|()| true),
+            }
+        }
+        Ok(false)
+    }
+
     /// A permission of the viewer that includes reads. Groups without access control need one, too: only their
     /// NetworkPolicy protects them, and it admits the operator.
     async fn data_permission(

@@ -109,7 +109,7 @@ inTab("keyboard leads from the list to a partition", async (page) => {
   await figure(page, "Ready", "1");
   for (const key of ["Tab", "Tab", "Enter"]) await page.keyboard.press(key);
   await shows(page, "Partitions", "Partition 0");
-  for (const key of ["Tab", "Tab", "Tab", "End", "ArrowLeft"]) await page.keyboard.press(key);
+  for (const key of ["Tab", "Tab", "Tab", "Tab", "End", "ArrowLeft"]) await page.keyboard.press(key);
   await shows(page, "Partitions", "Partition 6");
   await page.waitForResponse(/api\/metrics/);
   assert.match((await page.locator(":focus").getAttribute("aria-label")) ?? "", /^Partition 6: serving/);
@@ -364,6 +364,29 @@ inTab("list of primitives sorts by each number", async (page) => {
     await page.locator("th[aria-sort]", { hasText: name }).waitFor();
     assert.match((await page.locator("tbody tr").first().textContent()) ?? "", first);
   }
+});
+
+inTab("load names the busiest application, primitive and client as text", async (page) => {
+  await dev.run("value set large", "v".repeat(100_000), "--application=archive");
+  await page.goto("/#/default/sample");
+  await page.getByRole("link", { name: "Load" }).click();
+  const entries = Array.from({ length: 500 }, (_, number) => ({ key: String(number), value: "v" }));
+  const busiest = page.getByLabel("Primitives", { exact: true }).locator("tbody tr").first();
+  while (!(await busiest.filter({ hasText: "flood" }).isVisible())) {
+    await dev.import("map", "flood", entries);
+    await dev.run("counter increment hits --application", MARKUP);
+  }
+  await shows(page, "Applications", "archive");
+  await shows(page, "Applications", MARKUP.slice(0, 20));
+  await shows(page, "Clients", "127.0.0.1");
+  assert.equal(await page.locator("main img").count(), 0);
+  await page.setViewportSize({ width: 360, height: 700 });
+  assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 360);
+  await page.getByRole("link", { name: "archive" }).first().click();
+  await page.getByRole("link", { name: "flood" }).waitFor({ state: "detached" });
+  await shows(page, "Primitives", "large");
+  await dev.run("primitive delete map flood");
+  await dev.run("primitive delete value large --application=archive");
 });
 
 inTab("keys with slashes are folders", async (page) => {

@@ -4,6 +4,7 @@ import { hasToken, setToken } from "./api.js";
 import { card, h, note, update } from "./dom.js";
 import { groupPage } from "./group.js";
 import { groupsPage } from "./groups.js";
+import { loadPage } from "./load.js";
 import { addressOf, SIGN_IN } from "./page.js";
 import { primitivePage } from "./primitive.js";
 import { primitivesPage } from "./primitives.js";
@@ -36,8 +37,12 @@ function tabs(name, part) {
   /** @type {(label: string, to: string, isCurrent: boolean) => HTMLElement} */
   const tab = (label, to, isCurrent) =>
     h("a", { href: addressOf(name, to), "aria-current": isCurrent && "page" }, label);
-  const both = [tab("Overview", "", part === ""), tab("Primitives", "primitives", part !== "")];
-  return h("nav", { class: "tabs", "aria-label": "Group" }, both);
+  const all = [
+    tab("Overview", "", part === ""),
+    tab("Primitives", "primitives", part.startsWith("primitive")),
+    tab("Load", "load", part === "load"),
+  ];
+  return h("nav", { class: "tabs", "aria-label": "Group" }, all);
 }
 
 const route = () => {
@@ -49,6 +54,7 @@ const route = () => {
     ["", groupPage],
     ["primitives", primitivesPage],
     ["primitive", primitivePage],
+    ["load", loadPage],
   ]).get(part);
   const place = path && `${namespace}/${group}`;
   document.title = [part === "primitive" && page.query["name"], place, "Synod"].filter(Boolean).join(" · ");

@@ -9,6 +9,8 @@ use prost_reflect::{DynamicMessage, MessageDescriptor};
 use synod_controller::channel::{NodeTls, endpoint};
 use synod_controller::service::TtlCache;
 use synod_proto::GRANT_METADATA;
+use synod_proto::admin::v1::load_client::LoadClient;
+use synod_proto::admin::v1::{TopRequest, TopResponse};
 use synod_proto::controller::v1::{Group, Role};
 use synod_types::{Error, ErrorCode};
 use tokio::sync::Semaphore;
@@ -65,16 +67,26 @@ impl Nodes {
     ) -> Result<Streaming<DynamicMessage>, Error> {
         let mut error = Error::new(ErrorCode::Unavailable, "the group has no members yet");
         for address in addresses(&access.group) {
-            let late = |_| {
-                let message = format!("no response from {address}: check the conditions of the group");
-                Err(Error::new(ErrorCode::Timeout, message))
-            };
+            let late = |_| Err(no_response(address));
             match timeout(ATTEMPT_TIMEOUT, self.attempt(address, access, call)).await.unwrap_or_else(late) {
                 Err(failed) if failed.is_retryable() => error = failed,
                 result => return result,
             }
         }
         Err(error)
+    }
+
+    /// The accounts of one node.
+    pub(crate) async fn top(
+        &self,
+        address: &str,
+        access: &DataAccess,
+        request: TopRequest,
+    ) -> Result<TopResponse, Error> {
+        let mut client = LoadClient::new(self.channel(address, &access.group.ca_pem)?);
+        let response = timeout(ATTEMPT_TIMEOUT, client.top(granted(access, request))).await;
+        let response = response.map_err(|_| no_response(address))?;
+        response.map(tonic::Response::into_inner).map_err(|status| error_of(&status))
     }
 
     async fn attempt(
@@ -85,10 +97,7 @@ impl Nodes {
     ) -> Result<Streaming<DynamicMessage>, Error> {
         let path = PathAndQuery::try_from(format!("/synod.{}", call.method))
             .map_err(|error| Error::new(ErrorCode::Internal, error.to_string()))?;
-        let mut request = Request::new(call.request.clone());
-        if !access.grant.is_empty() {
-            request.metadata_mut().insert_bin(GRANT_METADATA, MetadataValue::from_bytes(&access.grant));
-        }
+        let request = granted(access, call.request.clone());
         let channel = self.channel(address, &access.group.ca_pem)?;
         let mut client = Grpc::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
         let unreachable =
@@ -112,6 +121,18 @@ impl Nodes {
         self.channels.put(key, channel.clone(), CHANNEL_TTL);
         Ok(channel)
     }
+}
+
+fn granted<T>(access: &DataAccess, message: T) -> Request<T> {
+    let mut request = Request::new(message);
+    if !access.grant.is_empty() {
+        request.metadata_mut().insert_bin(GRANT_METADATA, MetadataValue::from_bytes(&access.grant));
+    }
+    request
+}
+
+fn no_response(address: &str) -> Error {
+    Error::new(ErrorCode::Timeout, format!("no response from {address}: check the conditions of the group"))
 }
 
 /// The nodes to try. Every node serves every call, and ready leaders are best.

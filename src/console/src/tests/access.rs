@@ -13,6 +13,7 @@ async fn every_route_needs_a_token_and_a_permission() {
         "groups?namespace=shop".to_owned(),
         format!("group?{ORDERS}"),
         "group?namespace=shop&group=missing".to_owned(),
+        format!("load?{ORDERS}"),
         format!("metrics?{ORDERS}"),
         format!("primitives?{ORDERS}"),
         format!("read/counter?{ORDERS}&name=a"),
@@ -63,6 +64,27 @@ async fn data_needs_the_permission_for_its_application_also_in_an_open_group() {
         assert_eq!(served.get("cart", &names("cart")).await["primitives"], own);
         for application in ["", "till"] {
             assert_eq!(served.error("cart", &names(application)).await.0, 403);
+        }
+    }
+}
+
+#[tokio::test]
+async fn load_has_only_permitted_applications_also_in_an_open_group() {
+    for access in [ClientAccess::Restricted, ClientAccess::Open] {
+        let served = Served::with_node(access).await;
+        served.put("cart", "alice", b"1").await;
+        served.put("till", "bob", b"2").await;
+        let of = |application| format!("load?{ORDERS}&application={application}");
+        synod_harness::eventually("both applications have accounts", async || {
+            let load = served.get("admin", &of("")).await.to_string();
+            synod_harness::check(load, |load| load.contains("cart") && load.contains("till"))
+        })
+        .await;
+        let own = served.get("cart", &of("cart")).await;
+        assert_eq!(own["primitives"][0]["name"], "users");
+        assert!(!own.to_string().contains("till"), "{own}");
+        for (user, application) in [("cart", ""), ("cart", "till"), ("viewer", "")] {
+            assert_eq!(served.error(user, &of(application)).await.0, 403, "{user} {application}");
         }
     }
 }
