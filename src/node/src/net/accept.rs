@@ -3,7 +3,7 @@
 //! The server pings HTTP/2 clients, and they respond. So a silent connection is half-open, or not from a Synod client.
 //! The connection limit reserves file descriptors for the logs: many connections must not stop a replica. A connection
 //! beyond the limit is accepted only to tell the client the reason, and is then closed, unless it gets a place in the reserve
-//! for other nodes.
+//! for other nodes, or [that of another client](super::places).
 
 use std::io;
 use std::net::SocketAddr;
@@ -20,6 +20,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, Sleep, sleep, sleep_until, timeout};
 use tonic::transport::server::{Connected, TcpConnectInfo};
 
+use super::places::{Place, Places};
 use crate::telemetry::metrics::IntGauge;
 
 /// A connection is closed if nothing was received for this long.
@@ -70,7 +71,7 @@ pub fn connections(
 /// Accepts connections on one port.
 pub(crate) struct Acceptor {
     listener: TcpListener,
-    permits: Arc<Semaphore>,
+    places: Places,
     rejections: Arc<Semaphore>,
     /// The further connections of other nodes.
     pub(super) reserve: Option<Arc<Semaphore>>,
@@ -81,8 +82,8 @@ impl Acceptor {
     /// Accepts at most `max` connections at a time, except for those that must be [rejected](reject). `open` counts the
     /// open connections.
     pub(crate) fn new(listener: TcpListener, max: usize, open: IntGauge) -> Self {
-        let permits = Arc::new(Semaphore::new(max.min(Semaphore::MAX_PERMITS)));
-        Self { listener, permits, rejections: Arc::new(Semaphore::new(REJECTED_MAX)), reserve: None, open }
+        let places = Places::new(max);
+        Self { listener, places, rejections: Arc::new(Semaphore::new(REJECTED_MAX)), reserve: None, open }
     }
 
     /// Also accepts this many connections beyond the limit from nodes that forward requests.
@@ -98,10 +99,9 @@ impl Acceptor {
             let Ok(rejection) = self.rejections.clone().acquire_owned().await else { continue };
             match self.listener.accept().await {
                 Ok((stream, from)) => {
-                    let permit = self.permits.clone().try_acquire_owned();
-                    let is_excess = permit.is_err();
-                    let permit = permit.unwrap_or(rejection);
-                    return (Connection::new(stream, permit, is_excess, self.open.clone()), from);
+                    let place = self.places.take(from.ip());
+                    let rejection = place.is_none().then_some(rejection);
+                    return (Connection::new(stream, place, rejection, self.open.clone()), from);
                 }
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept connection");
@@ -115,7 +115,7 @@ impl Acceptor {
     async fn next_admitted(&mut self) -> (Connection, SocketAddr) {
         loop {
             let (connection, from) = self.next().await;
-            if !connection.is_excess {
+            if connection.place.is_some() {
                 return (connection, from);
             }
             tokio::spawn(reject(connection));
@@ -170,24 +170,30 @@ pub(crate) struct Connection {
     stream: TcpStream,
     last_read: Instant,
     idle: Pin<Box<Sleep>>,
-    is_excess: bool,
     open: IntGauge,
-    permit: Option<OwnedSemaphorePermit>,
+    /// `None` beyond the limit.
+    place: Option<Place>,
+    rejection: Option<OwnedSemaphorePermit>,
 }
 
 impl Connection {
-    fn new(stream: TcpStream, permit: OwnedSemaphorePermit, is_excess: bool, open: IntGauge) -> Self {
+    fn new(
+        stream: TcpStream,
+        place: Option<Place>,
+        rejection: Option<OwnedSemaphorePermit>,
+        open: IntGauge,
+    ) -> Self {
         // A failure only costs latency.
         let _ = stream.set_nodelay(true);
         open.inc();
         let now = Instant::now();
         let idle = Box::pin(sleep_until(now + IDLE_TIMEOUT));
-        Self { stream, last_read: now, idle, is_excess, open, permit: Some(permit) }
+        Self { stream, last_read: now, idle, open, place, rejection }
     }
 
     /// If the connection is beyond the limit: its place among those that are being rejected.
     pub(super) fn take_rejection(&mut self) -> Option<OwnedSemaphorePermit> {
-        self.permit.take_if(|_| self.is_excess)
+        self.rejection.take()
     }
 
     /// Fails if nothing was received for [`IDLE_TIMEOUT`]. A caller that continues gets the same time again.
@@ -216,6 +222,9 @@ impl AsyncRead for Connection {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        if self.place.as_mut().is_some_and(|place| place.is_lost(context)) {
+            return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
+        }
         match Pin::new(&mut self.stream).poll_read(context, buffer) {
             Poll::Pending => self.poll_idle(context),
             ready => {
@@ -280,6 +289,31 @@ mod tests {
     use tonic_health::pb::health_client::HealthClient;
 
     use super::*;
+
+    /// Other systems have only one loopback address.
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn bug_leaked_connections_of_one_client_do_not_lock_out_another() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let endpoint = Endpoint::from_shared(format!("http://{}", listener.local_addr().unwrap())).unwrap();
+        let open = IntGauge::default();
+        let (_reporter, health) = tonic_health::server::health_reporter();
+        let incoming = Acceptor::new(listener, 3, open.clone()).into_stream();
+        tokio::spawn(grpc_server().add_service(health).serve_with_incoming(incoming));
+        let check = async |host: u8| {
+            let endpoint = endpoint.clone().local_address(Some([127, 0, 0, host].into()));
+            let mut client = HealthClient::new(endpoint.connect_lazy());
+            client.check(HealthCheckRequest::default()).await.map(|_| client).map_err(|status| status.code())
+        };
+        let _leaked = [check(1).await.unwrap(), check(1).await.unwrap(), check(1).await.unwrap()];
+        assert_eq!(check(1).await.err(), Some(tonic::Code::ResourceExhausted));
+        let _other = check(2).await.unwrap();
+        assert_eq!(check(1).await.err(), Some(tonic::Code::ResourceExhausted));
+        synod_harness::eventually("a leaked connection is closed", async || {
+            synod_harness::check(open.get(), |it| *it == 3)
+        })
+        .await;
+    }
 
     #[tokio::test]
     async fn client_beyond_the_limit_gets_the_reason_until_a_connection_is_closed() {

@@ -6,4 +6,5 @@ mod forwarding_mark;
 pub(crate) mod gateway_server;
 pub(crate) mod gateway_stream;
 pub(crate) mod peers;
+pub(crate) mod places;
 pub(crate) mod tls;

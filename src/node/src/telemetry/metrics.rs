@@ -250,6 +250,8 @@ impl Metrics {
         registry.register("node_connections", help, self.connections.clone());
         let help = "Incoming connections that were closed because the TLS handshake failed or the certificate is for another partition, by port";
         registry.register("node_handshake_failures", help, self.handshake_failures.clone());
+        let help = "Connections of the address with the most that were closed, because another address found their port full";
+        registry.register("node_connections_displaced", help, crate::net::places::DISPLACED.clone());
         let help = "Open connections to other nodes";
         registry.register("node_peer_connections", help, self.peer_connections.clone());
         let help = "Connections to other nodes that were lost or could not be established";

@@ -10,7 +10,7 @@ use synod_proto::admin::v1::{AddLearnerRequest, DiscardRequest, Role};
 use super::*;
 
 /// Documented metric families. On the page, counters and histograms have suffixes.
-const NAMES: [&str; 78] = [
+const NAMES: [&str; 79] = [
     "synod_application_rejections",
     "synod_application_request_bytes",
     "synod_application_requests",
@@ -24,6 +24,7 @@ const NAMES: [&str; 78] = [
     "synod_node_build",
     "synod_node_certificate_expiry_timestamp_seconds",
     "synod_node_connections",
+    "synod_node_connections_displaced",
     "synod_node_connections_refused",
     "synod_node_etcd_port_missing",
     "synod_node_handshake_failures",

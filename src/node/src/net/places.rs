@@ -1,0 +1,121 @@
+//! The places for the connections of a port, and which addresses have them.
+//!
+//! One address can take all places. But when none is free, a newcomer gets one from the address with the most. So a client that leaks
+//! connections locks out only itself.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::{Arc, LazyLock};
+use std::task::Context;
+
+use futures::FutureExt as _;
+use futures::channel::oneshot;
+use parking_lot::Mutex;
+use prometheus_client::metrics::counter::Counter;
+
+/// An address with at most this part of the places loses none.
+const SAFE_SHARE: usize = 16;
+
+/// The connections of this process that have lost their place.
+pub(crate) static DISPLACED: LazyLock<Counter> = LazyLock::new(Counter::default);
+
+#[derive(Default)]
+struct Taken {
+    /// Dropping a sender closes its connection.
+    by_address: BTreeMap<IpAddr, BTreeMap<u64, oneshot::Sender<()>>>,
+    count: usize,
+    last_id: u64,
+}
+
+impl Taken {
+    fn remove(&mut self, address: IpAddr, id: u64) {
+        let Some(places) = self.by_address.get_mut(&address) else { return };
+        self.count -= usize::from(places.remove(&id).is_some());
+        if places.is_empty() {
+            self.by_address.remove(&address);
+        }
+    }
+}
+
+pub(super) struct Places {
+    taken: Arc<Mutex<Taken>>,
+    max: usize,
+}
+
+impl Places {
+    pub(super) fn new(max: usize) -> Self {
+        Self { taken: Arc::default(), max }
+    }
+
+    /// A free place, or else the newest one of the address with the most, if that has more than its share.
+    pub(super) fn take(&self, address: IpAddr) -> Option<Place> {
+        let mut taken = self.taken.lock();
+        if taken.count >= self.max {
+            let own = taken.by_address.get(&address).map_or(0, BTreeMap::len);
+            let (other, places) = taken.by_address.iter().max_by_key(|(_, places)| places.len())?;
+            let newest =
+                places.keys().next_back().filter(|_| places.len() > (own + 1).max(self.max / SAFE_SHARE))?;
+            let (other, newest) = (*other, *newest);
+            taken.remove(other, newest);
+            DISPLACED.inc();
+        }
+        taken.count += 1;
+        taken.last_id += 1;
+        let id = taken.last_id;
+        let (sender, lost) = oneshot::channel();
+        taken.by_address.entry(address).or_default().insert(id, sender);
+        Some(Place { taken: self.taken.clone(), address, id, lost })
+    }
+}
+
+/// The place of one connection. Dropping it frees the place.
+pub(super) struct Place {
+    taken: Arc<Mutex<Taken>>,
+    address: IpAddr,
+    id: u64,
+    lost: oneshot::Receiver<()>,
+}
+
+impl Place {
+    /// Whether another connection has got this place. If not, the task wakes up when that happens.
+    pub(super) fn is_lost(&mut self, context: &mut Context<'_>) -> bool {
+        self.lost.poll_unpin(context).is_ready()
+    }
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        self.taken.lock().remove(self.address, self.id);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn take_all(places: &Places, host: u8) -> Vec<Place> {
+        Vec::from_iter(std::iter::from_fn(|| places.take([10, 0, 0, host].into())))
+    }
+
+    #[test]
+    fn addresses_that_want_all_places_get_equal_shares() {
+        let places = Places::new(60);
+        let mut all = [1, 2, 3].map(|host| take_all(&places, host));
+        assert_eq!(all.each_ref().map(Vec::len), [60, 30, 20]);
+        for of_host in &mut all {
+            of_host.retain_mut(|place| !place.is_lost(&mut Context::from_waker(std::task::Waker::noop())));
+        }
+        assert_eq!(all.each_ref().map(Vec::len), [20; 3]);
+        assert!(take_all(&places, 1).is_empty());
+        drop(all);
+        assert!(places.taken.lock().by_address.is_empty());
+        assert_eq!(take_all(&places, 1).len(), 60);
+    }
+
+    #[test]
+    fn full_port_closes_no_connection_of_small_clients() {
+        let places = Places::new(64);
+        let held = Vec::from_iter((0..64).filter_map(|number| places.take([10, 0, 0, number / 4].into())));
+        assert_eq!((held.len(), take_all(&places, 99).len()), (64, 0));
+    }
+}
