@@ -36,7 +36,7 @@ use crate::memory::buffers::Buffers;
 use crate::memory::outbox::{Outbox, Outgoing};
 use crate::net::peers::{Address, Peers};
 use crate::service::scans;
-use crate::telemetry::accounts::{Accounts, Origin, stored_names};
+use crate::telemetry::accounts::{Accounts, Callers, Origin, stored_names};
 use crate::telemetry::audit::{Audit, AuditLevel, Source};
 use crate::telemetry::health::Health;
 use crate::telemetry::metrics::ReplicaMetrics;
@@ -64,6 +64,8 @@ pub(crate) enum Mail {
     Requests(ClientId, Vec<Request>, usize, Monotonic),
     /// The trace IDs of the last requests of a client.
     TraceIds(ClientId, Vec<(synod_replica::Tag, TraceId)>),
+    /// The callers for which another node forwards its next requests.
+    Callers(ClientId, Callers),
     /// A client has disconnected.
     Disconnect(ClientId),
     /// The node at this address seems to be down.
@@ -376,6 +378,9 @@ impl Worker {
                 self.receive(client, requests, bytes, arrived, now)
             }
             Mail::TraceIds(client, ids) => self.slow.identify(client, &ids),
+            Mail::Callers(client, callers) => {
+                self.clients.entry(client).and_modify(|(_, origin)| origin.callers = callers);
+            }
             Mail::Disconnect(client) => {
                 self.clients.remove(&client);
                 self.slow.disconnected(client);

@@ -4,6 +4,7 @@
 //! reaches from its client to the replica. The streams to a replica share two connections.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -25,6 +26,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Streaming};
 
 use crate::net::dialer::{Dialer, Reader, reason};
+use crate::telemetry::accounts::Callers;
 use crate::telemetry::trace_id::TraceId;
 
 /// The name of the client in the hello of a node.
@@ -85,6 +87,7 @@ impl futures::Stream for Outbound {
 struct PendingRequest {
     body: request::Body,
     trace_id: Option<TraceId>,
+    caller: Option<IpAddr>,
     answer: oneshot::Sender<Result<Reply, Error>>,
 }
 
@@ -134,6 +137,7 @@ impl Forwarder {
         destination: Destination,
         body: request::Body,
         trace_id: Option<TraceId>,
+        caller: Option<IpAddr>,
     ) -> Result<Reply, Error> {
         let stream = match self.existing_stream(&destination) {
             Some(stream) => stream,
@@ -142,7 +146,7 @@ impl Forwarder {
         };
         let (answer, answered) = oneshot::channel();
         stream
-            .send(PendingRequest { body, trace_id, answer })
+            .send(PendingRequest { body, trace_id, caller, answer })
             .map_err(|_| unreachable(&destination.address, "the stream was closed"))?;
         answered.await.unwrap_or_else(|_| Err(broken("the stream was closed")))
     }
@@ -315,16 +319,18 @@ impl Stream {
     /// Sends a request in one frame with those that wait behind it.
     fn send(&mut self, first: PendingRequest) {
         let (mut frame, mut bytes, mut next) = (ClientFrame::default(), 0, Some(first));
-        while let Some(PendingRequest { body, trace_id, answer }) = next {
+        let mut callers = Vec::new();
+        while let Some(PendingRequest { body, trace_id, caller, answer }) = next {
             self.last_tag += 1;
             self.waiting.insert(self.last_tag, answer);
             bytes += body.encoded_len();
             frame.requests.push(Request { tag: self.last_tag, body: Some(body) });
             frame.trace_ids.extend(trace_id.map(|id| (self.last_tag, id.to_bytes())));
+            callers.extend_from_slice(&Callers::encode(caller));
             next = if bytes < FRAME_BYTES { self.requests.try_recv().ok() } else { None };
         }
         // If the stream is closed, the receiving half reports it.
-        let _ = self.frames.send(frame);
+        let _ = self.frames.send(ClientFrame { caller_addresses: callers.into(), ..frame });
     }
 
     fn answered(&mut self, frame: ServerFrame) {

@@ -389,7 +389,7 @@ impl GroupClient {
                     let destination = self.destination(address, partition);
                     tokio::select! {
                         biased;
-                        answer = self.host.forwarder.forward(destination, body.clone(), self.trace_id) => answer,
+                        answer = self.host.forwarder.forward(destination, body.clone(), self.trace_id, self.address) => answer,
                         () = replaced => {
                             let message = "no response from the previous leader";
                             Err(Error::new(ErrorCode::Unavailable, message).with_ambiguity(!is_read))

@@ -34,7 +34,7 @@ use crate::service::relay::{is_for_any_replica, relay};
 use crate::service::status;
 use crate::service::unfit::{has_substitute, moved, until, until_cut_off};
 use crate::service::waits::Waits;
-use crate::telemetry::accounts::Origin;
+use crate::telemetry::accounts::{Callers, Origin};
 use crate::telemetry::audit::Source;
 use crate::telemetry::trace_id::TraceId;
 
@@ -241,6 +241,7 @@ impl Connection {
             has_substitute(it) && !(can_be_legacy && it.unfit.is_some_and(Unfit::keeps_up))
         };
         let (mut unfit, mut reads_here) = (until(self.replica.summary(), must_leave).boxed(), false);
+        self.note_callers(&first);
         let (ClientFrame { mut requests, mut trace_ids, .. }, mut has_watch) = (first, false);
         loop {
             has_watch |= requests.iter().any(|it| matches!(it.body, Some(request::Body::Watch(_))));
@@ -273,12 +274,22 @@ impl Connection {
                 let message = "only the first frame of a session stream can contain a hello";
                 return Err(status(Error::new(ErrorCode::Invalid, message)));
             }
+            self.note_callers(&frame);
             if !frame.grant.is_empty() {
                 caller = authenticator.renew(&caller, frame.grant).map_err(status)?;
                 caller.introduce(self.client, &self.replica);
                 expired.set(caller.expired());
             }
             (requests, trace_ids) = (frame.requests, frame.trace_ids);
+        }
+    }
+
+    /// Tells the replica for whom another node forwards the requests of a frame.
+    fn note_callers(&self, frame: &ClientFrame) {
+        if self.is_node
+            && let Some(callers) = Callers::of(frame)
+        {
+            self.replica.send(Mail::Callers(self.client, callers));
         }
     }
 

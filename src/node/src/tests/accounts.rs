@@ -55,3 +55,25 @@ async fn bug_metrics_have_the_requests_and_bytes_of_each_application_and_the_job
     })
     .await;
 }
+
+/// Other systems have only one loopback address.
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn forwarded_calls_count_for_the_address_of_their_caller() {
+    use synod_proto::admin::v1::{TopRequest, load_client::LoadClient};
+    let cluster = Cluster::of_partitions(3, 1).await;
+    eventually("the leader knows the callers", async || {
+        let leader = cluster.leader().await;
+        for host in [2, 3] {
+            let follower = endpoint(cluster.nodes[&((leader + 1) % 3)].client_address());
+            let channel = follower.local_address(Some([127, 0, 0, host].into())).connect_lazy();
+            increment(&mut CounterClient::new(channel), "hits").await.unwrap();
+        }
+        let top = LoadClient::new(cluster.channel(leader).await).top(TopRequest::default()).await.unwrap();
+        let mut clients =
+            Vec::from_iter(top.into_inner().clients.into_iter().map(|it| it.program + &it.address));
+        clients.sort();
+        check(clients, |clients| *clients == ["127.0.0.2", "127.0.0.3"])
+    })
+    .await;
+}

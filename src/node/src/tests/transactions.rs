@@ -74,7 +74,7 @@ impl<'a> Sender<'a> {
     ) -> Result<R, Error> {
         let address = self.0.ports[&node].client.to_string();
         let destination = Destination { address, group: GROUP.into(), partition, grant: None };
-        match self.1.forward(destination, body, None).await?.body {
+        match self.1.forward(destination, body, None, None).await?.body {
             Some(reply::Body::Result(result)) => Ok(R::decode(result).unwrap()),
             Some(reply::Body::Error(error)) => Err(error.into()),
             other => panic!("{other:?}"),

@@ -4,12 +4,12 @@
 //! second, the task publishes a copy in the [`Ledger`] of the node.
 
 mod ledger;
+mod origin;
 mod sizes;
 pub(super) mod subject;
 mod table;
 
 use std::collections::HashMap;
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,12 +18,13 @@ use synod_proto::primitive::v1::Create;
 use synod_proto::session::v1::{Request, reply};
 use synod_protocol::Role;
 use synod_replica::internal::Replica;
-use synod_replica::{Caller, ClientId, Tag};
+use synod_replica::{ClientId, Tag};
 use synod_types::{ErrorCode, Monotonic, PrimitiveId};
-use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+use xxhash_rust::xxh3::xxh3_64;
 
 pub(crate) use self::ledger::Ledger;
 use self::ledger::{Key, Report};
+pub(crate) use self::origin::{Callers, Origin};
 use self::sizes::Sizes;
 use self::subject::Subject;
 use self::table::{Row, Table};
@@ -38,38 +39,6 @@ const PENDING_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// The key of the application of primitives that do not exist.
 const UNKNOWN: u64 = 0;
-
-/// The sender of requests. The connections of one program have the same key.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Origin {
-    key: u64,
-    user: Option<Arc<Caller>>,
-    address: Option<IpAddr>,
-    program: Option<Arc<str>>,
-}
-
-impl Origin {
-    pub(crate) fn new(user: Option<Arc<Caller>>, address: Option<IpAddr>, program: Option<Arc<str>>) -> Self {
-        let bits = match address {
-            Some(IpAddr::V4(address)) => address.to_bits().into(),
-            Some(IpAddr::V6(address)) => address.to_bits(),
-            None => 0,
-        };
-        let seed =
-            user.as_ref().map_or(0, |user| user.id) ^ program.as_ref().map_or(0, |it| xxh3_64(it.as_bytes()));
-        Self { key: xxh3_64_with_seed(&bits.to_le_bytes(), seed), user, address, program }
-    }
-
-    fn name(&self, application: String) -> Account {
-        Account {
-            application,
-            program: self.program.as_deref().unwrap_or_default().to_owned(),
-            user: self.user.as_ref().map(|user| user.name.clone()).unwrap_or_default(),
-            address: self.address.map(|it| it.to_canonical().to_string()).unwrap_or_default(),
-            ..Account::default()
-        }
-    }
-}
 
 #[derive(Clone, Debug, Default)]
 struct Tables {
@@ -146,6 +115,7 @@ impl Accounts {
             row.total.requests += 1;
             row.total.bytes += subject.bytes() as u64;
         };
+        let origin = origin.of_request(request.tag);
         let of_client = origin.key ^ application;
         count(
             applications
