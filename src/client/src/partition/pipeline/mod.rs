@@ -18,11 +18,13 @@
 //!   not executed continues under the next session.
 //! - After the server had no capacity for a write, the client sends fewer writes at a time. It sends the rejected write
 //!   again when it can acknowledge more writes, which frees space for results, or else after an increasing delay.
+//!   A write that waits for this until it can no longer succeed fails early, so that the next one can.
 //! - Queues are bounded. So are the unanswered requests on the stream, and the distance between the latest and the
 //!   acknowledged sequence number.
 //!
 //! Connections, tasks and clocks do not belong here: [`link`](super::link) drives the pipeline.
 
+mod backlog;
 mod replies;
 mod request;
 mod sending;
@@ -47,6 +49,7 @@ use synod_types::internal::Reason;
 use synod_types::{ErrorCode, Monotonic, REQUEST_BYTES_MAX, SessionId};
 use tokio::sync::oneshot;
 
+use self::backlog::Backlog;
 use self::session::{Open, Session};
 use self::watches::Watches;
 use crate::connection::backoff::Backoff;
@@ -147,6 +150,7 @@ pub(crate) struct Pipeline {
     session: Session,
     pending: HashMap<RequestId, Pending>,
     writes: BTreeSet<QueuedWrite>,
+    backlog: Backlog,
     reads: VecDeque<RequestId>,
     /// Requests that wait before their next attempt.
     later: BTreeSet<(Monotonic, RequestId)>,
@@ -183,6 +187,7 @@ impl Pipeline {
             session: Session::default(),
             pending: HashMap::new(),
             writes: BTreeSet::new(),
+            backlog: Backlog::default(),
             reads: VecDeque::new(),
             later: BTreeSet::new(),
             deadlines: BTreeSet::new(),
@@ -270,6 +275,7 @@ impl Pipeline {
         self.has_asked = false;
         self.silent_since = None;
         self.problem = problem.or(self.problem.take());
+        self.backlog = Backlog::default();
         self.watches.disconnected();
         self.session.disconnected();
         let mut again: Vec<_> = self
@@ -386,8 +392,11 @@ impl Pipeline {
             self.session.keep_alive_now(now);
         }
         // Abandoned requests must not look like work.
-        while self.writes.first().is_some_and(|write| !self.pending.contains_key(&write.id())) {
+        while let Some(id) = self.writes.first().map(|write| write.id())
+            && self.pending.get(&id).is_none_or(|pending| self.is_too_late(pending, now))
+        {
             self.writes.pop_first();
+            self.time_out(id);
         }
         while self.reads.front().is_some_and(|id| !self.pending.contains_key(id)) {
             self.reads.pop_front();
@@ -405,6 +414,11 @@ impl Pipeline {
         let probe = self.probes_at().filter(|at| *at > now);
         let times = [first(&self.deadlines), first(&self.later), session, pause, probe, self.stalls_at()];
         times.into_iter().flatten().min()
+    }
+
+    /// Without a request in flight, nothing would correct the estimate.
+    fn is_too_late(&self, write: &Pending, now: Monotonic) -> bool {
+        !self.in_flight.is_empty() && write.deadline.is_some_and(|it| self.backlog.is_too_late(it, now))
     }
 
     fn time_out(&mut self, id: RequestId) {

@@ -26,6 +26,9 @@ impl Pipeline {
     fn reply(&mut self, now: Monotonic, reply: Reply) {
         let Reply { tag, index, body } = reply;
         self.seen.fetch_max(index, Ordering::AcqRel);
+        let is_pushed_back =
+            matches!(&body, Some(Body::Error(it)) if it.code == ErrorCode::ResourceExhausted.number());
+        self.backlog.answered(tag, now, is_pushed_back);
         match self.in_flight.remove(&tag) {
             Some(InFlight::Request(id)) => self.request_answered(now, id, index, body),
             Some(InFlight::Open { sent_at }) => self.open_answered(now, sent_at, body),

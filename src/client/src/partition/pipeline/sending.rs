@@ -8,6 +8,7 @@ use synod_proto::session::v1 as wire;
 use synod_proto::session::v1::request::Body;
 use synod_types::Monotonic;
 
+use super::session::Open;
 use super::{InFlight, Pipeline, QueuedWrite, RequestId, Work};
 
 /// Maximum number of unanswered requests on one stream: half the number at which a server stops reading the stream.
@@ -71,6 +72,9 @@ impl Pipeline {
             let before = requests.len();
             for (id, body, length) in next.into_iter().flatten() {
                 bytes += length;
+                if matches!(body, Body::Propose(_)) {
+                    self.backlog.sent(self.last_tag + 1, now);
+                }
                 requests.push(self.tagged(body, InFlight::Request(id)));
                 if let Some(trace_id) = self.pending.get(&id).and_then(|pending| pending.trace_id.as_ref()) {
                     frame.trace_ids.insert(self.last_tag, trace_id.to_vec().into());
@@ -80,6 +84,7 @@ impl Pipeline {
                 break;
             }
         }
+        self.backlog.exists = !self.writes.is_empty() && self.session.open().is_some_and(Open::is_throttled);
         if requests.is_empty() {
             return None;
         }

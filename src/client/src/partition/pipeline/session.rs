@@ -130,6 +130,11 @@ impl Open {
         self.pause = Some(Pause { until: now + backoff.after(earlier), floor, earlier });
     }
 
+    /// Whether the client sends fewer writes at a time, because the server had no capacity for one.
+    pub(super) const fn is_throttled(&self) -> bool {
+        self.window < AHEAD_MAX
+    }
+
     /// The server has executed a write. After a full window of them, send more at a time.
     pub(super) fn executed(&mut self) {
         self.executed += 1;

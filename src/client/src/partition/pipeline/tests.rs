@@ -844,3 +844,30 @@ fn error_from_an_older_state_does_not_let_later_reads_go_back() {
         client.succeed(*tag);
     }
 }
+
+/// 400 callers write in a loop to a server that executes 20 writes a second, and admits those of 5 seconds.
+#[test]
+fn bug_overloaded_server_gets_the_writes_that_can_still_succeed() {
+    let mut client = Client::in_session();
+    let mut callers: Vec<_> = (0..400).map(|_| client.write("a")).collect();
+    let (mut admitted, mut successes) = (std::collections::VecDeque::new(), 0);
+    for step in 0..1_200 {
+        for (tag, body) in client.send() {
+            match body {
+                RequestBody::Propose(_) if admitted.len() < 100 => admitted.push_back(tag),
+                RequestBody::Propose(_) => {
+                    client.reject(tag, Error::new(ErrorCode::ResourceExhausted, "overloaded"))
+                }
+                _ => client.succeed(tag),
+            }
+        }
+        admitted.pop_front().into_iter().for_each(|tag| client.succeed(tag));
+        client.pass(Duration::from_millis(50));
+        for caller in &mut callers {
+            let Ok(outcome) = caller.try_recv() else { continue };
+            successes += usize::from(outcome.is_ok() && step >= 400);
+            *caller = client.write("a");
+        }
+    }
+    assert!(successes >= 800 * 9 / 10, "{successes} of 800");
+}
