@@ -196,7 +196,7 @@ async fn bootstrap_starts_at_a_level_that_has_epochs_and_that_the_node_supports(
         assert_eq!(code(&cluster.admin(0).await.bootstrap(request).await.unwrap_err()), expected);
     }
     cluster.admin(0).await.bootstrap(request(4, Vec::new())).await.unwrap();
-    assert_eq!(cluster.replicas(0).await[0].feature_level, 5);
+    assert_eq!(cluster.replicas(0).await[0].feature_level, 4);
 }
 
 #[tokio::test]
