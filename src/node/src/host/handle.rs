@@ -26,9 +26,27 @@ use crate::host::restore::Restoring;
 const MAIL_MAX: usize = 65_536;
 const MAIL_BYTES_MAX: usize = 64 << 20;
 
-/// Messages from other members and keep-alives have twice this limit, so that other requests cannot crowd them out.
-/// Messages beyond it are lost.
-const PEER_FACTOR: usize = 2;
+/// The part of those limits that each kind of mail can use, so that it cannot crowd out the next kind.
+#[derive(Clone, Copy)]
+enum Percent {
+    Large = 100,
+    /// Requests up to [`SMALL_BYTES`]. This applies only to the size.
+    Small = 150,
+    /// Keep-alives, and messages from other members. Messages beyond it are lost.
+    Vital = 200,
+}
+
+const SMALL_BYTES: usize = 16 << 10;
+
+impl Percent {
+    fn of(requests: &[Request], bytes: usize) -> Self {
+        match bytes {
+            _ if requests.iter().all(is_keep_alive) => Self::Vital,
+            ..=SMALL_BYTES => Self::Small,
+            _ => Self::Large,
+        }
+    }
+}
 
 /// A replica on this node, in whatever state.
 pub(crate) struct ReplicaHandle {
@@ -221,7 +239,7 @@ impl ReplicaHandle {
 }
 
 /// Whether a request extends a session.
-pub(crate) const fn is_keep_alive(request: &Request) -> bool {
+const fn is_keep_alive(request: &Request) -> bool {
     matches!(
         request.body,
         Some(
@@ -278,13 +296,11 @@ impl Running {
     /// The requests were not executed: [`ErrorCode::ResourceExhausted`] if the queue is too long,
     /// [`ErrorCode::Unavailable`] if the replica has stopped.
     pub(crate) fn send_requests(&self, client: ClientId, requests: Vec<Request>) -> Result<(), Error> {
-        // Keep-alives have reserved capacity: an overload must not end sessions.
-        let factor = if requests.iter().all(is_keep_alive) { PEER_FACTOR } else { 1 };
-        if self.is_overloaded(factor) {
+        let bytes = requests.iter().map(Request::encoded_len).sum();
+        if self.is_overloaded(Percent::of(&requests, bytes)) {
             let message = "the replica is overloaded: try again later";
             return Err(Reason::TooManyRequests.error(message));
         }
-        let bytes = requests.iter().map(Request::encoded_len).sum();
         if self.driver.inbox.push_sized(Mail::Requests(client, requests, bytes, SystemClock.now()), bytes) {
             return Ok(());
         }
@@ -294,17 +310,18 @@ impl Running {
     /// Adds a message from another member to the replica's queue. Returns false if the message is lost.
     pub(crate) fn send_message(&self, message: Message, sender: Sender, bytes: usize) -> bool {
         let mail = Mail::Message(message, sender);
-        !self.is_overloaded(PEER_FACTOR) && self.driver.inbox.push_sized(mail, bytes)
+        !self.is_overloaded(Percent::Vital) && self.driver.inbox.push_sized(mail, bytes)
     }
 
-    /// Whether only keep-alives are accepted at the moment.
-    pub(crate) fn accepts_only_keep_alives(&self) -> bool {
-        self.is_overloaded(1)
+    /// Whether only keep-alives and small requests can be accepted at the moment.
+    pub(crate) fn is_crowded(&self) -> bool {
+        self.is_overloaded(Percent::Large)
     }
 
-    fn is_overloaded(&self, factor: usize) -> bool {
+    fn is_overloaded(&self, percent: Percent) -> bool {
         let (items, bytes) = self.driver.inbox.load();
-        items >= MAIL_MAX * factor || bytes >= self.driver.buffers.bytes(MAIL_BYTES_MAX) * factor
+        let items_max = MAIL_MAX * (percent as usize / 100);
+        items >= items_max || bytes >= self.driver.buffers.bytes(MAIL_BYTES_MAX) / 100 * percent as usize
     }
 
     /// The state that is visible without asking the replica.

@@ -443,6 +443,7 @@ fn inspect(core: &synod_replica::internal::Replica, base: Replica) -> Replica {
         unfit_cause: core.unfit().map_or(0, |it| it.to_wire() as i32),
         unfit_message: core.unfit().map(|it| it.to_string()).unwrap_or_default(),
         neighbor_state_bytes: core.neighbor_state_bytes(),
+        overloaded_by: core.overload().map(str::to_owned),
         is_blocked: Some(core.blocked().is_some()),
         problem: problem_text(core.blocked().as_ref().or(status.snapshot_problem.as_ref())),
         limits: Some(WireLimits { message_bytes, application_bytes, ..(&status.limits).into() }),

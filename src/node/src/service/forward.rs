@@ -16,10 +16,10 @@ use futures::stream::BoxStream;
 use parking_lot::Mutex;
 use synod_proto::GRANT_METADATA;
 use synod_proto::session::v1::session_client::SessionClient;
-use synod_proto::session::v1::{ClientFrame, Hello, Reply, Request, ServerFrame, request};
+use synod_proto::session::v1::{CancelWatch, ClientFrame, Hello, Reply, Request, ServerFrame, request};
 use synod_types::{Error, ErrorCode};
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::timeout;
+use tokio::time::{MissedTickBehavior, interval, timeout};
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
@@ -34,6 +34,9 @@ pub(super) const FORWARDER: &str = "another node";
 
 /// A stream is closed after this time without requests, because leaders change.
 const IDLE: Duration = Duration::from_secs(60);
+
+/// How often a stream looks for requests whose callers have given up.
+const CANCEL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Maximum time for opening a stream.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -291,6 +294,8 @@ struct Stream {
 impl Stream {
     async fn run(mut self) {
         let mut is_used = true;
+        let mut ticks = interval(CANCEL_INTERVAL);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let why = loop {
             tokio::select! {
                 request = self.requests.recv(), if is_used || self.waiting.is_empty() => match request {
@@ -303,6 +308,7 @@ impl Stream {
                     Some(Err(status)) => break status.message().to_owned(),
                     None => break "the stream was closed".to_owned(),
                 },
+                _ = ticks.tick(), if !self.waiting.is_empty() => self.cancel_abandoned(),
                 () = tokio::time::sleep(IDLE), if self.waiting.is_empty() => break "idle".to_owned(),
             }
         };
@@ -331,6 +337,19 @@ impl Stream {
         }
         // If the stream is closed, the receiving half reports it.
         let _ = self.frames.send(ClientFrame { caller_addresses: callers.into(), ..frame });
+    }
+
+    /// Tells the replica which callers have given up, so that it can drop their requests if they still wait for their turn.
+    fn cancel_abandoned(&mut self) {
+        let mut frame = ClientFrame::default();
+        for (watch, _) in self.waiting.extract_if(.., |_, answer| answer.is_closed()) {
+            self.last_tag += 1;
+            let body = Some(request::Body::CancelWatch(CancelWatch { watch }));
+            frame.requests.push(Request { tag: self.last_tag, body });
+        }
+        if !frame.requests.is_empty() {
+            let _ = self.frames.send(frame);
+        }
     }
 
     fn answered(&mut self, frame: ServerFrame) {

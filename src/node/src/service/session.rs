@@ -22,7 +22,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::host::Host;
 use crate::host::driver::{Mail, Summary};
-use crate::host::handle::{Running, is_keep_alive};
+use crate::host::handle::Running;
 use crate::memory::outbox::{Outbox, OutboxReceiver, Outgoing, WeakOutbox, outbox};
 use crate::memory::streams::Requests;
 use crate::net::tls::Peer;
@@ -41,6 +41,10 @@ use crate::telemetry::trace_id::TraceId;
 /// Maximum number of requests in flight per stream. Above it, the node stops reading from the stream, and flow control
 /// slows the client down.
 const REQUESTS_IN_FLIGHT_MAX: usize = 8_192;
+
+/// The same for a stream on which another node forwards the calls of all applications. It is more than a replica admits, so the
+/// calls of one application cannot stop the stream.
+const FORWARDED_IN_FLIGHT_MAX: usize = 65_536;
 
 /// The metadata of a session stream's response with the number of partitions of the group. The Rust client compares it.
 const PARTITIONS_METADATA: &str = "synod-partitions";
@@ -187,6 +191,7 @@ struct Connection {
     flow: Arc<FlowControl>,
     /// Whether another node forwards calls. Their waits last longer than its stream, and it withdraws them itself.
     is_node: bool,
+    in_flight_max: usize,
 }
 
 /// Counts requests in flight, and delays the reader while there are too many.
@@ -212,8 +217,9 @@ impl Connection {
         is_node: bool,
     ) -> Self {
         let (client, weak) = (host.next_client(), outbox.downgrade());
+        let in_flight_max = if is_node { FORWARDED_IN_FLIGHT_MAX } else { REQUESTS_IN_FLIGHT_MAX };
         replica.send(Mail::Connect(client, outbox, origin, source));
-        Self { host, replica, client, outbox: weak, flow: Arc::default(), is_node }
+        Self { host, replica, client, outbox: weak, flow: Arc::default(), is_node, in_flight_max }
     }
 
     /// Passes requests to the replica until the stream ends.
@@ -297,12 +303,13 @@ impl Connection {
     async fn requests(&self, mut requests: Vec<wire::Request>) -> bool {
         while !requests.is_empty() {
             let later = requests.split_off(requests.len().min(REQUESTS_IN_FLIGHT_MAX));
-            let (reserved, others) = if self.replica.accepts_only_keep_alives() {
-                requests.into_iter().partition(is_keep_alive)
+            // A crowded replica judges each request by itself.
+            let is_open = if self.replica.is_crowded() {
+                requests.into_iter().all(|request| self.pass(vec![request]))
             } else {
-                (Vec::new(), requests)
+                self.pass(requests)
             };
-            if !self.pass(reserved) || !self.pass(others) || !self.has_capacity().await {
+            if !is_open || !self.has_capacity().await {
                 return false;
             }
             requests = later;
@@ -312,9 +319,6 @@ impl Connection {
 
     /// Passes requests to the replica. Returns false if the client is gone.
     fn pass(&self, requests: Vec<wire::Request>) -> bool {
-        if requests.is_empty() {
-            return true;
-        }
         self.flow.unanswered.fetch_add(requests.len(), Ordering::AcqRel);
         if !self.is_node {
             self.flow.waits.requested(&requests);
@@ -332,7 +336,7 @@ impl Connection {
             if self.flow.closed.load(Ordering::Acquire) {
                 return false;
             }
-            if self.flow.unanswered.load(Ordering::Acquire) < REQUESTS_IN_FLIGHT_MAX {
+            if self.flow.unanswered.load(Ordering::Acquire) < self.in_flight_max {
                 return true;
             }
             answered.await;

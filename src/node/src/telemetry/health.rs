@@ -26,6 +26,7 @@ type Labels = Vec<(&'static str, String)>;
 enum Metric {
     HasLeader,
     Unfit,
+    Overloaded,
     ElectionQuorum,
     MemberReady,
     DiskBytes,
@@ -47,11 +48,16 @@ enum Metric {
     NamedAge,
 }
 
-const METRICS: [(Metric, &str, &str); 21] = [
+const METRICS: [(Metric, &str, &str); 22] = [
     (
         Metric::Unfit,
         "replica_unfit",
         "1 if this replica is unfit for this cause: it is not ready, and gets no leadership",
+    ),
+    (
+        Metric::Overloaded,
+        "replica_overloaded",
+        "1 if this replica leads, and gets more writes than the partition can store",
     ),
     (Metric::HasLeader, "replica_has_leader", "1 if this replica knows the leader of its partition"),
     (Metric::ElectionQuorum, "replica_election_quorum", "Replicas that the partition needs for a new leader"),
@@ -242,7 +248,13 @@ impl Health {
     /// Shows one series of each metric, for the reference.
     pub(super) fn show_examples(&mut self) {
         let member = (Metric::MemberReady, vec![("member", "node".to_owned())], 0);
-        let others = [Metric::HasLeader, Metric::ElectionQuorum, Metric::DamagedPieces, Metric::LostPieces];
+        let others = [
+            Metric::HasLeader,
+            Metric::Overloaded,
+            Metric::ElectionQuorum,
+            Metric::DamagedPieces,
+            Metric::LostPieces,
+        ];
         self.of_status.show(
             [others.map(|metric| (metric, vec![], 0)).to_vec(), vec![member], of_fitness(None)].concat(),
         );
@@ -277,6 +289,7 @@ fn of_status(Status { protocol, members, .. }: &Status, replica: &Replica) -> Ve
     let is_ready = |id: u64| replica.is_ready_voter(MemberId(id));
     let mut values = vec![
         (Metric::HasLeader, vec![], u64::from(protocol.leadership.leader.is_some())),
+        (Metric::Overloaded, vec![], u64::from(replica.overload().is_some())),
         (Metric::ElectionQuorum, vec![], quorum as u64),
     ];
     if protocol.leadership.role == Role::Leader {

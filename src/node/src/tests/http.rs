@@ -10,7 +10,7 @@ use synod_proto::admin::v1::{AddLearnerRequest, DiscardRequest, Role};
 use super::*;
 
 /// Documented metric families. On the page, counters and histograms have suffixes.
-const NAMES: [&str; 79] = [
+const NAMES: [&str; 80] = [
     "synod_application_rejections",
     "synod_application_request_bytes",
     "synod_application_requests",
@@ -66,6 +66,7 @@ const NAMES: [&str; 79] = [
     "synod_replica_object_bytes",
     "synod_replica_object_limit_bytes",
     "synod_replica_omitted_backlogs",
+    "synod_replica_overloaded",
     "synod_replica_queue_length",
     "synod_replica_request_bytes",
     "synod_replica_requests",

@@ -124,6 +124,11 @@ impl Usage {
         self.replicas.values().find_map(gateway_notice)
     }
 
+    /// Who writes more than the partition can store.
+    pub fn overload(&self) -> Option<String> {
+        self.replicas.values().find_map(overload)
+    }
+
     /// The most urgent warning.
     pub fn warning(&self, observation: &Observation) -> Option<Warning> {
         self.warnings(observation).max_by_key(|warning| warning.pressure)
@@ -163,7 +168,9 @@ impl Usage {
                     self.of(&member.node).and_then(|replica| backup_warning(replica.backup.as_ref()?));
                 let state = self.state_warning(&member.node, observation);
                 let gateway = self.of(&member.node).and_then(gateway_notice);
-                append(&mut member.message, [gateway, state, warning, repair, backup].into_iter().flatten());
+                let load = self.of(&member.node).and_then(overload);
+                let all = [gateway, load, state, warning, repair, backup];
+                append(&mut member.message, all.into_iter().flatten());
             }
         }
     }
@@ -171,6 +178,17 @@ impl Usage {
 
 fn gateway_notice(replica: &admin::Replica) -> Option<String> {
     (!replica.gateway_notice.is_empty()).then(|| replica.gateway_notice.clone())
+}
+
+fn overload(replica: &admin::Replica) -> Option<String> {
+    let most = match replica.overloaded_by.as_deref()? {
+        "" => String::new(),
+        application => format!(", most of them from application {application:?}"),
+    };
+    Some(format!(
+        "partition {} is overloaded: it gets more writes than it can store{most}: find the writers with `synod top`",
+        replica.partition
+    ))
 }
 
 /// What is wrong with the backup that a leader reports.
@@ -303,6 +321,17 @@ mod tests {
             found[0],
             format!("the volume of a is more than 70 % full: {FREE_VOLUME}; the backup fails: no access")
         );
+    }
+
+    #[test]
+    fn overload_leaves_members_ready_and_names_the_heaviest_application() {
+        let found =
+            messages("a", admin::Replica { overloaded_by: Some("bulk".to_owned()), ..Default::default() });
+        assert!(
+            found[0].starts_with("partition 0 is overloaded") && found[0].contains("\"bulk\""),
+            "{found:?}"
+        );
+        assert_eq!(found[1..], ["", ""]);
     }
 
     #[test]

@@ -77,6 +77,7 @@ impl Report<'_> {
         let mut if_ready = "all members are ready".to_owned();
         status::append(&mut if_ready, full.map(|(_, text)| text.clone()));
         status::append(&mut if_ready, self.partitions.iter().filter_map(|it| it.usage.gateway_notice()));
+        status::append(&mut if_ready, self.partitions.iter().find_map(|it| it.usage.overload()));
         let ready = self.ready(is_ready, reason, if is_ready { truncated(&if_ready) } else { message });
         let progressing = self.progressing(partitions);
         vec![
