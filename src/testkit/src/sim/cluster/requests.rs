@@ -11,7 +11,7 @@ use synod_proto::primitive::v1::command::Operation;
 use synod_proto::value::v1::SetRequest;
 use synod_replica::Caller;
 use synod_replica::internal::{Input, number_by_clock};
-use synod_types::{AccessLevel, ErrorCode, PrimitiveId, PrimitiveKind};
+use synod_types::{AccessLevel, ErrorCode, LogTime, PrimitiveId, PrimitiveKind};
 
 use super::Cluster;
 use crate::sim::direct::{Purpose, Target};
@@ -55,7 +55,8 @@ impl Cluster {
         let applied = |it: &Self| it.worlds[0].checker.committed_log.machine().applied();
         let (before, records) = (applied(self), self.records());
         // The original is ahead of the clock, so each further epoch would add a gap.
-        let issued = 2 * number_by_clock(before.time).max(before.index.get());
+        let wall = LogTime(self.worlds[0].checker.committed_log.machine().query_environment().wall_ms());
+        let issued = 2 * number_by_clock(wall).max(before.index.get());
         let begin = proposal::Body::BeginEpoch(BeginEpoch { epoch: 7, highest_number: issued });
         for _ in 0..2 {
             self.administer(0, |request| Input::Propose(request, begin.clone()))?;

@@ -30,6 +30,8 @@ pub(in crate::sim) struct KeyspaceWatcher {
     id: PrimitiveId,
     revision: i64,
     compacted: i64,
+    /// The revision with which the keyspace or its epoch began. It has no change.
+    start: i64,
     /// The keys according to the events.
     keys: Keys,
     delivered: BTreeMap<i64, Revision>,
@@ -56,6 +58,7 @@ impl KeyspaceWatcher {
             id,
             revision: 1,
             compacted: 0,
+            start: 1,
             keys: Keys::new(),
             delivered: BTreeMap::new(),
             was_full: false,
@@ -73,6 +76,11 @@ impl KeyspaceWatcher {
             return Ok(());
         }
         equal("ordered", revision, revision.max(self.revision))?;
+        if committed.proposals.iter().any(|it| matches!(it.body, Some(Body::BeginEpoch(_)))) {
+            equal("an epoch compacts all earlier revisions", compacted, revision)?;
+            (self.start, self.revision, self.compacted) = (revision, revision, compacted);
+            return equal("an epoch keeps the keys", &self.keys_at(machine, revision)?, &self.keys);
+        }
         if let Some(changes) = committed.changes.filter(|_| revision > self.revision) {
             let announced = changes.iter().rev().find_map(|(_, change)| match &change.event {
                 Event::Keyspace(event) if change.primitive == self.id => Some(event.revision),
@@ -80,7 +88,7 @@ impl KeyspaceWatcher {
             });
             equal("an event wakes the watches", announced, Some(revision))?;
         }
-        let first = compacted.max(2);
+        let first = compacted.max(self.start + 1);
         let mut changes = self.changes(machine, first - 1, "", "")?;
         let revisions: Vec<_> = changes.iter().map(|change| change.revision).collect();
         equal("ordered, unique and reliable", revisions, (first..=revision).collect())?;
