@@ -7,6 +7,7 @@
 //! watch stops just before the next change that it selects, and later continues from the history. It ends with an error
 //! only if the history no longer contains that change. It also stops before an event whose payload must be repaired.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
@@ -15,6 +16,7 @@ use synod_types::{Error, Position, PrimitiveId};
 
 use crate::event::{ClientId, Tag};
 use crate::machine::{History, Recorded};
+use crate::reads::turns::Application;
 use crate::reads::usage::{Usage, User};
 use crate::replica::compacted;
 
@@ -84,6 +86,7 @@ pub(crate) struct Delivery {
 
 #[derive(Debug)]
 struct Watch {
+    application: Application,
     filter: Filter,
     /// All selected events up to this position have been handed out. If the watch is behind because its client has no
     /// capacity, the next change is the first one that it selects.
@@ -114,6 +117,7 @@ pub(crate) struct Watches {
     watches: BTreeMap<WatchId, Watch>,
     /// What the watches count toward their limit.
     weight: Usage,
+    weight_by_application: BTreeMap<Application, usize>,
     index: BTreeMap<PrimitiveId, ByKey>,
     clients: BTreeMap<ClientId, Client>,
     /// Watches that are behind and whose client might have capacity.
@@ -130,6 +134,7 @@ impl Watches {
         Self {
             watches: BTreeMap::new(),
             weight: Usage::default(),
+            weight_by_application: BTreeMap::new(),
             index: BTreeMap::new(),
             clients: BTreeMap::new(),
             ready: BTreeSet::new(),
@@ -149,16 +154,29 @@ impl Watches {
         &self.weight
     }
 
+    /// The part of [`Self::weight`] that belongs to an application.
+    pub(crate) fn weight_of(&self, application: Application) -> usize {
+        self.weight_by_application.get(&application).copied().unwrap_or_default()
+    }
+
     /// Whether this watch exists.
     pub(crate) fn contains(&self, watch: WatchId) -> bool {
         self.watches.contains_key(&watch)
     }
 
     /// Adds a watch for all changes after `position`, which the history must still contain.
-    pub(crate) fn add(&mut self, watch: WatchId, user: User, filter: Filter, position: Position) {
+    pub(crate) fn add(
+        &mut self,
+        watch: WatchId,
+        user: User,
+        application: Application,
+        filter: Filter,
+        position: Position,
+    ) {
         // Two requests with the same tag can have waited together.
         self.remove(watch);
         self.weight.add(watch.0, user, filter.weight());
+        *self.weight_by_application.entry(application).or_default() += filter.weight();
         self.index.entry(filter.primitive).or_default().insert(&filter.keys, watch);
         let behind = position < self.seen;
         let client = self.clients.entry(watch.0).or_default();
@@ -166,13 +184,19 @@ impl Watches {
             client.behind.insert(watch.1);
             self.ready.insert(watch);
         }
-        self.watches.insert(watch, Watch { filter, position, behind });
+        self.watches.insert(watch, Watch { application, filter, position, behind });
     }
 
     /// Ends a watch. Returns whether it existed.
     pub(crate) fn remove(&mut self, watch: WatchId) -> bool {
         let Some(removed) = self.watches.remove(&watch) else { return false };
         self.weight.remove(watch.0, removed.filter.weight());
+        if let Entry::Occupied(mut weight) = self.weight_by_application.entry(removed.application) {
+            *weight.get_mut() -= removed.filter.weight();
+            if *weight.get() == 0 {
+                weight.remove();
+            }
+        }
         let primitive = removed.filter.primitive;
         if let Some(by_key) = self.index.get_mut(&primitive) {
             by_key.remove(&removed.filter.keys, watch);

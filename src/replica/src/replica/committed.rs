@@ -136,7 +136,8 @@ impl Replica {
                     leading.applied(self.clock.now(), entry.index, &effects);
                     self.effects.extend(effects.unfinished.into_iter().map(Effect::Unfinished));
                 }
-                let waiters = self.proposals.applied(entry.index, entry.term, self.now);
+                let is_connected = |client| self.replies.is_connected(client);
+                let waiters = self.proposals.applied(entry.index, entry.term, self.now, is_connected);
                 for (position, (waiter, outcome)) in waiters.into_iter().zip(effects.outcomes).enumerate() {
                     let outcome = match waiter {
                         Waiter::Legacy(.., write) => write.translate_outcome(&self.machine, outcome)?,

@@ -153,7 +153,7 @@ impl Replica {
             member,
             fitness: Fitness::new(member, machine.applied().log_index, protocol.commit()),
             protocol,
-            proposals: Proposals::default(),
+            proposals: Proposals::new(&options),
             answers: Answers::default(),
             repairs: Repairs::default(),
             reads: Reads::default(),
@@ -641,7 +641,7 @@ impl Replica {
     }
 
     fn reject_writes(&mut self, waiters: &[Waiter], rejected: &Rejected) {
-        self.proposals.rejected(waiters);
+        self.proposals.rejected(waiters, self.now);
         let error = match rejected {
             Rejected::NotLeader => self.not_leader(),
             _ => Error::new(

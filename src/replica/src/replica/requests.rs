@@ -39,6 +39,9 @@ const NAME_BYTES_MAX: u64 = 255;
 /// Beyond the limits of reads, one more part in this number is reserved for applications whose reads do not wait.
 const READ_RESERVE_SHARE: usize = 8;
 
+/// Watches have such a reserve, too. It is for applications with less than one part in this number of their limit.
+const FEW_WATCHES_SHARE: usize = 64;
+
 impl Replica {
     pub(super) fn request(&mut self, client: ClientId, request: Request) {
         let (user, tag) = (self.callers.user_of(client), request.tag);
@@ -214,10 +217,11 @@ impl Replica {
         }
         let (writes_max, bytes_max) =
             (self.options.writes_in_flight_max, self.buffer_bytes(self.options.writes_queued_bytes_max));
+        let lacks_bytes = self.proposals.queued_bytes() >= bytes_max;
         let full = if self.proposals.in_flight() + self.answers.len() >= writes_max {
             Some(("writes", writes_max))
         } else {
-            (self.proposals.queued_bytes() >= bytes_max).then_some(("bytes of writes", bytes_max))
+            lacks_bytes.then_some(("bytes of writes", bytes_max))
         };
         if self.replies.is_exceeded(client) {
             let message = "this client has too many unread replies: read them, then try again";
@@ -235,7 +239,9 @@ impl Replica {
         }
         self.proposals.push(proposal, waiter, command.as_deref().map_or(subject, Subject::of), self.now);
         match full {
-            Some((what, limit)) if !self.proposals.make_room(self.now, &self.machine, &self.options) => {
+            Some((what, limit))
+                if !self.proposals.make_room(self.now, &self.machine, &self.options, lacks_bytes) =>
+            {
                 Err(exhausted(what, limit))
             }
             _ => Ok(()),
@@ -317,12 +323,6 @@ impl Replica {
             ));
         }
         let user = self.callers.user_of(client);
-        if self.watches.weight().total() >= self.options.watches_max {
-            return Err(exhausted("watches", self.options.watches_max));
-        }
-        if self.watches.weight().exceeds_share(user, 1, self.options.watches_max) {
-            return Err(exhausted("watches of this user", user_share(self.options.watches_max)));
-        }
         let key_bytes_max = self.machine.configuration().limits.key_bytes.max(NAME_BYTES_MAX);
         if let Some(session::watch::Filter::Key(key) | session::watch::Filter::Prefix(key)) = &watch.filter {
             check_length("filter", key.len(), key_bytes_max)?;
@@ -347,19 +347,38 @@ impl Replica {
         let bytes = keys.bytes() + application.as_ref().map_or(0, String::len);
         let filter = Filter { primitive, keys };
         let read = Read::Watch(filter, Position(watch.after_position), application);
-        self.queue_read(
-            Consistency::Sequential as i32,
-            watch.seen_index,
-            Waiting { client, user, tag, bytes, read },
-        )
+        let waiting = Waiting { client, user, tag, bytes, read };
+        self.check_room_for_watch(&waiting)?;
+        self.queue_read(Consistency::Sequential as i32, watch.seen_index, waiting)
     }
 
-    /// The hash of the application that a query or a scan reads.
+    fn check_room_for_watch(&self, waiting: &Waiting) -> Result<(), Error> {
+        let max = self.options.watches_max;
+        let exceeded = |limit: usize| {
+            if self.watches.weight().total() >= limit {
+                return Some(("watches", max));
+            }
+            let exceeds_share = self.watches.weight().exceeds_share(waiting.user, 1, limit);
+            exceeds_share.then_some(("watches of this user", user_share(max)))
+        };
+        let Some((what, limit)) = exceeded(max) else { return Ok(()) };
+        let has_few = |application| self.watches.weight_of(application) < max / FEW_WATCHES_SHARE;
+        if exceeded(max.saturating_add(max / READ_RESERVE_SHARE)).is_none()
+            && self.application_of(waiting).is_some_and(has_few)
+        {
+            return Ok(());
+        }
+        Err(exhausted(what, limit))
+    }
+
+    /// The hash of the application that a query, a scan or a watch reads.
     fn application_of(&self, waiting: &Waiting) -> Option<Application> {
         let primitive = match &waiting.read {
             Read::Query(query) => query.primitive,
             Read::Scan(scan) => scan.primitive,
-            Read::KeepAlive(_) | Read::Watch(..) => return None,
+            Read::Watch(_, _, Some(application)) => return Some(xxh3_64(application.as_bytes())),
+            Read::Watch(filter, ..) => filter.primitive.get(),
+            Read::KeepAlive(_) => return None,
         };
         let name = primitives::name_of(self.machine.store(), PrimitiveId(primitive))
             .map(|(application, _)| application);
@@ -421,7 +440,10 @@ impl Replica {
         }
     }
 
-    fn serve(&mut self, Waiting { client, tag, mut read, .. }: Waiting) -> Result<(), Fault> {
+    fn serve(&mut self, waiting: Waiting) -> Result<(), Fault> {
+        let watched =
+            matches!(waiting.read, Read::Watch(..)).then(|| self.application_of(&waiting)).flatten();
+        let Waiting { client, tag, mut read, .. } = waiting;
         if let Some(known) = self.legacy.translate_read(&self.machine, client, &mut read).transpose() {
             self.reply(client, tag, known.map_or_else(|error| self.error_body(&error), reply::Body::Result));
             return Ok(());
@@ -460,7 +482,9 @@ impl Replica {
                 }
             }
             Read::KeepAlive(session) => self.keep_alive(client, tag, session),
-            Read::Watch(filter, position, _) => self.begin_watch(client, tag, filter, position),
+            Read::Watch(filter, position, _) => {
+                self.begin_watch(client, tag, watched.unwrap_or_default(), filter, position)
+            }
         }
         Ok(())
     }
@@ -482,7 +506,14 @@ impl Replica {
         self.reply_error(client, tag, &error);
     }
 
-    fn begin_watch(&mut self, client: ClientId, tag: Tag, filter: Filter, after: Position) {
+    fn begin_watch(
+        &mut self,
+        client: ClientId,
+        tag: Tag,
+        application: Application,
+        filter: Filter,
+        after: Position,
+    ) {
         let history = self.machine.history();
         let position = if after == Position(0) { history.last() } else { after };
         // Only a replica that has applied every committed entry knows that the position is of another history.
@@ -493,7 +524,7 @@ impl Replica {
             return self.reply_error(client, tag, &compacted());
         }
         self.reply(client, tag, reply::Body::Watching(Watching { position: position.get() }));
-        self.watches.add((client, tag), self.callers.user_of(client), filter, position);
+        self.watches.add((client, tag), self.callers.user_of(client), application, filter, position);
     }
 
     pub(super) fn reply(&mut self, client: ClientId, tag: Tag, body: reply::Body) {

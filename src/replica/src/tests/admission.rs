@@ -273,3 +273,158 @@ fn bug_many_readers_of_one_application_do_not_delay_another() {
         [None, Some(ErrorCode::ResourceExhausted), Some(ErrorCode::Cancelled)]
     );
 }
+
+#[test]
+fn bug_write_follows_its_session_after_the_previous_one_has_lost_its_room() {
+    let mut loaded = Loaded::with(Options { writes_in_flight_max: 162, ..Options::default() });
+    let session = loaded.partition.open(60_000);
+    let small = |application| first_use(application, "hits", increment());
+    for _ in 0..100 {
+        loaded.call(write(bulk()));
+    }
+    let first = loaded.call(numbered(session, 1, bulk()));
+    // These are the largest flow, but the first to end.
+    for _ in 0..60 {
+        let large = first_use("large", "files", put("key", &"x".repeat(2 * VALUE_BYTES)));
+        loaded.call_within(ms(1), write(large));
+    }
+    let evicted = loaded.call(numbered(session, 2, small("large")));
+    let last = loaded.call(numbered(session, 3, small("quiet")));
+    loaded.finish();
+    assert_eq!(loaded.ended[&evicted].1, Err(ErrorCode::ResourceExhausted));
+    assert!(loaded.index(first) <= loaded.index(last));
+}
+
+#[test]
+fn bug_close_that_waits_for_its_writes_does_not_delay_a_new_session() {
+    let mut loaded = Loaded::with(Options::default());
+    let session_id = loaded.partition.open(60_000);
+    let ahead: Vec<_> =
+        (1..=200).map(|sequence| loaded.call(numbered(session_id, sequence, bulk()))).collect();
+    loaded.call(request::Body::Close(Close { session_id }));
+    let opened = loaded.call(request::Body::Open(Open { timeout_ms: 60_000, ..Open::default() }));
+    loaded.finish();
+    assert_eq!(loaded.successes(), ahead.len() + 2);
+    assert!(loaded.index(opened) < loaded.index(ahead[100]));
+}
+
+#[test]
+fn bug_user_cannot_give_up_the_writes_in_the_session_of_another() {
+    let mut loaded = Loaded::with(Options::default());
+    let session_id = loaded.partition.open(60_000);
+    let own: Vec<_> = (1..=100).map(|sequence| loaded.call(numbered(session_id, sequence, bulk()))).collect();
+    let level = Some(synod_types::AccessLevel::Write);
+    let stranger = crate::Caller { id: 7, name: "stranger".into(), level, applications: BTreeMap::new() };
+    loaded.partition.report(Input::Caller(loaded.last_client + 1, stranger.into()));
+    let foreign = Propose { session_id, sequence: 101, acknowledged: 100, command: bulk() };
+    let foreign = loaded.call(request::Body::Propose(foreign));
+    loaded.finish();
+    assert_eq!(loaded.successes(), own.len());
+    assert_eq!(loaded.ended[&foreign].1, Err(ErrorCode::SessionNotFound));
+}
+
+#[test]
+fn bug_late_cancel_does_not_drop_the_next_write_with_its_tag() {
+    let mut loaded = Loaded::with(Options::default());
+    for _ in 0..CAPACITY {
+        loaded.call(write(bulk()));
+    }
+    loaded.run(ms(10));
+    let cancel = request::Body::CancelWatch(CancelWatch { watch: 1 });
+    loaded.partition.report(Input::Request(loaded.last_client + 1, Request { tag: 2, body: Some(cancel) }));
+    loaded.call(write(bulk()));
+    loaded.finish();
+    assert_eq!(loaded.successes(), CAPACITY + 1);
+}
+
+#[test]
+fn bug_applications_with_one_write_at_a_time_do_not_starve_a_backlog() {
+    let mut loaded = Loaded::with(Options { batch_bytes_max: VALUE_BYTES, ..Options::default() });
+    let mut backlog = Vec::new();
+    let mut calls = [0; 30];
+    for step in 0..1_000 {
+        if step == 200 {
+            backlog.extend((0..3).map(|_| loaded.call(write(bulk()))));
+        }
+        for (number, call) in calls.iter_mut().enumerate() {
+            if !loaded.waiting.contains_key(call) {
+                let large = put("key", &"x".repeat(VALUE_BYTES));
+                *call = loaded.call(write(first_use(&format!("other-{number}"), "files", large)));
+            }
+        }
+        loaded.run(ms(5));
+    }
+    assert!(backlog.iter().all(|it| loaded.ended.contains_key(it)), "{} others", loaded.successes());
+}
+
+#[test]
+fn bug_large_write_takes_the_room_of_one_small_write_if_only_their_number_is_limited() {
+    let mut loaded = Loaded::with(Options { writes_in_flight_max: 200, ..Options::default() });
+    for _ in 0..200 {
+        loaded.call(write(first_use("small", "hits", increment())));
+    }
+    let large = loaded.call(write(bulk()));
+    loaded.finish();
+    assert!(loaded.ended[&large].1.is_ok());
+    assert_eq!(loaded.successes(), 200);
+}
+
+#[test]
+fn bug_application_with_all_watches_leaves_a_bounded_reserve_to_others() {
+    let mut partition =
+        Partition::with(Limits::default(), Options { watches_max: 128, ..Options::default() });
+    let accepted = |partition: &mut Partition, application: &str, watches: usize| {
+        partition.call(write(first_use(application, "hits", increment()))).unwrap();
+        let primitive = PrimitiveId::of(application, PrimitiveKind::Counter, "hits").get();
+        let watch = request::Body::Watch(Watch { primitive, ..Watch::default() });
+        (0..watches).filter(|_| partition.call(watch.clone()).is_ok()).count()
+    };
+    assert_eq!(accepted(&mut partition, "bulk", 200), 128);
+    let of_others = (0..10).map(|number| accepted(&mut partition, &format!("quiet-{number}"), 5));
+    assert_eq!(Vec::from_iter(of_others), [2, 2, 2, 2, 2, 2, 2, 2, 0, 0]);
+    partition.input(Input::Disconnected(CLIENT));
+    assert_eq!([("quiet-0", 200), ("bulk", 5)].map(|(name, n)| accepted(&mut partition, name, n)), [128, 2]);
+}
+
+#[test]
+fn bug_writes_that_fill_an_entry_each_do_not_widen_the_window() {
+    let mut loaded = Loaded::with(Options::default());
+    let huge = first_use("bulk", "files", put("key", &"x".repeat(12 * VALUE_BYTES)));
+    for _ in 0..100 {
+        loaded.call(write(huge.clone()));
+    }
+    let mut slowest = Duration::ZERO;
+    loaded.run(Duration::from_secs(2));
+    while loaded.waiting.len() > 1 {
+        let quiet = loaded.call(write(first_use("quiet", "hits", increment())));
+        while loaded.waiting.contains_key(&quiet) {
+            loaded.run(ms(20));
+        }
+        slowest = slowest.max(loaded.ended[&quiet].0);
+    }
+    // Each of them takes the disk 150 ms.
+    assert!(slowest < ms(900), "{slowest:?}");
+}
+
+#[test]
+fn bug_flood_is_served_if_its_callers_give_up_just_after_their_turn() {
+    let mut loaded = Loaded::with(Options { writes_in_flight_max: 2 * CAPACITY, ..Options::default() });
+    loaded.flood(5, ms(1_880));
+    let before = loaded.successes();
+    let of_quiet = loaded.flood(5, ms(1_880)).len();
+    let of_bulk = loaded.successes() - before - of_quiet;
+    assert!(of_bulk * 10 >= 5 * CAPACITY * 8, "{of_bulk} puts in 5 seconds");
+}
+
+#[test]
+fn bug_burst_is_served_although_one_of_its_clients_crashes() {
+    const CRASHED: ClientId = 50;
+    let mut loaded = Loaded::with(Options::default());
+    for tag in 0..3 * CAPACITY as u64 {
+        loaded.call(write(bulk()));
+        loaded.partition.report(Input::Request(CRASHED, Request { tag, body: Some(write(bulk())) }));
+    }
+    loaded.partition.report(Input::Disconnected(CRASHED));
+    loaded.finish();
+    assert_eq!(loaded.successes(), 3 * CAPACITY);
+}

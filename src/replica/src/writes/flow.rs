@@ -6,6 +6,7 @@ use std::time::Duration;
 use synod_types::Monotonic;
 
 use super::queue::{Sorted, Write};
+use crate::event::ClientId;
 
 /// A shorter wait is no backlog. The write then reaches the log even if its caller has gone.
 pub(super) const BRIEF: Duration = Duration::from_millis(250);
@@ -36,6 +37,8 @@ pub(super) struct Flow {
     measured: Monotonic,
     served: (u64, u32),
     abandoned: u32,
+    /// The client whose end has abandoned a write most recently.
+    last_gone: Option<ClientId>,
     /// The time after which its callers give up, if many have done so. It holds until the flow is empty.
     patience: Option<Duration>,
 }
@@ -50,6 +53,7 @@ impl Flow {
             measured: now,
             served: (0, 0),
             abandoned: 0,
+            last_gone: None,
             patience: None,
         }
     }
@@ -107,8 +111,11 @@ impl Flow {
     }
 
     /// Counts a write whose caller has given up. If most do, the first write of the queue is always about to be given up, too. So
-    /// each one that reaches the log would be too late.
-    pub(super) fn abandoned(&mut self, waited: Duration) {
+    /// each one that reaches the log would be too late. A client that has `gone` gives up once, however many writes it had.
+    pub(super) fn abandoned(&mut self, waited: Duration, gone: Option<ClientId>) {
+        if gone.is_some() && std::mem::replace(&mut self.last_gone, gone) == gone {
+            return;
+        }
         self.abandoned = self.abandoned.saturating_add(1);
         if self.abandoned >= ABANDONED_MIN.max(self.served.1 / 8) {
             self.abandoned = 0;

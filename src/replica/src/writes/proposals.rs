@@ -18,6 +18,9 @@ use crate::machine::Machine;
 /// An overload is reported for this long, so that a status does not change with each gap in it.
 const OVERLOAD_LINGER: Duration = Duration::from_secs(5);
 
+/// How many earlier entries of its flush count a new entry. This bounds the work if entries are tiny.
+const SHARED_MAX: usize = 64;
+
 /// The requester that waits for the outcome of a proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Waiter {
@@ -35,19 +38,31 @@ pub(crate) enum Waiter {
     Admin(u64),
 }
 
+impl Waiter {
+    /// The request, if it is that of a client.
+    pub(super) const fn request(self) -> Option<(ClientId, Tag)> {
+        match self {
+            Self::Client(client, tag) | Self::Legacy(client, tag, _) | Self::Opener(client, tag) => {
+                Some((client, tag))
+            }
+            Self::Expiry(_) | Self::Eviction(_) | Self::Admin(_) => None,
+        }
+    }
+}
+
 /// An entry that waits for its commit.
 #[derive(Debug)]
 struct Proposed {
     term: Term,
     at: Monotonic,
     bytes: usize,
-    /// The size of all waiting entries up to this one, when it was proposed.
+    /// The size of all entries that waited at the end of the flush that proposed it.
     waiting_bytes: usize,
     waiters: Vec<Waiter>,
 }
 
 /// Writes that have not been answered yet.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Proposals {
     /// Administrative commands and evictions. They go before the writes of clients, so that an operator can change the limits of
     /// an overloaded partition, and caches hold their limits.
@@ -63,6 +78,18 @@ pub(crate) struct Proposals {
 }
 
 impl Proposals {
+    pub(crate) fn new(options: &Options) -> Self {
+        Self {
+            own: VecDeque::new(),
+            queue: Queue::default(),
+            window: Window::new(options.batch_bytes_max),
+            proposed: BTreeMap::new(),
+            proposed_bytes: 0,
+            proposed_writes: 0,
+            overload: None,
+        }
+    }
+
     /// Number of writes in flight.
     pub(crate) const fn in_flight(&self) -> usize {
         self.queue.len() + self.proposed_writes
@@ -120,8 +147,14 @@ impl Proposals {
     }
 
     /// See [`Queue::make_room`].
-    pub(crate) fn make_room(&mut self, now: Monotonic, machine: &Machine, options: &Options) -> bool {
-        self.queue.make_room(now, machine, self.entry_bytes(options))
+    pub(crate) fn make_room(
+        &mut self,
+        now: Monotonic,
+        machine: &Machine,
+        options: &Options,
+        lacks_bytes: bool,
+    ) -> bool {
+        self.queue.make_room(now, machine, self.entry_bytes(options), lacks_bytes)
     }
 
     /// See [`Queue::cancel`].
@@ -196,15 +229,26 @@ impl Proposals {
         waiters: Vec<Waiter>,
     ) {
         self.proposed_bytes += bytes;
+        // The entries of one flush share a write to the disk, so the first one takes as long as the last.
+        for earlier in self.proposed.values_mut().rev().take_while(|it| it.at == now).take(SHARED_MAX) {
+            earlier.waiting_bytes = self.proposed_bytes;
+        }
         self.proposed
             .insert(index, Proposed { term, at: now, bytes, waiting_bytes: self.proposed_bytes, waiters });
     }
 
     /// Takes the waiters of an entry that is being applied. Returns none if another leader proposed the entry.
-    pub(crate) fn applied(&mut self, index: LogIndex, term: Term, now: Monotonic) -> Vec<Waiter> {
+    pub(crate) fn applied(
+        &mut self,
+        index: LogIndex,
+        term: Term,
+        now: Monotonic,
+        is_connected: impl Fn(ClientId) -> bool,
+    ) -> Vec<Waiter> {
         let Some(entry) = self.proposed.remove(&index) else { return Vec::new() };
         self.proposed_writes -= entry.waiters.len();
         self.proposed_bytes -= entry.bytes;
+        self.queue.ended(&entry.waiters, now, is_connected);
         self.window.committed(now.since(entry.at), entry.bytes, entry.waiting_bytes, entry.waiters.len());
         if entry.term == term { entry.waiters } else { Vec::new() }
     }
@@ -219,7 +263,8 @@ impl Proposals {
     }
 
     /// Removes writes that were taken from the queue but could not be proposed.
-    pub(crate) const fn rejected(&mut self, waiters: &[Waiter]) {
+    pub(crate) fn rejected(&mut self, waiters: &[Waiter], now: Monotonic) {
+        self.queue.ended(waiters, now, |_| true);
         self.proposed_writes -= waiters.len();
     }
 }

@@ -3,7 +3,8 @@
 //! Without a backlog, it is a plain list. With one, each application has a *flow* for its renewals and releases, and another for its
 //! other writes. The flows take turns by cost, as in start-time fair queueing, and the first kind counts much less.
 //!
-//! - The writes of a session, and those of a primitive, keep their order. Only renewals pass them, because they depend on none.
+//! - The writes of a session keep their order, and none passes an ordinary write of its primitive. Only renewals do, because they
+//!   depend on none.
 //! - A retry takes the place of its original. A write that has waited is dropped if its caller has given up.
 //! - A flow refuses writes that would wait too long. As in CoDel, that needs a standing queue: a burst can use the whole capacity.
 
@@ -77,7 +78,7 @@ impl Subject {
     }
 }
 
-/// The user and the UUID of a chosen session, or the ID of another one.
+/// The user, and the UUID or the ID of a session. Only the log checks that the session belongs to that user.
 type SessionKey = (u64, u128);
 
 /// Whether a flow is that of the ordinary writes, and its application.
@@ -100,8 +101,8 @@ impl Write {
     fn session(&self) -> Option<SessionKey> {
         let Proposal { session_id, chosen_session, user, .. } = &self.proposal;
         let uuid = chosen_session.as_ref().and_then(|it| Some(u128::from_be_bytes(*it.uuid.first_chunk()?)));
-        let of_id = (*session_id != 0).then_some((0, u128::from(*session_id)));
-        uuid.or(self.subject.closes).map(|uuid| (*user, uuid)).or(of_id)
+        let of_id = (*session_id != 0).then_some(u128::from(*session_id));
+        uuid.or(self.subject.closes).or(of_id).map(|session| (*user, session))
     }
 
     /// The application of its primitive. Empty for a session, and for an unknown primitive.
@@ -127,17 +128,15 @@ pub(super) struct Sorted {
     pub(super) write: Write,
     /// Grows with each arrival.
     pub(super) number: u64,
-    /// The previous write of its session, if that is in another flow.
-    after: Option<Place>,
     /// Whether its session and its primitive count it.
     is_ordered: bool,
 }
 
 /// The writes of a session in the flows.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Session {
-    count: usize,
-    last: Place,
+    /// The flow of each one, by its number.
+    flows: BTreeMap<u64, FlowKey>,
     by_sequence: BTreeMap<u64, Place>,
     /// The client no longer waits for the writes up to this one.
     acknowledged: u64,
@@ -155,6 +154,8 @@ pub(crate) struct Queue {
     /// The application and the number of the writes of each primitive in the flows.
     primitives: BTreeMap<u64, (Arc<str>, usize)>,
     canceled: BTreeSet<(ClientId, Tag)>,
+    /// The flow and the arrival of the writes that have waited, and are now in the log.
+    logged: BTreeMap<(ClientId, Tag), (FlowKey, Monotonic)>,
     last_number: u64,
     len: usize,
     bytes: usize,
@@ -172,6 +173,10 @@ impl Queue {
     }
 
     pub(super) fn push(&mut self, write: Write) {
+        // A cancel can be late, and a client can use the tag of an answered request again.
+        if let Some(request) = write.waiter.request() {
+            self.canceled.remove(&request);
+        }
         self.len += 1;
         self.bytes += write.bytes;
         self.arrived.push_back(write);
@@ -203,19 +208,22 @@ impl Queue {
             let is_repeated = shorten_if_executed(&mut write, machine);
             let Subject { primitive, class, .. } = write.subject;
             let queued = self.primitives.get(&primitive).map(|(application, _)| application.clone());
-            let previous = write.session().and_then(|key| self.sessions.get(&key)).map(|it| it.last.clone());
+            let session = write.session().and_then(|key| self.sessions.get(&key));
+            let previous = session.and_then(|it| it.flows.values().next_back());
             let is_ordered = class != Class::Renewal && !is_repeated;
             let is_urgent = !is_ordered || class == Class::Release && queued.is_none() && previous.is_none();
-            let key = (!is_urgent, queued.unwrap_or_else(|| write.application(machine)));
+            // A close waits behind the writes of its session. In the flow without an application, it would hold up new sessions.
+            let followed = previous.filter(|_| is_ordered && primitive == 0).cloned();
+            let key = followed
+                .unwrap_or_else(|| (!is_urgent, queued.unwrap_or_else(|| write.application(machine))));
             let flow = self.flows.get(&key).filter(|_| class == Class::Ordinary);
             if let Some(wait) = flow.and_then(|flow| flow.excessive_wait(now, entry_bytes)) {
                 let why = format!("this write would wait {:.1} seconds", wait.as_secs_f64());
                 self.refused.push((write.waiter, overloaded(&key, &why)));
                 continue;
             }
-            let after = previous.filter(|(flow, _)| is_ordered && *flow != key);
             self.last_number += 1;
-            self.add(key, Sorted { write, number: self.last_number, after, is_ordered }, now);
+            self.add(key, Sorted { write, number: self.last_number, is_ordered }, now);
         }
     }
 
@@ -245,14 +253,10 @@ impl Queue {
             self.primitives.entry(write.subject.primitive).or_insert_with(|| (key.1.clone(), 0)).1 += 1;
         }
         if let Some(session) = write.session().filter(|_| *is_ordered) {
-            let place = (key.clone(), *number);
-            let new =
-                || Session { count: 0, last: place.clone(), by_sequence: BTreeMap::new(), acknowledged: 0 };
-            let session = self.sessions.entry(session).or_insert_with(new);
-            session.count += 1;
+            let session = self.sessions.entry(session).or_default();
+            session.flows.insert(*number, key.clone());
             session.acknowledged = session.acknowledged.max(write.proposal.acknowledged);
-            session.by_sequence.insert(write.proposal.sequence, place.clone());
-            session.last = place;
+            session.by_sequence.insert(write.proposal.sequence, (key.clone(), *number));
         }
         let flow = self.flows.entry(key).or_insert_with_key(|key| {
             self.turns.insert((self.virtual_time, key.clone()));
@@ -281,11 +285,11 @@ impl Queue {
             write.session().filter(|_| is_ordered).map(|it| self.sessions.entry(it))
         {
             let session = entry.get_mut();
-            session.count -= 1;
+            session.flows.remove(&number);
             if session.by_sequence.get(&write.proposal.sequence).is_some_and(|(_, it)| *it == number) {
                 session.by_sequence.remove(&write.proposal.sequence);
             }
-            if session.count == 0 {
+            if session.flows.is_empty() {
                 entry.remove();
             }
         }
@@ -301,6 +305,7 @@ impl Queue {
     ) -> Option<Write> {
         if self.flows.is_empty() {
             self.canceled.clear();
+            self.logged.clear();
             let write = self.arrived.pop_front_if(|it| it.bytes <= bytes_max)?;
             self.len -= 1;
             self.bytes -= write.bytes;
@@ -308,9 +313,9 @@ impl Queue {
         }
         loop {
             let is_free = |it: &&Sorted| {
-                let earlier =
-                    it.after.as_ref().and_then(|(key, number)| Some((self.flows.get(key)?.first()?, number)));
-                earlier.is_none_or(|(first, number)| first.number > *number)
+                let session =
+                    it.write.session().filter(|_| it.is_ordered).and_then(|key| self.sessions.get(&key));
+                session.is_none_or(|session| session.flows.keys().next() == Some(&it.number))
             };
             let next = |(_, key): &(u64, FlowKey)| {
                 Some((key.clone(), self.flows.get(key)?.first().filter(is_free)?))
@@ -319,9 +324,11 @@ impl Queue {
             let (waited, bytes) = (now.since(write.since), write.bytes);
             let can_drop = write.subject.class == Class::Ordinary && waited >= BRIEF;
             let is_abandoned = can_drop && self.is_abandoned(write, &is_connected);
+            let request = write.waiter.request();
+            let since = write.since;
             let flow = self.flows.get_mut(&key)?;
             let refusal = if is_abandoned {
-                flow.abandoned(waited);
+                flow.abandoned(waited, request.map(|(client, _)| client).filter(|it| !is_connected(*it)));
                 Error::new(ErrorCode::Unavailable, "the write was dropped, because its caller had given up")
             } else if can_drop && flow.is_too_late(waited) {
                 overloaded(&key, "its callers give up before their turn")
@@ -330,22 +337,46 @@ impl Queue {
             } else {
                 self.turns.remove(&(flow.turn, key.clone()));
                 self.virtual_time = self.virtual_time.max(flow.turn);
-                flow.turn =
-                    self.virtual_time + flow.served(bytes, now) / if key.0 { 1 } else { URGENT_WEIGHT };
+                let cost = flow.served(bytes, now) / if key.0 { 1 } else { URGENT_WEIGHT };
+                flow.turn = self.virtual_time + cost;
                 self.turns.insert((flow.turn, key.clone()));
-                return self.remove(&key, false);
+                self.logged.extend(request.filter(|_| can_drop).map(|it| (it, (key.clone(), since))));
+                let write = self.remove(&key, false);
+                // A flow that ends forgets its turn. If time stood still, a succession of such flows would starve all others.
+                if !self.flows.contains_key(&key) {
+                    self.virtual_time += cost.div_ceil(self.flows.len() as u64 + 1);
+                }
+                return write;
             };
             let dropped = self.remove(&key, false)?;
             self.refused.push((dropped.waiter, refusal));
         }
     }
 
+    /// Records that writes have left the log. A caller that has given up in the meantime shows its patience, too. Otherwise a
+    /// wait just below the timeout would make each write too late, unnoticed.
+    pub(super) fn ended(
+        &mut self,
+        waiters: &[Waiter],
+        now: Monotonic,
+        is_connected: impl Fn(ClientId) -> bool,
+    ) {
+        if self.logged.is_empty() {
+            return;
+        }
+        for request @ (client, _) in waiters.iter().filter_map(|it| it.request()) {
+            let Some((key, since)) = self.logged.remove(&request) else { continue };
+            let gone = (!is_connected(client)).then_some(client);
+            if (self.canceled.remove(&request) || gone.is_some())
+                && let Some(flow) = self.flows.get_mut(&key)
+            {
+                flow.abandoned(now.since(since), gone);
+            }
+        }
+    }
+
     fn is_abandoned(&self, write: &Write, is_connected: impl Fn(ClientId) -> bool) -> bool {
-        let (Waiter::Client(client, tag) | Waiter::Legacy(client, tag, _) | Waiter::Opener(client, tag)) =
-            write.waiter
-        else {
-            return false;
-        };
+        let Some((client, tag)) = write.waiter.request() else { return false };
         let session = write.session().and_then(|key| self.sessions.get(&key));
         !is_connected(client)
             || self.canceled.contains(&(client, tag))
@@ -353,8 +384,14 @@ impl Queue {
     }
 
     /// Keeps the write that has just filled a full queue, at the cost of the last one of a much larger flow. Otherwise it takes that
-    /// write out again, and returns false.
-    pub(super) fn make_room(&mut self, now: Monotonic, machine: &Machine, entry_bytes: usize) -> bool {
+    /// write out again, and returns false. `lacks_bytes` tells whether the queue is full by size, and not only by number.
+    pub(super) fn make_room(
+        &mut self,
+        now: Monotonic,
+        machine: &Machine,
+        entry_bytes: usize,
+        lacks_bytes: bool,
+    ) -> bool {
         let Some(write) = self.arrived.pop_back() else { return false };
         self.len -= 1;
         self.bytes -= write.bytes;
@@ -374,8 +411,9 @@ impl Queue {
             return false;
         };
         // The queue must not grow, whatever the sizes of the writes.
+        let needed = if lacks_bytes { write.bytes } else { 1 };
         let mut freed = 0;
-        while freed < write.bytes
+        while freed < needed
             && let Some(last) = self.remove(&key, true)
         {
             freed += last.bytes;
