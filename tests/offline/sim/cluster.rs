@@ -46,6 +46,12 @@ fn application_stops_at_its_limit_and_stops_no_other() {
     check(Subject::ApplicationLimit, by_effort(3, 10));
 }
 
+/// Six successive seeds have all kinds of floods.
+#[test]
+fn bystander_loses_nothing_while_another_application_floods() {
+    check(Subject::Flood, number("SYNOD_SIM_FLOOD_SEEDS").unwrap_or(by_effort(6, 240)));
+}
+
 #[test]
 fn leases_end_in_time_and_nothing_piles_up_under_new_leaders() {
     check(Subject::Ends, by_effort(1, 40));

@@ -8,8 +8,8 @@ use synod_proto::primitive::v1::options::OfType;
 use synod_proto::primitive::v1::query::Operation as Read;
 use synod_proto::primitive::v1::{Command, Create, Delete, Options, Query};
 use synod_proto::session::v1::{self as session, Consistency, Request, reply, request};
-use synod_replica::ClientId;
 use synod_replica::internal::Input;
+use synod_replica::{ClientId, Tag};
 use synod_types::{Error, PrimitiveId, PrimitiveKind};
 
 use super::invariants::Violation;
@@ -26,6 +26,14 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Far above the numbers of the operator's requests.
 const FIRST_ADMIN_REQUEST: u64 = 1 << 60;
+
+/// What a connection with many direct requests has received.
+#[derive(Debug, Default)]
+pub(super) struct Received {
+    /// The replies that have not been taken.
+    pub(super) replies: Vec<(Tag, reply::Body)>,
+    pub(super) events: usize,
+}
 
 /// A primitive that no client uses. No model covers it: the module that uses it checks it.
 #[derive(Clone, Copy, Debug)]
@@ -125,7 +133,10 @@ impl World {
     }
 
     /// Keeps a reply if it belongs to a direct request.
-    pub(super) fn keep_direct_reply(&mut self, client: ClientId, body: &reply::Body) {
+    pub(super) fn keep_direct_reply(&mut self, client: ClientId, tag: Tag, body: &reply::Body) {
+        if let Some(received) = self.direct_streams.get_mut(&client) {
+            received.replies.push((tag, body.clone()));
+        }
         if let Some(reply) = self.direct_replies.get_mut(&client) {
             *reply = Some(body.clone());
         }

@@ -68,14 +68,15 @@ impl World {
         if self.defer_while_paused(node, Event::Write { node, incarnation }).is_none() {
             return Ok(());
         }
-        let (from, to) = self.nodes[node].pace.sync_us;
+        let pace = self.nodes[node].pace;
         let Some((process, random)) = self.running_process(node, incarnation) else { return Ok(()) };
         let Some(log) = &mut process.log else { return Ok(()) };
         let writes = std::mem::take(&mut process.writes);
         let is_plain = writes.iter().all(|write| matches!(write, Write::Persist(_)));
         process.appended = if is_plain { Appended::Plain } else { Appended::ForLog };
+        let transfer = pace.time_for(&writes);
         let written = writes.into_iter().try_for_each(|write| log.append(write));
-        let took = Duration::from_micros(random.between(from, to));
+        let took = Duration::from_micros(random.between(pace.sync_us.0, pace.sync_us.1)) + transfer;
         match written {
             Ok(()) => self.schedule.at(self.now + took, Event::Sync { node, incarnation, took }),
             Err(error) => self.disk_failed(node, &error.to_string())?,

@@ -46,6 +46,7 @@ impl World {
         let incarnation = state.incarnation;
         let at = at.max(state.paused_until.unwrap_or_default());
         let Some(process) = state.process_mut() else { return };
+        let at = at.max(process.busy_until);
         if process.turn_at.is_none_or(|planned| at < planned) {
             process.turn_at = Some(at);
             self.schedule.at(at, Event::Turn { node, incarnation });
@@ -86,15 +87,19 @@ impl World {
         }
         let local = state.clock.read(now);
         let clock = state.clock.clone();
+        let turn_length = state.pace.turn_length;
         let Some(process) = state.process_mut() else { return Ok(()) };
         if process.turn_at != Some(now) {
             return Ok(());
         }
         process.turn_at = None;
+        if !turn_length.is_zero() {
+            process.busy_until = now + turn_length;
+        }
         let membership = process.replica.machine().members().membership().clone();
         let has_mail = !process.inbox.is_empty();
         let admin = process.inbox.iter().filter(|mail| matches!(mail, Mail::Admin(..))).count();
-        self.checker.capacity.turn_began(process.member, process.replica.writes_in_flight() + admin);
+        self.checker.capacity.turn_began(process.member, local, process.replica.writes_in_flight() + admin);
         for mail in std::mem::take(&mut process.inbox) {
             match &mail {
                 Mail::Input(Input::Persisted(token)) => self.checker.persisted(process.member, *token),
@@ -196,7 +201,7 @@ impl World {
             // The invariant checker takes the place of a backup.
             Effect::Applied(_) => {}
             Effect::Reply { client, tag, index, body } => {
-                self.keep_direct_reply(client, &body);
+                self.keep_direct_reply(client, tag, &body);
                 self.read_reply(node, client, payload_bytes(&body));
                 let position = self.position_of(node);
                 let incoming = Incoming::Reply { stream: client, tag, index, position, body };
@@ -216,6 +221,9 @@ impl World {
             Effect::Deliver { client, tag, events, position } => {
                 let bytes = events.iter().map(bytes::Bytes::len).sum();
                 let count = events.len();
+                if let Some(received) = self.direct_streams.get_mut(&client) {
+                    received.events += count;
+                }
                 self.note(
                     node,
                     format_args!("delivers {count} events up to {position} to watch {tag} of {client}"),

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use synod_node::{FileThresholds, LogWriter, ReplicaDir, Write};
 use synod_protocol::Message;
@@ -25,10 +26,26 @@ pub(super) struct Pace {
     pub(super) turn_us: (u64, u64),
     /// Duration of a sync.
     pub(super) sync_us: (u64, u64),
+    /// The bytes of log entries that the disk stores in a second. Their time adds to that of a sync.
+    pub(super) bandwidth: Option<u64>,
+    /// How long each turn occupies the replica's thread.
+    pub(super) turn_length: Duration,
 }
 
 impl Pace {
-    pub(super) const NORMAL: Self = Self { turn_us: (5, 60), sync_us: (80, 1_500) };
+    pub(super) const NORMAL: Self =
+        Self { turn_us: (5, 60), sync_us: (80, 1_500), bandwidth: None, turn_length: Duration::ZERO };
+
+    /// The time in which the disk stores the entries of these writes.
+    pub(super) fn time_for(self, writes: &[Write]) -> Duration {
+        let Some(bandwidth) = self.bandwidth else { return Duration::ZERO };
+        let entries = writes.iter().flat_map(|write| match write {
+            Write::Persist(persist) => persist.entries.as_slice(),
+            Write::Truncate(..) | Write::AbandonSegments => &[],
+        });
+        let bytes: u64 = entries.map(|entry| entry.data.len() as u64).sum();
+        Duration::from_micros(bytes * 1_000_000 / bandwidth)
+    }
 }
 
 /// A host with a disk and a clock.
@@ -118,6 +135,8 @@ pub(super) struct Process {
     pub(super) is_sealed: bool,
     pub(super) inbox: Vec<Mail>,
     pub(super) turn_at: Option<Monotonic>,
+    /// The end of the last turn.
+    pub(super) busy_until: Monotonic,
     pub(super) addresses: BTreeMap<MemberId, usize>,
     pub(super) unknown_members: BTreeMap<MemberId, usize>,
     pub(super) saving: Option<SnapshotJob>,
@@ -145,6 +164,7 @@ impl Process {
             is_sealed: false,
             inbox: Vec::new(),
             turn_at: None,
+            busy_until: Monotonic::default(),
             addresses: BTreeMap::new(),
             unknown_members: BTreeMap::new(),
             saving: None,

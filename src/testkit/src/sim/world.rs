@@ -17,6 +17,7 @@ use synod_types::{
 
 use super::client::Client;
 use super::clock::NodeClock;
+use super::direct::Received;
 use super::disk_work::Sent;
 use super::history::Recorder;
 use super::invariant_checker::InvariantChecker;
@@ -120,6 +121,8 @@ pub(super) struct World {
     pub(super) direct_replies: BTreeMap<ClientId, Option<reply::Body>>,
     /// The same for direct administrative requests.
     pub(super) admin_replies: BTreeMap<u64, Option<Result<u64, Error>>>,
+    /// What the connections of scripted clients have received.
+    pub(super) direct_streams: BTreeMap<ClientId, Received>,
     /// The transactions that leaders have asked to end.
     pub(super) unfinished: Vec<UnfinishedTransaction>,
     /// When the last late duplicate of a request arrives.
@@ -214,6 +217,7 @@ impl World {
             last_stream: 0,
             direct_replies: BTreeMap::new(),
             admin_replies: BTreeMap::new(),
+            direct_streams: BTreeMap::new(),
             unfinished: Vec::new(),
             last_duplicate_at: Monotonic::default(),
             reads_sent: 0,

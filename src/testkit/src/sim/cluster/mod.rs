@@ -4,11 +4,15 @@
 //! product. Invariants with a bound in time are checked in runs without other faults, because these can delay anything.
 
 mod balance;
+mod bystander;
 mod calls;
+mod connection;
 mod ends;
 mod faults;
 mod fences;
 mod fitness;
+mod flood;
+mod flooder;
 mod host;
 mod logs;
 mod requests;
@@ -21,7 +25,9 @@ use synod_protocol::ProtocolKind;
 use synod_storage::disk::SimDisk;
 use synod_types::{Monotonic, Random as _};
 
+use self::bystander::Bystander;
 use self::calls::Pulse;
+use self::flooder::{Flooder, Load};
 use self::host::{Ailment, Host};
 use super::invariants::{Check, Violation};
 use super::plan::Plan;
@@ -50,6 +56,8 @@ pub enum Subject {
     SharedLimit,
     /// Data fills the limit of an application.
     ApplicationLimit,
+    /// An application floods a partition, or fills it, beside a bystander.
+    Flood,
     /// A long lease and short-lived primitives under new leaders.
     Ends,
     /// More locks guard a primitive than it remembers.
@@ -72,6 +80,7 @@ pub fn run_cluster(subject: Subject, seed: u64, trace: bool) -> Report {
         Subject::Volume => cluster.check_volume(seed),
         Subject::SharedLimit => cluster.check_shared_limit(),
         Subject::ApplicationLimit => cluster.check_application_limit(),
+        Subject::Flood => cluster.check_flood(Load::of(seed)),
         Subject::Ends => cluster.check_ends(),
         Subject::Fences => cluster.check_fences(),
         Subject::Requests => cluster.check_requests(),
@@ -104,6 +113,9 @@ struct Cluster {
     is_calm: bool,
     /// One for each partition, if they get regular writes.
     pulses: Vec<Pulse>,
+    /// The clients of the first partition that act at each tick.
+    bystander: Option<Bystander>,
+    flooder: Option<Flooder>,
     copies: u64,
     undecided: u64,
 }
@@ -123,11 +135,16 @@ fn scripted_plan(random: &mut SeededRandom) -> Plan {
 impl Cluster {
     fn new(subject: Subject, seed: u64, trace: bool) -> Result<Self, Violation> {
         let (mut random, is_scripted) = (SeededRandom::new(seed), subject != Subject::Faults);
-        let plan = if is_scripted { scripted_plan(&mut random) } else { faults::plan(&mut random) };
+        let plan = match subject {
+            Subject::Faults => faults::plan(&mut random),
+            Subject::Flood => flood::plan(Load::of(seed), &mut random),
+            _ => scripted_plan(&mut random),
+        };
         let partitions = match subject {
             Subject::ApplicationLimit
             | Subject::Ends
             | Subject::Fences
+            | Subject::Flood
             | Subject::Requests
             | Subject::Undo => 1,
             Subject::Faults | Subject::Volume => 2,
@@ -153,6 +170,8 @@ impl Cluster {
             is_scripted,
             is_calm: true,
             pulses: Vec::new(),
+            bystander: None,
+            flooder: None,
             copies: 0,
             undecided: 0,
         })
@@ -175,7 +194,11 @@ impl Cluster {
             self.balance(node);
         }
         self.send_pulses();
-        Ok(())
+        if let Some(flooder) = &mut self.flooder {
+            flooder.act(&mut self.worlds[0]);
+        }
+        let problem = self.bystander.as_mut().and_then(|it| it.act(&mut self.worlds[0]).err());
+        self.require(bystander::INVARIANT, problem)
     }
 
     fn next_event(&mut self, end: Monotonic) -> Option<(usize, (Monotonic, Event))> {

@@ -16,7 +16,8 @@ use synod_types::internal::Reason;
 use synod_types::internal::space::{Volume, pressure};
 use synod_types::{PrimitiveId, PrimitiveKind, Random as _, StatePressure};
 
-use super::{Cluster, NODES};
+use super::bystander::RECOVERY;
+use super::{Cluster, NODES, PATIENCE};
 use crate::sim::direct::{Purpose, Target};
 use crate::sim::invariants::{Check, Violation};
 use crate::sim::operations::creation;
@@ -73,6 +74,9 @@ impl Cluster {
             let body = Body::SetLimits((&self.worlds[number].plan.limits).into());
             self.administer(number, |request| Input::Propose(request, body.clone()))?;
         }
+        self.start_bystander()?;
+        // The balancer spreads the leaders.
+        self.expect_leader_change(PATIENCE);
         // A leader learns the sizes of its neighbors a few writes late.
         self.fill(
             2,
@@ -90,7 +94,8 @@ impl Cluster {
         (0..self.worlds.len()).try_for_each(|number| self.check_grants_locks(number))?;
         self.check_accepts(2)?;
         self.clear(0)?;
-        self.check_accepts(1)
+        self.check_accepts(1)?;
+        self.check_bystander()
     }
 
     /// In half of the runs, the application has so many primitives that its count is stored.
@@ -101,18 +106,27 @@ impl Cluster {
         }
         let limits = wire::Limits { application_bytes: LIMIT, ..(&self.worlds[0].plan.limits).into() };
         self.administer(0, |request| Input::Propose(request, Body::SetLimits(limits)))?;
-        let sizes = (LIMIT - 2 * VALUE_BYTES, LIMIT + VALUE_BYTES);
+        let before = self.state_bytes();
+        self.start_bystander()?;
+        let limit = LIMIT + self.state_bytes() - before;
+        let sizes = (limit - 2 * VALUE_BYTES, limit + VALUE_BYTES);
         self.fill(1, Reason::ApplicationFull, sizes)?;
+        self.expect_leader_change(RECOVERY);
         self.cut_power(0..NODES);
         self.fill(1, Reason::ApplicationFull, sizes)?;
         self.check_grants_locks(0)?;
-        let bystander =
-            creating(Create { application: "bystander".into(), ..creation(MAP.kind, MAP.name()) });
-        self.execute(INVARIANT, 0, &bystander)?;
-        let put = Command { primitive: bystander.primitive, first_use: None, ..self.put() };
+        let other = creating(Create { application: "other".into(), ..creation(MAP.kind, MAP.name()) });
+        self.execute(INVARIANT, 0, &other)?;
+        let put = Command { primitive: other.primitive, first_use: None, ..self.put() };
         self.execute(INVARIANT, 0, &put)?;
         self.clear(0)?;
-        self.check_accepts(0)
+        self.check_accepts(0)?;
+        self.check_bystander()
+    }
+
+    /// The size of all states together.
+    fn state_bytes(&self) -> u64 {
+        self.worlds.iter().map(|it| it.checker.committed_log.machine().store().bytes()).sum()
     }
 
     /// The locks take more space than the put that a full partition has rejected.
@@ -156,8 +170,7 @@ impl Cluster {
             let (number, put) = (self.random.below(partitions as u64) as usize, self.put());
             let result = self.call(number, &put)?;
             self.require(INVARIANT, self.failed_snapshot())?;
-            let bytes: u64 =
-                self.worlds.iter().map(|it| it.checker.committed_log.machine().store().bytes()).sum();
+            let bytes = self.state_bytes();
             match result {
                 Ok(_) if bytes <= most => {}
                 Err(error) if error.reason() == Some(reason) && bytes >= least => return Ok(()),

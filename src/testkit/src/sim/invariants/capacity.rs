@@ -1,9 +1,11 @@
 //! Limits hold, and nothing else rejects a request: the unread replies and events of each client are bounded, requests are
-//! rejected only if a limit is really reached, and reads never take the capacity of keep-alives.
+//! rejected only if a limit is really reached, and reads never take the capacity of keep-alives. Below the limits, only a
+//! backlog that has lasted pushes a write back.
 //!
 //! The models of the primitives check the limits that reject a command when it is executed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use synod_proto::log::v1::proposal::Body as ProposalBody;
 use synod_proto::session::v1::{Request, reply, request};
@@ -11,7 +13,7 @@ use synod_replica::internal::{Effect, Input};
 use synod_replica::machine::Outcome;
 use synod_replica::{ClientId, Options, Tag, payload_bytes};
 use synod_types::internal::Reason;
-use synod_types::{Error, ErrorCode, Index, MemberId, SessionId};
+use synod_types::{Error, ErrorCode, Index, MemberId, Monotonic, SessionId};
 
 use super::super::committed_log::{Committed, CommittedLog, is_command};
 use super::{Check, Violation, state_limit};
@@ -19,12 +21,22 @@ use super::{Check, Violation, state_limit};
 /// Maximum size of a stored result, in addition to the result itself.
 const RESULT_OVERHEAD_BYTES: u64 = 160;
 
+/// The part of a message by which the admission queue pushes a write back.
+const PUSHED_BACK: &str = "more than the partition can store";
+
+/// A shorter backlog is a burst, and must be served.
+const STANDING: Duration = Duration::from_secs(1);
+
+/// A write that has waited this long can be too late for its caller.
+const LATE: Duration = Duration::from_millis(375);
+
 /// A type of request with a limit of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Write,
     Read,
     KeepAlive,
+    Watch,
 }
 
 /// The bytes that one client of a replica has not taken yet.
@@ -39,29 +51,44 @@ struct Unread {
 /// What the clients of one replica use.
 #[derive(Debug, Default)]
 struct Usage {
-    in_flight: BTreeMap<(ClientId, Tag), Kind>,
+    /// The kind of each request, and the time of its arrival.
+    in_flight: BTreeMap<(ClientId, Tag), (Kind, Monotonic)>,
     unread: BTreeMap<ClientId, Unread>,
     /// The most writes that can have been in flight in this turn.
     writes_max: usize,
+    watches: BTreeSet<(ClientId, Tag)>,
+    /// The number of watches at the start of this turn.
+    watches_max: usize,
+    /// The start of this turn, and of the last one without a write in flight, by the clock of the replica.
+    now: Monotonic,
+    idle_at: Monotonic,
 }
 
 impl Usage {
     /// Whether a replica could have accepted a request of this kind.
     fn has_capacity(&self, options: &Options, client: ClientId, kind: Option<Kind>) -> bool {
-        let others = |kind| self.in_flight.values().filter(|other| **other == kind).count();
+        let others =
+            |kinds: &[Kind]| self.in_flight.values().filter(|(other, _)| kinds.contains(other)).count();
         match kind {
             Some(Kind::Write) => {
                 let unread = self.unread.get(&client).map_or(0, |unread| unread.replies_max);
                 self.writes_max <= options.writes_in_flight_max
                     && unread < options.client_reply_bytes_max.saturating_mul(2)
             }
-            Some(Kind::KeepAlive) => others(Kind::KeepAlive) < options.reads_in_flight_max,
-            Some(Kind::Read) => {
+            Some(Kind::KeepAlive) => others(&[Kind::KeepAlive]) < options.reads_in_flight_max,
+            Some(Kind::Watch) if self.watches_max >= options.watches_max => false,
+            Some(Kind::Read | Kind::Watch) => {
                 let of_index = options.reads_in_flight_max.div_ceil(2);
-                others(Kind::Read) < of_index.min(options.client_reads_in_flight_max)
+                others(&[Kind::Read, Kind::Watch]) < of_index.min(options.client_reads_in_flight_max)
             }
             None => false,
         }
+    }
+
+    /// Whether the admission queue has a reason to push back a write that arrived at this time.
+    fn is_overloaded(&self, options: &Options, arrived_at: Monotonic) -> bool {
+        let has_lasted = self.now.since(self.idle_at) >= STANDING || self.now.since(arrived_at) >= LATE;
+        self.writes_max > options.writes_in_flight_max || has_lasted && self.writes_max > 1
     }
 }
 
@@ -117,22 +144,30 @@ impl Capacity {
     }
 
     /// Records the writes in flight before a member handles new requests.
-    pub(in crate::sim) fn turn_began(&mut self, member: MemberId, writes: usize) {
+    pub(in crate::sim) fn turn_began(&mut self, member: MemberId, now: Monotonic, writes: usize) {
         let usage = self.members.entry(member).or_default();
-        usage.writes_max = writes;
+        (usage.now, usage.writes_max, usage.watches_max) = (now, writes, usage.watches.len());
+        if writes == 0 {
+            usage.idle_at = now;
+        }
         usage.unread.values_mut().for_each(|unread| unread.replies_max = unread.replies);
     }
 
     /// Records that a member received a request.
     pub(in crate::sim) fn request_received(&mut self, member: MemberId, client: ClientId, request: &Request) {
+        let usage = self.members.entry(member).or_default();
         let kind = match &request.body {
             Some(request::Body::Propose(_) | request::Body::Open(_) | request::Body::Close(_)) => Kind::Write,
             Some(request::Body::KeepAlive(_)) => Kind::KeepAlive,
+            Some(request::Body::Watch(_)) => Kind::Watch,
+            Some(request::Body::CancelWatch(cancel)) => {
+                usage.watches.remove(&(client, cancel.watch));
+                Kind::Read
+            }
             _ => Kind::Read,
         };
-        let usage = self.members.entry(member).or_default();
         usage.writes_max += usize::from(kind == Kind::Write);
-        usage.in_flight.insert((client, request.tag), kind);
+        usage.in_flight.insert((client, request.tag), (kind, usage.now));
         usage.unread.entry(client).or_default();
     }
 
@@ -148,7 +183,10 @@ impl Capacity {
                 let unread = usage.unread.entry(*client).or_default();
                 unread.events = unread.events.saturating_sub(*bytes);
             }
-            Input::Disconnected(client) => drop(usage.unread.remove(client)),
+            Input::Disconnected(client) => {
+                usage.unread.remove(client);
+                usage.watches.retain(|(of, _)| of != client);
+            }
             _ => {}
         }
     }
@@ -160,11 +198,23 @@ impl Capacity {
         for effect in effects {
             match effect {
                 Effect::Reply { client, tag, index, body } => {
-                    let kind = usage.in_flight.remove(&(*client, *tag));
+                    let (kind, arrived_at) = usage.in_flight.remove(&(*client, *tag)).unzip();
+                    match body {
+                        reply::Body::Watching(_) => drop(usage.watches.insert((*client, *tag))),
+                        reply::Body::Error(error) if error.message.contains(PUSHED_BACK) => {
+                            if arrived_at.is_some_and(|at| !usage.is_overloaded(&self.options, at)) {
+                                return violation(format!(
+                                    "pushes {client} back without a backlog: {body:?}"
+                                ));
+                            }
+                        }
+                        reply::Body::Error(_) => drop(usage.watches.remove(&(*client, *tag))),
+                        _ => {}
+                    }
                     let is_rejected = matches!(body, reply::Body::Error(error)
                         if ErrorCode::from_number(error.code) == ErrorCode::ResourceExhausted
                             && Error::from(error.clone()).reason() != Some(Reason::VolumeFull));
-                    // The other rejections come from the log: see `check_committed`.
+                    // The other rejections come from the admission queue, or from the log: see `check_committed`.
                     if is_rejected && *index == Index(0) && usage.has_capacity(&self.options, *client, kind) {
                         return violation(format!(
                             "rejects a {kind:?} of {client} below the limit: {body:?}"
