@@ -428,3 +428,20 @@ fn bug_burst_is_served_although_one_of_its_clients_crashes() {
     loaded.finish();
     assert_eq!(loaded.successes(), 3 * CAPACITY);
 }
+
+#[test]
+fn bug_retry_of_a_write_in_the_log_is_not_logged_again() {
+    let mut loaded = Loaded::with(Options::default());
+    let session = loaded.partition.open(60_000);
+    let backlog = |loaded: &mut Loaded| (0..2 * CAPACITY).map(|_| loaded.call(write(bulk()))).count();
+    let ahead = backlog(&mut loaded);
+    let mut attempt = loaded.call(numbered(session, 1, bulk()));
+    let behind = backlog(&mut loaded);
+    while loaded.successes() <= ahead {
+        attempt = loaded.call(numbered(session, 1, bulk()));
+        loaded.run(ms(10));
+    }
+    loaded.finish();
+    assert!(loaded.ended[&attempt].1.is_ok(), "{:?}", loaded.ended[&attempt]);
+    assert_eq!(loaded.logged_bytes / VALUE_BYTES, ahead + 1 + behind);
+}

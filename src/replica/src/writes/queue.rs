@@ -5,7 +5,7 @@
 //!
 //! - The writes of a session keep their order, and none passes an ordinary write of its primitive. Only renewals do, because they
 //!   depend on none.
-//! - A retry takes the place of its original. A write that has waited is dropped if its caller has given up.
+//! - A retry takes the place of its original, or waits for its result if that is in the log. A write that has waited is dropped if its caller has given up.
 //! - A flow refuses writes that would wait too long. As in CoDel, that needs a standing queue: a burst can use the whole capacity.
 
 use std::collections::btree_map::Entry;
@@ -81,6 +81,9 @@ impl Subject {
 /// The user, and the UUID or the ID of a session. Only the log checks that the session belongs to that user.
 type SessionKey = (u64, u128);
 
+/// A session and a sequence number, which all attempts of a write have.
+type WriteId = (SessionKey, u64);
+
 /// Whether a flow is that of the ordinary writes, and its application.
 type FlowKey = (bool, Arc<str>);
 
@@ -103,6 +106,10 @@ impl Write {
         let uuid = chosen_session.as_ref().and_then(|it| Some(u128::from_be_bytes(*it.uuid.first_chunk()?)));
         let of_id = (*session_id != 0).then_some(u128::from(*session_id));
         uuid.or(self.subject.closes).or(of_id).map(|session| (*user, session))
+    }
+
+    fn id(&self) -> Option<WriteId> {
+        Some((self.session()?, self.proposal.sequence)).filter(|(_, sequence)| *sequence != 0)
     }
 
     /// The application of its primitive. Empty for a session, and for an unknown primitive.
@@ -154,8 +161,10 @@ pub(crate) struct Queue {
     /// The application and the number of the writes of each primitive in the flows.
     primitives: BTreeMap<u64, (Arc<str>, usize)>,
     canceled: BTreeSet<(ClientId, Tag)>,
-    /// The flow and the arrival of the writes that have waited, and are now in the log.
-    logged: BTreeMap<(ClientId, Tag), (FlowKey, Monotonic)>,
+    /// The flow, the arrival and the ID of the writes that have waited, and are now in the log.
+    logged: BTreeMap<(ClientId, Tag), (FlowKey, Monotonic, Option<WriteId>)>,
+    /// The retries of each of those. They arrive again when it has a result.
+    retries: BTreeMap<WriteId, Vec<Write>>,
     last_number: u64,
     len: usize,
     bytes: usize,
@@ -200,6 +209,10 @@ impl Queue {
 
     fn sort(&mut self, now: Monotonic, machine: &Machine, entry_bytes: usize) {
         while let Some(mut write) = self.arrived.pop_front() {
+            if let Some(retries) = write.id().and_then(|id| self.retries.get_mut(&id)) {
+                retries.push(write);
+                continue;
+            }
             self.len -= 1;
             self.bytes -= write.bytes;
             if self.join(&write) {
@@ -305,7 +318,7 @@ impl Queue {
     ) -> Option<Write> {
         if self.flows.is_empty() {
             self.canceled.clear();
-            self.logged.clear();
+            self.forget_logged();
             let write = self.arrived.pop_front_if(|it| it.bytes <= bytes_max)?;
             self.len -= 1;
             self.bytes -= write.bytes;
@@ -325,7 +338,7 @@ impl Queue {
             let can_drop = write.subject.class == Class::Ordinary && waited >= BRIEF;
             let is_abandoned = can_drop && self.is_abandoned(write, &is_connected);
             let request = write.waiter.request();
-            let since = write.since;
+            let (since, id) = (write.since, write.id());
             let flow = self.flows.get_mut(&key)?;
             let refusal = if is_abandoned {
                 flow.abandoned(waited, request.map(|(client, _)| client).filter(|it| !is_connected(*it)));
@@ -340,7 +353,10 @@ impl Queue {
                 let cost = flow.served(bytes, now) / if key.0 { 1 } else { URGENT_WEIGHT };
                 flow.turn = self.virtual_time + cost;
                 self.turns.insert((flow.turn, key.clone()));
-                self.logged.extend(request.filter(|_| can_drop).map(|it| (it, (key.clone(), since))));
+                if let Some(request) = request.filter(|_| can_drop) {
+                    self.logged.insert(request, (key.clone(), since, id));
+                    id.into_iter().for_each(|id| _ = self.retries.entry(id).or_default());
+                }
                 let write = self.remove(&key, false);
                 // A flow that ends forgets its turn. If time stood still, a succession of such flows would starve all others.
                 if !self.flows.contains_key(&key) {
@@ -365,13 +381,23 @@ impl Queue {
             return;
         }
         for request @ (client, _) in waiters.iter().filter_map(|it| it.request()) {
-            let Some((key, since)) = self.logged.remove(&request) else { continue };
+            let Some((key, since, id)) = self.logged.remove(&request) else { continue };
+            let retries = id.and_then(|id| self.retries.remove(&id)).unwrap_or_default();
             let gone = (!is_connected(client)).then_some(client);
             if (self.canceled.remove(&request) || gone.is_some())
+                && retries.is_empty()
                 && let Some(flow) = self.flows.get_mut(&key)
             {
                 flow.abandoned(now.since(since), gone);
             }
+            self.arrived.extend(retries);
+        }
+    }
+
+    fn forget_logged(&mut self) {
+        if !self.logged.is_empty() {
+            self.logged.clear();
+            self.arrived.extend(std::mem::take(&mut self.retries).into_values().flatten());
         }
     }
 
@@ -440,6 +466,7 @@ impl Queue {
 
     /// Takes the matching writes. If there are any, the others count as new arrivals.
     pub(super) fn take(&mut self, matches: impl Fn(&Proposal) -> bool) -> Vec<Waiter> {
+        self.forget_logged();
         let sorted = self.flows.values().flat_map(Flow::writes);
         if !sorted.chain(&self.arrived).any(|write| matches(&write.proposal)) {
             return Vec::new();
