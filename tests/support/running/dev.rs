@@ -115,6 +115,13 @@ impl Dev {
         Self::spawn(command, dir, arguments)
     }
 
+    /// As [`Dev::start_with_arguments`], with the disk faults that the files in `faults` name; see `faulty_disk.c`.
+    pub fn start_with_faults(faults: &Path, dir: &Path, arguments: &[&str]) -> Self {
+        let mut command = command(binary());
+        command.env("LD_PRELOAD", super::host::faulty_disk()).env("FAULTY_DISK", faults);
+        Self::spawn(command, dir, arguments)
+    }
+
     /// As [`Dev::start_with_arguments`], on an isolated host.
     pub fn start_on(host: &Host, dir: &Path, arguments: &[&str]) -> Self {
         let on_host = host.command(binary());

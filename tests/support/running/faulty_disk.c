@@ -4,6 +4,7 @@
 //   write-error  writes fail with EIO
 //   sync-error   syncs fail with EIO
 //   sync-ms      syncs are delayed by the number of milliseconds in the file
+//   kb-per-s     syncs wait until a disk with the speed in the file has stored the bytes that were written
 //   sync-hang    syncs wait until the file is removed
 // With the suffix .PID, a file applies only to that process.
 
@@ -11,8 +12,10 @@
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -37,14 +40,25 @@ static int is_active(const char *name) {
     return fault >= 0;
 }
 
-static void delay_sync(void) {
+// The bytes that were written since the last sync.
+static _Atomic long unsynced;
+
+// 0 if the fault is not active.
+static long number_of(const char *name) {
     char text[16] = {0};
-    int fault = open_fault("sync-ms");
+    int fault = open_fault(name);
     if (fault < 0) {
-        return;
+        return 0;
     }
-    long ms = read(fault, text, sizeof text - 1) > 0 ? strtol(text, NULL, 10) : 0;
+    long number = read(fault, text, sizeof text - 1) > 0 ? strtol(text, NULL, 10) : 0;
     close(fault);
+    return number;
+}
+
+static void delay_sync(void) {
+    long bytes = atomic_exchange(&unsynced, 0);
+    long speed = number_of("kb-per-s");
+    long ms = number_of("sync-ms") + (speed > 0 ? bytes / speed : 0);
     struct timespec left = {ms / 1000, ms % 1000 * 1000000};
     while (nanosleep(&left, &left) != 0 && errno == EINTR) {
     }
@@ -73,6 +87,10 @@ ssize_t pwrite64(int file, const void *bytes, size_t count, off64_t offset) {
     if (is_active("write-error")) {
         errno = EIO;
         return -1;
+    }
+    // The zeros that allocate a new segment do not count.
+    if (count > 1 && memcmp(bytes, (const char *)bytes + 1, count - 1) != 0) {
+        unsynced += (long)count;
     }
     return real(file, bytes, count, offset);
 }

@@ -113,7 +113,7 @@ impl Drop for Host {
 }
 
 /// The library that injects disk faults, built once per test process.
-fn faulty_disk() -> &'static Path {
+pub(super) fn faulty_disk() -> &'static Path {
     static BUILT: OnceLock<(tempfile::TempDir, PathBuf)> = OnceLock::new();
     let (_, library) = BUILT.get_or_init(|| {
         let dir = tempfile::tempdir().unwrap();

@@ -5,6 +5,7 @@ mod atomix_failures;
 mod backup;
 mod bench;
 mod bulk;
+mod bystander;
 mod inspection;
 mod invalid_input;
 mod jobs;

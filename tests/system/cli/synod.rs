@@ -36,6 +36,11 @@ impl Synod {
         let dir = tempfile::tempdir().unwrap();
         let secrets = format!("--secrets-dir={}/secrets", dir.path().display());
         let dev = Dev::with_group(dir.path(), "sample", spec, &[&secrets]).await;
+        Self::of(dir, dev)
+    }
+
+    /// A group that is ready already.
+    pub fn of(dir: TempDir, dev: Dev) -> Self {
         Self { dir, controller: dev.controller_address(), dev }
     }
 
