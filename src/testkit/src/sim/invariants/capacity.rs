@@ -201,12 +201,11 @@ impl Capacity {
                     let (kind, arrived_at) = usage.in_flight.remove(&(*client, *tag)).unzip();
                     match body {
                         reply::Body::Watching(_) => drop(usage.watches.insert((*client, *tag))),
-                        reply::Body::Error(error) if error.message.contains(PUSHED_BACK) => {
-                            if arrived_at.is_some_and(|at| !usage.is_overloaded(&self.options, at)) {
-                                return violation(format!(
-                                    "pushes {client} back without a backlog: {body:?}"
-                                ));
-                            }
+                        reply::Body::Error(error)
+                            if error.message.contains(PUSHED_BACK)
+                                && arrived_at.is_some_and(|at| !usage.is_overloaded(&self.options, at)) =>
+                        {
+                            return violation(format!("pushes {client} back without a backlog: {body:?}"));
                         }
                         reply::Body::Error(_) => drop(usage.watches.remove(&(*client, *tag))),
                         _ => {}
