@@ -143,7 +143,7 @@ impl Replica {
         uuid: Option<u128>,
     ) -> Result<(), Error> {
         let body = Some(ProposalBody::CloseSession(CloseSession { expired: false }));
-        let subject = Subject { primitive: 0, class: Class::Release, closes: uuid };
+        let subject = Subject { class: Class::Release, closes: uuid, ..Subject::default() };
         self.queue(
             client,
             Proposal { session_id, body, ..Proposal::default() },

@@ -445,3 +445,28 @@ fn bug_retry_of_a_write_in_the_log_is_not_logged_again() {
     assert!(loaded.ended[&attempt].1.is_ok(), "{:?}", loaded.ended[&attempt]);
     assert_eq!(loaded.logged_bytes / VALUE_BYTES, ahead + 1 + behind);
 }
+
+/// The first writes to a map do not name it. They fail until a client has created it.
+#[test]
+fn bug_flood_of_a_missing_primitive_delays_neither_its_creation_nor_new_sessions() {
+    let mut loaded = Loaded::with(Options::default());
+    let session = loaded.partition.open(60_000);
+    let named = Command::decode(bulk()).unwrap();
+    let nameless = Bytes::from(Command { first_use: None, ..named.clone() }.encode_to_vec());
+    let create =
+        Command { operation: named.first_use.clone().map(Operation::Create), first_use: None, ..named };
+    let flood: Vec<_> =
+        (1..=300).map(|sequence| loaded.call(numbered(session, sequence, nameless.clone()))).collect();
+    loaded.run(ms(600));
+    let created = loaded.call(numbered(session, 301, create.encode_to_vec().into()));
+    let opened = loaded.call(request::Body::Open(Open { timeout_ms: 10_000, ..Default::default() }));
+    loaded.finish();
+    for call in [created, opened] {
+        assert!(
+            loaded.ended[&call].1.is_ok() && loaded.ended[&call].0 < ms(600),
+            "{:?}",
+            loaded.ended[&call]
+        );
+    }
+    assert!(flood[150..].iter().all(|it| loaded.ended[it].1.is_ok()));
+}

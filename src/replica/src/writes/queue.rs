@@ -4,7 +4,7 @@
 //! other writes. The flows take turns by cost, as in start-time fair queueing, and the first kind counts much less.
 //!
 //! - The writes of a session keep their order, and none passes an ordinary write of its primitive. Only renewals do, because they
-//!   depend on none.
+//!   depend on none, and the creation of a missing primitive.
 //! - A retry takes the place of its original, or waits for its result if that is in the log. A write that has waited is dropped if its caller has given up.
 //! - A flow refuses writes that would wait too long. As in CoDel, that needs a standing queue: a burst can use the whole capacity.
 
@@ -48,6 +48,8 @@ pub(crate) enum Class {
 pub(crate) struct Subject {
     pub(crate) primitive: u64,
     pub(crate) class: Class,
+    /// Whether it creates its primitive, without options.
+    pub(crate) only_creates: bool,
     /// The UUID of a chosen session that is closed by its ID.
     pub(crate) closes: Option<u128>,
 }
@@ -74,7 +76,8 @@ impl Subject {
             ) => Class::Release,
             _ => Class::Ordinary,
         };
-        Self { primitive: command.primitive, class, closes: None }
+        let only_creates = matches!(&command.operation, Some(O::Create(create)) if create.options.is_none());
+        Self { primitive: command.primitive, class, only_creates, closes: None }
     }
 }
 
@@ -84,8 +87,20 @@ type SessionKey = (u64, u128);
 /// A session and a sequence number, which all attempts of a write have.
 type WriteId = (SessionKey, u64);
 
-/// Whether a flow is that of the ordinary writes, and its application.
-type FlowKey = (bool, Arc<str>);
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct FlowKey {
+    /// False for renewals and releases.
+    is_ordinary: bool,
+    application: Arc<str>,
+    /// If the application is unknown, because a primitive does not exist: that primitive. Otherwise 0.
+    missing: u64,
+}
+
+impl FlowKey {
+    fn new(is_ordinary: bool, application: Arc<str>, primitive: u64) -> Self {
+        Self { is_ordinary, missing: if application.is_empty() { primitive } else { 0 }, application }
+    }
+}
 
 /// A flow, and the number of a write in it.
 type Place = (FlowKey, u64);
@@ -219,16 +234,20 @@ impl Queue {
                 continue;
             }
             let is_repeated = shorten_if_executed(&mut write, machine);
-            let Subject { primitive, class, .. } = write.subject;
+            let Subject { primitive, class, only_creates, .. } = write.subject;
             let queued = self.primitives.get(&primitive).map(|(application, _)| application.clone());
             let session = write.session().and_then(|key| self.sessions.get(&key));
             let previous = session.and_then(|it| it.flows.values().next_back());
-            let is_ordered = class != Class::Renewal && !is_repeated;
+            // The writes that wait for a missing primitive would all fail, and be sent again.
+            let is_awaited =
+                only_creates && self.flows.contains_key(&FlowKey::new(true, "".into(), primitive));
+            let is_ordered = class != Class::Renewal && !is_repeated && !is_awaited;
             let is_urgent = !is_ordered || class == Class::Release && queued.is_none() && previous.is_none();
             // A close waits behind the writes of its session. In the flow without an application, it would hold up new sessions.
             let followed = previous.filter(|_| is_ordered && primitive == 0).cloned();
-            let key = followed
-                .unwrap_or_else(|| (!is_urgent, queued.unwrap_or_else(|| write.application(machine))));
+            let key = followed.unwrap_or_else(|| {
+                FlowKey::new(!is_urgent, queued.unwrap_or_else(|| write.application(machine)), primitive)
+            });
             let flow = self.flows.get(&key).filter(|_| class == Class::Ordinary);
             if let Some(wait) = flow.and_then(|flow| flow.excessive_wait(now, entry_bytes)) {
                 let why = format!("this write would wait {:.1} seconds", wait.as_secs_f64());
@@ -262,8 +281,11 @@ impl Queue {
         let Sorted { write, number, is_ordered, .. } = &sorted;
         self.len += 1;
         self.bytes += write.bytes;
-        if *is_ordered && write.subject.primitive != 0 {
-            self.primitives.entry(write.subject.primitive).or_insert_with(|| (key.1.clone(), 0)).1 += 1;
+        if *is_ordered && write.subject.primitive != 0 && key.missing == 0 {
+            self.primitives
+                .entry(write.subject.primitive)
+                .or_insert_with(|| (key.application.clone(), 0))
+                .1 += 1;
         }
         if let Some(session) = write.session().filter(|_| *is_ordered) {
             let session = self.sessions.entry(session).or_default();
@@ -289,7 +311,7 @@ impl Queue {
             self.flows.remove(key);
         }
         if let Entry::Occupied(mut primitive) = self.primitives.entry(write.subject.primitive) {
-            primitive.get_mut().1 -= usize::from(is_ordered);
+            primitive.get_mut().1 -= usize::from(is_ordered && key.missing == 0);
             if primitive.get().1 == 0 {
                 primitive.remove();
             }
@@ -350,7 +372,7 @@ impl Queue {
             } else {
                 self.turns.remove(&(flow.turn, key.clone()));
                 self.virtual_time = self.virtual_time.max(flow.turn);
-                let cost = flow.served(bytes, now) / if key.0 { 1 } else { URGENT_WEIGHT };
+                let cost = flow.served(bytes, now) / if key.is_ordinary { 1 } else { URGENT_WEIGHT };
                 flow.turn = self.virtual_time + cost;
                 self.turns.insert((flow.turn, key.clone()));
                 if let Some(request) = request.filter(|_| can_drop) {
@@ -426,9 +448,10 @@ impl Queue {
             return true;
         }
         let application = self.primitives.get(&write.subject.primitive).map(|(it, _)| it.clone());
-        let own = (
+        let own = FlowKey::new(
             write.subject.class == Class::Ordinary,
             application.unwrap_or_else(|| write.application(machine)),
+            write.subject.primitive,
         );
         let own_cost = self.flows.get(&own).map_or(0, Flow::cost) + Flow::cost_of(write.bytes);
         let Some(key) =
@@ -452,8 +475,12 @@ impl Queue {
 
     fn largest(&self) -> Option<(&FlowKey, &Flow)> {
         // The leader does not repeat the end of an expired session.
-        let searched =
-            self.turns.iter().rev().filter(|(_, key)| key.0 || !key.1.is_empty()).take(SEARCHED_MAX);
+        let searched = self
+            .turns
+            .iter()
+            .rev()
+            .filter(|(_, key)| key.is_ordinary || !key.application.is_empty())
+            .take(SEARCHED_MAX);
         searched.filter_map(|(_, key)| self.flows.get_key_value(key)).max_by_key(|(_, flow)| flow.cost())
     }
 
@@ -461,7 +488,7 @@ impl Queue {
     pub(super) fn heaviest(&self, now: Monotonic, entry_bytes: usize) -> Option<Arc<str>> {
         self.largest()
             .filter(|(_, flow)| flow.is_standing(now, entry_bytes))
-            .map(|((_, name), _)| name.clone())
+            .map(|(key, _)| key.application.clone())
     }
 
     /// Takes the matching writes. If there are any, the others count as new arrivals.
@@ -497,7 +524,7 @@ fn shorten_if_executed(write: &mut Write, machine: &Machine) -> bool {
     is_executed
 }
 
-fn overloaded((_, application): &FlowKey, why: &str) -> Error {
+fn overloaded(FlowKey { application, .. }: &FlowKey, why: &str) -> Error {
     let who = if application.is_empty() {
         "clients write".to_owned()
     } else {
