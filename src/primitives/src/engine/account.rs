@@ -8,13 +8,13 @@
 //! rejected commands do, or an application would stay full after its data has expired.
 
 use prost::Message;
-use synod_proto::primitive::v1::Command;
 use synod_proto::primitive::v1::command::Operation;
+use synod_proto::primitive::v1::{Command, Create};
 use synod_storage::state::{Fault, KeyRange, StateRead, StateStore, Table};
 use synod_types::PrimitiveId;
 use synod_types::internal::Reason;
 
-use crate::engine::context::{Environment, Outcome, decode, encode};
+use crate::engine::context::{Environment, Failure, Outcome, decode, encode};
 use crate::engine::metered::Metered;
 use crate::engine::registry::{self, sizes::sizes};
 use crate::records::keys;
@@ -137,12 +137,7 @@ impl Account {
         if added == 0 || bytes + added <= ceiling {
             return Ok(());
         }
-        let message = format!(
-            "the application is full: \"{}\" has {bytes} bytes on this partition, and {added} more exceed the limit of \
-             {limit}: delete its data, or raise spec.limits.applicationBytes",
-            self.application
-        );
-        Err(Reason::ApplicationFull.error(message).into())
+        Err(full(&self.application, bytes, added, limit))
     }
 
     /// Records the effect of a command that has succeeded.
@@ -162,6 +157,41 @@ impl Account {
         store.put(Table::Registry, &keys::registry_account(&application), &encode(&record))?;
         forget_if_empty(store, &environment, &application)
     }
+}
+
+/// Rejects a new size of a primitive that would exceed the limit of its application, together with `other_bytes` that the application
+/// will get. Returns by how much the primitive grows, or 0 if there is no limit.
+pub(crate) fn check_growth(
+    store: &dyn StateRead,
+    environment: Environment<'_>,
+    Create { application, name, .. }: &Create,
+    (new_bytes, other_bytes): (u64, u64),
+) -> Outcome<u64> {
+    let limit = environment.meter.application_limit();
+    if limit == 0 {
+        return Ok(0);
+    }
+    let all = || names_of(application);
+    let bytes = match store.get(Table::Registry, &keys::registry_account(application))? {
+        Some(stored) => decode::<Record>(stored, "account")?.bytes,
+        None => sizes(store, environment, all()).map(|it| Ok(it?.1)).sum::<Outcome<u64>>()?,
+    };
+    let from_name = all().starting_at(keys::registry_name(application, name).to_vec());
+    let own = sizes(store, environment, from_name).next().transpose()?.filter(|(it, _)| it.name == *name);
+    let added = new_bytes.saturating_sub(own.map_or(0, |(_, bytes)| bytes));
+    let all_added = added.saturating_add(other_bytes);
+    if added > 0 && bytes.saturating_add(all_added) > limit {
+        return Err(full(application, bytes, all_added, limit));
+    }
+    Ok(added)
+}
+
+fn full(application: &str, bytes: u64, added: u64, limit: u64) -> Failure {
+    let message = format!(
+        "the application is full: \"{application}\" has {bytes} bytes on this partition, and {added} more exceed the limit of \
+         {limit}: delete its data, or raise spec.limits.applicationBytes"
+    );
+    Reason::ApplicationFull.error(message).into()
 }
 
 /// Removes the record of an application without primitives.

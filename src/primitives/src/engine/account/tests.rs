@@ -2,7 +2,6 @@
 
 use synod_proto::lock::v1::{AcquireRequest, Mode};
 use synod_proto::map::v1::{PutRequest, RemoveRequest};
-use synod_proto::primitive::v1::Create;
 use synod_proto::queue::v1::PushRequest;
 use synod_proto::value::v1::SetRequest;
 use synod_types::{Error, PrimitiveKind, SessionId};

@@ -7,7 +7,7 @@ use synod_types::{Application, ErrorCode, PrimitiveId, PrimitiveKind, PrimitiveN
 
 use super::layout::{self, Way};
 use crate::engine::context::{Failure, Outcome, View};
-use crate::engine::{quota, registry};
+use crate::engine::{account, quota, registry};
 
 /// The ID and the type of a primitive.
 pub(super) fn identify(create: &Create) -> Outcome<(PrimitiveId, PrimitiveKind)> {
@@ -36,10 +36,16 @@ pub(super) fn check(view: &View<'_>, create: Option<&Create>, begin: Begin) -> O
     }
     registry::check_name(view.store, &create.application, &create.name, primitive)?;
     let is_kept = matches!(layout::of(kind)?.way(view, begin.replace)?, Way::Keep);
-    if !is_kept {
-        check_space(view, begin)?;
+    let exists = registry::exists(view.store, primitive, kind)?;
+    let response = UndoResponse { exists, is_kept, ..Default::default() };
+    if is_kept {
+        return Ok(response);
     }
-    Ok(UndoResponse { exists: registry::exists(view.store, primitive, kind)?, is_kept, ..Default::default() })
+    check_space(view, begin)?;
+    let bytes = begin.state_bytes.saturating_add(begin.object_bytes).saturating_add(begin.message_bytes);
+    let added_bytes =
+        account::check_growth(view.store, view.environment, create, (bytes, begin.earlier_bytes))?;
+    Ok(UndoResponse { added_bytes, ..response })
 }
 
 /// An undo must not fill the partition only to fail: that would reject the writes of other clients.

@@ -42,7 +42,7 @@ pub(super) struct Transfer {
     copies: Vec<Copy>,
     /// By name and type.
     primitives: BTreeMap<(String, PrimitiveKind), Primitive>,
-    /// For a dry run: the space that the earlier shares would take.
+    /// The space that the earlier shares take. After a dry run of one, its partition does not count it.
     planned: BTreeMap<PartitionId, Begin>,
     sent_bytes: Total,
 }
@@ -118,8 +118,8 @@ impl Transfer {
     }
 
     async fn begin(&mut self, mut copy: Copy, begin: Begin, length: Option<u64>) -> Result<(), Failure> {
-        let begin = Begin { replace: self.replace, ..begin };
         let planned = self.planned.entry(copy.partition).or_default();
+        let begin = Begin { replace: self.replace, earlier_bytes: planned.earlier_bytes, ..begin };
         let with_earlier = Begin {
             state_bytes: planned.state_bytes + begin.state_bytes,
             object_bytes: planned.object_bytes + begin.object_bytes,
@@ -129,7 +129,7 @@ impl Transfer {
         let step = if self.is_dry { Step::Check(with_earlier) } else { Step::Begin(begin) };
         let response = copy.step(&self.group, step).await?;
         if !response.is_kept {
-            *planned = with_earlier;
+            *planned = Begin { earlier_bytes: begin.earlier_bytes + response.added_bytes, ..with_earlier };
         }
         let primitive =
             self.primitives.entry(copy.key()).or_insert_with(|| Primitive::new(copy.kind, &copy.create));

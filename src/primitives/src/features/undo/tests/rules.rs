@@ -318,3 +318,21 @@ fn unreadable_records_end_the_undo_but_not_the_replica() {
         assert!(problem.contains("invalid record"), "{kind}: {problem}");
     }
 }
+
+#[test]
+fn bug_begin_rejects_what_exceeds_the_limit_of_the_application() {
+    let (mut machine, backup) = with_map();
+    let large = Backup { begin: Begin { state_bytes: 10_000, ..backup.begin }, ..backup.clone() };
+    let later = Backup {
+        begin: Begin { state_bytes: 5_000, earlier_bytes: 5_000, ..backup.begin },
+        ..backup.clone()
+    };
+    machine.meter.set_application_limit(9_000);
+    for backup in [&large, &later] {
+        let error = backup.stage(&mut machine, true).unwrap_err();
+        assert!(error.message().contains("spec.limits.applicationBytes"), "{error}");
+    }
+    machine.meter.set_application_limit(10_000);
+    let added_bytes = large.stage(&mut machine, true).unwrap().added_bytes;
+    assert!((9_000..10_000).contains(&added_bytes), "the replaced data does not count: {added_bytes}");
+}

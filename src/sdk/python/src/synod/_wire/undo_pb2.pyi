@@ -15,20 +15,22 @@ class Undo(_message.Message):
         index: int
         def __init__(self, index: _Optional[int] = ...) -> None: ...
     class Begin(_message.Message):
-        __slots__ = ("level", "temporary", "replace", "state_bytes", "object_bytes", "message_bytes")
+        __slots__ = ("level", "temporary", "replace", "state_bytes", "object_bytes", "message_bytes", "earlier_bytes")
         LEVEL_FIELD_NUMBER: _ClassVar[int]
         TEMPORARY_FIELD_NUMBER: _ClassVar[int]
         REPLACE_FIELD_NUMBER: _ClassVar[int]
         STATE_BYTES_FIELD_NUMBER: _ClassVar[int]
         OBJECT_BYTES_FIELD_NUMBER: _ClassVar[int]
         MESSAGE_BYTES_FIELD_NUMBER: _ClassVar[int]
+        EARLIER_BYTES_FIELD_NUMBER: _ClassVar[int]
         level: int
         temporary: bool
         replace: bool
         state_bytes: int
         object_bytes: int
         message_bytes: int
-        def __init__(self, level: _Optional[int] = ..., temporary: _Optional[bool] = ..., replace: _Optional[bool] = ..., state_bytes: _Optional[int] = ..., object_bytes: _Optional[int] = ..., message_bytes: _Optional[int] = ...) -> None: ...
+        earlier_bytes: int
+        def __init__(self, level: _Optional[int] = ..., temporary: _Optional[bool] = ..., replace: _Optional[bool] = ..., state_bytes: _Optional[int] = ..., object_bytes: _Optional[int] = ..., message_bytes: _Optional[int] = ..., earlier_bytes: _Optional[int] = ...) -> None: ...
     class Add(_message.Message):
         __slots__ = ("records",)
         RECORDS_FIELD_NUMBER: _ClassVar[int]
@@ -67,7 +69,7 @@ class Undo(_message.Message):
     def __init__(self, id: _Optional[int] = ..., check: _Optional[_Union[Undo.Begin, _Mapping]] = ..., begin: _Optional[_Union[Undo.Begin, _Mapping]] = ..., add: _Optional[_Union[Undo.Add, _Mapping]] = ..., commit: _Optional[_Union[Undo.Commit, _Mapping]] = ..., finish: _Optional[_Union[Undo.Finish, _Mapping]] = ..., **kwargs) -> None: ...
 
 class UndoResponse(_message.Message):
-    __slots__ = ("id", "request_bytes", "exists", "is_kept", "has_ended", "problem", "restored", "kept", "removed")
+    __slots__ = ("id", "request_bytes", "exists", "is_kept", "has_ended", "problem", "restored", "kept", "removed", "added_bytes")
     ID_FIELD_NUMBER: _ClassVar[int]
     REQUEST_BYTES_FIELD_NUMBER: _ClassVar[int]
     EXISTS_FIELD_NUMBER: _ClassVar[int]
@@ -77,6 +79,7 @@ class UndoResponse(_message.Message):
     RESTORED_FIELD_NUMBER: _ClassVar[int]
     KEPT_FIELD_NUMBER: _ClassVar[int]
     REMOVED_FIELD_NUMBER: _ClassVar[int]
+    ADDED_BYTES_FIELD_NUMBER: _ClassVar[int]
     id: int
     request_bytes: int
     exists: bool
@@ -86,4 +89,5 @@ class UndoResponse(_message.Message):
     restored: int
     kept: int
     removed: int
-    def __init__(self, id: _Optional[int] = ..., request_bytes: _Optional[int] = ..., exists: _Optional[bool] = ..., is_kept: _Optional[bool] = ..., has_ended: _Optional[bool] = ..., problem: _Optional[str] = ..., restored: _Optional[int] = ..., kept: _Optional[int] = ..., removed: _Optional[int] = ...) -> None: ...
+    added_bytes: int
+    def __init__(self, id: _Optional[int] = ..., request_bytes: _Optional[int] = ..., exists: _Optional[bool] = ..., is_kept: _Optional[bool] = ..., has_ended: _Optional[bool] = ..., problem: _Optional[str] = ..., restored: _Optional[int] = ..., kept: _Optional[int] = ..., removed: _Optional[int] = ..., added_bytes: _Optional[int] = ...) -> None: ...

@@ -10,7 +10,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file synod/primitive/v1/undo.proto.
  */
 export const file_synod_primitive_v1_undo: GenFile = /*@__PURE__*/
-  fileDesc("Ch1zeW5vZC9wcmltaXRpdmUvdjEvdW5kby5wcm90bxISc3lub2QucHJpbWl0aXZlLnYxIu0ECgRVbmRvEgoKAmlkGAEgASgEEi8KBXJhaXNlGAIgASgLMh4uc3lub2QucHJpbWl0aXZlLnYxLlVuZG8uUmFpc2VIABIvCgVjaGVjaxgDIAEoCzIeLnN5bm9kLnByaW1pdGl2ZS52MS5VbmRvLkJlZ2luSAASLwoFYmVnaW4YBCABKAsyHi5zeW5vZC5wcmltaXRpdmUudjEuVW5kby5CZWdpbkgAEisKA2FkZBgFIAEoCzIcLnN5bm9kLnByaW1pdGl2ZS52MS5VbmRvLkFkZEgAEjEKBmNvbW1pdBgGIAEoCzIfLnN5bm9kLnByaW1pdGl2ZS52MS5VbmRvLkNvbW1pdEgAEjEKBmZpbmlzaBgHIAEoCzIfLnN5bm9kLnByaW1pdGl2ZS52MS5VbmRvLkZpbmlzaEgAGhYKBVJhaXNlEg0KBWluZGV4GAEgASgEGnwKBUJlZ2luEg0KBWxldmVsGAEgASgNEhEKCXRlbXBvcmFyeRgCIAEoCBIPCgdyZXBsYWNlGAMgASgIEhMKC3N0YXRlX2J5dGVzGAQgASgEEhQKDG9iamVjdF9ieXRlcxgFIAEoBBIVCg1tZXNzYWdlX2J5dGVzGAYgASgEGjcKA0FkZBIwCgdyZWNvcmRzGAEgAygLMh8uc3lub2QucHJpbWl0aXZlLnYxLlVuZG8uUmVjb3JkGggKBkNvbW1pdBoICgZGaW5pc2gaSAoGUmVjb3JkEg0KBXRhYmxlGAEgASgNEhMKC2luX2NvbnRlbnRzGAIgASgIEgsKA2tleRgDIAEoDBINCgV2YWx1ZRgEIAEoDEIGCgRzdGVwIqcBCgxVbmRvUmVzcG9uc2USCgoCaWQYASABKAQSFQoNcmVxdWVzdF9ieXRlcxgCIAEoBBIOCgZleGlzdHMYAyABKAgSDwoHaXNfa2VwdBgEIAEoCBIRCgloYXNfZW5kZWQYBSABKAgSDwoHcHJvYmxlbRgGIAEoCRIQCghyZXN0b3JlZBgHIAEoBBIMCgRrZXB0GAggASgEEg8KB3JlbW92ZWQYCSABKARiBnByb3RvMw");
+  fileDesc("Ch1zeW5vZC9wcmltaXRpdmUvdjEvdW5kby5wcm90bxISc3lub2QucHJpbWl0aXZlLnYxIoUFCgRVbmRvEgoKAmlkGAEgASgEEi8KBXJhaXNlGAIgASgLMh4uc3lub2QucHJpbWl0aXZlLnYxLlVuZG8uUmFpc2VIABIvCgVjaGVjaxgDIAEoCzIeLnN5bm9kLnByaW1pdGl2ZS52MS5VbmRvLkJlZ2luSAASLwoFYmVnaW4YBCABKAsyHi5zeW5vZC5wcmltaXRpdmUudjEuVW5kby5CZWdpbkgAEisKA2FkZBgFIAEoCzIcLnN5bm9kLnByaW1pdGl2ZS52MS5VbmRvLkFkZEgAEjEKBmNvbW1pdBgGIAEoCzIfLnN5bm9kLnByaW1pdGl2ZS52MS5VbmRvLkNvbW1pdEgAEjEKBmZpbmlzaBgHIAEoCzIfLnN5bm9kLnByaW1pdGl2ZS52MS5VbmRvLkZpbmlzaEgAGhYKBVJhaXNlEg0KBWluZGV4GAEgASgEGpMBCgVCZWdpbhINCgVsZXZlbBgBIAEoDRIRCgl0ZW1wb3JhcnkYAiABKAgSDwoHcmVwbGFjZRgDIAEoCBITCgtzdGF0ZV9ieXRlcxgEIAEoBBIUCgxvYmplY3RfYnl0ZXMYBSABKAQSFQoNbWVzc2FnZV9ieXRlcxgGIAEoBBIVCg1lYXJsaWVyX2J5dGVzGAcgASgEGjcKA0FkZBIwCgdyZWNvcmRzGAEgAygLMh8uc3lub2QucHJpbWl0aXZlLnYxLlVuZG8uUmVjb3JkGggKBkNvbW1pdBoICgZGaW5pc2gaSAoGUmVjb3JkEg0KBXRhYmxlGAEgASgNEhMKC2luX2NvbnRlbnRzGAIgASgIEgsKA2tleRgDIAEoDBINCgV2YWx1ZRgEIAEoDEIGCgRzdGVwIrwBCgxVbmRvUmVzcG9uc2USCgoCaWQYASABKAQSFQoNcmVxdWVzdF9ieXRlcxgCIAEoBBIOCgZleGlzdHMYAyABKAgSDwoHaXNfa2VwdBgEIAEoCBIRCgloYXNfZW5kZWQYBSABKAgSDwoHcHJvYmxlbRgGIAEoCRIQCghyZXN0b3JlZBgHIAEoBBIMCgRrZXB0GAggASgEEg8KB3JlbW92ZWQYCSABKAQSEwoLYWRkZWRfYnl0ZXMYCiABKARiBnByb3RvMw");
 
 /**
  * A step of `synod backup undo`, which brings the records of a primitive from a backup to this partition. Only that command
@@ -146,6 +146,13 @@ export type Undo_Begin = Message<"synod.primitive.v1.Undo.Begin"> & {
    * @generated from field: uint64 message_bytes = 6;
    */
   messageBytes: bigint;
+
+  /**
+   * The sum of `added_bytes` of the earlier primitives of this undo, on this partition.
+   *
+   * @generated from field: uint64 earlier_bytes = 7;
+   */
+  earlierBytes: bigint;
 };
 
 /**
@@ -300,6 +307,13 @@ export type UndoResponse = Message<"synod.primitive.v1.UndoResponse"> & {
    * @generated from field: uint64 removed = 9;
    */
   removed: bigint;
+
+  /**
+   * After `check` and `begin`, if applications have a limit: by how much the application grows at least.
+   *
+   * @generated from field: uint64 added_bytes = 10;
+   */
+  addedBytes: bigint;
 };
 
 /**
