@@ -124,6 +124,21 @@ pub(crate) struct LaterWrites {
     pub(crate) epoch: u64,
 }
 
+impl LaterWrites {
+    pub(crate) fn describe(&self, needs_epoch: bool) -> String {
+        let numbers = if needs_epoch {
+            "; tokens and revisions can repeat until an epoch has begun, and none begins below feature level 5"
+        } else {
+            ""
+        };
+        format!(
+            "the group has started from copied or older volumes, and the backup {} has later writes: to get them back, restore the time {}{numbers}",
+            self.id,
+            crate::time::format_time(self.until_ms)
+        )
+    }
+}
+
 /// The size of a state in memory, and that of its objects and messages.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub(crate) struct Sizes {

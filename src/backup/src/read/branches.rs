@@ -6,11 +6,15 @@
 use synod_types::{Error, ErrorCode, Result};
 
 use super::catalog::{Catalog, Timeline};
+use crate::format::messages::{Cause, Origin};
 use crate::store::bucket::Bucket;
 use crate::time::format_time;
 
 /// A message names at most this many branches.
 pub(super) const NAMED_MAX: usize = 4;
+
+/// The partitions of a copy begin their branches within this time.
+const START_MS: u64 = 60_000;
 
 /// The ID in the name of a backup or of a branch.
 pub fn without_branch(name: &str) -> &str {
@@ -36,7 +40,7 @@ impl Catalog {
         let first = branches.first().map(|tip| self.departures(tip)).unwrap_or_default();
         let describe = |tip: &&Timeline| {
             let since = self.departures(tip).into_iter().find(|ms| !first.contains(ms));
-            let since = since.map(|ms| format!("a copy since {}, ", format_time(ms))).unwrap_or_default();
+            let since = since.map(|ms| format!("branched off at {}, ", format_time(ms))).unwrap_or_default();
             format!("{} ({since}written until {})", self.name_of(tip), format_time(tip.until_ms))
         };
         let named: Vec<_> = branches.iter().take(NAMED_MAX).map(describe).collect();
@@ -44,6 +48,14 @@ impl Catalog {
             "the backup has forked into {}: restore one of these as the ID, or give one up with `synod backup discard`",
             named.join(" and ")
         ))
+    }
+
+    /// A warning if the end of the only branch lacks writes that an earlier time has.
+    pub(super) fn later_writes(&self) -> Option<String> {
+        let [tip] = self.branches()[..] else { return None };
+        let later = tip.header().ok()?.later_writes.as_ref()?;
+        // The writes of a discarded branch are not wanted.
+        (later.id != self.folder.id || self.tips().nth(1).is_none()).then(|| later.describe(false))
     }
 
     /// The rank of the branch that ends with one of these timelines, or alone has it.
@@ -117,8 +129,39 @@ fn named_tips<'a>(all: &'a [Catalog], named: &[u64]) -> Result<Vec<Option<&'a Ti
     all.iter().map(tip).collect()
 }
 
+/// Rejects a partition whose only branch belongs to another one than the named. The named group has then ended before it has written
+/// this partition again.
+fn check_single_branches(all: &[Catalog], named: &[u64], time_ms: Option<u64>) -> Result<()> {
+    let of_others = |catalog: &Catalog| {
+        let tips = catalog.ranked_tips();
+        let own = catalog.departures(tips.get(catalog.rank_of(named)?)?);
+        let others = tips.iter().flat_map(|tip| catalog.departures(tip));
+        others.filter(|ms| own.iter().all(|own| own < ms)).min()
+    };
+    let Some(forked_ms) = all.iter().find_map(of_others) else { return Ok(()) };
+    for catalog in all {
+        let [tip] = catalog.ranked_tips()[..] else { continue };
+        let origins = catalog.lineage(tip).filter_map(Timeline::origin);
+        let of_copy = |it: &&Origin| it.cause() == Cause::OlderState && it.time_ms + START_MS >= forked_ms;
+        let Some(left) = origins.filter(of_copy).last().and_then(|it| catalog.timeline(it.parent)) else {
+            continue;
+        };
+        if !named.contains(&tip.id) && time_ms.is_none_or(|ms| ms > left.until_ms) {
+            let message = format!(
+                "partition {} continues only in the other branch: restore the time {}, or append \",{}\" to the ID to take its later writes",
+                catalog.folder.partition,
+                format_time(left.until_ms),
+                tip.id
+            );
+            return Err(Error::new(ErrorCode::Conflict, message));
+        }
+    }
+    Ok(())
+}
+
 /// The catalogs without all that competes for a time, or for the end.
 pub(super) fn select(all: &[Catalog], named: &[u64], time_ms: Option<u64>) -> Result<Vec<Catalog>> {
+    check_single_branches(all, named, time_ms)?;
     let select = |(catalog, tip): (&Catalog, Option<&Timeline>)| {
         let branch = tip.map_or_else(|| catalog.unforked(time_ms), |tip| Ok(catalog.branch(tip)))?;
         match time_ms {

@@ -72,6 +72,8 @@ pub struct Summary {
     pub problem: Option<String>,
     /// If two groups have written this history at the same time: its branches, and how to select or discard one.
     pub fork: Option<String>,
+    /// If the group has started from copied or older volumes: the time that has the writes that they lack.
+    pub later_writes: Option<String>,
 }
 
 /// The result of a successful verification.
@@ -141,6 +143,7 @@ impl Repository {
         let (bucket, mut bytes) = (&self.bucket, 0);
         let mut catalogs = plan::catalogs(bucket, &id)?;
         let fork = catalogs.iter().find_map(Catalog::fork);
+        let later_writes = catalogs.iter().find_map(Catalog::later_writes);
         let segments = in_parallel(&catalogs, |it| catalog::list(bucket, &it.folder, Kind::Segment))?;
         let verification = bucket.verification(&id)?;
         for (catalog, segments) in catalogs.iter_mut().zip(segments) {
@@ -174,6 +177,7 @@ impl Repository {
             verification_problem: verification.problem,
             problem: complete.err().or(damage).map(|error| error.to_string()).or(found),
             fork: fork.or_else(|| namesakes.iter().find_map(|it| it.fork(Some(&id)))),
+            later_writes,
             id,
         })
     }
@@ -357,6 +361,8 @@ pub fn verify(
     // The credentials can be limited to this backup.
     let namesakes = Namesakes::of_all(&own.bucket).unwrap_or_default();
     let forks = fork.into_iter().chain(namesakes.iter().filter_map(|it| it.fork(Some(&id))));
+    let later_writes = restored.as_ref().ok().map(|(_, plan)| plan.later_writes.clone());
+    let forks = forks.chain(later_writes.filter(|it| !it.is_empty()));
     let warnings = forks.chain(holes).chain(unusable).take(WARNINGS_MAX).collect();
     restored.map(|(partitions, plan)| (Verified { plan, partitions, is_recorded }, warnings))
 }
@@ -408,8 +414,11 @@ pub fn discard(repository: &Repository, name: &str) -> Result<u64> {
     branches::discard(bucket, &plan::catalogs(bucket, &id)?, &named)
 }
 
-/// A warning for a restore of the end of a backup, if its group seems to be running.
+/// A warning for a restore of the end of a backup, if it lacks writes, or its group seems to be running.
 pub fn source_warning(plan: &RestorePlan, now_ms: u64) -> Option<String> {
+    if !plan.later_writes.is_empty() {
+        return Some(plan.later_writes.clone());
+    }
     let age_ms = now_ms.saturating_sub(plan.cuts.iter().map(|cut| cut.time_ms).max()?);
     (age_ms <= RUNNING_MS).then(|| {
         format!(

@@ -56,7 +56,10 @@ pub(crate) fn plan(bucket: &Bucket, id: &str, named: &[u64], time_ms: Option<u64
     let all = catalogs(bucket, id)?;
     let plan = plan_branch(bucket, id, &branches::select(&all, named, time_ms)?, time_ms)?;
     let headers = all.iter().flat_map(|catalog| &catalog.timelines).filter_map(|it| it.header().ok());
-    Ok(RestorePlan { highest_number: headers.map(|header| header.number).max().unwrap_or_default(), ..plan })
+    let highest_number = headers.map(|header| header.number).max().unwrap_or_default();
+    let later_writes =
+        all.iter().find_map(Catalog::later_writes).filter(|_| time_ms.is_none() && named.is_empty());
+    Ok(RestorePlan { highest_number, later_writes: later_writes.unwrap_or_default(), ..plan })
 }
 
 /// Lists only the segments near the time, unless something is missing there.

@@ -51,7 +51,7 @@ fn bug_copy_of_the_volumes_forks_the_backup_and_a_restore_must_choose() {
 
     let fork = fork_of(&world, ID).unwrap();
     let [first, second] = &branches(&fork)[..] else { panic!("{fork}") };
-    assert!(fork.contains(&format!("{second} (a copy since")), "{fork}");
+    assert!(fork.contains(&format!("{second} (branched off at")), "{fork}");
     assert!(original.status().fork.ends_with(&format!("this group writes {first}")));
     assert!(copy.status().fork.ends_with(&format!("this group writes {second}")));
     assert_eq!((copy.begin_needed_epoch(), original.begin_needed_epoch()), (true, false));
@@ -97,6 +97,22 @@ fn bug_one_name_selects_the_original_in_all_partitions_whoever_has_continued_the
 }
 
 #[test]
+fn bug_name_of_the_original_does_not_select_the_copy_in_a_partition_that_has_not_forked() {
+    let world = World::new();
+    let [mut first, mut second] = [0, 1].map(|it| world.node_with(initial_state(it, 2), 1 << 20, 0));
+    run(&world, &mut [(&mut first, 1), (&mut second, 1)], 2);
+    let [mut first_copy, mut second_copy] = [&first, &second].map(|it| world.start_from(&it.volume()));
+    let end_ms = run(&world, &mut [(&mut first, 1), (&mut second, 1)], 1);
+    run(&world, &mut [(&mut first_copy, 100), (&mut second_copy, 100), (&mut first, 1)], 4);
+    let named = branches(&fork_of(&world, ID).unwrap());
+    assert_fails(hits_of(&world, &named[0], None), "partition 1 continues only in the other branch");
+    assert_eq!(
+        (hits_of(&world, &named[0], Some(end_ms)), hits_of(&world, &named[1], None)),
+        (Ok(6), Ok(804))
+    );
+}
+
+#[test]
 fn bug_retention_of_one_branch_leaves_the_other() {
     let mut world = World::new();
     (world.settings.base_interval, world.settings.retention) =
@@ -138,6 +154,13 @@ fn bug_older_volumes_begin_an_epoch_and_report_the_later_writes() {
         );
         assert!(status.later_writes.ends_with(&expected) && !next.begin_needed_epoch(), "{status:?}");
         assert_eq!((status.fork.as_str(), fork_of(&world, id)), ("", None));
+        let listed = world.repository().list().unwrap().into_iter().find(|it| it.id == id).unwrap();
+        let planned =
+            [None, Some(world.pass(0) - 2_000)].map(|time| world.repository().plan(Some(id), time).unwrap());
+        assert!(
+            listed.later_writes.unwrap().ends_with(&expected) && planned[0].later_writes.ends_with(&expected)
+        );
+        assert_eq!(planned[1].later_writes, "");
         assert_eq!((hits_of(&world, id, None), hits_of(&world, ID, Some(end_ms))), (Ok(501), Ok(4)));
     }
 }

@@ -26,7 +26,7 @@ use crate::read::catalog::{Catalog, header};
 use crate::read::search;
 use crate::store::bucket::Bucket;
 use crate::store::{Object, Store};
-use crate::time::{format_time, millis};
+use crate::time::millis;
 
 /// A follower asks the store what it can drop from this size of its queue on.
 const FOLLOWER_BYTES: usize = 1 << 20;
@@ -583,7 +583,7 @@ impl Writer {
             earlier_id,
             earlier_until_ms,
             fork: fork.clone().or_else(|| lookout.as_ref()?.fork.clone()).unwrap_or_default(),
-            later_writes: later_writes.map(|it| describe(&it, needed_epoch.is_some())).unwrap_or_default(),
+            later_writes: later_writes.map(|it| it.describe(needed_epoch.is_some())).unwrap_or_default(),
             behind_ms: 0,
         };
         let mut shared = lock(&self.shared.status);
@@ -608,16 +608,4 @@ impl Writer {
             _ => {}
         }
     }
-}
-
-fn describe(LaterWrites { id, until_ms, .. }: &LaterWrites, needs_epoch: bool) -> String {
-    let numbers = if needs_epoch {
-        "; tokens and revisions can repeat until an epoch begins, which needs feature level 5"
-    } else {
-        ""
-    };
-    format!(
-        "the group has started from copied or older volumes, and the backup {id} has later writes: to get them back, restore the time {}{numbers}",
-        format_time(*until_ms)
-    )
 }

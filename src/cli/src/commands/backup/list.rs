@@ -48,6 +48,9 @@ struct Backup {
     /// The branches, if two groups have written this history at the same time.
     #[serde(skip_serializing_if = "Option::is_none")]
     fork: Option<String>,
+    /// The time that has the writes which the group has lost with its volumes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    later_writes: Option<String>,
 }
 
 #[derive(Serialize)]
@@ -81,6 +84,7 @@ impl From<Summary> for Backup {
             verification_problem: summary.verification_problem,
             problem: summary.problem,
             fork: summary.fork,
+            later_writes: summary.later_writes,
         }
     }
 }
@@ -104,9 +108,9 @@ impl Row for WindowRow<'_> {
             backup.bytes.map(|bytes| HumanBytes(bytes).to_string()),
             verified,
         ];
-        let problem = [&backup.fork, &backup.problem, &backup.verification_problem].into_iter().flatten();
-        let problem =
-            Vec::from_iter(problem.take(1 + usize::from(backup.fork.is_some())).cloned()).join("; ");
+        let problem = backup.problem.as_ref().or(backup.verification_problem.as_ref());
+        let problems = [backup.fork.as_ref(), problem, backup.later_writes.as_ref()];
+        let problem = Vec::from_iter(problems.into_iter().flatten().cloned()).join("; ");
         cells.into_iter().map(|cell| cell.unwrap_or_else(|| "-".to_owned())).chain([problem]).collect()
     }
 }
@@ -159,5 +163,6 @@ async fn of_group(target: &Target) -> Result<Backup, Failure> {
         verification_problem: Some(verified.verification_problem).filter(|problem| !problem.is_empty()),
         problem: problems.next().map(|(partition, it)| format!("partition {partition}: {}", it.problem)),
         fork: statuses.iter().map(|it| it.fork.clone()).find(|fork| !fork.is_empty()),
+        later_writes: statuses.iter().map(|it| it.later_writes.clone()).find(|it| !it.is_empty()),
     })
 }

@@ -24,11 +24,18 @@ fn truncated(text: &str) -> String {
     message::truncated(text, message::BYTES_MAX)
 }
 
-/// How far the backup of a leader is behind, if it is.
+/// How far the backup of a leader is behind, if it is. It is rounded down, so that a status does not change with each look.
+pub fn age(leader: &wire::BackupStatus) -> Option<String> {
+    let seconds = leader.behind_ms / 1_000;
+    let step = [3_600, 600, 60, 10].into_iter().find(|step| seconds >= 2 * step).unwrap_or(1);
+    let age = jiff::SignedDuration::from_secs((seconds / step * step).cast_signed());
+    (leader.behind_ms > 0).then(|| format!("{age:#}"))
+}
+
+/// That age, with its cause if the uploads do not fail.
 pub fn behind(leader: &wire::BackupStatus) -> Option<String> {
-    let age = jiff::SignedDuration::from_secs((leader.behind_ms / 1_000).cast_signed());
-    (leader.behind_ms > 0).then(|| {
-        format!("the backup is {age:#} behind, because the store takes the writes too slowly: check the store and the network")
+    age(leader).map(|age| {
+        format!("the backup is {age} behind, because the store takes the writes too slowly: check the store and the network")
     })
 }
 

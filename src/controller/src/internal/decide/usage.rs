@@ -8,6 +8,7 @@ use synod_types::internal::space::{FREE_VOLUME, Volume, pressure};
 use synod_types::{Limits, PartitionId, StatePressure};
 
 use super::status::append;
+use crate::internal::backup::status as backup_status;
 use crate::internal::membership::Observation;
 use crate::message::{Problem, join_names, truncated};
 
@@ -201,7 +202,10 @@ fn backup_warning(backup: &admin::BackupStatus) -> Option<String> {
     let problem = problem.map(|(what, cause)| format!("{what}: {}", truncated(cause, LOST_BYTES_MAX)));
     let of_copy = [&backup.fork, &backup.later_writes].into_iter().find(|it| !it.is_empty());
     let of_copy = of_copy.map(|message| truncated(message, crate::message::BYTES_MAX));
-    problem.or_else(|| crate::internal::backup::status::behind(backup)).or(of_copy).or_else(|| {
+    let age = backup_status::age(backup).filter(|_| !backup.problem.is_empty());
+    let problem = problem.or_else(|| backup_status::behind(backup));
+    let parts = [problem, age.map(|age| format!("it is {age} behind")), of_copy];
+    parts.into_iter().flatten().reduce(|first, next| format!("{first}; {next}")).or_else(|| {
         let [before, after] = backup.windows.last_chunk()?;
         let [from, until] = [before.until_ms, after.from_ms].map(synod_backup::format_time);
         Some(format!("the backup has a gap from {from} to {until}"))
@@ -321,6 +325,14 @@ mod tests {
             found[0],
             format!("the volume of a is more than 70 % full: {FREE_VOLUME}; the backup fails: no access")
         );
+    }
+
+    #[test]
+    fn bug_failing_backup_has_its_age_and_does_not_hide_a_fork() {
+        let (problem, fork) = ("no access".to_owned(), "forked".to_owned());
+        let backup = Some(admin::BackupStatus { problem, fork, behind_ms: 190_000, ..Default::default() });
+        let found = messages("a", admin::Replica { backup, ..Default::default() });
+        assert_eq!(found[0], "the backup fails: no access; it is 3m behind; forked");
     }
 
     #[test]

@@ -114,6 +114,9 @@ impl Arguments {
         let ((plan, index), ()) =
             progress::with_messages(reading, async { tokio::try_join!(read, send) }).await?;
         let time = format_time(plan.time_ms);
+        if !plan.later_writes.is_empty() {
+            progress::notice(&format!("warning: {}", plan.later_writes));
+        }
         if transfer.is_empty() {
             let wanted = self.kind.zip(self.name.as_ref()).map(|(kind, name)| format!("{kind} \"{name}\""));
             let message = format!(
