@@ -25,7 +25,8 @@ const REMEDIES = {
   MajorityLost:
     "Bring the original data back if you can. Otherwise, recover from the survivor in the message, which can lose acknowledged writes. Delete no volume before that.",
   EarlierBackup: "If the group should have the earlier data, stop its clients, and restore the backup in the message.",
-  Forked: "Stop the other group, and discard its branch with synod backup discard. Until then, a restore must name one.",
+  Forked:
+    "Stop the other group, and discard its branch with synod backup discard. Until then, a restore must name one.",
   LaterWrites: "If the group should have these writes, stop its clients, and restore the backup in the message.",
   Behind: "Check the store and the network to it, or write less. The latest writes are not in the backup yet.",
   MembersFailed:
