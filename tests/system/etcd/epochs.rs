@@ -102,8 +102,9 @@ async fn declared_copy_begins_an_epoch_and_ends_its_running_watches() {
     assert!(watch.next().await.unwrap().unwrap().created);
 
     run(&dev, &["group"], Path::new("begin-epoch")).await;
-    let ended = timeout(DEADLINE, watch.next()).await.unwrap().unwrap().unwrap();
-    assert!(ended.canceled && ended.compact_revision > seen.revision, "{ended:?}");
+    // The client resumes, and then learns of the compaction.
+    let ended = timeout(DEADLINE, watch.next()).await.unwrap().unwrap().unwrap_err();
+    assert_eq!(ended.code(), tonic::Code::Unavailable, "{ended:?}");
     eventually("the node knows the epoch", async || put(&dev, 0).await.cluster_id != seen.cluster_id).await;
     check_new_epoch(&dev, seen).await;
 }
