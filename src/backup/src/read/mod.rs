@@ -70,6 +70,13 @@ pub struct Summary {
     pub verification_problem: Option<String>,
     /// A reason why a restore can fail, if the names, the heads or the last verification show one.
     pub problem: Option<String>,
+}
+
+/// A backup, with the traces of copies of its group.
+#[derive(Clone, Debug)]
+pub struct Listed {
+    /// All else.
+    pub summary: Summary,
     /// If two groups have written this history at the same time: its branches, and how to select or discard one.
     pub fork: Option<String>,
     /// If the group has started from copied or older volumes: the time that has the writes that they lack.
@@ -124,8 +131,7 @@ impl Repository {
     /// # Errors
     /// If the store fails.
     pub fn list(&self) -> Result<Vec<Summary>> {
-        let namesakes = Namesakes::of_all(&self.bucket)?;
-        self.ids()?.into_iter().map(|id| self.summary(id, &namesakes)).collect()
+        Ok(list(self)?.into_iter().map(|it| it.summary).collect())
     }
 
     fn ids(&self) -> Result<Vec<String>> {
@@ -139,7 +145,7 @@ impl Repository {
         Ok(ids)
     }
 
-    fn summary(&self, id: String, namesakes: &[Namesakes]) -> Result<Summary> {
+    fn summary(&self, id: String, namesakes: &[Namesakes]) -> Result<Listed> {
         let (bucket, mut bytes) = (&self.bucket, 0);
         let mut catalogs = plan::catalogs(bucket, &id)?;
         let fork = catalogs.iter().find_map(Catalog::fork);
@@ -165,7 +171,8 @@ impl Repository {
         let last_bases =
             catalogs.iter().map(|it| it.bases().map(|base| base.time_ms).max().unwrap_or_default());
         let found = verification.unusable.first().map(|name| unusable_object(name));
-        Ok(Summary {
+        let fork = fork.or_else(|| namesakes.iter().find_map(|it| it.fork(Some(&id))));
+        let summary = Summary {
             group: header.group,
             partitions: header.partitions,
             windows: common_windows(&windows),
@@ -176,10 +183,9 @@ impl Repository {
             verified_ms: verification.time_ms,
             verification_problem: verification.problem,
             problem: complete.err().or(damage).map(|error| error.to_string()).or(found),
-            fork: fork.or_else(|| namesakes.iter().find_map(|it| it.fork(Some(&id)))),
-            later_writes,
             id,
-        })
+        };
+        Ok(Listed { summary, fork, later_writes })
     }
 
     /// The ID of a backup, or of the backup of a branch.
@@ -205,7 +211,7 @@ impl Repository {
     }
 
     /// Selects the writes before a time, or all writes. Without an ID, the location must have only one backup. If the backup has
-    /// forked before that time, the ID must name a branch, as in [`Summary::fork`].
+    /// forked before that time, the ID must name a branch, as `synod backup list` shows it.
     ///
     /// # Errors
     /// If the backup does not cover the time, lacks an object, or cannot be read. The message names the cause.
@@ -393,6 +399,15 @@ pub fn plan_if_exists(settings: &Settings, group: &str, id: Option<&str>) -> Res
         let code = if error.code() == ErrorCode::NotFound { ErrorCode::Corrupt } else { error.code() };
         Error::new(code, format!("the backup \"{id}\" exists, but: {}", error.message()))
     })
+}
+
+/// As [`Repository::list`], with forks and later writes.
+///
+/// # Errors
+/// If the store fails.
+pub fn list(repository: &Repository) -> Result<Vec<Listed>> {
+    let namesakes = Namesakes::of_all(&repository.bucket)?;
+    repository.ids()?.into_iter().map(|id| repository.summary(id, &namesakes)).collect()
 }
 
 /// Gives up a branch of a backup that has forked, or a backup that has forked from another one. Returns its end. This deletes nothing,

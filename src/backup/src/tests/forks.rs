@@ -4,7 +4,7 @@ use std::sync::atomic::AtomicI64;
 use std::time::Duration;
 
 use super::*;
-use crate::internal::{discard, plan_if_exists};
+use crate::internal::{discard, list, plan_if_exists};
 
 const HOUR_MS: i64 = 3_600_000;
 const GROUP: &str = "default/group-1800000000000";
@@ -22,7 +22,7 @@ fn branches(message: &str) -> Vec<String> {
 }
 
 fn fork_of(world: &World, id: &str) -> Option<String> {
-    world.repository().list().unwrap().into_iter().find(|it| it.id == id).unwrap().fork
+    list(&world.repository()).unwrap().into_iter().find(|it| it.summary.id == id).unwrap().fork
 }
 
 /// Each of these leaders adds its number, and uploads, every 10 seconds.
@@ -154,7 +154,7 @@ fn bug_older_volumes_begin_an_epoch_and_report_the_later_writes() {
         );
         assert!(status.later_writes.ends_with(&expected) && !next.begin_needed_epoch(), "{status:?}");
         assert_eq!((status.fork.as_str(), fork_of(&world, id)), ("", None));
-        let listed = world.repository().list().unwrap().into_iter().find(|it| it.id == id).unwrap();
+        let listed = list(&world.repository()).unwrap().into_iter().find(|it| it.summary.id == id).unwrap();
         let planned =
             [None, Some(world.pass(0) - 2_000)].map(|time| world.repository().plan(Some(id), time).unwrap());
         assert!(

@@ -2,7 +2,8 @@
 
 use indicatif::HumanBytes;
 use serde::Serialize;
-use synod_backup::{BackupWindow, Repository, Summary, common_windows, format_time};
+use synod_backup::internal::{Listed, list};
+use synod_backup::{BackupWindow, Repository, common_windows, format_time};
 use synod_client::ErrorCode;
 use synod_client::admin::Role;
 
@@ -70,8 +71,8 @@ fn time(ms: u64) -> Option<String> {
     (ms > 0).then(|| format_time(ms))
 }
 
-impl From<Summary> for Backup {
-    fn from(summary: Summary) -> Self {
+impl From<Listed> for Backup {
+    fn from(Listed { summary, fork, later_writes }: Listed) -> Self {
         Self {
             id: Some(summary.id),
             group: summary.group,
@@ -83,8 +84,8 @@ impl From<Summary> for Backup {
             verified: time(summary.verified_ms),
             verification_problem: summary.verification_problem,
             problem: summary.problem,
-            fork: summary.fork,
-            later_writes: summary.later_writes,
+            fork,
+            later_writes,
         }
     }
 }
@@ -119,7 +120,7 @@ impl Arguments {
     pub(super) async fn run(self, target: &Target, printing: Printing) -> Result<(), Failure> {
         let backups = match self.from.map(|url| self.secrets.location(&url)) {
             Some(location) => {
-                let summaries = blocking(move || Repository::open(&location)?.list()).await?;
+                let summaries = blocking(move || list(&Repository::open(&location)?)).await?;
                 summaries.into_iter().map(Backup::from).collect()
             }
             None => vec![of_group(target).await?],
