@@ -408,7 +408,7 @@ impl Machine {
         let primitive = PrimitiveId(command.primitive);
         let undo =
             if let Some(Operation::Undo(undo)) = &command.operation { undo.step.as_ref() } else { None };
-        let least_index = if let Some(undo::Step::Raise(raise)) = undo { raise.index } else { 0 };
+        let least_index = if let Some(undo::Step::RaiseIndex(raise)) = undo { raise.index } else { 0 };
         let is_undone = matches!(undo, Some(undo::Step::Commit(_)));
         let is_configured =
             is_undone || matches!(command.operation, Some(Operation::Create(_) | Operation::Delete(_)));

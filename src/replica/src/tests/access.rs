@@ -197,8 +197,9 @@ fn undo_requires_the_permission_to_administer_all_applications_and_raises_the_in
     use synod_proto::primitive::v1::{Undo, undo};
     let mut partition = Partition::new();
     let own = partition.create_in("shop", "orders").unwrap();
-    let raise =
-        || Operation::Undo(Undo { id: 0, step: Some(undo::Step::Raise(undo::Raise { index: 1 << 40 })) });
+    let raise = || {
+        Operation::Undo(Undo { id: 0, step: Some(undo::Step::RaiseIndex(undo::Raise { index: 1 << 40 })) })
+    };
     for denied in
         [caller(1, Some(AccessLevel::Write), &[]), caller(1, None, &[("shop", AccessLevel::Administer)])]
     {

@@ -59,7 +59,7 @@ impl Undos<'_> {
         Undo { id, step }: Undo,
     ) -> Outcome<UndoResponse> {
         match step.ok_or_else(|| Failure::invalid_field("step", "the undo has no step: set one"))? {
-            Step::Raise(Raise { index }) => {
+            Step::RaiseIndex(Raise { index }) => {
                 bounds::number("index", index, 0, INDEX_MAX)?;
                 Ok(UndoResponse {
                     request_bytes: self.environment.limits.request_bytes,

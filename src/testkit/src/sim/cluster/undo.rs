@@ -90,7 +90,7 @@ impl Cluster {
         let steps = [Step::Begin(begin)]
             .into_iter()
             .chain(adds)
-            .chain([Step::Raise(Raise { index }), Step::Commit(Commit {})]);
+            .chain([Step::RaiseIndex(Raise { index }), Step::Commit(Commit {})]);
         let mut id = 0;
         for (sequence, step) in (1..).zip(steps.chain(std::iter::repeat(Step::Finish(Finish {})))) {
             match self.random.below(16) {

@@ -73,7 +73,7 @@ fn partitions(group: &Group) -> impl Iterator<Item = PartitionId> + use<> {
 
 /// Raises the index of all partitions. Returns the size that their commands can have.
 async fn raise(group: &Group, index: u64) -> Result<u64, Failure> {
-    let raise = Undo { id: 0, step: Some(Step::Raise(Raise { index })) };
+    let raise = Undo { id: 0, step: Some(Step::RaiseIndex(Raise { index })) };
     let responses =
         try_join_all(partitions(group).map(|at| undo_step(group, at, None, raise.clone()))).await?;
     Ok(responses.into_iter().map(|response| response.request_bytes).min().unwrap_or_default())

@@ -292,7 +292,7 @@ fn begin_rejects_too_little_space_another_type_a_later_level_and_locks() {
     }
     let error = as_kind(PrimitiveKind::Lock).stage(&mut Machine::new(), true).unwrap_err();
     assert!(error.message().contains("stores no data"), "{error}");
-    let raised = backup.step(&mut machine, 0, Step::Raise(Raise { index: u64::MAX }));
+    let raised = backup.step(&mut machine, 0, Step::RaiseIndex(Raise { index: u64::MAX }));
     assert_eq!(raised.unwrap_err().code(), ErrorCode::Invalid);
     assert_eq!(backup.step(&mut machine, 1, Step::Commit(Commit {})).unwrap_err().code(), ErrorCode::Expired);
 }

@@ -8,7 +8,7 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class Undo(_message.Message):
-    __slots__ = ("id", "check", "begin", "add", "commit", "finish")
+    __slots__ = ("id", "raise_index", "check", "begin", "add", "commit", "finish")
     class Raise(_message.Message):
         __slots__ = ("index",)
         INDEX_FIELD_NUMBER: _ClassVar[int]
@@ -54,19 +54,20 @@ class Undo(_message.Message):
         value: bytes
         def __init__(self, table: _Optional[int] = ..., in_contents: _Optional[bool] = ..., key: _Optional[bytes] = ..., value: _Optional[bytes] = ...) -> None: ...
     ID_FIELD_NUMBER: _ClassVar[int]
-    RAISE_FIELD_NUMBER: _ClassVar[int]
+    RAISE_INDEX_FIELD_NUMBER: _ClassVar[int]
     CHECK_FIELD_NUMBER: _ClassVar[int]
     BEGIN_FIELD_NUMBER: _ClassVar[int]
     ADD_FIELD_NUMBER: _ClassVar[int]
     COMMIT_FIELD_NUMBER: _ClassVar[int]
     FINISH_FIELD_NUMBER: _ClassVar[int]
     id: int
+    raise_index: Undo.Raise
     check: Undo.Begin
     begin: Undo.Begin
     add: Undo.Add
     commit: Undo.Commit
     finish: Undo.Finish
-    def __init__(self, id: _Optional[int] = ..., check: _Optional[_Union[Undo.Begin, _Mapping]] = ..., begin: _Optional[_Union[Undo.Begin, _Mapping]] = ..., add: _Optional[_Union[Undo.Add, _Mapping]] = ..., commit: _Optional[_Union[Undo.Commit, _Mapping]] = ..., finish: _Optional[_Union[Undo.Finish, _Mapping]] = ..., **kwargs) -> None: ...
+    def __init__(self, id: _Optional[int] = ..., raise_index: _Optional[_Union[Undo.Raise, _Mapping]] = ..., check: _Optional[_Union[Undo.Begin, _Mapping]] = ..., begin: _Optional[_Union[Undo.Begin, _Mapping]] = ..., add: _Optional[_Union[Undo.Add, _Mapping]] = ..., commit: _Optional[_Union[Undo.Commit, _Mapping]] = ..., finish: _Optional[_Union[Undo.Finish, _Mapping]] = ...) -> None: ...
 
 class UndoResponse(_message.Message):
     __slots__ = ("id", "request_bytes", "exists", "is_kept", "has_ended", "problem", "restored", "kept", "removed", "added_bytes")

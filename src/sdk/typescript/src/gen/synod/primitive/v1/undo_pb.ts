@@ -10,7 +10,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file synod/primitive/v1/undo.proto.
  */
 export const file_synod_primitive_v1_undo: GenFile = /*@__PURE__*/
-  fileDesc("Ch1zeW5vZC9wcmltaXRpdmUvdjEvdW5kby5wcm90bxISc3lub2QucHJpbWl0aXZlLnYxIoUFCgRVbmRvEgoKAmlkGAEgASgEEi8KBXJhaXNlGAIgASgLMh4uc3lub2QucHJpbWl0aXZlLnYxLlVuZG8uUmFpc2VIABIvCgVjaGVjaxgDIAEoCzIeLnN5bm9kLnByaW1pdGl2ZS52MS5VbmRvLkJlZ2luSAASLwoFYmVnaW4YBCABKAsyHi5zeW5vZC5wcmltaXRpdmUudjEuVW5kby5CZWdpbkgAEisKA2FkZBgFIAEoCzIcLnN5bm9kLnByaW1pdGl2ZS52MS5VbmRvLkFkZEgAEjEKBmNvbW1pdBgGIAEoCzIfLnN5bm9kLnByaW1pdGl2ZS52MS5VbmRvLkNvbW1pdEgAEjEKBmZpbmlzaBgHIAEoCzIfLnN5bm9kLnByaW1pdGl2ZS52MS5VbmRvLkZpbmlzaEgAGhYKBVJhaXNlEg0KBWluZGV4GAEgASgEGpMBCgVCZWdpbhINCgVsZXZlbBgBIAEoDRIRCgl0ZW1wb3JhcnkYAiABKAgSDwoHcmVwbGFjZRgDIAEoCBITCgtzdGF0ZV9ieXRlcxgEIAEoBBIUCgxvYmplY3RfYnl0ZXMYBSABKAQSFQoNbWVzc2FnZV9ieXRlcxgGIAEoBBIVCg1lYXJsaWVyX2J5dGVzGAcgASgEGjcKA0FkZBIwCgdyZWNvcmRzGAEgAygLMh8uc3lub2QucHJpbWl0aXZlLnYxLlVuZG8uUmVjb3JkGggKBkNvbW1pdBoICgZGaW5pc2gaSAoGUmVjb3JkEg0KBXRhYmxlGAEgASgNEhMKC2luX2NvbnRlbnRzGAIgASgIEgsKA2tleRgDIAEoDBINCgV2YWx1ZRgEIAEoDEIGCgRzdGVwIrwBCgxVbmRvUmVzcG9uc2USCgoCaWQYASABKAQSFQoNcmVxdWVzdF9ieXRlcxgCIAEoBBIOCgZleGlzdHMYAyABKAgSDwoHaXNfa2VwdBgEIAEoCBIRCgloYXNfZW5kZWQYBSABKAgSDwoHcHJvYmxlbRgGIAEoCRIQCghyZXN0b3JlZBgHIAEoBBIMCgRrZXB0GAggASgEEg8KB3JlbW92ZWQYCSABKAQSEwoLYWRkZWRfYnl0ZXMYCiABKARiBnByb3RvMw");
+  fileDesc("Ch1zeW5vZC9wcmltaXRpdmUvdjEvdW5kby5wcm90bxISc3lub2QucHJpbWl0aXZlLnYxIosFCgRVbmRvEgoKAmlkGAEgASgEEjUKC3JhaXNlX2luZGV4GAIgASgLMh4uc3lub2QucHJpbWl0aXZlLnYxLlVuZG8uUmFpc2VIABIvCgVjaGVjaxgDIAEoCzIeLnN5bm9kLnByaW1pdGl2ZS52MS5VbmRvLkJlZ2luSAASLwoFYmVnaW4YBCABKAsyHi5zeW5vZC5wcmltaXRpdmUudjEuVW5kby5CZWdpbkgAEisKA2FkZBgFIAEoCzIcLnN5bm9kLnByaW1pdGl2ZS52MS5VbmRvLkFkZEgAEjEKBmNvbW1pdBgGIAEoCzIfLnN5bm9kLnByaW1pdGl2ZS52MS5VbmRvLkNvbW1pdEgAEjEKBmZpbmlzaBgHIAEoCzIfLnN5bm9kLnByaW1pdGl2ZS52MS5VbmRvLkZpbmlzaEgAGhYKBVJhaXNlEg0KBWluZGV4GAEgASgEGpMBCgVCZWdpbhINCgVsZXZlbBgBIAEoDRIRCgl0ZW1wb3JhcnkYAiABKAgSDwoHcmVwbGFjZRgDIAEoCBITCgtzdGF0ZV9ieXRlcxgEIAEoBBIUCgxvYmplY3RfYnl0ZXMYBSABKAQSFQoNbWVzc2FnZV9ieXRlcxgGIAEoBBIVCg1lYXJsaWVyX2J5dGVzGAcgASgEGjcKA0FkZBIwCgdyZWNvcmRzGAEgAygLMh8uc3lub2QucHJpbWl0aXZlLnYxLlVuZG8uUmVjb3JkGggKBkNvbW1pdBoICgZGaW5pc2gaSAoGUmVjb3JkEg0KBXRhYmxlGAEgASgNEhMKC2luX2NvbnRlbnRzGAIgASgIEgsKA2tleRgDIAEoDBINCgV2YWx1ZRgEIAEoDEIGCgRzdGVwIrwBCgxVbmRvUmVzcG9uc2USCgoCaWQYASABKAQSFQoNcmVxdWVzdF9ieXRlcxgCIAEoBBIOCgZleGlzdHMYAyABKAgSDwoHaXNfa2VwdBgEIAEoCBIRCgloYXNfZW5kZWQYBSABKAgSDwoHcHJvYmxlbRgGIAEoCRIQCghyZXN0b3JlZBgHIAEoBBIMCgRrZXB0GAggASgEEg8KB3JlbW92ZWQYCSABKAQSEwoLYWRkZWRfYnl0ZXMYCiABKARiBnByb3RvMw");
 
 /**
  * A step of `synod backup undo`, which brings the records of a primitive from a backup to this partition. Only that command
@@ -34,10 +34,10 @@ export type Undo = Message<"synod.primitive.v1.Undo"> & {
    */
   step: {
     /**
-     * @generated from field: synod.primitive.v1.Undo.Raise raise = 2;
+     * @generated from field: synod.primitive.v1.Undo.Raise raise_index = 2;
      */
     value: Undo_Raise;
-    case: "raise";
+    case: "raiseIndex";
   } | {
     /**
      * As `begin`, without a change.
@@ -257,7 +257,7 @@ export type UndoResponse = Message<"synod.primitive.v1.UndoResponse"> & {
   id: bigint;
 
   /**
-   * After `raise`: the maximum size of a command.
+   * After `raise_index`: the maximum size of a command.
    *
    * @generated from field: uint64 request_bytes = 2;
    */
