@@ -32,8 +32,9 @@ impl Backlog {
         }
     }
 
-    /// Whether a waiting write would probably get its reply after its deadline.
-    pub(super) fn is_too_late(&self, deadline: Monotonic, now: Monotonic) -> bool {
-        self.exists && deadline < now + self.latency * 3 / 2
+    /// Whether a waiting write would probably get its reply after its deadline. It first waits for a fifth of its time, so that
+    /// callers do not spin.
+    pub(super) fn is_too_late(&self, since: Monotonic, deadline: Monotonic, now: Monotonic) -> bool {
+        self.exists && deadline.since(now) < (self.latency * 3 / 2).min(4 * now.since(since))
     }
 }

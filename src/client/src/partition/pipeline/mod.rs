@@ -76,6 +76,8 @@ pub(crate) struct Settings {
 #[derive(Debug)]
 struct Pending {
     work: Work,
+    /// The last tick before it was submitted.
+    since: Monotonic,
     deadline: Option<Monotonic>,
     answer: Option<oneshot::Sender<Result<Answer>>>,
     trace_id: Option<Box<[u8; 16]>>,
@@ -158,6 +160,7 @@ pub(crate) struct Pipeline {
     watches: Watches,
     in_flight: HashMap<Tag, InFlight>,
     last_tag: Tag,
+    last_tick: Monotonic,
     connected: bool,
     /// Since when the server has been silent while requests are in flight.
     silent_since: Option<Monotonic>,
@@ -194,6 +197,7 @@ impl Pipeline {
             watches: Watches::default(),
             in_flight: HashMap::new(),
             last_tag: 0,
+            last_tick: Monotonic::default(),
             connected: false,
             silent_since: None,
             redirect: None,
@@ -215,6 +219,7 @@ impl Pipeline {
         }
         let pending = Pending {
             work,
+            since: self.last_tick,
             deadline,
             answer,
             trace_id,
@@ -376,6 +381,7 @@ impl Pipeline {
 
     /// Handles expired deadlines and due retries. Call this before [`Pipeline::wants_to_send`].
     pub(crate) fn tick(&mut self, now: Monotonic) {
+        self.last_tick = now;
         while let Some((at, id)) = self.deadlines.first().copied()
             && at <= now
         {
@@ -396,6 +402,13 @@ impl Pipeline {
             && self.pending.get(&id).is_none_or(|pending| self.is_too_late(pending, now))
         {
             self.writes.pop_first();
+            if let Some(pending) = self.pending.get_mut(&id) {
+                let overloaded = || {
+                    Reason::TooManyRequests
+                        .error("the partition is overloaded: write less, or try again later")
+                };
+                pending.problem.get_or_insert_with(|| overloaded().into());
+            }
             self.time_out(id);
         }
         while self.reads.front().is_some_and(|id| !self.pending.contains_key(id)) {
@@ -418,7 +431,8 @@ impl Pipeline {
 
     /// Without a request in flight, nothing would correct the estimate.
     fn is_too_late(&self, write: &Pending, now: Monotonic) -> bool {
-        !self.in_flight.is_empty() && write.deadline.is_some_and(|it| self.backlog.is_too_late(it, now))
+        !self.in_flight.is_empty()
+            && write.deadline.is_some_and(|it| self.backlog.is_too_late(write.since, it, now))
     }
 
     fn time_out(&mut self, id: RequestId) {

@@ -845,16 +845,16 @@ fn error_from_an_older_state_does_not_let_later_reads_go_back() {
     }
 }
 
-/// 400 callers write in a loop to a server that executes 20 writes a second, and admits those of 5 seconds.
+/// 400 callers write in a loop to a server that executes 20 writes a second, and admits those of 7 seconds.
 #[test]
 fn bug_overloaded_server_gets_the_writes_that_can_still_succeed() {
     let mut client = Client::in_session();
     let mut callers: Vec<_> = (0..400).map(|_| client.write("a")).collect();
-    let (mut admitted, mut successes) = (std::collections::VecDeque::new(), 0);
+    let (mut admitted, mut successes, mut refusals) = (std::collections::VecDeque::new(), 0, 0);
     for step in 0..1_200 {
         for (tag, body) in client.send() {
             match body {
-                RequestBody::Propose(_) if admitted.len() < 100 => admitted.push_back(tag),
+                RequestBody::Propose(_) if admitted.len() < 140 => admitted.push_back(tag),
                 RequestBody::Propose(_) => {
                     client.reject(tag, Error::new(ErrorCode::ResourceExhausted, "overloaded"))
                 }
@@ -866,8 +866,10 @@ fn bug_overloaded_server_gets_the_writes_that_can_still_succeed() {
         for caller in &mut callers {
             let Ok(outcome) = caller.try_recv() else { continue };
             successes += usize::from(outcome.is_ok() && step >= 400);
+            refusals += usize::from(outcome.is_err_and(|error| error.code() == ErrorCode::ResourceExhausted));
             *caller = client.write("a");
         }
     }
     assert!(successes >= 800 * 9 / 10, "{successes} of 800");
+    assert!((1_000..10_000).contains(&refusals), "each caller waits 2 seconds or more: {refusals}");
 }
