@@ -176,7 +176,7 @@ pub(crate) fn check_growth(
         Some(stored) => decode::<Record>(stored, "account")?.bytes,
         None => sizes(store, environment, all()).map(|it| Ok(it?.1)).sum::<Outcome<u64>>()?,
     };
-    let from_name = all().starting_at(&keys::registry_name(application, name));
+    let from_name = all().starting_at(keys::registry_name(application, name));
     let own = sizes(store, environment, from_name).next().transpose()?.filter(|(it, _)| it.name == *name);
     let added = new_bytes.saturating_sub(own.map_or(0, |(_, bytes)| bytes));
     let all_added = added.saturating_add(other_bytes);
