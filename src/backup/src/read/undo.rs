@@ -72,9 +72,12 @@ pub fn extract(
     let slots = SlotTable::new(u32::try_from(plan.cuts.len()).unwrap_or(u32::MAX))?;
     let only = selection.primitive.as_ref().filter(|(kind, _)| !kind.is_keyed());
     let only = only.map(|(_, name)| slots.partition_of(name.as_bytes()).get());
-    let (mut highest, mut decisions, mut before) = (plan.highest_number, BTreeMap::new(), 0);
+    let mut highest = plan.highest_number;
+    let mut decisions = BTreeMap::new();
+    let mut before = 0;
     for partition in (0..slots.partitions()).filter(|partition| only.is_none_or(|only| only == *partition)) {
-        let (directory, mut own) = (Scratch::new(scratch)?, 0);
+        let directory = Scratch::new(scratch)?;
+        let mut own = 0;
         let machine = repository.replay(plan, partition, directory.store()?, &mut |now| {
             own = now.done_bytes;
             let all = Progress { done_bytes: plan.bytes.min(before + own), total_bytes: plan.bytes };
@@ -131,7 +134,8 @@ impl Selection {
             let target = self.slots.partition_of(self.new_name.as_ref().unwrap_or(name).as_bytes());
             return Ok(Vec::from_iter(is_usable.then_some(target)));
         }
-        let (old, new) = (old.partitions(), self.slots.partitions());
+        let old = old.partitions();
+        let new = self.slots.partitions();
         if !new.is_multiple_of(old) {
             let message = format!(
                 "{kind} \"{name}\" is on {old} partitions in the backup, but the group has {new}: use a group with the same \
@@ -155,7 +159,8 @@ impl Selection {
         description.name = self.new_name.clone().unwrap_or(description.name);
         sink(Part::Share(Box::new(Share { partition, kind, description, begin, length })))?;
         let Some(part_bytes) = self.part_bytes else { return Ok(()) };
-        let (mut records, mut bytes) = (Vec::new(), 0);
+        let mut records = Vec::new();
+        let mut bytes = 0;
         state.records(primitive, &is_wanted, &mut |record| {
             if !records.is_empty()
                 && (records.len() == RECORDS_MAX || bytes + record.encoded_len() > part_bytes)

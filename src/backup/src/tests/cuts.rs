@@ -183,7 +183,8 @@ fn larger_group_has_exactly_the_transactions_that_committed() {
 #[test]
 fn undo_reads_exactly_the_transactions_that_committed() {
     use crate::internal::{Part, Selection, extract};
-    let (mut random, mut world) = (SeededRandom::new(21), World::new());
+    let mut random = SeededRandom::new(21);
+    let mut world = World::new();
     world.store = Faulty::new(Objects::new(InMemory::new(), Vec::new()));
     let node = |partition| world.node_with(initial_state(partition, PARTITIONS), 1 << 20, 0);
     let mut nodes: Vec<_> = (0..PARTITIONS).map(node).collect();
@@ -192,7 +193,8 @@ fn undo_reads_exactly_the_transactions_that_committed() {
         let insert = list::InsertRequest { values: vec!["moved".into()], ..Default::default() };
         nodes[*partition as usize].propose(command(name, Write::ListInsert(insert))).result.unwrap();
     }
-    let (slots, scratch) = (SlotTable::new(PARTITIONS).unwrap(), tempfile::tempdir().unwrap());
+    let slots = SlotTable::new(PARTITIONS).unwrap();
+    let scratch = tempfile::tempdir().unwrap();
     let all = Selection {
         application: "default".into(),
         primitive: None,
@@ -205,7 +207,8 @@ fn undo_reads_exactly_the_transactions_that_committed() {
         world.pass(60_000);
         nodes.iter_mut().for_each(Node::upload);
         // The lists with a value, and the subkeys of all records.
-        let (plan, mut found) = (world.repository().plan(None, None).unwrap(), Vec::new());
+        let plan = world.repository().plan(None, None).unwrap();
+        let mut found = Vec::new();
         let mut keep = |part| {
             match part {
                 Part::Share(share) => {

@@ -290,7 +290,7 @@ impl Connection {
         }
     }
 
-    /// Tells the replica for whom another node forwards the requests of a frame.
+    /// Tells the replica the original callers of the forwarded requests in a frame.
     fn note_callers(&self, frame: &ClientFrame) {
         if self.is_node
             && let Some(callers) = Callers::of(frame)
