@@ -95,7 +95,9 @@ async fn declared_copy_begins_an_epoch_and_ends_its_running_watches() {
     let dir = tempfile::tempdir().unwrap();
     let dev = start(dir.path(), "replicas: 3").await;
     let seen = put(&dev, 0).await;
-    let create = WatchCreateRequest { key: "key".into(), ..Default::default() };
+    // The node of the watch might not have applied the put yet.
+    let create =
+        WatchCreateRequest { key: "key".into(), start_revision: seen.revision + 1, ..Default::default() };
     let request = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
     let requests = tokio_stream::once(request).chain(tokio_stream::pending());
     let mut watch = clients(&dev, 1).await.watch.watch(requests).await.unwrap().into_inner();
