@@ -361,3 +361,32 @@ impl Stream {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use http_body_util::StreamBody;
+    use tonic::codec::Codec as _;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn replica_learns_which_callers_have_given_up() {
+        let silence = futures::stream::pending::<Result<http_body::Frame<Bytes>, tonic::Status>>();
+        let decoder = tonic_prost::ProstCodec::<ClientFrame, ServerFrame>::default().decoder();
+        let answers = Streaming::new_request(decoder, StreamBody::new(silence), None, None);
+        let (frames, mut sent) = mpsc::unbounded_channel();
+        let (sender, requests) = mpsc::unbounded_channel();
+        let [_patient, impatient] = [(); 2].map(|()| {
+            let (answer, answered) = oneshot::channel();
+            let body = request::Body::Propose(Default::default());
+            assert!(sender.send(PendingRequest { body, trace_id: None, caller: None, answer }).is_ok());
+            answered
+        });
+        tokio::spawn(Stream { frames, answers, requests, waiting: BTreeMap::new(), last_tag: 0 }.run());
+        let watch = sent.recv().await.unwrap().requests[1].tag;
+        drop(impatient);
+        let cancelled = timeout(IDLE, sent.recv()).await.unwrap().unwrap().requests;
+        let bodies = Vec::from_iter(cancelled.into_iter().filter_map(|it| it.body));
+        assert_eq!(bodies, [request::Body::CancelWatch(CancelWatch { watch })]);
+    }
+}

@@ -25,7 +25,7 @@ use crate::host::driver::{Mail, Summary};
 use crate::host::handle::Running;
 use crate::memory::outbox::{Outbox, OutboxReceiver, Outgoing, WeakOutbox, outbox};
 use crate::memory::streams::Requests;
-use crate::net::tls::Peer;
+use crate::net::tls::{Peer, PeerIdentity};
 use crate::service::abandoned_transactions::check_reads_outcome;
 use crate::service::access::{Authenticator, Caller};
 use crate::service::forward::{Destination, FORWARDER};
@@ -68,6 +68,7 @@ impl SessionService {
         let address = Peer::address_of(request.extensions()).map(|it| it.ip());
         // A client of release `cd5f0c6` cannot authenticate.
         let can_be_legacy = caller.is_unchecked() && !request.metadata().contains_key(CURRENT_IDS_METADATA);
+        let is_anonymous = matches!(PeerIdentity::of(&request), PeerIdentity::Missing);
         let mut frames = request.into_inner();
         let mut first = frames.next().await.transpose()?.unwrap_or_default();
         let Some(Hello { group, partition, client }) = first.hello.take() else {
@@ -107,8 +108,9 @@ impl SessionService {
         let partitions = replica.slots.partitions();
         let (sender, receiver) = outbox();
         let origin = caller.origin(address, Some(client.as_str().into()));
-        let connection =
-            Connection::new(self.host.clone(), replica, sender, origin, source, client == FORWARDER);
+        // Any client can send the name, but with TLS a node also has a certificate.
+        let is_node = client == FORWARDER && !is_anonymous;
+        let connection = Connection::new(self.host.clone(), replica, sender, origin, source, is_node);
         let replies = ReplyStream::new(receiver, connection.clone());
         caller.introduce(connection.client, &connection.replica);
         if can_be_legacy {

@@ -77,3 +77,31 @@ async fn forwarded_calls_count_for_the_address_of_their_caller() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn bug_client_without_a_certificate_cannot_pass_for_a_node() {
+    use synod_proto::admin::v1::{TopRequest, load_client::LoadClient};
+    use synod_proto::session::v1::{ClientFrame, Hello, session_client::SessionClient};
+    let cluster = Cluster::default().with_tls(WHOLE_GROUP);
+    let cluster = cluster.with_config(|config| config.client_access = crate::ClientAccess::Open);
+    let cluster = cluster.started(1).await.bootstrapped(1).await;
+    let anonymous = cluster.ca().connect(cluster.nodes[&0].client_address(), None).await.unwrap();
+    let frame = ClientFrame {
+        hello: Some(Hello { group: GROUP.into(), partition: 0, client: "another node".into() }),
+        requests: vec![budgets::read_value(1)],
+        caller_addresses: crate::telemetry::accounts::Callers::encode(Some([10, 9, 9, 9].into()))
+            .to_vec()
+            .into(),
+        ..Default::default()
+    };
+    let frames = futures::StreamExt::chain(futures::stream::iter([frame]), futures::stream::pending());
+    let mut replies = SessionClient::new(anonymous).stream(frames).await.unwrap().into_inner();
+    replies.message().await.unwrap().unwrap();
+    eventually("the client has its own address", async || {
+        let top = LoadClient::new(cluster.channel(0).await).top(TopRequest::default()).await.unwrap();
+        let clients = Vec::from_iter(top.into_inner().clients.into_iter().map(|it| it.address));
+        assert!(!clients.contains(&"10.9.9.9".to_owned()), "{clients:?}");
+        check(clients, |clients| !clients.is_empty())
+    })
+    .await;
+}

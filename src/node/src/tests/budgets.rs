@@ -16,6 +16,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
 use super::*;
+use crate::host::driver::Mail;
 
 /// Opens a session stream, and sends requests on it.
 async fn stream(
@@ -43,6 +44,11 @@ fn get_value(name: &str) -> PrimitiveQuery {
         operation: Some(Operation::ValueGet(ValueGet::default())),
         ..Default::default()
     }
+}
+
+/// A read that the leader answers at once.
+pub(super) fn read_value(tag: u64) -> Request {
+    read(tag, Consistency::Linearizable, 0, &get_value("any"))
 }
 
 /// Replies of 1 MB each arrive in frames of limited size, however many a client asks for at once.
@@ -84,6 +90,38 @@ async fn session_survives_clients_whose_reads_wait() {
     let mut counter = cluster.counter(0).await;
     increment(&mut counter, "hits").await.unwrap();
     assert_eq!(count(&mut counter, "hits").await, 1, "linearizable reads have capacity, too");
+}
+
+#[tokio::test]
+async fn calls_that_wait_do_not_stop_the_stream_of_another_node() {
+    const WAITING: u64 = 8_192;
+    let cluster = Cluster::of_partitions(1, 1).await;
+    let reads = (1..=WAITING).map(|tag| read(tag, Consistency::Sequential, u64::MAX, &get_value("any")));
+    let (frames, mut replies) = stream(&cluster, "another node", reads.collect()).await.unwrap();
+    frames.send(ClientFrame { requests: vec![read_value(WAITING + 1)], ..Default::default() }).await.unwrap();
+    let first = replies.message().await.unwrap().unwrap().replies;
+    assert_eq!(first[0].tag, WAITING + 1, "{:?}", first[0]);
+}
+
+#[tokio::test]
+async fn full_inbox_rejects_large_requests_first_and_keep_alives_last() {
+    let cluster = Cluster::of_partitions(1, 1).await;
+    let host = &cluster.nodes[&0].host;
+    let replica = host.running(GROUP, 0).unwrap();
+    // Holds a replica that has a thread of its own. On this thread, it cannot run until the test waits.
+    let (release, released) = std::sync::mpsc::channel::<()>();
+    replica.send(Mail::Inspect(Box::new(move |_| assert!(released.recv().is_err()))));
+    let client = host.next_client();
+    let accepts = |body: &Body| {
+        replica.send_requests(client, vec![Request { tag: 1, body: Some(body.clone()) }]).is_ok()
+    };
+    let write = |bytes| Body::Propose(Propose { command: vec![0; bytes].into(), ..Default::default() });
+    for body in [write(1 << 20), write(8 << 10)] {
+        let accepted = (0..100_000).take_while(|_| accepts(&body)).count();
+        assert!((1..100_000).contains(&accepted), "{accepted}");
+    }
+    assert!(accepts(&Body::KeepAlive(Default::default())));
+    drop(release);
 }
 
 #[tokio::test]
