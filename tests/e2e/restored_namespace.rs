@@ -57,7 +57,8 @@ impl Saved {
             if object["kind"] == "PersistentVolumeClaim" {
                 let old_name = object["spec"]["volumeName"].as_str().unwrap().to_owned();
                 let mut spec = namespace.get(&format!("persistentvolume/{old_name}"))["spec"].clone();
-                let (name, files) = (format!("copy-of-{old_name}"), dir.path().join(&old_name));
+                let name = format!("copy-of-{old_name}");
+                let files = dir.path().join(&old_name);
                 copy_files(Path::new(spec["local"]["path"].as_str().unwrap()), &files);
                 spec["local"]["path"] = json!(dir.path().join(&name));
                 spec["persistentVolumeReclaimPolicy"] = json!("Retain");

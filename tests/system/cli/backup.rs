@@ -194,7 +194,8 @@ async fn bug_same_manifest_brings_a_group_back_after_each_loss() {
 
 #[tokio::test]
 async fn bug_rehearsal_with_the_same_manifest_forks_the_backup_until_it_is_discarded() {
-    let (production, rehearsal) = (Setup::start().await, Setup::start().await);
+    let production = Setup::start().await;
+    let rehearsal = Setup::start().await;
     let spec = json!({"partitions": 1, "replicas": 1, "backup": {"destination": production.store, "restoreIfExists": true}});
     production.create("shop", spec.clone()).await;
     production.wait_for("shop", None).await;

@@ -245,7 +245,8 @@ impl Flood {
     {
         let successes = Arc::new(AtomicUsize::new(0));
         let caller = |number| {
-            let (path, successes) = (path.clone(), successes.clone());
+            let path = path.clone();
+            let successes = successes.clone();
             async move {
                 loop {
                     match timeout(FLOOD_TIMEOUT, call(path.clone(), number)).await {

@@ -77,10 +77,8 @@ async fn map_returns_from_a_time_of_a_store_with_ttls_and_options_and_is_overwri
     fails(&synod, &format!("synod backup undo map m {from}"), 3, "use an earlier --time").await;
     ok(&synod, "synod map put m bob new; synod map put m carol new").await;
 
-    let (map, read) = (
-        format!("map m {from} --time {time}"),
-        "for key in alice bob carol; do synod map get m $key || echo -; done",
-    );
+    let map = format!("map m {from} --time {time}");
+    let read = "for key in alice bob carol; do synod map get m $key || echo -; done";
     assert_eq!(
         undo(&synod, &format!("{map} --replace --dry-run")).await,
         json!(["replace", null, null, null])
@@ -138,7 +136,8 @@ async fn bad_input_fails_before_any_change() {
 
 #[tokio::test]
 async fn keys_return_into_a_multiple_of_the_partitions() {
-    let (small, large) = (Synod::start(2, 1).await, Synod::start(4, 1).await);
+    let small = Synod::start(2, 1).await;
+    let large = Synod::start(4, 1).await;
     let write =
         "for key in a b c d e f g h; do synod map put m $key $key; synod hash set h $key field=$key; done";
     let read = "for key in a b c d e f g h; do synod map get m $key; synod hash get h $key field; done; synod map len m";

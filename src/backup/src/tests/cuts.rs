@@ -151,17 +151,24 @@ fn outcomes(world: &World, plan: &RestorePlan, clients: &[Client]) -> Vec<bool> 
     clients.iter().map(|client| client.has_happened(&group)).collect()
 }
 
-#[test]
-fn larger_group_has_exactly_the_transactions_that_committed() {
-    let (mut random, mut world) = (SeededRandom::new(20), World::new());
+/// A node for each partition, and clients that have not begun yet. Each list that a client moves from has its value.
+fn prepare(random: &mut SeededRandom, skews_ms: [u64; 3]) -> (World, Vec<Node>, Vec<Client>) {
+    let mut world = World::new();
     world.store = Faulty::new(Objects::new(InMemory::new(), Vec::new()));
-    let node = |partition| world.node_with(initial_state(partition, PARTITIONS), 1 << 20, 0);
-    let mut nodes: Vec<_> = (0..PARTITIONS).map(node).collect();
-    let mut clients: Vec<_> = (0..6).map(|number| Client::new(number, &mut random)).collect();
+    let node = |(partition, skew_ms)| world.node_with(initial_state(partition, PARTITIONS), 1 << 20, skew_ms);
+    let nodes: Vec<_> = (0..).zip(skews_ms).map(node).collect();
+    let clients: Vec<_> = (0..6).map(|number| Client::new(number, random)).collect();
     for (partition, name) in clients.iter().filter(|it| it.is_transfer).map(|it| &it.places[1]) {
         let insert = list::InsertRequest { values: vec!["moved".into()], ..Default::default() };
         nodes[*partition as usize].propose(command(name, Write::ListInsert(insert))).result.unwrap();
     }
+    (world, nodes, clients)
+}
+
+#[test]
+fn larger_group_has_exactly_the_transactions_that_committed() {
+    let mut random = SeededRandom::new(20);
+    let (world, mut nodes, mut clients) = prepare(&mut random, [0; 3]);
     nodes.iter_mut().for_each(Node::upload);
     while let Some(client) = random.pick(&(0..6).filter(|it| !clients[*it].is_done()).collect::<Vec<_>>()) {
         clients[client].step(&nodes, world.pass(10));
@@ -184,15 +191,7 @@ fn larger_group_has_exactly_the_transactions_that_committed() {
 fn undo_reads_exactly_the_transactions_that_committed() {
     use crate::internal::{Part, Selection, extract};
     let mut random = SeededRandom::new(21);
-    let mut world = World::new();
-    world.store = Faulty::new(Objects::new(InMemory::new(), Vec::new()));
-    let node = |partition| world.node_with(initial_state(partition, PARTITIONS), 1 << 20, 0);
-    let mut nodes: Vec<_> = (0..PARTITIONS).map(node).collect();
-    let mut clients: Vec<_> = (0..6).map(|number| Client::new(number, &mut random)).collect();
-    for (partition, name) in clients.iter().filter(|it| it.is_transfer).map(|it| &it.places[1]) {
-        let insert = list::InsertRequest { values: vec!["moved".into()], ..Default::default() };
-        nodes[*partition as usize].propose(command(name, Write::ListInsert(insert))).result.unwrap();
-    }
+    let (world, mut nodes, mut clients) = prepare(&mut random, [0; 3]);
     let slots = SlotTable::new(PARTITIONS).unwrap();
     let scratch = tempfile::tempdir().unwrap();
     let all = Selection {
@@ -235,15 +234,8 @@ fn undo_reads_exactly_the_transactions_that_committed() {
 /// Runs clients with `tick_ms` between two entries. The backup begins after `unseen` entries. Returns how many cuts have moved or
 /// were rejected.
 fn run(seed: u64, tick_ms: u64, skews_ms: [u64; 3], unseen: usize) -> usize {
-    let (mut random, mut world) = (SeededRandom::new(seed), World::new());
-    world.store = Faulty::new(Objects::new(InMemory::new(), Vec::new()));
-    let node = |(partition, skew_ms)| world.node_with(initial_state(partition, PARTITIONS), 1 << 20, skew_ms);
-    let mut nodes: Vec<_> = (0..).zip(skews_ms).map(node).collect();
-    let mut clients: Vec<_> = (0..6).map(|number| Client::new(number, &mut random)).collect();
-    for (partition, name) in clients.iter().filter(|it| it.is_transfer).map(|it| &it.places[1]) {
-        let insert = list::InsertRequest { values: vec!["moved".into()], ..Default::default() };
-        nodes[*partition as usize].propose(command(name, Write::ListInsert(insert))).result.unwrap();
-    }
+    let mut random = SeededRandom::new(seed);
+    let (world, mut nodes, mut clients) = prepare(&mut random, skews_ms);
     let (mut times, mut moved, stalled) = (Vec::new(), 0, random.below(3) as usize);
     while let Some(client) = random.pick(&(0..6).filter(|it| !clients[*it].is_done()).collect::<Vec<_>>()) {
         // The partitions begin their backups one after the other, or long before the first transaction.

@@ -77,7 +77,8 @@ impl Search {
                 "copy"
             }
             2 if self.groups.len() < 3 => {
-                let (repository, now_ms) = (self.world.repository(), self.world.pass(0));
+                let repository = self.world.repository();
+                let now_ms = self.world.pass(0);
                 let Ok(plan) = repository.plan(Some(&self.groups[at].id), None) else { return "nothing" };
                 let mut bootstrap = bootstrap(0, 1, now_ms);
                 bootstrap.configuration.group.clone_from(&plan.group);
@@ -191,7 +192,8 @@ fn run(seed: u64) -> [u32; 2] {
     let mut search =
         Search { world, random, groups, volumes, restored, skipped, has_copied: false, found: [0; 2] };
     search.start(ID.to_owned(), initial_state(0, 1), Arc::default());
-    let (mut steps, count) = (Vec::new(), by_effort(40, 100));
+    let mut steps = Vec::new();
+    let count = by_effort(40, 100);
     search.work();
     for step in 1..=count {
         let name = search.disturb();

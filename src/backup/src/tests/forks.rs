@@ -230,7 +230,8 @@ fn bug_successor_with_a_slow_clock_is_still_the_newest_backup() {
 
 /// A leader whose clocks are all wrong by the same amount.
 pub(super) fn with_clock(world: &World, machine: Machine, error_ms: &Arc<AtomicI64>) -> Node {
-    let (clock, error_ms) = (world.clock.clone(), error_ms.clone());
+    let clock = world.clock.clone();
+    let error_ms = error_ms.clone();
     let now_ms = move || clock.load(SeqCst).saturating_add_signed(error_ms.load(SeqCst));
     world.node_with_clock(machine, 1 << 20, Arc::new(now_ms))
 }
@@ -269,7 +270,8 @@ fn bug_clock_that_was_wrong_changes_neither_earlier_nor_later_times() {
 
 #[test]
 fn time_that_the_clocks_have_shown_twice_needs_a_choice() {
-    let (world, error_ms) = (World::new(), Arc::default());
+    let world = World::new();
+    let error_ms = Arc::default();
     let mut leader = with_clock(&world, initial_state(0, 1), &error_ms);
     let twice_ms = run(&world, &mut [(&mut leader, 1)], 3);
     run(&world, &mut [(&mut leader, 1)], 4);

@@ -303,7 +303,8 @@ impl World {
             Shared::new(Queue::new(&machine, queue_bytes), Some(self.dir.path().to_owned())),
             machine.configuration().placement.partition,
         );
-        let (term, store) = (machine.applied().term, self.store.clone());
+        let term = machine.applied().term;
+        let store = self.store.clone();
         let (machine, leads) = (Arc::new(Mutex::new(machine)), Arc::new(AtomicBool::new(true)));
         let (state, is_leader, time_ms) = (machine.clone(), leads.clone(), now_ms.clone());
         let source = Box::new(move || {

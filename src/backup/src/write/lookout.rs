@@ -52,7 +52,9 @@ impl Lookout {
         is_eager: bool,
     ) -> Result<()> {
         if self.search.is_none() && now_ms >= self.next_ms {
-            let (bucket, id, group) = (bucket.clone(), id.to_owned(), self.group.clone());
+            let bucket = bucket.clone();
+            let id = id.to_owned();
+            let group = self.group.clone();
             let mut foreign = self.foreign.clone();
             self.search = Some(Job::start(shared, move |_| {
                 let mut found = Namesakes::of(&bucket, &group, &mut foreign)?;

@@ -165,7 +165,8 @@ impl Tail {
     /// The header and the other frames of the segment that continues the head toward a state. `None` without entries.
     pub(super) fn segment(&self, until: &Header, entries: Vec<Queued>) -> Option<(Header, Vec<Entries>)> {
         let mut header = Header { time_ms: self.head.time_ms, sizes: None, ..until.clone() };
-        let (mut frames, mut frame_bytes) = (Vec::<Entries>::new(), 0);
+        let mut frames = Vec::<Entries>::new();
+        let mut frame_bytes = 0;
         for Queued { mut entry, steps, number } in entries {
             // No write in it was acknowledged before the time of the head, and times never decrease.
             entry.time_ms = entry.time_ms.max(header.time_ms);

@@ -357,7 +357,8 @@ impl Writer {
         // The status must not show the backup of another group.
         let (catalog, verification) =
             (self.leading.catalog.take(), std::mem::take(&mut self.leading.verification));
-        let (fork, mut elsewhere) = (self.leading.fork.take(), None);
+        let fork = self.leading.fork.take();
+        let mut elsewhere = None;
         if let Some(catalog) = catalog.as_ref().filter(|_| !self.is_export) {
             let owners = bucket.owners(&self.folder.id)?;
             let is_empty = owners.is_empty() && catalog.bases().next().is_none();
@@ -430,7 +431,9 @@ impl Writer {
             let Some((header, frames)) = entries.and_then(|entries| tail.segment(until, entries)) else {
                 return Ok(false);
             };
-            let (timeline, last, time_ms) = (tail.timeline, header.log_index, header.time_ms);
+            let timeline = tail.timeline;
+            let last = header.log_index;
+            let time_ms = header.time_ms;
             let piece = Piece { timeline, after, last, time_ms, term: self.leading.term, bytes: 0 };
             let encoded =
                 std::iter::once(header.encode_to_vec()).chain(frames.iter().map(Entries::encode_to_vec));
@@ -489,7 +492,8 @@ impl Writer {
         let tail = tail.get_or_insert_with(|| {
             let interval = self.settings.upload_interval;
             let tail = Tail::beginning(catalog.as_ref(), parent.as_ref(), &checkpoint.header, interval);
-            let (backup, partition) = (&self.folder.id, self.folder.partition);
+            let backup = &self.folder.id;
+            let partition = self.folder.partition;
             tracing::info!(backup, partition, timeline = tail.timeline, "new timeline");
             tail
         });

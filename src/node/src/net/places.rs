@@ -55,7 +55,8 @@ impl Places {
             let (other, places) = taken.by_address.iter().max_by_key(|(_, places)| places.len())?;
             let newest =
                 places.keys().next_back().filter(|_| places.len() > (own + 1).max(self.max / SAFE_SHARE))?;
-            let (other, newest) = (*other, *newest);
+            let other = *other;
+            let newest = *newest;
             taken.remove(other, newest);
             DISPLACED.inc();
         }

@@ -178,7 +178,8 @@ pub(crate) fn adopt(
     let tokens = View::new(&*store, *environment, PrimitiveId(copy)).scan(Record::Fence).take(LOCKS_MAX + 1);
     for (lock, stored) in tokens.collect::<Result<Vec<_>, _>>()? {
         let Some(lock) = keys::subkey_number(&lock) else { continue };
-        let (view, fence) = (View::new(&*store, *environment, primitive), decode(&stored)?);
+        let view = View::new(&*store, *environment, primitive);
+        let fence = decode(&stored)?;
         let is_outdated = match find(&view, lock)? {
             Some(seen) => decode(&seen)? >= fence,
             None => is_below_floor(&view, fence)?,

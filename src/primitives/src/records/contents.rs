@@ -150,8 +150,8 @@ pub(crate) fn discard_later(
     environment: &Environment<'_>,
     contents: u64,
 ) -> Result<(), Fault> {
-    let (timer, prefix) =
-        (Timer { deadline: environment.now, index: environment.index }, contents.to_be_bytes());
+    let timer = Timer { deadline: environment.now, index: environment.index };
+    let prefix = contents.to_be_bytes();
     for steps in [RECORDS, CHUNKS, ARCHIVE, PAYLOADS] {
         if store.keys(steps.table, KeyRange::prefix(prefix)).next().is_some() {
             timers::set(store, timer, steps.continues, &prefix)?;

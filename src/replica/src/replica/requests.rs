@@ -215,8 +215,8 @@ impl Replica {
         if self.protocol.leadership().role != Role::Leader {
             return Err(self.not_leader());
         }
-        let (writes_max, bytes_max) =
-            (self.options.writes_in_flight_max, self.buffer_bytes(self.options.writes_queued_bytes_max));
+        let writes_max = self.options.writes_in_flight_max;
+        let bytes_max = self.buffer_bytes(self.options.writes_queued_bytes_max);
         let lacks_bytes = self.proposals.queued_bytes() >= bytes_max;
         let full = if self.proposals.in_flight() + self.answers.len() >= writes_max {
             Some(("writes", writes_max))

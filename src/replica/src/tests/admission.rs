@@ -198,7 +198,8 @@ fn bug_retry_takes_the_place_of_its_original_and_an_abandoned_write_is_not_logge
 
     // A retry of an executed write needs neither its content nor its turn.
     let ahead: Vec<_> = (0..CAPACITY).map(|_| loaded.call(write(bulk()))).collect();
-    let (before, repeated) = (loaded.logged_bytes, loaded.call(attempt(1)));
+    let before = loaded.logged_bytes;
+    let repeated = loaded.call(attempt(1));
     loaded.finish();
     assert!(loaded.ended[&repeated].1.is_ok() && loaded.ended[&repeated].0 < loaded.ended[&ahead[9]].0);
     assert_eq!((loaded.logged_bytes - before) / VALUE_BYTES, ahead.len());
@@ -251,7 +252,8 @@ fn bug_many_readers_of_one_application_do_not_delay_another() {
         partition.call(write(first_use(application, "hits", increment()))).unwrap();
         get(PrimitiveId::of(application, PrimitiveKind::Counter, "hits"), Consistency::Sequential, 0)
     };
-    let (of_bulk, of_quiet) = (read("bulk"), read("quiet"));
+    let of_bulk = read("bulk");
+    let of_quiet = read("quiet");
     let send = |partition: &mut Partition, client, body: &request::Body| {
         partition.report(Input::Request(client, Request { tag: 1, body: Some(body.clone()) }));
     };

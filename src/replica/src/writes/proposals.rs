@@ -195,8 +195,9 @@ impl Proposals {
         is_connected: impl Fn(ClientId) -> bool,
         shorten: impl Fn(&mut Proposal),
     ) -> (Bytes, Vec<Waiter>) {
-        let (entry_bytes, mut bytes, mut waiters) =
-            (self.entry_bytes(options), batch.encoded_len(), Vec::new());
+        let entry_bytes = self.entry_bytes(options);
+        let mut bytes = batch.encoded_len();
+        let mut waiters = Vec::new();
         while waiters.is_empty() || bytes < entry_bytes {
             let bytes_max =
                 if waiters.is_empty() { usize::MAX } else { options.batch_bytes_max.saturating_sub(bytes) };

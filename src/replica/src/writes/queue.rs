@@ -356,11 +356,13 @@ impl Queue {
                 Some((key.clone(), self.flows.get(key)?.first().filter(is_free)?))
             };
             let (key, Sorted { write, .. }) = self.turns.iter().find_map(next)?;
-            let (waited, bytes) = (now.since(write.since), write.bytes);
+            let waited = now.since(write.since);
+            let bytes = write.bytes;
             let can_drop = write.subject.class == Class::Ordinary && waited >= BRIEF;
             let is_abandoned = can_drop && self.is_abandoned(write, &is_connected);
             let request = write.waiter.request();
-            let (since, id) = (write.since, write.id());
+            let since = write.since;
+            let id = write.id();
             let flow = self.flows.get_mut(&key)?;
             let refusal = if is_abandoned {
                 flow.abandoned(waited, request.map(|(client, _)| client).filter(|it| !is_connected(*it)));

@@ -29,7 +29,8 @@ struct Discarded {
 
 impl Arguments {
     pub(super) async fn run(self, printing: Printing) -> Result<(), Failure> {
-        let (location, name) = (self.secrets.location(&self.from), self.branch.clone());
+        let location = self.secrets.location(&self.from);
+        let name = self.branch.clone();
         let until_ms =
             blocking(move || synod_backup::internal::discard(&Repository::open(&location)?, &name)).await?;
         let discarded = Discarded { branch: self.branch, until: format_time(until_ms) };

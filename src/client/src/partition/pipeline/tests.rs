@@ -850,7 +850,9 @@ fn error_from_an_older_state_does_not_let_later_reads_go_back() {
 fn bug_overloaded_server_gets_the_writes_that_can_still_succeed() {
     let mut client = Client::in_session();
     let mut callers: Vec<_> = (0..400).map(|_| client.write("a")).collect();
-    let (mut admitted, mut successes, mut refusals) = (std::collections::VecDeque::new(), 0, 0);
+    let mut admitted = std::collections::VecDeque::new();
+    let mut successes = 0;
+    let mut refusals = 0;
     for step in 0..1_200 {
         for (tag, body) in client.send() {
             match body {

@@ -329,7 +329,8 @@ mod tests {
 
     #[test]
     fn bug_failing_backup_has_its_age_and_does_not_hide_a_fork() {
-        let (problem, fork) = ("no access".to_owned(), "forked".to_owned());
+        let problem = "no access".to_owned();
+        let fork = "forked".to_owned();
         let backup = Some(admin::BackupStatus { problem, fork, behind_ms: 190_000, ..Default::default() });
         let found = messages("a", admin::Replica { backup, ..Default::default() });
         assert_eq!(found[0], "the backup fails: no access; it is 3m behind; forked");

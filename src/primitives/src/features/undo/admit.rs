@@ -50,7 +50,8 @@ pub(super) fn check(view: &View<'_>, create: Option<&Create>, begin: Begin) -> O
 
 /// An undo must not fill the partition only to fail: that would reject the writes of other clients.
 fn check_space(view: &View<'_>, begin: Begin) -> Outcome<()> {
-    let (store, limits) = (view.store, view.limits());
+    let store = view.store;
+    let limits = view.limits();
     let state = store.bytes().saturating_add(view.environment.meter.neighbor_bytes());
     let message_limit = quota::message_limit(store)?.unwrap_or_else(|| quota::message_bytes_max(limits));
     for (needed, used, limit, field) in [

@@ -22,7 +22,8 @@ pub(crate) struct Moved {
 
 /// Removes the first elements from a tree of the copy, and returns them. Store the tree afterward.
 pub(crate) fn take_first(copy: &mut Context<'_>, tree: &mut Tree) -> Outcome<Vec<Element>> {
-    let (mut elements, mut bytes) = (Vec::new(), 0);
+    let mut elements = Vec::new();
+    let mut bytes = 0;
     while elements.len() < AT_ONCE
         && bytes < BYTES_AT_ONCE
         && let Some(element) = tree.remove(copy, Place::Position(0))?
@@ -38,7 +39,8 @@ pub(crate) fn take(context: &mut Context<'_>, step: &Step<'_>, has_versions: boo
     let found =
         context.view().within(step.staged.contents).read(Record::Item, step.key, "elements of a key")?;
     let mut copy: Collection = found.unwrap_or_default();
-    let (view, is_first) = (context.view(), step.moved == 0);
+    let view = context.view();
+    let is_first = step.moved == 0;
     let existing = collection::read(&view, text(step.key)?, |_, found| Ok(found.elements.bytes()))?;
     let bytes = (step.key.len() as u64).saturating_add(copy.elements.bytes()).saturating_add(if is_first {
         0
@@ -51,7 +53,8 @@ pub(crate) fn take(context: &mut Context<'_>, step: &Step<'_>, has_versions: boo
     let mut staged = context.within(step.staged.contents);
     let elements = take_first(&mut staged, &mut copy.elements)?;
     staged.write(Record::Item, step.key, &copy)?;
-    let (moved, version) = (step.moved + elements.len() as u64, context.version().get());
+    let moved = step.moved + elements.len() as u64;
+    let version = context.version().get();
     let mut named = Vec::new();
     for element in elements.into_iter().filter(|it| ttl_ms(context, it.deadline_ms.map(LogTime)).is_some()) {
         let element = Element { version: if has_versions { version } else { 0 }, ..element };

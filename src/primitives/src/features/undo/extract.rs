@@ -132,7 +132,8 @@ impl<'a> Settled<'a> {
         {
             for pair in self.store.scan(table, KeyRange::prefix(number.to_be_bytes())) {
                 let (key, value) = pair?;
-                let (record, subkey) = (key.get(8).copied().unwrap_or_default(), keys::subkey(&key));
+                let record = key.get(8).copied().unwrap_or_default();
+                let subkey = keys::subkey(&key);
                 let is_foreign = kind.is_keyed() && record == Record::Item as u8 && !is_wanted(subkey);
                 // These refer to the hidden contents of an import.
                 let is_hidden = !in_contents && record == Record::Header as u8 && !subkey.is_empty();

@@ -154,7 +154,8 @@ impl Merge {
         (keys, staged): (&dyn Keys, Staged),
         counts: &mut UndoResponse,
     ) -> Outcome<bool> {
-        let (index, view) = (keys.index(), context.view());
+        let index = keys.index();
+        let view = context.view();
         let copy = if let Index::Contents(_) = index { staged.contents } else { staged.own };
         let new = index.first(&view.within(copy), &self.next);
         let old = if self.last.is_empty() { None } else { index.first(&index.holder(&view)?, &self.next) };
@@ -194,7 +195,8 @@ impl Undos<'_> {
     /// Until the merge ends, the primitive does not disappear when it is unused.
     pub(super) fn start_merge(&mut self, staging: &mut Staging, keys: &dyn Keys) -> Outcome<()> {
         let (primitive, _) = admit::identify(&staging.create)?;
-        let (found, replace) = (registry::description_of(&*self.store, primitive)?, staging.begin.replace);
+        let found = registry::description_of(&*self.store, primitive)?;
+        let replace = staging.begin.replace;
         staging.begin.temporary &= found.as_ref().is_none_or(|it| it.temporary);
         // Rejects another primitive with the same ID.
         self.create(Create { options: None, ..staging.create.clone() }, false)?;
@@ -247,7 +249,8 @@ impl Undos<'_> {
 
     /// Returns whether keys are left.
     fn move_keys(&mut self, staging: &mut Staging) -> Outcome<bool> {
-        let ((primitive, kind), staged) = (admit::identify(&staging.create)?, staging.staged());
+        let (primitive, kind) = admit::identify(&staging.create)?;
+        let staged = staging.staged();
         let (Way::Merge(keys), Some(merge)) =
             (layout::of(kind)?.way(&self.view(primitive), true)?, &mut staging.merge)
         else {

@@ -48,7 +48,8 @@ impl Undos<'_> {
         let has_contents = layout::of(kind)?.contents(&self.view(primitive).within(staged.own))? != 0;
         let records = self.store.scan(Table::Data, KeyRange::prefix(staged.own.to_be_bytes()));
         for (key, value) in records.collect::<Result<Vec<_>, _>>()? {
-            let (record, subkey) = (key.get(8).copied().unwrap_or_default(), keys::subkey(&key));
+            let record = key.get(8).copied().unwrap_or_default();
+            let subkey = keys::subkey(&key);
             let mut value = value.to_vec();
             if record == Record::Deadline as u8 {
                 let (timer, subkey) = Timer::split(subkey).ok_or_else(|| Failure::unreadable("timer"))?;

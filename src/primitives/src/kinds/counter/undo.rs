@@ -32,7 +32,8 @@ impl Keys for Counter {
 
     fn take(&self, context: &mut Context<'_>, step: &Step<'_>) -> Outcome<Taken> {
         let copy = context.view().within(step.staged.own);
-        let (value, deadline) = (super::read(&copy)?, deadlines::alarm(&copy)?.map(|timer| timer.deadline));
+        let value = super::read(&copy)?;
+        let deadline = deadlines::alarm(&copy)?.map(|timer| timer.deadline);
         let Some(ttl_ms) = ttl_ms(context, deadline).filter(|_| value != 0) else {
             return Ok(Taken::Skipped);
         };

@@ -41,7 +41,8 @@ impl Keys for IndexedMap {
 
     fn begin(&self, context: &mut Context<'_>, staged: Staged, _: bool) -> Outcome<u64> {
         let view = context.view();
-        let (header, copy) = (Header::read(&view)?, Header::read(&view.within(staged.own))?);
+        let header = Header::read(&view)?;
+        let copy = Header::read(&view.within(staged.own))?;
         if copy.last_index > header.last_index {
             Header { last_index: copy.last_index.max(recovery::floor(&view)?), ..header }.write(context)?;
         }
@@ -62,7 +63,8 @@ impl Keys for IndexedMap {
     }
 
     fn take(&self, context: &mut Context<'_>, step: &Step<'_>) -> Outcome<Taken> {
-        let (copy, mut index) = (copy(&context.view(), step)?, number(step.key)?);
+        let copy = copy(&context.view(), step)?;
+        let mut index = number(step.key)?;
         let Some(ttl_ms) = ttl_ms(context, copy.timer.map(|it| it.timer().deadline)) else {
             return Ok(Taken::Skipped);
         };
@@ -77,7 +79,8 @@ impl Keys for IndexedMap {
             Some(_) => index = Header::read(&context.view())?.last_index.saturating_add(1),
             None => {}
         }
-        let (header, version) = (Header::read(&context.view())?, context.version().get());
+        let header = Header::read(&context.view())?;
+        let version = context.version().get();
         let contents = if header.contents == 0 { version } else { header.contents };
         Header { contents, last_index: header.last_index.max(index), entries: header.entries + 1 }
             .write(context)?;

@@ -32,8 +32,8 @@ impl Whole for Keyspace {
 
     fn arrive(&self, context: &mut Context<'_>, last_number: u64) -> Outcome<()> {
         let header = Header::read(&context.view())?;
-        let (revision, users_index) =
-            (header.revision.max(last_number.cast_signed()), context.version().get());
+        let revision = header.revision.max(last_number.cast_signed());
+        let users_index = context.version().get();
         let header = recovery::skipped(context, Header { revision, users_index, ..header })?;
         super::emit(context, header.revision);
         if header.contents == 0 { header.write(context) } else { compact::start(context, header) }

@@ -42,8 +42,8 @@ impl Keys for List {
 
     fn take(&self, context: &mut Context<'_>, step: &Step<'_>) -> Outcome<Taken> {
         let view = context.view().within(step.staged.own);
-        let (mut copy, deadline) =
-            (Values::read(&view)?, deadlines::alarm(&view)?.map(|timer| timer.deadline));
+        let mut copy = Values::read(&view)?;
+        let deadline = deadlines::alarm(&view)?.map(|timer| timer.deadline);
         let Some(ttl_ms) = ttl_ms(context, deadline) else { return Ok(Taken::Skipped) };
         let mut staged = context.within(step.staged.own);
         let values =
@@ -53,7 +53,8 @@ impl Keys for List {
             return Ok(Taken::Skipped);
         }
         let mut list = Values::read(&context.view())?;
-        let (position, count) = (step.moved.min(list.values.len()), values.len() as u64);
+        let position = step.moved.min(list.values.len());
+        let count = values.len() as u64;
         for (place, value) in (position..).zip(&values) {
             list.values.insert(context, Place::Position(place), super::element(value.clone()))?;
         }

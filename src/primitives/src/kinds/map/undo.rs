@@ -30,7 +30,8 @@ impl Keys for Map {
         else {
             return Ok(Taken::Skipped);
         };
-        let (key, version) = (text(step.key)?, context.version());
+        let key = text(step.key)?;
+        let version = context.version();
         let found = super::read(&context.view(), key)?;
         super::write(context, version, key.to_owned(), Write { value, ttl_ms }, found)
             .map(|_| Taken::Restored)

@@ -26,14 +26,16 @@ impl Keys for Objects {
     }
 
     fn take(&self, context: &mut Context<'_>, step: &Step<'_>) -> Outcome<Taken> {
-        let (name, view) = (record::name(step.key)?, context.view().within(step.staged.contents));
+        let name = record::name(step.key)?;
+        let view = context.view().within(step.staged.contents);
         let copy = Stored::read(&view, &name)?.unwrap_or_default();
         let is_outdated =
             Keys::version(self, &context.view(), step.key)?.is_some_and(|it| !step.overwrites(it));
         let ttl_ms = ttl_ms(context, copy.timer.map(|it| it.timer().deadline)).filter(|_| !is_outdated);
         let chunk = view.chunk(copy.content, step.moved)?;
         // No request can name this upload, because its ID is too long.
-        let (id, version) = (format!("{:0>129}", step.staged.contents), context.version().get());
+        let id = format!("{:0>129}", step.staged.contents);
+        let version = context.version().get();
         let mut transition = Transition::start(context)?;
         let found = transition.upload(&id)?;
         let mut upload = found.clone().unwrap_or(Upload { content: version, ..Upload::default() });

@@ -48,7 +48,8 @@ impl Keys for Queue {
         if step.record == ID {
             return Ok(None);
         }
-        let (id, contents) = (copy(view, step)?.id, view.within(Header::read(view)?.contents));
+        let id = copy(view, step)?.id;
+        let contents = view.within(Header::read(view)?.contents);
         let is_known =
             !id.is_empty() && (ids::is_taken(&contents, &id)? || Found::by_id(&contents, &id)?.is_some());
         Ok(is_known.then_some(u64::MAX))
@@ -64,7 +65,8 @@ impl Keys for Queue {
             transition.adopt_window(step.staged.contents, step.key)?;
             return transition.finish().map(|_| Taken::Skipped);
         }
-        let (copy, now) = (copy(&context.view(), step)?, context.now());
+        let copy = copy(&context.view(), step)?;
+        let now = context.now();
         let can_expire = step.record != Record::Dead && copy.visibility_ms == 0;
         if can_expire && ttl_ms(context, copy.deadline_ms.map(LogTime)).is_none() {
             return Ok(Taken::Skipped);
@@ -80,7 +82,8 @@ impl Keys for Queue {
         let mut message = Stored { value, payload, long_order, offset, taker: 0, timer: None, ..copy };
         transition.bind_id(&message, 0)?;
         transition.report(1, EventKind::Pushed(Pushed { count: 1 }));
-        let (number, visibility_ms) = (transition.next_receipt(), message.visibility_ms);
+        let number = transition.next_receipt();
+        let visibility_ms = message.visibility_ms;
         if step.record == Record::Dead {
             transition.report(1, EventKind::DeadLettered(DeadLettered { count: 1 }));
             transition.store_dead(message, number)?;

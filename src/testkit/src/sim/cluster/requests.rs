@@ -53,14 +53,16 @@ impl Cluster {
 
     fn check_epoch(&mut self) -> Check {
         let applied = |it: &Self| it.worlds[0].checker.committed_log.machine().applied();
-        let (before, records) = (applied(self), self.records());
+        let before = applied(self);
+        let records = self.records();
         // The original is ahead of the clock, so each further epoch would add a gap.
         let wall = LogTime(self.worlds[0].checker.committed_log.machine().query_environment().wall_ms());
         let issued = 2 * number_by_clock(wall).max(before.index.get());
         let begin = proposal::Body::BeginEpoch(BeginEpoch { epoch: 7, highest_number: issued });
         for _ in 0..2 {
             self.administer(0, |request| Input::Propose(request, begin.clone()))?;
-            let (index, position) = (applied(self).index.get(), applied(self).position.get());
+            let index = applied(self).index.get();
+            let position = applied(self).position.get();
             let is_raised = [index, position].iter().all(|it| (issued + GAP..issued + 2 * GAP).contains(it));
             let problem = || format!("after an epoch above {issued}, the numbers are {index} and {position}");
             self.require(INVARIANT, (!is_raised || self.records() < records).then(problem))?;

@@ -44,7 +44,8 @@ impl Cluster {
             for write in typical::writes_before_reads(kind, 5) {
                 self.execute(INVARIANT, 0, &target.first_use(write))?;
             }
-            let (copy, delete) = (self.copy(target)?, target.command(Operation::Delete(Delete {})));
+            let copy = self.copy(target)?;
+            let delete = target.command(Operation::Delete(Delete {}));
             self.execute(INVARIANT, 0, &delete)?;
             while !self.try_undo(target, &copy)? {}
             let found = self.copy(target)?.length;
@@ -69,7 +70,8 @@ impl Cluster {
                 .into_iter()
                 .find(|(_, it)| it.primitive == target.id())
                 .ok_or_else(missing)?;
-            let ((begin, length), mut records) = (state.measure(&found, &|_| true)?, Vec::new());
+            let (begin, length) = state.measure(&found, &|_| true)?;
+            let mut records = Vec::new();
             state.records(&found, &|_| true, &mut |record| {
                 records.push(record);
                 Ok(())
@@ -126,7 +128,8 @@ impl Cluster {
         let deadline = self.now + PATIENCE;
         while self.now < deadline {
             let leader = self.leader(0)?;
-            let (client, retry_at) = (self.worlds[0].send_direct(leader, body.clone()), self.now + RETRY);
+            let client = self.worlds[0].send_direct(leader, body.clone());
+            let retry_at = self.now + RETRY;
             while self.now < retry_at {
                 self.tick()?;
                 match self.worlds[0].take_reply(client) {

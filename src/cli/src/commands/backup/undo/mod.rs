@@ -91,7 +91,8 @@ impl Arguments {
             part_bytes: transfer.part_bytes(),
         };
         let scratch = scratch_in(&self.scratch_dir.clone().unwrap_or_else(std::env::temp_dir))?;
-        let (path, source) = (scratch.path().to_owned(), self.source.clone());
+        let path = scratch.path().to_owned();
+        let source = self.source.clone();
         let (parts, mut received) = tokio::sync::mpsc::channel(PARTS_AHEAD);
         let read = blocking(move || {
             let repository = Repository::open(&source.location())?;

@@ -46,9 +46,11 @@ pub(super) struct Primitive {
 
 impl Primitive {
     pub(super) fn new(kind: PrimitiveKind, create: &Create) -> Self {
-        let (application, name) = (create.application.clone(), create.name.clone());
+        let application = create.application.clone();
+        let name = create.name.clone();
         let (length, bytes, restored, kept, removed, problem) = Default::default();
-        let (kind, action) = (kind.as_str(), Action::Create);
+        let kind = kind.as_str();
+        let action = Action::Create;
         Self { application, kind, name, action, length, bytes, restored, kept, removed, problem }
     }
 

@@ -104,7 +104,8 @@ impl Transfer {
             (Part::Share(share), _) => {
                 let Share { partition, kind, description, begin, length } = *share;
                 let application = self.group.application().to_owned();
-                let (name, options) = (description.name, description.options);
+                let name = description.name;
+                let options = description.options;
                 let create = Create { application, kind: kind.number(), name, options };
                 self.begin(Copy { partition, kind, create, id: 0 }, begin, length).await
             }
@@ -195,7 +196,8 @@ impl Transfer {
             progress::phase("writing", self.primitives.values().map(|it| it.length.unwrap_or(1)).sum());
         let finish = async {
             for (copy, mut response) in self.copies.iter().zip(responses) {
-                let (before, mut pause) = (display.position(), Duration::from_millis(1));
+                let before = display.position();
+                let mut pause = Duration::from_millis(1);
                 while !response.has_ended {
                     tokio::time::sleep(pause).await;
                     pause = POLL_MAX.min(pause * 2);

@@ -27,7 +27,8 @@ fn cases() -> impl Iterator<Item = (PrimitiveKind, u64)> {
 
 /// Executes random commands on the primitive "p", and lets time pass.
 fn use_randomly(machine: &mut Machine, kind: PrimitiveKind, random: &mut SeededRandom, count: u64) {
-    let (samples, primitive) = (Samples::default(), machine.create_on_first_use(kind, "p"));
+    let samples = Samples::default();
+    let primitive = machine.create_on_first_use(kind, "p");
     for _ in 0..count {
         let operation = match random.below(20) {
             0 => {
@@ -70,7 +71,8 @@ fn show<R: prost::Message + Default + std::fmt::Debug>(
 
 /// The encoded response, for a query whose numbers all stay.
 fn raw(machine: &Machine, kind: PrimitiveKind, query: Query) -> String {
-    let (primitive, operation) = (described(kind, "p").0.get(), Some(query));
+    let primitive = described(kind, "p").0.get();
+    let operation = Some(query);
     let query = synod_proto::primitive::v1::Query { primitive, operation, must_exist: false };
     format!("{:?}", crate::query(&machine.store, machine.environment(), &query).unwrap())
 }
@@ -84,7 +86,8 @@ macro_rules! request {
 
 /// The chunks of all objects.
 fn chunks(machine: &mut Machine) -> String {
-    let (kind, primitive) = (PrimitiveKind::Objects, described(PrimitiveKind::Objects, "p").0);
+    let kind = PrimitiveKind::Objects;
+    let primitive = described(PrimitiveKind::Objects, "p").0;
     let listed: objects::v1::ListResponse =
         machine.query(primitive, Query::ObjectsList(Default::default())).unwrap();
     let all = listed.objects.iter().flat_map(|it| (0..it.chunks).map(|number| (it.content, number)));
@@ -97,7 +100,8 @@ fn chunks(machine: &mut Machine) -> String {
 /// What clients can read of one key, or of a primitive without keys.
 fn read_key(machine: &mut Machine, kind: PrimitiveKind, key: &str) -> String {
     use PrimitiveKind as Kind;
-    let (key, items) = (key.to_owned(), vec![Bytes::from(key.to_owned())]);
+    let key = key.to_owned();
+    let items = vec![Bytes::from(key.clone())];
     match kind {
         Kind::Value => show::<value::v1::GetResponse>(machine, kind, Query::ValueGet(Default::default())),
         Kind::Map => {
@@ -178,7 +182,8 @@ fn options(machine: &Machine, kind: PrimitiveKind) -> Option<Options> {
 
 /// A machine after random commands, without waiting requests.
 fn used(kind: PrimitiveKind, seed: u64) -> (Machine, SeededRandom) {
-    let (mut machine, mut random) = (Machine::new(), SeededRandom::new(seed));
+    let mut machine = Machine::new();
+    let mut random = SeededRandom::new(seed);
     machine.level = FeatureLevel(if seed % 4 == 3 { 4 } else { 5 });
     use_randomly(&mut machine, kind, &mut random, 60);
     machine.level = FeatureLevel::LATEST;
@@ -279,7 +284,8 @@ fn repeated_undo_and_one_that_is_not_committed_change_nothing() {
     for (kind, seed) in cases() {
         let (mut machine, _) = used(kind, seed);
         let Some(backup) = Backup::of(&machine, kind) else { continue };
-        let (hash, before) = (machine.hash(), read(&mut machine, kind));
+        let hash = machine.hash();
+        let before = read(&mut machine, kind);
         machine.take_changes();
         backup.stage(&mut machine, true).unwrap();
         assert_eq!(read(&mut machine, kind), before, "{kind} {seed}");

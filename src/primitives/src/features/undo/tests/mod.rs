@@ -31,7 +31,8 @@ impl Backup {
         let (primitive, create) = described(kind, "p");
         let found =
             state.primitives().unwrap().into_iter().find(|(_, it)| it.primitive == primitive.get())?;
-        let ((begin, length), mut records) = (state.measure(&found, &|_| true).unwrap(), Vec::new());
+        let (begin, length) = state.measure(&found, &|_| true).unwrap();
+        let mut records = Vec::new();
         let mut keep = |record| {
             records.push(record);
             Ok(())

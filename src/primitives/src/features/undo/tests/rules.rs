@@ -100,7 +100,8 @@ fn write_after_the_commit_stays_and_the_merge_outlives_its_session() {
 fn backup_during_a_merge_has_all_keys() {
     let (mut machine, backup) = with_map();
     backup.commit(&mut machine, true);
-    let (later, mut other) = (Backup::of(&machine, MAP).unwrap(), Machine::new());
+    let later = Backup::of(&machine, MAP).unwrap();
+    let mut other = Machine::new();
     later.undo(&mut other, false).unwrap();
     assert_eq!(values(&mut other, KEYS), ["", "old", "", "old"]);
 }
@@ -125,7 +126,8 @@ fn merge_waits_for_a_key_that_a_transaction_has_locked() {
 fn fencing_tokens_return_and_never_fall() {
     let write = |machine: &mut Machine, lock, fence| {
         let (primitive, create) = described(MAP, "p");
-        let (guard, operation) = (Some(FenceGuard { lock, fence }), Some(typical::commands(MAP, 0).0));
+        let guard = Some(FenceGuard { lock, fence });
+        let operation = Some(typical::commands(MAP, 0).0);
         let command = Command {
             primitive: primitive.get(),
             first_use: Some(create),
@@ -151,9 +153,11 @@ fn fencing_tokens_return_and_never_fall() {
 fn large_primitives_return_in_bounded_steps_without_a_second_copy() {
     use PrimitiveKind::{Hash, IndexedMap, List, Queue};
     for kind in [MAP, Hash, List, IndexedMap, Queue] {
-        let ((original, backup), mut machine) = (filled(kind, 700), Machine::new());
+        let (original, backup) = filled(kind, 700);
+        let mut machine = Machine::new();
         let id = backup.commit(&mut machine, false);
-        let (staged, mut timers) = (machine.store.bytes(), 0);
+        let staged = machine.store.bytes();
+        let mut timers = 0;
         loop {
             let work = machine.meter.total();
             if !machine.fire_timer(machine.now) {
@@ -221,7 +225,8 @@ fn stream_with_data_is_kept_or_continues_its_sequence_numbers() {
 
 #[test]
 fn keyspace_gets_higher_revisions_and_keeps_the_keys_of_its_leases() {
-    let (mut machine, kind) = (Machine::new(), PrimitiveKind::Keyspace);
+    let mut machine = Machine::new();
+    let kind = PrimitiveKind::Keyspace;
     let keyspace = machine.create_on_first_use(kind, "p");
     let put = |machine: &mut Machine, key: &'static str, value: &'static str, lease| {
         let grant = keyspace::v1::GrantLeaseRequest { id: 1, ttl_ms: 60_000, ..Default::default() };
