@@ -1,4 +1,4 @@
-"""The driver for the conformance suite of docs/protocol.md. With `bench SECONDS`, it measures puts instead."""
+"""The driver that docs/contributing/conformance.md describes. With `bench SECONDS`, it measures puts instead."""
 
 import asyncio
 import functools

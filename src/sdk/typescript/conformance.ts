@@ -1,4 +1,4 @@
-// The driver of the conformance suite: see docs/protocol.md. With `bench SECONDS`, it measures puts instead.
+// The driver that docs/contributing/conformance.md describes. With `bench SECONDS`, it measures puts instead.
 
 import { createInterface } from "node:readline";
 import {

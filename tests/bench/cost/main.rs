@@ -1,4 +1,4 @@
-//! Runs loads on three real nodes, so that each run does the same work. `docs/performance.md` describes the method.
+//! Runs loads on three real nodes, so that each run does the same work. `docs/contributing/benchmarks.md` describes the method.
 //!
 //! The script `run` starts this program under Callgrind. The arguments select loads. For each one, it prints the name, the
 //! requests, the allocations and the allocated bytes, and Callgrind writes two profiles: of the setup, and of the requests.

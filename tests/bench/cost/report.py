@@ -68,7 +68,7 @@ def check(counts: Counts) -> None:
     if recorded_with != toolchain():
         print(f"warning: the budget is for {recorded_with}, but this is {toolchain()}", file=sys.stderr)
     if problems:
-        advice = "docs/performance.md shows how to find the cause. `make cost ARGUMENTS=record` accepts these counts."
+        advice = "To find the cause, see docs/contributing/benchmarks.md. `make cost ARGUMENTS=record` accepts them."
         sys.exit("\n".join([*problems, advice]))
 
 

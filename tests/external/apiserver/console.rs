@@ -6,7 +6,7 @@ use synod_harness::http::Request;
 
 use crate::control_plane::ControlPlane;
 
-const PAGE: &str = include_str!("../../../docs/console.md");
+const PAGE: &str = include_str!("../../../docs/monitoring.md");
 const SAMPLE: &str = include_str!("../../../config/samples/partitiongroup.yaml");
 
 #[test]

@@ -1,4 +1,4 @@
-//! The pages about limits match the code.
+//! The page about limits matches the code.
 
 use std::collections::BTreeMap;
 
@@ -9,8 +9,7 @@ use synod_types::Limits;
 use super::root;
 
 fn page() -> String {
-    let pages = ["docs/limits.md", "docs/reference/fixed-limits.md"];
-    pages.map(|page| std::fs::read_to_string(root().join(page)).unwrap()).concat()
+    std::fs::read_to_string(root().join("docs/reference/limits.md")).unwrap()
 }
 
 /// The cells of all table rows of the page, by the first cell.

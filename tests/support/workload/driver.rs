@@ -1,4 +1,4 @@
-//! A program that executes requests with one of the clients. `docs/protocol.md` describes them.
+//! A program that executes requests with one of the clients. `docs/contributing/conformance.md` describes them.
 
 use std::collections::BTreeMap;
 use std::process::Stdio;

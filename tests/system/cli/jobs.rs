@@ -1,4 +1,4 @@
-//! Runs the three jobs of `docs/cli.md`, and kills the leader while each is in progress.
+//! Runs the three jobs of `docs/jobs.md` and `docs/cli.md`, and kills the leader while each is in progress.
 
 use serde_json::Value;
 use synod_harness::DEADLINE;
@@ -7,9 +7,11 @@ use tokio::time::timeout;
 
 use super::synod::{Synod, words};
 
+const PAGES: &str = concat!(include_str!("../../../docs/jobs.md"), include_str!("../../../docs/cli.md"));
+
 /// The commands of the first example under a heading, each with its output.
 fn example(heading: &str) -> Vec<(&'static str, &'static str)> {
-    let section = include_str!("../../../docs/cli.md").split_once(&format!("\n## {heading}\n")).unwrap().1;
+    let section = PAGES.split_once(&format!("\n## {heading}\n")).unwrap().1;
     let block = section.split_once("```console\n$ ").unwrap().1.split_once("\n```").unwrap().0;
     block.split("\n$ ").map(|step| step.split_once('\n').unwrap_or((step, ""))).collect()
 }

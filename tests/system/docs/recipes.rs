@@ -1,4 +1,4 @@
-//! The recipes of `docs/queues.md` keep their promises.
+//! The recipes of `docs/jobs.md` keep their promises.
 
 #[path = "../../../src/client/examples/recipes.rs"]
 #[expect(dead_code, reason = "the example has a main function of its own")]

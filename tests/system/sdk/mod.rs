@@ -1,4 +1,4 @@
-//! The conformance suite: all clients use one group at the same time, through their drivers. `docs/protocol.md` describes the
+//! The conformance suite: all clients use one group at the same time, through their drivers. `docs/contributing/conformance.md` describes the
 //! drivers. `cargo test --test system` runs the Rust client, and `tests/system/sdk/run` all of them.
 
 mod cancellation;

@@ -1,4 +1,4 @@
-//! The conformance driver of the Rust client. `docs/protocol.md` describes its requests.
+//! The conformance driver of the Rust client. `docs/contributing/conformance.md` describes its requests.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;

@@ -16,7 +16,7 @@ const INTRODUCTION: &str = "\
 # Operations and errors
 
 This page lists the gRPC operations of every type. The Rust client and the CLI are built on them.
-[Primitives](../primitives.md) has an example for each type, and [Limits](../limits.md) the limits of a group.
+[Primitives](../primitives.md) has an example for each type, and [Limits](limits.md) the limits of a group.
 
 `Name(request fields) → response fields` is an operation. `?` marks an optional field, `…` a list, and `|` alternatives.
 Fields are described only where the name is not enough. These fields have the same meaning everywhere:";

@@ -54,7 +54,7 @@ fn rows(page: &mut String, parent: &str, object: &JSONSchemaProps) -> anyhow::Re
             continue;
         }
         if path == LIMITS {
-            text.push_str(" [Limits](../limits.md#limits-that-you-can-change) lists them.");
+            text.push_str(" [Limits](limits.md#limits-that-you-can-change) lists them.");
         }
         let is_required = object.required.iter().flatten().any(|required| required == name);
         let required = if is_required && path.starts_with("spec.") { ", required" } else { "" };

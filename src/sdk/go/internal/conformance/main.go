@@ -1,4 +1,4 @@
-// The driver of the conformance suite, as docs/protocol.md describes it. With the arguments `bench SECONDS`, it prints
+// The driver that docs/contributing/conformance.md describes. With the arguments `bench SECONDS`, it prints
 // the puts per second of 64 concurrent calls instead.
 package main
 
