@@ -17,7 +17,7 @@ const KEYS: usize = 10;
 /// commands that hold and raise the level run without an effect.
 const RELEASED: &str = "released";
 const OLD_LEVEL: u32 = 4;
-const NEW_LEVEL: u32 = 4;
+const NEW_LEVEL: u32 = 5;
 
 /// Installs the release with its own chart, and creates a group with data.
 fn install_release(namespace: &Namespace, terminal: &Terminal) {
