@@ -162,11 +162,7 @@ impl Reads {
 
     /// The turns of the readers with postponed reads, beginning after the one whose read was taken last.
     pub(crate) fn turns(&self) -> Turns {
-        if self.postponed.is_empty() {
-            Turns::default()
-        } else {
-            Turns::new(self.postponed.keys().copied(), self.last_served)
-        }
+        Turns::new(self.postponed.keys().copied(), self.last_served)
     }
 
     /// Takes the oldest postponed read of a reader.
@@ -189,6 +185,7 @@ impl Reads {
 
     fn remove_reader(&mut self, reader: Reader) -> Option<VecDeque<Waiting>> {
         let reads = self.postponed.remove(&reader)?;
+        self.stalled.remove(&reader);
         if let Entry::Occupied(mut readers) = self.backlogs.entry(reader.1) {
             *readers.get_mut() -= 1;
             if *readers.get() == 0 {

@@ -251,18 +251,21 @@ impl Replica {
     fn queue_read(&mut self, consistency: i32, seen_index: u64, waiting: Waiting) -> Result<(), Error> {
         let Options { reads_in_flight_max, client_reads_in_flight_max, .. } = self.options;
         let in_flight = self.reads.in_flight(&waiting);
-        let full = if in_flight.total() >= reads_in_flight_max {
-            Some(("reads", reads_in_flight_max))
-        } else if in_flight.exceeds_share(waiting.user, 1, reads_in_flight_max) {
-            Some(("reads of this user", user_share(reads_in_flight_max)))
-        } else {
-            let is_full = in_flight.of_client(waiting.client) >= client_reads_in_flight_max;
-            is_full.then_some(("reads of this client", client_reads_in_flight_max))
+        let exceeded = |[total_max, client_max]: [usize; 2]| {
+            if in_flight.total() >= total_max {
+                Some(("reads", total_max))
+            } else if in_flight.exceeds_share(waiting.user, 1, total_max) {
+                Some(("reads of this user", user_share(total_max)))
+            } else {
+                let is_full = in_flight.of_client(waiting.client) >= client_max;
+                is_full.then_some(("reads of this client", client_max))
+            }
         };
-        if let Some((what, limit)) = full {
+        let limits = [reads_in_flight_max, client_reads_in_flight_max];
+        if let Some((what, limit)) = exceeded(limits) {
             // A node forwards the reads of all applications as one client.
             let has_reserve =
-                in_flight.total() < reads_in_flight_max + reads_in_flight_max / READ_RESERVE_SHARE;
+                exceeded(limits.map(|max| max.saturating_add(max / READ_RESERVE_SHARE))).is_none();
             let is_bystander = |application| self.reads.has_backlog_only_of_others(application);
             if !(has_reserve && self.application_of(&waiting).is_some_and(is_bystander)) {
                 return Err(exhausted(what, limit));

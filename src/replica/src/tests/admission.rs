@@ -472,3 +472,52 @@ fn bug_flood_of_a_missing_primitive_delays_neither_its_creation_nor_new_sessions
     }
     assert!(flood[150..].iter().all(|it| loaded.ended[it].1.is_ok()));
 }
+
+#[test]
+fn bug_first_writes_to_many_new_maps_do_not_delay_another_application() {
+    let mut loaded = Loaded::with(Options::default());
+    for primitive in (0..400).map(|name| PrimitiveId::of("bulk", PrimitiveKind::Map, &name.to_string()).get())
+    {
+        let nameless = Command { primitive, first_use: None, ..Command::decode(bulk()).unwrap() };
+        loaded.call(write(nameless.encode_to_vec().into()));
+    }
+    loaded.run(ms(600));
+    let quiet = loaded.call(write(first_use("quiet", "hits", increment())));
+    loaded.finish();
+    assert!(loaded.ended[&quiet].1.is_ok() && loaded.ended[&quiet].0 < ms(900), "{:?}", loaded.ended[&quiet]);
+}
+
+#[test]
+fn bug_release_does_not_lose_its_room_to_another_application() {
+    let mut loaded = Loaded::with(Options { writes_in_flight_max: 50, ..Options::default() });
+    let of_bulk: Vec<_> = (0..48).map(|_| loaded.call(write(bulk()))).collect();
+    let of_lock = |operation| write(first_use("bulk", "a", operation));
+    loaded.call(of_lock(Operation::LockAcquire(lock::AcquireRequest::default())));
+    let release = loaded.call(of_lock(Operation::LockRelease(lock::ReleaseRequest::default())));
+    let quiet = [(); 2].map(|()| loaded.call(write(first_use("quiet", "hits", increment()))));
+    loaded.finish();
+    assert_ne!(loaded.ended[&release].1, Err(ErrorCode::ResourceExhausted));
+    assert_eq!(loaded.ended[&of_bulk[47]].1, Err(ErrorCode::ResourceExhausted));
+    assert!(quiet.iter().all(|it| loaded.ended[it].1.is_ok()));
+}
+
+#[test]
+fn bug_one_client_cannot_take_the_whole_reserve_for_reads() {
+    let options = Options { step_work_max: 1, client_reads_in_flight_max: 16, ..Options::default() };
+    let mut partition = Partition::with(Limits::default(), options);
+    let [of_bulk, of_quiet] = ["bulk", "quiet"].map(|application| {
+        partition.call(write(first_use(application, "hits", increment()))).unwrap();
+        PrimitiveId::of(application, PrimitiveKind::Counter, "hits")
+    });
+    for tag in 0..10 {
+        let body = Some(get(of_bulk, Consistency::Sequential, 0));
+        partition.report(Input::Request(100, Request { tag, body }));
+    }
+    partition.step();
+    for tag in 0..30 {
+        let body = Some(get(of_quiet, Consistency::Sequential, u64::MAX));
+        partition.report(Input::Request(200, Request { tag, body }));
+    }
+    partition.step();
+    assert_eq!(partition.replies.keys().filter(|(client, _)| *client == 200).count(), 30 - 18);
+}

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use synod_types::Monotonic;
 
-use super::queue::{Sorted, Write};
+use super::queue::{Class, Sorted, Write};
 use crate::event::ClientId;
 
 /// A shorter wait is no backlog. The write then reaches the log even if its caller has gone.
@@ -92,8 +92,13 @@ impl Flow {
         self.writes.push_back(sorted);
     }
 
-    pub(super) fn pop(&mut self, is_last: bool) -> Option<Sorted> {
-        let sorted = if is_last { self.writes.pop_back() } else { self.writes.pop_front() }?;
+    /// The position of the last write that is not a release.
+    pub(super) fn last_droppable(&self) -> Option<usize> {
+        self.writes.iter().rposition(|it| it.write.subject.class != Class::Release)
+    }
+
+    pub(super) fn remove(&mut self, position: usize) -> Option<Sorted> {
+        let sorted = self.writes.remove(position)?;
         self.cost -= Self::cost_of(sorted.write.bytes);
         Some(sorted)
     }

@@ -31,6 +31,9 @@ const URGENT_WEIGHT: u64 = 16;
 /// A search for the largest flow looks at this many. With more flows, none has much of the queue.
 const SEARCHED_MAX: usize = 64;
 
+/// This many missing primitives have a flow of their own. Further ones share one, or their number would be their weight.
+const MISSING_MAX: usize = 8;
+
 /// The maximum number of canceled requests that are remembered. Some of them have left the queue already.
 const CANCELED_MAX: usize = 1 << 16;
 
@@ -92,7 +95,8 @@ struct FlowKey {
     /// False for renewals and releases.
     is_ordinary: bool,
     application: Arc<str>,
-    /// If the application is unknown, because a primitive does not exist: that primitive. Otherwise 0.
+    /// If the application is unknown, because a primitive does not exist: that primitive, or `u64::MAX` for all
+    /// beyond [`MISSING_MAX`]. Otherwise 0.
     missing: u64,
 }
 
@@ -235,19 +239,17 @@ impl Queue {
             }
             let is_repeated = shorten_if_executed(&mut write, machine);
             let Subject { primitive, class, only_creates, .. } = write.subject;
-            let queued = self.primitives.get(&primitive).map(|(application, _)| application.clone());
+            let is_queued = self.primitives.contains_key(&primitive);
             let session = write.session().and_then(|key| self.sessions.get(&key));
             let previous = session.and_then(|it| it.flows.values().next_back());
             // The writes that wait for a missing primitive would all fail, and be sent again.
             let is_awaited =
                 only_creates && self.flows.contains_key(&FlowKey::new(true, "".into(), primitive));
             let is_ordered = class != Class::Renewal && !is_repeated && !is_awaited;
-            let is_urgent = !is_ordered || class == Class::Release && queued.is_none() && previous.is_none();
+            let is_urgent = !is_ordered || class == Class::Release && !is_queued && previous.is_none();
             // A close waits behind the writes of its session. In the flow without an application, it would hold up new sessions.
             let followed = previous.filter(|_| is_ordered && primitive == 0).cloned();
-            let key = followed.unwrap_or_else(|| {
-                FlowKey::new(!is_urgent, queued.unwrap_or_else(|| write.application(machine)), primitive)
-            });
+            let key = followed.unwrap_or_else(|| self.flow_of(&write, !is_urgent, machine));
             let flow = self.flows.get(&key).filter(|_| class == Class::Ordinary);
             if let Some(wait) = flow.and_then(|flow| flow.excessive_wait(now, entry_bytes)) {
                 let why = format!("this write would wait {:.1} seconds", wait.as_secs_f64());
@@ -257,6 +259,18 @@ impl Queue {
             self.last_number += 1;
             self.add(key, Sorted { write, number: self.last_number, is_ordered }, now);
         }
+    }
+
+    fn flow_of(&self, write: &Write, is_ordinary: bool, machine: &Machine) -> FlowKey {
+        let primitive = write.subject.primitive;
+        let queued = self.primitives.get(&primitive).map(|(application, _)| application.clone());
+        let key = FlowKey::new(is_ordinary, queued.unwrap_or_else(|| write.application(machine)), primitive);
+        if key.missing == 0 || self.flows.contains_key(&key) {
+            return key;
+        }
+        let shared = FlowKey { missing: u64::MAX, ..key.clone() };
+        let mut of_missing = self.flows.range(&FlowKey { missing: 1, ..key.clone() }..=&shared);
+        if of_missing.nth(MISSING_MAX - 1).is_some() { shared } else { key }
     }
 
     /// Lets a retry take the place of its original, unless it would then pass an earlier write of its session.
@@ -278,7 +292,7 @@ impl Queue {
     }
 
     fn add(&mut self, key: FlowKey, sorted: Sorted, now: Monotonic) {
-        let Sorted { write, number, is_ordered, .. } = &sorted;
+        let Sorted { write, number, is_ordered } = &sorted;
         self.len += 1;
         self.bytes += write.bytes;
         if *is_ordered && write.subject.primitive != 0 && key.missing == 0 {
@@ -300,10 +314,9 @@ impl Queue {
         flow.push(sorted);
     }
 
-    /// Takes the first or the last write of a flow.
-    fn remove(&mut self, key: &FlowKey, is_last: bool) -> Option<Write> {
+    fn remove(&mut self, key: &FlowKey, position: usize) -> Option<Write> {
         let flow = self.flows.get_mut(key)?;
-        let Sorted { write, number, is_ordered, .. } = flow.pop(is_last)?;
+        let Sorted { write, number, is_ordered } = flow.remove(position)?;
         self.len -= 1;
         self.bytes -= write.bytes;
         if flow.is_empty() {
@@ -381,14 +394,17 @@ impl Queue {
                     self.logged.insert(request, (key.clone(), since, id));
                     id.into_iter().for_each(|id| _ = self.retries.entry(id).or_default());
                 }
-                let write = self.remove(&key, false);
+                let write = self.remove(&key, 0);
                 // A flow that ends forgets its turn. If time stood still, a succession of such flows would starve all others.
                 if !self.flows.contains_key(&key) {
                     self.virtual_time += cost.div_ceil(self.flows.len() as u64 + 1);
                 }
                 return write;
             };
-            let dropped = self.remove(&key, false)?;
+            let dropped = self.remove(&key, 0)?;
+            if let Some(request) = request {
+                self.canceled.remove(&request);
+            }
             self.refused.push((dropped.waiter, refusal));
         }
     }
@@ -449,12 +465,7 @@ impl Queue {
         if self.join(&write) {
             return true;
         }
-        let application = self.primitives.get(&write.subject.primitive).map(|(it, _)| it.clone());
-        let own = FlowKey::new(
-            write.subject.class == Class::Ordinary,
-            application.unwrap_or_else(|| write.application(machine)),
-            write.subject.primitive,
-        );
+        let own = self.flow_of(&write, write.subject.class == Class::Ordinary, machine);
         let own_cost = self.flows.get(&own).map_or(0, Flow::cost) + Flow::cost_of(write.bytes);
         let Some(key) =
             self.largest().filter(|(_, flow)| flow.cost() > 2 * own_cost).map(|(key, _)| key.clone())
@@ -464,9 +475,9 @@ impl Queue {
         // The queue must not grow, whatever the sizes of the writes.
         let needed = if lacks_bytes { write.bytes } else { 1 };
         let mut freed = 0;
-        while freed < needed
-            && let Some(last) = self.remove(&key, true)
-        {
+        while freed < needed {
+            let position = self.flows.get(&key).and_then(Flow::last_droppable);
+            let Some(last) = position.and_then(|position| self.remove(&key, position)) else { return false };
             freed += last.bytes;
             self.refused
                 .push((last.waiter, overloaded(&key, "another application needs the room in the queue")));
