@@ -4,6 +4,8 @@
 //! revision. It keeps its users and leases, and the keys of these leases: they can be locks that a client holds.
 
 use bytes::Bytes;
+use synod_proto::keyspace::v1::Options;
+use synod_types::ErrorCode;
 
 use super::record::Header;
 use super::write::Writer;
@@ -13,7 +15,6 @@ use crate::features::undo::Staged;
 use crate::features::undo::merge::{Index, Keys, Step, Taken};
 use crate::features::undo::swap::Whole;
 use crate::records::keys::Record;
-use synod_types::ErrorCode;
 
 impl Whole for Keyspace {
     fn has_data(&self, view: &View<'_>) -> Outcome<bool> {
@@ -45,7 +46,11 @@ impl Keys for Keyspace {
         Index::Contents(&[Record::Item])
     }
 
-    fn begin(&self, context: &mut Context<'_>, _: Staged, _: bool) -> Outcome<u64> {
+    fn begin(&self, context: &mut Context<'_>, _: Staged, replace: bool) -> Outcome<u64> {
+        // The header has a copy of the options that were replaced.
+        if replace && context.options()?.is_none() {
+            compact::configure(context, Options::default())?;
+        }
         self.last_number(&context.view())
     }
 

@@ -11,6 +11,7 @@ use super::transition::Transition;
 use crate::engine::context::{Outcome, View};
 use crate::engine::timers::StoredTimer;
 use crate::records::deadlines;
+use crate::records::keys::Record;
 
 /// What the subkey of the deadline of a window starts with. The ID follows, so it is longer than a receipt or a place.
 const WINDOW: &[u8; 9] = b"window of";
@@ -44,6 +45,12 @@ pub(super) fn of(message: &Stored, contents: u64) -> String {
         push_hex(&mut id, number);
     }
     id
+}
+
+/// An ID for a message that has none. It begins like an assigned one, but names no place.
+pub(super) fn of_record(contents: u64, record: Record, subkey: &[u8]) -> String {
+    let number = subkey.iter().fold(0, |number, byte| number << 8 | u128::from(*byte));
+    format!("@{contents:x}-{:x}-{number:x}", record as u8)
 }
 
 /// As the format `{:x}`, which is slower.

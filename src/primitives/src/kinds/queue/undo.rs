@@ -16,11 +16,14 @@ use crate::features::undo::Staged;
 use crate::features::undo::merge::{Index, Keys, Step, Taken, ttl_ms};
 use crate::records::keys::Record;
 
-/// The message of a step, with the ID that it had.
+/// The message of a step, with the ID that it had. One that an earlier feature level has stored without an ID gets one from its
+/// record, so that a repeated undo knows it.
 fn copy(view: &View<'_>, step: &Step<'_>) -> Outcome<Stored> {
     let found = Found::read(&view.within(step.staged.contents), step.record, step.key)?;
     let found = found.ok_or_else(|| Failure::unreadable("message"))?;
-    let id = found.id(Header::read(&view.within(step.staged.own))?.contents);
+    let contents = Header::read(&view.within(step.staged.own))?.contents;
+    let id = Some(found.id(contents)).filter(|id| !id.is_empty());
+    let id = id.unwrap_or_else(|| ids::of_record(contents, step.record, step.key));
     Ok(Stored { id, ..found.message })
 }
 
@@ -50,8 +53,7 @@ impl Keys for Queue {
         }
         let id = copy(view, step)?.id;
         let contents = view.within(Header::read(view)?.contents);
-        let is_known =
-            !id.is_empty() && (ids::is_taken(&contents, &id)? || Found::by_id(&contents, &id)?.is_some());
+        let is_known = ids::is_taken(&contents, &id)? || Found::by_id(&contents, &id)?.is_some();
         Ok(is_known.then_some(u64::MAX))
     }
 

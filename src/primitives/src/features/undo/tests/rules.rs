@@ -341,3 +341,36 @@ fn bug_begin_rejects_what_exceeds_the_limit_of_the_application() {
     let added_bytes = large.stage(&mut machine, true).unwrap().added_bytes;
     assert!((9_000..10_000).contains(&added_bytes), "the replaced data does not count: {added_bytes}");
 }
+
+#[test]
+fn bug_repeated_undo_adds_the_delayed_messages_of_an_earlier_level_once() {
+    let mut old = Machine::new();
+    old.level = synod_types::FeatureLevel(3);
+    let queue = old.create_on_first_use(PrimitiveKind::Queue, "p");
+    let push = queue::v1::PushRequest {
+        values: vec!["job".into(); 3],
+        delay_ms: Some(60_000),
+        ..Default::default()
+    };
+    old.apply::<()>(queue, Operation::QueuePush(push)).unwrap();
+    let backup = Backup::of(&old, PrimitiveKind::Queue).unwrap();
+    let mut machine = Machine::new();
+    assert_eq!([(); 2].map(|()| backup.undo(&mut machine, false).unwrap().restored), [3, 0]);
+}
+
+#[test]
+fn bug_replace_removes_the_options_of_a_keyspace_that_the_backup_lacks() {
+    let (mut machine, backup) = filled(PrimitiveKind::Keyspace, 2);
+    let options = keyspace::v1::Options { history: 0, max_age_ms: 1_000 };
+    machine.configure("p", synod_proto::primitive::v1::options::OfType::Keyspace(options));
+    backup.undo(&mut machine, true).unwrap();
+    let write = typical::commands(PrimitiveKind::Keyspace, 0).0;
+    let first: keyspace::v1::TransactResponse = machine.apply(backup.primitive, write.clone()).unwrap();
+    for _ in 0..10 {
+        machine.apply::<()>(backup.primitive, write.clone()).unwrap();
+        machine.advance_ms(1_000);
+    }
+    let range = Some(RangeRequest { key: "a".into(), revision: first.revision, ..Default::default() });
+    let query = Query::KeyspaceRange(keyspace::v1::RangeRequest { range, ..Default::default() });
+    machine.query::<keyspace::v1::RangeResponse>(backup.primitive, query).unwrap();
+}
