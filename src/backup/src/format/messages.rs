@@ -57,6 +57,9 @@ pub(crate) struct Header {
     /// In a head and a base, for the time of the retention.
     #[prost(message, optional, tag = "14")]
     pub(crate) later_writes: Option<LaterWrites>,
+    /// In a head and a base: when a new leader has last continued the timeline or an ancestor. 0 if none has.
+    #[prost(uint64, tag = "15")]
+    pub(crate) continued_ms: u64,
 }
 
 /// How a timeline has begun.
@@ -79,7 +82,13 @@ pub(crate) struct Origin {
     /// The last timelines of the other branches at that time.
     #[prost(uint64, repeated, tag = "7")]
     pub(crate) rivals: Vec<u64>,
+    /// Whether two groups can have started at the same time. Then each one can look like the original, in different partitions.
+    #[prost(bool, tag = "8")]
+    pub(crate) is_contested: bool,
 }
+
+/// The partitions of a group that starts reach their backups within this time.
+pub(crate) const START_MS: u64 = 60_000;
 
 /// Why a leader has not continued the parent of a timeline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]

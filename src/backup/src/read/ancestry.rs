@@ -17,7 +17,7 @@ impl Timeline {
         self.header.as_ref().ok()?.0.origin.as_ref()
     }
 
-    fn replaces(&self, other: &Self) -> bool {
+    pub(crate) fn replaces(&self, other: &Self) -> bool {
         let Some(origin) = self.origin() else {
             // For earlier releases, the timeline with the later end was the newer one.
             let could_see = other.origin().is_none() || other.id < self.id;

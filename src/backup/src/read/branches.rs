@@ -1,20 +1,17 @@
 //! The branches of a whole backup: their names for users, and the selection of one for a restore.
 //!
 //! A branch is named `ID@TIMELINE`, after its tip in one partition. In the other partitions, the branch with the same rank belongs to
-//! it, unless the name lists one of their timelines, too.
+//! it, unless the name lists one of their timelines, too. It must do so if the ranks are in doubt.
 
 use synod_types::{Error, ErrorCode, Result};
 
 use super::catalog::{Catalog, Timeline};
-use crate::format::messages::{Cause, Origin};
+use crate::format::messages::{Cause, Origin, START_MS};
 use crate::store::bucket::Bucket;
 use crate::time::format_time;
 
 /// A message names at most this many branches.
 pub(super) const NAMED_MAX: usize = 4;
-
-/// The partitions of a copy begin their branches within this time.
-const START_MS: u64 = 60_000;
 
 /// The ID in the name of a backup or of a branch.
 pub fn without_branch(name: &str) -> &str {
@@ -37,9 +34,9 @@ impl Catalog {
     /// The branches and what to do about them, if the history has forked.
     pub(crate) fn fork(&self) -> Option<String> {
         let branches = Some(self.branches()).filter(|all| all.len() > 1)?;
-        let first = branches.first().map(|tip| self.departures(tip)).unwrap_or_default();
+        let first = branches.first()?;
         let describe = |tip: &&Timeline| {
-            let since = self.departures(tip).into_iter().find(|ms| !first.contains(ms));
+            let since = self.branched_off_ms(tip, first);
             let since = since.map(|ms| format!("branched off at {}, ", format_time(ms))).unwrap_or_default();
             format!("{} ({since}written until {})", self.name_of(tip), format_time(tip.until_ms))
         };
@@ -48,6 +45,20 @@ impl Catalog {
             "the backup has forked into {}: restore one of these as the ID, or give one up with `synod backup discard`",
             named.join(" and ")
         ))
+    }
+
+    /// When the branch of a tip has left that of an earlier rank.
+    fn branched_off_ms(&self, tip: &Timeline, earlier: &Timeline) -> Option<u64> {
+        let shared = self.departures(earlier);
+        self.departures(tip).into_iter().find(|ms| !shared.contains(ms))
+    }
+
+    /// The number of tips, if their ranks tell which group has written each one.
+    fn certain_ranks(&self) -> Option<usize> {
+        let tips = self.ranked_tips();
+        let is_contested = self.timelines.iter().filter_map(Timeline::origin).any(|it| it.is_contested);
+        let are_distinct = tips.is_sorted_by(|one, next| self.departures(one) < self.departures(next));
+        (are_distinct && !is_contested).then_some(tips.len())
     }
 
     /// A warning if the end of the only branch lacks writes that an earlier time has.
@@ -112,14 +123,16 @@ fn named_tips<'a>(all: &'a [Catalog], named: &[u64]) -> Result<Vec<Option<&'a Ti
         let message = format!("the backup has no branch {id}: see `synod backup list`");
         return Err(Error::new(ErrorCode::NotFound, message));
     }
-    let rank = all.iter().find_map(|catalog| catalog.rank_of(named));
+    let given = all.iter().find_map(|catalog| Some((catalog.rank_of(named)?, catalog.certain_ranks())));
     let tip = |catalog: &'a Catalog| {
         let tips = catalog.ranked_tips();
-        let Some(rank) = catalog.rank_of(named).or(rank).filter(|_| tips.len() > 1) else { return Ok(None) };
-        tips.get(rank).copied().map(Some).ok_or_else(|| {
+        let Some((rank, ranks)) = given.filter(|_| tips.len() > 1) else { return Ok(None) };
+        let inferred = (ranks.is_some() && ranks == catalog.certain_ranks()).then_some(rank);
+        let rank = catalog.rank_of(named).or(inferred);
+        rank.and_then(|rank| tips.get(rank).copied()).map(Some).ok_or_else(|| {
             let numbers: Vec<_> = tips.iter().map(|tip| tip.id.to_string()).collect();
             let message = format!(
-                "partition {} has other branches: append a comma and one of {} to the ID",
+                "partition {} has other branches: append a comma and one of {} to the ID; `synod status` shows which one a running group writes",
                 catalog.folder.partition,
                 numbers.join(", ")
             );
@@ -129,9 +142,35 @@ fn named_tips<'a>(all: &'a [Catalog], named: &[u64]) -> Result<Vec<Option<&'a Ti
     all.iter().map(tip).collect()
 }
 
-/// Rejects a partition whose only branch belongs to another one than the named. The named group has then ended before it has written
-/// this partition again.
-fn check_single_branches(all: &[Catalog], named: &[u64], time_ms: Option<u64>) -> Result<()> {
+/// Rejects a partition that the named copy is not known to have written.
+fn check_written_by_copy(all: &[Catalog], named: &[u64], time_ms: Option<u64>) -> Result<()> {
+    let branched_off_ms = |catalog: &Catalog| {
+        let tips = catalog.ranked_tips();
+        catalog.branched_off_ms(tips.get(catalog.rank_of(named)?)?, tips.first()?)
+    };
+    let forked_ms = all.iter().find_map(branched_off_ms);
+    let Some(forked_ms) = forked_ms.filter(|forked_ms| time_ms.is_none_or(|ms| ms >= *forked_ms)) else {
+        return Ok(());
+    };
+    for catalog in all {
+        let [tip] = catalog.ranked_tips()[..] else { continue };
+        let has_left = catalog.departures(tip).iter().any(|ms| ms.abs_diff(forked_ms) <= START_MS);
+        if !has_left && !named.contains(&tip.id) {
+            let message = format!(
+                "partition {} has no branch of this group: restore a time before {}, or append \",{}\" to the ID to take the only one",
+                catalog.folder.partition,
+                format_time(forked_ms),
+                tip.id
+            );
+            return Err(Error::new(ErrorCode::Conflict, message));
+        }
+    }
+    Ok(())
+}
+
+/// Rejects a partition that only a copy has continued, unless that is the named group. The named one has then ended before it has
+/// written this partition again.
+fn check_not_taken_by_copy(all: &[Catalog], named: &[u64], time_ms: Option<u64>) -> Result<()> {
     let of_others = |catalog: &Catalog| {
         let tips = catalog.ranked_tips();
         let own = catalog.departures(tips.get(catalog.rank_of(named)?)?);
@@ -161,7 +200,8 @@ fn check_single_branches(all: &[Catalog], named: &[u64], time_ms: Option<u64>) -
 
 /// The catalogs without all that competes for a time, or for the end.
 pub(super) fn select(all: &[Catalog], named: &[u64], time_ms: Option<u64>) -> Result<Vec<Catalog>> {
-    check_single_branches(all, named, time_ms)?;
+    check_written_by_copy(all, named, time_ms)?;
+    check_not_taken_by_copy(all, named, time_ms)?;
     let select = |(catalog, tip): (&Catalog, Option<&Timeline>)| {
         let branch = tip.map_or_else(|| catalog.unforked(time_ms), |tip| Ok(catalog.branch(tip)))?;
         match time_ms {

@@ -15,6 +15,8 @@ use synod_proto::samples::SeededRandom;
 
 use super::forks::with_clock;
 use super::*;
+use crate::format::names::Folder;
+use crate::read::catalog::{Catalog, Timeline};
 
 const RETENTION_MS: u64 = 300_000;
 const CLOCK_ERRORS_MS: [i64; 7] = [-7_200_000, -90_000, -8_000, 8_000, 90_000, 7_200_000, 31_000_000_000];
@@ -143,13 +145,30 @@ impl Search {
         }
     }
 
+    /// What a failure shows of a backup.
+    fn timelines(&self, id: &str) -> String {
+        let folder = Folder { id: id.to_owned(), partition: 0 };
+        let catalog = Catalog::without_segments(&self.world.repository().bucket, folder).unwrap();
+        let describe = |it: &Timeline| {
+            format!(
+                "\n{} until {}, entry {}, tip: {}, {:?}",
+                it.id,
+                it.until_ms,
+                it.last,
+                it.is_tip,
+                it.origin()
+            )
+        };
+        catalog.timelines.iter().map(describe).collect()
+    }
+
     fn check_ends(&self) -> std::result::Result<(), String> {
         for Group { id, node, .. } in &self.groups {
             let is_alone = self.groups.iter().filter(|it| it.id == *id).count() == 1;
             match self.state_at(id, None) {
                 Ok(state) if is_alone && state == hits(&lock(&node.machine)) => {}
                 Err(error) if self.has_copied && error.message().contains("has forked") => {}
-                other => return Err(format!("the end of {id} is {other:?}")),
+                other => return Err(format!("the end of {id} is {other:?}, with {}", self.timelines(id))),
             }
             if !self.has_copied && !node.status().fork.is_empty() {
                 return Err(node.status().fork);

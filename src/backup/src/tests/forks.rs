@@ -113,6 +113,68 @@ fn bug_name_of_the_original_does_not_select_the_copy_in_a_partition_that_has_not
 }
 
 #[test]
+fn bug_name_of_the_copy_does_not_select_the_original_in_a_partition_that_has_not_forked() {
+    let world = World::new();
+    let [mut first, mut second] = [0, 1].map(|it| world.node_with(initial_state(it, 2), 1 << 20, 0));
+    run(&world, &mut [(&mut first, 1), (&mut second, 1)], 2);
+    let mut first_copy = world.start_from(&first.volume());
+    run(&world, &mut [(&mut first, 1), (&mut first_copy, 100), (&mut second, 1)], 4);
+    let named = branches(&fork_of(&world, ID).unwrap());
+    assert_fails(hits_of(&world, &named[1], None), "partition 1 has no branch of this group");
+    assert_eq!(hits_of(&world, &named[0], None), Ok(12));
+}
+
+#[test]
+fn bug_groups_that_have_started_together_need_a_number_for_each_partition() {
+    let world = World::new();
+    let mut stopped = [0, 1].map(|it| world.node_with(initial_state(it, 2), 1 << 20, 0));
+    stopped.iter_mut().for_each(|node| _ = run(&world, &mut [(node, 1)], 1));
+    let [mut a0, mut a1] = stopped.each_ref().map(|it| world.start_from(&it.volume()));
+    let [mut b0, mut b1] = stopped.each_ref().map(|it| world.start_from(&it.volume()));
+    // Each group is the first in one partition.
+    run(&world, &mut [(&mut a0, 1), (&mut b1, 100), (&mut b0, 100), (&mut a1, 1)], 5);
+    let [first, second] = [&a0, &a1].map(|it| it.status().fork.rsplit('@').next().unwrap().to_owned());
+    assert_fails(hits_of(&world, &format!("{ID}@{first}"), None), "append a comma");
+    assert_fails(discard(&world.repository(), &format!("{ID}@{first}")), "append a comma");
+    assert_eq!(hits_of(&world, &format!("{ID}@{first},{second}"), None), Ok(12));
+}
+
+#[test]
+fn bug_original_that_returns_after_its_copy_begins_an_epoch() {
+    let world = World::new();
+    let mut original = world.leader();
+    let snapshot = original.volume();
+    run(&world, &mut [(&mut original, 1)], 9);
+    let mut copy = world.start_from(&snapshot);
+    copy.upload();
+    assert!(copy.begin_needed_epoch());
+    let issued = copy.propose(add(100)).index;
+    run(&world, &mut [(&mut copy, 100)], 1);
+    let mut returned = world.start_from(&original.volume());
+    returned.upload();
+    assert!(returned.status().later_writes.contains("has later writes"), "{:?}", returned.status());
+    assert!(returned.begin_needed_epoch() && returned.propose(increment()).index > issued);
+}
+
+#[test]
+fn bug_discarded_branch_with_two_timelines_does_not_return_when_it_expires() {
+    let mut world = World::new();
+    (world.settings.base_interval, world.settings.retention) =
+        (Duration::from_secs(20), Duration::from_secs(20));
+    let mut original = world.leader();
+    let mut copy = world.start_from(&original.volume());
+    run(&world, &mut [(&mut original, 1), (&mut copy, 100)], 2);
+    // The next leader of the copy lacks this entry in its queue, so it begins a timeline.
+    copy.propose(add(100));
+    let mut copy = world.start_from(&copy.volume());
+    run(&world, &mut [(&mut original, 1), (&mut copy, 100)], 3);
+    assert_eq!(world.files("heads").len(), 3);
+    discard(&world.repository(), &branches(&fork_of(&world, ID).unwrap())[1]).unwrap();
+    run(&world, &mut [(&mut original, 1)], 12);
+    assert_eq!((world.hits_at(None), world.files("heads").len()), (Ok(17), 1));
+}
+
+#[test]
 fn bug_retention_of_one_branch_leaves_the_other() {
     let mut world = World::new();
     (world.settings.base_interval, world.settings.retention) =
@@ -266,6 +328,24 @@ fn bug_clock_that_was_wrong_changes_neither_earlier_nor_later_times() {
         }
         assert_fails(world.hits_at(Some(early_ms)), "outside the window");
     }
+}
+
+#[test]
+fn bug_clock_that_is_corrected_in_two_steps_does_not_delete_the_window() {
+    let mut world = World::new();
+    (world.settings.base_interval, world.settings.retention) =
+        (Duration::from_hours(1), Duration::from_mins(2));
+    let error_ms = Arc::default();
+    let mut leader = with_clock(&world, initial_state(0, 1), &error_ms);
+    let early_ms = run(&world, &mut [(&mut leader, 1)], 2);
+    for error in [0, 9_000 * HOUR_MS, 2 * HOUR_MS] {
+        error_ms.store(error, SeqCst);
+        run(&world, &mut [(&mut leader, 1)], 2);
+        leader.create_base().unwrap();
+    }
+    let mut next = with_clock(&world, leader.volume(), &error_ms);
+    run(&world, &mut [(&mut next, 1)], 2);
+    assert_eq!(world.hits_at(Some(early_ms)), Ok(2));
 }
 
 #[test]

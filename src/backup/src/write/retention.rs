@@ -73,12 +73,19 @@ impl Retention {
         Ok(holes)
     }
 
-    /// Deletes the heads of expired timelines, parents first. One stays while it links a tip to an ancestor that has not expired, for
-    /// example because its clock was ahead: without the link, that would look like a fork.
+    /// Deletes the heads of expired timelines, parents first. One stays while it links a later timeline to an earlier one that has
+    /// not expired, for example because its clock was ahead: without the link, that would look like a fork.
     fn delete_heads(&self, catalog: &Catalog, expired: &[&Timeline]) -> Result<()> {
         let Self { bucket, folder, .. } = self;
-        let stays = |timeline: &Timeline| expired.iter().all(|it| it.id != timeline.id);
-        for timeline in expired.iter().filter(|it| it.is_tip || !catalog.lineage(it).any(stays)) {
+        let stays = |timeline: &&Timeline| expired.iter().all(|it| it.id != timeline.id);
+        let staying: Vec<_> = catalog.timelines.iter().filter(stays).collect();
+        let ancestors: BTreeSet<_> =
+            staying.iter().flat_map(|it| catalog.lineage(it)).map(|it| it.id).collect();
+        let is_link = |timeline: &Timeline| {
+            let follows_one = |it: &Timeline| stays(&it) || staying.iter().any(|other| it.replaces(other));
+            ancestors.contains(&timeline.id) && catalog.lineage(timeline).any(follows_one)
+        };
+        for timeline in expired.iter().filter(|it| !is_link(it)) {
             bucket.store.delete(&folder.head(timeline.id))?;
             for until_ms in &timeline.discarded_ms {
                 bucket.store.delete(&folder.discarded(timeline.id, *until_ms))?;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::entry::Queued;
 use super::shared::{Shared, lock};
 use crate::format::frames::FRAME_BYTES;
-use crate::format::messages::{Cause, Entries, Header, LaterWrites, Origin, Silence, Step};
+use crate::format::messages::{Cause, Entries, Header, LaterWrites, Origin, START_MS, Silence, Step};
 use crate::read::catalog::{Catalog, Timeline};
 use crate::time::millis;
 
@@ -27,7 +27,10 @@ pub(super) fn idle_ms(upload_interval: Duration) -> u64 {
 
 /// Whether a head has an entry that a state lacks. The state must have been confirmed after the head was read.
 pub(super) fn has_other_entries(shared: &Shared, head: &Header, state: &Header) -> bool {
-    head.log_index > state.log_index || lock(&shared.queue).contradicts((head.log_index, head.hash))
+    // After an epoch, a shorter log can have issued the higher numbers.
+    head.log_index > state.log_index
+        || head.number > state.number
+        || lock(&shared.queue).contradicts((head.log_index, head.hash))
 }
 
 /// The timeline that a new one follows, unless the leader can continue it.
@@ -77,8 +80,9 @@ pub(super) struct Tail {
 }
 
 impl Tail {
-    pub(super) fn continuing(parent: &Parent, upload_interval: Duration) -> Self {
-        let Parent { timeline, head, .. } = parent.clone();
+    pub(super) fn continuing(parent: &Parent, now_ms: u64, upload_interval: Duration) -> Self {
+        let timeline = parent.timeline;
+        let head = Header { continued_ms: now_ms, ..parent.head.clone() };
         Self { timeline, stored: (head.log_index, head.time_ms), head, upload_interval }
     }
 
@@ -107,13 +111,17 @@ impl Tail {
             time_ms,
             cause: cause.into(),
             rivals: rivals.collect(),
+            is_contested: cause != Cause::Gap && state.time_ms < head.continued_ms + START_MS,
         };
-        head.silences.retain(|silence| silence.until_ms <= time_ms);
+        // Clocks that were set back can still be ahead.
+        head.silences.iter_mut().for_each(|silence| silence.until_ms = silence.until_ms.min(time_ms));
+        head.silences.retain(|silence| silence.ms() > CLOCK_STEP_MS_MAX);
         let head = Header {
             time_ms: if parent.is_some() { parent_ms.min(time_ms) } else { time_ms },
             origin: Some(origin),
             silences: head.silences,
             later_writes: head.later_writes,
+            continued_ms: head.continued_ms,
             ..state.clone()
         };
         let known = catalog.into_iter().flat_map(|it| &it.timelines).map(|it| it.id + 1);

@@ -387,7 +387,8 @@ impl Writer {
         };
         let continued = parent.as_ref().filter(|it| it.cause == Cause::Gap && has_base(it));
         let leading = &mut self.leading;
-        leading.tail = continued.map(|parent| Tail::continuing(parent, self.settings.upload_interval));
+        leading.tail =
+            continued.map(|parent| Tail::continuing(parent, now_ms, self.settings.upload_interval));
         leading.parent = parent.or_else(|| Some(Parent { timeline: 0, ..find(&elsewhere?)? }));
         (leading.catalog, leading.verification, leading.fork) = (catalog, verification, fork);
         leading.is_owner = true;
