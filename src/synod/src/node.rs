@@ -147,7 +147,8 @@ pub(crate) struct Arguments {
     /// certificate with the URI synod://NAMESPACE/GROUP/admin. Changed files are loaded without a restart.
     ///
     /// Without this option, nothing is encrypted. Every process that can reach the peer port can impersonate a
-    /// node, and every process that can reach the admin port can change and delete the group.
+    /// node, and every process that can reach the admin port can change and delete the group. Nodes with and without
+    /// this option cannot connect to each other.
     #[arg(long, value_name = "DIR", env = "SYNOD_TLS_DIR")]
     tls_dir: Option<PathBuf>,
 

@@ -1,6 +1,6 @@
 //! Tests of the bounds on work and space: a seeded search over all operations of all types, and the known worst cases.
 //!
-//! With `--nocapture`, the search prints the slowest step of each type. `docs/performance.md` has the command.
+//! With `--nocapture`, the search prints the slowest step of each type. `docs/contributing/benchmarks.md` has the command.
 
 #![expect(
     clippy::disallowed_types,

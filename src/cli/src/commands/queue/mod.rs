@@ -109,7 +109,7 @@ pub(super) enum Verb {
     Cancel(Job),
     /// Make a delayed, retrying or dead message ready now; exit code 3 if it is not in the queue, 4 if it is running.
     Retry(Job),
-    /// List the dead letters, with their IDs for redrive.
+    /// List the dead letters, with their IDs for redrive, which differ from the IDs of their messages.
     Failed {
         /// Maximum number of messages.
         #[arg(long, value_name = "NUMBER")]

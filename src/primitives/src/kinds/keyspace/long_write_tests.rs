@@ -118,7 +118,7 @@ fn bug_deletion_of_many_keys_has_one_revision_and_its_steps_are_invisible() {
     }
 }
 
-/// `SYNOD_DELETED_KEYS` sets the larger number of keys. The test prints the figures of `docs/performance.md`.
+/// `SYNOD_DELETED_KEYS` sets the larger number of keys. The test prints the figures for `docs/contributing/benchmarks.md`.
 #[test]
 #[expect(clippy::disallowed_types, clippy::print_stdout, reason = "the report")]
 fn work_of_a_deletion_is_linear_in_its_keys() {

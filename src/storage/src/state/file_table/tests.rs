@@ -194,7 +194,7 @@ fn limited_number_of_values_stays_in_memory_until_the_disk_can_store_them() {
     assert!(stored * 64 <= (UNWRITTEN_BYTES_MAX + 2 * SEGMENT_BYTES) as usize, "{stored}");
 }
 
-/// The bound in `docs/limits.md`, although removals reclaim no sparse files.
+/// The bound in `docs/capacity.md`, although removals reclaim no sparse files.
 #[test]
 fn files_never_exceed_twice_the_largest_size_so_far() {
     for kept_one_in in [2, 3, 9] {
