@@ -261,24 +261,27 @@ impl Replica {
                 is_full.then_some(("reads of this client", client_max))
             }
         };
+        let seen = Index(seen_index);
+        let is_ahead = seen > self.machine.applied().index;
         let limits = [reads_in_flight_max, client_reads_in_flight_max];
         if let Some((what, limit)) = exceeded(limits) {
             // A node forwards the reads of all applications as one client.
             let has_reserve =
                 exceeded(limits.map(|max| max.saturating_add(max / READ_RESERVE_SHARE))).is_none();
+            // Reads that wait for an index are no backlog, but can stay long. They get half of the reserve.
+            let are_stuck =
+                is_ahead && self.reads.waiting_for_index() >= reads_in_flight_max / READ_RESERVE_SHARE / 2;
             let is_bystander = |application| self.reads.has_backlog_only_of_others(application);
-            if !(has_reserve && self.application_of(&waiting).is_some_and(is_bystander)) {
+            if are_stuck || !(has_reserve && self.application_of(&waiting).is_some_and(is_bystander)) {
                 return Err(exhausted(what, limit));
             }
         }
-        let seen = Index(seen_index);
-        if !self.reads.fits(&waiting, seen > self.machine.applied().index) {
+        if !self.reads.fits(&waiting, is_ahead) {
             return Err(exhausted("bytes of reads", LARGE_BYTES_MAX));
         }
         match Consistency::try_from(consistency) {
             Ok(Consistency::Sequential)
-                if seen > self.machine.applied().index
-                    && self.reads.waiting_for_index() >= reads_in_flight_max.div_ceil(2) =>
+                if is_ahead && self.reads.waiting_for_index() >= reads_in_flight_max.div_ceil(2) =>
             {
                 return Err(exhausted("reads that wait for an index", reads_in_flight_max.div_ceil(2)));
             }

@@ -521,3 +521,80 @@ fn bug_one_client_cannot_take_the_whole_reserve_for_reads() {
     partition.step();
     assert_eq!(partition.replies.keys().filter(|(client, _)| *client == 200).count(), 30 - 18);
 }
+
+#[test]
+fn bug_flood_of_releases_leaves_room_for_another_application() {
+    let mut loaded = Loaded::with(Options { writes_in_flight_max: 50, ..Options::default() });
+    for _ in 0..50 {
+        loaded.call(write(first_use("bulk", "a", Operation::LockRelease(lock::ReleaseRequest::default()))));
+    }
+    let quiet = loaded.call(write(first_use("quiet", "hits", increment())));
+    loaded.finish();
+    assert!(loaded.ended[&quiet].1.is_ok(), "{:?}", loaded.ended[&quiet]);
+}
+
+/// The first write to a map, and the creation of that map.
+fn nameless(application: &str, name: &str, value_bytes: usize) -> [Bytes; 2] {
+    let named = Command::decode(first_use(application, name, put("key", &"x".repeat(value_bytes)))).unwrap();
+    let creation = named.first_use.map(Operation::Create);
+    [named.operation, creation].map(|operation| {
+        Command { primitive: named.primitive, operation, ..Default::default() }.encode_to_vec().into()
+    })
+}
+
+#[test]
+fn bug_session_that_floods_many_missing_maps_does_not_delay_the_first_write_of_another() {
+    let mut loaded = Loaded::with(Options::default());
+    let session = loaded.partition.open(60_000);
+    for sequence in 1..=400 {
+        let [put, _] = nameless("bulk", &(sequence % 20).to_string(), VALUE_BYTES);
+        loaded.call(numbered(session, sequence, put));
+    }
+    loaded.run(ms(600));
+    let [put, _] = nameless("quiet", "new", 1);
+    let quiet = loaded.call(write(put));
+    loaded.finish();
+    let (waited, outcome) = loaded.ended[&quiet];
+    assert!(outcome == Err(ErrorCode::UnknownPrimitive) && waited < ms(900), "{:?}", loaded.ended[&quiet]);
+}
+
+#[test]
+fn bug_creation_passes_the_writes_that_wait_for_any_of_many_missing_maps() {
+    let mut loaded = Loaded::with(Options::default());
+    let session = loaded.partition.open(60_000);
+    for number in 0..400 {
+        let [put, _] = nameless("bulk", &(number % 20).to_string(), VALUE_BYTES);
+        loaded.call(write(put));
+    }
+    let [put, creation] = nameless("bulk", "19", VALUE_BYTES);
+    let last = loaded.call(numbered(session, 1, put));
+    loaded.run(ms(600));
+    let created = loaded.call(numbered(session, 2, creation));
+    loaded.finish();
+    assert!(loaded.ended[&last].1.is_ok(), "{:?}", loaded.ended[&last]);
+    assert!(loaded.index(created) < loaded.index(last));
+}
+
+#[test]
+fn bug_reads_that_wait_for_an_index_cannot_take_the_whole_reserve() {
+    let options = Options { step_work_max: 1, reads_in_flight_max: 64, ..Options::default() };
+    let mut partition = Partition::with(Limits::default(), options);
+    let [of_bulk, of_stuck, of_quiet] = ["bulk", "stuck", "quiet"].map(|application| {
+        partition.call(write(first_use(application, "hits", increment()))).unwrap();
+        PrimitiveId::of(application, PrimitiveKind::Counter, "hits")
+    });
+    let mut read = |client, primitive, seen_index, count| {
+        for tag in 0..count {
+            let body = Some(get(primitive, Consistency::Sequential, seen_index));
+            partition.report(Input::Request(client, Request { tag, body }));
+        }
+        partition.step();
+    };
+    read(100, of_bulk, 0, 64);
+    read(200, of_stuck, u64::MAX, 30);
+    read(200, of_stuck, u64::MAX, 30);
+    read(300, of_quiet, 0, 4);
+    partition.flush();
+    let replies = (0..4).map(|tag| partition.replies[&(300, tag)].last().unwrap());
+    assert_eq!(replies.filter(|(_, body)| matches!(body, reply::Body::Error(_))).count(), 0);
+}

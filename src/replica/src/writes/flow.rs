@@ -26,6 +26,9 @@ const WRITE_COST: u64 = 1 << 10;
 /// Fewer abandoned writes say nothing about the patience of the other callers.
 const ABANDONED_MIN: u32 = 8;
 
+/// This many releases at the end of a flow keep their room in a full queue. More are a flood.
+const SPARED_MAX: usize = 32;
+
 #[derive(Debug)]
 pub(super) struct Flow {
     writes: VecDeque<Sorted>,
@@ -66,6 +69,10 @@ impl Flow {
         self.cost
     }
 
+    pub(super) fn bytes(&self) -> u64 {
+        self.cost - self.writes.len() as u64 * WRITE_COST
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.writes.is_empty()
     }
@@ -92,9 +99,11 @@ impl Flow {
         self.writes.push_back(sorted);
     }
 
-    /// The position of the last write that is not a release.
-    pub(super) fn last_droppable(&self) -> Option<usize> {
-        self.writes.iter().rposition(|it| it.write.subject.class != Class::Release)
+    /// The position of the write that gives up its room first: the last one, unless that is one of a few releases.
+    pub(super) fn next_to_drop(&self) -> Option<usize> {
+        let mut last = self.writes.iter().rev().take(SPARED_MAX + 1);
+        let spared = last.position(|it| it.write.subject.class != Class::Release).unwrap_or(0);
+        self.writes.len().checked_sub(spared + 1)
     }
 
     pub(super) fn remove(&mut self, position: usize) -> Option<Sorted> {

@@ -31,7 +31,7 @@ const URGENT_WEIGHT: u64 = 16;
 /// A search for the largest flow looks at this many. With more flows, none has much of the queue.
 const SEARCHED_MAX: usize = 64;
 
-/// This many missing primitives have a flow of their own. Further ones share one, or their number would be their weight.
+/// Missing primitives have this many flows. Further ones share another, or their number would be their weight.
 const MISSING_MAX: usize = 8;
 
 /// The maximum number of canceled requests that are remembered. Some of them have left the queue already.
@@ -42,7 +42,7 @@ pub(crate) enum Class {
     #[default]
     Ordinary,
     Renewal,
-    /// It gives something up. So it is never dropped, and goes first unless it must follow another write.
+    /// It gives something up. So it stays if its caller has gone, and goes first unless it must follow another write.
     Release,
 }
 
@@ -95,7 +95,7 @@ struct FlowKey {
     /// False for renewals and releases.
     is_ordinary: bool,
     application: Arc<str>,
-    /// If the application is unknown, because a primitive does not exist: that primitive, or `u64::MAX` for all
+    /// If the application is unknown, because a primitive does not exist: the primitive that began the flow, or `u64::MAX`
     /// beyond [`MISSING_MAX`]. Otherwise 0.
     missing: u64,
 }
@@ -179,6 +179,8 @@ pub(crate) struct Queue {
     sessions: BTreeMap<SessionKey, Session>,
     /// The application and the number of the writes of each primitive in the flows.
     primitives: BTreeMap<u64, (Arc<str>, usize)>,
+    /// The flow and the number of the ordinary writes of each primitive that was missing when they arrived.
+    awaited: BTreeMap<u64, (FlowKey, usize)>,
     canceled: BTreeSet<(ClientId, Tag)>,
     /// The flow, the arrival and the ID of the writes that have waited, and are now in the log.
     logged: BTreeMap<(ClientId, Tag), (FlowKey, Monotonic, Option<WriteId>)>,
@@ -240,11 +242,9 @@ impl Queue {
             let is_repeated = shorten_if_executed(&mut write, machine);
             let Subject { primitive, class, only_creates, .. } = write.subject;
             let is_queued = self.primitives.contains_key(&primitive);
-            let session = write.session().and_then(|key| self.sessions.get(&key));
-            let previous = session.and_then(|it| it.flows.values().next_back());
+            let previous = self.previous_flow(&write);
             // The writes that wait for a missing primitive would all fail, and be sent again.
-            let is_awaited =
-                only_creates && self.flows.contains_key(&FlowKey::new(true, "".into(), primitive));
+            let is_awaited = only_creates && self.awaited.contains_key(&primitive);
             let is_ordered = class != Class::Renewal && !is_repeated && !is_awaited;
             let is_urgent = !is_ordered || class == Class::Release && !is_queued && previous.is_none();
             // A close waits behind the writes of its session. In the flow without an application, it would hold up new sessions.
@@ -261,16 +261,27 @@ impl Queue {
         }
     }
 
+    /// The flow of the last waiting write of the same session.
+    fn previous_flow(&self, write: &Write) -> Option<&FlowKey> {
+        self.sessions.get(&write.session()?)?.flows.values().next_back()
+    }
+
     fn flow_of(&self, write: &Write, is_ordinary: bool, machine: &Machine) -> FlowKey {
         let primitive = write.subject.primitive;
         let queued = self.primitives.get(&primitive).map(|(application, _)| application.clone());
         let key = FlowKey::new(is_ordinary, queued.unwrap_or_else(|| write.application(machine)), primitive);
-        if key.missing == 0 || self.flows.contains_key(&key) {
+        if key.missing == 0 {
             return key;
+        }
+        // It must wait for those writes anyway, and so one session cannot take all flows.
+        let awaited = self.awaited.get(&primitive).map(|(key, _)| key);
+        let followed = awaited.or_else(|| self.previous_flow(write).filter(|it| it.missing != 0));
+        if let Some(followed) = followed.filter(|it| is_ordinary && it.is_ordinary) {
+            return followed.clone();
         }
         let shared = FlowKey { missing: u64::MAX, ..key.clone() };
         let mut of_missing = self.flows.range(&FlowKey { missing: 1, ..key.clone() }..=&shared);
-        if of_missing.nth(MISSING_MAX - 1).is_some() { shared } else { key }
+        if self.flows.contains_key(&key) || of_missing.nth(MISSING_MAX - 1).is_none() { key } else { shared }
     }
 
     /// Lets a retry take the place of its original, unless it would then pass an earlier write of its session.
@@ -301,6 +312,9 @@ impl Queue {
                 .or_insert_with(|| (key.application.clone(), 0))
                 .1 += 1;
         }
+        if key.is_ordinary && key.missing != 0 && write.subject.primitive != 0 {
+            self.awaited.entry(write.subject.primitive).or_insert_with(|| (key.clone(), 0)).1 += 1;
+        }
         if let Some(session) = write.session().filter(|_| *is_ordered) {
             let session = self.sessions.entry(session).or_default();
             session.flows.insert(*number, key.clone());
@@ -323,11 +337,10 @@ impl Queue {
             self.turns.remove(&(flow.turn, key.clone()));
             self.flows.remove(key);
         }
-        if let Entry::Occupied(mut primitive) = self.primitives.entry(write.subject.primitive) {
-            primitive.get_mut().1 -= usize::from(is_ordered && key.missing == 0);
-            if primitive.get().1 == 0 {
-                primitive.remove();
-            }
+        if is_ordered && key.missing == 0 {
+            count_down(&mut self.primitives, write.subject.primitive);
+        } else if key.is_ordinary && key.missing != 0 {
+            count_down(&mut self.awaited, write.subject.primitive);
         }
         if let Some(Entry::Occupied(mut entry)) =
             write.session().filter(|_| is_ordered).map(|it| self.sessions.entry(it))
@@ -467,16 +480,15 @@ impl Queue {
         }
         let own = self.flow_of(&write, write.subject.class == Class::Ordinary, machine);
         let own_cost = self.flows.get(&own).map_or(0, Flow::cost) + Flow::cost_of(write.bytes);
-        let Some(key) =
-            self.largest().filter(|(_, flow)| flow.cost() > 2 * own_cost).map(|(key, _)| key.clone())
-        else {
-            return false;
-        };
         // The queue must not grow, whatever the sizes of the writes.
         let needed = if lacks_bytes { write.bytes } else { 1 };
+        let can_yield = |flow: &Flow| flow.cost() > 2 * own_cost && flow.bytes() >= needed as u64;
+        let Some(key) = self.largest().filter(|(_, flow)| can_yield(flow)).map(|(key, _)| key.clone()) else {
+            return false;
+        };
         let mut freed = 0;
         while freed < needed {
-            let position = self.flows.get(&key).and_then(Flow::last_droppable);
+            let position = self.flows.get(&key).and_then(Flow::next_to_drop);
             let Some(last) = position.and_then(|position| self.remove(&key, position)) else { return false };
             freed += last.bytes;
             self.refused
@@ -519,6 +531,15 @@ impl Queue {
         let (taken, kept): (Vec<_>, Vec<_>) = all.partition(|write| matches(&write.proposal));
         kept.into_iter().for_each(|write| self.push(write));
         taken.into_iter().map(|write| write.waiter).collect()
+    }
+}
+
+fn count_down<T>(counts: &mut BTreeMap<u64, (T, usize)>, primitive: u64) {
+    if let Entry::Occupied(mut entry) = counts.entry(primitive) {
+        entry.get_mut().1 -= 1;
+        if entry.get().1 == 0 {
+            entry.remove();
+        }
     }
 }
 
