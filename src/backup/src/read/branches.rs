@@ -53,12 +53,22 @@ impl Catalog {
         self.departures(tip).into_iter().find(|ms| !shared.contains(ms))
     }
 
-    /// The number of tips, if their ranks tell which group has written each one.
-    fn certain_ranks(&self) -> Option<usize> {
+    /// When each tip after the first has branched off, if their ranks tell which group has written each one.
+    fn certain_ranks(&self) -> Option<Vec<u64>> {
         let tips = self.ranked_tips();
         let is_contested = self.timelines.iter().filter_map(Timeline::origin).any(|it| it.is_contested);
         let are_distinct = tips.is_sorted_by(|one, next| self.departures(one) < self.departures(next));
-        (are_distinct && !is_contested).then_some(tips.len())
+        let (first, others) = tips.split_first().filter(|_| are_distinct && !is_contested)?;
+        others.iter().map(|tip| self.branched_off_ms(tip, first)).collect()
+    }
+
+    /// Whether a rank belongs to the same group in both partitions. An original that returns long after its copy has continued
+    /// a partition looks like a copy there, but at another time.
+    fn has_ranks_of(&self, other: &Self) -> bool {
+        self.certain_ranks().zip(other.certain_ranks()).is_some_and(|(own, other)| {
+            own.len() == other.len()
+                && own.iter().zip(other).all(|(own, other)| own.abs_diff(other) <= START_MS)
+        })
     }
 
     /// A warning if the end of the only branch lacks writes that an earlier time has.
@@ -123,11 +133,11 @@ fn named_tips<'a>(all: &'a [Catalog], named: &[u64]) -> Result<Vec<Option<&'a Ti
         let message = format!("the backup has no branch {id}: see `synod backup list`");
         return Err(Error::new(ErrorCode::NotFound, message));
     }
-    let given = all.iter().find_map(|catalog| Some((catalog.rank_of(named)?, catalog.certain_ranks())));
+    let given = all.iter().find_map(|catalog| Some((catalog.rank_of(named)?, catalog)));
     let tip = |catalog: &'a Catalog| {
         let tips = catalog.ranked_tips();
-        let Some((rank, ranks)) = given.filter(|_| tips.len() > 1) else { return Ok(None) };
-        let inferred = (ranks.is_some() && ranks == catalog.certain_ranks()).then_some(rank);
+        let Some((rank, ranked)) = given.filter(|_| tips.len() > 1) else { return Ok(None) };
+        let inferred = catalog.has_ranks_of(ranked).then_some(rank);
         let rank = catalog.rank_of(named).or(inferred);
         rank.and_then(|rank| tips.get(rank).copied()).map(Some).ok_or_else(|| {
             let numbers: Vec<_> = tips.iter().map(|tip| tip.id.to_string()).collect();

@@ -140,6 +140,29 @@ fn bug_groups_that_have_started_together_need_a_number_for_each_partition() {
 }
 
 #[test]
+fn bug_partition_whose_original_returns_after_the_copy_needs_its_own_number() {
+    // The second partition of the copy starts this many rounds before its first, and the original's returns that many after it.
+    for (before, after) in [(0, 15), (4, 4)] {
+        let world = World::new();
+        let [mut busy, mut idle] = [0, 1].map(|it| world.node_with(initial_state(it, 2), 1 << 20, 0));
+        run(&world, &mut [(&mut busy, 1), (&mut idle, 1)], 2);
+        let [mut busy_copy, mut idle_copy] = [&busy, &idle].map(|it| world.start_from(&it.volume()));
+        run(&world, &mut [(&mut busy, 1)], 1);
+        run(&world, &mut [(&mut idle_copy, 100), (&mut busy, 1)], before);
+        run(&world, &mut [(&mut busy_copy, 100), (&mut idle_copy, 100), (&mut busy, 1)], after);
+        let mut idle = world.start_from(&idle.volume());
+        run(&world, &mut [(&mut busy_copy, 100), (&mut idle_copy, 100), (&mut busy, 1), (&mut idle, 1)], 5);
+        let [first, second] =
+            [&busy, &idle].map(|it| it.status().fork.rsplit('@').next().unwrap().to_owned());
+        assert_fails(hits_of(&world, &format!("{ID}@{first}"), None), "append a comma");
+        assert_eq!(
+            hits_of(&world, &format!("{ID}@{first},{second}"), None),
+            Ok((15 + before + after).into())
+        );
+    }
+}
+
+#[test]
 fn bug_original_that_returns_after_its_copy_begins_an_epoch() {
     let world = World::new();
     let mut original = world.leader();

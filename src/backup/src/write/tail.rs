@@ -111,7 +111,8 @@ impl Tail {
             time_ms,
             cause: cause.into(),
             rivals: rivals.collect(),
-            is_contested: cause != Cause::Gap && state.time_ms < head.continued_ms + START_MS,
+            // Ranks are matched if they have begun within `START_MS`, and a copy takes as long to reach all partitions.
+            is_contested: cause != Cause::Gap && state.time_ms < head.continued_ms + 2 * START_MS,
         };
         // Clocks that were set back can still be ahead.
         head.silences.iter_mut().for_each(|silence| silence.until_ms = silence.until_ms.min(time_ms));
