@@ -22,7 +22,7 @@ fn copy(view: &View<'_>, step: &Step<'_>) -> Outcome<Stored> {
     let found = Found::read(&view.within(step.staged.contents), step.record, step.key)?;
     let found = found.ok_or_else(|| Failure::unreadable("message"))?;
     let contents = Header::read(&view.within(step.staged.own))?.contents;
-    let id = Some(found.id(contents)).filter(|id| !id.is_empty());
+    let id = [found.id(contents), found.message.id.clone()].into_iter().find(|id| !id.is_empty());
     let id = id.unwrap_or_else(|| ids::of_record(contents, step.record, step.key));
     Ok(Stored { id, ..found.message })
 }

@@ -356,6 +356,8 @@ fn bug_repeated_undo_adds_the_delayed_messages_of_an_earlier_level_once() {
     let backup = Backup::of(&old, PrimitiveKind::Queue).unwrap();
     let mut machine = Machine::new();
     assert_eq!([(); 2].map(|()| backup.undo(&mut machine, false).unwrap().restored), [3, 0]);
+    let later = Backup::of(&machine, PrimitiveKind::Queue).unwrap();
+    assert_eq!(later.undo(&mut machine, false).unwrap().restored, 0);
 }
 
 #[test]
