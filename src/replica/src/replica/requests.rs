@@ -265,14 +265,12 @@ impl Replica {
         let is_ahead = seen > self.machine.applied().index;
         let limits = [reads_in_flight_max, client_reads_in_flight_max];
         if let Some((what, limit)) = exceeded(limits) {
-            // A node forwards the reads of all applications as one client.
-            let has_reserve =
-                exceeded(limits.map(|max| max.saturating_add(max / READ_RESERVE_SHARE))).is_none();
-            // Reads that wait for an index are no backlog, but can stay long. They get half of the reserve.
-            let are_stuck =
-                is_ahead && self.reads.waiting_for_index() >= reads_in_flight_max / READ_RESERVE_SHARE / 2;
+            // A node forwards the reads of all applications as one client. Reads that wait for an index are no backlog, but can
+            // stay long, so they get half of the reserve.
+            let share = if is_ahead { 2 * READ_RESERVE_SHARE } else { READ_RESERVE_SHARE };
+            let has_reserve = exceeded(limits.map(|max| max.saturating_add(max / share))).is_none();
             let is_bystander = |application| self.reads.has_backlog_only_of_others(application);
-            if are_stuck || !(has_reserve && self.application_of(&waiting).is_some_and(is_bystander)) {
+            if !(has_reserve && self.application_of(&waiting).is_some_and(is_bystander)) {
                 return Err(exhausted(what, limit));
             }
         }

@@ -519,7 +519,7 @@ fn bug_one_client_cannot_take_the_whole_reserve_for_reads() {
         partition.report(Input::Request(200, Request { tag, body }));
     }
     partition.step();
-    assert_eq!(partition.replies.keys().filter(|(client, _)| *client == 200).count(), 30 - 18);
+    assert_eq!(partition.replies.keys().filter(|(client, _)| *client == 200).count(), 30 - 17);
 }
 
 #[test]
@@ -577,24 +577,51 @@ fn bug_creation_passes_the_writes_that_wait_for_any_of_many_missing_maps() {
 
 #[test]
 fn bug_reads_that_wait_for_an_index_cannot_take_the_whole_reserve() {
-    let options = Options { step_work_max: 1, reads_in_flight_max: 64, ..Options::default() };
-    let mut partition = Partition::with(Limits::default(), options);
-    let [of_bulk, of_stuck, of_quiet] = ["bulk", "stuck", "quiet"].map(|application| {
-        partition.call(write(first_use(application, "hits", increment()))).unwrap();
-        PrimitiveId::of(application, PrimitiveKind::Counter, "hits")
-    });
-    let mut read = |client, primitive, seen_index, count| {
-        for tag in 0..count {
-            let body = Some(get(primitive, Consistency::Sequential, seen_index));
-            partition.report(Input::Request(client, Request { tag, body }));
+    for (reads_in_flight_max, client_reads_in_flight_max) in [(64, 1_000), (1_000, 64)] {
+        let options = Options {
+            step_work_max: 1,
+            reads_in_flight_max,
+            client_reads_in_flight_max,
+            ..Options::default()
+        };
+        let mut partition = Partition::with(Limits::default(), options);
+        let [of_bulk, of_stuck, of_quiet] = ["bulk", "stuck", "quiet"].map(|application| {
+            partition.call(write(first_use(application, "hits", increment()))).unwrap();
+            PrimitiveId::of(application, PrimitiveKind::Counter, "hits")
+        });
+        let reads = [
+            (of_bulk, 0, 0..64),
+            (of_stuck, u64::MAX, 64..90),
+            (of_stuck, u64::MAX, 90..120),
+            (of_quiet, 0, 120..124),
+        ];
+        for (primitive, seen_index, tags) in reads {
+            for tag in tags {
+                let body = Some(get(primitive, Consistency::Sequential, seen_index));
+                partition.report(Input::Request(100, Request { tag, body }));
+            }
+            partition.step();
         }
-        partition.step();
-    };
-    read(100, of_bulk, 0, 64);
-    read(200, of_stuck, u64::MAX, 30);
-    read(200, of_stuck, u64::MAX, 30);
-    read(300, of_quiet, 0, 4);
-    partition.flush();
-    let replies = (0..4).map(|tag| partition.replies[&(300, tag)].last().unwrap());
-    assert_eq!(replies.filter(|(_, body)| matches!(body, reply::Body::Error(_))).count(), 0);
+        partition.flush();
+        let replies = (120..124).map(|tag| partition.replies[&(100, tag)].last().unwrap());
+        assert_eq!(replies.filter(|(_, body)| matches!(body, reply::Body::Error(_))).count(), 0);
+    }
+}
+
+#[test]
+fn bug_many_releases_keep_their_room_behind_more_ordinary_writes() {
+    let mut loaded = Loaded::with(Options { writes_in_flight_max: 140, ..Options::default() });
+    let of_lock = |operation| write(first_use("bulk", "a", operation));
+    for _ in 0..100 {
+        loaded.call(of_lock(Operation::LockAcquire(lock::AcquireRequest::default())));
+    }
+    let releases =
+        [(); 40].map(|()| loaded.call(of_lock(Operation::LockRelease(lock::ReleaseRequest::default()))));
+    let quiet = loaded.call(write(first_use("quiet", "hits", increment())));
+    loaded.finish();
+    assert_eq!(
+        releases.iter().filter(|it| loaded.ended[it].1 == Err(ErrorCode::ResourceExhausted)).count(),
+        0
+    );
+    assert!(loaded.ended[&quiet].1.is_ok());
 }

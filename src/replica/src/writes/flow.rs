@@ -26,13 +26,14 @@ const WRITE_COST: u64 = 1 << 10;
 /// Fewer abandoned writes say nothing about the patience of the other callers.
 const ABANDONED_MIN: u32 = 8;
 
-/// This many releases at the end of a flow keep their room in a full queue. More are a flood.
-const SPARED_MAX: usize = 32;
+/// More releases are a flood, if they are most of a flow.
+const FEW_RELEASES: usize = 32;
 
 #[derive(Debug)]
 pub(super) struct Flow {
     writes: VecDeque<Sorted>,
     cost: u64,
+    releases: usize,
     /// The virtual time of its next turn.
     pub(super) turn: u64,
     began: Monotonic,
@@ -51,6 +52,7 @@ impl Flow {
         Self {
             writes: VecDeque::new(),
             cost: 0,
+            releases: 0,
             turn,
             began: now,
             measured: now,
@@ -96,19 +98,20 @@ impl Flow {
 
     pub(super) fn push(&mut self, sorted: Sorted) {
         self.cost += Self::cost_of(sorted.write.bytes);
+        self.releases += usize::from(sorted.write.subject.class == Class::Release);
         self.writes.push_back(sorted);
     }
 
-    /// The position of the write that gives up its room first: the last one, unless that is one of a few releases.
+    /// The position of the write that gives up its room first: the last one that is no release, unless those are a flood.
     pub(super) fn next_to_drop(&self) -> Option<usize> {
-        let mut last = self.writes.iter().rev().take(SPARED_MAX + 1);
-        let spared = last.position(|it| it.write.subject.class != Class::Release).unwrap_or(0);
-        self.writes.len().checked_sub(spared + 1)
+        let is_flood = self.releases > FEW_RELEASES.max(self.writes.len() / 2);
+        self.writes.iter().rposition(|it| is_flood || it.write.subject.class != Class::Release)
     }
 
     pub(super) fn remove(&mut self, position: usize) -> Option<Sorted> {
         let sorted = self.writes.remove(position)?;
         self.cost -= Self::cost_of(sorted.write.bytes);
+        self.releases -= usize::from(sorted.write.subject.class == Class::Release);
         Some(sorted)
     }
 

@@ -244,7 +244,7 @@ impl Queue {
             let is_queued = self.primitives.contains_key(&primitive);
             let previous = self.previous_flow(&write);
             // The writes that wait for a missing primitive would all fail, and be sent again.
-            let is_awaited = only_creates && self.awaited.contains_key(&primitive);
+            let is_awaited = only_creates && !is_queued && self.awaited.contains_key(&primitive);
             let is_ordered = class != Class::Renewal && !is_repeated && !is_awaited;
             let is_urgent = !is_ordered || class == Class::Release && !is_queued && previous.is_none();
             // A close waits behind the writes of its session. In the flow without an application, it would hold up new sessions.
