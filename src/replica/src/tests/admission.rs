@@ -372,6 +372,19 @@ fn bug_large_write_takes_the_room_of_one_small_write_if_only_their_number_is_lim
 }
 
 #[test]
+fn large_write_drops_no_small_write_if_all_of_them_together_leave_it_no_room() {
+    let mut loaded = Loaded::with(Options { writes_queued_bytes_max: VALUE_BYTES / 2, ..Options::default() });
+    for _ in 0..1_000 {
+        loaded.call(write(first_use("small", "hits", increment())));
+    }
+    let accepted = loaded.partition.replica.writes_in_flight();
+    let large = loaded.call(write(bulk()));
+    loaded.finish();
+    assert_eq!(loaded.ended[&large].1, Err(ErrorCode::ResourceExhausted));
+    assert_eq!(loaded.successes(), accepted);
+}
+
+#[test]
 fn bug_application_with_all_watches_leaves_a_bounded_reserve_to_others() {
     let mut partition =
         Partition::with(Limits::default(), Options { watches_max: 128, ..Options::default() });
