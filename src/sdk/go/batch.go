@@ -60,6 +60,16 @@ func newBatch(n *node, g *grant) *batch {
 
 func (b *batch) serves(g *grant) bool { return b != nil && b.grant == g && b.ctx.Err() == nil }
 
+// idle reports whether no call waits for its result.
+func (b *batch) idle() bool {
+	if b == nil {
+		return true
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return len(b.pending) == 0
+}
+
 // call sends a call and waits up to a limit for its result.
 func (b *batch) call(ctx context.Context, call *grouppb.Call, limit time.Duration) outcome {
 	w := waiters.Get().(*waiter)

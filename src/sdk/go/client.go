@@ -38,7 +38,7 @@ type Client struct {
 
 // Connect returns a client after the group has responded. The context applies only to this call.
 //
-// Without options, it uses the environment variables SYNOD_*. In a pod, it defaults to the only group of the pod's
+// Without options, it uses the environment variables SYNOD_*, such as SYNOD_CREDENTIALS. In a pod, it defaults to the only group of the pod's
 // namespace, and elsewhere to synod dev.
 func Connect(ctx context.Context, options ...ConnectOption) (*Client, error) {
 	c, e := connectWith(ctx, options)
@@ -84,6 +84,9 @@ func connect(ctx context.Context, s *settings) (*Client, *Error) {
 		return nil, e
 	}
 	go r.grants.keepRenewing(r.ctx)
+	if s.directory != nil {
+		go r.followCredentials(r.ctx)
+	}
 	return c, nil
 }
 

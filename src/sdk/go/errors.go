@@ -32,7 +32,7 @@ const (
 	ErrResourceExhausted Code = 12 // A limit is reached.
 	ErrCompacted         Code = 13 // The requested history is no longer known: read the state again.
 	ErrSessionNotFound   Code = 14 // The session of a write has ended.
-	ErrUnauthenticated   Code = 16 // The token or the grant is missing or invalid.
+	ErrUnauthenticated   Code = 16 // The token, grant or certificate is missing, invalid, expired or revoked.
 	ErrNotSupported      Code = 17 // The server does not support the request.
 	ErrCorrupt           Code = 18 // Data is damaged.
 	ErrCancelled         Code = 19 // The context was canceled, or the client or subscription was closed.

@@ -106,7 +106,8 @@ func (f *feed) receive(response proto.Message) error {
 		if failures++; resumes && failures == warnAfter && retry.ended() == nil {
 			f.client.log().Warn("synod: subscription is stale, will retry", "primitive", f.primitive, "error", e.Message)
 		}
-		if resumes && e.Code == ErrResourceExhausted && !e.final {
+		// A subscription waits for renewed credentials.
+		if resumes && (e.Code == ErrResourceExhausted && !e.final || f.client.router.rejectsCertificate(f.used, e)) {
 			e = retry.pause()
 		} else {
 			e = retry.after(f.used, e)

@@ -38,7 +38,10 @@ func certificates(pem []byte) *x509.CertPool {
 }
 
 // nodeTLS returns the configuration for the nodes, or nil if they use no TLS.
-func (s *settings) nodeTLS(ca []byte) *tls.Config {
+func (s *settings) nodeTLS(ca []byte, set *credentialSet) *tls.Config {
+	if set != nil && set.ca != nil {
+		ca = set.ca
+	}
 	if s.tls == nil && len(ca) == 0 {
 		return nil
 	}
@@ -46,8 +49,8 @@ func (s *settings) nodeTLS(ca []byte) *tls.Config {
 	if config.RootCAs == nil && len(ca) > 0 {
 		config.RootCAs = certificates(ca)
 	}
-	if config.GetClientCertificate == nil && len(config.Certificates) == 0 {
-		config.GetClientCertificate = s.clientCertificate
+	if set != nil && config.GetClientCertificate == nil && len(config.Certificates) == 0 {
+		config.GetClientCertificate = set.certificate
 	}
 	return config
 }
@@ -83,36 +86,46 @@ type node struct {
 	heard   atomic.Bool   // The node has responded since the last probe.
 	suspect chan struct{} // A call has got no response.
 
+	credentials *credentialSet // nil: the client has no directory.
+	openedAt    time.Time
+	retired     atomic.Bool // No new call gets the connection.
+
 	mu    sync.Mutex
 	batch atomic.Pointer[batch]
 }
 
 // newNode needs the lock of the router.
 func newNode(r *router, address string) (*node, *Error) {
-	conn, e := r.settings.dial(address, r.settings.nodeTLS(r.ca))
+	conn, e := r.settings.dial(address, r.settings.nodeTLS(r.ca, r.credentials))
 	if e != nil {
 		return nil, e
 	}
-	n := &node{router: r, address: address, conn: conn, suspect: make(chan struct{}, 1)}
+	n := &node{router: r, address: address, conn: conn, suspect: make(chan struct{}, 1), credentials: r.credentials, openedAt: time.Now()}
 	n.ctx, n.close = context.WithCancel(r.ctx)
 	go n.supervise(r.grants)
 	return n, nil
 }
 
 // supervise closes the connection when the node stops responding. A paused process keeps its connections open, and
-// gRPC sends its own pings at most every 10 seconds.
+// gRPC sends its own pings at most every 10 seconds. It also closes a retired connection after its last call.
 func (n *node) supervise(grants *grants) {
 	defer n.conn.Close()
 	defer n.close()
 	ticker := time.NewTicker(probeInterval)
 	defer ticker.Stop()
-	for {
+	for wasUnused := false; ; {
 		select {
 		case <-n.ctx.Done():
 			return
 		case <-n.suspect:
 			n.heard.Store(false)
 		case <-ticker.C:
+			// A call can have chosen the node just before it was retired.
+			isUnused := n.retired.Load() && n.waiters.Load() == 0 && n.batch.Load().idle()
+			if isUnused && wasUnused {
+				return
+			}
+			wasUnused = isUnused
 			if n.heard.Swap(false) || n.waiters.Load() == 0 {
 				continue
 			}

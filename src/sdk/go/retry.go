@@ -57,6 +57,10 @@ func (r *retry) after(used route, e *Error) *Error {
 		} else if used.grant == nil || time.Now().Before(used.grant.renewAt) {
 			r.rejected++
 		}
+	case router.rejectsCertificate(used, e):
+		if router.reloadCredentials() == used.credentials {
+			return e
+		}
 	case e.Code == ErrTimeout && e.final, e.Code == ErrLocked && !e.final, e.raced:
 	case e.transient() && !e.final:
 		if e.Code == ErrTimeout {
@@ -68,7 +72,7 @@ func (r *retry) after(used route, e *Error) *Error {
 	default:
 		return e
 	}
-	// A grant that the client has replaced does not explain why the time is over.
+	// A grant or certificate that the client has replaced does not explain why the time is over.
 	if e.Code != ErrUnauthenticated {
 		r.last = e
 	}

@@ -12,6 +12,10 @@ import (
 	"github.com/synod-dev/synod/src/sdk/go/internal/pb/controllerpb"
 )
 
+// stayTime is how long a client uses the only address before it connects to it again, so that errors cause no flood of
+// connections.
+const stayTime = 500 * time.Millisecond
+
 // router chooses the node that gets the calls of a client: the same one until it fails, then the next.
 type router struct {
 	ctx        context.Context // Done when the client is closed.
@@ -24,6 +28,7 @@ type router struct {
 	mu           sync.Mutex
 	addresses    []string
 	ca           []byte
+	credentials  *credentialSet
 	next         int
 	nodes        map[string]*node
 	discovering  bool
@@ -56,6 +61,7 @@ func (r *router) advance() (*node, *Error) {
 	if n := r.current.Load(); n != nil && n.ctx.Err() == nil {
 		return n, nil
 	}
+	r.reloadCredentialsLocked()
 	address := r.addresses[r.next%len(r.addresses)]
 	r.next++
 	n := r.nodes[address]
@@ -83,15 +89,24 @@ func (r *router) leave(n *node, e *Error) {
 	if e.transport || e.Code == ErrUnavailable {
 		r.connection.failed(n, e)
 	}
-	if r.controller == nil || !e.transport {
-		return
-	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if !r.discovering && time.Since(r.discoveredAt) > time.Second {
+	// Only a new connection lets a Service choose another node.
+	if len(r.addresses) == 1 && r.current.Load() != n && time.Since(n.openedAt) > stayTime {
+		r.retire(n)
+	}
+	if r.controller != nil && e.transport && !r.discovering && time.Since(r.discoveredAt) > time.Second {
 		r.discovering = true
 		// If the controller does not respond, the known nodes stay in use.
 		go r.discover(r.ctx)
+	}
+}
+
+// retire closes a connection after its calls and streams. It needs the lock.
+func (r *router) retire(n *node) {
+	n.retired.Store(true)
+	if r.nodes[n.address] == n {
+		delete(r.nodes, n.address)
 	}
 }
 

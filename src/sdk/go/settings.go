@@ -26,7 +26,8 @@ type settings struct {
 	needsCA                       bool // Only TLS shows that the addresses are those of the controller's group.
 	controller                    string
 	controllerCA, ca              []byte
-	tlsDir                        string
+	credentials, tlsDir           string
+	directory                     *credentialDirectory // Of credentials or tlsDir.
 	token, tokenFile              string
 	namespace, group, application string
 	timeout                       time.Duration
@@ -39,6 +40,11 @@ type settings struct {
 
 // defaultPort is the client port of a node.
 const defaultPort = "5678"
+
+// WithCredentials sets the directory with ca.crt, tls.crt, tls.key and addresses, such as a mounted Secret. The client then
+// needs no controller, token or group, and loads renewed files while it runs. [WithAddresses] and [WithCA] replace their
+// files. Defaults to SYNOD_CREDENTIALS, unless an option sets addresses, a controller, a token or [WithTLSDir].
+func WithCredentials(path string) ConnectOption { return func(s *settings) { s.credentials = path } }
 
 // WithAddresses connects to these nodes, each as "host" or "host:port", instead of those that the controller names. One
 // address is enough, also that of the group's Service. With a token or [WithController], the controller still provides the
@@ -62,8 +68,8 @@ func WithControllerCA(pem []byte) ConnectOption { return func(s *settings) { s.c
 // provides.
 func WithCA(pem []byte) ConnectOption { return func(s *settings) { s.ca = pem } }
 
-// WithTLSDir sets the directory with ca.crt, tls.crt and tls.key, for the nodes of a group on plain machines. Each new
-// connection reads the certificate and its key again. With addresses, it defaults to SYNOD_TLS_DIR.
+// WithTLSDir sets the directory with ca.crt, tls.crt and tls.key, for the nodes of a group on plain machines. The
+// client loads renewed files while it runs. With addresses, it defaults to SYNOD_TLS_DIR.
 func WithTLSDir(path string) ConnectOption { return func(s *settings) { s.tlsDir = path } }
 
 // WithTLSConfig makes the connections to the nodes use TLS with this configuration. Other settings provide the CA
@@ -134,6 +140,17 @@ func readSettings(options []ConnectOption) (*settings, *Error) {
 		s.namespace, s.group = namespace, name
 	}
 	s.namespace = cmp.Or(s.namespace, os.Getenv("SYNOD_NAMESPACE"))
+	needsOthers := s.controller != "" || s.controllerCA != nil || s.token != "" || s.tokenFile != "" || s.tlsDir != ""
+	if path := os.Getenv("SYNOD_CREDENTIALS"); path != "" && s.credentials == "" && !s.direct && !needsOthers {
+		s.credentials, s.addresses = path, listedAddresses()
+		s.direct = s.addresses != nil
+	}
+	if s.credentials != "" {
+		if needsOthers {
+			return s, errorf(ErrInvalid, "WithCredentials replaces the controller, the token and WithTLSDir: use only one")
+		}
+		return s, cmp.Or(s.checkAddresses(), s.readTimeout(), s.readCredentials())
+	}
 	hasController := s.controller != "" || os.Getenv("SYNOD_CONTROLLER") != ""
 	// Those addresses are of plain machines, as for the command line.
 	listed := !s.direct && !hasController && listedAddresses() != nil
@@ -224,6 +241,17 @@ func (s *settings) findController() *Error {
 	return nil
 }
 
+func (s *settings) readCredentials() (e *Error) {
+	if s.ca != nil {
+		e = readCA(&s.ca, "SYNOD_CA")
+	}
+	if e == nil {
+		s.directory, e = openCredentials(s.credentials, s.ca == nil, !s.direct)
+	}
+	s.direct = true
+	return e
+}
+
 // readCertificates prefers WithCA, then WithTLSDir, then SYNOD_CA, then SYNOD_TLS_DIR.
 func (s *settings) readCertificates() *Error {
 	e := cmp.Or(s.readTLSDir(), readCA(&s.ca, "SYNOD_CA"), readCA(&s.controllerCA, "SYNOD_CONTROLLER_CA"))
@@ -234,27 +262,14 @@ func (s *settings) readCertificates() *Error {
 	return cmp.Or(s.readTLSDir(), readCA(&s.ca, "SYNOD_CA"))
 }
 
-func (s *settings) readTLSDir() *Error {
+func (s *settings) readTLSDir() (e *Error) {
 	if s.tlsDir == "" {
 		return nil
 	}
-	_, err := s.clientCertificate(nil)
-	if err == nil && s.ca == nil {
-		s.ca, err = os.ReadFile(filepath.Join(s.tlsDir, "ca.crt"))
+	if s.directory, e = openCredentials(s.tlsDir, s.ca == nil, false); e == nil && s.ca == nil {
+		s.ca = s.directory.current.ca
 	}
-	if err != nil {
-		return errorf(ErrInvalid, "invalid certificates in %q: %w", s.tlsDir, err)
-	}
-	return nil
-}
-
-// clientCertificate returns an empty certificate if there is no directory.
-func (s *settings) clientCertificate(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
-	if s.tlsDir == "" {
-		return &tls.Certificate{}, nil
-	}
-	pair, err := tls.LoadX509KeyPair(filepath.Join(s.tlsDir, "tls.crt"), filepath.Join(s.tlsDir, "tls.key"))
-	return &pair, err
+	return e
 }
 
 // readCA checks the certificates, after reading them from the file that a variable names if there are none.

@@ -13,5 +13,6 @@ import "./faults.js";
 import "./input.js";
 import "./pod.js";
 import "./machines.js";
+import "./credentials.js";
 import "./programs.js";
 import "./methods.js";

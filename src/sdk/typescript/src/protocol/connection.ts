@@ -3,9 +3,10 @@
 import { type DescMessage, type DescMethod, fromBinary, type MessageShape } from "@bufbuild/protobuf";
 import { isIP } from "node:net";
 import { checkServerIdentity } from "node:tls";
+import type { Credentials } from "./credentials.js";
 import { Failure, fromStatus } from "./failure.js";
 import * as grpc from "./grpc.js";
-import type { Endpoint, Identity } from "./settings.js";
+import type { Endpoint } from "./settings.js";
 import { now, type Pending } from "./waiting.js";
 
 export type Method<I extends DescMessage = DescMessage, O extends DescMessage = DescMessage> = Omit<
@@ -92,10 +93,11 @@ export class Connection {
     ca: string | undefined,
     readonly peer: string,
     private readonly onClose?: () => void,
-    identity?: Identity,
+    readonly identity?: Credentials,
   ) {
     const secure = tls || ca !== undefined;
-    const { key = null, certificate: own = null } = identity ?? {};
+    const key = identity ? Buffer.from(identity.key.export({ type: "pkcs8", format: "pem" })) : null;
+    const own = identity ? Buffer.from(identity.certificate) : null;
     const credentials = secure
       ? grpc.credentials.createSsl(ca === undefined ? null : Buffer.from(ca), key, own, {
           checkServerIdentity: (_, certificate) => checkServerIdentity(host, certificate),

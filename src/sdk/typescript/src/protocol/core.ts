@@ -115,7 +115,7 @@ export class Core {
   }
 
   get #nodes(): Nodes {
-    return (this.#knownNodes ??= new Nodes(this.settings, this.#closed.signal));
+    return (this.#knownNodes ??= new Nodes(this.settings, this.#closed.signal, this.log));
   }
 
   get group(): string {
@@ -199,7 +199,7 @@ export class Core {
         const newGrant = failure !== undefined && this.#failed(route, failure);
         if (failure && !newGrant && !failure.transient) {
           const overload = failure.code === "RESOURCE_EXHAUSTED" && !failure.facts.final;
-          if (!overload) throw failure.toError(false, signal);
+          if (!overload && !(endless && this.#nodes.rejectsCertificate(failure))) throw failure.toError(false, signal);
         }
         // A stream ends with each grant, which is no problem.
         level = newGrant ? "debug" : "info";
@@ -261,7 +261,7 @@ export class Core {
   async #open(stallMs: number): Promise<Route> {
     if ("choose" in this.#source && this.settings.listed !== undefined) {
       await (this.#choice ??= this.#source.choose(this.settings, this.#closed.signal).then(
-        (chosen) => void (this.#knownNodes = new Nodes(chosen, this.#closed.signal)),
+        (chosen) => void (this.#knownNodes = new Nodes(chosen, this.#closed.signal, this.log)),
         (error: unknown) => {
           this.#choice = undefined;
           throw isSynodError(error) ? new Failure(error.code, error.message) : error;
@@ -321,7 +321,7 @@ export class Core {
     });
   }
 
-  /** Learns from a failed attempt or stream. Returns whether a new grant can correct it. */
+  /** Learns from a failed attempt or stream. Returns whether a new grant or certificate can correct it. */
   #failed(route: Route | undefined, failure: Failure): boolean {
     const { code, facts } = failure;
     if (code === "UNAVAILABLE" || facts.stalled) {
@@ -388,6 +388,12 @@ export class Core {
           ambiguous ||= write !== undefined && (facts.ambiguous ?? false);
           if (forever && code === "RESOURCE_EXHAUSTED") again = true;
           else if (newGrant || (code === "RESOURCE_EXHAUSTED" && !facts.final)) again = ++rejections < REJECTIONS_MAX;
+        }
+        // A stream waits for renewed credentials.
+        if (forever && this.#nodes.rejectsCertificate(failure)) {
+          if (!newGrant && cause?.code !== code)
+            this.log.warn(`the certificate was rejected, will retry: ${failure.message}`);
+          again = true;
         }
         // In the same session, because an earlier attempt might have happened.
         if (code === "NOT_SUPPORTED" && route && !facts.ambiguous && plan.dropExtra?.()) continue;

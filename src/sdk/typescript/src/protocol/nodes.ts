@@ -1,4 +1,4 @@
-// Finds the nodes of the group, keeps a connection to one of them, and renews the grant.
+// Finds the nodes of the group, keeps a connection to one of them, and renews the grant or loads renewed files.
 
 import { ignore } from "../errors.js";
 import * as controller from "../gen/synod/controller/v1/controller_pb.js";
@@ -6,10 +6,13 @@ import { Group } from "../gen/synod/group/v1/group_pb.js";
 import { Batch } from "./batch.js";
 import { Connection } from "./connection.js";
 import { Controller } from "./controller.js";
+import { CredentialDirectory, type Credentials, RELOAD_MS } from "./credentials.js";
 import { Failure } from "./failure.js";
 import { Metadata } from "./grpc.js";
+import type { Logger } from "./logging.js";
 import { encode } from "./messages.js";
-import { endpoint, identity, isHostOf, type Endpoint, type Settings } from "./settings.js";
+import { endpoint, isHostOf, type Endpoint, type Settings } from "./settings.js";
+import { clearInterval, setInterval } from "./timers.js";
 import type { Trace } from "./tracing.js";
 import { now, within } from "./waiting.js";
 
@@ -78,23 +81,34 @@ export class Nodes {
   #grant: Grant | undefined;
   #renewing: Promise<Grant> | undefined;
   #discovered = false;
+  readonly #directory: CredentialDirectory | undefined;
+  /** Those from which the endpoints are. */
+  #applied: Credentials | undefined;
+  #reloads: NodeJS.Timeout | undefined;
 
   constructor(
     private readonly settings: Settings,
     private readonly closed: AbortSignal,
+    log: Logger,
   ) {
     const { namespace, group } = settings;
     this.group = namespace && group ? `${namespace}/${group}` : group;
     this.#controller = settings.controller && new Controller(settings.controller, closed);
     this.#endpoints = settings.addresses;
     this.#ca = settings.ca;
+    this.#directory = settings.credentials && new CredentialDirectory(settings.credentials, log);
   }
 
   get resolved(): Settings {
     const { controller } = this.settings;
     const named = this.#named;
     const decided = this.#controller && controller && { ...controller, tentative: undefined };
-    return { ...this.settings, controller: decided, ...(named && { namespace: named.namespace, group: named.name }) };
+    return {
+      ...this.settings,
+      controller: decided,
+      credentials: this.#directory?.current,
+      ...(named && { namespace: named.namespace, group: named.name }),
+    };
   }
 
   /** Whether the client has moved on to another connection. */
@@ -124,15 +138,12 @@ export class Nodes {
     return next;
   }
 
-  /** Learns from a failed attempt. Returns whether a new grant can correct it. */
+  /** Learns from a failed attempt. Returns whether a new grant or certificate can correct it. */
   failed({ connection, grant }: Route, failure: Failure): boolean {
     const { broken, stalled } = failure.facts;
     const isolated = failure.transient && failure.code !== "LOCKED";
-    if (broken || stalled || (isolated && now() - connection.openedAt > STAY_MS)) {
-      if (this.#current === connection) this.#current = undefined;
-      this.#batches.get(connection)?.drain();
-      connection.retire();
-    }
+    if (broken || stalled || (isolated && now() - connection.openedAt > STAY_MS)) this.#leave(connection);
+    if (this.rejectsCertificate(failure)) return this.#reload() !== connection.identity;
     if (!grant) return false;
     if (failure.code === "FORBIDDEN") grant.renewAt = Math.min(grant.renewAt, grant.askedAt + DENIED_RENEW_MS);
     if (failure.code !== "UNAUTHENTICATED") return false;
@@ -140,12 +151,43 @@ export class Nodes {
     return true;
   }
 
+  /** Whether a node has rejected the certificate of the client. Only renewed files can correct that. */
+  rejectsCertificate({ code }: Failure): boolean {
+    return code === "UNAUTHENTICATED" && this.#directory !== undefined && !this.#controller;
+  }
+
   close(reason: Failure): void {
+    clearInterval(this.#reloads);
     this.#current = undefined;
     for (const connection of this.#connections) connection.close(reason);
   }
 
+  /** Gives later calls another connection. */
+  #leave(connection: Connection): void {
+    if (this.#current === connection) this.#current = undefined;
+    this.#batches.get(connection)?.drain();
+    connection.retire();
+  }
+
+  /** Applies renewed files, now and from now on. Returns those in effect. */
+  #reload(): Credentials | undefined {
+    if (!this.#directory || this.closed.aborted) return this.#applied;
+    this.#reloads ??= setInterval(() => this.#reload(), RELOAD_MS).unref();
+    const renewed = this.#directory.reload();
+    if (renewed !== this.#applied) {
+      this.#applied = renewed;
+      this.#endpoints = renewed.addresses?.map((address) => endpoint("address", address)) ?? this.#endpoints;
+      // The next node might be down. With a controller, the first connection must still ask it.
+      const last = this.#last;
+      if (last)
+        this.#untried = this.#endpoints.toSorted((a, b) => Number(b.target === last) - Number(a.target === last));
+    }
+    if (this.#current && this.#current.identity !== renewed) this.#leave(this.#current);
+    return renewed;
+  }
+
   async #connect(stallMs: number): Promise<Connection> {
+    const credentials = this.#reload();
     if (this.#untried.length === 0) await this.#discover(stallMs);
     const node = this.#untried.shift();
     if (!node)
@@ -158,10 +200,10 @@ export class Nodes {
     const request = encode(Group.method.describe.input, { group: this.group });
     const connection: Connection = new Connection(
       node,
-      this.#ca,
+      credentials?.ca ?? this.#ca,
       `node ${node.target}`,
       () => this.#connections.delete(connection),
-      identity(this.settings.tlsDir),
+      credentials,
     );
     this.#connections.add(connection);
     try {

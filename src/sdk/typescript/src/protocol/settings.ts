@@ -4,6 +4,7 @@ import { X509Certificate } from "node:crypto";
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { messageOf, SynodError } from "../errors.js";
+import { type Credentials, openCredentials, type OptionalFile } from "./credentials.js";
 import type { Logger } from "./logging.js";
 import { bounded, invalid } from "./messages.js";
 import { checkNames } from "./options.js";
@@ -14,6 +15,12 @@ const SERVICE_OR_POD = /^(?:[^.]+\.(?=[^.]+-p\d+-peers\.))?([^.]+?)(?:-p\d+(?:-p
 
 /** Options of `connect`. An option overrides its environment variable. */
 export interface ConnectOptions {
+  /**
+   * A directory with `ca.crt`, `tls.crt`, `tls.key` and `addresses`, such as a mounted Secret. The client then needs no
+   * controller, token or group, and loads renewed files while it runs. `addresses` and `ca` replace their files. Default:
+   * `SYNOD_CREDENTIALS`, unless an option sets addresses, a controller, a token or `tlsDir`.
+   */
+  credentials?: string;
   /**
    * `host:port` of one node or several. The port is 5678 by default. The client then asks a controller for the CA and for
    * grants only in a pod with a token, or if `controller`, `token` or `tokenFile` is set. Default: `SYNOD_ADDRESSES`. If
@@ -85,6 +92,8 @@ export interface Settings {
   controller?: ControllerSettings;
   ca?: string;
   tlsDir?: string;
+  /** The content of the directory of `credentials` or `tlsDir`. */
+  credentials?: Credentials;
   namespace?: string;
   group: string;
   application: string;
@@ -116,6 +125,7 @@ export function certificates(name: string, pem: string): string {
 
 export function checkConnectOptions(options: ConnectOptions): void {
   checkNames(options, {
+    credentials: true,
     addresses: true,
     controller: true,
     controllerCa: true,
@@ -137,6 +147,19 @@ export function checkConnectOptions(options: ConnectOptions): void {
 export function resolveSettings(options: ConnectOptions, env = process.env, secrets = "/var/run/secrets"): Settings {
   checkConnectOptions(options);
   const variables = Object.fromEntries(Object.entries(env).filter(([, value]) => value));
+  const needsOthers =
+    (options.controller ?? options.controllerCa ?? options.token ?? options.tokenFile ?? options.tlsDir) !== undefined;
+  if (options.credentials !== undefined) {
+    if (!needsOthers) return withCredentials(options.credentials, nodes(options.addresses), options, variables);
+    throw new SynodError("INVALID", "credentials replaces the controller, the token and tlsDir: set only one");
+  }
+  if (variables.SYNOD_CREDENTIALS && options.addresses === undefined && !needsOthers)
+    return withCredentials(
+      variables.SYNOD_CREDENTIALS,
+      nodes(undefined, variables.SYNOD_ADDRESSES),
+      options,
+      variables,
+    );
   const hasController = (options.controller ?? variables.SYNOD_CONTROLLER) !== undefined;
   const addresses = nodes(options.addresses, hasController ? undefined : variables.SYNOD_ADDRESSES);
   const account = join(secrets, "kubernetes.io/serviceaccount");
@@ -144,10 +167,12 @@ export function resolveSettings(options: ConnectOptions, env = process.env, secr
   const namespace = existsSync(namespaceFile) ? readFileSync(namespaceFile, "utf8").trim() : undefined;
   const pod = { account, podTokenFile: join(secrets, "synod.dev/token"), inPod: namespace !== undefined };
   const tlsDir = options.tlsDir ?? (addresses.length > 0 ? variables.SYNOD_TLS_DIR : undefined);
-  identity(tlsDir);
-  const ca = nodeCa(options, variables, tlsDir);
-  const named = options.group ?? variables.SYNOD_GROUP ?? "";
-  const [, groupNamespace, group = named] = /^([^/]+)\/(.+)$/.exec(named) ?? [];
+  const givenCa = nodeCa(options, variables);
+  const credentials =
+    tlsDir === undefined ? undefined : openCredentials(tlsDir, givenCa === undefined ? ["ca.crt"] : []);
+  const ca = givenCa ?? credentials?.ca;
+  const common = commonSettings(options, variables);
+  const { group } = common;
 
   let found: ControllerSettings | undefined;
   const hasToken = (variables.SYNOD_TOKEN ?? variables.SYNOD_TOKEN_FILE) !== undefined || existsSync(pod.podTokenFile);
@@ -159,26 +184,54 @@ export function resolveSettings(options: ConnectOptions, env = process.env, secr
   }
   const ignoresConfig = variables.SYNOD_CONFIG !== undefined && addresses.length === 0 && !hasController && !group;
   return {
+    ...common,
     addresses,
     listed: addresses.length === 0 ? variables.SYNOD_ADDRESSES : undefined,
     controller: found,
     ca: ca === undefined ? undefined : certificates("ca", ca),
     tlsDir,
-    namespace: groupNamespace ?? options.namespace ?? variables.SYNOD_NAMESPACE ?? namespace,
-    group,
-    application: options.application ?? variables.SYNOD_APPLICATION ?? "default",
-    timeoutMs: bounded("timeoutMs", options.timeoutMs ?? timeout(variables.SYNOD_TIMEOUT), 1),
+    credentials,
+    namespace: common.namespace ?? namespace,
     warning: ignoresConfig
       ? "only the command line reads SYNOD_CONFIG: set SYNOD_ADDRESSES and SYNOD_TLS_DIR"
       : undefined,
   };
 }
 
+/** The settings that do not depend on how the client finds the nodes. */
+function commonSettings(
+  options: ConnectOptions,
+  env: NodeJS.ProcessEnv,
+): Pick<Settings, "namespace" | "group" | "application" | "timeoutMs"> {
+  const named = options.group ?? env.SYNOD_GROUP ?? "";
+  const [, groupNamespace, group = named] = /^([^/]+)\/(.+)$/.exec(named) ?? [];
+  return {
+    namespace: groupNamespace ?? options.namespace ?? env.SYNOD_NAMESPACE,
+    group,
+    application: options.application ?? env.SYNOD_APPLICATION ?? "default",
+    timeoutMs: bounded("timeoutMs", options.timeoutMs ?? timeout(env.SYNOD_TIMEOUT), 1),
+  };
+}
+
+function withCredentials(
+  directory: string,
+  addresses: Endpoint[],
+  options: ConnectOptions,
+  env: NodeJS.ProcessEnv,
+): Settings {
+  if (typeof directory !== "string")
+    throw new SynodError("INVALID", "invalid credentials: use the path of a directory");
+  const ca = options.ca === undefined ? undefined : certificates("ca", options.ca);
+  const files: OptionalFile[] = ca === undefined ? ["ca.crt"] : [];
+  if (addresses.length === 0) files.push("addresses");
+  return { ...commonSettings(options, env), addresses, ca, credentials: openCredentials(directory, files) };
+}
+
 export function throughListed(settings: Settings): Settings {
   return { ...settings, addresses: nodes(undefined, settings.listed), listed: undefined, needsCa: true };
 }
 
-function nodes(given: ConnectOptions["addresses"], variable: string | undefined): Endpoint[] {
+function nodes(given: ConnectOptions["addresses"], variable?: string): Endpoint[] {
   if (given === undefined)
     return (
       variable?.split(",").map((address) => endpoint("an address in SYNOD_ADDRESSES", address.trim(), NODE_PORT)) ?? []
@@ -188,10 +241,9 @@ function nodes(given: ConnectOptions["addresses"], variable: string | undefined)
   return addresses;
 }
 
-function nodeCa(options: ConnectOptions, env: NodeJS.ProcessEnv, tlsDir: string | undefined): string | undefined {
+function nodeCa(options: ConnectOptions, env: NodeJS.ProcessEnv): string | undefined {
   if (options.ca !== undefined) return options.ca;
-  if (options.tlsDir === undefined && env.SYNOD_CA) return readCa("SYNOD_CA", env.SYNOD_CA);
-  return tlsDir === undefined ? undefined : readTlsFile(tlsDir, "ca.crt").toString();
+  return options.tlsDir === undefined && env.SYNOD_CA ? readCa("SYNOD_CA", env.SYNOD_CA) : undefined;
 }
 
 function timeout(text = "10s"): number {
@@ -239,25 +291,6 @@ function controller(
     return { ...settings, ca: { host, port: Number(port), directory: account, namespace } };
   const next = "set SYNOD_CONTROLLER_CA to a PEM file, or in a pod use https://synod-controller.NAMESPACE:5679";
   throw new SynodError("INVALID", `no CA certificate for the controller at "${address}": ${next}`);
-}
-
-export interface Identity {
-  key: Buffer;
-  certificate: Buffer;
-}
-
-/** The certificate of the client for a new connection, if there is a directory. */
-export function identity(tlsDir: string | undefined): Identity | undefined {
-  if (tlsDir === undefined) return undefined;
-  return { key: readTlsFile(tlsDir, "tls.key"), certificate: readTlsFile(tlsDir, "tls.crt") };
-}
-
-function readTlsFile(directory: string, name: string): Buffer {
-  try {
-    return readFileSync(join(directory, name));
-  } catch (cause) {
-    throw new SynodError("INVALID", `cannot read ${name} in tlsDir: ${messageOf(cause)}`, { cause });
-  }
 }
 
 function readCa(variable: string, path: string): string {

@@ -1,4 +1,4 @@
-"""What a client knows about its group: the nodes, their CA and the grant."""
+"""What a client knows about its group: the nodes, their CA, and its grant or certificate."""
 
 import asyncio
 import contextlib
@@ -12,6 +12,7 @@ import ssl
 from collections import deque
 
 from synod._core import settings, transport
+from synod._core.credentials import RELOAD_SECONDS, CredentialSet
 from synod._core.failure import Failure
 from synod._core.runtime import Shared, Tasks, log, now, within
 from synod._core.schema import R, Request
@@ -98,6 +99,7 @@ class Directory:
         self._load = Shared(tasks, self._ask)
         self._asked = -math.inf
         self._renewal: asyncio.Task[None] | None = None
+        self._reloads: asyncio.Task[None] | None = None
         self._use(options)
 
     def _use(self, options: Settings) -> None:
@@ -107,9 +109,11 @@ class Directory:
         self._controller = _Controller(options.controller) if options.controller else None
         self._addresses = list(options.addresses)
         self._untried = deque(self._addresses)
+        self._last = ""
         self._unrelated = False
         self.known = self._controller is None
         self.ca = options.ca
+        self.credentials: CredentialSet | None = None
         self.grant: Metadata = ()
         self.group = f"{options.namespace}/{options.group}" if options.namespace and options.group else options.group
 
@@ -131,13 +135,35 @@ class Directory:
         await self._load.result(seconds, lambda: Failure.silence(controller.name, sent=False))
         return True
 
+    def reload(self) -> CredentialSet | None:
+        """Applies renewed files, now and from now on. Returns those in effect, if the client has a directory."""
+        if (files := self.options.files) is None:
+            return None
+        if self._reloads is None:
+            self._reloads = self._tasks.spawn(self._keep_reloading())
+        if (renewed := files.reload()) is not self.credentials:
+            self.credentials = renewed
+            if renewed.addresses:
+                self._addresses = list(renewed.addresses)
+            self._untried = deque(self._addresses)
+            if self._last in self._addresses:
+                # The next node might be down.
+                self._untried.rotate(-self._addresses.index(self._last))
+        return renewed
+
+    async def _keep_reloading(self) -> None:
+        while True:
+            await asyncio.sleep(RELOAD_SECONDS)
+            self.reload()
+
     def next_address(self) -> str:
         """Returns the nodes in turn. After all of them, it asks the controller again without waiting for it."""
         if not self._untried:
             self._untried.extend(self._addresses)
             if self._controller is not None and now() >= self._asked + _REFRESH_SECONDS:
                 self._load.start()
-        return self._untried.popleft()
+        self._last = self._untried.popleft()
+        return self._last
 
     async def _ask(self) -> None:
         try:

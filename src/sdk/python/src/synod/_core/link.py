@@ -47,7 +47,7 @@ class Retry:
     ) -> None:
         self.deadline, self.write, self._session, self._patience = deadline, write, session, patience
         self.ambiguous = False
-        self.outlasts_limits = False
+        self.outlasts_limits = self.is_rejected = False
         self.overloaded_since = math.inf
         self.delay = 0.0
         self.grant: Metadata = ()
@@ -61,6 +61,7 @@ class Retry:
     def restart(self) -> None:
         """Forgets the failures before a success."""
         self.delay = self._timeouts = 0
+        self.is_rejected = False
 
     def note(self, error: SynodError) -> None:
         """Records a failed attempt."""
@@ -267,6 +268,8 @@ class Link:
             try:
                 if not self.directory.known:
                     await self.directory.refresh(min(retry.deadline - now(), 60))
+                if self._node is not None and self._node.credentials is not self.directory.credentials:
+                    self._node.retire()
                 if self._node is None or self._node.retired:
                     self.runtime.links.add(self)
                     self._node = Node(self.directory, self.background, self._nodes, self._failed)
@@ -306,6 +309,14 @@ class Link:
                 raise retry.report(error) from None
         elif final:
             raise retry.report(error) from None
+        elif code is Code.UNAUTHENTICATED and node is not None and node.credentials and not self.settings.controller:
+            if self.directory.reload() is node.credentials:
+                # Only renewed files can correct this. A stream waits for them.
+                if not retry.outlasts_limits or retry.deadline != math.inf:
+                    raise retry.report(error) from None
+                if not retry.is_rejected:
+                    log.warning("the certificate was rejected, will retry: %s", error.message)
+                retry.is_rejected = True
         elif code is Code.UNAUTHENTICATED and node is not None:
             try:
                 renewable = retry.grant is not self.directory.grant or await self.directory.refresh(retry.limit())

@@ -124,6 +124,7 @@ class Node:
         self, directory: Directory, tasks: Tasks, open_nodes: set["Node"], broken: Callable[["Node", Failure], object]
     ) -> None:
         """`broken` is called when the connection fails."""
+        self.credentials = directory.reload()
         self._address = directory.next_address()
         self.name = f"the node at {self._address}"
         self.directory, self.tasks, self._broken = directory, tasks, broken
@@ -174,8 +175,8 @@ class Node:
         directory.confirm(self.description.group)
 
     async def _open(self) -> None:
-        ca, identity = self.directory.ca, self.directory.options.tls_dir
-        self.channel = await transport.open_channel(self._address, self.name, ca, identity, self._ended)
+        ca = self.directory.ca if self.credentials is None else self.credentials.tls
+        self.channel = await transport.open_channel(self._address, self.name, ca, self._ended)
 
     def _ended(self, failure: Failure | None) -> None:
         if failure is not None:

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from synod._core.convert import Default, Duration, seconds
+from synod._core.credentials import CredentialDirectory
 from synod._core.runtime import log
 from synod._errors import Code, SynodError
 
@@ -159,7 +160,7 @@ class Settings:
     group: str
     application: str
     timeout: float
-    tls_dir: Path | None = None
+    files: CredentialDirectory | None = None
     fallback: "Settings | None" = None
 
     @classmethod
@@ -174,12 +175,12 @@ class Settings:
         timeout: Duration,
         tls_dir: os.PathLike[str] | str | None = None,
     ) -> "Settings":
-        """Checks the arguments, and adds the defaults."""
-        directory = None if tls_dir is None else Path(tls_dir)
-        if directory is not None:
-            for name in ("tls.key", "tls.crt"):
-                read_file(directory / name, "file", Code.INVALID)
-            ca = ca if ca is not None else directory / "ca.crt"
+        """Checks the arguments, and adds the defaults. Without addresses and controller, `tls_dir` names the nodes."""
+        directory = None
+        if tls_dir is not None:
+            given = None if ca is None else certificates(ca, "CA of the nodes")
+            directory = CredentialDirectory(tls_dir, given, with_addresses=addresses is None and controller is None)
+            ca, addresses = directory.current.ca, directory.current.addresses or addresses
         nodes = _nodes(addresses)
         if addresses is not None and not nodes:
             raise SynodError(Code.INVALID, "the list of addresses is empty: name a node, or pass None")
@@ -253,9 +254,19 @@ def resolve(
     group: str | None,
     application: str | None,
     timeout: Duration,
+    credentials: os.PathLike[str] | str | None = None,
 ) -> Settings:
     """Returns the settings for the arguments of `connect`."""
     has_credentials = (controller_ca, token, token_file) != (None, None, None)
+    needs_others = has_credentials or controller is not None or tls_dir is not None
+    if credentials is None and addresses is None and not needs_others and _variable("SYNOD_CREDENTIALS"):
+        credentials, addresses = _variable("SYNOD_CREDENTIALS"), listed_addresses()
+    if credentials is not None:
+        if needs_others:
+            raise SynodError(Code.INVALID, "credentials replaces the controller, the token and tls_dir: pass only one")
+        if not isinstance(credentials, str | os.PathLike):
+            raise SynodError(Code.INVALID, "invalid credentials: use the path of a directory")
+        return Settings.read(addresses, None, ca, namespace, group, application, _timeout(timeout), credentials)
     if addresses is None and controller is None and not has_credentials and not _variable("SYNOD_CONTROLLER"):
         addresses = listed_addresses()
         if addresses is None and _variable("SYNOD_CONFIG"):

@@ -11,7 +11,6 @@ import math
 import ssl
 from collections import deque
 from collections.abc import Callable
-from pathlib import Path
 from typing import Any
 
 import h2.config
@@ -21,6 +20,7 @@ import h2.events
 import h2.exceptions
 from h2.settings import SettingCodes, Settings
 
+from synod._core.credentials import tls_context
 from synod._core.failure import Failure
 from synod._core.runtime import THREAD
 from synod._core.schema import R, Request
@@ -309,25 +309,13 @@ class Channel(asyncio.Protocol):
             self._transport.write(data)
 
 
-def _tls(ca: str, identity: Path | None) -> ssl.SSLContext:
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
-    context.set_alpn_protocols(["h2"])
-    context.load_verify_locations(cadata=ca.encode("ascii", "ignore").decode())
-    if identity is not None:
-        # Without a password, OpenSSL would ask for one on the terminal.
-        context.load_cert_chain(identity / "tls.crt", identity / "tls.key", password="")
-    return context
-
-
 async def open_channel(
     target: str,
     name: str,
-    ca: str | None,
-    identity: Path | None = None,
+    ca: str | ssl.SSLContext | None,
     on_end: Callable[[Failure | None], object] = lambda _: None,
 ) -> Channel:
-    """Connects, with TLS if there is a CA. `identity` has the key and the certificate of the client.
+    """Connects, with TLS if there is a CA, or a context that also has the certificate of the client.
 
     `on_end` is called when the channel takes no more calls: with a failure, unless the server is shutting down.
     """
@@ -338,7 +326,7 @@ async def open_channel(
             lambda: Channel(target, name, ca is not None, on_end),
             host,
             int(port),
-            ssl=None if ca is None else _tls(ca, identity),
+            ssl=tls_context(ca) if isinstance(ca, str) else ca,
             server_hostname=None if ca is None else host.rstrip("."),
         )
     except (OSError, UnicodeError) as error:

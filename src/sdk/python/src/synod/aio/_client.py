@@ -211,6 +211,7 @@ class Client:
 
 
 class _Arguments(TypedDict, total=False):
+    credentials: str | os.PathLike[str] | None
     controller: str | None
     controller_ca: Certificates | None
     token: str | None
@@ -236,6 +237,7 @@ def connect(
 def connect(
     addresses: str | Sequence[str] | None = None,
     *,
+    credentials: str | os.PathLike[str] | None = None,
     controller: str | None = None,
     controller_ca: Certificates | None = None,
     token: str | None = None,
@@ -255,6 +257,10 @@ def connect(
         addresses: `host` or `host:port` of one or more nodes. Defaults to `SYNOD_ADDRESSES`; if a controller is set,
             only if the group uses TLS and the nodes that the controller names do not respond first.
             In a pod with a token, the controller provides their CA and the grant, unless they start with `http://`.
+        credentials: Directory with `ca.crt`, `tls.crt`, `tls.key` and `addresses`, such as a mounted Secret. The client
+            then needs no controller, token or group, and loads renewed files while it runs. `addresses` and `ca`
+            replace their files. Defaults to `SYNOD_CREDENTIALS`, unless you pass addresses, a controller, a token or
+            `tls_dir`.
         controller: `https://host:port`, or `http://host:port` for plain text. Defaults to `SYNOD_CONTROLLER`.
         controller_ca: CA certificates of the controller, as PEM text or a path. Defaults to `SYNOD_CONTROLLER_CA`, then
             in a pod to those that the operator publishes.
@@ -277,7 +283,18 @@ def connect(
         if tracer is not None and not hasattr(tracer, "start_span"):
             raise SynodError(Code.INVALID, f'invalid tracer {tracer!r}: use opentelemetry.trace.get_tracer("synod")')
         return settings.resolve(
-            addresses, controller, controller_ca, token, token_file, ca, tls_dir, namespace, group, application, timeout
+            addresses,
+            controller,
+            controller_ca,
+            token,
+            token_file,
+            ca,
+            tls_dir,
+            namespace,
+            group,
+            application,
+            timeout,
+            credentials,
         )
 
     @opening
