@@ -81,7 +81,7 @@ pub fn node_options(spec: &PartitionGroupSpec, host: Host) -> Vec<NodeOption> {
     } = spec;
     // The accept quorum is a part of the bootstrap configuration.
     let ProtocolSpec { protocol: kind, reads, raft: _, log: _, paxos: _, accept_quorum: _ } = protocol;
-    let SecuritySpec { access, audit, tls: _, clients: _, network_policy: _ } = security;
+    let SecuritySpec { access, audit, tls: _, clients: _, network_policy: _, revoked: _ } = security;
     let Host { log_format, tls_dir, etcd_listen, etcd_tls_dir, atomix_2019_listen } = host;
 
     let mut options = Options::default();

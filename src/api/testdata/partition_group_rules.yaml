@@ -393,6 +393,17 @@
       path: spec.security.tls.secretName
       message: "secretName is required with type Secret and not allowed with other types: the type is PlainText"
 
+- rule: a revocation names one caller
+  accepts:
+    - {spec: {partitions: 1, security: {revoked: [{certificate: cart}, {user: alice, issuedBefore: "2026-03-01T12:00:00Z"}]}}}
+  rejects:
+    - spec: {partitions: 1, security: {revoked: [{certificate: cart, user: alice}]}}
+      path: spec.security.revoked[0]
+      message: "set either certificate or user"
+    - spec: {partitions: 1, security: {revoked: [{}]}}
+      path: spec.security.revoked[0]
+      message: "set either certificate or user"
+
 - rule: groups without TLS need the NetworkPolicy
   accepts:
     - {spec: {partitions: 1, security: {networkPolicy: Disabled}}}

@@ -12,10 +12,12 @@
 //! Invariants:
 //! - A grant is valid only for the group in its certificate, which must have the URI of [`signer_uri`]. Certificates of
 //!   administrators and replicas do not have it, so they cannot sign grants.
-//! - A grant expires. There is no other way to revoke one.
+//! - A grant expires. Until then, only a [revocation](internal::revocations) ends it.
 //!
 //! Out of scope: who gets which permissions, and where they apply.
 
+#[doc(hidden)]
+pub mod internal;
 mod sign;
 mod verify;
 

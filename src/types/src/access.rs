@@ -65,6 +65,21 @@ impl AccessLevel {
     }
 }
 
+/// Precedes the name of a client with a certificate, where the name of a user could be.
+pub const CERTIFICATE_PREFIX: &str = "certificate:";
+
+/// If a message is a [denial](AccessLevel::denial) for a client with a certificate: the same with the advice for such a client.
+///
+/// A denial can be the stored result of a logged command, which every release must compute alike. So the node rewrites it in the reply.
+pub fn advise_certificate(message: &str) -> Option<String> {
+    message.strip_prefix('"')?.strip_prefix(CERTIFICATE_PREFIX)?;
+    let (denied, _) = message.split_once("\": ask an administrator to run `kubectl")?;
+    Some(format!(
+        "{denied}\", because the scope of its certificate is too narrow: on Kubernetes, add the permission where the client is \
+         declared. On plain machines, run `synod group certificates --client NAME` with `--allow`"
+    ))
+}
+
 /// One permission in RBAC.
 #[derive(Clone, Copy, Debug)]
 pub struct Rule<'a> {
@@ -154,6 +169,17 @@ mod tests {
              create rolebinding synod-write:main:orders:web:cart --serviceaccount=web:cart \
              --role=synod-write:main:orders`"
         );
+    }
+
+    #[test]
+    fn only_a_client_with_a_certificate_gets_advice_about_its_scope() {
+        let advice =
+            |user| advise_certificate(AccessLevel::Write.denial(user, "shop/main", Some("orders")).message());
+        let expected = "\"certificate:cart\" cannot write application \"orders\" of group \"shop/main\", because the scope";
+        assert!(
+            advice("certificate:cart").is_some_and(|it| it.starts_with(expected) && !it.contains("kubectl"))
+        );
+        assert_eq!(advice("cart"), None);
     }
 
     #[test]

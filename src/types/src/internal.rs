@@ -1,6 +1,6 @@
 //! Items for the other crates of Synod. They can change in any release.
 
-pub use crate::access::Rule;
+pub use crate::access::{CERTIFICATE_PREFIX, Rule, advise_certificate};
 pub use crate::feature::Feature;
 pub use crate::invalid_field::{InvalidField, OutOfRange};
 pub use crate::reason::Reason;

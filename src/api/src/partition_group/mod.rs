@@ -41,7 +41,7 @@ pub use pod::{LogLevel, PodSpec, PullPolicy};
 pub use progress::ProgressStatus;
 pub use protocol::{ProtocolOptions, ProtocolSpec, ProtocolType, ReadConfirmation};
 pub use recovery::{DataLoss, RecoverySpec};
-pub use security::{AccessType, AuditLevel, NetworkPolicyMode, SecuritySpec, TlsSpec, TlsType};
+pub use security::{AccessType, AuditLevel, NetworkPolicyMode, Revocation, SecuritySpec, TlsSpec, TlsType};
 pub use service::{ServiceSpec, ServiceType};
 pub use sets::{Placement, SET_PARTITIONS_MAX, SetsStatus};
 pub use spec::PartitionGroup;

@@ -280,6 +280,10 @@ pub(super) fn secret_name_matches_type() -> Rule {
     .field_path(".secretName")
 }
 
+pub(super) fn revocation_names_one_caller() -> Rule {
+    rule("has(self.certificate) != has(self.user)", "set either certificate or user")
+}
+
 pub(super) fn plain_text_requires_network_policy() -> Rule {
     rule(
         "self.tls.type != 'PlainText' || self.networkPolicy == 'Enabled'",

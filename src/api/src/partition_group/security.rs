@@ -1,11 +1,15 @@
 //! `spec.security`: encryption, authentication and sources of connections.
 
 use k8s_openapi::api::networking::v1::NetworkPolicyPeer;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::rules::{plain_text_requires_network_policy, secret_name_matches_type, tls_is_immutable};
+use super::rules::{
+    plain_text_requires_network_policy, revocation_names_one_caller, secret_name_matches_type,
+    tls_is_immutable,
+};
 
 /// Encryption, authentication and sources of connections.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -26,7 +30,8 @@ pub struct SecuritySpec {
     pub access: AccessType,
 
     /// Accesses to primitives that the replicas log, with user, address, operation, key, index and result, but without
-    /// values. `None`: none. `Writes`: all writes. `All`: all writes and reads. The log entries have the target
+    /// values. `None`: none. `Writes`: all writes, administration, copies of all data, and denied calls. `All`: also reads.
+    /// The log entries have the target
     /// `synod::audit`. Replicas restart when this changes. Defaults to None.
     #[serde(default)]
     pub audit: AuditLevel,
@@ -44,6 +49,35 @@ pub struct SecuritySpec {
     /// Defaults to Enabled.
     #[serde(default)]
     pub network_policy: NetworkPolicyMode,
+
+    /// Callers that the replicas reject, within seconds and without a restart. Their open connections and streams end. At
+    /// most 256. Has no effect on callers that the replicas do not authenticate.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 256))]
+    pub revoked: Vec<Revocation>,
+}
+
+/// A caller that the replicas reject. Set either `certificate` or `user`.
+#[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[x_kube(validation = revocation_names_one_caller())]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Revocation {
+    /// Name of a client with a certificate, or the common name of another certificate.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 512))]
+    pub certificate: Option<String>,
+
+    /// Name of a Kubernetes user, for example `system:serviceaccount:shop:cart`. Applies to its grants, and to the
+    /// certificates that it gets for administration.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 512))]
+    pub user: Option<String>,
+
+    /// Reject only the credentials that were issued before this time, for example `2026-03-01T12:00:00Z`. A certificate
+    /// without a scope counts as issued at the start of its validity. Defaults to all credentials, also future ones.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub issued_before: Option<Time>,
 }
 
 /// Permissions that clients need.

@@ -167,7 +167,7 @@ adapters! {
         audit: AuditLevel,
         clients: Option<Vec<NetworkPolicyPeer>>,
         network_policy: NetworkPolicyMode,
-    };
+    } lacks(revoked);
 
     #[derive(Default, Eq)]
     TlsSpec {

@@ -7,6 +7,7 @@ use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, Error, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, SanType,
 };
+use synod_grants::internal::ClientIdentity;
 use time::OffsetDateTime;
 
 /// A certificate and its new private key, in PEM format.
@@ -43,7 +44,24 @@ impl Signer {
         is_server: bool,
         period: Range<i64>,
     ) -> Result<Issued, Error> {
-        let (key, mut params) = (KeyPair::generate()?, params(common_name, period));
+        self.sign(params(common_name, period), names, is_server)
+    }
+
+    /// Issues the certificate of a client with a scope. It has no common name, because an etcd port takes that for a user.
+    pub fn issue_client(&self, client: &ClientIdentity, period: Range<i64>) -> Result<Issued, Error> {
+        let mut params = params("", period);
+        params.distinguished_name = DistinguishedName::new();
+        params.distinguished_name.push(DnType::OrganizationalUnitName, "Synod clients");
+        self.sign(params, vec![SanType::URI(client.uri().try_into()?)], false)
+    }
+
+    fn sign(
+        &self,
+        mut params: CertificateParams,
+        names: Vec<SanType>,
+        is_server: bool,
+    ) -> Result<Issued, Error> {
+        let key = KeyPair::generate()?;
         params.subject_alt_names = names;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = if is_server { vec![ServerAuth, ClientAuth] } else { vec![ClientAuth] };

@@ -4,7 +4,10 @@ pub mod backup;
 pub mod certificates;
 pub mod decide;
 pub mod membership;
+pub mod revocations;
 pub mod sets;
+
+pub use synod_grants::internal::ClientIdentity;
 
 pub use crate::service::describe::{GroupView, PartitionView};
 pub use crate::service::directory::Directory;

@@ -69,7 +69,7 @@ impl AdminChannel {
         Ok(within(time_limit, self.client().plan_restore(request)).await?.plan.unwrap_or_default())
     }
 
-    pub(super) fn client(&self) -> AdminClient<Channel> {
+    pub(crate) fn client(&self) -> AdminClient<Channel> {
         self.0.clone()
     }
 }
