@@ -272,6 +272,22 @@ groups:
     annotations:
       summary: A certificate of {{ $labels.group }} expires in less than 14 days.
       runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodcertificateexpiring
+  - alert: SynodTlsFilesInvalid
+    expr: group by (group, instance) (synod_replica_failed and on (job, instance) synod_node_tls_files_invalid == 1)
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: '{{ $labels.instance }} of {{ $labels.group }} cannot load its new certificates or its new revocation list.'
+      runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodtlsfilesinvalid
+  - alert: SynodAuditLinesDropped
+    expr: |
+      group by (group, instance) (
+        synod_replica_failed and on (job, instance) increase(synod_node_audit_lines_dropped_total[10m]) > 0
+      )
+    labels: {severity: warning}
+    annotations:
+      summary: The audit log of {{ $labels.instance }} of {{ $labels.group }} has a gap.
+      runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodauditlinesdropped
 # Only the leader reports these values, and a new leader needs a moment to read them.
 - name: synod-backups
   rules:

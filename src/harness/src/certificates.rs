@@ -6,7 +6,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use rcgen::{
-    BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, KeyUsagePurpose, SanType,
+    BasicConstraints, CertificateParams, CertificateRevocationListParams, CertifiedIssuer, DistinguishedName,
+    DnType, IsCa, KeyIdMethod, KeyPair, KeyUsagePurpose, RevokedCertParams, SanType, date_time_ymd,
 };
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Error, Identity};
 
@@ -37,7 +38,7 @@ impl Certificates {
     pub fn for_host(host: impl Display) -> Self {
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
+        params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         // OpenSSL treats a certificate with the name of its issuer as self-signed.
         params.distinguished_name.push(DnType::CommonName, "CA");
         let issuer = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
@@ -61,6 +62,41 @@ impl Certificates {
         params.subject_alt_names.extend(uris.iter().map(|uri| SanType::URI((*uri).try_into().unwrap())));
         change(&mut params);
         Pair { certificate: params.signed_by(&key, &*self.issuer).unwrap().pem(), key: key.serialize_pem() }
+    }
+
+    /// The certificate of a client of the group `default/sample`, with a scope such as `all=read&write=orders`.
+    pub fn client(&self, name: &str, scope: &str) -> Pair {
+        self.client_with(name, scope, |_| {})
+    }
+
+    /// As [`Certificates::client`], with changes.
+    pub fn client_with(&self, name: &str, scope: &str, change: impl FnOnce(&mut CertificateParams)) -> Pair {
+        self.issue_with(&[&format!("synod://{}/clients/{name}?{scope}", crate::GROUP)], |params| {
+            params.distinguished_name = DistinguishedName::new();
+            params.distinguished_name.push(DnType::OrganizationalUnitName, "clients");
+            change(params);
+        })
+    }
+
+    /// A revocation list in PEM and in DER, for the certificates with these serial numbers.
+    pub fn revocation_list(&self, serials: &[u64]) -> (String, Vec<u8>) {
+        let time = date_time_ymd(2020, 1, 1);
+        let revoked = |serial: &u64| RevokedCertParams {
+            serial_number: (*serial).into(),
+            revocation_time: time,
+            reason_code: None,
+            invalidity_date: None,
+        };
+        let params = CertificateRevocationListParams {
+            this_update: time,
+            next_update: date_time_ymd(2020, 2, 1),
+            crl_number: 1.into(),
+            issuing_distribution_point: None,
+            revoked_certs: serials.iter().map(revoked).collect(),
+            key_identifier_method: KeyIdMethod::Sha256,
+        };
+        let list = params.signed_by(&*self.issuer).unwrap();
+        (list.pem().unwrap(), list.der().to_vec())
     }
 
     /// Writes the TLS directory of a node, with a new certificate for these URIs.

@@ -44,7 +44,8 @@ use crate::net::accept::{Acceptor, connection_limit};
 use crate::net::dialer::Dialer;
 use crate::net::peers::{MESSAGE_BYTES_MAX, Peers};
 use crate::net::tls::{self, Port, Tls, TlsError};
-use crate::service::access::{Authenticator, mark_session_stream};
+use crate::service::access::revocations::Revocations;
+use crate::service::access::{Authenticator, admit_administrator, mark_session_stream};
 use crate::service::etcd_probe::{EtcdProbeService, RECORDS_BYTES_MAX};
 use crate::service::load::LoadService;
 use crate::service::waiting_calls::WaitingCalls;
@@ -52,6 +53,7 @@ use crate::service::{
     AdminService, PeerService, SERVICE_NAMES, SessionService, UnaryService, add_services, health,
     reject_on_client_port, run_command, serve_batch,
 };
+use crate::telemetry::audit::calls::PortAudit;
 use crate::telemetry::http::HttpServer;
 use crate::telemetry::metrics::Metrics;
 
@@ -113,6 +115,7 @@ pub struct Node {
     /// The runtime of the port for clients and of gateways.
     connections: Handle,
     tls: Option<Arc<Tls>>,
+    revocations: Arc<Revocations>,
     /// The gRPC health service, for the ports of gateways.
     health: axum::Router,
     _http: Option<HttpServer>,
@@ -234,7 +237,9 @@ impl Node {
             dir: config.data_dir.display().to_string(),
             source: Error::new(ErrorCode::Unavailable, error.to_string()),
         })?;
-        let tls = config.tls_dir.as_deref().map(Tls::open).transpose()?.map(Arc::new);
+        let revocations = Arc::new(Revocations::open(&config.data_dir));
+        let tls = config.tls_dir.as_deref().map(Tls::open).transpose()?;
+        let tls = tls.map(|tls| tls.for_node(revocations.follow(), config.audit));
         let clients = within(&connections, || listen(config.client_listen, "clients"))?;
         let peers = listen(config.peer_listen, "other nodes")?;
         let administrators = listen(config.admin_listen, "administrators")?;
@@ -244,13 +249,20 @@ impl Node {
         let hello = Hello {
             node: config.name.clone(),
             peer_address: config.peer_address.clone().unwrap_or_else(|| peer_address.to_string()),
+            revocations: None,
         };
         let (lost, lost_nodes) = mpsc::unbounded_channel();
         let runtime = Handle::current();
         let counters = Arc::new(Metrics::new(&config.name, env!("CARGO_PKG_VERSION")));
-        counters.add_certificate(tls.clone());
-        let links =
-            Arc::new(Peers::new(hello, Dialer::new(tls.clone()), runtime.clone(), lost, counters.clone()));
+        counters.add_credentials(tls.clone(), revocations.follow());
+        let links = Arc::new(Peers::new(
+            hello,
+            revocations.follow(),
+            Dialer::new(tls.clone()),
+            runtime.clone(),
+            lost,
+            counters.clone(),
+        ));
         let host = Arc::new(Host::new(config, hosting, disk, links, counters, runtime));
         let (shutdown, stopping) = watch::channel(false);
         let mut servers = JoinSet::new();
@@ -275,13 +287,25 @@ impl Node {
         let of_nodes = NODES_MAX.min(limit / PORTS / 2);
         let acceptor = accept(clients, "clients", CLIENTS_MAX).with_reserve(of_nodes);
         let from_clients = incoming(acceptor, Port::Clients, "clients");
-        within(&connections, || serve(&mut servers, server(), routes.into(), from_clients, stopping.clone()));
+        let audited =
+            |routes: Routes, port| Dispatch::from(routes).audited(PortAudit::new(port, host.config().audit));
+        within(&connections, || {
+            serve(&mut servers, server(), audited(routes, "clients"), from_clients, stopping.clone())
+        });
         let from_nodes = incoming(accept(peers, "nodes", of_nodes), Port::Nodes, "nodes");
-        serve(&mut servers, server(), peer_routes(&host, stopping.clone()), from_nodes, stopping.clone());
-        let admin = AdminService { host: host.clone(), authenticator, tls: tls.clone() };
+        let routes = peer_routes(&host, revocations.clone(), stopping.clone());
+        serve(&mut servers, server(), audited(routes, "nodes"), from_nodes, stopping.clone());
+        let admin = AdminService {
+            host: host.clone(),
+            authenticator,
+            tls: tls.clone(),
+            revocations: revocations.clone(),
+        };
+        let routes = Routes::new(AdminServer::with_interceptor(admin, admit_administrator));
         let acceptor = accept(administrators, "administrators", ADMINISTRATORS_MAX);
         let callers = incoming(acceptor, Port::Administrators, "administrators");
-        serve(&mut servers, server(), Routes::new(AdminServer::new(admin)).into(), callers, stopping.clone());
+        serve(&mut servers, server(), audited(routes, "administrators"), callers, stopping.clone());
+        servers.spawn(until_shutdown(revocations.clone().keep_stored(), stopping.clone()));
         if let Some(tls) = tls.clone() {
             servers.spawn(until_shutdown(tls.watch_files(), stopping));
         }
@@ -298,6 +322,7 @@ impl Node {
             servers,
             connections,
             tls,
+            revocations,
             health: axum::Router::new().route_service("/grpc.health.v1.Health/{method}", health),
             _http: http,
             _lock: lock,
@@ -413,10 +438,10 @@ fn client_routes(
     router.layer((limit, MapResponseLayer::new(responses::hold))).into()
 }
 
-fn peer_routes(host: &Arc<Host>, stopping: watch::Receiver<bool>) -> Dispatch {
-    let peer = PeerServer::new(PeerService { host: host.clone(), stopping })
+fn peer_routes(host: &Arc<Host>, revocations: Arc<Revocations>, stopping: watch::Receiver<bool>) -> Routes {
+    let peer = PeerServer::new(PeerService { host: host.clone(), revocations, stopping })
         .max_decoding_message_size(MESSAGE_BYTES_MAX);
-    Routes::new(peer).into()
+    Routes::new(peer)
 }
 
 /// Starts the tasks that restart, check and repair replicas, watch their volume, and balance their leaders.

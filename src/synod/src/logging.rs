@@ -66,9 +66,9 @@ impl Arguments {
     /// Without an `output`, each thread writes its own lines.
     pub(crate) fn start(&self, default: &'static str, output: Option<&'static LogOutput>) {
         let configured = self.log.as_deref().filter(|filter| !filter.is_empty()).unwrap_or(default);
-        let (filter, problem) = match EnvFilter::try_new(with_moved_modules(configured)) {
+        let (filter, problem) = match EnvFilter::try_new(with_audit(&with_moved_modules(configured))) {
             Ok(filter) => (filter, None),
-            Err(error) => (EnvFilter::new(default), Some(error)),
+            Err(error) => (EnvFilter::new(with_audit(default)), Some(error)),
         };
         // Reporting a failed write to standard error would panic if standard error is closed.
         let builder = tracing_subscriber::fmt().log_internal_errors(false);
@@ -97,6 +97,11 @@ impl MakeWriter<'_> for Queued {
     fn make_writer_for(&self, metadata: &Metadata<'_>) -> Self::Writer {
         self.0.line(metadata.target())
     }
+}
+
+/// Only `--audit` selects what the audit log has, unless the filter names its target. Of two such directives, the later one applies.
+fn with_audit(filter: &str) -> String {
+    format!("synod::audit=info,{filter}")
 }
 
 /// Extends a filter so that its directives also apply to the modules that were once below their targets.
@@ -133,6 +138,17 @@ mod tests {
                 tracing::enabled!(target: "synod_node::host::driver", Level::DEBUG),
             ]
         })
+    }
+
+    #[test]
+    fn bug_log_level_does_not_end_the_audit_log() {
+        for (filter, expected) in
+            [("warn", true), ("off", true), ("synod=error", true), ("info,synod::audit=off", false)]
+        {
+            let subscriber = tracing_subscriber::fmt().with_env_filter(with_audit(filter)).finish();
+            let is_enabled = || tracing::enabled!(target: "synod::audit", Level::INFO);
+            assert_eq!(tracing::subscriber::with_default(subscriber, is_enabled), expected, "{filter}");
+        }
     }
 
     #[test]

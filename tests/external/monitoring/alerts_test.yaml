@@ -318,6 +318,26 @@ tests:
     - {value: 1, labels: 'ALERTS{alertname="SynodCertificateExpiring", alertstate="firing", severity="warning", group="shop/a"}'}
   - {expr: 'ALERTS{alertstate="firing"}', eval_time: 20m, exp_samples: []}
 
+# A file is half written for a moment, and later it stays invalid. The log output of the node is blocked once.
+- interval: 1m
+  input_series:
+  - series: 'synod_replica_failed{group="shop/a", partition="0", job="synod", instance="n0"}'
+    values: 0x30
+  - series: 'synod_replica_has_leader{group="shop/a", partition="0", job="synod", instance="n0"}'
+    values: 1x30
+  - series: 'synod_node_tls_files_invalid{job="synod", instance="n0"}'
+    values: 0 1 0x7 1x9 0x10
+  - series: 'synod_node_audit_lines_dropped_total{job="synod", instance="n0"}'
+    values: 0x11 40x18
+  promql_expr_test:
+  - {expr: 'ALERTS{alertstate="firing"}', eval_time: 2m, exp_samples: []}
+  - expr: 'ALERTS{alertstate="firing"}'
+    eval_time: 16m
+    exp_samples:
+    - {value: 1, labels: 'ALERTS{alertname="SynodTlsFilesInvalid", alertstate="firing", severity="warning", group="shop/a", instance="n0"}'}
+    - {value: 1, labels: 'ALERTS{alertname="SynodAuditLinesDropped", alertstate="firing", severity="warning", group="shop/a", instance="n0"}'}
+  - {expr: 'ALERTS{alertstate="firing"}', eval_time: 25m, exp_samples: []}
+
 # One node lacks its etcd port for a moment after a takeover, and later for 10 minutes.
 - interval: 1m
   input_series:

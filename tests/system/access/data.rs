@@ -38,6 +38,13 @@ pub(super) async fn start() -> (Group, Certificates) {
     (group, ca)
 }
 
+/// Three nodes with one partition, and the number of a follower.
+pub(super) async fn start_three() -> (Group, usize) {
+    let group = Group::default().with_tls("synod://default/sample/0").started(3).await.bootstrapped(1).await;
+    let follower = (group.leader().await + 1) % 3;
+    (group, follower)
+}
+
 pub(super) fn now_s() -> u64 {
     SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap().as_secs()
 }
@@ -207,6 +214,41 @@ async fn every_rpc_for_data_requires_a_grant_with_its_permission() {
         for (what, signed) in &invalid {
             let denied = call(&channel, &path, rule, Some(signed)).await.unwrap_err();
             assert_eq!(outcome(&denied), Outcome::Denied, "{path} with a grant {what}");
+        }
+    }
+}
+
+/// On a follower, so that the leader judges most calls by the certificate that the follower forwards.
+#[tokio::test]
+async fn every_rpc_for_data_requires_a_certificate_with_its_permission() {
+    let (group, follower) = start_three().await;
+    let callers = [
+        // This one comes first, because its calls create the primitives.
+        ("all=delete", Some(AccessLevel::Administer)),
+        ("write=default", Some(AccessLevel::Write)),
+        ("all=read&delete=other", Some(AccessLevel::Read)),
+        ("delete=other", None),
+    ];
+    let callers = callers.map(|(scope, level)| {
+        let endpoint =
+            group.ca().endpoint(group.ports[&follower].client, Some(&group.ca().client("cart", scope)));
+        (scope, level, endpoint.connect_lazy())
+    });
+    for (path, rule) in rules().filter(|(_, rule)| matches!(rule, Rule::Users | Rule::Data(_))) {
+        for (scope, level, channel) in &callers {
+            let called = call(channel, &path, rule, None).await;
+            if !matches!(rule, Rule::Data(required) if *level < Some(required)) {
+                let outcome = called.as_ref().map_or_else(outcome, |()| Outcome::Accepted);
+                assert_eq!(outcome, Outcome::Accepted, "{path} with {scope}: {called:?}");
+                continue;
+            }
+            let denied = called.expect_err(&format!("{path} with {scope}"));
+            assert_eq!(denied.code(), Code::PermissionDenied, "{path} with {scope}: {denied}");
+            let message = denied.message();
+            assert!(
+                message.contains("certificate:cart") && message.contains("too narrow"),
+                "{path}: {message}"
+            );
         }
     }
 }

@@ -1,9 +1,11 @@
 //! Access to every RPC on every port: who can call it, and who is denied.
 
 mod atomix;
+mod certificates;
 mod controller;
 mod data;
 mod expiry;
+mod revocation;
 mod rules;
 
 use std::collections::BTreeSet;
@@ -244,13 +246,19 @@ async fn each_port_of_a_node_serves_only_its_callers() {
     let administrator = Some("synod://default/sample/admin");
     let replica = Some("synod://default/sample/0");
     let other_partition = Some("synod://default/sample/1");
-    let strangers =
-        [None, other_partition, Some("synod://default/other"), Some("synod://default/other/admin")];
-    let callers = [operator, administrator, replica].into_iter().chain(strangers);
+    let client = Some("synod://default/sample/clients/cart?all=delete");
+    let strangers = [
+        None,
+        other_partition,
+        Some("synod://default/other/clients/cart?all=delete"),
+        Some("synod://default/other"),
+        Some("synod://default/other/admin"),
+    ];
+    let callers = [operator, administrator, replica, client].into_iter().chain(strangers);
     for caller in callers {
         let has_partition = caller == operator || caller == replica;
         let ports = [
-            (group.ports[&0].client, Port::Clients, has_partition),
+            (group.ports[&0].client, Port::Clients, has_partition || caller == client),
             (group.ports[&0].peer, Port::Replicas, has_partition),
             (group.ports[&0].admin, Port::Administrators, caller == operator || caller == administrator),
         ];

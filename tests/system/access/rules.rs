@@ -56,6 +56,7 @@ pub(crate) const RULES: &[(&str, Rule, &[&str])] = &[
             "CreateBackup",
             "PlanRestore",
             "Restore",
+            "Revoke",
         ],
     ),
     ("synod.admin.v1.Admin", Rule::AdministratorsWhoRead, &["ExportBackup"]),

@@ -1,5 +1,6 @@
 //! The keyspace that the gateway serves, and one caller's access to it.
 
+use std::borrow::Cow;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
@@ -246,6 +247,16 @@ impl Caller {
         }
     }
 
+    /// The keyspace under the name of a user whose token is valid. The name in a certificate is known already.
+    fn keyspace_of(&self, client: &Identity) -> Cow<'_, Primitive> {
+        match self.credentials {
+            Credentials::Token(_) if !client.user.is_empty() => {
+                Cow::Owned(self.keyspace.for_etcd_user(&client.user))
+            }
+            _ => Cow::Borrowed(&self.keyspace),
+        }
+    }
+
     async fn send_as<R: Message + Default>(
         &self,
         operation: Operation,
@@ -254,23 +265,24 @@ impl Caller {
         let remember = |(_, index): &(R, Index)| {
             self.shared.returned.fetch_max(index.get(), Ordering::Relaxed);
         };
+        let keyspace = self.keyspace_of(&client);
         match operation {
             Operation::Write(mut write) => {
                 identity::add_to_write(&mut write, client)?;
                 let unanswered = self.calls.start_write();
-                let written = self.keyspace.write(write).await;
+                let written = keyspace.write(write).await;
                 unanswered.end(written.as_ref().err());
                 written.inspect(remember)
             }
             Operation::Read(mut read) => {
                 identity::add_to_read(&mut read, client)?;
-                self.keyspace.read(read).await.inspect(remember)
+                keyspace.read(read).await.inspect(remember)
             }
             Operation::ReadHere(mut read, seen) => {
                 // The replica must know the user, too.
                 let seen = seen.max(Index(client.checked_index));
                 identity::add_to_read(&mut read, client)?;
-                Ok((self.keyspace.read_here(read, seen).await?, seen))
+                Ok((keyspace.read_here(read, seen).await?, seen))
             }
         }
     }
@@ -331,10 +343,11 @@ impl Caller {
         is_serializable: bool,
         client: &Identity,
     ) -> Result<Chunks, Error> {
+        let keyspace = self.keyspace_of(client);
         let mut scan = scan.clone();
         identity::add_to_scan(&mut scan, client.clone())?;
         if !is_serializable {
-            let chunks = self.keyspace.scan(scan, None).await?;
+            let chunks = keyspace.scan(scan, None).await?;
             self.shared.returned.fetch_max(chunks.index().get(), Ordering::Relaxed);
             return Ok(chunks);
         }
@@ -342,15 +355,13 @@ impl Caller {
         let least = Index(client.checked_index);
         if self.has_leader() {
             let returned = least.max(Index(self.shared.returned.load(Ordering::Relaxed)));
-            match tokio::time::timeout(CATCH_UP_TIMEOUT, self.keyspace.scan(scan.clone(), Some(returned)))
-                .await
-            {
+            match tokio::time::timeout(CATCH_UP_TIMEOUT, keyspace.scan(scan.clone(), Some(returned))).await {
                 Ok(Err(error)) if error.code() == ErrorCode::Unavailable => {}
                 Ok(started) => return started,
                 Err(_) => {}
             }
         }
-        self.keyspace.scan(scan, Some(least)).await
+        keyspace.scan(scan, Some(least)).await
     }
 
     /// Checks who the caller is, on this node. Returns the current revision of the replica.

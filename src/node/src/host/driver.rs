@@ -363,8 +363,8 @@ impl Worker {
             }
             Mail::Input(input) => self.replica.handle(now, input),
             Mail::Connect(client, outbox, origin, source) => {
+                self.audit.connected(client, &origin, source);
                 self.clients.insert(client, (outbox, origin));
-                self.audit.connected(client, source);
             }
             Mail::Message(message, Sender { address, fitness }) => {
                 self.note_unknown_sender(message.from, address);
@@ -425,7 +425,9 @@ impl Worker {
         self.context.metrics.requests(requests.len(), bytes);
         self.requests += requests.len();
         let name_of = |id| self.replica.name_of(client, id);
-        if let Some(rejected) = self.audit.received(&self.context.name, client, &mut requests, name_of) {
+        if let Some(rejected) =
+            self.audit.received(&self.context.name, (client, origin), &mut requests, name_of)
+        {
             self.send_to_client(client, rejected);
         }
         for request in requests {
@@ -466,9 +468,12 @@ impl Worker {
                 Effect::Reply { client: backup::CLIENT, tag, body, .. } => {
                     self.backups.confirmed(tag, body, &self.replica);
                 }
-                Effect::Reply { client, tag, index, body } => {
-                    if let reply::Body::Error(error) = &body {
+                Effect::Reply { client, tag, index, mut body } => {
+                    if let reply::Body::Error(error) = &mut body {
                         self.context.metrics.error(error.code);
+                        if let Some(message) = synod_types::internal::advise_certificate(&error.message) {
+                            error.message = message;
+                        }
                     }
                     self.slow.answered((client, tag), &body);
                     self.accounts.answered(
@@ -640,7 +645,8 @@ impl Worker {
         let (metrics, now) = (&self.context.metrics, SystemClock.now());
         metrics.step_finished(now.since(begin));
         if let Some(request) = self.slow.step_finished(now) {
-            request.log(&self.context.name, &self.accounts);
+            let caller = self.clients.get(&request.client).and_then(|(_, origin)| origin.user.as_ref());
+            request.log(&self.context.name, &self.accounts, caller);
         }
         metrics.observe(&self.replica, self.clients.len());
         let applied = self.replica.machine().applied().log_index;

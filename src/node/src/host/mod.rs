@@ -431,7 +431,12 @@ impl Host {
             && let Some(leader) = running.summary().borrow().leader()
         {
             let address = leader.client_address.clone();
-            self.forwarder.note_leader(Destination { address, group: group.into(), partition, grant: None });
+            self.forwarder.note_leader(Destination {
+                address,
+                group: group.into(),
+                partition,
+                sender: Default::default(),
+            });
         }
         let here = match status {
             ReplicaStatus::Uninitialized => return Ok(()),

@@ -18,6 +18,7 @@ use tonic::Streaming;
 use tonic::transport::Channel;
 
 use crate::net::dialer::{Dialer, reason};
+use crate::service::access::revocations::Revoked;
 use crate::telemetry::metrics::Metrics;
 
 /// The `host:port` of a node.
@@ -82,6 +83,7 @@ impl Queue {
 /// The connections from this node to other nodes.
 pub(crate) struct Peers {
     hello: Hello,
+    revoked: Revoked,
     pub(crate) dialer: Dialer,
     runtime: tokio::runtime::Handle,
     queues: Arc<Queues>,
@@ -93,12 +95,13 @@ pub(crate) struct Peers {
 impl Peers {
     pub(crate) fn new(
         hello: Hello,
+        revoked: Revoked,
         dialer: Dialer,
         runtime: tokio::runtime::Handle,
         lost: mpsc::UnboundedSender<Address>,
         metrics: Arc<Metrics>,
     ) -> Self {
-        Self { hello, dialer, runtime, queues: Arc::default(), lost, metrics }
+        Self { hello, revoked, dialer, runtime, queues: Arc::default(), lost, metrics }
     }
 
     /// Queues a message for a node. Drops the message if that is not possible.
@@ -123,6 +126,7 @@ impl Peers {
         let (queue, messages) = Queue::new();
         let link = Link {
             hello: self.hello.clone(),
+            revoked: self.revoked.clone(),
             dialer: self.dialer.clone(),
             address,
             queues: self.queues.clone(),
@@ -159,6 +163,7 @@ struct Accepted {
 
 struct Link {
     hello: Hello,
+    revoked: Revoked,
     dialer: Dialer,
     address: Address,
     queues: Arc<Queues>,
@@ -235,7 +240,8 @@ impl Link {
     async fn connect(&self) -> Result<Accepted, String> {
         let channel = self.dialer.connect(&self.address).await.map_err(|error| reason(&error))?;
         let (frames, outbound) = mpsc::channel(4);
-        let hello = Frame { hello: Some(self.hello.clone()), messages: Vec::new() };
+        let revocations = Some(self.revoked.borrow().clone()).filter(|list| list.version > 0);
+        let hello = Frame { hello: Some(Hello { revocations, ..self.hello.clone() }), messages: Vec::new() };
         frames.send(hello).await.map_err(|error| error.to_string())?;
         let mut client = client(channel.clone());
         let response =

@@ -12,6 +12,7 @@ use tonic::service::Routes;
 use tower::Service as _;
 
 use super::guard::Guard;
+use crate::telemetry::audit::calls::PortAudit;
 
 /// Serves the most frequent calls of a gateway, with the same results as its authenticated routes.
 pub trait Shortcut: Send + Sync {
@@ -25,12 +26,17 @@ pub trait Shortcut: Send + Sync {
 pub(super) struct Dispatch {
     router: Router,
     shortcut: Option<(Guard, Box<dyn Shortcut>)>,
+    pub(super) audit: Option<PortAudit>,
 }
 
 impl Dispatch {
     pub(super) fn new(router: Router, shortcut: Option<(Guard, Box<dyn Shortcut>)>) -> Self {
         // With a state, the router does not build the route of a handler for each call.
-        Self { router: router.with_state(()), shortcut }
+        Self { router: router.with_state(()), shortcut, audit: None }
+    }
+
+    pub(super) fn audited(self, audit: Option<PortAudit>) -> Self {
+        Self { audit, ..self }
     }
 
     pub(super) fn serve(

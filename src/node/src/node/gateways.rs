@@ -1,6 +1,6 @@
 //! The ports of gateways: their certificates, who can use them, and when they open.
 
-use std::convert::identity;
+use std::convert::{Infallible, identity};
 use std::future::{pending, ready};
 use std::io;
 use std::net::SocketAddr;
@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::middleware::{Next, from_fn};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{FutureExt as _, StreamExt as _};
@@ -27,6 +28,7 @@ use crate::net::tls::{self, ETCD, Port, Tls};
 use crate::service::access::{Authenticator, ClientAccess};
 use crate::service::etcd_probe::Admission;
 use crate::service::{GatewayRoutes, Primitives};
+use crate::telemetry::audit::calls::PortAudit;
 use crate::telemetry::metrics::IntGauge;
 
 /// Flow control window of a gateway's stream. Go clients send one frame per message, and the HTTP/2 library closes a
@@ -178,13 +180,19 @@ impl Node {
             server.keep_alive_timeout(ETCD_PING_TIMEOUT);
             keeps_idle = Some(self.host.responses.clone());
         }
+        let audit = PortAudit::new(name, self.host.config().audit);
+        let of_http1 = audit.into_iter().fold(routes.clone(), |routes, audit| {
+            routes.layer(from_fn(move |request, next: Next| {
+                audit.serve(request, |it| next.run(it).map(Ok::<_, Infallible>))
+            }))
+        });
         let (incoming, http1) =
-            gateway_server::split(incoming, routes.clone(), keeps_idle, self.shutdown.subscribe());
+            gateway_server::split(incoming, of_http1, keeps_idle, self.shutdown.subscribe());
         self.servers.spawn(http1);
         serve(
             &mut self.servers,
             server,
-            Dispatch::new(routes, shortcut),
+            Dispatch::new(routes, shortcut).audited(audit),
             incoming,
             self.shutdown.subscribe(),
         );
@@ -215,7 +223,9 @@ impl Node {
         let (access, is_own) = (access.unwrap_or(of_clients), matches!(tls, PortTls::Own(_)));
         let tls = match tls {
             PortTls::OfNode => self.tls.clone(),
-            PortTls::Own(dir) => Some(Arc::new(Tls::open_for_gateway(&dir)?)),
+            PortTls::Own(dir) => Some(
+                Tls::open_for_gateway(&dir)?.for_node(self.revocations.follow(), self.host.config().audit),
+            ),
             PortTls::PlainText => None,
         };
         if tls.is_none() && access == ClientAccess::Restricted {
@@ -226,6 +236,7 @@ impl Node {
         let (address, listener) =
             within(&runtime, || bind(address, name, late, self.host.metrics.etcd_port_missing.clone()))?;
         if let Some(own) = tls.clone().filter(|_| is_own) {
+            self.host.metrics.tls_files.add(own.clone());
             self.servers.spawn(until_shutdown(own.watch_files(), self.shutdown.subscribe()));
         }
         let guard = self.guard(Authenticator::new(tls.as_ref(), access).for_gateway(name, is_own));

@@ -12,7 +12,7 @@ use axum::body::Body;
 use axum::extract::Request;
 use axum::response::Response;
 use futures::StreamExt as _;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, Either};
 use futures::stream::BoxStream;
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
@@ -116,7 +116,10 @@ impl Service<Request<Incoming>> for Calls {
         let (dispatch, limit) = (self.dispatch.clone(), timeout_in(request.headers()));
         // The call starts in its own task, so that it does not delay the connection.
         Box::pin(async move {
-            let response = pin!(dispatch.serve(request));
+            let response = pin!(match dispatch.audit {
+                None => Either::Left(dispatch.serve(request)),
+                Some(audit) => Either::Right(Box::pin(audit.serve(request, |it| dispatch.serve(it)))),
+            });
             let Some(limit) = limit else { return response.await };
             timeout(limit, response)
                 .await
@@ -145,7 +148,7 @@ mod tests {
         let peer = Peer {
             identity: PeerIdentity::Unchecked,
             address: ([127, 0, 0, 1], 1).into(),
-            common_name: None,
+            certificate: None,
         };
         (client, stream::iter([Ok(ServerConnection::new(accepted, peer))]).chain(stream::pending()).boxed())
     }

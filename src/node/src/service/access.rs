@@ -1,55 +1,62 @@
-//! Authentication of clients, in one place for all calls on their port.
+//! Authentication of clients, in one place for all calls on their ports.
 //!
 //! ```text
 //!   grant in the metadata ────┐
-//!                             ├──► Authenticator ──► Caller ──► check: group ──► replica: permissions
-//!   certificate of the group ─┘
+//!   certificate of a client ──┼──► Authenticator ──► Caller ──► check: group ──► replica: permissions
+//!   certificate of the group ─┘                        └──► name: audit log, accounts
 //! ```
 //!
 //! Invariants:
 //! - A call without a valid grant or certificate reaches no service. Without TLS, clients cannot be authenticated, and
 //!   every call is accepted.
 //! - Grants are verified once per stream and renewal, and cached for unary calls. Nothing depends on the controller.
+//! - A node forwards the certificate of a client in the place of a grant. So the other node verifies the scope, too, and a node
+//!   that does not know such certificates rejects the call.
 //! - A replica of another partition of the group can only read the outcomes of map transactions, on a session stream.
-//! - Streams end when their grant expires. The node that has admitted a call can use its grant a little longer, to clean up.
+//! - Streams end when their grant expires or is revoked. The node that has admitted a call can use an expired grant a little
+//!   longer, to clean up. For certificates, the TLS layer closes the connection instead.
 //!
 //! Which request needs which permission is decided by the replica.
 
-mod administer;
+mod caller;
+mod name;
+pub(crate) mod revocations;
+mod scope;
 
-use std::collections::{BTreeMap, HashMap};
-use std::net::IpAddr;
-use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::collections::HashMap;
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use prost::Message as _;
 use synod_grants::CLOCK_SKEW;
 use synod_proto::GRANT_METADATA;
-use synod_replica as replica;
-use synod_replica::internal::Input;
-use synod_types::{AccessLevel, Error, ErrorCode};
-use tokio::time::Instant;
+use synod_proto::access::v1::SignedGrant;
+use synod_types::{Error, ErrorCode};
+use tokio_rustls::rustls::pki_types::CertificateDer;
 use tonic::codegen::http;
 use tonic::metadata::{Binary, MetadataValue};
 use tonic::service::Interceptor;
-use tonic::{Extensions, Request, Status};
+use tonic::{Request, Status};
 
-use crate::host::driver::Mail;
-use crate::host::handle::Running;
-use crate::net::tls::{ETCD, Memberships, Peer, PeerIdentity, Tls};
+use self::caller::{CLEANUP_TIME, Permissions};
+pub(crate) use self::caller::{Caller, Forwarded};
+pub(crate) use self::name::Name;
+pub(crate) use self::scope::Scope;
+use crate::net::tls::{ETCD, Memberships, Peer, PeerCertificate, PeerIdentity, Tls, unix_time};
 use crate::service::status;
-use crate::telemetry::accounts::Origin;
-use crate::telemetry::audit::{AuditLevel, Source};
+use crate::telemetry::audit::calls::Notes;
+use crate::telemetry::metrics::Counter;
+
+/// The metadata of a session stream from another node, with the name of the caller for which it forwards requests.
+pub(crate) const CALLER_METADATA: &str = "synod-caller-bin";
 
 /// Maximum number of verified grants that are remembered.
 const KNOWN_MAX: usize = 4_096;
 
-/// Grants with a longer lifetime must be renewed after this time, too.
-const GRANT_LIFETIME_MAX: Duration = Duration::from_secs(24 * 3_600);
-
-/// How long after its expiry a node can use the grant of a call: to withdraw its requests, and to return its messages.
-const CLEANUP_TIME: Duration = Duration::from_secs(30);
+/// Counts the calls whose credentials are missing, invalid, expired or revoked.
+pub(crate) static REJECTED: LazyLock<Counter> = LazyLock::new(Counter::default);
 
 /// Who can use the client port of a node with TLS. Without TLS, every client can.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -64,8 +71,9 @@ pub enum ClientAccess {
 /// Authenticates the calls of clients. Cloning is cheap.
 #[derive(Clone)]
 pub(crate) struct Authenticator {
-    /// `None` if every client is accepted.
+    /// `None` without TLS.
     verifier: Option<Arc<Verifier>>,
+    access: ClientAccess,
     /// Whether this is the port for etcd clients, which have certificates of their own.
     is_for_etcd: bool,
     /// Whether the port has a CA of its own. Each of its certificates admits a client, and it signs no grants.
@@ -75,25 +83,14 @@ pub(crate) struct Authenticator {
 struct Verifier {
     tls: Arc<Tls>,
     /// Verified grants by their value in the metadata.
-    known: Mutex<HashMap<Box<[u8]>, Arc<Grant>>>,
+    known: Mutex<HashMap<Box<[u8]>, Known>>,
 }
 
-/// A verified grant.
 #[derive(Clone)]
-pub(crate) struct Grant {
-    signed: Bytes,
-    group: String,
-    user: Arc<replica::Caller>,
-    expires: Instant,
-}
-
-/// The sender of a call.
-#[derive(Clone)]
-pub(crate) enum Caller {
-    /// A sender that can do everything in the partitions of its certificate, or everywhere if access is open.
-    Connection(PeerIdentity),
-    /// A user with a grant.
-    Granted(Arc<Grant>),
+struct Known {
+    scope: Arc<Scope>,
+    /// Whether it is the certificate of a client. That is no secret, so only another node can present it.
+    is_unsigned: bool,
 }
 
 /// Marks the only call that replicas of other partitions can use.
@@ -110,9 +107,8 @@ pub(crate) fn mark_session_stream<B>(mut request: http::Request<B>) -> http::Req
 
 impl Authenticator {
     pub(crate) fn new(tls: Option<&Arc<Tls>>, access: ClientAccess) -> Self {
-        let tls = tls.filter(|_| access == ClientAccess::Restricted);
         let verifier = tls.map(|tls| Arc::new(Verifier { tls: tls.clone(), known: Mutex::default() }));
-        Self { verifier, is_for_etcd: false, has_own_ca: false }
+        Self { verifier, access, is_for_etcd: false, has_own_ca: false }
     }
 
     /// The same for the port of the gateway with this name.
@@ -121,31 +117,57 @@ impl Authenticator {
     }
 
     pub(crate) fn authenticate<T>(&self, request: &Request<T>) -> Result<Caller, Error> {
-        let Some(verifier) = &self.verifier else { return Ok(Caller::Connection(PeerIdentity::Unchecked)) };
-        if self.has_own_ca {
-            let message = "the call has no client certificate: use one that the CA of this port has signed";
-            return match PeerIdentity::of(request) {
-                PeerIdentity::Certified(_) => Ok(Caller::Connection(PeerIdentity::Unchecked)),
-                _ => Err(Error::new(ErrorCode::Unauthenticated, message)),
-            };
-        }
-        if let Some(grant) = request.metadata().get_bin(GRANT_METADATA) {
-            let is_forwarded = matches!(
-                PeerIdentity::of(request),
-                PeerIdentity::Certified(other) if verifier.tls.current().memberships().shares_group(&other)
-            );
-            let grace = if is_forwarded { CLEANUP_TIME } else { Duration::ZERO };
-            let caller = Caller::Granted(verifier.known_or_verified(grant, grace)?);
-            return Ok(if is_forwarded { caller.for_cleanup() } else { caller });
-        }
+        let caller = self.identify(request).inspect_err(|_| _ = REJECTED.inc())?;
+        Notes::caller(request.extensions(), caller.name());
+        Ok(caller)
+    }
+
+    fn identify<T>(&self, request: &Request<T>) -> Result<Caller, Error> {
+        let peer = request.extensions().get::<Peer>();
+        let identity = peer.map_or(&PeerIdentity::Missing, |peer| &peer.identity);
+        let certificate = peer.and_then(|peer| peer.certificate.as_deref());
+        certificate.map_or(Ok(()), PeerCertificate::check)?;
         let is_stream = request.extensions().get::<SessionStream>().is_some();
+        let mut caller = match self.verifier.as_ref().filter(|_| self.access == ClientAccess::Restricted) {
+            None => Permissions::Connection(PeerIdentity::Unchecked).into(),
+            Some(_) if self.has_own_ca => admit_to_own_port(certificate)?.into(),
+            Some(verifier) => match (
+                request.metadata().get_bin(GRANT_METADATA),
+                certificate.and_then(|it| it.scope.as_ref()),
+            ) {
+                (Some(grant), _) => verifier.granted(request, grant, verifier.is_member(identity))?,
+                (None, Some(scope)) => Permissions::Limited(verifier.of_this_group(scope)?).into(),
+                (None, None) => Permissions::Connection(self.admit(verifier, identity, is_stream)?).into(),
+            },
+        };
+        let forwarded = is_stream.then(|| request.metadata().get_bin(CALLER_METADATA)).flatten();
+        // Without TLS, a name proves nothing, whoever sends it.
+        if let Some(name) =
+            forwarded.filter(|_| self.verifier.as_ref().is_none_or(|it| it.is_member(identity)))
+        {
+            let name = name.to_bytes().unwrap_or_default();
+            caller.name = (!name.is_empty()).then(|| Name::new(&String::from_utf8_lossy(&name)));
+            caller.is_forwarded = true;
+        } else if caller.scope().is_none() {
+            caller.name = certificate.and_then(|it| it.name.clone());
+        }
+        Ok(caller)
+    }
+
+    /// The permissions of a connection without a scope.
+    fn admit(
+        &self,
+        verifier: &Verifier,
+        identity: &PeerIdentity,
+        is_stream: bool,
+    ) -> Result<PeerIdentity, Error> {
         let accepts = if is_stream { Memberships::shares_group } else { Memberships::overlaps };
-        match PeerIdentity::of(request) {
+        match identity {
             PeerIdentity::Missing if self.is_for_etcd => {
                 Err(verifier.etcd_error(ErrorCode::Unauthenticated, "the call has no client certificate"))
             }
-            PeerIdentity::Certified(other) if self.is_for_etcd && verifier.is_etcd_client(&other) => {
-                Ok(Caller::Connection(PeerIdentity::EtcdClient(other)))
+            PeerIdentity::Certified(other) if self.is_for_etcd && verifier.is_etcd_client(other) => {
+                Ok(PeerIdentity::EtcdClient(other.clone()))
             }
             PeerIdentity::Missing => Err(Error::new(
                 ErrorCode::Unauthenticated,
@@ -153,7 +175,7 @@ impl Authenticator {
                  as synod-grant-bin in the metadata. The Synod client does this by itself if it finds the group \
                  through the controller",
             )),
-            PeerIdentity::Certified(other) if !accepts(verifier.tls.current().memberships(), &other) => {
+            PeerIdentity::Certified(other) if !accepts(verifier.tls.current().memberships(), other) => {
                 if self.is_for_etcd {
                     let problem = "the client certificate lacks the URI for etcd clients of this group";
                     return Err(verifier.etcd_error(ErrorCode::Forbidden, problem));
@@ -162,27 +184,51 @@ impl Authenticator {
                     format!("the client certificate is for {other}, but not for a partition of this node");
                 Err(Error::new(ErrorCode::Forbidden, message))
             }
-            identity => Ok(Caller::Connection(identity)),
+            identity => Ok(identity.clone()),
         }
     }
 
     /// Verifies the new grant of a stream. It must be for the same user and group.
-    pub(crate) fn renew(&self, before: &Caller, signed: Bytes) -> Result<Caller, Error> {
-        let (Some(verifier), Caller::Granted(before)) = (&self.verifier, before) else {
-            return Ok(before.clone());
+    pub(crate) fn renew(&self, caller: &Caller, signed: Bytes) -> Result<Caller, Error> {
+        let (Some(verifier), Some(before)) = (&self.verifier, caller.scope()) else {
+            return Ok(caller.clone());
         };
-        let grant = verifier.verify(signed, Duration::ZERO)?;
-        if (grant.user.id, &grant.group) != (before.user.id, &before.group) {
+        let mut scope = verifier.verify_grant(signed, Duration::ZERO)?;
+        scope.check_revocations()?;
+        if (scope.user.id, &scope.group) != (before.user.id, &before.group) {
             let message = "the new grant is for another user or group: open another stream";
             return Err(Error::new(ErrorCode::Forbidden, message));
         }
         // Watches are checked when they start.
-        if grant.user != before.user {
+        if scope.user != before.user {
             let message = "the permissions of the user have changed: open another stream";
             return Err(Error::new(ErrorCode::Unavailable, message));
         }
-        Ok(Caller::Granted(Arc::new(grant)))
+        Ok(Caller { permissions: Permissions::Limited(Arc::new(scope)), ..caller.clone() })
     }
+}
+
+/// The permissions on a port with a CA of its own. If that CA is also the group's, a scope must not turn into all permissions.
+fn admit_to_own_port(certificate: Option<&PeerCertificate>) -> Result<Permissions, Error> {
+    match certificate.map(|certificate| &certificate.scope) {
+        Some(None) => Ok(Permissions::Connection(PeerIdentity::Unchecked)),
+        Some(Some(_)) => {
+            let message =
+                "this port does not accept a certificate with a scope: use one that is issued for this port";
+            Err(Error::new(ErrorCode::Forbidden, message))
+        }
+        None => {
+            let message = "the call has no client certificate: use one that the CA of this port has signed";
+            Err(Error::new(ErrorCode::Unauthenticated, message))
+        }
+    }
+}
+
+/// Rejects the calls of an administrator whose certificate is revoked.
+pub(crate) fn admit_administrator(request: Request<()>) -> Result<Request<()>, Status> {
+    let certificate = request.extensions().get::<Peer>().and_then(|peer| peer.certificate.as_deref());
+    certificate.map_or(Ok(()), PeerCertificate::check).inspect_err(|_| _ = REJECTED.inc()).map_err(status)?;
+    Ok(request)
 }
 
 impl Interceptor for Authenticator {
@@ -210,7 +256,53 @@ impl Verifier {
         Error::new(code, message)
     }
 
-    fn remember(&self, encoded: Box<[u8]>, grant: Arc<Grant>) {
+    /// Whether a connection has the certificate of a node of the group, or one with all permissions.
+    fn is_member(&self, identity: &PeerIdentity) -> bool {
+        matches!(identity, PeerIdentity::Certified(other) if self.tls.current().memberships().shares_group(other))
+    }
+
+    fn of_this_group(&self, scope: &Arc<Scope>) -> Result<Arc<Scope>, Error> {
+        self.check_group(&scope.group, "certificate").map(|()| scope.clone())
+    }
+
+    fn check_group(&self, group: &str, what: &str) -> Result<(), Error> {
+        let credentials = self.tls.current();
+        let own = credentials.memberships();
+        if own.groups().any(|own| own == group) {
+            return Ok(());
+        }
+        let message = format!("the {what} is for group \"{group}\", but this node serves {own}");
+        Err(Error::new(ErrorCode::Forbidden, message))
+    }
+
+    /// The sender of a call with a grant.
+    fn granted<T>(
+        &self,
+        request: &Request<T>,
+        grant: &MetadataValue<Binary>,
+        is_forwarded: bool,
+    ) -> Result<Caller, Error> {
+        let encoded = grant.as_encoded_bytes();
+        let known = self.known.lock().get(encoded).cloned();
+        let scope = match known.filter(|it| it.scope.is_current() && (is_forwarded || !it.is_unsigned)) {
+            Some(known) => known.scope,
+            None => {
+                let malformed =
+                    |_| Error::new(ErrorCode::Unauthenticated, "invalid grant: not encoded as base64");
+                let (mut scope, is_unsigned) =
+                    self.verify(grant.to_bytes().map_err(malformed)?, is_forwarded)?;
+                Notes::caller(request.extensions(), Some(&scope.name));
+                scope.check_revocations()?;
+                let scope = Arc::new(scope);
+                self.remember(encoded.into(), Known { scope: scope.clone(), is_unsigned });
+                scope
+            }
+        };
+        let caller = Caller { permissions: Permissions::Limited(scope), name: None, is_forwarded };
+        Ok(if is_forwarded { caller.for_cleanup() } else { caller })
+    }
+
+    fn remember(&self, encoded: Box<[u8]>, grant: Known) {
         let mut known = self.known.lock();
         if known.len() >= KNOWN_MAX {
             known.clear();
@@ -218,213 +310,51 @@ impl Verifier {
         known.insert(encoded, grant);
     }
 
-    fn known_or_verified(&self, grant: &MetadataValue<Binary>, grace: Duration) -> Result<Arc<Grant>, Error> {
-        let encoded = grant.as_encoded_bytes();
-        let known = self.known.lock().get(encoded).cloned();
-        if let Some(known) = known.filter(|known| Instant::now() < known.expires) {
-            return Ok(known);
+    /// Verifies a grant, or the certificate of a client that another node forwards. Also returns whether it is the latter.
+    fn verify(&self, signed: Bytes, is_forwarded: bool) -> Result<(Scope, bool), Error> {
+        match SignedGrant::decode(signed.clone()) {
+            Ok(SignedGrant { grant, certificates, .. }) if is_forwarded && grant.is_empty() => {
+                let chain = Vec::from_iter(certificates.iter().map(|der| CertificateDer::from(&**der)));
+                Ok((self.verify_client(&chain)?, true))
+            }
+            _ => Ok((
+                self.verify_grant(signed, if is_forwarded { CLEANUP_TIME } else { Duration::ZERO })?,
+                false,
+            )),
         }
-        let malformed = |_| Error::new(ErrorCode::Unauthenticated, "invalid grant: not encoded as base64");
-        let grant = Arc::new(self.verify(grant.to_bytes().map_err(malformed)?, grace)?);
-        self.remember(encoded.into(), grant.clone());
-        Ok(grant)
+    }
+
+    /// The node that has the client's connection decides when the certificate expires, so the clocks can differ.
+    fn verify_client(&self, chain: &[CertificateDer<'_>]) -> Result<Scope, Error> {
+        let invalid = |why: &dyn std::fmt::Display| {
+            Error::new(
+                ErrorCode::Unauthenticated,
+                format!("another node does not accept the client certificate: {why}"),
+            )
+        };
+        let certificate = PeerCertificate::of(chain);
+        let scope = certificate.scope.as_ref().ok_or_else(|| invalid(&"it has no scope"))?;
+        let now = unix_time();
+        let left =
+            (certificate.expires + CLOCK_SKEW).checked_sub(now).ok_or_else(|| invalid(&"it has expired"))?;
+        self.tls
+            .current()
+            .verify_client(chain, now.min(certificate.expires))
+            .map_err(|error| invalid(&error))?;
+        self.check_group(&scope.group, "certificate")?;
+        Ok(scope.forwarded(certificate.credential(), left, self.tls.revoked()))
     }
 
     /// Also accepts a grant that was valid `grace` ago. It has expired then.
-    fn verify(&self, signed: Bytes, grace: Duration) -> Result<Grant, Error> {
+    fn verify_grant(&self, signed: Bytes, grace: Duration) -> Result<Scope, Error> {
         let credentials = self.tls.current();
-        let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+        let now = unix_time();
         let at = |time| synod_grants::verify(&signed, credentials.anchors(), time);
         let grant = match at(now) {
             Err(error) if !grace.is_zero() => at(now.saturating_sub(grace)).map_err(|_| error),
             verified => verified,
         }?;
-        let own = credentials.memberships();
-        if !own.groups().any(|group| group == grant.group) {
-            let message = format!("the grant is for group \"{}\", but this node serves {own}", grant.group);
-            return Err(Error::new(ErrorCode::Forbidden, message));
-        }
-        let left = Duration::from_secs(grant.expires_s).saturating_add(CLOCK_SKEW).saturating_sub(now);
-        let applications = grant.applications.into_iter();
-        let applications: BTreeMap<_, _> = applications
-            .filter_map(|it| Some((it.application, AccessLevel::from_number(it.level)?)))
-            .collect();
-        let user = replica::Caller {
-            id: user_id(&grant.user),
-            name: grant.user,
-            level: AccessLevel::from_number(grant.level),
-            applications,
-        };
-        Ok(Grant {
-            signed,
-            group: grant.group,
-            user: Arc::new(user),
-            expires: Instant::now() + left.min(GRANT_LIFETIME_MAX),
-        })
+        self.check_group(&grant.group, "grant")?;
+        Ok(Scope::of_grant(signed, grant, now, self.tls.revoked()))
     }
-}
-
-/// Identifies a user in sessions. A cryptographic hash, so that a user cannot choose a name with the ID of another one.
-fn user_id(name: &str) -> u64 {
-    let digest = ring::digest::digest(&ring::digest::SHA256, name.as_bytes());
-    let first = digest.as_ref().first_chunk().copied().unwrap_or_default();
-    u64::from_le_bytes(first).max(1)
-}
-
-impl Caller {
-    /// The sender of a call, as the [`Authenticator`] has determined it.
-    pub(crate) fn of(extensions: &Extensions) -> Self {
-        extensions.get().cloned().unwrap_or(Self::Connection(PeerIdentity::Missing))
-    }
-
-    /// Checks that the sender can read the primitives of all applications in a partition.
-    pub(crate) fn check_reads_all(&self, group: &str, partition: u32) -> Result<(), Error> {
-        self.check(group, partition)?;
-        match self {
-            Self::Granted(grant) if grant.user.level.is_none() => {
-                Err(AccessLevel::Read.denial(&grant.user.name, group, None))
-            }
-            _ => Ok(()),
-        }
-    }
-
-    /// A user without permissions.
-    #[cfg(test)]
-    pub(crate) fn of_user(id: u64) -> Self {
-        let user = replica::Caller { id, name: String::new(), level: None, applications: BTreeMap::new() };
-        let (signed, group) = (Bytes::new(), String::new());
-        Self::Granted(Arc::new(Grant { signed, group, user: Arc::new(user), expires: Instant::now() }))
-    }
-
-    /// The ID of the user, if the sender has a grant.
-    pub(crate) fn user(&self) -> Option<u64> {
-        match self {
-            Self::Connection(_) => None,
-            Self::Granted(grant) => Some(grant.user.id),
-        }
-    }
-
-    /// Checks that the sender can access a partition. Its replicas check the permissions of users.
-    ///
-    /// # Errors
-    /// [`ErrorCode::Forbidden`].
-    pub(crate) fn check(&self, group: &str, partition: u32) -> Result<(), Error> {
-        let (is_allowed, what) = match self {
-            Self::Connection(identity) => (identity.can_act_for(group, partition), "certificate"),
-            Self::Granted(grant) => (grant.group == group, "grant"),
-        };
-        if is_allowed {
-            return Ok(());
-        }
-        let message =
-            format!("the {what} of the client is not for partition {partition} of group \"{group}\"");
-        Err(Error::new(ErrorCode::Forbidden, message))
-    }
-
-    /// Checks that the sender can read an application.
-    ///
-    /// # Errors
-    /// [`ErrorCode::Forbidden`].
-    pub(crate) fn check_application(&self, application: &str) -> Result<(), Error> {
-        match self {
-            Self::Granted(grant) if !self.can_read(application) => {
-                Err(AccessLevel::Read.denial(&grant.user.name, &grant.group, Some(application)))
-            }
-            _ => Ok(()),
-        }
-    }
-
-    /// Whether the sender can read an application, in the partitions that it can access.
-    pub(crate) fn can_read(&self, application: &str) -> bool {
-        let Self::Granted(grant) = self else { return true };
-        grant.user.level.is_some() || grant.user.applications.contains_key(application)
-    }
-
-    /// Whether the node accepts every sender.
-    pub(crate) const fn is_unchecked(&self) -> bool {
-        matches!(self, Self::Connection(PeerIdentity::Unchecked))
-    }
-
-    /// Whether the sender is a replica of this group, but not of this partition.
-    pub(crate) fn is_other_partition(&self, group: &str, partition: u32) -> bool {
-        let Self::Connection(identity @ PeerIdentity::Certified(memberships)) = self else { return false };
-        !identity.can_act_for(group, partition) && memberships.groups().any(|own| own == group)
-    }
-
-    /// Who and where the sender of a call is, if the audit log needs it.
-    pub(crate) fn source(&self, extensions: &Extensions, level: AuditLevel) -> Option<Source> {
-        if level == AuditLevel::None {
-            return None;
-        }
-        let user = match self {
-            Self::Connection(
-                PeerIdentity::Certified(memberships) | PeerIdentity::EtcdClient(memberships),
-            ) => memberships.to_string(),
-            Self::Connection(_) => String::new(),
-            Self::Granted(grant) => grant.user.name.clone(),
-        };
-        Some(Source { user, address: Peer::address_of(extensions) })
-    }
-
-    /// Who the sender is, for the accounts of a replica.
-    pub(crate) fn origin(&self, address: Option<IpAddr>, program: Option<Arc<str>>) -> Origin {
-        let user = match self {
-            Self::Connection(_) => None,
-            Self::Granted(grant) => Some(grant.user.clone()),
-        };
-        Origin::new(user, address, program)
-    }
-
-    /// Tells a replica which user a client is. Must precede the requests of the client.
-    pub(crate) fn introduce(&self, client: replica::ClientId, running: &Running) {
-        if let Self::Granted(grant) = self {
-            running.send(Mail::Input(Input::Caller(client, grant.user.clone())));
-        }
-    }
-
-    /// The signed grant, for forwarding a request to another node.
-    pub(crate) fn signed_grant(&self) -> Option<Bytes> {
-        match self {
-            Self::Connection(_) => None,
-            Self::Granted(grant) => Some(grant.signed.clone()),
-        }
-    }
-
-    /// The same sender, for what a node does to clean up after its call.
-    pub(crate) fn for_cleanup(&self) -> Self {
-        let Self::Granted(grant) = self else { return self.clone() };
-        Self::Granted(Arc::new(Grant { expires: grant.expires + CLEANUP_TIME, ..Grant::clone(grant) }))
-    }
-
-    /// Checks that a node can still send requests for a call of this sender.
-    ///
-    /// # Errors
-    /// [`ErrorCode::Unauthenticated`].
-    pub(crate) fn check_cleanup_time(&self) -> Result<(), Error> {
-        match self {
-            Self::Granted(grant) if Instant::now() >= grant.expires + CLEANUP_TIME => Err(expiry()),
-            _ => Ok(()),
-        }
-    }
-
-    /// Waits until the grant has expired, and returns the reason for ending a stream.
-    pub(crate) fn expired(&self) -> impl Future<Output = Error> + Send + use<> {
-        let expires = match self {
-            Self::Connection(_) => None,
-            Self::Granted(grant) => Some(grant.expires),
-        };
-        async move {
-            match expires {
-                Some(expires) => tokio::time::sleep_until(expires).await,
-                None => std::future::pending().await,
-            }
-            expiry()
-        }
-    }
-}
-
-fn expiry() -> Error {
-    let message = "the grant of this stream has expired: send a new one before that. The Synod client does \
-                   this by itself while it can reach the controller";
-    Error::new(ErrorCode::Unauthenticated, message)
 }

@@ -14,9 +14,10 @@ use synod_proto::admin::v1::{
     DiscardResponse, ExportBackupRequest, ExportBackupResponse, MemberStatus, MemberSwap, Phase,
     PlanRestoreRequest, PlanRestoreResponse, PrepareRequest, PrepareResponse, PromoteRequest,
     PromoteResponse, RaiseFeatureLevelRequest, RaiseFeatureLevelResponse, RecoverRequest, RecoverResponse,
-    RemoveRequest, RemoveResponse, Replica, RestoreRequest, RestoreResponse, Role, SetLimitsRequest,
-    SetLimitsResponse, SnapshotRequest, SnapshotResponse, StatusRequest, StatusResponse, SwapRequest,
-    SwapResponse, TransferLeadershipRequest, TransferLeadershipResponse, VolumeStatus,
+    RemoveRequest, RemoveResponse, Replica, RestoreRequest, RestoreResponse, RevokeRequest, RevokeResponse,
+    Role, SetLimitsRequest, SetLimitsResponse, SnapshotRequest, SnapshotResponse, StatusRequest,
+    StatusResponse, SwapRequest, SwapResponse, TransferLeadershipRequest, TransferLeadershipResponse,
+    VolumeStatus,
 };
 use synod_proto::log::v1::BeginEpoch;
 use synod_proto::log::v1::proposal::Body;
@@ -41,9 +42,11 @@ use tonic::{Request, Response, Status};
 use crate::host::driver::{Mail, Summary, with_current_role};
 use crate::host::handle::{ReplicaHandle, ReplicaStatus, Running};
 use crate::host::{Host, backup};
-use crate::net::tls::{PeerIdentity, Tls};
+use crate::net::tls::{Peer, PeerCertificate, PeerIdentity, Tls};
 use crate::service::access::Authenticator;
+use crate::service::access::revocations::{self, Revocations};
 use crate::service::status;
+use crate::telemetry::audit::calls::Notes;
 
 /// Maximum time until a change is committed.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -57,6 +60,7 @@ pub(crate) struct AdminService {
     /// Decides who can read data.
     pub(crate) authenticator: Authenticator,
     pub(crate) tls: Option<Arc<Tls>>,
+    pub(crate) revocations: Arc<Revocations>,
 }
 
 #[synod_proto::internal::service]
@@ -95,6 +99,8 @@ impl Admin for AdminService {
             is_in_set,
             volume: volume.map(volume_status),
             room_bytes: room_bytes.unwrap_or(0),
+            revocations: Some(self.revocations.follow().borrow().clone()),
+            tls_problem: self.host.metrics.tls_files.problem().unwrap_or_default(),
         }))
     }
 
@@ -289,15 +295,44 @@ impl Admin for AdminService {
         let host = self.host.clone();
         blocking(move || host.restore(bootstrap, plan)).await.map(Response::new)
     }
+
+    async fn revoke(&self, request: Request<RevokeRequest>) -> Result<Response<RevokeResponse>, Status> {
+        Notes::request(request.extensions(), request.get_ref());
+        let list = request.get_ref().list.clone().unwrap_or_default();
+        if let Some(credentials) = self.tls.as_ref().map(|tls| tls.current()) {
+            let administrator = PeerIdentity::of(&request);
+            credentials
+                .memberships()
+                .groups()
+                .try_for_each(|group| check_administers(&administrator, group))?;
+            let own = credentials.own();
+            let caller = request.extensions().get::<Peer>().and_then(|peer| peer.certificate.as_deref());
+            let mut needed = [&own].into_iter().chain(caller).map(PeerCertificate::credential);
+            if let Some(needed) = needed.find(|it| revocations::check(&list, *it).is_err()) {
+                let message = format!(
+                    "cannot revoke \"{}\", because the node or this command uses that certificate: remove the entry, and \
+                     replace the CA instead",
+                    needed.name
+                );
+                return Err(status(Error::new(ErrorCode::Invalid, message)));
+            }
+        }
+        self.revocations.replace(&list).map_err(status)?;
+        self.revocations.store().await.map_err(status)?;
+        Ok(Response::new(RevokeResponse {}))
+    }
 }
 
 /// Returns the message of a request, if its sender can administer the group.
-fn authorized<T>(request: Request<T>, group: impl FnOnce(&T) -> &str) -> Result<T, Status> {
-    let administrator = PeerIdentity::of(&request);
-    let request = request.into_inner();
-    let group = group(&request);
+fn authorized<T: std::fmt::Debug>(request: Request<T>, group: impl FnOnce(&T) -> &str) -> Result<T, Status> {
+    Notes::request(request.extensions(), request.get_ref());
+    check_administers(&PeerIdentity::of(&request), group(request.get_ref()))?;
+    Ok(request.into_inner())
+}
+
+fn check_administers(administrator: &PeerIdentity, group: &str) -> Result<(), Status> {
     if administrator.can_administer(group) {
-        return Ok(request);
+        return Ok(());
     }
     let message = format!("the certificate is for another group: use one with the URI synod://{group}/admin");
     Err(status(Error::new(ErrorCode::Forbidden, message)))

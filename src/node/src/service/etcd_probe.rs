@@ -13,7 +13,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::access::Authenticator;
 use crate::host::Host;
-use crate::net::tls::{Peer, Tls};
+use crate::net::tls::Tls;
 
 /// Maximum size of a request.
 pub(crate) const RECORDS_BYTES_MAX: usize = 64 << 10;
@@ -42,7 +42,7 @@ impl EtcdProbe for EtcdProbeService {
         let connection = ServerConnection::new(admission.tls.current().for_gateways.clone());
         let handshake = Handshake {
             connection: connection.map_err(|error| Status::internal(error.to_string()))?,
-            authenticator: admission.authenticator,
+            admission,
             requests: request.into_inner(),
             deadline: Instant::now() + TIMEOUT,
         };
@@ -58,7 +58,7 @@ impl EtcdProbe for EtcdProbeService {
 
 struct Handshake {
     connection: ServerConnection,
-    authenticator: Authenticator,
+    admission: Admission,
     requests: Streaming<HandshakeRequest>,
     deadline: Instant,
 }
@@ -85,8 +85,8 @@ impl Handshake {
         if is_complete {
             let mut call = Request::new(());
             call.extensions_mut()
-                .insert(Peer::of_client(self.connection.peer_certificates(), ([0; 4], 0).into()));
-            self.authenticator.authenticate(&call).map_err(|error| error.message().to_owned())?;
+                .insert(self.admission.tls.peer(self.connection.peer_certificates(), ([0; 4], 0).into()));
+            self.admission.authenticator.authenticate(&call).map_err(|error| error.message().to_owned())?;
         }
         Ok(HandshakeResponse { records: records.into(), is_admitted: is_complete, rejection: String::new() })
     }

@@ -1,6 +1,6 @@
-//! Forwarding of requests to replicas on other nodes, with the grant of their sender.
+//! Forwarding of requests to replicas on other nodes, with the grant and the name of their sender.
 //!
-//! Requests with one reply share a session stream per replica and grant. A watch or scan has a stream of its own, so flow control
+//! Requests with one reply share a session stream per replica and sender. A watch or scan has a stream of its own, so flow control
 //! reaches from its client to the replica. The streams to a replica share two connections.
 
 use std::collections::BTreeMap;
@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use parking_lot::Mutex;
@@ -26,6 +25,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Streaming};
 
 use crate::net::dialer::{Dialer, Reader, reason};
+use crate::service::access::{CALLER_METADATA, Forwarded, Name};
 use crate::telemetry::accounts::Callers;
 use crate::telemetry::trace_id::TraceId;
 
@@ -47,13 +47,13 @@ const FRAME_BYTES: usize = 64 << 10;
 /// Maximum size of a response frame, which can contain many responses.
 const ANSWERS_BYTES_MAX: usize = 1 << 30;
 
-/// The replica that a request is for, and the grant of its sender. Without a grant, the sender can do everything.
+/// The replica that a request is for, and its sender.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Destination {
     pub(crate) address: String,
     pub(crate) group: Arc<str>,
     pub(crate) partition: u32,
-    pub(crate) grant: Option<Bytes>,
+    pub(crate) sender: Forwarded,
 }
 
 /// The result of opening a stream, or `None` until there is one. The first caller opens it while the others wait for the lock.
@@ -63,7 +63,7 @@ type SharedStream = Arc<tokio::sync::Mutex<Option<Result<mpsc::UnboundedSender<P
 pub(crate) struct Forwarder {
     dialer: Dialer,
     streams: Mutex<BTreeMap<Destination, SharedStream>>,
-    /// The connections, by destinations without a grant.
+    /// The connections, by destinations without a sender.
     channels: Mutex<BTreeMap<(Destination, Reader), Channel>>,
     /// The last known leaders of the partitions that this node does not host.
     leaders: Mutex<BTreeMap<(Arc<str>, u32), String>>,
@@ -114,7 +114,7 @@ impl Forwarder {
     /// replica. Streams in use continue.
     pub(crate) fn disconnect(&self, destination: &Destination) {
         self.streams.lock().remove(destination);
-        let replica = Destination { grant: None, ..destination.clone() };
+        let replica = Destination { sender: Forwarded::default(), ..destination.clone() };
         self.channels.lock().retain(|(to, _), _| *to != replica);
     }
 
@@ -223,7 +223,7 @@ impl Forwarder {
         rest: Outbound,
     ) -> Result<Streaming<ServerFrame>, Error> {
         let Destination { address, group, partition, .. } = destination;
-        let key = (Destination { grant: None, ..destination.clone() }, reader);
+        let key = (Destination { sender: Forwarded::default(), ..destination.clone() }, reader);
         let channels = || self.channels.lock();
         let known = channels().get(&key).cloned();
         let opening = async {
@@ -266,7 +266,7 @@ async fn open(
     first: ClientFrame,
     rest: Outbound,
 ) -> Result<Streaming<ServerFrame>, Error> {
-    let Destination { address, group, partition, grant } = destination;
+    let Destination { address, group, partition, sender: Forwarded { grant, name } } = destination;
     let hello = Hello { group: group.to_string(), partition: *partition, client: FORWARDER.to_owned() };
     let outbound = futures::stream::iter([ClientFrame { hello: Some(hello), ..first }]).chain(rest);
     let mut client = SessionClient::new(channel).max_decoding_message_size(ANSWERS_BYTES_MAX);
@@ -274,6 +274,9 @@ async fn open(
     if let Some(grant) = grant {
         request.metadata_mut().insert_bin(GRANT_METADATA, MetadataValue::from_bytes(grant));
     }
+    // Also without a name, because the other node would otherwise use that of this node.
+    let name = name.as_ref().map_or("", Name::as_str);
+    request.metadata_mut().insert_bin(CALLER_METADATA, MetadataValue::from_bytes(name.as_bytes()));
     let accepted = client.stream(request).await;
     let answers = accepted.map_err(|status| match status.code() {
         // The caller must renew its grant.
@@ -364,6 +367,7 @@ impl Stream {
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
     use http_body_util::StreamBody;
     use tonic::codec::Codec as _;
 

@@ -16,7 +16,7 @@ use synod_proto::session::v1::{Consistency, Query as SessionQuery, Reply, reply,
 use synod_proto::types::v1::{Error as WireError, Member};
 use synod_replica::internal::Unfit;
 use synod_types::internal::Reason;
-use synod_types::{Error, ErrorCode, Index, MemberId, PrimitiveKind, PrimitiveName, SessionId};
+use synod_types::{AccessLevel, Error, ErrorCode, Index, MemberId, PrimitiveKind, PrimitiveName, SessionId};
 use tokio::sync::oneshot;
 use tokio::time::timeout_at;
 use tonic::metadata::MetadataMap;
@@ -200,7 +200,7 @@ fn no_memory() -> Error {
 
 /// The common name in the client certificate of the connection that a call came from, if there is one.
 pub fn client_common_name(extensions: &Extensions) -> Option<Arc<str>> {
-    extensions.get::<Peer>()?.common_name.clone()
+    extensions.get::<Peer>()?.certificate.as_ref()?.common_name.clone()
 }
 
 /// Whether a call came from a connection with TLS.
@@ -271,8 +271,15 @@ impl Primitive {
     pub fn for_call(&self, metadata: &MetadataMap, extensions: &Extensions) -> Result<Self, Error> {
         // A gateway shares what it has read between its callers. A successful read of a caller proves no permission for
         // that: every user can read a primitive that does not exist yet.
-        Caller::of(extensions).check_application(self.0.application.as_str())?;
+        Caller::of(extensions).check_level(AccessLevel::Read, Some(self.0.application.as_str()))?;
         Ok(Self(self.0.with_client(self.0.client.for_call(metadata, extensions)?)))
+    }
+
+    /// Internal: the same primitive and permissions, for a caller that has proven to be this user of etcd.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn for_etcd_user(&self, user: &str) -> Self {
+        Self(self.0.with_client(self.0.client.with_name(super::access::Name::of_etcd_user(user))))
     }
 
     /// The same primitive and caller with a new deadline, for another request of a stream.
@@ -448,7 +455,7 @@ impl Primitive {
     pub fn check_administers(&self) -> Result<(), Error> {
         let client = &self.0.client;
         client.caller().check(client.group(), self.0.partition)?;
-        client.caller().check_administers(self.0.application.as_str())
+        client.caller().check_level(AccessLevel::Administer, Some(self.0.application.as_str()))
     }
 
     /// Makes a member the leader of the partition. Checks no permission.

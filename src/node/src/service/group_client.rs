@@ -26,8 +26,8 @@ use crate::host::Host;
 use crate::host::driver::{Mail, Summary};
 use crate::host::handle::Running;
 use crate::memory::outbox::{OutboxReceiver, Outgoing, outbox};
-use crate::net::tls::{Peer, PeerIdentity};
-use crate::service::access::{Caller, ClientAccess};
+use crate::net::tls::Peer;
+use crate::service::access::{Caller, ClientAccess, Name};
 use crate::service::forward::{Destination, Opened};
 use crate::service::patience::{request_patience, silence_of_lost_leader};
 use crate::service::unfit::until_moved;
@@ -135,7 +135,7 @@ impl GroupClient {
     /// Those of [`GroupClient::new`].
     pub(crate) fn of_node(host: &Arc<Host>, group: &str) -> Result<Self, Error> {
         let mut extensions = Extensions::new();
-        extensions.insert(Caller::Connection(PeerIdentity::Unchecked));
+        extensions.insert(Caller::of_node());
         Self::new(host, group, &MetadataMap::new(), &extensions)
     }
 
@@ -205,6 +205,13 @@ impl GroupClient {
     /// The same client with streams that outlast the grant of the caller for a moment.
     pub(crate) fn for_cleanup(&self) -> Self {
         Self { caller: self.caller.for_cleanup(), ..self.clone() }
+    }
+
+    /// The same client for a caller with another name.
+    pub(super) fn with_name(&self, name: Name) -> Self {
+        let mut client = self.clone();
+        client.caller.rename(name);
+        client
     }
 
     /// The same client with a new deadline, for cleaning up after the caller is gone.
@@ -367,7 +374,7 @@ impl GroupClient {
     }
 
     fn destination(&self, address: String, partition: u32) -> Destination {
-        Destination { address, group: self.group.clone(), partition, grant: self.caller.signed_grant() }
+        Destination { address, group: self.group.clone(), partition, sender: self.caller.forwarded() }
     }
 
     /// Sends the request once. Stops waiting for another node when `summary` shows a new leader.

@@ -33,7 +33,10 @@ impl Load for LoadService {
         let turn = self.turn.clone().acquire_owned().await;
         let top = tokio::task::spawn_blocking(move || {
             let _turn = turn;
-            let has_application = |name: &str| (only.is_empty() || name == only) && caller.can_read(name);
+            let has_application = |name: &str| {
+                (only.is_empty() || name == only)
+                    && caller.has_level(synod_types::AccessLevel::Read, Some(name))
+            };
             ledger.top(&group, |partition| caller.check(&group, partition).is_ok(), has_application)
         });
         top.await.map(Response::new).map_err(|error| Status::internal(error.to_string()))

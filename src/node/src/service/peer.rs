@@ -17,11 +17,13 @@ use crate::disk::{pieces, snapshot_receiver};
 use crate::host::Host;
 use crate::net::peers::Address;
 use crate::net::tls::PeerIdentity;
+use crate::service::access::revocations::Revocations;
 use crate::service::status;
 
 /// The peer service of a node.
 pub(crate) struct PeerService {
     pub(crate) host: Arc<Host>,
+    pub(crate) revocations: Arc<Revocations>,
     /// Becomes true at shutdown. Streams then end, so that the peers notice immediately.
     pub(crate) stopping: watch::Receiver<bool>,
 }
@@ -37,6 +39,7 @@ impl Peer for PeerService {
         let peer = PeerIdentity::of(&request);
         let mut frames = request.into_inner();
         let host = self.host.clone();
+        let revocations = self.revocations.clone();
         // The response stream stays empty. It ends with the request stream or at shutdown, so that both sides notice.
         let mut stopping = self.stopping.clone();
         let until_end = async move {
@@ -50,6 +53,8 @@ impl Peer for PeerService {
                 host.metrics.peer_traffic.received_bytes.inc_by(frame.encoded_len() as u64);
                 if let Some(hello) = frame.hello {
                     tracing::debug!(node = hello.node, address = hello.peer_address, "node connected");
+                    // An older list is rejected, and its node gets this one when this node connects to it.
+                    let _ = hello.revocations.map(|list| revocations.replace(&list));
                     reply_to = Some(hello.peer_address)
                         .filter(|address| address.len() <= ADDRESS_BYTES_MAX)
                         .map(Address::from);

@@ -93,10 +93,10 @@ impl SessionService {
                     return Err(status(Error::new(ErrorCode::Unavailable, error.message())));
                 }
                 let partitions = self.host.placement(&full_name).map_err(status)?.partitions();
-                let (group, grant) = (full_name.into(), caller.signed_grant());
+                let (group, sender) = (full_name.into(), caller.forwarded());
                 let frames = relay(
                     client,
-                    Destination { address: String::new(), group, partition, grant },
+                    Destination { address: String::new(), group, partition, sender },
                     first,
                     frames,
                 );

@@ -20,11 +20,12 @@ use synod_types::ErrorCode;
 
 use super::accounts::Ledger;
 use super::backup::BackupFamilies;
-use super::certificate::Expiry;
+use super::certificate::{Computed, TlsFiles};
 use super::health;
 use super::log_output::DROPPED;
 use super::measurements::PeerTraffic;
 use crate::net::tls::Tls;
+use crate::service::access::revocations::Revoked;
 
 /// A value that can go up and down.
 pub(crate) type IntGauge = Gauge<i64>;
@@ -207,6 +208,7 @@ pub(crate) struct Metrics {
     peer_connection_failures: Counter,
     peer_messages_dropped: Counter,
     pub(crate) etcd_port_missing: IntGauge,
+    pub(crate) tls_files: TlsFiles,
     resident: IntGauge,
 }
 
@@ -230,6 +232,7 @@ impl Metrics {
             peer_connection_failures: Counter::default(),
             peer_messages_dropped: Counter::default(),
             etcd_port_missing: IntGauge::default(),
+            tls_files: TlsFiles::default(),
             resident: IntGauge::default(),
             replicas,
         };
@@ -293,11 +296,29 @@ impl Metrics {
     }
 
     /// Adds the expiry of the node's certificate.
-    pub(crate) fn add_certificate(&self, tls: Option<Arc<Tls>>) {
+    pub(crate) fn add_credentials(&self, tls: Option<Arc<Tls>>, revoked: Revoked) {
+        tls.iter().for_each(|tls| self.tls_files.add(tls.clone()));
+        let mut registry = self.registry.lock();
         let help =
             "Time at which the certificate of this node or its newest trusted CA expires; 0 without TLS";
-        let mut registry = self.registry.lock();
-        registry.register_with_unit("node_certificate_expiry_timestamp", help, Unit::Seconds, Expiry(tls));
+        let expiry = move || tls.as_ref().and_then(|tls| tls.current().expires_at()).unwrap_or(0);
+        registry.register_with_unit(
+            "node_certificate_expiry_timestamp",
+            help,
+            Unit::Seconds,
+            Computed(expiry),
+        );
+        let help = "1 if the node cannot load its changed TLS files, and uses the last valid ones";
+        let files = self.tls_files.clone();
+        registry.register(
+            "node_tls_files_invalid",
+            help,
+            Computed(move || i64::from(files.problem().is_some())),
+        );
+        let help = "Entries in the list of revoked callers of this node";
+        registry.register("node_revocations", help, Computed(move || revoked.borrow().entries.len() as i64));
+        let help = "Calls that were rejected because their certificate or grant is missing, invalid, expired or revoked";
+        registry.register("node_authentication_failures", help, crate::service::access::REJECTED.clone());
     }
 
     /// The metrics of one replica.
@@ -372,7 +393,7 @@ pub fn sample_metrics() -> String {
     let mut health = metrics.health.of("group", 0);
     health.show_examples();
     metrics.ledger.show_examples();
-    metrics.add_certificate(None);
+    metrics.add_credentials(None, tokio::sync::watch::Sender::default().subscribe());
     metrics.connections("clients");
     metrics.handshake_failures("clients");
     metrics.page()

@@ -1,4 +1,4 @@
-//! Logs slow requests with where their time went. Of names, it logs only the application, and never keys or values.
+//! Logs slow requests with where their time went. Of names, it logs only those of the caller, the application and the primitive, and never keys or values.
 //!
 //! A replica traces one write and one read at a time, so all other requests cost only two comparisons. That is enough: the work of
 //! a request has a budget, so a request is slow only if the disk, the other replicas or the thread are, and these delay all
@@ -19,6 +19,7 @@ use super::accounts::Accounts;
 use super::accounts::subject::Subject;
 use super::audit::variant;
 use super::trace_id::TraceId;
+use crate::service::access::Name;
 
 /// The target of the log messages, for filters.
 const TARGET: &str = "synod::slow";
@@ -79,6 +80,7 @@ impl Trace {
 /// A message for the log.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct SlowRequest {
+    pub(crate) client: ClientId,
     operation: String,
     primitive: PrimitiveId,
     bytes: usize,
@@ -90,13 +92,16 @@ pub(crate) struct SlowRequest {
 }
 
 impl SlowRequest {
-    pub(crate) fn log(&self, replica: &str, accounts: &Accounts) {
-        let Self { operation, primitive, bytes, result, times, trace_id, suppressed } = self;
+    pub(crate) fn log(&self, replica: &str, accounts: &Accounts, caller: Option<&Name>) {
+        let Self { client: _, operation, primitive, bytes, result, times, trace_id, suppressed } = self;
+        let names = accounts.names_of(*primitive);
         let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         tracing::warn!(
             target: TARGET,
             replica,
-            application = accounts.application_of(*primitive),
+            application = names.map(|it| it.application.as_str()),
+            primitive = names.map(|it| it.name.as_str()),
+            caller = caller.map(Name::as_str),
             operation,
             bytes,
             result,
@@ -216,6 +221,7 @@ impl SlowRequests {
             }
             self.next_log = now + LOG_INTERVAL;
             message = Some(SlowRequest {
+                client: trace.request.0,
                 operation: trace.operation().unwrap_or_default(),
                 primitive: Subject::Read(&trace.encoded).primitive(),
                 bytes: trace.encoded.len(),

@@ -102,7 +102,7 @@ async fn send(node: &Node, frames: Vec<Frame>) {
 }
 
 fn hello(address: impl Into<String>) -> Option<Hello> {
-    Some(Hello { node: "unknown".into(), peer_address: address.into() })
+    Some(Hello { node: "unknown".into(), peer_address: address.into(), revocations: None })
 }
 
 #[tokio::test]

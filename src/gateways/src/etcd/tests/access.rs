@@ -127,6 +127,34 @@ async fn every_rpc_of_etcd_requires_its_permission() {
     }
 }
 
+#[tokio::test]
+async fn every_rpc_of_etcd_requires_its_permission_in_the_scope_of_a_certificate() {
+    let server = TlsServer::start().await;
+    let scopes = [
+        ("delete=default", Some(Administer)),
+        ("write=default", Some(Write)),
+        ("all=read", Some(Read)),
+        ("delete=other", None),
+    ];
+    let callers = scopes.map(|(scope, level)| (level, server.client("cart", scope)));
+    for (path, required) in rules().filter(|(_, level)| level.is_some()) {
+        for (level, channel) in &callers {
+            if *level < required {
+                assert_eq!(
+                    error_of(channel, &path, MetadataMap::new()).await.message(),
+                    DENIED,
+                    "{path} with {level:?}"
+                );
+            } else if *level == required {
+                let status =
+                    Status::from_header_map(call(channel, &path, MetadataMap::new()).await.headers());
+                let is_denied = |it: &Status| it.message() == DENIED || it.code() == Code::Unauthenticated;
+                assert!(!status.as_ref().is_some_and(is_denied), "{path}: {status:?}");
+            }
+        }
+    }
+}
+
 /// A node has 256 MiB for incomplete requests, and one user can use 64 MiB.
 #[tokio::test]
 async fn incomplete_requests_of_a_user_are_limited_to_its_share() {

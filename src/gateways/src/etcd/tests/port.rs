@@ -96,6 +96,10 @@ async fn own_ca_admits_its_clients_only_to_this_port_and_is_reloaded() {
     let missing = clients(ca.endpoint(address, None)).put("", "a").await.unwrap_err();
     assert_eq!(missing.code(), Code::Unauthenticated, "{missing}");
 
+    let scoped =
+        clients(ca.endpoint(address, Some(&ca.client("cart", "all=read")))).put("", "a").await.unwrap_err();
+    assert!(scoped.message().contains("a certificate with a scope"), "{scoped}");
+
     let (uri, ports) = (format!("synod://{GROUP}"), group.ports[&node]);
     for (issuer, is_of_group) in [(&ca, false), (group.ca(), true)] {
         let pair = alice(issuer, &[uri.as_str()]);
@@ -112,6 +116,22 @@ async fn own_ca_admits_its_clients_only_to_this_port_and_is_reloaded() {
     };
     eventually("the new CA applies", async || put(&next).await).await;
     put(&ca).await.unwrap_err();
+}
+
+#[tokio::test]
+async fn bug_port_with_its_own_ca_applies_the_list_of_that_ca() {
+    let mut server = Server::start().await;
+    let ca = Certificates::for_host(server.group.address);
+    let dir = server.group.dir.path().join("etcd-tls");
+    ca.write(&dir, &[]);
+    std::fs::write(dir.join("ca.crl"), ca.revocation_list(&[1]).0).unwrap();
+    let settings =
+        Settings { tls_dir: Some(dir), access: Some(ClientAccess::Restricted), ..Settings::default() };
+    let address = open(&mut server.group, 0, 0, settings).await.unwrap();
+    for (serial, is_admitted) in [(2, true), (1, false)] {
+        let pair = ca.issue_with(&[], |params| params.serial_number = Some(serial.into()));
+        assert_eq!(clients(ca.endpoint(address, Some(&pair))).put("", "a").await.is_ok(), is_admitted);
+    }
 }
 
 #[tokio::test]

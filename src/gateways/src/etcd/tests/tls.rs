@@ -51,6 +51,11 @@ impl TlsServer {
         self.connect(self.0.address, None)
     }
 
+    /// A connection with the certificate of a client that has this scope.
+    pub(super) fn client(&self, name: &str, scope: &str) -> Channel {
+        self.connect(self.0.address, Some(&self.0.group.ca().client(name, scope)))
+    }
+
     /// Metadata with a grant for one application.
     pub(super) fn grant(&self, application: &str, level: AccessLevel) -> MetadataMap {
         let Pair { certificate, key } = self.certificate(&signer_uri(GROUP), "operator");
@@ -90,6 +95,26 @@ async fn common_name_of_a_certificate_is_the_user() {
     assert_eq!(alice.put("", "a").await.unwrap_err().code(), Code::PermissionDenied);
     let get = AuthUserGetRequest { name: "alice".into() };
     assert!(alice.auth.user_get(get).await.is_ok(), "a user can read its own roles");
+}
+
+#[tokio::test]
+async fn client_with_a_scope_is_no_user_of_etcd_and_each_caller_has_its_name() {
+    use synod_proto::admin::v1::{TopRequest, load_client::LoadClient};
+    let server = TlsServer::start().await;
+    let mut client = Clients::new(server.client("root", "all=delete"));
+    let (_, alice) = client.with_users().await;
+    assert_eq!(client.put("", "a").await.unwrap_err().message(), "etcdserver: user name is empty");
+    let top = LoadClient::new(server.0.group.channel(0).await);
+    eventually("both callers have accounts", async || {
+        client.put(&alice, "a").await.unwrap();
+        let clients = top.clone().top(TopRequest::default()).await.unwrap().into_inner().clients;
+        let names = Vec::from_iter(clients.into_iter().map(|it| it.user));
+        client.put("", "a").await.unwrap_err();
+        check(names, |names| {
+            ["certificate:root", "etcd:alice"].iter().all(|name| names.iter().any(|it| it == name))
+        })
+    })
+    .await;
 }
 
 #[tokio::test]

@@ -4,18 +4,27 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, TrustAnchor};
+use tokio_rustls::rustls::pki_types::{
+    CertificateDer, CertificateRevocationListDer, PrivateKeyDer, TrustAnchor, UnixTime,
+};
+use tokio_rustls::rustls::server::danger::ClientCertVerifier;
 use tokio_rustls::rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use tokio_rustls::rustls::{self, ClientConfig, RootCertStore, ServerConfig, crypto, version};
 
+use super::PeerCertificate;
+use super::expired::AlsoExpired;
 use super::identity::Memberships;
 
 /// The names of the files, as in a Secret of type `kubernetes.io/tls`.
 const CA: &str = "ca.crt";
 const CERTIFICATE: &str = "tls.crt";
 const KEY: &str = "tls.key";
+
+/// Optional: the revocation lists of the CAs, in PEM, or one in DER.
+const REVOKED: &str = "ca.crl";
 
 /// The application protocols. Only gateways accept HTTP/1.
 const HTTP_2: &[u8] = b"h2";
@@ -46,11 +55,19 @@ pub enum TlsError {
 }
 
 /// The contents of the files, for detecting changes.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(PartialEq, Eq)]
 struct Contents {
     ca: Vec<u8>,
     certificate: Vec<u8>,
     key: Vec<u8>,
+    revoked: Option<Vec<u8>>,
+}
+
+/// Omits the key.
+impl std::fmt::Debug for Contents {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_struct("Contents").finish_non_exhaustive()
+    }
 }
 
 /// The TLS configurations of a node.
@@ -61,6 +78,8 @@ pub(crate) struct Credentials {
     /// Whether the certificate identifies a member, and must therefore name a partition.
     is_member: bool,
     roots: Arc<RootCertStore>,
+    /// Requires a valid certificate.
+    verifier: Arc<dyn ClientCertVerifier>,
     /// Accepts clients without a certificate.
     pub(super) for_clients: Arc<ServerConfig>,
     /// As `for_clients`, also for HTTP/1.
@@ -104,12 +123,28 @@ impl Credentials {
         &self.roots.roots
     }
 
+    /// Verifies the chain of a client at a Unix time, as a handshake does.
+    pub(crate) fn verify_client(
+        &self,
+        chain: &[CertificateDer<'_>],
+        at: Duration,
+    ) -> Result<(), rustls::Error> {
+        let (first, intermediates) = chain.split_first().ok_or(rustls::Error::NoCertificatesPresented)?;
+        self.verifier.verify_client_cert(first, intermediates, UnixTime::since_unix_epoch(at)).map(drop)
+    }
+
+    /// The certificate of this node.
+    pub(crate) fn own(&self) -> PeerCertificate {
+        PeerCertificate::of(&certificates(&self.contents.certificate).unwrap_or_default())
+    }
+
     fn of(dir: &Path, contents: Contents, is_member: bool) -> Result<Self, TlsError> {
         let wrong = |file: &str, problem: String| TlsError::Content { path: dir.join(file), problem };
         let ca = certificates(&contents.ca).map_err(|problem| wrong(CA, problem))?;
         let chain = certificates(&contents.certificate).map_err(|problem| wrong(CERTIFICATE, problem))?;
         let key = PrivateKeyDer::from_pem_slice(&contents.key)
-            .map_err(|error| wrong(KEY, format!("no private key found: {error}")))?;
+            // The error can quote a line of the file.
+            .map_err(|_| wrong(KEY, "no private key found: use a whole one in PEM".to_owned()))?;
         let memberships = chain.first().map(Memberships::of).unwrap_or_default();
         if is_member && !memberships.has_partition() {
             let problem = "the certificate names no partition: add a URI such as synod://<namespace>/<group>/<partition>";
@@ -120,7 +155,10 @@ impl Credentials {
             roots.add(certificate).map_err(|error| wrong(CA, error.to_string()))?;
         }
         let roots = Arc::new(roots);
-        let configured = configure(roots.clone(), &chain, &key, is_member);
+        let verifiers =
+            Verifiers::new(&roots, contents.revoked.as_deref()).map_err(|problem| wrong(REVOKED, problem))?;
+        let verifier = verifiers.required.clone();
+        let configured = configure(roots.clone(), verifiers, &chain, &key, is_member);
         let (for_clients, with_client_certificates, outbound) =
             configured.map_err(|problem| wrong(CERTIFICATE, problem))?;
         let memberships = Arc::new(memberships);
@@ -131,6 +169,7 @@ impl Credentials {
             memberships,
             is_member,
             roots,
+            verifier,
             for_clients,
             for_gateways,
             with_client_certificates,
@@ -144,7 +183,39 @@ fn contents(dir: &Path) -> Result<Contents, TlsError> {
         let path = dir.join(file);
         fs::read(&path).map_err(|source| TlsError::Read { path, source })
     };
-    Ok(Contents { ca: read(CA)?, certificate: read(CERTIFICATE)?, key: read(KEY)? })
+    let revoked = match read(REVOKED) {
+        Err(TlsError::Read { source, .. }) if source.kind() == io::ErrorKind::NotFound => None,
+        read => Some(read?),
+    };
+    Ok(Contents { ca: read(CA)?, certificate: read(CERTIFICATE)?, key: read(KEY)?, revoked })
+}
+
+/// The checks of client certificates, on ports that require one and on the others.
+struct Verifiers {
+    required: Arc<dyn ClientCertVerifier>,
+    optional: Arc<dyn ClientCertVerifier>,
+}
+
+impl Verifiers {
+    fn new(roots: &Arc<RootCertStore>, revoked: Option<&[u8]>) -> Result<Self, String> {
+        let lists = revoked.map(revocation_lists).transpose()?.unwrap_or_default();
+        let provider = Arc::new(crypto::ring::default_provider());
+        // Not every trusted CA has a list. As in etcd, a list also applies after its time for the next update.
+        let builder = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider)
+            .with_crls(lists)
+            .allow_unknown_revocation_status();
+        let invalid = |error| format!("{error}: use a list of version 2 with a CRL number, in PEM or DER");
+        Ok(Self {
+            required: builder.clone().build().map_err(invalid)?,
+            optional: Arc::new(AlsoExpired(builder.allow_unauthenticated().build().map_err(invalid)?)),
+        })
+    }
+}
+
+fn revocation_lists(file: &[u8]) -> Result<Vec<CertificateRevocationListDer<'static>>, String> {
+    let found: Result<Vec<_>, _> = CertificateRevocationListDer::pem_slice_iter(file).collect();
+    let found = found.map_err(|error| format!("not a PEM file: {error}"))?;
+    Ok(if found.is_empty() { vec![file.to_vec().into()] } else { found })
 }
 
 fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
@@ -157,6 +228,7 @@ type Configurations = (Arc<ServerConfig>, Arc<ServerConfig>, Arc<ClientConfig>);
 
 fn configure(
     roots: Arc<RootCertStore>,
+    verifiers: Verifiers,
     chain: &[CertificateDer<'static>],
     key: &PrivateKeyDer<'static>,
     is_member: bool,
@@ -164,14 +236,12 @@ fn configure(
     let failed = |error: rustls::Error| error.to_string();
     let provider = Arc::new(crypto::ring::default_provider());
     let own = || (chain.to_vec(), key.clone_key());
-    let server = |is_certificate_optional: bool| {
-        let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone());
-        let verifier = if is_certificate_optional { verifier.allow_unauthenticated() } else { verifier };
+    let server = |verifier| {
         let (certificates, secret) = own();
         let mut server = ServerConfig::builder_with_provider(provider.clone())
             .with_protocol_versions(if is_member { VERSIONS } else { rustls::ALL_VERSIONS })
             .map_err(failed)?
-            .with_client_cert_verifier(verifier.build().map_err(|error| error.to_string())?)
+            .with_client_cert_verifier(verifier)
             .with_single_cert(certificates, secret)
             .map_err(failed)?;
         // Every connection verifies the certificate again: no session resumption.
@@ -180,7 +250,7 @@ fn configure(
         server.alpn_protocols = vec![HTTP_2.to_vec()];
         Ok::<_, String>(Arc::new(server))
     };
-    let (for_clients, with_client_certificates) = (server(true)?, server(false)?);
+    let (for_clients, with_client_certificates) = (server(verifiers.optional)?, server(verifiers.required)?);
     let (certificates, secret) = own();
     let mut outbound = ClientConfig::builder_with_provider(provider.clone())
         .with_protocol_versions(VERSIONS)

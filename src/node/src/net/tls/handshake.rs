@@ -19,11 +19,12 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
 use tokio_rustls::{TlsAcceptor, TlsConnector, client};
 use tonic::transport::server::Connected;
 
-use super::common_name::common_name;
-use super::{LogThrottle, Memberships, Peer, PeerIdentity, Tls};
+use super::connections::Watched;
+use super::{LogThrottle, Memberships, Peer, PeerCertificate, PeerIdentity, Tls, unix_time};
 use crate::net::accept::{Acceptor, Connection, REJECTION_TIMEOUT, reject};
 use crate::net::dialer::CONNECT_TIMEOUT;
 use crate::net::forwarding_mark::read_marked;
+use crate::telemetry::audit;
 use crate::telemetry::metrics::Counter;
 
 /// Maximum duration of a handshake.
@@ -40,6 +41,17 @@ pub(crate) enum Port {
     Nodes,
     /// For administrators of this node's groups.
     Administrators,
+}
+
+impl Port {
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Clients => "clients",
+            Self::Gateway => "gateway",
+            Self::Nodes => "nodes",
+            Self::Administrators => "administrators",
+        }
+    }
 }
 
 /// An endless stream of the connections to a port, after their handshake. `failures` counts failed handshakes.
@@ -94,7 +106,12 @@ impl Handshaker {
         };
         let (reader, writer) = tokio::io::split(connection.transport);
         let transport = Box::new(tokio::io::join(io::Cursor::new(start).chain(reader), writer));
-        Some(ServerConnection { transport, peer: connection.peer, _reserved: Some(permit) })
+        Some(ServerConnection {
+            transport,
+            peer: connection.peer,
+            watched: connection.watched,
+            _reserved: Some(permit),
+        })
     }
 
     /// If a connection is from a node and the reserve has space: what was read from it, and its place.
@@ -110,12 +127,18 @@ impl Handshaker {
 
     async fn secure(&self, connection: Connection, from: SocketAddr) -> Option<ServerConnection> {
         let Some(tls) = &self.tls else {
-            let peer = Peer { identity: PeerIdentity::Unchecked, address: from, common_name: None };
+            let peer = Peer { identity: PeerIdentity::Unchecked, address: from, certificate: None };
             return Some(ServerConnection::new(connection, peer));
         };
         match timeout(HANDSHAKE_TIMEOUT, self.handshake(tls, connection, from)).await {
             Ok(Ok(connection)) => Some(connection),
-            Ok(Err(error)) => self.fail(from, &error),
+            Ok(Err(error)) => {
+                // The other kinds are those of connections that end early, such as the probes of a load balancer.
+                if matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::PermissionDenied) {
+                    audit::calls::handshake_failed(tls.audit, self.port.name(), from, &error);
+                }
+                self.fail(from, &error)
+            }
             Err(_) => self.fail(from, &"timeout"),
         }
     }
@@ -134,15 +157,20 @@ impl Handshaker {
         };
         let stream = TlsAcceptor::from(config.clone()).accept(connection).await?;
         let (own, chain) = (current.memberships(), stream.get_ref().1.peer_certificates());
-        let mut peer = Peer::of_client(chain, address);
+        let mut peer = tls.peer(chain, address);
         match self.port {
             Port::Clients | Port::Gateway => {}
-            Port::Nodes => peer.identity = PeerIdentity::Certified(verify_peer(own, chain)?),
+            Port::Nodes => {
+                let checked = peer.certificate.as_deref().map_or(Ok(()), PeerCertificate::check);
+                checked.map_err(|error| io::Error::new(io::ErrorKind::PermissionDenied, error.message()))?;
+                peer.identity = PeerIdentity::Certified(verify_peer(own, chain)?);
+            }
             Port::Administrators => {
                 peer.identity = PeerIdentity::Certified(verify_administrator(own, chain)?)
             }
         }
-        Ok(ServerConnection::new(stream, peer))
+        let watched = peer.certificate.clone().zip(chain).map(|(it, chain)| tls.watch(it, chain, &current));
+        Ok(ServerConnection { watched, ..ServerConnection::new(stream, peer) })
     }
 
     fn fail(&self, from: SocketAddr, error: &dyn std::fmt::Display) -> Option<ServerConnection> {
@@ -154,13 +182,14 @@ impl Handshaker {
     }
 }
 
-impl Peer {
+impl Tls {
     /// A client that has presented this chain of certificates.
-    pub(crate) fn of_client(chain: Option<&[CertificateDer<'_>]>, address: SocketAddr) -> Self {
+    pub(crate) fn peer(&self, chain: Option<&[CertificateDer<'_>]>, address: SocketAddr) -> Peer {
         let identity =
             chain.map_or(PeerIdentity::Missing, |_| PeerIdentity::Certified(Arc::new(memberships(chain))));
-        let common_name = chain.and_then(|chain| common_name(chain.first()?)).map(Arc::from);
-        Self { identity, address, common_name }
+        let certificate = chain
+            .map(|chain| Arc::new(PeerCertificate::of(chain).judged(&self.revoked.borrow(), unix_time())));
+        Peer { identity, address, certificate }
     }
 }
 
@@ -246,13 +275,19 @@ pub(crate) async fn dial(
 pub(crate) struct ServerConnection {
     transport: Box<dyn Transport>,
     peer: Peer,
+    /// Ends the connection when its certificate is no longer valid.
+    watched: Option<Arc<Watched>>,
     /// The place of this connection in the reserve for other nodes.
     _reserved: Option<OwnedSemaphorePermit>,
 }
 
 impl ServerConnection {
     pub(crate) fn new(transport: impl AsyncRead + AsyncWrite + Send + Unpin + 'static, peer: Peer) -> Self {
-        Self { transport: Box::new(transport), peer, _reserved: None }
+        Self { transport: Box::new(transport), peer, watched: None, _reserved: None }
+    }
+
+    fn check_open(&self, reader: Option<&Context<'_>>) -> io::Result<()> {
+        self.watched.as_ref().map_or(Ok(()), |watched| watched.check_open(reader))
     }
 
     /// The connection for a server of HTTP/2.
@@ -271,12 +306,14 @@ impl AsyncRead for ServerConnection {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        self.check_open(Some(context))?;
         Pin::new(&mut self.get_mut().transport).poll_read(context, buffer)
     }
 }
 
 impl AsyncWrite for ServerConnection {
     fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        self.check_open(None)?;
         Pin::new(&mut self.get_mut().transport).poll_write(context, bytes)
     }
 
@@ -285,6 +322,7 @@ impl AsyncWrite for ServerConnection {
         context: &mut Context<'_>,
         parts: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        self.check_open(None)?;
         Pin::new(&mut self.get_mut().transport).poll_write_vectored(context, parts)
     }
 

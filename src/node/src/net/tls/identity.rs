@@ -5,6 +5,8 @@
 //! - `synod://<namespace>/<group>/admin`: administrator of the group, on the port for administrators only.
 //! - `synod://<namespace>/<group>/etcd`: client of the group, on the port for etcd clients only.
 //! - `synod://<namespace>/<group>`: member of all partitions, and administrator.
+//!
+//! The URI of a client with a scope is none of these: see [`synod_grants::internal::ClientIdentity`].
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -13,6 +15,9 @@ use std::sync::Arc;
 
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use webpki::EndEntityCert;
+
+use super::PeerCertificate;
+use crate::service::access::Name;
 
 const SCHEME: &str = "synod://";
 
@@ -109,6 +114,11 @@ impl Memberships {
         self.0.iter().any(|membership| membership.group == group && is_for_administration(membership.scope))
     }
 
+    /// Whether it is a certificate that the operator has issued for one user's administration.
+    pub(super) fn is_only_for_administration(&self) -> bool {
+        !self.0.is_empty() && self.0.iter().all(|membership| membership.scope == Scope::Administration)
+    }
+
     /// Whether the gateway of a group for etcd clients is included by name.
     pub(crate) fn is_etcd_client_of(&self, group: &str) -> bool {
         self.0.iter().any(|membership| membership.group == group && membership.scope == Scope::Etcd)
@@ -163,11 +173,15 @@ pub(crate) enum PeerIdentity {
 pub(crate) struct Peer {
     pub(crate) identity: PeerIdentity,
     pub(crate) address: SocketAddr,
-    /// The common name in the client certificate, for protocols other than those of Synod.
-    pub(crate) common_name: Option<Arc<str>>,
+    pub(crate) certificate: Option<Arc<PeerCertificate>>,
 }
 
 impl Peer {
+    /// The name in its certificate.
+    pub(crate) fn name(&self) -> Option<&Name> {
+        self.certificate.as_ref()?.name.as_ref()
+    }
+
     /// The address of the connection that a request came from.
     pub(crate) fn address_of(extensions: &tonic::Extensions) -> Option<SocketAddr> {
         extensions.get::<Self>().map(|peer| peer.address)
@@ -238,6 +252,8 @@ mod tests {
             "synod://shop/sample/-1",
             // The URI of the certificate that signs grants.
             "synod://shop/sample/grants",
+            // All releases have this parser, so they allow a client with a scope nothing.
+            "synod://shop/sample/clients/admin?issued=1&all=delete",
         ];
         assert_eq!(memberships(&others), Memberships::default());
     }

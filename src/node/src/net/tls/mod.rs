@@ -1,12 +1,12 @@
 //! TLS between nodes and for clients, with certificates that are reloaded while the node runs.
 //!
 //! ```text
-//!   directory (ca.crt, tls.crt, tls.key) ──polled──► Tls ──► each new connection, incoming and outgoing
+//!   directory (ca.crt, tls.crt, tls.key, ca.crl) ──polled──► Tls ──► each new connection, incoming and outgoing
 //! ```
 //!
 //! Invariants:
 //! - Files are loaded together or not at all: if one is invalid, the node logs an error and keeps the previous ones.
-//! - New files apply only to new connections.
+//! - New files apply to new connections. An open one is closed if its certificate is revoked, or has a scope and is no longer valid.
 //! - On connections between nodes, both sides present certificates, which must have a partition in common.
 //!   On the port for clients, the server must have one for the requested partition.
 //! - Administrators present a certificate for a group or its administration. The second has no access to data.
@@ -15,21 +15,28 @@
 //!
 //! Certificates are not issued here.
 
-mod common_name;
+mod certificate;
+mod connections;
+mod expired;
 mod files;
 mod handshake;
 mod identity;
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant, SystemTime};
 
 use parking_lot::{Mutex, RwLock};
+use tokio::sync::watch;
 
+pub(crate) use certificate::PeerCertificate;
 pub(crate) use files::Credentials;
 pub use files::TlsError;
 pub(crate) use handshake::{Port, ServerConnection, dial, serve};
 pub(crate) use identity::{ETCD, Memberships, Peer, PeerIdentity};
+
+use crate::service::access::revocations::Revoked;
+use crate::telemetry::audit::AuditLevel;
 
 /// Interval for checking the files. File system notifications are not reliable for mounted volumes.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -52,6 +59,11 @@ impl LogThrottle {
     }
 }
 
+/// The time since 1970.
+pub(crate) fn unix_time() -> Duration {
+    SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default()
+}
+
 /// Checks the files for [`Node::add_tls_gateway`](crate::Node::add_tls_gateway).
 ///
 /// # Errors
@@ -65,7 +77,13 @@ pub fn check_gateway_certificates(dir: &Path) -> Result<(), TlsError> {
 pub(crate) struct Tls {
     dir: PathBuf,
     current: RwLock<Arc<Credentials>>,
+    /// Why the files on disk are not in use.
+    problem: Mutex<Option<String>>,
     throttle: LogThrottle,
+    revoked: Revoked,
+    audit: AuditLevel,
+    /// The incoming connections with a certificate.
+    connections: Mutex<Vec<Weak<connections::Watched>>>,
 }
 
 impl Tls {
@@ -84,7 +102,29 @@ impl Tls {
 
     fn read(dir: &Path, is_member: bool) -> Result<Self, TlsError> {
         let current = RwLock::new(Arc::new(Credentials::read(dir, is_member)?));
-        Ok(Self { dir: dir.to_owned(), current, throttle: LogThrottle::default() })
+        Ok(Self {
+            dir: dir.to_owned(),
+            current,
+            problem: Mutex::default(),
+            throttle: LogThrottle::default(),
+            revoked: watch::Sender::default().subscribe(),
+            audit: AuditLevel::None,
+            connections: Mutex::default(),
+        })
+    }
+
+    /// The same certificates for the ports of a node: they reject its revoked callers, and write to its audit log.
+    pub(crate) fn for_node(self, revoked: Revoked, audit: AuditLevel) -> Arc<Self> {
+        Arc::new(Self { revoked, audit, ..self })
+    }
+
+    pub(crate) fn revoked(&self) -> Revoked {
+        self.revoked.clone()
+    }
+
+    /// Why the node still uses earlier files.
+    pub(crate) fn problem(&self) -> Option<String> {
+        self.problem.lock().clone()
     }
 
     /// The TLS configurations for the next connection.
@@ -102,21 +142,25 @@ impl Tls {
         Ok(true)
     }
 
-    /// Reloads the files whenever they change. Never returns.
+    /// Reloads the files whenever they change, and closes the connections that are no longer valid. Never returns.
     pub(crate) async fn watch_files(self: Arc<Self>) {
-        let mut last_problem = None;
+        let mut revoked = self.revoked();
         loop {
-            tokio::time::sleep(POLL_INTERVAL).await;
+            tokio::select! {
+                () = tokio::time::sleep(POLL_INTERVAL) => {}
+                Ok(()) = revoked.changed() => {}
+            }
             let problem = self.reload().map_err(|error| error.to_string());
             match &problem {
                 Ok(false) => {}
                 Ok(true) => tracing::info!(identity = %self.current().memberships(), "certificates reloaded"),
-                Err(error) if problem.as_ref().err() == last_problem.as_ref() => {
+                Err(error) if self.problem().as_ref() == Some(error) => {
                     tracing::debug!(error, "certificates are still invalid");
                 }
                 Err(error) => tracing::error!(error, "invalid certificates, keeping the previous ones"),
             }
-            last_problem = problem.err();
+            *self.problem.lock() = problem.err();
+            self.close_invalid_connections().await;
         }
     }
 }

@@ -155,9 +155,9 @@ impl Accounts {
         }
     }
 
-    /// The application of a primitive with recent requests.
-    pub(crate) fn application_of(&self, primitive: PrimitiveId) -> Option<&str> {
-        self.tables.primitives.get(primitive.get()).map(|row| row.name.application.as_str())
+    /// The application and the name of a primitive with recent requests.
+    pub(crate) fn names_of(&self, primitive: PrimitiveId) -> Option<&Account> {
+        self.tables.primitives.get(primitive.get()).map(|row| &*row.name)
     }
 
     /// Publishes the accounts, and on the leader the stored bytes.

@@ -6,8 +6,10 @@ use std::sync::Arc;
 
 use synod_proto::admin::v1::Account;
 use synod_proto::session::v1::ClientFrame;
-use synod_replica::{Caller, Tag};
+use synod_replica::Tag;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+
+use crate::service::access::Name;
 
 /// The most requests of a frame that keep their callers.
 const CALLERS_MAX: usize = 4_096;
@@ -16,16 +18,16 @@ const CALLERS_MAX: usize = 4_096;
 #[derive(Clone, Debug)]
 pub(crate) struct Origin {
     pub(super) key: u64,
-    user: Option<Arc<Caller>>,
+    pub(crate) user: Option<Name>,
     address: Option<IpAddr>,
     program: Option<Arc<str>>,
     pub(crate) callers: Callers,
 }
 
 impl Origin {
-    pub(crate) fn new(user: Option<Arc<Caller>>, address: Option<IpAddr>, program: Option<Arc<str>>) -> Self {
-        let seed =
-            user.as_ref().map_or(0, |user| user.id) ^ program.as_ref().map_or(0, |it| xxh3_64(it.as_bytes()));
+    pub(crate) fn new(user: Option<Name>, address: Option<IpAddr>, program: Option<Arc<str>>) -> Self {
+        let seed = user.as_ref().map_or(0, |user| xxh3_64(user.as_str().as_bytes()).rotate_left(1))
+            ^ program.as_ref().map_or(0, |it| xxh3_64(it.as_bytes()));
         let key = xxh3_64_with_seed(&Callers::encode(address), seed);
         Self { key, user, address, program, callers: Callers::default() }
     }
@@ -42,7 +44,7 @@ impl Origin {
         Account {
             application,
             program: self.program.as_deref().unwrap_or_default().to_owned(),
-            user: self.user.as_ref().map(|user| user.name.clone()).unwrap_or_default(),
+            user: self.user.as_ref().map(Name::to_string).unwrap_or_default(),
             address: self.address.map(|it| it.to_canonical().to_string()).unwrap_or_default(),
             ..Account::default()
         }
@@ -74,7 +76,7 @@ impl Callers {
         Some(Self { first, addresses: addresses.copied().collect() }).filter(|it| !it.addresses.is_empty())
     }
 
-    fn get(&self, tag: Tag) -> Option<IpAddr> {
+    pub(crate) fn get(&self, tag: Tag) -> Option<IpAddr> {
         let address =
             Ipv6Addr::from(*self.addresses.get(usize::try_from(tag.wrapping_sub(self.first)).ok()?)?);
         (!address.is_unspecified()).then_some(address.into())

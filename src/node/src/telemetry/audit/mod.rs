@@ -7,9 +7,11 @@
 //! Only the tag links a reply to its request. So a request is rejected if its tag is in use: otherwise, a client could choose
 //! the result that is logged.
 
+pub(crate) mod calls;
+
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use synod_primitives::{key_of_query, keys_of};
 use synod_proto::decode_request;
@@ -23,7 +25,9 @@ use synod_proto::session::v1::{InChosenSession, Propose, Reply, Request, reply, 
 use synod_replica::{ClientId, Tag};
 use synod_types::{Error, ErrorCode, Index, PrimitiveId};
 
+use super::accounts::Origin;
 use crate::memory::outbox::Outgoing;
+use crate::service::access::Name;
 
 /// The target of the log messages, for filters.
 pub(super) const TARGET: &str = "synod::audit";
@@ -37,7 +41,7 @@ pub enum AuditLevel {
     /// Nothing.
     #[default]
     None,
-    /// All writes to primitives.
+    /// All writes to primitives, changes by administrators, copies of all data, and denied calls.
     Writes,
     /// All writes and reads.
     All,
@@ -50,6 +54,8 @@ pub(crate) struct Source {
     pub(crate) user: String,
     /// The address of the client, or of the node that forwarded its call.
     pub(crate) address: Option<SocketAddr>,
+    /// The name in the certificate of that node.
+    pub(crate) forwarded_by: Option<Name>,
 }
 
 /// An access that is not answered yet.
@@ -62,15 +68,20 @@ struct Access {
     key: String,
     /// The user of etcd that the request names.
     etcd_user: Option<String>,
+    /// The address of the client, if another node has forwarded the request.
+    caller_address: Option<IpAddr>,
+    is_write: bool,
 }
 
 impl Access {
-    /// The access of a request, if it has one at this level.
-    fn of(level: AuditLevel, request: &Request) -> Option<Self> {
+    /// The access of a request, if it has one.
+    fn of(request: &Request) -> Option<Self> {
+        let is_write =
+            matches!(request.body, Some(request::Body::Propose(_) | request::Body::InChosenSession(_)));
         let access = |operation, primitive, key: &str, identity: Option<&Identity>| {
             let etcd_user = identity.filter(|it| !it.user.is_empty()).map(|it| shortened(&it.user));
             let (primitive, key) = (PrimitiveId(primitive), shortened(key));
-            Some(Self { operation, primitive, name: None, key, etcd_user })
+            Some(Self { operation, primitive, name: None, key, etcd_user, caller_address: None, is_write })
         };
         match request.body.as_ref()? {
             request::Body::Propose(Propose { command, .. })
@@ -82,7 +93,6 @@ impl Access {
                 let operation = command.operation.as_ref()?;
                 access(variant(operation), command.primitive, &keys_of(operation), writer(operation))
             }
-            _ if level < AuditLevel::All => None,
             request::Body::Query(query) => {
                 let query = decode_request::<Query>(query.query.clone()).ok()?.ok()?;
                 let operation = query.operation.as_ref()?;
@@ -187,7 +197,7 @@ enum InFlight {
 #[derive(Debug, Default)]
 pub(crate) struct Audit {
     level: AuditLevel,
-    sources: BTreeMap<ClientId, Source>,
+    sources: BTreeMap<ClientId, (Source, Option<Name>)>,
     in_flight: BTreeMap<(ClientId, Tag), InFlight>,
 }
 
@@ -196,8 +206,8 @@ impl Audit {
         Self { level, ..Self::default() }
     }
 
-    pub(crate) fn connected(&mut self, client: ClientId, source: Option<Source>) {
-        self.sources.extend(source.map(|source| (client, source)));
+    pub(crate) fn connected(&mut self, client: ClientId, origin: &Origin, source: Option<Source>) {
+        self.sources.extend(source.map(|source| (client, (source, origin.user.clone()))));
     }
 
     /// Records the accesses of requests. A deletion can remove the name of its primitive, so the name is read before.
@@ -206,7 +216,7 @@ impl Audit {
     pub(crate) fn received(
         &mut self,
         replica: &str,
-        client: ClientId,
+        (client, origin): (ClientId, &Origin),
         requests: &mut Vec<Request>,
         name_of: impl Fn(PrimitiveId) -> Option<(String, String)>,
     ) -> Option<Outgoing> {
@@ -216,8 +226,10 @@ impl Audit {
         let mut rejected = Vec::new();
         requests.retain(|request| {
             let tag = request.tag;
-            let access = Access::of(self.level, request);
-            let access = access.map(|access| Access { name: name_of(access.primitive), ..access });
+            let access = Access::of(request);
+            let caller_address = origin.callers.get(tag).map(|it| it.to_canonical());
+            let access =
+                access.map(|access| Access { name: name_of(access.primitive), caller_address, ..access });
             if self.in_flight.contains_key(&(client, tag)) {
                 if let Some(access) = access {
                     self.log(replica, client, access, None, ErrorCode::Invalid.as_str());
@@ -286,14 +298,22 @@ impl Audit {
     }
 
     fn log(&self, replica: &str, client: ClientId, access: Access, index: Option<Index>, result: &str) {
-        let Source { user, address } = self.sources.get(&client).cloned().unwrap_or_default();
-        let Access { operation, primitive, name, key, etcd_user } = access;
+        let Access { operation, primitive, name, key, etcd_user, caller_address, is_write } = access;
+        let is_denied =
+            [ErrorCode::Forbidden, ErrorCode::Unauthenticated].iter().any(|it| it.as_str() == result);
+        if !is_write && !is_denied && self.level < AuditLevel::All {
+            return;
+        }
+        let (Source { user, address, forwarded_by }, caller) =
+            self.sources.get(&client).cloned().unwrap_or_default();
         let (application, name) =
             name.unwrap_or_else(|| (String::new(), format!("{:016x}", primitive.get())));
         let (address, index) = (address.map(tracing::field::display), index.map(Index::get));
         tracing::info!(
             target: TARGET, replica, user, etcd_user = etcd_user.as_deref(), address, operation, application,
-            primitive = name, key, index, result, "access"
+            primitive = name, key, index, result, caller = caller.as_ref().map(Name::as_str),
+            caller_address = caller_address.map(tracing::field::display),
+            forwarded_by = forwarded_by.as_ref().map(Name::as_str), "access"
         );
     }
 }
@@ -322,7 +342,8 @@ mod tests {
     /// Whether the request reaches the replica. If not, it gets a reply.
     fn admits(audit: &mut Audit, request: Request) -> bool {
         let mut requests = vec![request];
-        let rejected = audit.received("replica", 1, &mut requests, |_| None);
+        let rejected =
+            audit.received("replica", (1, &Origin::new(None, None, None)), &mut requests, |_| None);
         assert_eq!(rejected.is_some(), requests.is_empty());
         rejected.is_none()
     }
@@ -364,12 +385,12 @@ mod tests {
         let operation = Some(Operation::MapTransact(TransactRequest { primitive: None, operations }));
         let command = Command { operation, ..Command::default() }.encode_to_vec().into();
         let body = Some(request::Body::Propose(Propose { command, ..Propose::default() }));
-        assert!(Access::of(AuditLevel::Writes, &Request { tag: 3, body }).is_none());
+        assert!(Access::of(&Request { tag: 3, body }).is_none());
     }
 
     #[test]
     fn access_has_operation_and_key_but_no_value() {
-        let access = Access::of(AuditLevel::Writes, &put(3, "color")).unwrap();
+        let access = Access::of(&put(3, "color")).unwrap();
         assert_eq!((access.operation.as_str(), access.key.as_str()), ("MapPut", "color"));
         assert!(!format!("{access:?}").contains("secret"));
     }
@@ -384,7 +405,7 @@ mod tests {
         let query = Query { operation: Some(Read::KeyspaceRange(read)), ..Query::default() };
         let query = SessionQuery { query: query.encode_to_vec().into(), ..SessionQuery::default() };
         for body in [request::Body::Propose(propose), request::Body::Query(query)] {
-            let access = Access::of(AuditLevel::All, &Request { tag: 3, body: Some(body) }).unwrap();
+            let access = Access::of(&Request { tag: 3, body: Some(body) }).unwrap();
             assert_eq!(access.etcd_user.as_deref(), Some("alice"));
         }
     }
@@ -392,7 +413,7 @@ mod tests {
     #[test]
     fn bug_long_key_is_truncated() {
         // The limit is in the middle of a character.
-        let access = Access::of(AuditLevel::Writes, &put(3, &"€".repeat(100_000))).unwrap();
+        let access = Access::of(&put(3, &"€".repeat(100_000))).unwrap();
         assert_eq!(access.key, format!("{}... (300000 bytes)", "€".repeat(KEY_BYTES_MAX / 3)));
     }
 }

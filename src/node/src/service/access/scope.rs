@@ -1,0 +1,145 @@
+//! The limited permissions of a caller, from a grant or from the certificate of a client.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use prost::Message as _;
+use synod_grants::CLOCK_SKEW;
+use synod_grants::internal::ClientIdentity;
+use synod_grants::internal::revocations::Credential;
+use synod_proto::access::v1::{CallerKind, Grant, SignedGrant};
+use synod_replica as replica;
+use synod_types::{AccessLevel, Error, ErrorCode};
+use tokio::time::Instant;
+use tokio_rustls::rustls::pki_types::CertificateDer;
+
+use super::name::Name;
+use super::revocations::{self, Revoked};
+
+/// Grants with a longer lifetime must be renewed after this time, too.
+const GRANT_LIFETIME_MAX: Duration = Duration::from_secs(24 * 3_600);
+
+/// Verified permissions.
+#[derive(Clone, Debug)]
+pub(crate) struct Scope {
+    /// An encoded [`SignedGrant`], with which other nodes verify them.
+    pub(super) signed: Bytes,
+    pub(super) group: String,
+    pub(super) user: Arc<replica::Caller>,
+    pub(crate) name: Name,
+    /// `None` for the certificate of a connection, because the node closes that connection.
+    pub(super) validity: Option<Validity>,
+}
+
+/// When the streams of a caller end.
+#[derive(Clone, Debug)]
+pub(super) struct Validity {
+    pub(super) expires: Instant,
+    kind: CallerKind,
+    name: Arc<str>,
+    issued_ms: u64,
+    /// The list that it has not seen yet might revoke it.
+    revoked: Revoked,
+}
+
+impl Scope {
+    /// The permissions in a verified grant, at the Unix time `now`.
+    pub(super) fn of_grant(signed: Bytes, grant: Grant, now: Duration, revoked: Revoked) -> Self {
+        let left = Duration::from_secs(grant.expires_s).saturating_add(CLOCK_SKEW).saturating_sub(now);
+        let validity = Validity {
+            expires: Instant::now() + left.min(GRANT_LIFETIME_MAX),
+            kind: CallerKind::User,
+            name: grant.user.as_str().into(),
+            issued_ms: grant.not_before_s.saturating_mul(1_000),
+            revoked,
+        };
+        let applications = grant.applications.into_iter();
+        let applications =
+            applications.filter_map(|it| Some((it.application, AccessLevel::from_number(it.level)?)));
+        let name = Name::of_user(&grant.user);
+        let user = replica::Caller {
+            id: user_id(grant.user.as_bytes()),
+            name: grant.user,
+            level: AccessLevel::from_number(grant.level),
+            applications: applications.collect(),
+        };
+        Self { signed, group: grant.group, user: Arc::new(user), name, validity: Some(validity) }
+    }
+
+    /// The permissions in the verified certificate of a connection.
+    pub(crate) fn of_client(client: ClientIdentity, chain: &[CertificateDer<'_>]) -> Self {
+        let certificates = chain.iter().map(|certificate| certificate.to_vec().into()).collect();
+        let signed = SignedGrant { certificates, ..SignedGrant::default() }.encode_to_vec().into();
+        let name = Name::of_certificate(&client.name);
+        let user = replica::Caller {
+            // No name of a user has this byte, because it is not UTF-8.
+            id: user_id(&[&[0xff], client.name.as_bytes()].concat()),
+            name: name.to_string(),
+            level: client.level,
+            applications: client.applications,
+        };
+        Self { signed, group: client.group, user: Arc::new(user), name, validity: None }
+    }
+
+    /// The same permissions for calls that another node forwards. That node closes the client's connection before `left` is over.
+    pub(super) fn forwarded(&self, credential: Credential<'_>, left: Duration, revoked: Revoked) -> Self {
+        let Credential { kind, name, issued_ms } = credential;
+        let validity =
+            Validity { expires: Instant::now() + left, kind, name: name.into(), issued_ms, revoked };
+        Self { validity: Some(validity), ..self.clone() }
+    }
+
+    /// Whether it has neither expired nor missed a change of the revocations.
+    pub(super) fn is_current(&self) -> bool {
+        self.validity
+            .as_ref()
+            .is_none_or(|it| Instant::now() < it.expires && !it.revoked.has_changed().unwrap_or(false))
+    }
+
+    /// Checks the latest revocations.
+    pub(super) fn check_revocations(&mut self) -> Result<(), Error> {
+        self.validity.as_mut().map_or(Ok(()), Validity::check_revocations)
+    }
+}
+
+impl Validity {
+    fn check_revocations(&mut self) -> Result<(), Error> {
+        let credential = Credential { kind: self.kind, name: &self.name, issued_ms: self.issued_ms };
+        revocations::check(&self.revoked.borrow_and_update(), credential)
+    }
+
+    /// Waits until the credential has expired or is revoked, and returns the reason for ending a stream.
+    pub(super) async fn ended(mut self) -> Error {
+        let expires = self.expires;
+        let is_grant = self.kind == CallerKind::User;
+        let revoked = async {
+            while self.revoked.changed().await.is_ok() {
+                if let Err(error) = self.check_revocations() {
+                    return error;
+                }
+            }
+            std::future::pending().await
+        };
+        let error = tokio::time::timeout_at(expires, revoked).await.unwrap_or_else(|_| expiry());
+        // A client might already have a newer certificate, and then only needs to connect again.
+        if is_grant {
+            error
+        } else {
+            Error::new(ErrorCode::Unavailable, "the certificate of this stream is no longer valid")
+        }
+    }
+}
+
+pub(super) fn expiry() -> Error {
+    let message = "the grant of this stream has expired: send a new one before that. The Synod client does \
+                   this by itself while it can reach the controller";
+    Error::new(ErrorCode::Unauthenticated, message)
+}
+
+/// Identifies a user in sessions. A cryptographic hash, so that a user cannot choose a name with the ID of another one.
+fn user_id(name: &[u8]) -> u64 {
+    let digest = ring::digest::digest(&ring::digest::SHA256, name);
+    let first = digest.as_ref().first_chunk().copied().unwrap_or_default();
+    u64::from_le_bytes(first).max(1)
+}
