@@ -5,19 +5,21 @@
 //!   ca-next/, ca-previous/    trusted as well, during a rotation
 //!   tls/                      for commands that use this file
 //!   nodes/NAME/, clients/NAME/
+//!   credentials/NAME/         clients with a scope; in clients/, a release would renew them with all permissions
 //!   etcd-clients/NAME/        accepted only on the port for etcd clients
 //! ```
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::fs;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use rcgen::{CertificateParams, SanType};
+use synod_controller::internal::ClientIdentity;
 use synod_controller::internal::certificates::{Issued, Signer, generate_ca, period};
 use synod_controller::internal::decide::rotation::{self, Current, Step};
-use synod_types::{Error, ErrorCode, check_label};
+use synod_types::{Error, ErrorCode, check_label, shortened};
 use time::OffsetDateTime;
 
 use crate::address::Address;
@@ -41,6 +43,8 @@ const PREVIOUS_CA: &str = "ca-previous";
 pub struct Issuing {
     validity: Duration,
     new: Vec<(Holder, String)>,
+    /// The permissions of the new clients, each as `LEVEL` or `LEVEL=APPLICATION`. Empty for all permissions.
+    allowed: Vec<String>,
     rotates: bool,
 }
 
@@ -50,6 +54,7 @@ enum Holder {
     Administrator,
     Node,
     Client,
+    ScopedClient,
     EtcdClient,
 }
 
@@ -59,6 +64,7 @@ impl Holder {
             Self::Administrator => "tls",
             Self::Node => "nodes",
             Self::Client => "clients",
+            Self::ScopedClient => "credentials",
             Self::EtcdClient => "etcd-clients",
         }
     }
@@ -70,7 +76,17 @@ impl Issuing {
     pub fn new(validity: Duration, clients: Vec<String>, etcd_clients: Vec<String>, rotates: bool) -> Self {
         let clients = clients.into_iter().map(|name| (Holder::Client, name));
         let new = clients.chain(etcd_clients.into_iter().map(|name| (Holder::EtcdClient, name))).collect();
-        Self { validity, new, rotates }
+        Self { validity, new, allowed: Vec::new(), rotates }
+    }
+
+    /// Internal: limits the new clients to these permissions, each as `LEVEL` or `LEVEL=APPLICATION`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn allowing(mut self, allowed: Vec<String>) -> Self {
+        let clients =
+            self.new.iter_mut().filter(|(holder, _)| *holder == Holder::Client && !allowed.is_empty());
+        clients.for_each(|(holder, _)| *holder = Holder::ScopedClient);
+        Self { allowed, ..self }
     }
 }
 
@@ -87,7 +103,7 @@ impl GroupFile {
         if !(DAY / 24..=DAY * CA_DAYS).contains(&issuing.validity) {
             return Err(invalid(format!("invalid --valid-for: use 1h to {CA_DAYS}d")));
         }
-        let clients = self.clients(&issuing.new)?;
+        let clients = self.clients(issuing)?;
         let mut done = Vec::from_iter(self.prepare_ca(issuing.rotates, &tls_dir)?);
         let dir = self.dir.join(CA);
         let ca = Signer::new(&read(&dir.join("ca.crt"))?, &read(&dir.join("ca.key"))?).map_err(|error| {
@@ -101,27 +117,102 @@ impl GroupFile {
         let cas = [CA, NEXT_CA, PREVIOUS_CA].map(|name| self.dir.join(name).join("ca.crt"));
         let trusted = cas.iter().filter(|path| path.exists()).map(|path| read(path));
         let trusted: String = trusted.collect::<Result<_, _>>()?;
-        let others = self.nodes.keys().map(|name| (Holder::Node, name.clone())).chain(clients);
-        let others = others.map(|(holder, name)| (self.dir.join(holder.dir()).join(&name), holder, name));
-        for (dir, holder, name) in
-            [(tls_dir, Holder::Administrator, "admin".to_owned())].into_iter().chain(others)
+        let addresses: String =
+            self.nodes.values().map(|address| address.with_port(address.client_port()) + "\n").collect();
+        let nodes = self.nodes.keys().map(|name| ((Holder::Node, name.clone()), None));
+        for ((holder, name), scope) in
+            [((Holder::Administrator, "admin".to_owned()), None)].into_iter().chain(nodes).chain(clients)
         {
-            let (certificate, key) = self.issue(&ca, holder, &name, period.clone()).map_err(failed)?;
-            write(&dir, &[("ca.crt", &trusted), ("tls.key", &key), ("tls.crt", &certificate)])?;
+            let dir =
+                if holder == Holder::Administrator { tls_dir.clone() } else { self.dir_of(holder, &name) };
+            let issued = match &scope {
+                Some(client) => ca.issue_client(client, period.clone()),
+                None => self.issue(&ca, holder, &name, period.clone()),
+            };
+            let (certificate, key) = issued.map_err(failed)?;
+            let earlier = scope_in(&dir).ok();
+            let for_clients =
+                matches!(holder, Holder::Client | Holder::ScopedClient).then_some(("addresses", &addresses));
+            let files = [("ca.crt", &trusted), ("tls.key", &key), ("tls.crt", &certificate)];
+            write(&dir, &Vec::from_iter(for_clients.into_iter().chain(files)))?;
             done.push(format!("{}: valid until {until}", dir.display()));
+            done.extend(earlier.zip(scope).and_then(|(earlier, scope)| changed_scope(&earlier, &scope)));
         }
         Ok(done)
     }
 
-    /// The new clients, and those that have a directory.
-    fn clients(&self, new: &[(Holder, String)]) -> Result<BTreeSet<(Holder, String)>, Error> {
-        new.iter().try_for_each(|(_, name)| check_label("client", name))?;
-        let issued = [Holder::Client, Holder::EtcdClient].into_iter().flat_map(|holder| {
-            let entries = fs::read_dir(self.dir.join(holder.dir())).into_iter().flatten().flatten();
-            let issued = entries.filter(|entry| entry.path().join("tls.crt").exists());
-            issued.filter_map(move |entry| Some((holder, entry.file_name().into_string().ok()?)))
-        });
-        Ok(issued.chain(new.iter().cloned()).collect())
+    fn dir_of(&self, holder: Holder, name: &str) -> PathBuf {
+        self.dir.join(holder.dir()).join(name)
+    }
+
+    /// The new clients, and those that have a directory. A client with a scope keeps it, unless it gets another one.
+    fn clients(
+        &self,
+        issuing: &Issuing,
+    ) -> Result<BTreeMap<(Holder, String), Option<ClientIdentity>>, Error> {
+        issuing.new.iter().try_for_each(|(_, name)| check_label("client", name))?;
+        let issued =
+            [Holder::Client, Holder::ScopedClient, Holder::EtcdClient].into_iter().flat_map(|holder| {
+                let entries = fs::read_dir(self.dir.join(holder.dir())).into_iter().flatten().flatten();
+                let issued = entries.filter(|entry| entry.path().join("tls.crt").exists());
+                issued.filter_map(move |entry| Some((holder, entry.file_name().into_string().ok()?)))
+            });
+        // In whole seconds, as in a revocation.
+        let issued_ms = now_ms() / 1_000 * 1_000;
+        let mut clients = BTreeMap::new();
+        for client @ (holder, name) in &Vec::from_iter(issued.chain(issuing.new.iter().cloned())) {
+            let scope = match holder {
+                Holder::ScopedClient if issuing.new.contains(client) => {
+                    Some(self.scope(name, &issuing.allowed)?)
+                }
+                Holder::ScopedClient => Some(scope_in(&self.dir_of(*holder, name))?),
+                _ => None,
+            };
+            clients.insert(client.clone(), scope.map(|scope| ClientIdentity { issued_ms, ..scope }));
+        }
+        let has_both = |name: &String| clients.contains_key(&(Holder::ScopedClient, name.clone()));
+        if let Some((_, name)) =
+            clients.keys().find(|(holder, name)| *holder == Holder::Client && has_both(name))
+        {
+            let [all, scoped] =
+                [Holder::Client, Holder::ScopedClient].map(|holder| self.dir_of(holder, name));
+            return Err(invalid(format!(
+                "client \"{name}\" would have all permissions in \"{}\", and a scope in \"{}\": use another name, or delete the \
+                 directory that it has now",
+                all.display(),
+                scoped.display()
+            )));
+        }
+        Ok(clients)
+    }
+
+    /// Parses the values of `--allow`.
+    fn scope(&self, name: &str, allowed: &[String]) -> Result<ClientIdentity, Error> {
+        let mut client = ClientIdentity {
+            group: self.group(),
+            name: name.to_owned(),
+            issued_ms: now_ms(),
+            level: None,
+            applications: BTreeMap::new(),
+        };
+        for permission in allowed {
+            let (word, application) =
+                permission.split_once('=').map_or((&**permission, None), |(word, it)| (word, Some(it)));
+            let level = ClientIdentity::level_of(word).ok_or_else(|| {
+                invalid(format!(
+                    "invalid --allow \"{}\": use read, write or delete, or for one application for example write=orders",
+                    shortened(permission)
+                ))
+            })?;
+            match application {
+                Some(application) => {
+                    let highest = client.applications.entry(application.to_owned()).or_insert(level);
+                    *highest = level.max(*highest);
+                }
+                None => client.level = client.level.max(Some(level)),
+            }
+        }
+        client.check().map(|()| client)
     }
 
     /// Creates the CA, or takes a step of its rotation.
@@ -188,6 +279,29 @@ impl GroupFile {
     }
 }
 
+/// The scope in the certificate of a directory.
+fn scope_in(dir: &Path) -> Result<ClientIdentity, Error> {
+    let path = dir.join("tls.crt");
+    ClientIdentity::of_pem(&read(&path)?).ok_or_else(|| {
+        invalid(format!(
+            "\"{}\" has no scope: delete its directory, or use --client and --allow for this client",
+            path.display()
+        ))
+    })
+}
+
+/// The advice for a client that gets other permissions.
+fn changed_scope(earlier: &ClientIdentity, client: &ClientIdentity) -> Option<String> {
+    let time = synod_controller::internal::revocations::time_text(client.issued_ms);
+    ((earlier.level, &earlier.applications) != (client.level, &client.applications)).then(|| {
+        format!(
+            "the earlier certificates of {0} keep their scope: after you have copied the new files, add `{{certificate: {0}, \
+             issuedBefore: {time}}}` to `revoked`, and run `synod group apply`",
+            client.name
+        )
+    })
+}
+
 fn from_now(validity: Duration) -> Range<i64> {
     period((now_ms() / 1_000).cast_signed(), validity.as_secs().cast_signed())
 }
@@ -243,6 +357,38 @@ mod tests {
             "DNSName(a) DNSName(lb) IPAddress(7f:00:00:01) URI(synod://default/main)"
         );
         assert_eq!(names("tls"), "URI(synod://default/main)");
+    }
+
+    #[test]
+    fn client_keeps_its_scope_until_it_gets_another_one() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = GroupFile::parse("{group: main, nodes: {a: a}}", dir.path().to_owned()).unwrap();
+        let issue = |clients: &[&str], allowed: &[&str]| {
+            let [clients, allowed] =
+                [clients, allowed].map(|it| Vec::from_iter(it.iter().map(ToString::to_string)));
+            let done =
+                file.issue_certificates(&Issuing::new(DAY, clients, Vec::new(), false).allowing(allowed));
+            done.map_or_else(|error| error.to_string(), |lines| lines.join("\n"))
+        };
+        let dir = file.dir.join("credentials/cart");
+        let uri = || ClientIdentity { issued_ms: 0, ..scope_in(&dir).unwrap() }.uri();
+        issue(&["cart"], &["write=a=b", "read", "read=a=b"]);
+        assert_eq!(read(&dir.join("addresses")).unwrap(), "a:5678\n");
+        for (clients, allowed, expected) in [
+            (&[][..], &[][..], "cart: valid until"),
+            (&["other"], &["delete"], "other: valid until"),
+            (&["cart"], &[], "would have all permissions"),
+            (&["cart"], &["orders=write"], "invalid --allow"),
+            (&["cart"], &["write="], "application"),
+        ] {
+            let said = issue(clients, allowed);
+            assert!(said.contains(expected) && !said.contains("issuedBefore"), "{said}");
+            assert_eq!(uri(), "synod://default/main/clients/cart?issued=0&all=read&write=a%3Db");
+        }
+        assert!(issue(&["cart"], &["read"]).contains("{certificate: cart, issuedBefore: 20"));
+        assert_eq!(uri(), "synod://default/main/clients/cart?issued=0&all=read");
+        fs::write(dir.join("tls.crt"), "damaged").unwrap();
+        assert!(issue(&[], &[]).contains("has no scope"));
     }
 
     #[test]

@@ -43,6 +43,12 @@ impl Machines {
             usage.annotate(partition, observation);
             for member in &mut partition.members {
                 append(&mut member.message, survey.expiries.get(&member.node).and_then(|ms| expiry(*ms)));
+                let problem = survey.tls_problems.get(&member.node);
+                append(
+                    &mut member.message,
+                    problem.map(|it| format!("the node keeps its earlier TLS files: {it}")),
+                );
+                append(&mut member.message, self.revocation_warning(&survey, &member.node));
                 if member.id == partition.leader {
                     append(&mut member.message, self.zones.warning(observation));
                 }

@@ -16,8 +16,18 @@ use crate::zones::Zones;
 use crate::{files, invalid};
 
 /// The fields that only the file has.
-const OWN: [&str; 9] =
-    ["group", "nodes", "sets", "balanceLeaders", "tls", "certificateHosts", "access", "audit", "zones"];
+const OWN: [&str; 10] = [
+    "group",
+    "nodes",
+    "sets",
+    "balanceLeaders",
+    "tls",
+    "certificateHosts",
+    "access",
+    "audit",
+    "revoked",
+    "zones",
+];
 
 const CERTIFICATE_HOSTS_MAX: usize = 32;
 
@@ -34,7 +44,7 @@ const REJECTED: [(&str, &str); 19] = [
     ("replicas", "each node has a replica: list the nodes in `nodes`"),
     ("durability", "the field is deprecated and has no effect: remove it"),
     ("storage", "only Kubernetes has volumes: start each node with --data-dir"),
-    ("security", "use the fields tls, access and audit"),
+    ("security", "use the fields tls, access, audit and revoked"),
     ("atomix2019", "start each node with --atomix-2019-listen"),
     ("pod", "only Kubernetes has pods: set the log level in SYNOD_LOG, and resources in the unit of systemd"),
     ("service", "only Kubernetes has Services: clients use the addresses in `nodes`"),
@@ -97,7 +107,7 @@ pub struct GroupFile {
     pub(crate) certificate_hosts: Vec<String>,
     /// Whether clients need no certificate.
     pub is_open: bool,
-    /// The settings, with their defaults. Of `security`, only `audit` applies.
+    /// The settings, with their defaults. Of `security`, only `audit` and `revoked` apply.
     pub spec: PartitionGroupSpec,
     /// The name of the backup in its destination. Set if the spec has `backup`.
     pub backup_id: Option<String>,
@@ -319,9 +329,9 @@ fn spec(fields: &Mapping, name: &str, replicas: usize, sets: usize) -> Result<Pa
     let mut spec = mapping([("partitions", 1.into()), ("replicas", replicas.into())]);
     spec.extend((sets > 0).then(|| ("sets".into(), sets.into())));
     spec.extend(OF_SPEC.into_iter().filter_map(|field| Some((field.into(), fields.get(field)?.clone()))));
-    if let Some(audit) = fields.get("audit") {
-        spec.insert("security".into(), mapping([("audit", audit.clone())]).into());
-    }
+    let security =
+        ["audit", "revoked"].into_iter().filter_map(|field| Some((field.into(), fields.get(field)?.clone())));
+    spec.insert("security".into(), Mapping::from_iter(security).into());
     let group = mapping([
         ("apiVersion", API_VERSION.into()),
         ("kind", "PartitionGroup".into()),

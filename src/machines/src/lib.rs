@@ -29,6 +29,7 @@ mod recover;
 #[deprecated(note = "kept for existing programs, and lacks the settings of later releases")]
 mod released;
 mod restore;
+mod revocations;
 mod steps;
 mod survey;
 mod zones;

@@ -10,7 +10,9 @@ use synod_controller::internal::decide::usage::Usage;
 use synod_controller::internal::membership::{
     AdminChannel, Location, Member, Node, Nodes, Observation, Replica,
 };
+use synod_controller::internal::revocations;
 use synod_controller::internal::sets::{Layout, SetNode, Sets};
+use synod_proto::access::v1::{Revocation, RevocationList};
 use synod_proto::admin::v1::StatusResponse;
 use synod_types::{Error, ErrorCode, MemberId, PartitionId};
 
@@ -57,6 +59,8 @@ pub struct Machines {
     pub(crate) spread: Spread,
     /// The ID of the continuous backup, if the file has one.
     pub(crate) backup_id: Option<String>,
+    /// `None` if there is no file.
+    pub(crate) revoked: Option<Vec<Revocation>>,
     pub(crate) tls: Option<NodeTls>,
     /// By name, for the steps of the planner.
     pub(crate) nodes: Nodes,
@@ -88,6 +92,10 @@ pub(crate) struct Survey {
     pub(crate) hosted: BTreeMap<String, usize>,
     /// When the certificate of each listed node expires, in milliseconds since 1970.
     pub(crate) expiries: BTreeMap<String, u64>,
+    /// Why a listed node cannot load its changed TLS files.
+    pub(crate) tls_problems: BTreeMap<String, String>,
+    /// The list of each listed node that responds. `None` for an earlier release.
+    pub(crate) revocations: BTreeMap<String, Option<RevocationList>>,
     /// The index of the state of each member on a listed node.
     pub(crate) indexes: BTreeMap<MemberId, u64>,
     /// Whether each listed node that responds runs in a set.
@@ -154,6 +162,7 @@ impl Machines {
                 },
             },
             backup_id: file.backup_id.clone(),
+            revoked: Some(revocations::entries(&file.spec.security.revoked)),
             ..Self::unknown(tls)
         }
     }
@@ -169,6 +178,7 @@ impl Machines {
             replicas: 0,
             spread: Spread::Everywhere,
             backup_id: None,
+            revoked: None,
             tls,
             nodes,
             channels,
@@ -325,6 +335,9 @@ impl Machines {
                     survey.in_set.insert(name.clone(), status.is_in_set);
                     let expiry = Some(status.certificate_expires_ms).filter(|ms| *ms > 0);
                     survey.expiries.extend(expiry.map(|ms| (name.clone(), ms)));
+                    let problem = Some(&status.tls_problem).filter(|problem| !problem.is_empty());
+                    survey.tls_problems.extend(problem.map(|problem| (name.clone(), problem.clone())));
+                    survey.revocations.insert(name.clone(), status.revocations.clone());
                     survey.indexes.extend(hosted.map(|replica| (MemberId(replica.member_id), replica.index)));
                 }
                 Err(why) if desired => {

@@ -10,6 +10,9 @@ use serde_json::Value;
 use synod_client::admin::{Admin, BootstrapRequest, Member, ReplicaName};
 use synod_client::{Client, PartitionId, Trust};
 use synod_harness::{DEADLINE, check, eventually, soon};
+use synod_proto::map::v1::PutRequest;
+use synod_proto::map::v1::map_client::MapClient;
+use synod_proto::primitive::v1::PrimitiveReference;
 use synod_tests::running::{binary, command, rust_driver};
 use synod_tests::workload::driver::Driver;
 use synod_tests::workload::drivers;
@@ -17,6 +20,7 @@ use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
+use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 
 use super::synod::{Output, words};
 
@@ -142,6 +146,64 @@ impl Machines {
             let replicas = self.admin(node).status().await.unwrap().replicas;
             assert!(replicas.iter().all(|replica| replica.member_id == 0), "{node}: {replicas:?}");
         }
+    }
+}
+
+#[tokio::test]
+async fn bug_audit_log_names_each_caller_and_one_of_them_can_be_revoked() {
+    let mut machines = Machines::new(1).await;
+    machines.write("group.yaml", "abc", "audit: Writes");
+    machines.ok("group certificates --client cart --allow write=default").await;
+    machines.start("abc").await;
+    machines.ok("group init").await;
+    let read = |file: &str| fs::read_to_string(machines.dir.path().join(file)).unwrap();
+    // Unlike the command, these calls stay on their node, so two of three are forwarded.
+    for client in ["credentials/cart", "clients/shop"] {
+        let file = |name| read(&format!("{client}/{name}"));
+        let tls = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(file("ca.crt")));
+        let tls = tls.identity(Identity::from_pem(file("tls.crt"), file("tls.key")));
+        for address in file("addresses").lines() {
+            let endpoint =
+                Endpoint::from_shared(format!("https://{address}")).unwrap().tls_config(tls.clone()).unwrap();
+            let primitive = Some(PrimitiveReference { name: "orders".into(), ..Default::default() });
+            let put = PutRequest { primitive, key: "17".into(), ..Default::default() };
+            eventually("a put", async || MapClient::new(endpoint.connect_lazy()).put(put.clone()).await)
+                .await;
+        }
+    }
+    let cart = format!("--addresses {} --tls-dir credentials/cart", machines.address("a", 0));
+    machines.ok("map put prices apple 1 -a other").await;
+    machines
+        .fails(&format!("map get prices apple -a other {cart}"), 7, "scope of its certificate is too narrow")
+        .await;
+    machines.ok("backup create --file all.synod --tls-dir clients/shop").await;
+
+    machines.write("group.yaml", "abc", "audit: Writes\nrevoked: [{certificate: cart}]");
+    assert!(machines.ok("status --wait 60s").await.contains("other revocations than the file"));
+    assert!(machines.run("group apply").await.err.contains("revoked: \"cart\""));
+    assert_eq!(machines.ok("group apply").await, "nothing to change\n");
+    assert!(!machines.ok("status --wait 60s").await.contains("revocations"));
+    machines.fails(&format!("map get orders 17 {cart}"), 7, "is revoked").await;
+    machines.write("group.yaml", "abc", "revoked: [{certificate: admin}]");
+    machines.fails("group apply", 2, "cannot revoke \"admin\"").await;
+
+    for words in [
+        &["MapPut", "caller=\"certificate:cart\"", "caller_address=", "forwarded_by=\"certificate:"][..],
+        &["MapPut", "user=\"synod://default/main\"", "caller=\"certificate:shop\"", "forwarded_by="],
+        &["MapGet", "caller=\"certificate:cart\"", "result=\"forbidden\""],
+        &["Admin/ExportBackup", "caller=\"certificate:shop\"", "result=\"ok\""],
+        &["Admin/Revoke", "caller=\"certificate:admin\"", "cart"],
+        &["caller=\"certificate:cart\"", "result=\"unauthenticated\"", "is revoked"],
+    ] {
+        eventually(&format!("the audit log has {words:?}"), async || {
+            let logs = ["a.log", "b.log", "c.log"].map(read).concat();
+            let entries =
+                Vec::from_iter(logs.lines().filter(|line| line.contains("synod::audit")).map(str::to_owned));
+            check(entries, |entries| {
+                entries.iter().any(|entry| words.iter().all(|word| entry.contains(word)))
+            })
+        })
+        .await;
     }
 }
 

@@ -18,9 +18,13 @@ pub(super) enum GroupVerb {
     ///
     /// The first run creates the CA in ca. Copy nodes/NAME to the directory tls of each node, and clients/NAME to each client.
     Certificates {
-        /// Name of a new client, with all permissions for the group.
+        /// Name of a new client, with all permissions for the group unless you set --allow.
         #[arg(long, value_name = "NAME")]
         client: Vec<String>,
+        /// Permission of the clients in --client: read, write or delete, for all applications or for one, as in write=orders.
+        /// Repeat it for several applications. The directory of such a client is credentials/NAME.
+        #[arg(long, value_name = "LEVEL[=APPLICATION]", requires = "client")]
+        allow: Vec<String>,
         /// Name of a new client that can only use the API of etcd. Its directory is etcd-clients/NAME.
         #[arg(long, value_name = "NAME")]
         etcd_client: Vec<String>,
@@ -38,7 +42,7 @@ pub(super) enum GroupVerb {
         #[command(flatten)]
         waiting: Waiting,
     },
-    /// Make the nodes, limits and feature level of a group on plain machines match its file.
+    /// Make the nodes, revocations, limits and feature level of a group on plain machines match its file.
     Apply {
         /// Name of a node that the file no longer has, and that must leave the group.
         #[arg(long, value_name = "NODE", value_delimiter = ',')]
@@ -112,16 +116,25 @@ impl GroupVerb {
     pub(super) async fn run(self, target: &Target, printing: Printing) -> Result<(), Failure> {
         let file = target.group_file()?;
         let changed = match self {
-            Self::Certificates { client, etcd_client, valid_for, rotate_ca } => {
-                let done = file.issue_certificates(&Issuing::new(valid_for, client, etcd_client, rotate_ca));
+            Self::Certificates { client, allow, etcd_client, valid_for, rotate_ca } => {
+                let done = file.issue_certificates(
+                    &Issuing::new(valid_for, client, etcd_client, rotate_ca).allowing(allow),
+                );
                 done.map(|lines| lines.iter().for_each(|line| progress::notice(line))).map(|()| true)
             }
             Self::Init { waiting } => {
                 warn(target);
-                target.machines().await?.init(file, waiting.pace(target)).await.map(|()| true)
+                let mut machines = target.machines().await?;
+                machines.init(file, waiting.pace(target)).await.map_err(failure)?;
+                machines.revoke(file, waiting.pace(target)).await.map(|_| true)
             }
             Self::Apply { remove, waiting } => {
-                target.machines().await?.apply(file, &remove, waiting.pace(target)).await
+                let mut machines = target.machines().await?;
+                let has_revoked = machines.revoke(file, waiting.pace(target)).await.map_err(failure)?;
+                machines
+                    .apply(file, &remove, waiting.pace(target))
+                    .await
+                    .map(|has_acted| has_acted || has_revoked)
             }
         };
         print(printing, changed)
