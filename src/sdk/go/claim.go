@@ -35,8 +35,9 @@ type inbox interface {
 
 // claim is the right to settle one delivery.
 type claim struct {
-	inbox               inbox
-	id, traceParent     string
+	inbox inbox
+	jobKey
+	traceParent         string
 	deliveries, excused int
 	// turn is a mutex whose waiters can give up. An extension has it until its response, which replaces the receipt.
 	turn    chan struct{}

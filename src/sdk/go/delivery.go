@@ -25,8 +25,8 @@ type Delivery[V any] struct {
 func (c *Consumer[V]) arrivals(o *operation, deliveries []*streampb.Delivery) []arrival {
 	return convert(deliveries, func(d *streampb.Delivery) arrival {
 		held := newClaim(c, bytesReceipt(d.Receipt), d.Deliveries)
-		held.id, held.excused = strconv.FormatUint(d.Message.GetSequence(), 10), int(d.Excused)
-		held.traceParent = traceOf(d.Message.GetHeaders())
+		held.jobKey = jobKey{strconv.FormatUint(d.Message.GetSequence(), 10), d.Message.GetTimeMs()}
+		held.excused, held.traceParent = int(d.Excused), traceOf(d.Message.GetHeaders())
 		return arrival{held, d.Index, func() any { return &Delivery[V]{c.stream.message(o, d.Message), int(d.Deliveries), c, held, d} }}
 	})
 }

@@ -2,6 +2,7 @@ package synod
 
 import (
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/synod-dev/synod/src/sdk/go/internal/pb/primitivepb"
@@ -313,10 +314,18 @@ func TimeLimit(d time.Duration) Option {
 	return rangeOption("TimeLimit", optTimeLimit, d, time.Millisecond, 365*day, func(a *arguments) { a.worker.timeLimit = d })
 }
 
-// CleanupTime sets the time that a canceled function has to end: up to 24 hours. The loop then continues without it, so the
-// function can overlap with its successor. Defaults to 5 seconds for a worker, and to no limit for a leader.
+// NoLimit is the [CleanupTime] with which a loop never abandons a function, and returns only after all have ended.
+const NoLimit time.Duration = math.MaxInt64
+
+// CleanupTime sets the time that a canceled function has to end: up to 24 hours, or [NoLimit]. The loop then continues
+// without it, so the function can overlap with its successor. Defaults to no limit for a leader, and to 5 seconds for a worker.
+// Without this option and a [TimeLimit], a function that an outage has canceled counts toward the [Concurrency] until it ends.
 func CleanupTime(d time.Duration) Option {
-	return rangeOption("CleanupTime", optCleanupTime, d, 0, day, func(a *arguments) { a.worker.cleanup = d })
+	apply := func(a *arguments) { a.worker.cleanup = d }
+	if d == NoLimit {
+		return plainOption("CleanupTime", optCleanupTime, apply)
+	}
+	return rangeOption("CleanupTime", optCleanupTime, d, 0, day, apply)
 }
 
 // WorkerName names a worker in listings: up to 128 bytes. Defaults to "HOSTNAME:PID".

@@ -92,7 +92,8 @@ func (q *Queue[V]) queued(o *operation, m *queuepb.Message) QueuedMessage[V] {
 func (q *Queue[V]) arrivals(o *operation, messages []*queuepb.Message) []arrival {
 	return convert(messages, func(m *queuepb.Message) arrival {
 		c := newClaim(q, numberReceipt(m.Receipt), m.Deliveries)
-		c.id, c.excused, c.traceParent = m.Record.GetId(), int(m.Record.GetExcused()), traceOf(m.Record.GetHeaders())
+		c.jobKey = jobKey{m.Record.GetId(), m.Record.GetPushedMs()}
+		c.excused, c.traceParent = int(m.Record.GetExcused()), traceOf(m.Record.GetHeaders())
 		return arrival{c, m.Receipt, func() any { return &Message[V]{q.queued(o, m), c, m} }}
 	})
 }
@@ -135,6 +136,7 @@ func (q *Queue[V]) Consume(ctx context.Context, options ...Option) (*Subscriptio
 //
 // The function's context is canceled if the message might be lost, at the time limit, and after the grace period. Its result
 // then does not count. If it has finished its work anyway, it can call [Message.Ack] with [context.WithoutCancel].
+// Work never starts a job while its own earlier call for that job runs.
 //
 // Work continues through outages. When ctx is done, it returns the messages that it has not started, gives the functions
 // their grace period and their cleanup time, and returns nil. It stops in the same way after an error that cannot pass.

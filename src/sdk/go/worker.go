@@ -24,12 +24,15 @@ type workerSettings struct {
 	retryDelay, maxRetryDelay, grace time.Duration
 	timeLimit, cleanup               time.Duration
 	name                             string
+	// bounded is set if the program has chosen a time limit or a cleanup time.
+	bounded bool
 	// backoff replaces the retry delays, unless it is empty.
 	backoff backoff
 }
 
 func (o *operation) workerSettings() workerSettings {
 	s := o.worker
+	s.bounded = o.has(optScope)
 	if !o.has(optConcurrency) {
 		s.concurrency = 1
 	}
@@ -90,6 +93,11 @@ func (s source) work(o *operation, process func(context.Context, any) error) err
 	if s.worker = settings.name; !o.has(optRetryDelay | optMaxRetryDelay) {
 		settings.backoff = s.backoff
 	}
+	var calls calls
+	if settings.cleanup == NoLimit {
+		// Close abandons the functions, so that it can return their messages.
+		defer calls.all.Wait()
+	}
 	c.tasks.begin()
 	defer c.tasks.end()
 	// A closed client cannot extend messages, so there is no grace period then.
@@ -118,18 +126,23 @@ func (s source) work(o *operation, process func(context.Context, any) error) err
 		settling.begin()
 		c.spawn(func() {
 			defer settling.end()
-			j := &activeJob{client: c, settings: settings, keeper: next.keeper}
-			settle := j.run(jobs, func(ctx context.Context) error {
+			j := &activeJob{client: c, settings: settings, keeper: next.keeper, calls: &calls}
+			settle := j.deliver(in.ctx, jobs, func(ctx context.Context) error {
 				if undecodable != nil {
 					return undecodable
 				}
 				return process(ctx, message)
 			})
 			running.Done()
-			if j.ended() {
+			switch {
+			case j.scope == nil || j.ended():
 				<-slots
 				j.report(settle)
-			} else {
+			case j.cutOff && !settings.bounded:
+				j.report(settle)
+				j.awaitEnd(in.ctx)
+				<-slots
+			default:
 				j.report(settle)
 				abandoned.admit(in.ctx, j.scope)
 				<-slots

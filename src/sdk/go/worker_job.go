@@ -10,25 +10,57 @@ import (
 // errClaimExpired cancels a function before another worker can get its message.
 var errClaimExpired = errorf(ErrNotHeld, "the message was lost: it was not extended in time")
 
-// activeJob is a message from the start of its function to its settlement.
+// activeJob is a message from the time at which it gets a slot to its settlement.
 type activeJob struct {
+	// scope is nil unless the function has started.
 	*scope
 	client   *Client
 	settings workerSettings
 	keeper   *keeper
+	calls    *calls
+	// traced is the context of the settlement.
+	traced context.Context
+	// cutOff is set if the message was lost because it was not extended in time.
+	cutOff bool
 }
 
 // settlement is the request that ends a delivery, or nil if there is nothing left to settle.
 type settlement func(context.Context) error
 
+// deliver runs the function as soon as no earlier call for the same job is running. That wait has a time limit of its own,
+// so that a job whose first call never ends still becomes a dead letter.
+func (j *activeJob) deliver(receiving, jobs context.Context, process func(context.Context) error) settlement {
+	k, limit := j.keeper, j.settings.timeLimit
+	defer k.stop()
+	j.traced = jobs
+	for earlier := j.calls.begin(k.jobKey); earlier != nil; earlier = j.calls.begin(k.jobKey) {
+		select {
+		case <-earlier:
+		case <-receiving.Done():
+		case <-k.ctx.Done():
+		case <-time.After(cmp.Or(limit, earlierCallWait)):
+			if limit > 0 {
+				err := fmt.Errorf("%w: an earlier call for this job still runs", timeLimitError(limit))
+				return j.fail(&answer{error: err}, "error", err)
+			}
+			j.warn("synod: job postponed, an earlier call for it still runs")
+			return k.rejecting(rejection{excused: true, delay: pointer(millis(earlierCallDelay))})
+		}
+		if receiving.Err() != nil || k.lost() {
+			return unlessGone(k.rejecting(rejection{unstarted: true}))
+		}
+	}
+	return j.run(jobs, process)
+}
+
 // run returns when the function has ended or is abandoned.
 func (j *activeJob) run(jobs context.Context, process func(context.Context) error) settlement {
 	k := j.keeper
 	traced, end := j.client.observeJob(jobs, k.inbox.base().Name(), k.traceParent)
-	j.scope = newScope(traced, j.settings.timeLimit)
+	j.traced, j.scope = traced, newScope(traced, j.settings.timeLimit)
 	defer j.cancel(nil)
-	defer k.stop()
 	go j.call(func(ctx context.Context) error {
+		defer j.calls.end(k.jobKey)
 		if err := process(ctx); err != nil {
 			// The methods of the error are code of the program, which can panic, too.
 			return answerOf(err)
@@ -90,9 +122,11 @@ func (j *activeJob) watchClaim() {
 			return
 		case <-j.ctx.Done():
 		case <-k.ctx.Done():
+			j.cutOff = k.safeFor() <= 0
 			j.cancel(context.Cause(k.ctx))
 		case <-expired:
 			if k.safeFor() <= 0 && !k.settled.Load() && !j.ended() {
+				j.cutOff = true
 				j.cancel(errClaimExpired)
 				k.stop()
 				j.warn("synod: message lost, it was not extended in time")
@@ -114,6 +148,24 @@ func (j *activeJob) awaitCleanup() bool {
 	return j.ended()
 }
 
+// awaitEnd returns when an abandoned function has ended, or the worker stops.
+func (j *activeJob) awaitEnd(receiving context.Context) {
+	select {
+	case <-j.done:
+	case <-receiving.Done():
+	}
+}
+
+// unlessGone accepts that the message was delivered again, or removed.
+func unlessGone(settle settlement) settlement {
+	return func(ctx context.Context) error {
+		if err := settle(ctx); !isGone(err) {
+			return err
+		}
+		return nil
+	}
+}
+
 // afterCancellation ignores the result of the function, which might have returned without doing its work.
 func (j *activeJob) afterCancellation(cause error) settlement {
 	excuse := j.keeper.rejecting(rejection{excused: true})
@@ -123,12 +175,7 @@ func (j *activeJob) afterCancellation(cause error) settlement {
 	case cause == error(j.limit):
 		return j.fail(&answer{error: cause}, "error", cause)
 	case cause == error(errClaimExpired):
-		return func(ctx context.Context) error {
-			if err := excuse(ctx); !isGone(err) {
-				return err
-			}
-			return nil
-		}
+		return unlessGone(excuse)
 	case isGone(cause):
 		return nil
 	}
@@ -153,7 +200,7 @@ func (j *activeJob) report(settle settlement) {
 	if settle == nil {
 		return
 	}
-	if err := j.client.persist(j.ctx, settleTime, settle); err != nil && !j.keeper.settled.Load() {
+	if err := j.client.persist(j.traced, settleTime, settle); err != nil && !j.keeper.settled.Load() {
 		j.warn("synod: cannot settle a message, it might be delivered again", "error", err)
 	}
 }

@@ -198,6 +198,14 @@ class Claim:
             return f"sequence {self.message.message.sequence}"
         return f"ID {self.message.record.id!r}" if self.message.record.id else f"receipt {self.receipt}"
 
+    @property
+    def job(self) -> tuple[str | int, int] | None:
+        """Is the same in each delivery of a job, and differs for a later job with its ID. Needs level 4 in a queue."""
+        if not self.origin.is_queue:
+            return self.message.message.sequence, self.message.message.time_ms
+        record = self.message.record
+        return (record.id, record.pushed_ms) if record.id else None
+
     def _remaining(self) -> float:
         return self._confirmed + (self.backoff or self.origin.timeout) * _SAFE_SHARE - now()
 

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
-from synod._core.convert import Duration, seconds
+from synod._core.convert import Default, Duration, seconds
 from synod._core.runtime import Runtime
 from synod._errors import Code, SynodError
 from synod._stop import Stop
@@ -18,6 +18,7 @@ class Cause(enum.Enum):
     FINISHED = enum.auto()
     STOPPED = enum.auto()
     LOST = enum.auto()
+    CUT_OFF = enum.auto()
     TIME_LIMIT = enum.auto()
 
 
@@ -28,12 +29,17 @@ class Limits:
     time: float | None = None
     cleanup: float | None = None
 
+    @property
+    def are_chosen(self) -> bool:
+        """Whether the program has set one of them."""
+        return self.time is not None or not isinstance(self.cleanup, Default)
+
     @classmethod
-    def of(cls, time_limit: Duration | None, cleanup_time: Duration) -> "Limits":
+    def of(cls, time_limit: Duration | None, cleanup_time: Duration | None) -> "Limits":
         """Checks the arguments of a loop."""
         if (time := None if time_limit is None else seconds("time_limit", time_limit)) == 0:
             raise SynodError(Code.INVALID, "invalid time_limit 0: use a longer time, or None")
-        return cls(time, seconds("cleanup_time", cleanup_time))
+        return cls(time, None if cleanup_time is None else seconds("cleanup_time", cleanup_time))
 
 
 class Scope:

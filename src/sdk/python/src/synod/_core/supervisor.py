@@ -15,6 +15,8 @@ from synod._core.verdicts import Verdicts
 from synod._errors import Code, SynodError
 
 ABANDONED_MAX = 100
+# How long a delivery without a time limit waits for an earlier call for its job.
+_EARLIER_CALL_SECONDS = 1
 
 
 @dataclass(eq=False)
@@ -38,6 +40,8 @@ class Supervisor:
         self._limits, self._verdicts, self._abandoned = limits, verdicts, abandoned
         # Each future is done when the settlement has begun.
         self._running: dict[Work, asyncio.Future[None]] = {}
+        # The jobs whose functions run, also abandoned ones. Each future is done when the function has ended.
+        self._calls: dict[object, asyncio.Future[None]] = {}
         self._replaced = 0
         self._aborted = False
         self._last_active = now()
@@ -48,19 +52,50 @@ class Supervisor:
         self._inbox.open()
 
     async def take(self, slot: object) -> Work | None:
-        """Waits for a message. Returns None at the end."""
-        if (claim := await self._inbox.take(math.inf)) is None:
-            return None
+        """Waits for a message for whose job no function runs. Returns None at the end."""
+        while (claim := await self._inbox.take(math.inf)) is not None:
+            if (earlier := self._calls.get(claim.job)) is None:
+                return self._begin(claim, slot)
+            await self._wait_for(earlier, claim)
+        return None
+
+    def _begin(self, claim: Claim, slot: object) -> Work:
         work: Work = Work(claim, Scope(self._link.runtime, self._limits, lambda: self._abandon(work)), slot)
-        self._running[work] = asyncio.get_running_loop().create_future()
-        claim.guard(lambda: work.scope.cancel(Cause.LOST))
+        loop = asyncio.get_running_loop()
+        self._running[work] = loop.create_future()
+        if claim.job is not None:
+            self._calls[claim.job] = loop.create_future()
+        claim.guard(lambda: work.scope.cancel(Cause.LOST if claim.is_safe() else Cause.CUT_OFF))
         return work
+
+    async def _wait_for(self, earlier: asyncio.Future[None], claim: Claim) -> None:
+        """This wait has a time limit of its own, so a job whose first call never ends still becomes a dead letter."""
+        interrupted = asyncio.Event()
+        interruption = self._link.background.spawn(interrupted.wait())
+        claim.guard(interrupted.set)
+        is_blocked, limit = False, self._limits.time or _EARLIER_CALL_SECONDS
+        try:
+            with self._inbox.ended._calling(interrupted.set):
+                ends: list[asyncio.Future[Any]] = [earlier, interruption]
+                is_blocked = not (await asyncio.wait(ends, timeout=limit, return_when=asyncio.FIRST_COMPLETED))[0]
+        finally:
+            interruption.cancel()
+            claim.drop()
+            if is_blocked:
+                self._start_sending(claim, self._verdicts.blocked(claim))
+            else:
+                self._inbox.put_back(claim)
+
+    def _ended(self, work: Work) -> None:
+        self._replaced -= work.replaced
+        if (call := self._calls.pop(work.claim.job, None)) is not None:
+            call.set_result(None)
 
     def put_back(self, work: Work | None) -> None:
         """Takes back a message whose function has not started."""
         if work is not None:
             work.scope.end()
-            self._replaced -= work.replaced
+            self._ended(work)
             if self._remove(work):
                 work.claim.drop()
                 self._inbox.put_back(work.claim)
@@ -73,7 +108,7 @@ class Supervisor:
 
     async def finish(self, work: Work, request: Request[Any] | None) -> None:
         """Settles the message of a function that has ended. Without `request`, the function was canceled."""
-        self._replaced -= work.replaced
+        self._ended(work)
         if self._remove(work) and (settlement := self._settle(work, request)) is not None:
             await self._link.outcome(settlement, self._link.timeout(self._origin.request))
 
@@ -94,7 +129,9 @@ class Supervisor:
         if claim.settled or claim.lost:
             return None
         claim.drop()
-        request = request or self._verdicts.canceled(claim, work.scope.cause)
+        return self._start_sending(claim, request or self._verdicts.canceled(claim, work.scope.cause))
+
+    def _start_sending(self, claim: Claim, request: Request[Any]) -> asyncio.Task[None]:
         return self._origin.clean_up(f"settle a message of {self._origin.name}", self._send(claim, request))
 
     async def _send(self, claim: Claim, request: Request[Any]) -> None:
@@ -114,7 +151,10 @@ class Supervisor:
             log.warning(
                 "abandoned the function for %s: it still runs after its cancellation (%s)", work.claim, work.claim.label
             )
-            work.replaced = self._replaced < ABANDONED_MAX
+            if self._limits.cleanup is None:
+                return
+            keeps_slot = work.scope.cause is Cause.CUT_OFF and not self._limits.are_chosen
+            work.replaced = not keeps_slot and self._replaced < ABANDONED_MAX
             self._replaced += work.replaced
             self._abandoned(work)
 

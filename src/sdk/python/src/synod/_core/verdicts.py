@@ -14,6 +14,7 @@ from synod._core.scope import Cause, Scope
 from synod._errors import DecodeError
 
 _JITTER = 1.25
+_BLOCKED_DELAY_MS = 5000
 
 
 @dataclass(frozen=True)
@@ -60,13 +61,23 @@ class Verdicts:
     def canceled(self, claim: Claim, cause: Cause | None) -> Request[Any]:
         """Returns the settlement for a function that was canceled. It can return without having done its work."""
         if cause is Cause.TIME_LIMIT:
-            error = f"time limit of {self.time_limit:g}s exceeded"
-            request, sequel = self._failure(claim, error)
-            log.warning("%s failed: %s (%s, %s)", claim, error, claim.label, sequel)
-            return request
+            return self._late(claim, "")
         if cause is Cause.STOPPED:
             log.info("%s was interrupted by a stop, and does not count (%s)", claim, claim.label)
         return claim.origin.rejection(excused=True)
+
+    def blocked(self, claim: Claim) -> Request[Any]:
+        """Returns the settlement for a delivery that has waited in vain for an earlier call for its job."""
+        if self.time_limit is not None:
+            return self._late(claim, ": an earlier call for this job still runs")
+        log.warning("%s is postponed: an earlier call for this job still runs (%s)", claim, claim.label)
+        return claim.origin.rejection(excused=True, delay_ms=_BLOCKED_DELAY_MS)
+
+    def _late(self, claim: Claim, detail: str) -> Request[Any]:
+        error = f"time limit of {self.time_limit:g}s exceeded{detail}"
+        request, sequel = self._failure(claim, error)
+        log.warning("%s failed: %s (%s, %s)", claim, error, claim.label, sequel)
+        return request
 
     def _failure(self, claim: Claim, error: str) -> tuple[Request[Any], str]:
         delay_ms = self.delay_ms(claim)

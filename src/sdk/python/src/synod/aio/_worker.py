@@ -64,7 +64,7 @@ class Worker(Generic[M]):
         grace: Duration,
         stop: Stop | None,
         time_limit: Duration | None,
-        cleanup_time: Duration,
+        cleanup_time: Duration | None,
         name: str | None,
     ) -> None:
         self._link, self._convert, self._function = origin.link, convert, checked(function)

@@ -189,6 +189,7 @@ class Queue(Configurable[QueueOptions], Generic[V]):
         convert = functools.partial(Message[V], self)
         return Deliveries(self._connection, inbox, inbox.request, convert)._start()
 
+    @marks_defaults("cleanup_time")
     def work(
         self,
         function: Function[Message[V], object],
@@ -201,7 +202,7 @@ class Queue(Configurable[QueueOptions], Generic[V]):
         grace: Duration = 20,
         stop: Stop | None = None,
         time_limit: Duration | None = None,
-        cleanup_time: Duration = 5,
+        cleanup_time: Duration | None = 5,
         name: str | None = None,
         max_deliveries: int = 0,
     ) -> None:
@@ -209,6 +210,7 @@ class Queue(Configurable[QueueOptions], Generic[V]):
 
         The message is acknowledged when the function returns. Any exception is a failure, except `Later` and `Never`.
         After a cancellation, the message is rejected unless the function acknowledges it.
+        The worker never starts a job while its own earlier call for that job runs.
 
         Args:
             function: Gets the message. It is canceled if the message is lost, after the time limit, or after the grace
@@ -222,7 +224,8 @@ class Queue(Configurable[QueueOptions], Generic[V]):
             stop: Starts no more functions, and returns the waiting messages without counting their delivery. So does a
                 cancellation of this call, and a second one ends the grace period.
             time_limit: A function that runs longer is canceled, and has failed. Defaults to no limit.
-            cleanup_time: Time that a canceled function has to end. Then the worker continues without it.
+            cleanup_time: Time until the worker continues without a canceled function. None: no limit.
+                Unless you set this or `time_limit`, a function that an outage has canceled counts toward `concurrency`.
             name: Names the worker in listings, up to 128 bytes. Defaults to "HOSTNAME:PID".
             max_deliveries: A message becomes a dead letter when this many deliveries have failed. 0: as in the options.
         """
@@ -349,7 +352,7 @@ class Consumer(Generic[V]):
         inbox = Inbox(self._origin(min(positive("prefetch", prefetch), _DELIVERY_MAX)), prefetch)
         return Deliveries(self._stream._connection, inbox, inbox.request, self._delivery)._start()
 
-    @marks_defaults("retry_delay", "max_retry_delay")
+    @marks_defaults("retry_delay", "max_retry_delay", "cleanup_time")
     def work(
         self,
         function: Function[Delivery[V], object],
@@ -361,7 +364,7 @@ class Consumer(Generic[V]):
         grace: Duration = 20,
         stop: Stop | None = None,
         time_limit: Duration | None = None,
-        cleanup_time: Duration = 5,
+        cleanup_time: Duration | None = 5,
         name: str | None = None,
     ) -> None:
         """Runs a function for each message, as `Queue.work` does. The acknowledgments must be explicit.
