@@ -5,6 +5,7 @@ import "./messaging.js";
 import "./ownership.js";
 import "./loops.js";
 import "./scopes.js";
+import "./calls.js";
 import "./jobs.js";
 import "./setup.js";
 import "./cancellation.js";

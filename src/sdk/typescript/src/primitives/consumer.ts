@@ -200,7 +200,7 @@ export class StreamConsumer<T> extends Caller implements Consumer<T> {
   /** Runs a function for each message, as `work` of a queue does. The consumer must have explicit acknowledgments. */
   async work(handle: (job: RunningJob<Delivery<T>>) => unknown, options: WorkOptions = {}): Promise<void> {
     const limits = checked(options, WORK);
-    return work(this.context.core, this.#inbox(true), handle, options, limits);
+    return work(this.context, this.#inbox(true), handle, options, limits);
   }
 
   /** Acknowledges deliveries by their receipts, or marks them as `failed`. Returns how many were still pending. */
@@ -282,7 +282,7 @@ export class StreamConsumer<T> extends Caller implements Consumer<T> {
     const select = ({ deliveries }: { deliveries: wire.Delivery[] }) => deliveries.map((each) => this.#received(each));
     return {
       what,
-      primitive: primitive.name,
+      address: { primitive, consumer },
       timing: async (limits) => {
         const { acknowledgment, acknowledgmentWaitMs, backoffMs } = (await this.info(limits)).options;
         if (needsExplicit && acknowledgment !== undefined)
@@ -293,12 +293,6 @@ export class StreamConsumer<T> extends Caller implements Consumer<T> {
       },
       receive: async (count, limits, plan) =>
         select(await core.call(rpc.fetch, { primitive, consumer, count }, limits, plan)),
-      withdraw: (fields, limits) => {
-        const request = { ...fields, consumer: fields.unseenAfter === undefined ? undefined : consumer };
-        return core.call(rpc.withdraw, { primitive: { ...primitive, existing: true }, ...request }, limits, {
-          write: true,
-        });
-      },
       source: (count, requestId) => ({ case: "stream", value: { primitive, consumer, count, requestId } }),
       select,
     };
@@ -336,6 +330,13 @@ export class StreamConsumer<T> extends Caller implements Consumer<T> {
     return {
       message: Object.defineProperty(message, "receipt", { get: () => receipt }),
       id: message.sequence,
+      job: `${message.time.getTime()}/${message.sequence}`,
+      get receipt() {
+        return receipt;
+      },
+      set receipt(next) {
+        receipt = next;
+      },
       position: delivery.index,
       excused: delivery.excused,
       traceparent: message.headers.get("traceparent")?.[0],

@@ -9,7 +9,8 @@ import { bounded, encode } from "../protocol/messages.js";
 import { type CallOptions, type Limits, limitsOf } from "../protocol/options.js";
 import { STARTED, Subscription } from "../protocol/subscription.js";
 import { Linked, onAbort, throwIfAborted, Wakeup, within } from "../protocol/waiting.js";
-import { COUNT_MAX, type Inbox, Kept, withdrawFailed, withdrawLater } from "./receiving.js";
+import { Kept, onThisThread } from "./kept.js";
+import { COUNT_MAX, type Inbox, withdrawFailed, withdrawLater } from "./receiving.js";
 
 /** The option of a consumer to which the server pushes. `timeoutMs` limits only its start. */
 export interface PrefetchOptions extends CallOptions {
@@ -103,19 +104,20 @@ class Prefetcher<M> {
 
   async #read(limits: Limits, endless: Endless, timeoutMs: number | undefined): Promise<void> {
     const { core, inbox } = this;
+    const keeping = timeoutMs === undefined ? undefined : { timeoutMs, extend: onThisThread(core, timeoutMs) };
     // Credit follows the first response, so a call that is canceled before that has no messages.
     let [requestId, seen] = ["", 0n];
     const withdrawal = () => ({ requestId, unseenAfter: this.#call?.isComplete ? undefined : seen });
     const request = () => ({ source: inbox.source(Math.min(this.size, COUNT_MAX), (requestId = randomUUID())) });
     endless.recover = async () => {
-      if (this.#credit > 0) await withdrawFailed(inbox, withdrawal(), limits, Infinity);
+      if (this.#credit > 0) await withdrawFailed(core, inbox.address, withdrawal(), limits, Infinity);
       [this.#call, this.#credit, seen] = [undefined, 0, 0n];
     };
     try {
       for await (const [response, call] of core.stream(Group.method.consume, request, limits, endless)) {
         this.#call = call;
         for (const received of inbox.select(response)) {
-          this.#waiting.push(new Kept(core, inbox, received, timeoutMs));
+          this.#waiting.push(new Kept(core, inbox, received, keeping));
           this.#credit--;
           if (received.position > seen) seen = received.position;
         }
@@ -125,7 +127,7 @@ class Prefetcher<M> {
     } catch (error) {
       if (!this.#stop.signal.aborted) this.#failure = { error };
     }
-    if (this.#credit > 0) withdrawLater(this.cleanups, inbox, withdrawal());
+    if (this.#credit > 0) withdrawLater(core, this.cleanups, inbox, withdrawal());
     // Only now, or the call would receive them again.
     for (const kept of this.#waiting.splice(0)) kept.giveBack(this.cleanups);
     this.#changed.notify();

@@ -236,12 +236,27 @@ export class Queue<T> extends Configurable<QueueOptions> {
     return values.map(this.#values.decodeWritten);
   }
 
+  // TypeScript compares a function with generic overloads as if `M` were `any`. So a fake of the next three methods can
+  // return a `ReceivedMessage`, as their types once allowed, while their callers get a `RecordedMessage`.
+  /* eslint-disable @typescript-eslint/unified-signatures */
+
+  /** Returns a message, if there is one. */
+  receive<M extends RecordedMessage<T> = RecordedMessage<T>>(): Promise<M | undefined>;
   /** Returns a message, if there is one within `waitMs`. */
+  receive<M extends RecordedMessage<T> = RecordedMessage<T>>(
+    options?: WaitOptions & DeliveryOptions,
+  ): Promise<M | undefined>;
   async receive(options: WaitOptions & DeliveryOptions = {}): Promise<RecordedMessage<T> | undefined> {
     return (await this.receiveMany(1, options))[0];
   }
 
+  /** Returns up to `count` messages. */
+  receiveMany<M extends RecordedMessage<T> = RecordedMessage<T>>(count: number): Promise<M[]>;
   /** Returns up to `count` messages, as soon as there is one or `waitMs` has passed. */
+  receiveMany<M extends RecordedMessage<T> = RecordedMessage<T>>(
+    count: number,
+    options?: WaitOptions & DeliveryOptions,
+  ): Promise<M[]>;
   async receiveMany(count: number, options: WaitOptions & DeliveryOptions = {}): Promise<RecordedMessage<T>[]> {
     const limits = checked(options, { waitMs: true, ...DELIVERY });
     const received = await receive(this.context.core, this.#inbox(options), count, options.waitMs, limits);
@@ -249,22 +264,30 @@ export class Queue<T> extends Configurable<QueueOptions> {
   }
 
   /** Starts a stream of the messages, which the server pushes. */
+  consume<M extends RecordedMessage<T> = RecordedMessage<T>>(): Promise<Subscription<M>>;
+  /** Starts a stream of the messages, which the server pushes. */
+  consume<M extends RecordedMessage<T> = RecordedMessage<T>>(
+    options?: PrefetchOptions & DeliveryOptions,
+  ): Promise<Subscription<M>>;
   async consume(options: PrefetchOptions & DeliveryOptions = {}): Promise<Subscription<RecordedMessage<T>>> {
     const limits = checked(options, { prefetch: true, ...DELIVERY });
     return consume(this.context.core, this.#inbox(options), options.prefetch, limits);
   }
 
+  /* eslint-enable @typescript-eslint/unified-signatures */
+
   /**
    * Runs a function for each message, and extends the message meanwhile. It acknowledges the message if the function
    * succeeds, and otherwise rejects it with a growing delay. The function can also throw `Later` or `Never`. After an
-   * abort of `signal`, it returns when the functions have ended or are abandoned.
+   * abort of `signal`, it returns when the functions have ended or are abandoned. It never starts a job while its own
+   * earlier call for that job runs.
    */
   async work(
     handle: (job: RunningJob<RecordedMessage<T>>) => unknown,
     options: WorkOptions & DeliveryOptions = {},
   ): Promise<void> {
     const limits = checked(options, { ...WORK, ...DELIVERY });
-    return work(this.context.core, this.#inbox(options), handle, options, limits);
+    return work(this.context, this.#inbox(options), handle, options, limits);
   }
 
   /** Removes received messages by their receipts. Returns how many were still held. */
@@ -391,11 +414,9 @@ export class Queue<T> extends Configurable<QueueOptions> {
       messages.map((each) => this.#received(each, visibilityMs));
     return {
       what: `queue "${this.name}"`,
-      primitive: this.name,
+      address: { primitive },
       timing: () => Promise.resolve({ timeoutMs: visibilityMs }),
       receive: async (count, limits, plan) => select(await core.call(rpc.receive, { ...request, count }, limits, plan)),
-      withdraw: (fields, limits) =>
-        core.call(rpc.withdraw, { primitive: { ...primitive, existing: true }, ...fields }, limits, { write: true }),
       source: (count, requestId) => ({ case: "queue", value: { ...request, count, requestId } }),
       select,
     };
@@ -422,6 +443,8 @@ export class Queue<T> extends Configurable<QueueOptions> {
         extend: (visibilityMs, options) => this.extend(receipt, visibilityMs, options),
       },
       id,
+      job: id ? `${stored.record?.pushedMs}/${id}` : undefined,
+      receipt,
       position: stored.receipt,
       excused,
       traceparent: headers.get("traceparent"),

@@ -1,13 +1,15 @@
 // How queues and stream consumers receive messages, and keep them until the program has them.
 
 import { randomUUID } from "node:crypto";
-import { canPass, ignore, isSynodError, messageOf, SynodError } from "../errors.js";
+import { canPass, ignore, isSynodError } from "../errors.js";
 import type { ConsumeRequest, ConsumeResponse } from "../gen/synod/group/v1/group_pb.js";
+import { Queue } from "../gen/synod/queue/v1/queue_pb.js";
+import { Stream } from "../gen/synod/stream/v1/stream_pb.js";
 import type { Cleanups } from "../protocol/cleanups.js";
 import type { Core, Plan } from "../protocol/core.js";
 import { bounded, type Init } from "../protocol/messages.js";
 import { type CallOptions, type Limits, limitsOf } from "../protocol/options.js";
-import { hasEnded, SAFE } from "../protocol/renewal.js";
+import type { Reference } from "../protocol/renewal.js";
 import { clearTimeout, setTimeout } from "../protocol/timers.js";
 import { jittered, now, pause, throwIfAborted, waitFor } from "../protocol/waiting.js";
 
@@ -31,6 +33,10 @@ export interface Received<M> {
   message: M;
   /** Its ID or sequence number. */
   id: string | bigint;
+  /** The same in each delivery of a job, and different for a later job with its ID. A queue needs feature level 4. */
+  job: string | undefined;
+  /** The receipt that the calls of the message use. In a stream, each extension replaces it. */
+  receipt: string;
   /** Greater in each later response of a request. */
   position: bigint;
   /** How many of its deliveries do not count. */
@@ -55,17 +61,20 @@ export interface Withdrawal {
   unseenAfter?: bigint;
 }
 
+/** Names a queue, or a consumer of a stream. */
+export interface Address {
+  primitive: Reference;
+  consumer?: string;
+}
+
 /** A queue or a consumer. */
 export interface Inbox<M> {
   /** Its name in errors and log messages. */
   what: string;
-  /** The name of the queue or stream. */
-  primitive: string;
+  address: Address;
   timing(limits: Limits): Promise<Timing>;
   /** `plan.attempt` provides the request ID. */
   receive(count: number, limits: Limits, plan: Plan): Promise<Received<M>[]>;
-  /** Fails with `NOT_FOUND` instead of creating the primitive. */
-  withdraw(request: Withdrawal, limits: Limits): Promise<{ returned: bigint }>;
   /** The first request of `Group/Consume`. */
   source(count: number, requestId: string): Init<ConsumeRequest>["source"];
   select(response: ConsumeResponse): Received<M>[];
@@ -76,13 +85,8 @@ export const COUNT_MAX = 32;
 /** A wait that ends this early was withdrawn by the node, and continues. */
 const EARLY_MS = 100;
 const WITHDRAW_MS = { first: 10, max: 500 };
-const EXTEND_RETRY_MS = 250;
-/** The timeout of a session. */
-const EXTEND_MS = 60_000;
-/** Timers do not count the time for which the host is suspended. */
-const DEADLINE_CHECK_MS = 1000;
 /** Limits the retries of a settlement. The timeout of its message does not, because a new leader extends that. */
-const SETTLE_MS = 3_600_000;
+export const SETTLE_MS = 3_600_000;
 
 /** Returns up to `count` messages. After an abort, it withdraws the request and returns its messages to the server. */
 export async function receive<M>(
@@ -91,14 +95,14 @@ export async function receive<M>(
   count: number,
   waitMs: number | undefined,
   outer: Limits,
-  worker?: { name: string; cleanups: Cleanups },
+  worker?: { name: string; cleanups: Cleanups; sent: (requestId: string) => void },
 ): Promise<Received<M>[]> {
   bounded("count", count, 1);
   const waitUntil = now() + bounded("waitMs", waitMs ?? 0, 0);
   const { cleanups } = worker ?? core;
   const extra = worker && (() => ({ worker: worker.name }));
   const withdrawUnseen = (requestId: string): void =>
-    withdrawLater(cleanups, inbox, { requestId, unseenAfter: 0n }, worker ? SETTLE_MS : 0);
+    withdrawLater(core, cleanups, inbox, { requestId, unseenAfter: 0n }, worker ? SETTLE_MS : 0);
   return core.guard(outer, async ({ signal, timeoutMs = core.settings.timeoutMs }) => {
     // The call stays open after an abort, because messages can be on their way.
     const open = new AbortController();
@@ -110,10 +114,12 @@ export async function receive<M>(
     const attempt = (): object => {
       throwIfAborted(signal);
       pending = randomUUID();
+      worker?.sent(pending);
       return { requestId: pending, maxWaitMs: Math.max(0, Math.ceil(waitUntil - now())) };
     };
     const recover = async (): Promise<void> => {
-      if (pending) await withdrawFailed(inbox, { requestId: pending, unseenAfter: 0n }, limits, waitUntil);
+      if (pending)
+        await withdrawFailed(core, inbox.address, { requestId: pending, unseenAfter: 0n }, limits, waitUntil);
       pending = undefined;
     };
     const wait = async (): Promise<Received<M>[]> => {
@@ -132,7 +138,7 @@ export async function receive<M>(
       const timer = setTimeout(() => open.abort(), core.settings.timeoutMs);
       // A withdrawal that overtakes its request has no effect.
       for (let ms = WITHDRAW_MS.first; pending && !open.signal.aborted; ms = Math.min(2 * ms, WITHDRAW_MS.max)) {
-        await inbox.withdraw({ requestId: pending }, limits).catch(ignore);
+        await withdrawOnce(core, inbox.address, { requestId: pending }, limits).catch(ignore);
         await pause(ms, open.signal);
       }
       clearTimeout(timer);
@@ -143,13 +149,10 @@ export async function receive<M>(
       return await waitFor(result, signal, true);
     } catch (error) {
       if (waitMs && (signal.aborted || canPass(error) || isUnknown(error))) cleanups.track(withdraw());
-      const giveBackAll = (all: Received<M>[]): void => {
-        for (const each of all) cleanups.start(returning(inbox), SETTLE_MS, (limits) => giveBack(each, limits));
-      };
       const failed = (error: unknown): void => {
         if (!waitMs && isUnknown(error)) withdrawUnseen(requestId);
       };
-      cleanups.track(result.then(giveBackAll, failed));
+      cleanups.track(result.then((all) => giveBackAll(cleanups, inbox, all), failed));
       throw error;
     }
   });
@@ -169,9 +172,18 @@ export async function firstSupported<F, R>([form, ...older]: F[], send: (form: F
   }
 }
 
+/** Fails with `NOT_FOUND` instead of creating the primitive. */
+function withdrawOnce(core: Core, address: Address, fields: Withdrawal, limits: Limits): Promise<{ returned: bigint }> {
+  const request = { primitive: { ...address.primitive, existing: true }, ...fields };
+  if (address.consumer === undefined) return core.call(Queue.method.withdraw, request, limits, { write: true });
+  const consumer = fields.unseenAfter === undefined ? undefined : address.consumer;
+  return core.call(Stream.method.withdraw, { ...request, consumer }, limits, { write: true });
+}
+
 /** Withdraws the request of a failed call, which would still take a message. Gives up after `until`. */
 export async function withdrawFailed(
-  inbox: Inbox<unknown>,
+  core: Core,
+  address: Address,
   request: Withdrawal,
   limits: Limits,
   until: number,
@@ -179,7 +191,7 @@ export async function withdrawFailed(
   const forms = [request, { requestId: request.requestId }];
   for (;;) {
     try {
-      const { returned } = await firstSupported(forms, (form) => inbox.withdraw(form, limits));
+      const { returned } = await firstSupported(forms, (form) => withdrawOnce(core, address, form, limits));
       if (returned === 0n) return;
     } catch (error) {
       if (isSynodError(error, "NOT_FOUND")) return;
@@ -189,167 +201,28 @@ export async function withdrawFailed(
   }
 }
 
-export function withdrawLater(cleanups: Cleanups, inbox: Inbox<unknown>, request: Withdrawal, retryMs = 0): void {
-  cleanups.start(`withdraw a request of ${inbox.what}`, retryMs, (limits) => withdrawFailed(inbox, request, limits, 0));
+export function withdrawLater(
+  core: Core,
+  cleanups: Cleanups,
+  inbox: Inbox<unknown>,
+  request: Withdrawal,
+  retryMs = 0,
+): void {
+  cleanups.start(`withdraw a request of ${inbox.what}`, retryMs, (limits) =>
+    withdrawFailed(core, inbox.address, request, limits, 0),
+  );
 }
 
-function returning({ what }: { what: string }): string {
+export function returning({ what }: { what: string }): string {
   return `return a message of ${what}`;
 }
 
 /** Returns a message that the program has not seen. Below feature level 3, its delivery counts. */
-async function giveBack(received: Received<unknown>, limits: Limits): Promise<void> {
-  await firstSupported<Rejection, boolean>([{ unstarted: true }, {}], (how) => received.reject(how, limits));
+export function giveBack(received: Received<unknown>, limits: Limits): Promise<boolean> {
+  return firstSupported<Rejection, boolean>([{ unstarted: true }, {}], (how) => received.reject(how, limits));
 }
 
-/** A message that the client extends after each third of its timeout. */
-export class Kept<M> {
-  /** Aborts when an extension finds the message lost, or when none succeeds in time after `start`. */
-  readonly lost = new AbortController();
-  /** The function has acknowledged it. */
-  isAcknowledged = false;
-  #dueAt = Infinity;
-  /** After this time, another client might have the message. */
-  #heldUntil = Infinity;
-  #timer: NodeJS.Timeout | undefined;
-  #extending: Promise<void> | undefined;
-  #deadline: NodeJS.Timeout | undefined;
-  #acknowledging: Promise<unknown> | undefined;
-  #started = false;
-  #stopped = false;
-  /** The delivery has ended on the server. */
-  #isGone = false;
-
-  constructor(
-    private readonly core: Core,
-    private readonly inbox: Inbox<M>,
-    readonly received: Received<M>,
-    private readonly timeoutMs: number | undefined,
-    /** The timeout of this delivery, which a backoff can make longer than `timeoutMs`. */
-    readonly backoffMs?: number,
-  ) {
-    if (timeoutMs !== undefined) this.#confirmed(now(), timeoutMs);
-  }
-
-  get message(): M {
-    return this.received.message;
-  }
-
-  /** Returns whether the program can start with the message. After a blocked event loop or in an outage, it waits for an extension. */
-  async confirm(signal: AbortSignal): Promise<boolean> {
-    if (now() >= this.#dueAt) this.#extend();
-    if (this.#extending) await waitFor(this.#extending, signal);
-    while (now() >= this.#heldUntil && !this.#stopped) {
-      await pause(EXTEND_RETRY_MS, signal);
-      throwIfAborted(signal);
-    }
-    return !this.lost.signal.aborted;
-  }
-
-  /** A function works on the message from now on, and must end before another client can have it. */
-  start(): void {
-    this.#started = true;
-    this.#watchDeadline();
-  }
-
-  /** Follows an acknowledgment by the function itself, after which nothing else is sent. */
-  acknowledging(result: Promise<boolean>): Promise<boolean> {
-    const done = result.then((wasHeld) => {
-      if (!wasHeld) return;
-      this.isAcknowledged = this.#isGone = true;
-      this.stop();
-    }, ignore);
-    this.#acknowledging = Promise.all([this.#acknowledging, done]);
-    return result;
-  }
-
-  /** Starts no more extensions. */
-  stop(): void {
-    this.#stopped = true;
-    clearTimeout(this.#deadline);
-    clearTimeout(this.#timer);
-  }
-
-  /** Ends the delivery in the background, after the last extension. */
-  settle(cleanups: Cleanups, what: string, attempt: (limits: Limits) => Promise<unknown>): void {
-    this.stop();
-    cleanups.start(what, SETTLE_MS, async (limits) => {
-      await this.#extending;
-      await this.#acknowledging;
-      if (!this.#isGone) await attempt(limits);
-    });
-  }
-
-  giveBack(cleanups: Cleanups): void {
-    this.settle(cleanups, returning(this.inbox), (limits) => giveBack(this.received, limits));
-  }
-
-  #confirmed(at: number, timeoutMs: number): void {
-    this.#heldUntil = at + SAFE * (this.backoffMs ?? timeoutMs);
-    this.#watchDeadline();
-    this.#schedule(at + timeoutMs / 3);
-  }
-
-  #watchDeadline(): void {
-    clearTimeout(this.#deadline);
-    if (!this.#started || this.#stopped) return;
-    const left = this.#heldUntil - now();
-    if (left <= 0) this.#lose("it was not extended in time");
-    else this.#deadline = setTimeout(() => this.#watchDeadline(), Math.min(left, DEADLINE_CHECK_MS));
-  }
-
-  #lose(reason?: string): void {
-    this.stop();
-    if (this.lost.signal.aborted) return;
-    const error = lostMessage(this.inbox, this.received, reason);
-    this.core.log.warn(error.message);
-    this.lost.abort(error);
-  }
-
-  #schedule(dueAt: number): void {
-    this.#dueAt = dueAt;
-    clearTimeout(this.#timer);
-    if (!this.#stopped) this.#timer = setTimeout(() => this.#extend(), dueAt - now());
-  }
-
-  #extend(): void {
-    if (this.#stopped) return;
-    this.#extending ??= this.#extendOnce(this.timeoutMs ?? 0).finally(() => (this.#extending = undefined));
-  }
-
-  async #extendOnce(timeoutMs: number): Promise<void> {
-    const { log, settings } = this.core;
-    const sentAt = now();
-    try {
-      // The response can have a new receipt, so the call lasts as long as the message or the session can.
-      if (await this.received.extend(limitsOf(undefined, Math.max(timeoutMs, settings.timeoutMs, EXTEND_MS)))) {
-        this.#confirmed(sentAt, timeoutMs);
-        return;
-      }
-    } catch (error) {
-      if (!hasEnded(error) || isSynodError(error, "SESSION_NOT_FOUND")) {
-        log.debug(`cannot extend a message of ${this.inbox.what}, will retry: ${messageOf(error)}`);
-        if (!isSynodError(error, "CANCELLED")) this.#schedule(now() + Math.min(timeoutMs / 3, EXTEND_RETRY_MS));
-        return;
-      }
-    }
-    await this.#acknowledging;
-    if (this.#isGone) return;
-    this.#isGone = true;
-    this.#lose();
-  }
-}
-
-/** The end of a log message, which identifies a message and adds notes. */
-export function about({ id }: Received<unknown>, ...notes: string[]): string {
-  if (id) notes.unshift(typeof id === "string" ? `ID ${JSON.stringify(id)}` : `sequence ${id}`);
-  return notes.length > 0 ? ` (${notes.join(", ")})` : "";
-}
-
-export function lostMessage(
-  { what }: { what: string },
-  received: Received<unknown>,
-  reason = "its timeout has ended, or it was removed",
-): SynodError {
-  return new SynodError("NOT_HELD", `a message of ${what} is lost: ${reason}${about(received)}`);
+/** Starts to return messages that the client has not kept. */
+export function giveBackAll(cleanups: Cleanups, inbox: Inbox<unknown>, all: Received<unknown>[]): void {
+  for (const each of all) cleanups.start(returning(inbox), SETTLE_MS, (limits) => giveBack(each, limits));
 }

@@ -21,10 +21,16 @@ export interface Outcome {
 
 export const CLEANUP_MS = 5000;
 
+/** In the result, a cleanup without a limit has no `cleanupMs`. */
 export function checkScope({ timeLimitMs, cleanupMs }: ScopeOptions): ScopeOptions {
   if (timeLimitMs !== undefined) bounded("timeLimitMs", timeLimitMs, 1, TIMER_MAX_MS);
+  if (cleanupMs === Infinity) return { timeLimitMs };
   if (cleanupMs !== undefined) bounded("cleanupMs", cleanupMs, 0);
   return { timeLimitMs, cleanupMs };
+}
+
+export function exceeded(timeLimitMs: number): string {
+  return `time limit of ${timeLimitMs} ms exceeded`;
 }
 
 /** Aborts with the first of its signals, or at the time limit. */
@@ -68,6 +74,6 @@ export class Scope extends Linked {
   }
 
   #expire(ms: number): void {
-    if (!this.signal.aborted) this.abort((this.timeout = new SynodError("EXPIRED", `time limit of ${ms} ms exceeded`)));
+    if (!this.signal.aborted) this.abort((this.timeout = new SynodError("EXPIRED", exceeded(ms))));
   }
 }

@@ -1,5 +1,6 @@
 // The worker, which runs a function for each message of a queue or a consumer.
 
+import { once } from "node:events";
 import { hostname } from "node:os";
 import { isText } from "../codecs.js";
 import { SynodError } from "../errors.js";
@@ -10,21 +11,21 @@ import { type CallOptions, checkFunction, type Limits, limitsOf } from "../proto
 import { chainOf, cut, reportOf, summaryOf } from "../protocol/thrown.js";
 import { clearTimeout, setTimeout } from "../protocol/timers.js";
 import { JobTrace } from "../protocol/tracing.js";
-import { jittered, Linked, onAbort, Wakeup } from "../protocol/waiting.js";
+import { jittered, Linked, onAbort, pause, Wakeup } from "../protocol/waiting.js";
 import { Later, Never } from "./answers.js";
-import type { WriteOptions } from "./primitive.js";
+import { Deputy } from "./deputy.js";
+import { about, Kept, lostMessage } from "./kept.js";
+import type { Context, WriteOptions } from "./primitive.js";
 import {
-  about,
   COUNT_MAX,
   firstSupported,
+  giveBackAll,
   type Inbox,
-  Kept,
-  lostMessage,
   receive,
   type Received,
   type Rejection,
 } from "./receiving.js";
-import { checkScope, CLEANUP_MS, type Outcome, Scope, type ScopeOptions } from "./scope.js";
+import { checkScope, CLEANUP_MS, exceeded, type Outcome, Scope, type ScopeOptions } from "./scope.js";
 
 /** Options of a worker. Abort `signal` to stop it. */
 export interface WorkOptions extends CallOptions {
@@ -43,7 +44,11 @@ export interface WorkOptions extends CallOptions {
   graceMs?: number;
   /** Time after which the signal of a function aborts, and its job has failed. Default: no limit. */
   timeLimitMs?: number;
-  /** Time that a function has to end after its signal has aborted. Then the worker continues without it. Default: 5,000. */
+  /**
+   * Time that a function has to end after its signal has aborted, or `Infinity`. Then the worker continues without it.
+   * Default: 5,000. Unless you set this or `timeLimitMs`, a function that an outage has canceled counts toward
+   * `concurrency` until it ends.
+   */
   cleanupMs?: number;
   /** Names the worker in listings, up to 128 bytes. Default: `HOSTNAME:PID`. */
   name?: string;
@@ -65,12 +70,18 @@ interface Message {
   readonly value: unknown;
   readonly deliveries: number;
   ack: (options?: WriteOptions) => Promise<boolean>;
+  reject: (options?: WriteOptions) => Promise<boolean>;
 }
 
 interface Settings extends Required<Omit<WorkOptions, keyof CallOptions | keyof ScopeOptions>>, ScopeOptions {
   /** The program has chosen no delays. */
   followsServer: boolean;
+  /** The program has chosen a time limit or a cleanup time. */
+  isBounded: boolean;
 }
+
+/** The running calls, including the abandoned ones, by their jobs. Each signal aborts when its call ends. */
+type Calls = Map<unknown, AbortSignal>;
 
 export const WORK = {
   concurrency: true,
@@ -90,11 +101,14 @@ const NAME_BYTES = 128;
 const ABANDONED_MAX = 100;
 /** The longest cleanup time while the client closes, which must still report the result. */
 const CLOSING_MS = 3000;
+/** How long a delivery without a time limit waits for an earlier call for its job, and for how long it is then postponed. */
+const EARLIER_CALL_MS = { wait: 1000, delay: 5000 };
+const EARLIER_CALL = "an earlier call for this job still runs";
 /** The error of a codec can quote the value. */
 const UNDECODABLE = "the codec cannot decode its value";
 
 export async function work<M extends Message>(
-  core: Core,
+  context: Context,
   inbox: Inbox<M>,
   handle: (job: RunningJob<M>) => unknown,
   options: WorkOptions,
@@ -113,9 +127,16 @@ export async function work<M extends Message>(
     ...checkScope({ timeLimitMs, cleanupMs }),
     name,
     followsServer: (options.retryDelayMs ?? options.maxRetryDelayMs) === undefined,
+    isBounded: (timeLimitMs ?? options.cleanupMs) !== undefined,
   };
   if (limits.signal?.aborted) return;
-  await core.guard(limits, (limits) => new Worker(core, inbox, handle, settings, limits).run());
+  const calls: Calls = new Map();
+  try {
+    await context.core.guard(limits, (limits) => new Worker(context, inbox, handle, settings, limits, calls).run());
+  } finally {
+    // A client that closes abandons the functions, so that it can return their messages.
+    if (settings.cleanupMs === undefined) for (const ended of calls.values()) await once(ended, "abort");
+  }
 }
 
 export function delayAfter(deliveries: number, first: number, max: number): number {
@@ -151,14 +172,21 @@ class Worker<M extends Message> {
   readonly #aborting: Linked;
   #running = 0;
   #abandoned = 0;
+  /** Further abandoned functions, which keep their slots. */
+  #cutOff = 0;
+  #deputy: Deputy | undefined;
+  #failure: Error | undefined;
+  private readonly core: Core;
 
   constructor(
-    private readonly core: Core,
+    private readonly context: Context,
     private readonly inbox: Inbox<M>,
     private readonly handle: (job: RunningJob<M>) => unknown,
     private readonly settings: Settings,
     private readonly limits: Limits,
+    private readonly calls: Calls,
   ) {
+    const core = (this.core = context.core);
     this.#cleanups = core.cleanups.scope();
     this.#stopping = new Linked(limits.signal);
     this.#aborting = new Linked(core.closing);
@@ -180,12 +208,14 @@ class Worker<M extends Message> {
       clearTimeout(timer);
       this.#stopping.unlink();
       this.#aborting.unlink();
+      this.#deputy?.close();
       await this.#cleanups.settled(timeoutMs);
     }
+    if (this.#failure) throw this.#failure;
   }
 
   get #freeSlots(): number {
-    return this.settings.concurrency - this.#running - Math.max(this.#abandoned - ABANDONED_MAX, 0);
+    return this.settings.concurrency - this.#running - this.#cutOff - Math.max(this.#abandoned - ABANDONED_MAX, 0);
   }
 
   async #receive(): Promise<void> {
@@ -193,8 +223,16 @@ class Worker<M extends Message> {
     const { signal } = this.#stopping;
     const limits = limitsOf(signal, this.limits.timeoutMs);
     const what = `receive from ${inbox.what}`;
-    const { timeoutMs, backoffMs = [] } = await core.persist(what, signal, () => inbox.timing(limits));
+    const { timeoutMs = 0, backoffMs = [] } = await core.persist(what, signal, () => inbox.timing(limits));
+    const deputy = await core.persist(what, signal, () => this.#startDeputy(timeoutMs, limits));
     const worker = { name: settings.name, cleanups: this.#cleanups };
+    const accept = (messages: Received<M>[], isWithdrawn: boolean): void => {
+      if (isWithdrawn) giveBackAll(this.#cleanups, inbox, messages.splice(0));
+      for (const received of messages) {
+        const entry = backoffMs[counted(received) - 1] ?? backoffMs.at(-1);
+        this.#waiting.push(new Kept(core, inbox, received, deputy, entry));
+      }
+    };
     while (!signal.aborted) {
       const free = this.#freeSlots + settings.prefetch - this.#waiting.length;
       if (free <= 0) {
@@ -202,13 +240,22 @@ class Worker<M extends Message> {
         continue;
       }
       const count = Math.min(free, COUNT_MAX);
-      const all = await core.persist(what, signal, () => receive(core, inbox, count, WAIT_MS, limits, worker));
-      for (const received of all) {
-        const entry = backoffMs[counted(received) - 1] ?? backoffMs.at(-1);
-        this.#waiting.push(new Kept(core, inbox, received, timeoutMs, entry));
-      }
+      const ask = (signal: AbortSignal, sent: (requestId: string) => void): Promise<Received<M>[]> =>
+        receive(core, inbox, count, WAIT_MS, limitsOf(signal, limits.timeoutMs), { ...worker, sent });
+      await core.persist(what, signal, () => deputy.receiving(signal, ask, accept));
       this.#startWaiting();
     }
+  }
+
+  async #startDeputy(timeoutMs: number, limits: Limits): Promise<Deputy> {
+    // No timer interrupts a function that blocks forever. So its message must time out, to become a dead letter.
+    const { timeLimitMs = Infinity, cleanupMs = Infinity } = this.settings;
+    const deputy = await Deputy.start(this.context, this.inbox.address, timeoutMs, timeLimitMs + cleanupMs, limits);
+    onAbort(deputy.failed.signal, () => {
+      if (!this.#stopping.signal.aborted) this.#failure = deputy.failed.signal.reason as Error;
+      this.#stopping.abort();
+    });
+    return (this.#deputy = deputy);
   }
 
   #startWaiting(): void {
@@ -225,22 +272,49 @@ class Worker<M extends Message> {
   }
 
   async #process(kept: Kept<M>): Promise<void> {
-    const isHeld = await kept.confirm(this.#stopping.signal).catch(() => false);
-    if (!isHeld || this.#stopping.signal.aborted) {
-      kept.giveBack(this.#cleanups);
-      return;
-    }
-    const { core, inbox } = this;
     const { message, received } = kept;
     const { ack } = message;
-    const rejections = isDecodable(message) ? await this.#call(kept) : this.#failed(kept, UNDECODABLE);
+    for (;;) {
+      const isHeld = await kept.confirm(this.#stopping.signal).catch(() => false);
+      if (!isHeld || this.#stopping.signal.aborted) {
+        kept.giveBack(this.#cleanups);
+        return;
+      }
+      const earlier = this.calls.get(received.job);
+      if (!earlier) break;
+      if (await this.#outlastsWait(earlier, kept)) {
+        this.#report(kept, ack, this.#blocked(kept));
+        return;
+      }
+    }
+    this.#report(kept, ack, isDecodable(message) ? await this.#call(kept) : this.#failed(kept, UNDECODABLE));
+  }
+
+  /** This wait has a time limit of its own, so that a job whose first call never ends still becomes a dead letter. */
+  async #outlastsWait(earlier: AbortSignal, kept: Kept<M>): Promise<boolean> {
+    const ended = new Linked(this.#stopping.signal, kept.lost.signal, earlier);
+    await pause(this.settings.timeLimitMs ?? EARLIER_CALL_MS.wait, ended.signal);
+    ended.unlink();
+    return !ended.signal.aborted;
+  }
+
+  #blocked(kept: Kept<M>): Rejection[] {
+    const { timeLimitMs } = this.settings;
+    if (timeLimitMs !== undefined) return this.#failed(kept, `${exceeded(timeLimitMs)}: ${EARLIER_CALL}`);
+    this.core.log.warn(`${this.#name(kept)} is postponed: ${EARLIER_CALL}${about(kept.received)}`);
+    return excused(EARLIER_CALL_MS.delay);
+  }
+
+  #report(kept: Kept<M>, ack: Message["ack"], rejections: Rejection[] | undefined): void {
+    const { core, inbox } = this;
+    const { received } = kept;
     kept.settle(this.#cleanups, `report the result of a message of ${inbox.what}`, async (limits) => {
       const reject = (how: Rejection): Promise<boolean> => {
         if (rejections?.[0]?.dead && !how.dead)
           core.log.warn(`${this.#name(kept)} is retried: Never requires feature level 4${about(received)}`);
         return received.reject(how, limits);
       };
-      const wasHeld = await (rejections ? firstSupported(rejections, reject) : ack(limits));
+      const wasHeld = await kept.withReceipt(() => (rejections ? firstSupported(rejections, reject) : ack(limits)));
       if (!wasHeld && !kept.lost.signal.aborted) core.log.warn(lostMessage(inbox, received).message);
     });
   }
@@ -248,18 +322,28 @@ class Worker<M extends Message> {
   /** Calls the function. Returns the forms of the rejection, unless it has succeeded. */
   async #call(kept: Kept<M>): Promise<Rejection[] | undefined> {
     const { core, inbox, settings } = this;
-    const { ack } = kept.message;
+    const { ack, reject } = kept.message;
     const scope = new Scope(kept.lost.signal, this.#aborting.signal);
-    const trace = new JobTrace(core.tracer, inbox.primitive, kept.received.traceparent);
+    const trace = new JobTrace(core.tracer, inbox.address.primitive.name, kept.received.traceparent);
     const job = Object.assign(kept.message, {
       signal: scope.signal,
-      ack: (options?: WriteOptions) => kept.acknowledging(ack(options)),
+      ack: (options?: WriteOptions) => kept.acknowledging(kept.withReceipt(() => ack(options))),
+      // The type has no `reject` and `extend`, but JavaScript can call them. Only the deputy can replace a receipt.
+      reject: (options?: WriteOptions) => kept.withReceipt(() => reject(options)),
+      ...(inbox.address.consumer !== undefined && { extend: () => kept.confirm(scope.signal).catch(() => false) }),
     });
     scope.after(core.closing, CLOSING_MS, () => scope.abandon());
     kept.start();
+    const [key, call] = [kept.received.job ?? kept, new AbortController()];
+    this.calls.set(key, call.signal);
     const outcome = await scope.run(() => trace.run(() => this.handle(job)), settings);
+    const ended = Promise.resolve(outcome.abandoned).then(() => {
+      this.calls.delete(key);
+      // Without a reason, each call would create an error with a stack.
+      call.abort(true);
+    });
     scope.unlink();
-    if (outcome.abandoned) this.#abandon(kept, outcome.abandoned);
+    if (outcome.abandoned) this.#abandon(kept, ended);
     const rejections = this.#judge(kept, scope, outcome);
     trace.end(rejections?.[0]?.error !== undefined);
     return rejections;
@@ -299,10 +383,16 @@ class Worker<M extends Message> {
   }
 
   #abandon(kept: Kept<M>, ended: Promise<unknown>): void {
-    const note = about(kept.received, `${++this.#abandoned} still running`);
+    const keepsSlot = kept.isCutOff && !this.settings.isBounded;
+    const count = (change: number): void => {
+      if (keepsSlot) this.#cutOff += change;
+      else this.#abandoned += change;
+    };
+    count(1);
+    const note = about(kept.received, `${this.#abandoned + this.#cutOff} still running`);
     this.core.log.warn(`${this.#name(kept)} is abandoned: its function ignores its signal${note}`);
     void ended.then(() => {
-      this.#abandoned--;
+      count(-1);
       this.#startWaiting();
       this.#changed.notify();
     });

@@ -1,11 +1,12 @@
 // Ownership that lasts while it is renewed, as the program's thread sees it.
 
-import { Worker } from "node:worker_threads";
+import { type MessagePort, Worker } from "node:worker_threads";
 import { messageOf, SynodError } from "../errors.js";
+import type { Mandate } from "../primitives/deputy-thread.js";
 import type { Core } from "./core.js";
 import { type CallOptions, checked, type Limits } from "./options.js";
 import { source } from "./renewal-source.js";
-import type { Order, Report } from "./renewal-thread.js";
+import type { Attachment, Order, Report } from "./renewal-thread.js";
 import { Deadline, type Ownership, release, renew, SAFE } from "./renewal.js";
 import { now, waitFor } from "./waiting.js";
 
@@ -153,10 +154,17 @@ export class Holds {
     return tenure;
   }
 
-  /** Starts to release all holds, and stops the thread. */
+  /** Lets the thread act for a worker. If it has ended since `prepare`, the port closes. */
+  attach(port: MessagePort, mandate: Mandate): void {
+    if (this.#thread) this.#thread.worker.postMessage({ port, mandate } satisfies Attachment, [port]);
+    else port.close();
+  }
+
+  /** Starts to release all holds, and stops the thread when the workers have settled their messages. */
   async close(): Promise<void> {
     this.closed = true;
     for (const tenure of this.#tenures.values()) tenure.giveUp();
+    await this.core.cleanups.settled();
     await this.#thread?.worker.terminate();
   }
 

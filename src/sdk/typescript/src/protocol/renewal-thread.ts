@@ -1,8 +1,9 @@
-// The worker thread that renews claims. It has its own connection, so the program's event loop can block.
+// The worker thread that renews claims and extends messages. It has its own connection, so the program's event loop can block.
 // The build bundles this file into the string of renewal-source.js.
 
-import { parentPort, workerData } from "node:worker_threads";
+import { type MessagePort, parentPort, workerData } from "node:worker_threads";
 import { ignore, messageOf } from "../errors.js";
+import { type Mandate, serve } from "../primitives/deputy-thread.js";
 import { Core } from "./core.js";
 import { Failure } from "./failure.js";
 import { limitsOf } from "./options.js";
@@ -21,6 +22,12 @@ export interface Job {
 export interface Order {
   id: number;
   job?: Job;
+}
+
+/** Connects a worker of a queue or consumer. */
+export interface Attachment {
+  port: MessagePort;
+  mandate: Mandate;
 }
 
 export type Report = "ready" | { id: number; lost: string };
@@ -60,7 +67,12 @@ async function keep(id: number, { claims, leaseMs, deadline: memory }: Job, sign
   if (!signal.aborted) report({ id, lost: `it was not renewed: ${problem}` });
 }
 
-parentPort?.on("message", ({ id, job }: Order) => {
+parentPort?.on("message", (order: Order | Attachment) => {
+  if ("port" in order) {
+    serve(core, order.port, order.mandate);
+    return;
+  }
+  const { id, job } = order;
   if (!job) {
     jobs.get(id)?.abort();
     return;
