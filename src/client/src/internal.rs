@@ -28,6 +28,7 @@ use crate::connection::pool::channel_to_replica;
 use crate::handle::decode;
 use crate::partition::Consistency;
 use crate::partition::pipeline::SessionScope;
+pub use crate::primitives::queue::windows::{DuplicateWindow, add_duplicate_windows, duplicate_windows};
 use crate::{Error, ErrorCode, Group, Keyspace, List, Result, clock};
 
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(5);

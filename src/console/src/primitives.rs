@@ -76,7 +76,10 @@ pub(crate) async fn list(viewer: &Viewer<'_>, mut parameters: Parameters) -> Res
     let shown = matching.iter().take(SHOWN_MAX).map(|((application, name, kind), usage)| {
         let numbers = NUMBERS.into_iter().filter_map(|(name, number)| Some((name, number((*usage)?)?.to_string())));
         let (numbers, is_upper_bound) = (BTreeMap::from_iter(numbers), usage.is_some_and(|it| it.is_upper_bound));
-        json!({"application": application, "name": name, "kind": kind, "numbers": numbers, "isUpperBound": is_upper_bound})
+        json!({
+            "application": application, "name": name, "kind": kind, "numbers": numbers, "isUpperBound": is_upper_bound,
+            "isPaused": usage.is_some_and(|it| it.paused),
+        })
     });
     Ok(json!({
         "primitives": shown.collect::<Vec<_>>(),

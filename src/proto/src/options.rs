@@ -15,6 +15,10 @@ impl Policy {
     }
 }
 
+pub(crate) fn is_unset<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
 /// Writes the name of an eviction policy instead of its number.
 pub(crate) fn policy<S: Serializer>(number: &i32, serializer: S) -> Result<S::Ok, S::Error> {
     match Policy::try_from(*number) {

@@ -144,6 +144,18 @@ features! {
         CoordinationReserve,
         /// The stored bytes of each application can have a limit.
         ApplicationLimit,
+        /// Messages that time out together are separated before one of them becomes a dead letter.
+        CrashBlame,
+        /// Queues and consumers count how their deliveries end.
+        DeliveryCounts,
+        /// A queue can be paused, and can have a maximum rate and a maximum age of its dead letters.
+        QueueControls,
+        /// A message that is postponed by 0 goes behind the others.
+        PostponeToEnd,
+        /// A delivery that was in progress at the time of a backup does not count after a restore or an undo.
+        RestoredDeliveries,
+        /// An import can add the duplicate windows of messages that have left their queue.
+        WindowImport,
     }
 }
 

@@ -124,7 +124,7 @@ pub(crate) const RULES: &[(&str, Rule, &[&str])] = &[
     ("synod.list.v1.List", WRITE, &["Trim", "Expire", "Move", "Insert", "Set", "Remove", "Clear"]),
     ("synod.indexed_map.v1.IndexedMap", READ, &["Get", "List", "Watch"]),
     ("synod.indexed_map.v1.IndexedMap", WRITE, &["Append", "Update", "Remove", "Clear"]),
-    ("synod.queue.v1.Queue", READ, &["Version", "Get", "List", "Len", "Watch"]),
+    ("synod.queue.v1.Queue", READ, &["Version", "Get", "List", "ListWindows", "Len", "Watch"]),
     (
         "synod.queue.v1.Queue",
         WRITE,
@@ -140,6 +140,8 @@ pub(crate) const RULES: &[(&str, Rule, &[&str])] = &[
             "RedriveOne",
             "Cancel",
             "Retry",
+            "SetPaused",
+            "AddWindows",
             "Clear",
             "Withdraw",
         ],

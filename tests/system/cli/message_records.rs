@@ -132,6 +132,32 @@ async fn export_and_import_keep_the_records() {
 }
 
 #[tokio::test]
+async fn bug_export_and_import_keep_the_settings_and_the_ids_of_finished_jobs() {
+    let synod = Synod::start(1, 1).await;
+    for command in [
+        "configure old --max-rate 100 --rate-period 1m --dead-max-age 1h",
+        "push old a --id done --duplicate-window 1h",
+        "receive old",
+        "pause old",
+        "push old b",
+    ] {
+        synod.line(&format!("queue {command}")).await;
+    }
+    let file = synod.line("queue export old --all").await;
+    synod.run_with_input(&words("queue import new"), file.as_bytes()).await;
+    synod.line("queue push new a --id done").await;
+    let status = synod.json(&words("queue status new")).await;
+    assert!(status["ready"] == 1 && status["paused"] == true, "{status}");
+    let listed = synod.line("primitive get queue new").await;
+    assert!(
+        ["paused", "maxRate=100", "deadMaxAgeMs=3600000"].iter().all(|it| listed.contains(it)),
+        "{listed}"
+    );
+    let none = synod.run(&words("queue receive new")).await;
+    assert!(none.code == 3 && none.err.contains("is paused"), "{none:?}");
+}
+
+#[tokio::test]
 async fn command_of_a_worker_answers_later_or_never_and_ends_at_its_time_limit() {
     let synod = Synod::start(1, 1).await;
     let run = async |options: &str, script: &str| {

@@ -31,6 +31,7 @@ mod message_state;
 mod messages;
 mod multimap;
 mod objects;
+mod outcomes;
 mod primitive;
 mod queue;
 mod receipts;

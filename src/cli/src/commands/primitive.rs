@@ -100,11 +100,13 @@ struct Numbers {
     waiters: Option<u64>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     is_upper_bound: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    paused: bool,
 }
 
 impl From<Usage> for Numbers {
-    fn from(Usage { bytes, length, backlog, dead_letters, waiters, is_upper_bound }: Usage) -> Self {
-        Self { bytes: Some(bytes), length, backlog, dead_letters, waiters, is_upper_bound }
+    fn from(Usage { bytes, length, backlog, dead_letters, waiters, is_upper_bound, paused }: Usage) -> Self {
+        Self { bytes: Some(bytes), length, backlog, dead_letters, waiters, is_upper_bound, paused }
     }
 }
 
@@ -174,7 +176,9 @@ impl Row for Primitive {
         // The only field of the options is named after the primitive type.
         let options = serde_json::to_value(&self.options).unwrap_or_default();
         let of_type = options.as_object().and_then(|options| options.values().next());
-        let options = of_type.map(|options| settings("", options).join(" ")).unwrap_or_default();
+        let paused = self.numbers.paused.then(|| "paused".to_owned());
+        let options = of_type.map(|options| settings("", options)).unwrap_or_default();
+        let options = Vec::from_iter(paused.into_iter().chain(options)).join(" ");
         let names = [shown(&self.application), self.kind.clone(), shown(&self.name), partitions.join(",")];
         names.into_iter().chain(self.numbers.cells()).chain([shown(&options)]).collect()
     }

@@ -31,6 +31,29 @@ pub enum FailureCause {
     Unknown,
 }
 
+/// How the deliveries of a queue or a consumer have ended, from feature level 5 on. The numbers only rise while it exists.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DeliveryCounts {
+    /// Acknowledged deliveries.
+    pub succeeded: u64,
+    /// Deliveries that a client has reported as failed.
+    pub failed: u64,
+    /// Deliveries that no client has ended in time.
+    pub timed_out: u64,
+    /// Messages whose TTL has ended. For a consumer: pending messages that the stream has removed.
+    pub expired: u64,
+    /// Messages that have become dead letters.
+    pub dead: u64,
+}
+
+impl DeliveryCounts {
+    pub(super) fn from_wire(counts: Option<wire::DeliveryCounts>) -> Self {
+        let wire::DeliveryCounts { succeeded, failed, timed_out, expired, dead } = counts.unwrap_or_default();
+        Self { succeeded, failed, timed_out, expired, dead }
+    }
+}
+
 impl DeliveryFailure {
     /// A failure for an [imported record](crate::queue::Push::records).
     pub const fn new(time: SystemTime, cause: FailureCause) -> Self {

@@ -38,7 +38,7 @@ mod versions;
 mod waiting;
 mod watch;
 
-pub use failure::{DeliveryFailure, FailureCause};
+pub use failure::{DeliveryCounts, DeliveryFailure, FailureCause};
 pub use span::Span;
 pub use watch::Watched;
 

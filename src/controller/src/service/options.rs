@@ -43,7 +43,12 @@ pub fn options_of(primitive: &synod_api::Primitive) -> Option<Options> {
         spec.list.map(|it| OfType::List(collection(it.max_len, it.default_ttl_ms))),
         spec.objects.map(|it| OfType::Objects(collection(it.max_len, it.default_ttl_ms))),
         spec.queue.map(|synod_api::QueueOptions { max_len, default_ttl_ms, max_deliveries }| {
-            OfType::Queue(queue::v1::Options { max_len, default_ttl_ms, max_deliveries })
+            OfType::Queue(queue::v1::Options {
+                max_len,
+                default_ttl_ms,
+                max_deliveries,
+                ..Default::default()
+            })
         }),
         spec.semaphore.map(|options| OfType::Semaphore(semaphore::v1::Options { limit: options.limit })),
     ];

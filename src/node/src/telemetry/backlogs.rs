@@ -5,7 +5,7 @@
 use prost::Message;
 use synod_primitives::{Environment, Meter, descriptions, query};
 use synod_proto::primitive::v1::query::Operation;
-use synod_proto::primitive::v1::{Description, MessageState, Query};
+use synod_proto::primitive::v1::{DeliveryCounts, Description, MessageState, Query};
 use synod_proto::{queue, stream};
 use synod_storage::state::StateRead;
 use synod_types::PrimitiveKind;
@@ -32,6 +32,10 @@ pub(super) struct Backlog {
     pub(super) retrying: u64,
     pub(super) running: u64,
     pub(super) oldest_ready_age_ms: u64,
+    pub(super) outcomes: DeliveryCounts,
+    /// Only for a queue, like `is_paused`.
+    pub(super) suspects: u64,
+    pub(super) is_paused: bool,
 }
 
 /// A queue, or a consumer of a stream.
@@ -70,7 +74,10 @@ impl Backlogs {
         if let Some(waiting) = omitted.take_if(|it| it.backlog.oldest_ready_age_ms > 0) {
             omitted = insert(&mut self.oldest, OLDEST_MAX, waiting, |it| it.oldest_ready_age_ms);
         }
-        self.omitted += u64::from(omitted.is_some_and(|it| it.backlog != Backlog::default()));
+        self.omitted +=
+            u64::from(omitted.is_some_and(|it| {
+                it.backlog != Backlog { outcomes: it.backlog.outcomes, ..Backlog::default() }
+            }));
     }
 }
 
@@ -138,6 +145,9 @@ impl Reader<'_> {
                 retrying: len.retrying,
                 running: len.received,
                 oldest_ready_age_ms: len.oldest_ready_age_ms.unwrap_or(0),
+                outcomes: len.outcomes.unwrap_or_default(),
+                suspects: len.suspects,
+                is_paused: len.paused,
             };
             to.add(queue, None, backlog);
         }
@@ -150,7 +160,11 @@ impl Reader<'_> {
             let page: stream::v1::ListConsumersResponse =
                 self.read(stream.primitive, Operation::StreamListConsumers(request));
             for consumer in page.consumers.into_iter().take_while(|_| !self.is_exhausted()) {
-                let backlog = self.of_consumer(stream.primitive, &consumer.name, consumer.pending);
+                let outcomes = consumer.outcomes.unwrap_or_default();
+                let backlog = Backlog {
+                    outcomes,
+                    ..self.of_consumer(stream.primitive, &consumer.name, consumer.pending)
+                };
                 to.add(stream, Some(consumer.name.clone()), backlog);
                 after = consumer.name;
             }

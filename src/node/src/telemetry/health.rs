@@ -8,8 +8,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
+use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::registry::Registry;
+use synod_proto::primitive::v1::DeliveryCounts;
 use synod_protocol::Role;
 use synod_replica::Status;
 use synod_replica::internal::{Replica, Unfit};
@@ -46,9 +48,13 @@ enum Metric {
     NamedRetrying,
     NamedRunning,
     NamedAge,
+    NamedSuspects,
+    NamedPaused,
+    /// The only counter.
+    NamedOutcomes,
 }
 
-const METRICS: [(Metric, &str, &str); 22] = [
+const METRICS: [(Metric, &str, &str); 24] = [
     (
         Metric::Unfit,
         "replica_unfit",
@@ -127,12 +133,19 @@ const METRICS: [(Metric, &str, &str); 22] = [
         "oldest_ready_message_age_seconds",
         "How long the oldest ready message of a queue or consumer has waited; 0 if there is none, or its time is unknown",
     ),
+    (
+        Metric::NamedSuspects,
+        "suspect_messages",
+        "Ready messages of a queue that have timed out together with others, and are delivered separately",
+    ),
+    (Metric::NamedPaused, "queue_paused", "1 if the queue is paused"),
 ];
 
 /// One family for each metric, shared by all replicas of a node.
 #[derive(Clone, Debug)]
 pub(crate) struct Families {
     families: [(Metric, Family<Labels, IntGauge>); METRICS.len()],
+    outcomes: Family<Labels, Counter>,
     current: Arc<Current>,
 }
 
@@ -159,7 +172,10 @@ impl Families {
             registry.register(name, help, family.clone());
             (metric, family)
         });
-        Self { families, current: Arc::default() }
+        let outcomes = Family::default();
+        let help = "Deliveries or messages of a queue or consumer that have succeeded, failed, timed out, expired or become dead letters";
+        registry.register("delivery_outcomes", help, outcomes.clone());
+        Self { families, outcomes, current: Arc::default() }
     }
 
     /// Gives the families the current values. The caller must exclude other scrapes until it has written its page.
@@ -168,10 +184,13 @@ impl Families {
         for (_, family) in &self.families {
             family.clear();
         }
+        self.outcomes.clear();
         for shown in all {
             for (metric, own, value) in &shown.values {
                 let labels: Labels = shown.labels.iter().chain(own).cloned().collect();
-                if let Some(family) = self.get(*metric) {
+                if *metric == Metric::NamedOutcomes {
+                    self.outcomes.get_or_create(&labels).inc_by(*value);
+                } else if let Some(family) = self.get(*metric) {
                     family.get_or_create(&labels).set(i64::try_from(*value).unwrap_or(i64::MAX));
                 }
             }
@@ -324,12 +343,28 @@ fn of_backlogs(Backlogs { queues, streams, named, oldest, omitted }: Backlogs) -
         values.extend(sums.map(|(metric, value)| (metric, vec![("kind", kind.to_owned())], value)));
     }
     for Named { application, name, consumer, backlog } in named.into_iter().chain(oldest) {
+        let is_queue = consumer.is_none();
         let labels = vec![
             ("application", application),
-            ("kind", if consumer.is_some() { "stream" } else { "queue" }.to_owned()),
+            ("kind", if is_queue { "queue" } else { "stream" }.to_owned()),
             ("name", name),
             ("consumer", consumer.unwrap_or_default()),
         ];
+        let DeliveryCounts { succeeded, failed, timed_out, expired, dead } = backlog.outcomes;
+        for (outcome, count) in [
+            ("succeeded", succeeded),
+            ("failed", failed),
+            ("timed_out", timed_out),
+            ("expired", expired),
+            ("dead", dead),
+        ] {
+            let labels = labels.iter().cloned().chain([("outcome", outcome.to_owned())]).collect();
+            values.push((Metric::NamedOutcomes, labels, count));
+        }
+        if is_queue {
+            values.push((Metric::NamedSuspects, labels.clone(), backlog.suspects));
+            values.push((Metric::NamedPaused, labels.clone(), backlog.is_paused.into()));
+        }
         values.extend([
             (Metric::NamedBacklog, labels.clone(), backlog.messages),
             (Metric::NamedInProgress, labels.clone(), backlog.in_progress),

@@ -10,7 +10,7 @@ use synod_proto::admin::v1::{AddLearnerRequest, DiscardRequest, Role};
 use super::*;
 
 /// Documented metric families. On the page, counters and histograms have suffixes.
-const NAMES: [&str; 80] = [
+const NAMES: [&str; 83] = [
     "synod_application_rejections",
     "synod_application_request_bytes",
     "synod_application_requests",
@@ -19,6 +19,7 @@ const NAMES: [&str; 80] = [
     "synod_backlog_messages",
     "synod_dead_letters",
     "synod_delayed_messages",
+    "synod_delivery_outcomes",
     "synod_finished_jobs",
     "synod_node_audit_lines_dropped",
     "synod_node_authentication_failures",
@@ -41,6 +42,7 @@ const NAMES: [&str; 80] = [
     "synod_node_rejected_incomplete_requests",
     "synod_node_resident_memory_bytes",
     "synod_oldest_ready_message_age_seconds",
+    "synod_queue_paused",
     "synod_replica_application_limit_bytes",
     "synod_replica_applied_index",
     "synod_replica_applied_log_index",
@@ -93,6 +95,7 @@ const NAMES: [&str; 80] = [
     "synod_replica_watches",
     "synod_retrying_messages",
     "synod_running_messages",
+    "synod_suspect_messages",
     "synod_unacknowledged_messages",
 ];
 

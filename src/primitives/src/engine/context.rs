@@ -403,6 +403,11 @@ impl<'a> Context<'a> {
         Ok(description.and_then(|description| description.options?.of_type))
     }
 
+    /// Whether the primitive stays when it is no longer in use.
+    pub(crate) fn is_permanent(&self) -> Outcome<bool> {
+        registry::is_permanent(&*self.store, self.primitive)
+    }
+
     /// Read access to the same primitive.
     pub(crate) fn view(&self) -> View<'_> {
         let default_ttl_ms = self.cache.as_ref().and_then(|cache| cache.default_ttl_ms());

@@ -11,9 +11,11 @@ use crate::engine::recovery::all_primitives;
 use crate::engine::state_machine::state_machine;
 use crate::features::stages::begun_on_partition;
 use crate::features::transfers::Transfers;
+use crate::kinds::{queue, stream};
 
 /// Frees all locks, semaphores and elections, also those that outlive their sessions, and aborts all undecided transactions. A late
-/// decision must not commit one, because the restore might have ended before its other parts. Emits no events.
+/// decision must not commit one, because the restore might have ended before its other parts. The deliveries in progress no longer
+/// count. Emits no events.
 ///
 /// # Errors
 /// [`Fault`] if the store fails.
@@ -35,6 +37,12 @@ fn release(store: &mut dyn StateStore, environment: Environment<'_>) -> Outcome<
                     let abort = DecideRequest { begun_at: undecided.begun_at, ..DecideRequest::default() };
                     run(store, environment, id, (None, None), Operation::MapDecide(abort), changes)?;
                 }
+            }
+            PrimitiveKind::Queue => {
+                queue::excuse_running(&mut Context::new(store, environment, id, changes))?
+            }
+            PrimitiveKind::Stream => {
+                stream::excuse_running(&mut Context::new(store, environment, id, changes))?
             }
             _ => {}
         }

@@ -203,8 +203,12 @@ fn work_at(level: FeatureLevel) -> [u64; 20] {
         (machine.level, machine.session) = (level, SessionId(1));
         let primitive = machine.create_on_first_use(kind, "p");
         let mut random = SeededRandom::new(1);
-        // Level 4 has new commands and fields.
-        let samples = if level <= FeatureLevel(3) { Samples::of_level_3() } else { Samples::default() };
+        // Later levels have new commands and fields.
+        let samples = match level.get() {
+            ..=3 => Samples::of_level_3(),
+            4 => Samples::of_level_4(),
+            _ => Samples::default(),
+        };
         for number in 0..300 {
             let sample = samples.command(kind, machine.index.get(), &mut |bound| random.below(bound));
             for command in [typical::commands(kind, number).0].into_iter().chain(sample.map(make_plausible)) {
@@ -236,7 +240,7 @@ const WORK: [[u64; 20]; 4] = [
     ],
     [
         1_274_964, 1_845_883, 2_161_009, 2_615_465, 5_084_200, 18_507_028, 1_511_000, 2_163_998, 2_685_260,
-        3_251_285, 3_271_109, 5_485_241, 2_693_812, 4_226_561, 2_903_421, 2_520_654, 6_861_899, 6_525_093,
+        3_251_285, 3_170_320, 5_485_241, 2_693_812, 4_226_601, 2_903_421, 2_520_654, 6_861_899, 6_525_093,
         2_252_764, 9_933_591,
     ],
 ];

@@ -1,5 +1,6 @@
 //! Behavior that several types share, such as versions, fence guards and waiting.
 
+pub(crate) mod blame;
 pub(crate) mod cache;
 pub(crate) mod expiry;
 pub(crate) mod failures;
@@ -8,6 +9,7 @@ pub(crate) mod fences;
 pub(crate) mod leases;
 pub(crate) mod moves;
 pub(crate) mod options;
+pub(crate) mod outcomes;
 pub(crate) mod sketch;
 pub(crate) mod stages;
 pub(crate) mod transfers;

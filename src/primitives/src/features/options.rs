@@ -65,6 +65,7 @@ mod tests {
     use synod_proto::primitive::v1::{ExpireRequest, TtlOptions};
     use synod_proto::samples::typical;
     use synod_proto::{objects, queue};
+    use synod_storage::state::StateRead as _;
     use synod_types::PrimitiveKind;
 
     use super::*;
@@ -73,7 +74,7 @@ mod tests {
     #[test]
     fn full_primitive_rejects_writes_until_its_default_ttl_ends() {
         let shared = CollectionOptions { max_len: 2, default_ttl_ms: 100 };
-        let queue = queue::v1::Options { max_len: 2, default_ttl_ms: 100, max_deliveries: 0 };
+        let queue = queue::v1::Options { max_len: 2, default_ttl_ms: 100, ..Default::default() };
         for options in
             [OfType::List(shared), OfType::Multimap(shared), OfType::Objects(shared), OfType::Queue(queue)]
         {
@@ -87,13 +88,17 @@ mod tests {
                 _ => typical::commands(kind, number).0,
             };
             let id = machine.configure("p", options);
-            let empty = machine.hash();
+            let (empty, records) = (machine.hash(), machine.store.len());
             (0..2).for_each(|number| machine.apply(id, add(number)).unwrap());
             machine.advance_ms(99);
             assert_eq!(machine.apply::<()>(id, add(2)), Err(ErrorCode::ResourceExhausted), "{kind}");
             machine.take_events();
             machine.advance_ms(1);
-            assert_eq!(machine.hash(), empty, "{kind}");
+            if kind == PrimitiveKind::Queue {
+                assert_eq!(machine.store.len(), records + 1, "only the count of the expired messages stays");
+            } else {
+                assert_eq!(machine.hash(), empty, "{kind}");
+            }
             assert!(!machine.take_events().is_empty(), "{kind}");
         }
     }
@@ -103,15 +108,15 @@ mod tests {
         let mut machine = Machine::new();
         let id = machine
             .configure("q", OfType::Queue(queue::v1::Options { default_ttl_ms: 100, ..Default::default() }));
-        let empty = machine.hash();
+        let with_counts = machine.store.len() + 1;
         machine.apply::<()>(id, typical::commands(PrimitiveKind::Queue, 0).0).unwrap();
         let receive =
             queue::v1::ReceiveRequest { request_id: "r".into(), visibility_ms: 200, ..Default::default() };
         machine.apply::<()>(id, Operation::QueueReceive(receive)).unwrap();
         machine.advance_ms(199);
-        assert_ne!(machine.hash(), empty);
+        assert!(machine.store.len() > with_counts);
         machine.advance_ms(1);
-        assert_eq!(machine.hash(), empty);
+        assert_eq!(machine.store.len(), with_counts);
     }
 
     #[test]

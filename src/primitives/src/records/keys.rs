@@ -53,9 +53,9 @@
 //! | multimap, hash | `Header` | none | {contents, keys} |
 //! | list | `Item` | none, with values or gaps | {tree, version, gaps}; a gap is {index, position} |
 //! | indexed-map | `Header` | none | {contents, last index, entries} |
-//! | queue | `Header` | none, while in use | {contents, messages at the front and at the end, ready, delayed, received, dead, waiting, version, postponed, retrying, duplicate windows, time ms of the first write at feature level 4} |
+//! | queue | `Header` | none, while in use | {contents, messages at the front and at the end, ready, delayed, received, dead, waiting, version, postponed, retrying, duplicate windows, time ms of the first write at feature level 4, `DeliveryCounts`?, controls?, separation?}; see `queue/controls.rs` and `queue/suspects.rs` |
 //! | queue | `Queue` | index(8) | {request ID, session, count, visibility ms, maximum of deliveries, timer of the wait, whether from the end, fence guard?, worker} |
-//! | stream | `Header` | none, while in use | {contents, last sequence, messages, bytes, subjects, consumers, waiting, timers, first unchecked sequence, contents of the messages, removals, timer of the cleanup?} |
+//! | stream | `Header` | none, while in use | {contents, last sequence, messages, bytes, subjects, consumers, waiting, timers, first unchecked sequence, contents of the messages, removals, timer of the cleanup?, log time ms of the last restore} |
 //! | stream | `Item` | none | `synod.stream.v1.Options` |
 //! | stream | `Queue` | consumer(8) index(8) | as of a queue, with the name of the consumer |
 //! | queue, stream | `Request` | request ID | subkey of `Queue` |
@@ -89,12 +89,13 @@
 //! | multimap, hash | `Item` | key | {tree, deadline ms of the key?, timer?, version of a multimap} |
 //! | indexed-map | `Item` | index(8) | {key, value, version, timer?} |
 //! | indexed-map | `Request` | key | index(8) |
-//! | queue | `Item` | 255 - priority(1) order(8) | {value, deliveries, priority, order, visibility ms, timer?, deadline ms?, maximum of deliveries, payload instead of the value, `DeliveryFailure`?, order minus 2^63 instead of the order, time ms of the push, time of the state minus that, tag of the request, worker, ID, headers, excused, last error, whether it has a locator} |
+//! | queue | `Item` | 255 - priority(1) order(8) | {value, deliveries, priority, order, visibility ms, timer?, deadline ms?, maximum of deliveries, payload instead of the value, `DeliveryFailure`?, order minus 2^63 instead of the order, time ms of the push, time of the state minus that, tag of the request, worker, ID, headers, excused, last error, whether it has a locator, blame?}; the order of a suspect is 2^62 greater |
 //! | queue | `Holder` | receipt(8) | as `Item` |
 //! | queue | `Dead` | number(8) | as `Item` |
 //! | queue | `Queue`, `Retired` | as `Item` | as `Item`, for a postponed and a retrying message |
 //! | queue | `Delivered` | as `Item` | locator: {subkey of `Holder` or `Dead`, whether it is dead} |
 //! | queue | `Request` | message ID | {subkey of `Item` while the message exists, timer of the duplicate window?} |
+//! | queue | `Consumer` | none | {trials}, see `features/blame` |
 //! | keyspace | `Item` | key | `mvccpb.KeyValue` without the key |
 //! | keyspace | `Change` | revision(8) number(4) | 1, key; from feature level 3 on, also packed as in `Archive` |
 //! | keyspace | `Holder` | lease(8) | {TTL ms, time ms of the last renewal, whether it has ended, timer} |
@@ -104,9 +105,9 @@
 //! | keyspace | `Role` | name | {ID, permissions}; a permission is an `authpb.Permission` |
 //! | stream | `Item` | sequence(8) | `synod.stream.v1.Message` without the sequence number; field 15 is its log time, if that is not its time |
 //! | stream | `Subject` | subject `\0` sequence(8) | {messages of the subject, if this is the last one} |
-//! | stream | `Consumer` | name | {name, number, options, next sequence, pending, waiting, timers, removals, timer of failures?, first unchecked `Holder`, whether it keeps removed messages, failures} |
+//! | stream | `Consumer` | name | {name, number, options, next sequence, pending, waiting, timers, removals, timer of failures?, first unchecked `Holder`, whether it keeps removed messages, failures, `DeliveryCounts`?, parked messages, trials?, log time ms of the last shared timeout, parkings} |
 //! | stream | `Dead` | consumer(8) sequence(8) | {deliveries, `DeliveryFailure`?, excused, error} |
-//! | stream | `Holder` | consumer(8) deadline ms(8) sequence(8) | {deliveries, acknowledgment wait ms, excused, {log time ms of the state, tag of the request, index of the delivery, worker, error, whether it is retrying}?} |
+//! | stream | `Holder` | consumer(8) deadline ms(8) sequence(8) | {deliveries, acknowledgment wait ms, excused, {log time ms of the state, tag of the request, index of the delivery, worker, error, whether it is retrying}?, blame?, turn}; a parked message has a deadline from 2^63 on |
 //! | stream | `Delivered` | sequence(8) consumer(8) | {deadline ms, name of the consumer} |
 //! | stream | `Removed` | first sequence(8) | {last sequence} |
 //! | stream | `Retired` | consumer(8) | 1 |
@@ -129,7 +130,7 @@
 //! subkey, that of primitive 2 the chunks, that of primitive 3 the records of `Archive`, and that of primitive 5 those of `Payloads`. That of primitive 4 has the subkey of a transfer.
 //! Primitive 6 has the subkey of an undo, in `Timers` and in `Ownership`.
 //! The subkeys of deadlines of objects are `u` upload ID, `o` name and `c` content(8).
-//! Those of a queue are a receipt(8), a subkey of `Item` for a TTL, record(1) and that subkey for a delay, and `window of` ID.
+//! Those of a queue are a receipt(8), a subkey of `Item` for a TTL, record(1) and that subkey for a delay, `window of` ID, and `w` for its controls.
 //!
 //! Subkeys in `Ownership` are request IDs, candidates, and the subkeys of requests that wait for a queue or stream. Subkeys in `Timers` depend on the primitive type:
 //! - value: none

@@ -106,6 +106,8 @@ pub struct Samples {
     values: u64,
     guards: u64,
     is_level_3: bool,
+    /// Whether the commands of feature level 5 are left out.
+    is_released: bool,
 }
 
 impl Samples {
@@ -117,7 +119,13 @@ impl Samples {
     /// Internal: a generator whose [commands](Samples::command) are those of the release with feature level 3.
     #[doc(hidden)]
     pub fn of_level_3() -> Self {
-        Self { is_level_3: true, ..Self::default() }
+        Self { is_level_3: true, ..Self::of_level_4() }
+    }
+
+    /// Internal: as [`Samples::of_level_3`], for feature level 4.
+    #[doc(hidden)]
+    pub fn of_level_4() -> Self {
+        Self { is_released: true, ..Self::default() }
     }
 
     /// Records the version or fencing token of a response, if it has one.

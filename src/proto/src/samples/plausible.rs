@@ -30,6 +30,7 @@ pub fn make_plausible(mut sample: Operation) -> Operation {
             request.destination = format!("queue-{}", request.destination.len() % 2)
         }
         Operation::QueuePush(push) => queue::fit_records(push),
+        Operation::QueueAddWindows(add) => add.windows.retain(|window| !window.id.is_empty()),
         // In a history, the deliveries of a message only rise. `stream::follow_up` undoes some in other streams.
         Operation::StreamWithdraw(withdraw) => withdraw.unseen_after = None,
         Operation::StreamPurge(purge) if purge.from_sequence < 5 => purge.from_sequence = 0,
@@ -44,6 +45,9 @@ pub fn make_plausible(mut sample: Operation) -> Operation {
 pub fn follow_up(command: &Command, response: &Bytes) -> Option<Command> {
     let operation = match command.operation.as_ref()? {
         Operation::QueuePush(_) => queue::after_push(response)?,
+        // A queue that is mostly paused would deliver too little.
+        Operation::QueueSetPaused(request) if request.paused => Operation::QueueSetPaused(Default::default()),
+        Operation::QueueSetPaused(_) => queue::after_resume(command.first_use.as_ref()?, response)?,
         Operation::QueueReceive(receive) => queue::after_receive(receive, response)?,
         Operation::ObjectsAppend(append) => {
             let chunks = objects::v1::AppendResponse::decode(response.clone()).ok()?.chunks;

@@ -4,6 +4,8 @@ use bytes::Bytes;
 use prost::Message as _;
 
 use super::Operation;
+use crate::primitive::v1::options::OfType;
+use crate::primitive::v1::{Create, Options};
 use crate::queue::v1 as wire;
 
 /// Makes the records of a push valid.
@@ -34,6 +36,21 @@ pub(super) fn after_push(response: &Bytes) -> Option<Operation> {
     })
 }
 
+/// The end of a pause shows that the partition has feature level 5, which the rate and the age of dead letters need.
+pub(super) fn after_resume(create: &Create, response: &Bytes) -> Option<Operation> {
+    let wire::SetPausedResponse { was_paused } = wire::SetPausedResponse::decode(response.clone()).ok()?;
+    let options = wire::Options {
+        max_len: 6,
+        default_ttl_ms: 2_000,
+        max_deliveries: 2,
+        max_rate: 20,
+        rate_period_ms: 0,
+        dead_max_age_ms: 500,
+    };
+    let options = Some(Options { of_type: Some(OfType::Queue(options)) });
+    was_paused.then(|| Operation::Create(Create { options, ..create.clone() }))
+}
+
 pub(super) fn after_receive(request: &wire::ReceiveRequest, response: &Bytes) -> Option<Operation> {
     let message = wire::ReceiveResponse::decode(response.clone()).ok()?.messages.pop()?;
     let reject = wire::RejectRequest { receipts: vec![message.receipt], ..Default::default() };
@@ -49,6 +66,9 @@ pub(super) fn after_receive(request: &wire::ReceiveRequest, response: &Bytes) ->
             unseen_after: Some(message.receipt.saturating_sub(1)),
             ..Default::default()
         }),
+        (Some(_), 5) => {
+            Operation::QueueReject(wire::RejectRequest { excused: true, delay_ms: Some(0), ..reject })
+        }
         _ if message.priority == 0 => Operation::QueueReject(reject),
         _ => Operation::QueueAcknowledge(wire::AcknowledgeRequest {
             primitive: None,

@@ -93,6 +93,11 @@ const ADDED: &[Addition] = &[
     Addition::field(Feature::DeclaredCopies, "beginning an epoch", &[40]),
     Addition::field(Feature::Undo, "an undo", &[4, 9]),
     Addition::field(Feature::ApplicationLimit, "a limit of the applications", &[8, 60]),
+    Addition::field(Feature::QueueControls, "pausing a queue", &[4, 1114]),
+    Addition::field(Feature::QueueControls, "a maximum rate", &[4, 2, 4, 1100, 4]),
+    Addition::field(Feature::QueueControls, "a maximum rate", &[4, 2, 4, 1100, 5]),
+    Addition::field(Feature::QueueControls, "a maximum age of dead letters", &[4, 2, 4, 1100, 6]),
+    Addition::field(Feature::WindowImport, "an import of duplicate windows", &[4, 1115]),
 ];
 
 /// Something that a feature level added to the log.
@@ -415,6 +420,27 @@ mod tests {
         check!(StreamAcknowledge, stream::AcknowledgeRequest: error = "e".into());
         check!(StreamReject, stream::RejectRequest: excused = true, error = "e".into());
         check!(StreamWithdraw, stream::WithdrawRequest: unseen_after = Some(0), consumer = "c".into());
+    }
+
+    #[test]
+    fn controls_of_a_queue_require_level_5() {
+        use synod_proto::primitive::v1::{Create, Options};
+        use synod_proto::queue::v1 as queue;
+        let create = |options| {
+            let options = Some(Options { of_type: Some(OfType::Queue(options)) });
+            Operation::Create(Create { options, kind: PrimitiveKind::Queue.number(), ..Default::default() })
+        };
+        let released = queue::Options { max_deliveries: 3, ..Default::default() };
+        for new in [
+            create(queue::Options { max_rate: 1, ..released }),
+            create(queue::Options { rate_period_ms: 1, ..released }),
+            create(queue::Options { dead_max_age_ms: 1, ..released }),
+            Operation::QueueSetPaused(Default::default()),
+            Operation::QueueAddWindows(Default::default()),
+        ] {
+            assert!(is_rejected(&new, 4) && !is_rejected(&new, 5), "{new:?}");
+        }
+        assert!(!is_rejected(&create(released), 4));
     }
 
     #[test]

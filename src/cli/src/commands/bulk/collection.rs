@@ -6,12 +6,14 @@ use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use bytes::Bytes;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
+use synod_client::internal::{DuplicateWindow, add_duplicate_windows, duplicate_windows};
 use synod_client::keyspace::{Keys, Step};
 use synod_client::queue::{JobInfo, JobState};
 use synod_client::stream::NewMessage;
 use synod_client::{Hash, IndexedMap, Keyspace, List, Map, MultiMap, Queue, Result, Set, Stream};
 
 use super::message_record::{self, Place, Scope};
+use super::queue_settings::Settings;
 use super::{Cells, Column, Optional, Record};
 use crate::commands::message_state::all_jobs;
 
@@ -104,7 +106,8 @@ impl Collection {
                     Self::Hash(_) | Self::MultiMap(_) => has_first_key() && seen.insert(second.clone()),
                     // A request has one priority and one place.
                     Self::Queue(..) => {
-                        let own = (second.clone(), message_record::read(third).unwrap_or_default().0);
+                        let own =
+                            (second.clone(), message_record::read(third).unwrap_or_default().0.shared());
                         *shared.get_or_insert_with(|| own.clone()) == own
                     }
                     Self::List(_) | Self::Stream(_) => true,
@@ -187,13 +190,7 @@ impl Collection {
                 map.get(key.clone()).map_ok(move |value| cells(key.clone(), value)).boxed()
             }),
             Self::List(list) => list.values(0).map_ok(|value| cells(value, "")).boxed(),
-            Self::Queue(queue, scope) => {
-                let jobs = if scope == Scope::All { all_jobs(&queue) } else { queue.jobs(JobState::Ready) };
-                let entry = move |job: JobInfo| {
-                    [job.value.clone(), optional(job.priority), message_record::write(&job, scope)]
-                };
-                jobs.map_ok(entry).boxed()
-            }
+            Self::Queue(queue, scope) => of_queue(queue, scope),
             Self::Stream(stream) => {
                 stream.messages(0).map_ok(|it| [it.subject.into(), it.payload, optional(it.headers)]).boxed()
             }
@@ -203,6 +200,21 @@ impl Collection {
             }
         }
     }
+}
+
+/// The settings come first, so that an import into a paused queue starts no job.
+fn of_queue(queue: Queue, scope: Scope) -> BoxStream<'static, Result<Cells>> {
+    let entry =
+        move |job: JobInfo| [job.value.clone(), optional(job.priority), message_record::write(&job, scope)];
+    if scope == Scope::Ready {
+        return queue.jobs(JobState::Ready).map_ok(entry).boxed();
+    }
+    let (jobs, windows) = (all_jobs(&queue).map_ok(entry), duplicate_windows(&queue));
+    let only_record = |record| [Bytes::new(), Bytes::new(), record];
+    let settings = stream::once(Settings::read(queue)).try_filter_map(move |settings| {
+        std::future::ready(Ok(settings.map(message_record::write_settings).map(only_record)))
+    });
+    settings.chain(jobs).chain(windows.map_ok(message_record::write_window).map_ok(only_record)).boxed()
 }
 
 /// Adds messages that have the same place. Returns the number of duplicates.
@@ -219,6 +231,14 @@ async fn push(queue: &Queue, priority: u8, entries: &[Record]) -> Result<usize> 
         Some(Place::Delayed(delay)) => push.delay(*delay),
         Some(Place::Dead) => push.dead(),
         Some(Place::Ready) | None => push,
+        Some(Place::Settings(settings)) => return settings.write(queue).await.map(|()| 0),
+        Some(Place::Finished(_)) => {
+            let windows = places.iter().zip(records).filter_map(|(place, record)| match *place {
+                Place::Finished(left_ms) => Some(DuplicateWindow { id: record.id, left_ms }),
+                _ => None,
+            });
+            return add_duplicate_windows(queue, windows.collect()).await.map(|()| 0);
+        }
     };
     Ok(push.records(records).enqueue().await?.iter().filter(|result| result.duplicate).count())
 }

@@ -1,17 +1,24 @@
 //! The column `message_record` of a queue: the ID, the headers, the state and the history of a message, as one JSON object.
+//!
+//! Two kinds of entries have no message: the settings of the queue, and the duplicate window of a finished job.
 
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use synod_client::DeliveryFailure;
+use synod_client::internal::DuplicateWindow;
 use synod_client::queue::{JobInfo, JobRecord, JobState};
 
 use super::excerpt;
+use super::queue_settings::Settings;
 use crate::commands::message_state::{Cause, is_chosen, parse_cause, parse_state};
 use crate::output;
 
 pub(super) const COLUMN: &str = "message_record";
+
+/// The state of an entry that has only a duplicate window, until `due_in_ms`.
+const FINISHED: &str = "finished";
 
 /// Which messages of a queue a file has.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -28,6 +35,16 @@ pub(super) enum Place {
     Ready,
     Delayed(Duration),
     Dead,
+    /// Nowhere: its ID gets a duplicate window of this many milliseconds.
+    Finished(u64),
+    Settings(Settings),
+}
+
+impl Place {
+    /// Entries for which this is equal can be in one request.
+    pub(super) const fn shared(self) -> Self {
+        if matches!(self, Self::Finished(_)) { Self::Finished(0) } else { self }
+    }
 }
 
 /// The fields have the same names as in listings.
@@ -51,6 +68,17 @@ struct Fields {
     failed_at: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     cause: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    settings: Option<Settings>,
+}
+
+pub(super) fn write_settings(settings: Settings) -> Bytes {
+    output::json_line(&serde_json::json!({ "settings": settings })).unwrap_or_default().into()
+}
+
+pub(super) fn write_window(DuplicateWindow { id, left_ms }: DuplicateWindow) -> Bytes {
+    let fields = serde_json::json!({ "message_id": id, "state": FINISHED, "due_in_ms": left_ms });
+    output::json_line(&fields).unwrap_or_default().into()
 }
 
 /// Returns the cell of a message.
@@ -74,6 +102,7 @@ pub(super) fn write(job: &JobInfo, scope: Scope) -> Bytes {
         last_error,
         failed_at,
         cause,
+        settings: None,
     };
     output::json_line(&fields).unwrap_or_default().into()
 }
@@ -92,6 +121,13 @@ pub(super) fn read(cell: &[u8]) -> Result<(Place, JobRecord), String> {
 
 impl Fields {
     fn restore(self) -> Result<(Place, JobRecord), String> {
+        let mut record = JobRecord::default();
+        record.id = self.message_id;
+        if let Some(settings) = self.settings {
+            return Ok((Place::Settings(settings), record));
+        } else if self.state.as_deref() == Some(FINISHED) {
+            return Ok((Place::Finished(self.due_in_ms.unwrap_or(0)), record));
+        }
         let state = self.state.as_deref().map_or(Ok(JobState::Ready), parse_state);
         let state = state.map_err(|allowed| format!("unknown state: {allowed}"))?;
         let place = match (state, self.due_in_ms) {
@@ -103,8 +139,6 @@ impl Fields {
         let is_interrupted = state == JobState::Running && self.excused < self.deliveries;
         let cause = parse_cause(self.cause.as_deref().unwrap_or_default());
         let failed = self.failed_at.as_deref().map(time).transpose()?;
-        let mut record = JobRecord::default();
-        record.id = self.message_id;
         record.headers = self.headers;
         record.pushed = self.pushed_at.as_deref().map(time).transpose()?;
         record.deliveries = self.deliveries;

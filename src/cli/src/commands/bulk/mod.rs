@@ -9,6 +9,7 @@ mod import;
 mod json_format;
 mod lines;
 mod message_record;
+mod queue_settings;
 mod reader;
 mod replay;
 mod yaml_format;

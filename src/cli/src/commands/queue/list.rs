@@ -1,10 +1,10 @@
-//! `synod queue list`, `failed` and `status`.
+//! `synod queue list` and `failed`.
 
 use std::io::{IsTerminal as _, stderr};
 
 use serde::Serialize;
 use synod_client::Queue;
-use synod_client::queue::{Counts, JobInfo, JobState, Summary};
+use synod_client::queue::{Counts, JobInfo, JobState};
 
 use crate::commands::message_state::{Cause, State, all_jobs, parse_state};
 use crate::commands::records;
@@ -149,36 +149,4 @@ pub(super) async fn failed(queue: &Queue, limit: Option<usize>, printing: Printi
         "note: `synod queue list NAME --state dead` shows the errors, and the IDs for get, retry and cancel";
     hint(queue, |counts| counts.dead > 0, text).await;
     Ok(())
-}
-
-/// The number of messages, for output.
-#[derive(Serialize)]
-struct Status {
-    ready: u64,
-    delayed: u64,
-    received: u64,
-    dead: u64,
-    waiting: u64,
-    /// A part of `delayed`.
-    retrying: u64,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    oldest_ready_age_ms: Option<u64>,
-}
-
-impl Row for Status {
-    const HEADERS: &'static [&'static str] = &["READY", "DELAYED", "RECEIVED", "DEAD", "WAITING"];
-
-    fn cells(&self) -> Vec<String> {
-        [self.ready, self.delayed, self.received, self.dead, self.waiting]
-            .map(|count| count.to_string())
-            .into()
-    }
-}
-
-pub(super) async fn status(queue: &Queue, printing: Printing) -> Result<(), Failure> {
-    let Summary { ready, delayed, running: received, retrying, dead, waiting, oldest_ready_age, .. } =
-        queue.summary().await?;
-    let (delayed, oldest_ready_age_ms) = (delayed + retrying, oldest_ready_age.map(output::millis));
-    let status = Status { ready, delayed, received, dead, waiting, retrying, oldest_ready_age_ms };
-    printing.printer().table(&status, std::slice::from_ref(&status))
 }

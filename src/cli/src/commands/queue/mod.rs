@@ -3,6 +3,7 @@
 mod job;
 mod list;
 mod push;
+mod status;
 
 use std::time::Duration;
 
@@ -121,14 +122,19 @@ pub(super) enum Verb {
     Export {
         #[command(flatten)]
         arguments: Export,
-        /// Write the messages in all states, with their records. TTLs are not exported. Stop the workers first.
+        /// Write the messages in all states, with their records, the IDs of finished ones, and a pause or rate. TTLs are not exported. Stop the workers first.
         #[arg(long)]
         all: bool,
     },
     /// Print the number of messages that are ready, delayed, received and dead.
     ///
-    /// JSON and YAML also have the number of delayed messages that are retrying, and the age of the oldest ready one.
+    /// If the queue is paused or has had failures, more columns show that, and how its deliveries have ended. JSON and YAML always
+    /// have these, the numbers of retrying messages and of suspects, and the age of the oldest ready message.
     Status,
+    /// Stop all deliveries until resume. The queue still accepts pushes, and running jobs continue.
+    Pause,
+    /// Continue the deliveries of a paused queue.
+    Resume,
     /// Return dead letters to the queue; exit code 3 if an ID does not exist.
     Redrive {
         /// IDs that `failed` has printed [default: all dead letters].
@@ -165,6 +171,30 @@ pub(super) struct Settings {
     /// Number of deliveries after which a message becomes a dead letter. 0: no limit.
     #[arg(long, value_name = "NUMBER", default_value_t = 0)]
     max_deliveries: u32,
+    /// Maximum number of deliveries in each --rate-period, to all workers together, up to 1000000. 0: no limit.
+    #[arg(long, value_name = "NUMBER", default_value_t = 0)]
+    max_rate: u32,
+    /// Period of --max-rate, up to 24h [default: 1s].
+    #[arg(long, value_name = "DURATION", value_parser = input::duration)]
+    rate_period: Option<Duration>,
+    /// Time after which a dead letter is removed [default: no limit].
+    #[arg(long, value_name = "DURATION", value_parser = input::duration)]
+    dead_max_age: Option<Duration>,
+}
+
+impl From<Settings> for synod_client::queue::Settings {
+    fn from(settings: Settings) -> Self {
+        let Settings {
+            limits: Limits { max_len, default_ttl },
+            max_deliveries,
+            max_rate,
+            rate_period,
+            dead_max_age,
+        } = settings;
+        let limited = Self::from(Options { max_len, default_ttl, max_deliveries })
+            .max_rate(max_rate, rate_period.unwrap_or(Duration::from_secs(1)));
+        dead_max_age.filter(|age| !age.is_zero()).into_iter().fold(limited, Self::dead_max_age)
+    }
 }
 
 impl Verbs for Verb {
@@ -201,9 +231,25 @@ impl Verbs for Verb {
     }
 
     async fn run(self, call: Call<'_>) -> Result<Exit, Failure> {
-        let Call { expected, printing, .. } = call;
+        let Call { expected, .. } = call;
         let unconditional = call.queue();
         let queue = expected.apply(unconditional.clone(), Queue::if_version);
+        // A command that takes one message asks only if it gets none.
+        let takes = matches!(self, Self::Receive { .. } | Self::Pop { .. } | Self::Move { .. });
+        if matches!(self, Self::Run { .. } | Self::List(_)) {
+            status::note_pause(&unconditional).await;
+        }
+        let result = self.execute(call, queue, &unconditional).await;
+        if takes && result.as_ref().is_err_and(|failure| failure.exit == Exit::NOT_FOUND) {
+            status::note_pause(&unconditional).await;
+        }
+        result
+    }
+}
+
+impl Verb {
+    async fn execute(self, call: Call<'_>, queue: Queue, unconditional: &Queue) -> Result<Exit, Failure> {
+        let printing = call.printing;
         match self {
             Self::Push(push) => push.run(&queue, printing).await?,
             Self::Receive { max, wait, no_ack, visibility, show } => {
@@ -224,7 +270,7 @@ impl Verbs for Verb {
                     .run(&Source::Queue(queue, request.into()), printing)
                     .await?;
             }
-            Self::Pop { back, show, .. } => pop(&queue, &unconditional, back, show, printing).await?,
+            Self::Pop { back, show, .. } => pop(&queue, unconditional, back, show, printing).await?,
             Self::List(list) => list.run(&queue, printing).await?,
             Self::Get(job) => job.get(&queue, printing).await?,
             Self::Cancel(job) => job.cancel(&queue, printing).await?,
@@ -235,7 +281,9 @@ impl Verbs for Verb {
                 arguments.run(Collection::Queue(queue, Scope::All)).await?
             }
             Self::Export { arguments, all: false } => export_ready(queue, arguments).await?,
-            Self::Status => list::status(&queue, printing).await?,
+            Self::Status => status::status(&queue, printing).await?,
+            Self::Pause => status::set_paused(&queue, true, printing).await?,
+            Self::Resume => status::set_paused(&queue, false, printing).await?,
             Self::Redrive { ids, discard } => redrive(&queue, &ids, discard, printing).await?,
             Self::Clear => removed::print(queue.clear().await?, "message", printing)?,
             Self::Version(_) => versions::print(queue.version().await?, printing)?,
@@ -244,10 +292,9 @@ impl Verbs for Verb {
                 route.print(&name, queue.move_to(&route.destination, from, to).await?, printing)?;
             }
             Self::Configure(options) => {
-                let store = async |Settings { limits: Limits { max_len, default_ttl }, max_deliveries }| {
-                    queue.configure(Options { max_len, default_ttl, max_deliveries }).await
-                };
-                options.apply(call, store).await?;
+                options
+                    .apply(call, async |settings: Settings| queue.configure_with(settings.into()).await)
+                    .await?;
             }
             Self::Watch(from) => from.watch(queue.events(), printing, report).await?,
         }

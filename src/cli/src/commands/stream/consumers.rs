@@ -12,6 +12,7 @@ use super::options::{ConsumerSettings, flags_of};
 use crate::commands::configure::Configure;
 use crate::commands::message_state::{Cause, State};
 use crate::commands::messages::{self, Source, Take, find_consumer};
+use crate::commands::outcomes::Outcomes;
 use crate::commands::records;
 use crate::commands::show::Show;
 use crate::commands::worker::Worker;
@@ -34,6 +35,8 @@ pub(in crate::commands) enum Verb {
         options: Configure<ConsumerSettings>,
     },
     /// List consumers. The backlog is the number of messages that a consumer has not delivered yet.
+    ///
+    /// JSON and YAML also have how the deliveries have ended.
     Consumers,
     /// Delete a consumer.
     DeleteConsumer(Names),
@@ -123,16 +126,25 @@ struct Listed {
     waiting: u64,
     /// Not set if the replica is too old to count it, or the consumer was just deleted.
     backlog: Option<u64>,
+    outcomes: Outcomes,
 }
 
 impl Listed {
     async fn new(stream: &Stream, info: ConsumerInfo) -> synod_client::Result<Self> {
-        let ConsumerInfo { name, options, next_sequence, pending, waiting, .. } = info;
+        let ConsumerInfo { name, options, next_sequence, pending, waiting, outcomes, .. } = info;
         let backlog = match stream.existing_consumer(name.as_str()).backlog().await {
             Err(error) if matches!(error.code(), ErrorCode::NotSupported | ErrorCode::NotFound) => None,
             backlog => Some(backlog?),
         };
-        Ok(Self { name, filters: options.filters, next_sequence, pending, waiting, backlog })
+        Ok(Self {
+            name,
+            filters: options.filters,
+            next_sequence,
+            pending,
+            waiting,
+            backlog,
+            outcomes: outcomes.into(),
+        })
     }
 }
 

@@ -12,11 +12,11 @@ use synod_proto::primitive::v1::query::Operation as Read;
 use synod_proto::queue::v1 as wire;
 
 use super::Queue;
-use crate::DeliveryFailure;
 use crate::clock::unix_millis;
 use crate::error::Result;
 use crate::primitives::non_empty;
 use crate::primitives::settlement::error_text;
+use crate::{DeliveryCounts, DeliveryFailure};
 
 /// Where a message of a queue or a consumer is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -177,6 +177,12 @@ pub struct Summary {
     pub waiting: u64,
     /// How long the oldest ready message has been ready, if that is known.
     pub oldest_ready_age: Option<Duration>,
+    /// The part of `ready` that has timed out together with other messages, and is now delivered separately.
+    pub suspects: u64,
+    /// How the deliveries have ended.
+    pub outcomes: DeliveryCounts,
+    /// Whether the queue is [paused](Queue::pause).
+    pub paused: bool,
 }
 
 impl Queue {
@@ -209,11 +215,33 @@ impl Queue {
     pub async fn summary(&self) -> Result<Summary> {
         let len = Read::QueueLen(wire::LenRequest::default());
         let found: Option<wire::LenResponse> = self.handle.read(self.handle.name_partition(), len).await?;
-        let wire::LenResponse { ready, delayed, received, dead, waiting, retrying, oldest_ready_age_ms } =
-            found.unwrap_or_default();
+        let wire::LenResponse {
+            ready,
+            delayed,
+            received,
+            dead,
+            waiting,
+            retrying,
+            oldest_ready_age_ms,
+            outcomes,
+            paused,
+            suspects,
+        } = found.unwrap_or_default();
         let (delayed, oldest_ready_age) =
             (delayed.saturating_sub(retrying), oldest_ready_age_ms.map(Duration::from_millis));
-        Ok(Summary { ready, delayed, running: received, retrying, dead, waiting, oldest_ready_age })
+        let outcomes = DeliveryCounts::from_wire(outcomes);
+        Ok(Summary {
+            ready,
+            delayed,
+            running: received,
+            retrying,
+            dead,
+            waiting,
+            oldest_ready_age,
+            suspects,
+            outcomes,
+            paused,
+        })
     }
 
     /// Removes the message with an ID. Returns the state that it had, or `None` if it is not in the queue. A worker cancels a running

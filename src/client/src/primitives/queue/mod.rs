@@ -1,9 +1,11 @@
 //! The queue: byte strings that are delivered until they are acknowledged.
 
 mod change;
+mod controls;
 mod jobs;
 mod push;
 mod receive;
+pub(crate) mod windows;
 
 use std::num::NonZeroU64;
 use std::time::Duration;
@@ -13,11 +15,11 @@ use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _};
 use synod_proto::primitive::v1::MessageState;
 use synod_proto::primitive::v1::command::Operation as Write;
-use synod_proto::primitive::v1::options::OfType;
 use synod_proto::primitive::v1::query::Operation as Read;
 use synod_proto::queue::v1 as wire;
 
 pub use self::change::Change;
+pub use self::controls::Settings;
 pub use self::jobs::{JobInfo, JobRecord, JobState, Summary};
 pub use self::push::{Enqueued, Push};
 pub use self::receive::Receive;
@@ -364,10 +366,8 @@ impl Queue {
     ///
     /// # Errors
     /// See [`Error`](crate::Error).
-    pub async fn configure(&self, Options { max_len, default_ttl, max_deliveries }: Options) -> Result<()> {
-        let shared = super::options::Options { max_len, default_ttl }.into_wire();
-        let (max_len, default_ttl_ms) = (shared.max_len, shared.default_ttl_ms);
-        self.handle.configure(OfType::Queue(wire::Options { max_len, default_ttl_ms, max_deliveries })).await
+    pub async fn configure(&self, options: Options) -> Result<()> {
+        self.configure_with(options.into()).await
     }
 
     /// Subscribes to all changes from now on. Use [`Queue::receive`] to wait for messages.

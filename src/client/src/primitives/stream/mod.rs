@@ -128,6 +128,8 @@ pub struct ConsumerInfo {
     pub pending: u64,
     /// Number of clients that wait for a message.
     pub waiting: u64,
+    /// How the deliveries have ended.
+    pub outcomes: crate::DeliveryCounts,
 }
 
 /// A change of a [`Stream`].
@@ -324,6 +326,7 @@ impl Stream {
                     next_sequence: consumer.next_sequence,
                     pending: consumer.pending,
                     waiting: consumer.waiting,
+                    outcomes: crate::DeliveryCounts::from_wire(consumer.outcomes),
                 };
                 Ok((consumers.into_iter().map(info).collect(), next))
             })

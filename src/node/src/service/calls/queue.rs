@@ -28,6 +28,9 @@ primitive_requests!(
     GetRequest,
     CancelRequest,
     RetryRequest,
+    SetPausedRequest,
+    ListWindowsRequest,
+    AddWindowsRequest,
     LenRequest,
     RedriveRequest,
     RedriveOneRequest,
@@ -48,12 +51,15 @@ service! {
         redrive_one: RedriveOneRequest -> RedriveResponse = QueueRedriveOne,
         cancel: CancelRequest -> CancelResponse = QueueCancel,
         retry: RetryRequest -> RetryResponse = QueueRetry,
+        set_paused: SetPausedRequest -> SetPausedResponse = QueueSetPaused,
+        add_windows: AddWindowsRequest -> AddWindowsResponse = QueueAddWindows,
         clear: ClearRequest -> ClearResponse = QueueClear,
         withdraw: WithdrawRequest -> WithdrawResponse = QueueWithdraw,
     }
     read {
         list: ListRequest -> ListResponse = QueueList,
         get: GetRequest -> GetResponse = QueueGet,
+        list_windows: ListWindowsRequest -> ListWindowsResponse = QueueListWindows,
         len: LenRequest -> LenResponse = QueueLen,
         version: VersionRequest -> VersionResponse = QueueVersion,
     }

@@ -96,6 +96,19 @@ pub(crate) fn description_of(store: &dyn StateRead, primitive: PrimitiveId) -> O
     record.map(|record| decode(&record)).transpose()
 }
 
+/// Whether a primitive exists until it is deleted. This is cheaper than its description.
+pub(crate) fn is_permanent(store: &dyn StateRead, primitive: PrimitiveId) -> Outcome<bool> {
+    /// One field of a [`Description`].
+    #[derive(Clone, Copy, PartialEq, prost::Message)]
+    struct Temporary {
+        #[prost(bool, tag = "6")]
+        temporary: bool,
+    }
+    let Some(record) = store.get(Table::Registry, &keys::registry_id(primitive))? else { return Ok(false) };
+    let found = record.get(3..).and_then(|fields| Temporary::decode(fields).ok());
+    Ok(!found.ok_or_else(|| Failure::unreadable("primitive description"))?.temporary)
+}
+
 /// The descriptions of all primitives, in the order of their IDs.
 pub(crate) fn descriptions(store: &dyn StateRead) -> impl Iterator<Item = Outcome<Description>> {
     store.scan(Table::Registry, keys::registry_ids()).map(|pair| decode(&pair?.1))

@@ -80,7 +80,7 @@ fn command(kind: PrimitiveKind, number: u64, random: &mut SeededRandom) -> Opera
             let of_type = Some(if is_list {
                 OfType::List(CollectionOptions { max_len, default_ttl_ms })
             } else {
-                OfType::Queue(queue::v1::Options { max_len, default_ttl_ms, max_deliveries: 0 })
+                OfType::Queue(queue::v1::Options { max_len, default_ttl_ms, ..Default::default() })
             });
             Operation::Create(Create { options: Some(Options { of_type }), ..described(kind, "bar").1 })
         }

@@ -7,6 +7,7 @@ use super::transition::Transition;
 use crate::engine::apply::Apply;
 use crate::engine::bounds;
 use crate::engine::context::{Context, Outcome};
+use crate::features::outcomes::End;
 
 impl Apply for AcknowledgeRequest {
     type Response = AcknowledgeResponse;
@@ -22,6 +23,7 @@ impl Apply for AcknowledgeRequest {
                 acknowledged += 1;
             }
         }
+        transition.count(End::Succeeded, acknowledged);
         transition.report(acknowledged, EventKind::Acknowledged(Acknowledged { count: acknowledged }));
         transition.finish()?;
         Ok(AcknowledgeResponse { acknowledged })

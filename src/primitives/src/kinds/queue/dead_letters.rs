@@ -11,6 +11,7 @@ use super::record::{Header, Stored};
 use super::transition::Transition;
 use crate::engine::context::{Context, Outcome, decode};
 use crate::features::failures::{self, Cause};
+use crate::features::outcomes::End;
 use crate::records::keys::Record;
 
 /// What the subkey of the timer that applies a lower limit starts with. The place of the next ready message follows, so it is
@@ -22,9 +23,10 @@ const AT_ONCE: usize = 100;
 
 impl Transition<'_, '_> {
     /// Adds a message that is no longer hidden: to the dead letters if it was delivered too often, otherwise to the queue.
-    pub(super) fn put_back(&mut self, message: Stored, delay: Delay, cause: Cause) -> Outcome<()> {
+    pub(super) fn put_back(&mut self, mut message: Stored, delay: Delay, cause: Cause) -> Outcome<()> {
+        let requested = message.max_deliveries;
         if self.context.environment.has(Feature::PromptDeadLetters)
-            && self.is_exhausted(&message, message.max_deliveries)?
+            && self.is_exhausted(&mut message, requested)?
         {
             self.add_dead(message, cause)
         } else {
@@ -45,6 +47,7 @@ impl Transition<'_, '_> {
     pub(super) fn add_dead(&mut self, message: Stored, cause: Cause) -> Outcome<()> {
         let failure = failures::now(&self.context.environment, cause);
         let number = self.next_receipt();
+        self.count(End::Dead, 1);
         self.report(1, EventKind::DeadLettered(DeadLettered { count: 1 }));
         self.store_dead(Stored { visibility_ms: 0, timer: None, failure, taker: 0, ..message }, number)
     }
@@ -69,8 +72,8 @@ impl Transition<'_, '_> {
         loop {
             let next = self.contents().view().scan_from(Record::Item, &from).next().transpose()?;
             let Some((place, stored)) = next else { return Ok(()) };
-            let message: Stored = decode(stored, "message")?;
-            if self.is_exhausted(&message, 0)? {
+            let mut message: Stored = decode(stored, "message")?;
+            if self.is_exhausted(&mut message, 0)? {
                 self.remove_ready(&message)?;
                 self.add_dead(message, Cause::LimitLowered)?;
             }

@@ -6,9 +6,12 @@
 //! That record stays until the message has left and the duplicate window has ended. The push sets the deadline of the window,
 //! so the removal of a message never needs space.
 
+use synod_storage::state::Blob;
+use synod_types::LogTime;
+
 use super::record::{self, ID, MIDDLE, Stored};
 use super::transition::Transition;
-use crate::engine::context::{Outcome, View};
+use crate::engine::context::{Outcome, View, decode};
 use crate::engine::timers::StoredTimer;
 use crate::records::deadlines;
 use crate::records::keys::Record;
@@ -81,6 +84,13 @@ pub(super) fn is_taken(contents: &View<'_>, id: &str) -> Outcome<bool> {
     Ok(!place.is_empty() || window.is_some_and(|end| end.deadline_ms > contents.environment.now.get()))
 }
 
+/// The rest of the duplicate window in the record of an ID, if its message has left.
+pub(super) fn window_after_message(view: &View<'_>, stored: Blob) -> Outcome<Option<u64>> {
+    let Entry { place, window } = decode(stored, "ID of a message")?;
+    let left_ms = window.map(|end| end.deadline_ms.saturating_sub(view.environment.now.get()));
+    Ok(left_ms.filter(|left_ms| *left_ms > 0 && place.is_empty()))
+}
+
 /// The ID, if this is the subkey of the deadline of a window.
 pub(super) fn of_deadline(subkey: &[u8]) -> Option<&[u8]> {
     subkey.strip_prefix(WINDOW).filter(|id| !id.is_empty())
@@ -110,10 +120,15 @@ impl Transition<'_, '_> {
     /// Gives an ID the duplicate window that it has in other contents, unless it has one here.
     pub(super) fn adopt_window(&mut self, contents: u64, id: &[u8]) -> Outcome<()> {
         let end = Entry::read(&self.view().within(contents), id)?.window.map(|it| it.timer().deadline);
+        self.add_window(id, end.unwrap_or_default())
+    }
+
+    /// Gives an ID a duplicate window, unless it has one.
+    pub(super) fn add_window(&mut self, id: &[u8], end: LogTime) -> Outcome<()> {
         let entry = Entry::read(&self.view(), id)?;
-        let Some(end) = end.filter(|end| *end > self.context.now() && entry.window.is_none()) else {
+        if end <= self.context.now() || entry.window.is_some() {
             return Ok(());
-        };
+        }
         self.header.windows += 1;
         let window = Some(deadlines::set(&mut self.contents(), end, &deadline_of(id))?.into());
         self.store_id(id, &Entry { window, ..entry })

@@ -4,7 +4,8 @@
 //! - A message is in one place: ready, delayed, hidden (received or in escrow), or among the dead letters.
 //! - A message keeps its [ID](ids), and no two messages of a queue have the same one.
 //! - A message is delivered to one client at a time. Each delivery has its own receipt, and only this receipt acknowledges it.
-//! - While requests wait, no message is ready. A message that becomes ready is delivered by the same command.
+//! - While requests wait, no message is ready, except for those that the [`controls`] or the [`suspects`] hold back. A message that
+//!   becomes ready is delivered by the same command.
 //! - An event reports every message that is added, changes its place or is removed. Only `Delivered` contains values.
 //! - A leader change can [extend](crate::features::leases) a visibility timeout.
 //!
@@ -15,12 +16,13 @@
 //! the place of a waiting request. In the [contents](crate::records::contents): `Item`, a ready message by priority and order;
 //! `Holder`, a hidden message by receipt; `Dead`, a dead letter by its number; `Deadline`, the end of each hidden message
 //! and the TTL of each ready one. A large value is in the table `Payloads`, and stays there while its message changes places.
-//! [`delays`], [`ids`] and [`lookup`] have further records. Before feature level 4, a delayed message is hidden.
+//! [`delays`], [`ids`], [`lookup`] and [`suspects`] have further records. Before feature level 4, a delayed message is hidden.
 
 mod acknowledge;
 mod cancel;
 mod checks;
 mod clear;
+mod controls;
 mod dead_letters;
 mod delays;
 pub(crate) mod escrow;
@@ -37,9 +39,11 @@ mod record;
 mod redrive;
 mod reject;
 mod retry;
+mod suspects;
 mod timer;
 mod transition;
 mod undo;
+mod windows;
 mod withdraw;
 
 #[cfg(test)]
@@ -60,6 +64,7 @@ use synod_proto::queue::v1::{Event, MessageRecord, PopRequest};
 use synod_types::internal::Feature;
 
 use self::record::{Header, Stored};
+pub(crate) use self::suspects::excuse_running;
 use self::transition::Transition;
 use crate::engine::apply::Apply as _;
 use crate::engine::context::{Context, Outcome, View};
@@ -98,6 +103,8 @@ impl StateMachine for Queue {
             Command::QueueRedriveOne(request) => encode(request.apply(context)),
             Command::QueueCancel(request) => encode(request.apply(context)),
             Command::QueueRetry(request) => encode(request.apply(context)),
+            Command::QueueSetPaused(request) => encode(request.apply(context)),
+            Command::QueueAddWindows(request) => encode(request.apply(context)),
             // Only from `transfers::addition`: the engine executes the steps that clients send.
             Command::QueueTransfer(TransferRequest { step: Some(Step::Add(add)), .. }) => {
                 encode(push::move_in(context, add.value.unwrap_or_default(), add.to_front))
@@ -113,6 +120,7 @@ impl StateMachine for Queue {
             Query::QueueVersion(request) => crate::features::versions::query(view, self, request),
             Query::QueueList(request) => encode(request.execute(view)),
             Query::QueueGet(request) => encode(request.execute(view)),
+            Query::QueueListWindows(request) => encode(request.execute(view)),
             Query::QueueLen(request) => encode(request.execute(view)),
             _ => Err(not_supported()),
         }
@@ -120,7 +128,13 @@ impl StateMachine for Queue {
 
     /// A full partition can still deliver its messages.
     fn adds_data(&self, command: &Command) -> bool {
-        matches!(command, Command::QueuePush(_) | Command::QueueMove(_) | Command::QueueTransfer(_))
+        matches!(
+            command,
+            Command::QueuePush(_)
+                | Command::QueueMove(_)
+                | Command::QueueTransfer(_)
+                | Command::QueueAddWindows(_)
+        )
     }
 
     fn files(&self) -> Option<&'static dyn WithFiles> {
@@ -138,6 +152,7 @@ impl StateMachine for Queue {
         options: &Options,
     ) -> Outcome<()> {
         SharedOptions::check(options)?;
+        controls::configure(context, options)?;
         dead_letters::configure(context, previous, options)
     }
 
@@ -163,7 +178,11 @@ impl StateMachine for Queue {
     }
 
     fn plan_move(&self, view: &View<'_>, from_back: bool) -> Outcome<Option<Move>> {
-        let contents = view.within(Header::read(view)?.contents);
+        let header = Header::read(view)?;
+        if header.is_paused() {
+            return Ok(None);
+        }
+        let contents = view.within(header.contents);
         let Some(next) = Stored::next(&contents, from_back)? else { return Ok(None) };
         // The destination allows all of its deliveries.
         let record = || MessageRecord {
@@ -187,6 +206,7 @@ impl StateMachine for Queue {
             backlog: Some(header.ready),
             dead_letters: Some(header.dead),
             waiters: Some(header.waiting),
+            paused: header.is_paused(),
             ..usage::with_contents(view, header.contents, Some(header.messages()))
         })
     }
@@ -197,6 +217,8 @@ impl StateMachine for Queue {
         while let Some((place, waiter)) = transition.first_waiter()? {
             transition.give_up(place, waiter)?;
         }
+        transition.cancel_wake()?;
+        (transition.header.outcomes, transition.header.controls) = (None, None);
         transition.finish().map(drop)
     }
 

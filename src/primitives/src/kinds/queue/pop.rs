@@ -18,7 +18,9 @@ impl Apply for PopRequest {
         bounds::number("count", count, 1, context.limits().transaction_operations)?;
         let mut transition = Transition::start(context)?;
         let (mut page, mut payloads) = (Page::new(count), Payloads::default());
-        while let Some(message) = transition.next_ready(self.back)? {
+        while !transition.header.is_paused()
+            && let Some(message) = transition.next_ready(self.back)?
+        {
             let value = message.to_deliver(&transition.contents().view())?;
             let bytes = value.len();
             if page.is_full(bytes) {

@@ -53,9 +53,15 @@ impl Apply for ReceiveRequest {
         let received = messages.len() as u64;
         transition.report(received, EventKind::Received(Received { count: received }));
         // Behind many dead letters, there can be a message that this command did not reach.
-        let max_wait_ms = if transition.header.ready > 0 { max_wait_ms.max(REACH_MS) } else { max_wait_ms };
+        let is_withheld =
+            !transition.is_open() || (transition.header.has_suspects() && transition.can_deliver());
+        let has_more = transition.header.ready > 0 && !is_withheld;
+        let max_wait_ms = if has_more { max_wait_ms.max(REACH_MS) } else { max_wait_ms };
         let waiting = messages.is_empty() && max_wait_ms > 0;
         if waiting {
+            if is_withheld {
+                waiting::check(transition.context, transition.header.waiting)?;
+            }
             transition.enqueue(waiter, max_wait_ms)?;
         }
         transition.finish()?;

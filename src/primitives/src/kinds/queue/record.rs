@@ -1,15 +1,18 @@
 //! Stored records of a queue. The tags are persisted: they and their meaning never change.
 
 use bytes::Bytes;
-use synod_proto::primitive::v1::DeliveryFailure;
+use synod_proto::primitive::v1::{DeliveryCounts, DeliveryFailure};
 use synod_proto::queue::v1::{Message, MessageHeader, MessageRecord};
 use synod_storage::internal::Piece;
 use synod_storage::state::Table;
 use synod_types::internal::Feature;
 
+use super::controls::Controls;
+use super::suspects::Separation;
 use crate::engine::context::{Context, Environment, Failure, Outcome, View, decode};
 use crate::engine::references::Payloads;
 use crate::engine::timers::StoredTimer;
+use crate::features::blame::Blame;
 use crate::records::keys::{self, Record};
 
 /// The order of the first message. Later messages have greater numbers, and messages at the front have smaller ones.
@@ -20,6 +23,7 @@ pub(super) const POSTPONED: Record = Record::Queue;
 pub(super) const RETRYING: Record = Record::Retired;
 pub(super) const LOCATOR: Record = Record::Delivered;
 pub(super) const ID: Record = Record::Request;
+pub(super) const TRIALS: Record = Record::Consumer;
 
 /// A larger value is stored once, in the table `Payloads`. All replicas must use the same number.
 const INLINE_BYTES_MAX: usize = 256;
@@ -60,6 +64,14 @@ pub(super) struct Header {
     /// The wall time of the first write at feature level 4. Messages without a time are older.
     #[prost(uint64, tag = "13")]
     pub(super) timed_since_ms: u64,
+    #[prost(message, optional, tag = "14")]
+    pub(super) outcomes: Option<DeliveryCounts>,
+    /// Only while the queue is paused, or has one of their options.
+    #[prost(message, optional, tag = "15")]
+    pub(super) controls: Option<Controls>,
+    /// Only after a shared timeout or a restore.
+    #[prost(message, optional, tag = "16")]
+    pub(super) separation: Option<Separation>,
 }
 
 /// A message.
@@ -119,6 +131,8 @@ pub(super) struct Stored {
     /// Whether the message has a [locator](super::lookup).
     #[prost(bool, tag = "20")]
     pub(super) is_located: bool,
+    #[prost(message, optional, tag = "21")]
+    pub(super) blame: Option<Blame>,
 }
 
 /// One field of [`Stored`], for a search that must not decode the headers of many messages.
@@ -168,12 +182,15 @@ impl Header {
         self.delayed.saturating_sub(self.postponed + self.retrying)
     }
 
-    /// Stores the header, or removes it if the queue is not in use.
+    /// Stores the header, or removes it if the queue is not in use. An empty queue keeps its controls, and its outcomes if it stays.
     pub(super) fn write(self, context: &mut Context<'_>) -> Outcome<()> {
-        if self.messages() + self.waiting + self.windows == 0 {
-            context.delete(Record::Header, b"")?;
-        } else {
+        let Self { outcomes, controls, .. } = self;
+        if self.messages() + self.waiting + self.windows > 0 {
             context.write(Record::Header, b"", &self)?;
+        } else if controls.is_some() || (outcomes.is_some() && context.is_permanent()?) {
+            context.write(Record::Header, b"", &Self { outcomes, controls, ..Self::default() })?;
+        } else {
+            context.delete(Record::Header, b"")?;
         }
         Ok(())
     }

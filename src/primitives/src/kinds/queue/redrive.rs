@@ -54,7 +54,8 @@ impl Transition<'_, '_> {
         }
         let (order, failure) =
             (self.header.next_order(false), message.failure.filter(|_| self.has_records()));
-        let message = Stored { id, deliveries: 0, excused: 0, deadline_ms: None, failure, ..message };
+        let message =
+            Stored { id, deliveries: 0, excused: 0, deadline_ms: None, failure, blame: None, ..message };
         let mut message = message.with_order(&self.context.environment, order);
         message.touch(&self.context.environment);
         self.bind_id(&message, 0)?;

@@ -2,6 +2,7 @@
 
 use synod_proto::queue::v1::event::{Event as EventKind, Returned};
 use synod_proto::queue::v1::{RejectRequest, RejectResponse};
+use synod_types::internal::Feature;
 
 use super::checks;
 use super::delays::Delay;
@@ -10,6 +11,7 @@ use crate::engine::apply::Apply;
 use crate::engine::bounds;
 use crate::engine::context::{Context, Outcome};
 use crate::features::failures::{self, Cause};
+use crate::features::outcomes::End;
 
 impl Apply for RejectRequest {
     type Response = RejectResponse;
@@ -42,7 +44,12 @@ impl Transition<'_, '_> {
         let (has_failed, error) =
             (!request.unstarted && !request.excused, failures::error_text(&request.error));
         let delay = Delay { length_ms: request.delay_ms.unwrap_or(0), has_failed };
-        for mut message in messages {
+        let yields = request.excused
+            && request.delay_ms == Some(0)
+            && self.context.environment.has(Feature::PostponeToEnd);
+        self.count(End::Failed, if has_failed { count } else { 0 });
+        for message in messages {
+            let mut message = if yields { self.move_to_end(message)? } else { message };
             message.deliveries = message.deliveries.saturating_sub(request.unstarted.into());
             message.excused = message.excused.saturating_add(request.excused.into()).min(message.deliveries);
             message.touch(&self.context.environment);

@@ -1,5 +1,6 @@
 //! Tests of the queue.
 
+mod controls;
 mod cost;
 mod model;
 mod moves;
@@ -67,6 +68,12 @@ impl Queue {
         let request = RejectRequest { receipts: vec![receipt], delay_ms, ..Default::default() };
         let done: RejectResponse = self.machine.apply(self.id, Operation::QueueReject(request)).unwrap();
         done.rejected
+    }
+
+    /// Lets received messages fail. Unlike a timeout, this counts for each of them.
+    fn fail(&mut self, messages: &[Message]) {
+        let receipts = messages.iter().map(|message| message.receipt).collect();
+        self.run::<()>(Operation::QueueReject(RejectRequest { receipts, ..Default::default() }));
     }
 
     fn len(&mut self) -> [u64; 5] {
@@ -326,11 +333,10 @@ fn message_behind_many_dead_letters_is_delivered() {
     for _ in 0..2 {
         queue.add(&["bad"; 600]);
     }
-    for _ in 0..2 {
-        let taken = queue.receive(ReceiveRequest { count: 600, ..Default::default() });
+    for taken in [600; 2].map(|count| queue.receive(ReceiveRequest { count, ..Default::default() })) {
         assert_eq!(taken.messages.len(), 600);
+        queue.fail(&taken.messages);
     }
-    queue.machine.advance_ms(100);
     queue.add(&["good"]);
     queue.machine.take_events();
     let request = ReceiveRequest { max_deliveries: 1, ..Default::default() };
@@ -412,8 +418,8 @@ fn events_report_dead_letters_and_their_removal() {
     ] {
         let mut queue = Queue::new();
         queue.add(&["a", "b"]);
-        queue.receive(ReceiveRequest { count: 2, ..Default::default() });
-        queue.machine.advance_ms(100);
+        let taken = queue.receive(ReceiveRequest { count: 2, ..Default::default() });
+        queue.fail(&taken.messages);
         queue.events();
         queue.receive(ReceiveRequest { max_deliveries: 1, ..Default::default() });
         assert_eq!(queue.events(), [EventKind::DeadLettered(event::DeadLettered { count: 2 })]);
@@ -455,11 +461,10 @@ fn message_is_a_dead_letter_as_soon_as_its_last_delivery_fails() {
 #[test]
 fn lower_maximum_of_deliveries_turns_ready_messages_into_dead_letters_in_steps() {
     let mut queue = Queue::new();
-    for _ in 0..3 {
-        queue.add(&["failed"; 100]);
-        queue.receive(ReceiveRequest { count: 100, ..Default::default() });
+    (0..3).for_each(|_| queue.add(&["failed"; 100]));
+    for taken in [100; 3].map(|count| queue.receive(ReceiveRequest { count, ..Default::default() })) {
+        queue.fail(&taken.messages);
     }
-    queue.machine.advance_ms(100);
     queue.add(&["new"]);
     queue.limit_deliveries(1);
     assert_eq!(queue.machine.advance_ms(0), 4);
@@ -495,8 +500,8 @@ fn withdrawal_can_name_the_session_of_the_request() {
 fn redrive_of_one_dead_letter_leaves_the_others() {
     let mut queue = Queue::new();
     queue.add(&["a", "b", "c"]);
-    queue.receive(ReceiveRequest { count: 3, max_deliveries: 1, ..Default::default() });
-    queue.machine.advance_ms(100);
+    let taken = queue.receive(ReceiveRequest { count: 3, max_deliveries: 1, ..Default::default() });
+    queue.fail(&taken.messages);
     let list = Query::QueueList(ListRequest { dead: true, ..Default::default() });
     let dead = queue.machine.query::<ListResponse>(queue.id, list).unwrap().messages;
     for (letter, discard, moved, left) in [(1, false, 1, 2), (1, false, 0, 2), (2, true, 1, 1)] {

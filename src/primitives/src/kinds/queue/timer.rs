@@ -1,7 +1,8 @@
 //! Timers of a queue: the end of waits, visibility timeouts, delays, TTLs and duplicate windows.
 
-use synod_proto::queue::v1::event::{Event as EventKind, Expired, Returned};
+use synod_proto::queue::v1::event::{Event as EventKind, Returned};
 
+use super::controls::WAKE;
 use super::delays::{self, Delay};
 use super::lookup::Found;
 use super::record::Stored;
@@ -10,6 +11,7 @@ use super::{dead_letters, ids};
 use crate::engine::context::{Context, Failure, Outcome};
 use crate::features::failures::{Cause, TIMED_OUT};
 use crate::features::leases;
+use crate::features::outcomes::End;
 use crate::records::deadlines;
 use crate::records::keys::{self, Record, Timer};
 
@@ -22,7 +24,8 @@ pub(super) fn timer_fired(context: &mut Context<'_>, timer: Timer, subkey: &[u8]
         return transition.finish().map(drop);
     }
     if !subkey.is_empty() {
-        if subkey != CONTINUE
+        transition.is_continuation = subkey == CONTINUE;
+        if !transition.is_continuation
             && let Some(waiter) = transition.waiter(subkey)?
         {
             transition.give_up(subkey.to_vec(), waiter)?;
@@ -32,6 +35,8 @@ pub(super) fn timer_fired(context: &mut Context<'_>, timer: Timer, subkey: &[u8]
     let Some((_, subkey)) = deadlines::take_due(&mut transition.contents(), timer)? else { return Ok(()) };
     if let Some(receipt) = keys::subkey_number(&subkey) {
         transition.end_hiding(receipt)?;
+    } else if subkey == WAKE {
+        transition.wake()?;
     } else if let Some(id) = ids::of_deadline(&subkey) {
         transition.end_window(id)?;
     } else if let Some((record, place)) = delays::of_deadline(&subkey) {
@@ -39,8 +44,7 @@ pub(super) fn timer_fired(context: &mut Context<'_>, timer: Timer, subkey: &[u8]
         transition.end_delay(message)?;
     } else {
         let message = transition.take_due(Record::Item, &subkey)?;
-        transition.forget(&message)?;
-        transition.report(1, EventKind::Expired(Expired {}));
+        transition.expire(&message)?;
     }
     transition.finish().map(drop)
 }
@@ -63,12 +67,19 @@ impl Transition<'_, '_> {
                 .hide_with(message, receipt, end, visibility_ms, |later| fired.postponed(later, level));
         }
         self.unlocate(&message)?;
+        self.end_trial(&message, receipt)?;
         if visibility_ms == 0 {
             return self.end_delay(message);
         }
         self.report(1, EventKind::Returned(Returned { count: 1 }));
         message.touch(&self.context.environment);
+        if self.is_restored(receipt) {
+            message.excused = message.excused.saturating_add(1).min(message.deliveries);
+            return self.put_back(message, Delay::NONE, Cause::LimitLowered);
+        }
+        self.count(End::TimedOut, 1);
         self.note_failure(&mut message, Cause::TimedOut, TIMED_OUT);
+        let message = self.judge(message, receipt)?;
         self.put_back(message, Delay::NONE, Cause::TimedOut)
     }
 }

@@ -13,7 +13,9 @@ use crate::engine::context::{Context, Failure, Outcome, View};
 use crate::engine::quota;
 use crate::engine::references::{Holder, Payloads};
 use crate::engine::timers::StoredTimer;
+use crate::features::blame::PASSED_MAX;
 use crate::features::failures::{self, Cause};
+use crate::features::outcomes::{self, End};
 use crate::features::waiting::Waiter;
 use crate::features::{fences, waiting};
 use crate::records::deadlines;
@@ -21,7 +23,7 @@ use crate::records::keys::{Record, Timer};
 use crate::records::page::Page;
 
 /// Maximum number of receipts that one command assigns.
-const RECEIPTS_MAX: u64 = 1_024;
+pub(super) const RECEIPTS_MAX: u64 = 1_024;
 
 /// The subkey of the timer that continues to deliver messages.
 pub(super) const CONTINUE: &[u8] = b"c";
@@ -35,6 +37,8 @@ pub(super) struct Transition<'c, 'a> {
     receipts: u64,
     /// The number of messages at the start. No transition both adds and removes messages.
     messages: u64,
+    /// Whether this is the timer [`CONTINUE`].
+    pub(super) is_continuation: bool,
 }
 
 impl<'c, 'a> Transition<'c, 'a> {
@@ -43,32 +47,13 @@ impl<'c, 'a> Transition<'c, 'a> {
         if header.contents == 0 {
             header.contents = context.environment.index.get();
         }
-        Ok(Self { context, header, receipts: 0, messages: header.messages() })
+        Ok(Self { context, header, receipts: 0, messages: header.messages(), is_continuation: false })
     }
 
     /// Returns the state of the queue afterward.
     pub(super) fn finish(mut self) -> Outcome<Header> {
-        while self.header.waiting > 0 && self.header.ready > 0 && self.can_deliver() {
-            let Some((place, waiter)) = self.first_waiter()? else { break };
-            if fences::is_outdated(self.context, waiter.guard)? {
-                // This uses up a receipt, which bounds the work of the command.
-                self.receipts += 1;
-                self.give_up(place, waiter)?;
-                continue;
-            }
-            let (messages, payloads) = self.deliver(&waiter)?;
-            if messages.is_empty() {
-                break;
-            }
-            self.dequeue(&place, &waiter)?;
-            let request_id = waiter.request_id;
-            let event = Delivered { request_id: request_id.clone(), messages };
-            super::emit(self.context, &request_id, EventKind::Delivered(event));
-            self.context.refer(Holder::Event, payloads);
-        }
-        if self.header.waiting > 0 && self.header.ready > 0 {
-            // This command cannot deliver more.
-            self.context.set_timer(self.context.now(), CONTINUE)?;
+        if self.has_work() {
+            self.serve()?;
         }
         match self.header.messages() {
             0 => self.header.version = 0,
@@ -78,8 +63,61 @@ impl<'c, 'a> Transition<'c, 'a> {
         if self.header.timed_since_ms == 0 && self.has_records() {
             self.header.timed_since_ms = self.context.environment.wall_ms();
         }
+        if let Some(controls) = self.header.controls {
+            self.schedule_wake(controls)?;
+        }
         self.header.write(self.context)?;
         Ok(self.header)
+    }
+
+    /// Whether a waiting request might get a message now.
+    fn has_work(&self) -> bool {
+        self.header.waiting > 0 && self.header.ready > 0 && self.is_open()
+    }
+
+    /// Delivers to the waiting requests in their order. A timer continues.
+    fn serve(&mut self) -> Outcome<()> {
+        let (mut from, mut passed) = (Vec::new(), 0);
+        while self.has_work() && self.can_deliver() && passed < PASSED_MAX {
+            let Some((place, waiter)) = waiting::next(&self.context.view(), &from)? else { break };
+            if fences::is_outdated(self.context, waiter.guard)? {
+                // This uses up a receipt, which bounds the work of the command.
+                self.receipts += 1;
+                self.give_up(place, waiter)?;
+                continue;
+            }
+            let (messages, payloads) = self.deliver(&waiter)?;
+            if messages.is_empty() && self.header.has_suspects() {
+                (from, passed) = ([&place[..], b"\0"].concat(), passed + 1);
+                continue;
+            } else if messages.is_empty() {
+                break;
+            }
+            self.dequeue(&place, &waiter)?;
+            let request_id = waiter.request_id;
+            let event = Delivered { request_id: request_id.clone(), messages };
+            super::emit(self.context, &request_id, EventKind::Delivered(event));
+            self.context.refer(Holder::Event, payloads);
+        }
+        // A request that was passed waits for the end of a delivery, which comes here again.
+        let is_repetition = self.is_continuation && self.receipts == 0;
+        if self.has_work() && (passed == 0 || !(self.can_deliver() || is_repetition)) {
+            self.context.set_timer(self.context.now(), CONTINUE)?;
+        }
+        Ok(())
+    }
+
+    /// Counts how deliveries or messages have ended.
+    #[inline]
+    pub(super) fn count(&mut self, end: End, added: u64) {
+        outcomes::count(&self.context.environment, &mut self.header.outcomes, end, added);
+    }
+
+    /// Removes what is left of a message whose TTL has ended.
+    pub(super) fn expire(&mut self, message: &Stored) -> Outcome<()> {
+        self.count(End::Expired, 1);
+        self.report(1, EventKind::Expired(Expired {}));
+        self.forget(message)
     }
 
     /// Access to the messages.
@@ -119,7 +157,7 @@ impl<'c, 'a> Transition<'c, 'a> {
     }
 
     /// Whether this command has a receipt and work left for another message.
-    fn can_deliver(&self) -> bool {
+    pub(super) fn can_deliver(&self) -> bool {
         self.receipts + 1 < RECEIPTS_MAX && !self.context.is_exhausted()
     }
 
@@ -141,12 +179,12 @@ impl<'c, 'a> Transition<'c, 'a> {
         message.worker.clear();
         if let Some(deadline) = message.deadline_ms.map(LogTime) {
             if deadline <= self.context.now() {
-                self.report(1, EventKind::Expired(Expired {}));
-                return self.forget(&message);
+                return self.expire(&message);
             }
             message.timer = Some(deadlines::set(&mut self.contents(), deadline, &message.place())?.into());
         }
         self.header.ready += 1;
+        self.header.count_suspect(&message, 1);
         Ok(self.contents().write(Record::Item, &message.place(), &message)?)
     }
 
@@ -157,6 +195,7 @@ impl<'c, 'a> Transition<'c, 'a> {
 
     pub(super) fn remove_ready(&mut self, message: &Stored) -> Outcome<()> {
         self.header.ready = self.header.ready.saturating_sub(1);
+        self.header.count_suspect(message, -1);
         if let Some(timer) = message.timer {
             deadlines::cancel(&mut self.contents(), timer.timer(), &message.place())?;
         }
@@ -208,6 +247,7 @@ impl<'c, 'a> Transition<'c, 'a> {
     /// Removes a hidden message from its place.
     pub(super) fn unhide(&mut self, message: &Stored, receipt: u64) -> Outcome<()> {
         self.unlocate(message)?;
+        self.end_trial(message, receipt)?;
         self.lift(message, receipt)
     }
 
@@ -232,7 +272,12 @@ impl<'c, 'a> Transition<'c, 'a> {
         // The work of earlier levels includes the read of one more message.
         while self.can_deliver()
             && !(has_records && page.is_full(0))
-            && let Some(mut message) = self.next_ready(back)?
+            && self.is_open()
+            && let Some(mut message) = if self.header.has_suspects() {
+                self.next_separated(request)?
+            } else {
+                self.next_ready(back)?
+            }
         {
             let value = message.to_deliver(&self.view())?;
             let bytes = value.len() + message.text_bytes();
@@ -240,7 +285,7 @@ impl<'c, 'a> Transition<'c, 'a> {
                 break;
             }
             let receipt = self.next_receipt();
-            if self.is_exhausted(&message, max_deliveries)? {
+            if self.is_exhausted(&mut message, max_deliveries)? {
                 self.remove_ready(&message)?;
                 dead += 1;
                 message.failure = failures::now(&self.context.environment, Cause::LimitLowered);
@@ -258,31 +303,45 @@ impl<'c, 'a> Transition<'c, 'a> {
             message.touch(&self.context.environment);
             self.remove_ready(&message)?;
             self.locate(&mut message, Record::Holder, receipt)?;
+            self.begin_trial(&message, receipt)?;
             self.hide(message, receipt, until, visibility_ms)?;
+            self.pace();
         }
+        self.count(End::Dead, dead);
         self.report(dead, EventKind::DeadLettered(DeadLettered { count: dead }));
         Ok((page.items, payloads))
     }
 
-    /// Whether a message was delivered as often as the request or the options allow.
-    pub(super) fn is_exhausted(&self, message: &Stored, mut max_deliveries: u32) -> Outcome<bool> {
-        if max_deliveries == 0
+    /// Whether a message was delivered as often as the request or the options allow. Excuses shared timeouts if that avoids it.
+    pub(super) fn is_exhausted(&self, message: &mut Stored, requested: u32) -> Outcome<bool> {
+        let (max_deliveries, counted) = (self.max_deliveries(message, requested)?, message.counted());
+        if let Some(blame) = &mut message.blame {
+            message.excused = message.excused.saturating_add(blame.excuse(counted, max_deliveries));
+        }
+        Ok(max_deliveries > 0 && message.counted() >= max_deliveries)
+    }
+
+    /// The limit of the request, or that of the options if it can matter.
+    pub(super) fn max_deliveries(&self, message: &Stored, requested: u32) -> Outcome<u32> {
+        if requested == 0
             && message.counted() > 0
             && let Some(OfType::Queue(options)) = self.context.options()?
         {
-            max_deliveries = options.max_deliveries;
+            return Ok(options.max_deliveries);
         }
-        Ok(max_deliveries > 0 && message.counted() >= max_deliveries)
+        Ok(requested)
     }
 
     /// Removes all messages and IDs, however many there are, and returns the number of messages. Requests continue to wait.
     pub(super) fn clear(&mut self) -> Outcome<u64> {
         let removed = self.header.messages();
         if removed + self.header.windows > 0 {
+            self.cancel_wake()?;
             self.context.discard_contents(self.header.contents)?;
             self.context.discard_payloads(self.header.contents)?;
             let contents = self.context.environment.index.get();
-            self.header = Header { contents, waiting: self.header.waiting, ..Header::default() };
+            let Header { waiting, outcomes, controls, .. } = self.header;
+            self.header = Header { contents, waiting, outcomes, controls, ..Header::default() };
         }
         if removed > 0 {
             super::emit(self.context, "", EventKind::Cleared(Cleared {}));

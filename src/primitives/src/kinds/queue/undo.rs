@@ -2,6 +2,7 @@
 //!
 //! A message is missing if the queue does not know its ID. One that was running gets a new receipt, which no client has.
 
+use synod_proto::primitive::v1::options::OfType;
 use synod_proto::queue::v1::event::{DeadLettered, Event as EventKind, Pushed};
 use synod_types::LogTime;
 
@@ -33,12 +34,20 @@ impl Keys for Queue {
         Index::Contents(&[Record::Holder, Record::Item, RETRYING, POSTPONED, Record::Dead, ID])
     }
 
-    fn begin(&self, context: &mut Context<'_>, _: Staged, replace: bool) -> Outcome<u64> {
+    /// A pause returns unless the queue keeps other messages. An undo never ends one.
+    fn begin(&self, context: &mut Context<'_>, staged: Staged, replace: bool) -> Outcome<u64> {
+        let was_paused = Header::read(&context.view().within(staged.own))?.is_paused();
+        let options =
+            if let Some(OfType::Queue(options)) = context.options()? { options } else { Default::default() };
+        let mut transition = Transition::start(context)?;
         if replace {
-            let mut transition = Transition::start(context)?;
             transition.clear()?;
-            transition.finish()?;
+            transition.adopt_options(&options);
         }
+        if was_paused && transition.header.messages() == 0 {
+            transition.set_paused(true);
+        }
+        transition.finish()?;
         Ok(0)
     }
 
@@ -81,7 +90,8 @@ impl Keys for Queue {
         let order = transition.header.next_order(false);
         let Stored { value, payload, long_order, offset, .. } =
             Stored::new(&mut transition.contents(), value, order)?;
-        let mut message = Stored { value, payload, long_order, offset, taker: 0, timer: None, ..copy };
+        let mut message =
+            Stored { value, payload, long_order, offset, taker: 0, timer: None, blame: None, ..copy };
         transition.bind_id(&message, 0)?;
         transition.report(1, EventKind::Pushed(Pushed { count: 1 }));
         let number = transition.next_receipt();
@@ -92,6 +102,7 @@ impl Keys for Queue {
         } else if visibility_ms > 0 {
             transition.locate(&mut message, Record::Holder, number)?;
             transition.hide(message, number, due, visibility_ms)?;
+            transition.excuse_running();
         } else {
             transition.add(
                 message,

@@ -16,6 +16,7 @@ use crate::engine::apply::Apply;
 use crate::engine::bounds;
 use crate::engine::context::{Context, Failure, Outcome};
 use crate::features::failures::Cause;
+use crate::features::outcomes::End;
 
 impl Apply for AcknowledgeRequest {
     type Response = AcknowledgeResponse;
@@ -37,6 +38,11 @@ impl Apply for AcknowledgeRequest {
                 transition.delete_pending(consumer, receipt)?;
                 transition.release(consumer, receipt.sequence)?;
             }
+            transition.count(
+                consumer,
+                if self.failed { End::Failed } else { End::Succeeded },
+                receipts.len() as u64,
+            );
             if self.failed {
                 transition.report_failure(consumer, receipt.sequence);
                 transition.remember_failure(
@@ -81,7 +87,10 @@ impl Apply for ExtendRequest {
             let Some((receipt, pending)) = found else { return Ok(Bytes::new()) };
             let wait_ms = consumer.wait_ms(pending.counted());
             let extended = Receipt { deadline: now.plus_ms(wait_ms), ..receipt };
+            // The trial continues.
+            let trials = consumer.trials.take();
             transition.delete_pending(consumer, &receipt)?;
+            consumer.trials = trials;
             let details = pending.details.map(|details| Details { taker: 0, index: 0, ..details });
             transition.put_pending(consumer, &extended, Pending { wait_ms, details, ..pending })?;
             Ok(extended.encode())
@@ -128,6 +137,7 @@ impl Transition<'_, '_> {
         let now = self.context.now();
         let mut deadline = now.plus_ms(how.delay_ms.unwrap_or(0));
         let mut pending = pending.returned(now, &how.error);
+        self.count(consumer, End::Failed, u64::from(!how.unstarted && !how.excused));
         if how.unstarted {
             // The next delivery has the same count, so it needs a later time for a receipt of its own.
             let delivered = receipt.deadline.get().saturating_sub(consumer.wait_ms(pending.counted()));
@@ -135,6 +145,12 @@ impl Transition<'_, '_> {
             pending.deliveries = pending.deliveries.saturating_sub(1);
         } else if how.excused {
             pending.excused = pending.excused.saturating_add(1);
+            if how.delay_ms == Some(0)
+                && consumer.can_park()
+                && self.context.environment.has(Feature::PostponeToEnd)
+            {
+                return self.park(consumer, receipt, pending);
+            }
         } else if consumer.is_last(&pending) && self.context.environment.has(Feature::PromptDeadLetters) {
             return self.fail(consumer, receipt, &pending, Cause::Rejected, &how.error);
         } else if let Some(details) = &mut pending.details {

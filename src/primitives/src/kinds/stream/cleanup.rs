@@ -13,6 +13,7 @@ use super::record::{self, Consumer, Receipt};
 use super::transition::Transition;
 use crate::engine::context::{Failure, Outcome, decode};
 use crate::engine::timers::StoredTimer;
+use crate::features::outcomes::End;
 use crate::records::keys::{self, Record, Timer};
 
 /// The subkey of the timer that continues.
@@ -124,6 +125,7 @@ impl Transition<'_, '_> {
         } else {
             let receipt = Receipt { deadline: LogTime(delivered.deadline_ms), sequence, deliveries: 0 };
             self.delete_pending(&mut consumer, &receipt)?;
+            self.count(&mut consumer, End::Expired, 1);
         }
         self.save(consumer)?;
         Ok(examined)

@@ -218,7 +218,12 @@ impl Transition<'_, '_> {
         if consumer.pending == 0 || !self.context.environment.has(Feature::ConsumerExpiryAfterDeliveries) {
             return Ok(Some(unused));
         }
-        let last = self.view().last_before(Record::Holder, &(consumer.number + 1).to_be_bytes())?;
+        let end = if consumer.parked > 0 {
+            consumer.first_parked()
+        } else {
+            (consumer.number + 1).to_be_bytes().into()
+        };
+        let last = self.view().last_before(Record::Holder, &end)?;
         let last = last.map_or(Ok(None), |(subkey, _)| self.pending_from(consumer, &subkey))?;
         let due = last.map(|(_, receipt, pending)| pending.due(&self.view(), &receipt)).transpose()?;
         Ok(due.max(Some(unused)))

@@ -17,6 +17,8 @@ use super::{CHANGES, DELIVERY, FAILURE, SERVICE, subject, timer_of};
 use crate::engine::context::Outcome;
 use crate::engine::quota;
 use crate::engine::references::{Holder, Payloads};
+use crate::features::blame::PASSED_MAX;
+use crate::features::outcomes::End;
 use crate::features::waiting::{self, Waiter};
 use crate::features::{failures, fences};
 use crate::records::keys::{self, Record};
@@ -32,6 +34,9 @@ const WAIT_MS: u64 = 30_000;
 /// How long waiting requests get nothing if the partition has no space for pending messages.
 const FULL_RETRY_MS: u64 = 1_000;
 
+/// When waiting requests are served again if suspects have kept them from getting anything.
+const STALLED_RETRY_MS: u64 = 1_000;
+
 /// How many messages one delivery examines. All replicas must use the same number.
 const EXAMINED_MAX: usize = 1_000;
 
@@ -41,11 +46,18 @@ pub(super) struct Deliveries {
     pub(super) payloads: Payloads,
     /// The size of these messages in the stream.
     bytes: usize,
+    /// Whether the worker must get no more messages, because of a suspect.
+    pub(super) is_withheld: bool,
 }
 
 impl Deliveries {
     pub(super) fn new(count: u64) -> Self {
-        Self { page: Page::new(count), payloads: Payloads::default(), bytes: 0 }
+        Self { page: Page::new(count), payloads: Payloads::default(), bytes: 0, is_withheld: false }
+    }
+
+    /// Whether another message might be added.
+    pub(super) const fn is_open(&self) -> bool {
+        !self.page.more && !self.page.is_full(0) && !self.is_withheld
     }
 }
 
@@ -103,6 +115,7 @@ impl Transition<'_, '_> {
         mut pending: Pending,
     ) -> Outcome<()> {
         consumer.pending += 1;
+        consumer.parked += u64::from(receipt.is_parked());
         self.track(consumer, receipt)?;
         if !self.has_space_for_details(pending.encoded_len()) {
             pending.details = None;
@@ -112,6 +125,8 @@ impl Transition<'_, '_> {
 
     pub(super) fn delete_pending(&mut self, consumer: &mut Consumer, receipt: &Receipt) -> Outcome<()> {
         consumer.pending = consumer.pending.saturating_sub(1);
+        consumer.parked = consumer.parked.saturating_sub(receipt.is_parked().into());
+        consumer.end_trial(receipt.sequence);
         self.untrack(consumer.number, receipt.sequence)?;
         Ok(self.contents().delete(Record::Holder, &consumer.place(receipt))?)
     }
@@ -128,9 +143,15 @@ impl Transition<'_, '_> {
             self.forget_removed(consumer)?;
         }
         let mut found = Deliveries::new(request.count);
+        found.is_withheld = consumer.isolates(&request.worker);
+        if found.is_withheld {
+            return Ok(found);
+        }
         self.deliver_again(consumer, request, &mut found)?;
-        if !found.page.more {
+        self.deliver_parked(consumer, request, &mut found)?;
+        if !found.page.more && !found.is_withheld {
             self.deliver_new(consumer, request, &mut found)?;
+            self.deliver_parked(consumer, request, &mut found)?;
         }
         Ok(found)
     }
@@ -157,6 +178,7 @@ impl Transition<'_, '_> {
         for receipt in removed {
             if !includes_earlier || receipt.sequence < first_stored {
                 self.delete_pending(consumer, &receipt)?;
+                self.count(consumer, End::Expired, 1);
             } else if self.context.environment.has(Feature::TrackedDeliveries) {
                 consumer.keeps_removed = true;
                 self.untrack(consumer.number, receipt.sequence)?;
@@ -185,26 +207,48 @@ impl Transition<'_, '_> {
             if pending.due(&self.view(), &receipt)? > now {
                 continue;
             }
-            let message = envelope::get(&self.log_view(), receipt.sequence)?;
-            let Some(message) = message.filter(|_| !consumer.is_last(&pending)) else {
-                self.fail_due(consumer, &receipt, &pending)?;
-                continue;
-            };
-            let running = self.running(consumer, request, &pending);
-            let Some(receipt_now) = self.hand_out(message, &running, found)? else { break };
-            self.delete_pending(consumer, &receipt)?;
-            self.put_pending(consumer, &receipt_now, running)?;
+            let has_timed_out = pending.wait_ms > 0 && self.context.environment.has(Feature::CrashBlame);
+            let pending =
+                if has_timed_out { self.time_out(consumer, &receipt, pending)? } else { Some(pending) };
+            let Some(pending) = pending else { continue };
+            if pending.is_suspect() {
+                self.park(consumer, &receipt, pending)?;
+            } else if !self.redeliver(consumer, request, (&receipt, &pending), found)? && found.page.more {
+                break;
+            }
         }
         Ok(())
     }
 
+    /// Delivers a message that is due, unless it fails or the page is full. Returns whether it was delivered.
+    pub(super) fn redeliver(
+        &mut self,
+        consumer: &mut Consumer,
+        request: &Waiter,
+        (receipt, pending): (&Receipt, &Pending),
+        found: &mut Deliveries,
+    ) -> Outcome<bool> {
+        let message = envelope::get(&self.log_view(), receipt.sequence)?;
+        let Some(message) = message.filter(|_| !consumer.is_last(pending)) else {
+            return self.fail_due(consumer, receipt, pending).map(|()| false);
+        };
+        let running = self.running(consumer, request, pending);
+        let Some(receipt_now) = self.hand_out(message, &running, found)? else { return Ok(false) };
+        self.delete_pending(consumer, receipt)?;
+        self.put_pending(consumer, &receipt_now, running).map(|()| true)
+    }
+
     /// The record of a message after another delivery.
     fn running(&self, consumer: &Consumer, request: &Waiter, before: &Pending) -> Pending {
-        let environment = &self.context.environment;
+        let (environment, mut blame) = (&self.context.environment, before.blame);
+        let excused =
+            blame.as_mut().map_or(0, |it| it.excuse(before.counted(), consumer.options.max_deliveries));
         Pending {
             deliveries: before.deliveries.saturating_add(1),
-            wait_ms: consumer.wait_ms(before.counted().saturating_add(1)),
-            excused: before.excused,
+            wait_ms: consumer.wait_ms((before.counted() - excused).saturating_add(1)),
+            excused: before.excused.saturating_add(excused),
+            blame,
+            turn: 0,
             details: environment.has(Feature::MessageRecords).then(|| Details {
                 since_ms: environment.now.get(),
                 taker: failures::request_tag(&request.request_id),
@@ -307,6 +351,7 @@ impl Transition<'_, '_> {
                 self.retain(consumer, receipt.sequence)?;
             } else {
                 self.release(consumer, receipt.sequence)?;
+                self.count(consumer, End::Succeeded, 1);
             }
         }
         skipped.into_iter().try_for_each(|sequence| self.release(consumer, sequence))
@@ -314,18 +359,29 @@ impl Transition<'_, '_> {
 
     /// Delivers messages to the waiting requests of a consumer, in the order of arrival.
     pub(super) fn serve(&mut self, consumer: &mut Consumer) -> Outcome<()> {
-        while consumer.waiting > 0 && self.can_serve() && quota::has_reserve(&self.view()) {
-            let first = waiting::first(&self.context.view(), &consumer.number.to_be_bytes())?;
-            let Some((place, waiter)) = first else { break };
+        let (line, mut last_passed, mut passed) = (consumer.number.to_be_bytes(), None, 0);
+        while consumer.waiting > 0
+            && self.can_serve()
+            && quota::has_reserve(&self.view())
+            && passed < PASSED_MAX
+        {
+            let next = waiting::next(&self.context.view(), last_passed.as_deref().unwrap_or(&line[..]))?;
+            let Some((place, waiter)) = next.filter(|(place, _)| place.starts_with(&line)) else { break };
+            let progress = (consumer.next_sequence, consumer.parked);
             if fences::is_outdated(self.context, waiter.guard)? {
                 self.budget = self.budget.saturating_sub(REQUEST_COST);
                 consumer.waiting -= 1;
                 self.give_up(&place, &waiter)?;
                 continue;
             }
-            let Deliveries { page: Page { items: deliveries, .. }, payloads, bytes } =
+            let Deliveries { page: Page { items: deliveries, .. }, payloads, bytes, .. } =
                 self.deliver(consumer, &waiter)?;
-            if deliveries.is_empty() {
+            if deliveries.is_empty() && consumer.has_suspects() {
+                self.stalled =
+                    (progress == (consumer.next_sequence, consumer.parked)).then_some(consumer.number);
+                (last_passed, passed) = (Some([&place[..], b"\0"].concat()), passed + 1);
+                continue;
+            } else if deliveries.is_empty() {
                 break;
             }
             self.budget = self.budget.saturating_sub(REQUEST_COST + bytes);
@@ -385,10 +441,12 @@ impl Transition<'_, '_> {
         if !quota::has_reserve(&self.view()) {
             return Ok(Some(now.plus_ms(FULL_RETRY_MS)));
         }
-        if consumer.next_sequence <= self.header.last_sequence && consumer.capacity() > 0 {
+        let soon = if self.stalled == Some(consumer.number) { now.plus_ms(STALLED_RETRY_MS) } else { now };
+        let has_new = consumer.next_sequence <= self.header.last_sequence && consumer.capacity() > 0;
+        if has_new && soon == now {
             return Ok(Some(now));
         }
-        let mut next: Option<LogTime> = None;
+        let mut next = (has_new || consumer.parked > 0).then_some(soon);
         let mut from = consumer.number.to_be_bytes().to_vec();
         for _ in 0..EXAMINED_MAX {
             let Some((subkey, receipt, pending)) = self.pending_from(consumer, &from)? else { break };
@@ -396,9 +454,9 @@ impl Transition<'_, '_> {
                 break;
             }
             if self.context.is_exhausted() {
-                return Ok(Some(now));
+                return Ok(Some(soon));
             }
-            let due = pending.due(&self.view(), &receipt)?.max(now);
+            let due = Some(pending.due(&self.view(), &receipt)?).filter(|due| *due > now).unwrap_or(soon);
             next = Some(next.map_or(due, |next| next.min(due)));
             from = [&subkey[..], b"\0"].concat();
         }

@@ -50,15 +50,16 @@ impl Apply for FetchRequest {
         transition.used(&mut consumer);
         let Self { request_id, consumer: name, worker, .. } = self;
         let waiter = Waiter { request_id, session, count, consumer: name, worker, ..Waiter::default() };
-        // Earlier requests that wait come first.
-        let Deliveries { page: Page { items: deliveries, .. }, payloads, .. } = if consumer.waiting == 0 {
-            transition.deliver(&mut consumer, &waiter)?
-        } else {
-            Deliveries::new(count)
-        };
+        // Earlier requests that wait come first, unless suspects can be the reason for their wait.
+        let Deliveries { page: Page { items: deliveries, .. }, payloads, is_withheld, .. } =
+            if consumer.waiting == 0 || consumer.has_suspects() {
+                transition.deliver(&mut consumer, &waiter)?
+            } else {
+                Deliveries::new(count)
+            };
         transition.context.refer(Holder::Fetch, payloads);
         let has_more = consumer.next_sequence <= transition.header.last_sequence && consumer.capacity() > 0;
-        let max_wait_ms = if has_more { max_wait_ms.max(REACH_MS) } else { max_wait_ms };
+        let max_wait_ms = if has_more && !is_withheld { max_wait_ms.max(REACH_MS) } else { max_wait_ms };
         let waiting = deliveries.is_empty() && max_wait_ms > 0 && can_wait.is_ok();
         if waiting {
             transition.enqueue(&mut consumer, waiter, max_wait_ms)?;

@@ -4,7 +4,7 @@
 //! Invariants:
 //! - Sequence numbers are 1, 2, 3… They never repeat, until the stream is deleted. A recovery leaves a gap.
 //! - A consumer delivers each message that matches until it is acknowledged, and to one client at a time. New messages are
-//!   delivered in the order of the stream, after those that must be delivered again.
+//!   delivered in the order of the stream, after those that must be delivered again and are not [parked](suspects).
 //! - An acknowledged message is never delivered again to the same consumer. A failed one is, but only after a redrive.
 //! - While requests wait, nothing can be delivered to them, or a timer is set that continues.
 //! - A leader change can [extend](crate::features::leases) an acknowledgment wait.
@@ -35,6 +35,7 @@ mod record;
 mod recovery;
 mod redrive;
 mod subject;
+mod suspects;
 mod transition;
 mod undo;
 
@@ -54,6 +55,7 @@ use synod_proto::stream::v1::event::{Deleted, Event as EventKind};
 
 use self::record::Consumer;
 pub(crate) use self::recovery::skip_sequences;
+pub(crate) use self::suspects::excuse_running;
 use self::transition::Transition;
 use crate::engine::apply::Apply as _;
 use crate::engine::context::{Context, Failure, Outcome, View, decode};

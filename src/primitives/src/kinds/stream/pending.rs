@@ -32,7 +32,10 @@ impl Pending {
 
     /// When the message can be delivered again.
     pub(super) fn due(&self, view: &View<'_>, receipt: &Receipt) -> Outcome<LogTime> {
-        if self.wait_ms == 0 {
+        if receipt.is_parked() {
+            let now = view.environment.now;
+            return Ok(self.details.as_ref().map_or(now, |details| now.min(LogTime(details.since_ms))));
+        } else if self.wait_ms == 0 {
             return Ok(receipt.deadline);
         }
         leases::end(view, LogTime(receipt.deadline.get().saturating_sub(self.wait_ms)), self.wait_ms)
@@ -55,7 +58,14 @@ impl Pending {
     pub(super) fn returned(self, now: LogTime, error: &str) -> Self {
         let (error, worker) = (self.error_after(error), self.details.unwrap_or_default().worker);
         let details = Some(Details { error, worker, since_ms: now.get(), ..Details::default() });
-        Self { deliveries: self.deliveries, excused: self.excused, wait_ms: 0, details }
+        Self {
+            deliveries: self.deliveries,
+            excused: self.excused,
+            wait_ms: 0,
+            details,
+            blame: self.blame,
+            turn: 0,
+        }
     }
 
     fn shown(self, view: &View<'_>, receipt: &Receipt, subject: String) -> Outcome<PendingMessage> {

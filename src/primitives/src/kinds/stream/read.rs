@@ -142,8 +142,10 @@ impl Execute for ListConsumersRequest {
             if subkey == self.after.as_bytes() {
                 continue;
             }
-            let Consumer { name, options, next_sequence, pending, waiting, .. } = decode(stored, "consumer")?;
-            let consumer = wire::Consumer { name, options: Some(options), next_sequence, pending, waiting };
+            let Consumer { name, options, next_sequence, pending, waiting, outcomes, .. } =
+                decode(stored, "consumer")?;
+            let consumer =
+                wire::Consumer { name, options: Some(options), next_sequence, pending, waiting, outcomes };
             if !page.push(consumer, bytes) {
                 break;
             }

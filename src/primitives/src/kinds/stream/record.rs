@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use synod_proto::primitive::v1::DeliveryCounts;
 use synod_proto::stream::v1::{self as wire, ConsumerOptions, Message};
 use synod_storage::state::{KeyRange, Table};
 use synod_types::LogTime;
@@ -11,6 +12,7 @@ use synod_types::internal::Feature;
 use super::envelope;
 use crate::engine::context::{Outcome, View, decode};
 use crate::engine::timers::StoredTimer;
+use crate::features::blame::{Blame, Trials};
 use crate::records::keys::{self, Record};
 
 /// What a message adds to the size of the stream, in addition to its subject, headers and payload.
@@ -52,6 +54,9 @@ pub(super) struct Header {
     /// Continues to forget pending messages that were removed, or whose consumer was deleted.
     #[prost(message, optional, tag = "15")]
     pub(super) cleanup: Option<StoredTimer>,
+    /// The deliveries until this log time were made before a restore or an undo.
+    #[prost(uint64, tag = "16")]
+    pub(super) restored_ms: u64,
 }
 
 /// A stored message. It can also be read as a [`Message`], whose tags it has.
@@ -130,6 +135,21 @@ pub(super) struct Consumer {
     /// Number of failures that the consumer remembers, including those of removed messages.
     #[prost(uint64, tag = "15")]
     pub(super) failed: u64,
+    #[prost(message, optional, tag = "16")]
+    pub(super) outcomes: Option<DeliveryCounts>,
+    /// Number of pending messages that are [parked](super::suspects).
+    #[prost(uint64, tag = "17")]
+    pub(super) parked: u64,
+    /// `None` while there are none.
+    #[prost(message, optional, tag = "18")]
+    pub(super) trials: Option<Trials>,
+    /// The log time of the last shared timeout. The last message of a crashed worker has no companion left, so this shows that its
+    /// timeout is shared, too.
+    #[prost(uint64, tag = "19")]
+    pub(super) shared_ms: u64,
+    /// How often a message was parked.
+    #[prost(uint64, tag = "20")]
+    pub(super) parkings: u64,
 }
 
 /// A message that a consumer has delivered, and that was not acknowledged.
@@ -146,6 +166,11 @@ pub(super) struct Pending {
     /// From feature level 4 on, unless the partition is full.
     #[prost(message, optional, tag = "4")]
     pub(super) details: Option<Details>,
+    #[prost(message, optional, tag = "5")]
+    pub(super) blame: Option<Blame>,
+    /// A parked message waits until the consumer has passed this sequence number.
+    #[prost(uint64, tag = "6")]
+    pub(super) turn: u64,
 }
 
 /// The part of a pending message that its next delivery does not depend on.

@@ -17,6 +17,7 @@ use crate::engine::apply::Apply;
 use crate::engine::context::{Context, Failure, Outcome, View, decode};
 use crate::engine::query::Execute;
 use crate::features::failures::{self, Cause};
+use crate::features::outcomes::End;
 use crate::records::keys::{self, Record};
 use crate::records::page::Page;
 
@@ -60,6 +61,7 @@ impl Transition<'_, '_> {
         if !self.context.environment.has(Feature::RedriveOne) {
             return Ok(());
         }
+        self.count(consumer, End::Dead, 1);
         if consumer.failed < FAILED_MAX {
             consumer.failed += 1;
         } else {

@@ -4,9 +4,10 @@ use synod_proto::stream::v1::{Message, Options, Retention};
 
 use super::envelope::{self, Envelope};
 use super::interest::Interests;
-use super::record::{self, Header, OfSubject, Stored, of_subject};
+use super::record::{self, Consumer, Header, OfSubject, Stored, of_subject};
 use crate::engine::context::{Context, Outcome, View};
 use crate::engine::meter::Meter;
+use crate::features::outcomes::{self, End};
 use crate::records::keys::Record;
 
 /// How much one command delivers to waiting requests: the size of the messages, and [`REQUEST_COST`] for each request. Timers
@@ -26,6 +27,8 @@ pub(super) struct Transition<'c, 'a> {
     pub(super) interests: Option<Interests>,
     /// Whether pending messages must be forgotten at the end.
     pub(super) needs_cleanup: bool,
+    /// The number of a consumer whose waiting requests can get nothing now, because of its suspects.
+    pub(super) stalled: Option<u64>,
 }
 
 /// The options of the stream.
@@ -41,7 +44,16 @@ impl<'c, 'a> Transition<'c, 'a> {
         if header.contents == 0 {
             header.contents = context.environment.index.get();
         }
-        Ok(Self { context, header, stored, options, budget: BUDGET, interests: None, needs_cleanup: false })
+        Ok(Self {
+            context,
+            header,
+            stored,
+            options,
+            budget: BUDGET,
+            interests: None,
+            needs_cleanup: false,
+            stalled: None,
+        })
     }
 
     pub(super) fn finish(mut self) -> Outcome<()> {
@@ -60,6 +72,11 @@ impl<'c, 'a> Transition<'c, 'a> {
 
     pub(super) const fn meter(&self) -> &'a Meter {
         self.context.environment.meter
+    }
+
+    /// Counts how deliveries or messages of a consumer have ended.
+    pub(super) fn count(&self, consumer: &mut Consumer, end: End, added: u64) {
+        outcomes::count(&self.context.environment, &mut consumer.outcomes, end, added);
     }
 
     /// Whether this command can deliver more to waiting requests.

@@ -27,6 +27,7 @@ impl Whole for Stream {
         if header.is_used() {
             context.write(Record::Header, b"", &Header { log: 0, ..header })?;
         }
+        super::excuse_running(context)?;
         super::recovery::skip_to(context, |last| last.max(last_number))?;
         if header.messages > 0 {
             let appended = Appended { count: header.messages, last_sequence: header.last_sequence };

@@ -123,8 +123,10 @@ impl Model {
             }
             (_, Some(job)) if job.state == Running => job.work(queue, random),
             _ => {
+                // With a worker of its own, no message shares its timeout.
+                let worker = queue.requests.to_string();
                 for message in queue
-                    .receive(ReceiveRequest { max_deliveries: MAX_DELIVERIES, ..Default::default() })
+                    .receive(ReceiveRequest { max_deliveries: MAX_DELIVERIES, worker, ..Default::default() })
                     .messages
                 {
                     let job = self.jobs.get_mut(&message.record.unwrap().id).unwrap();

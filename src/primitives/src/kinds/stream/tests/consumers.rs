@@ -561,19 +561,21 @@ proptest! {
                 }
             }
         }
-        stream.machine.advance_ms(1_000);
-        let mut left = BTreeSet::new();
+        stream.machine.advance_ms(2_000);
+        let (mut left, messages) = (BTreeSet::new(), stream.info().messages);
         loop {
-            let fetched = stream.fetched("c", 9);
+            let fetched = stream.fetch("c", 9);
             if fetched.is_empty() {
                 break;
             }
-            left.extend(fetched);
+            // A client gets only one suspect at a time.
+            stream.acknowledge("c", &fetched);
+            left.extend(sequences(&fetched));
         }
         let expected: BTreeSet<_> = (1..=last).filter(|sequence| !done.contains(sequence)).collect();
         prop_assert_eq!(&left, &expected);
         let stored = if retention == 0 { last } else { expected.len() as u64 };
-        prop_assert_eq!(stream.info().messages, stored);
+        prop_assert_eq!(messages, stored);
     }
 }
 
@@ -647,8 +649,9 @@ fn message_fails_as_soon_as_its_last_delivery_does() {
     let mut stream = Stream::new();
     stream.consumer("c", ConsumerOptions { max_deliveries: 2, ..options() }).unwrap();
     stream.publish(&["a"; 3]).unwrap();
-    stream.fetch("c", 3);
-    stream.machine.advance_ms(100);
+    for first in stream.fetch("c", 3) {
+        stream.reject("c", &first, None);
+    }
     let last = stream.fetch("c", 2);
     assert_eq!(stream.reject("c", &last[0], Some(1_000)), 1);
     assert_eq!(stream.events(), [("c".into(), vec![1])]);

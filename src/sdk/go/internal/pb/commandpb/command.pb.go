@@ -473,6 +473,7 @@ type Usage struct {
 	DeadLetters   *uint64                `protobuf:"varint,4,opt,name=dead_letters,json=deadLetters,proto3,oneof" json:"dead_letters,omitempty"`
 	Waiters       *uint64                `protobuf:"varint,5,opt,name=waiters,proto3,oneof" json:"waiters,omitempty"`
 	IsUpperBound  bool                   `protobuf:"varint,6,opt,name=is_upper_bound,json=isUpperBound,proto3" json:"is_upper_bound,omitempty"`
+	Paused        bool                   `protobuf:"varint,7,opt,name=paused,proto3" json:"paused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -545,6 +546,13 @@ func (x *Usage) GetWaiters() uint64 {
 func (x *Usage) GetIsUpperBound() bool {
 	if x != nil {
 		return x.IsUpperBound
+	}
+	return false
+}
+
+func (x *Usage) GetPaused() bool {
+	if x != nil {
+		return x.Paused
 	}
 	return false
 }
@@ -962,14 +970,15 @@ const file_synod_primitive_v1_command_proto_rawDesc = "" +
 	"\rcreated_index\x18\x05 \x01(\x04R\fcreatedIndex\x12\x1c\n" +
 	"\ttemporary\x18\x06 \x01(\bR\ttemporary\x125\n" +
 	"\aoptions\x18\a \x01(\v2\x1b.synod.primitive.v1.OptionsR\aoptions\x12/\n" +
-	"\x05usage\x18\b \x01(\v2\x19.synod.primitive.v1.UsageR\x05usage\"\xfa\x01\n" +
+	"\x05usage\x18\b \x01(\v2\x19.synod.primitive.v1.UsageR\x05usage\"\x92\x02\n" +
 	"\x05Usage\x12\x14\n" +
 	"\x05bytes\x18\x01 \x01(\x04R\x05bytes\x12\x1b\n" +
 	"\x06length\x18\x02 \x01(\x04H\x00R\x06length\x88\x01\x01\x12\x1d\n" +
 	"\abacklog\x18\x03 \x01(\x04H\x01R\abacklog\x88\x01\x01\x12&\n" +
 	"\fdead_letters\x18\x04 \x01(\x04H\x02R\vdeadLetters\x88\x01\x01\x12\x1d\n" +
 	"\awaiters\x18\x05 \x01(\x04H\x03R\awaiters\x88\x01\x01\x12$\n" +
-	"\x0eis_upper_bound\x18\x06 \x01(\bR\fisUpperBoundB\t\n" +
+	"\x0eis_upper_bound\x18\x06 \x01(\bR\fisUpperBound\x12\x16\n" +
+	"\x06paused\x18\a \x01(\bR\x06pausedB\t\n" +
 	"\a_lengthB\n" +
 	"\n" +
 	"\b_backlogB\x0f\n" +

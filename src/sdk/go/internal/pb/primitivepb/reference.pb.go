@@ -507,6 +507,82 @@ func (x *DeliveryFailure) GetCause() DeliveryFailure_Cause {
 	return DeliveryFailure_CAUSE_UNSPECIFIED
 }
 
+type DeliveryCounts struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Succeeded     uint64                 `protobuf:"varint,1,opt,name=succeeded,proto3" json:"succeeded,omitempty"`
+	Failed        uint64                 `protobuf:"varint,2,opt,name=failed,proto3" json:"failed,omitempty"`
+	TimedOut      uint64                 `protobuf:"varint,3,opt,name=timed_out,json=timedOut,proto3" json:"timed_out,omitempty"`
+	Expired       uint64                 `protobuf:"varint,4,opt,name=expired,proto3" json:"expired,omitempty"`
+	Dead          uint64                 `protobuf:"varint,5,opt,name=dead,proto3" json:"dead,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeliveryCounts) Reset() {
+	*x = DeliveryCounts{}
+	mi := &file_synod_primitive_v1_reference_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeliveryCounts) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeliveryCounts) ProtoMessage() {}
+
+func (x *DeliveryCounts) ProtoReflect() protoreflect.Message {
+	mi := &file_synod_primitive_v1_reference_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeliveryCounts.ProtoReflect.Descriptor instead.
+func (*DeliveryCounts) Descriptor() ([]byte, []int) {
+	return file_synod_primitive_v1_reference_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *DeliveryCounts) GetSucceeded() uint64 {
+	if x != nil {
+		return x.Succeeded
+	}
+	return 0
+}
+
+func (x *DeliveryCounts) GetFailed() uint64 {
+	if x != nil {
+		return x.Failed
+	}
+	return 0
+}
+
+func (x *DeliveryCounts) GetTimedOut() uint64 {
+	if x != nil {
+		return x.TimedOut
+	}
+	return 0
+}
+
+func (x *DeliveryCounts) GetExpired() uint64 {
+	if x != nil {
+		return x.Expired
+	}
+	return 0
+}
+
+func (x *DeliveryCounts) GetDead() uint64 {
+	if x != nil {
+		return x.Dead
+	}
+	return 0
+}
+
 type KeysRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Primitive     *PrimitiveReference    `protobuf:"bytes,1,opt,name=primitive,proto3" json:"primitive,omitempty"`
@@ -521,7 +597,7 @@ type KeysRequest struct {
 
 func (x *KeysRequest) Reset() {
 	*x = KeysRequest{}
-	mi := &file_synod_primitive_v1_reference_proto_msgTypes[7]
+	mi := &file_synod_primitive_v1_reference_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -533,7 +609,7 @@ func (x *KeysRequest) String() string {
 func (*KeysRequest) ProtoMessage() {}
 
 func (x *KeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_primitive_v1_reference_proto_msgTypes[7]
+	mi := &file_synod_primitive_v1_reference_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -546,7 +622,7 @@ func (x *KeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeysRequest.ProtoReflect.Descriptor instead.
 func (*KeysRequest) Descriptor() ([]byte, []int) {
-	return file_synod_primitive_v1_reference_proto_rawDescGZIP(), []int{7}
+	return file_synod_primitive_v1_reference_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *KeysRequest) GetPrimitive() *PrimitiveReference {
@@ -601,7 +677,7 @@ type KeysResponse struct {
 
 func (x *KeysResponse) Reset() {
 	*x = KeysResponse{}
-	mi := &file_synod_primitive_v1_reference_proto_msgTypes[8]
+	mi := &file_synod_primitive_v1_reference_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -613,7 +689,7 @@ func (x *KeysResponse) String() string {
 func (*KeysResponse) ProtoMessage() {}
 
 func (x *KeysResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_primitive_v1_reference_proto_msgTypes[8]
+	mi := &file_synod_primitive_v1_reference_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -626,7 +702,7 @@ func (x *KeysResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeysResponse.ProtoReflect.Descriptor instead.
 func (*KeysResponse) Descriptor() ([]byte, []int) {
-	return file_synod_primitive_v1_reference_proto_rawDescGZIP(), []int{8}
+	return file_synod_primitive_v1_reference_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *KeysResponse) GetKeys() []string {
@@ -653,7 +729,7 @@ type LenRequest struct {
 
 func (x *LenRequest) Reset() {
 	*x = LenRequest{}
-	mi := &file_synod_primitive_v1_reference_proto_msgTypes[9]
+	mi := &file_synod_primitive_v1_reference_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -665,7 +741,7 @@ func (x *LenRequest) String() string {
 func (*LenRequest) ProtoMessage() {}
 
 func (x *LenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_primitive_v1_reference_proto_msgTypes[9]
+	mi := &file_synod_primitive_v1_reference_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -678,7 +754,7 @@ func (x *LenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LenRequest.ProtoReflect.Descriptor instead.
 func (*LenRequest) Descriptor() ([]byte, []int) {
-	return file_synod_primitive_v1_reference_proto_rawDescGZIP(), []int{9}
+	return file_synod_primitive_v1_reference_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *LenRequest) GetPrimitive() *PrimitiveReference {
@@ -704,7 +780,7 @@ type LenResponse struct {
 
 func (x *LenResponse) Reset() {
 	*x = LenResponse{}
-	mi := &file_synod_primitive_v1_reference_proto_msgTypes[10]
+	mi := &file_synod_primitive_v1_reference_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -716,7 +792,7 @@ func (x *LenResponse) String() string {
 func (*LenResponse) ProtoMessage() {}
 
 func (x *LenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_primitive_v1_reference_proto_msgTypes[10]
+	mi := &file_synod_primitive_v1_reference_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -729,7 +805,7 @@ func (x *LenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LenResponse.ProtoReflect.Descriptor instead.
 func (*LenResponse) Descriptor() ([]byte, []int) {
-	return file_synod_primitive_v1_reference_proto_rawDescGZIP(), []int{10}
+	return file_synod_primitive_v1_reference_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *LenResponse) GetKeys() uint64 {
@@ -749,7 +825,7 @@ type VersionRequest struct {
 
 func (x *VersionRequest) Reset() {
 	*x = VersionRequest{}
-	mi := &file_synod_primitive_v1_reference_proto_msgTypes[11]
+	mi := &file_synod_primitive_v1_reference_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -761,7 +837,7 @@ func (x *VersionRequest) String() string {
 func (*VersionRequest) ProtoMessage() {}
 
 func (x *VersionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_primitive_v1_reference_proto_msgTypes[11]
+	mi := &file_synod_primitive_v1_reference_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -774,7 +850,7 @@ func (x *VersionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionRequest.ProtoReflect.Descriptor instead.
 func (*VersionRequest) Descriptor() ([]byte, []int) {
-	return file_synod_primitive_v1_reference_proto_rawDescGZIP(), []int{11}
+	return file_synod_primitive_v1_reference_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *VersionRequest) GetPrimitive() *PrimitiveReference {
@@ -800,7 +876,7 @@ type VersionResponse struct {
 
 func (x *VersionResponse) Reset() {
 	*x = VersionResponse{}
-	mi := &file_synod_primitive_v1_reference_proto_msgTypes[12]
+	mi := &file_synod_primitive_v1_reference_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -812,7 +888,7 @@ func (x *VersionResponse) String() string {
 func (*VersionResponse) ProtoMessage() {}
 
 func (x *VersionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_primitive_v1_reference_proto_msgTypes[12]
+	mi := &file_synod_primitive_v1_reference_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -825,7 +901,7 @@ func (x *VersionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionResponse.ProtoReflect.Descriptor instead.
 func (*VersionResponse) Descriptor() ([]byte, []int) {
-	return file_synod_primitive_v1_reference_proto_rawDescGZIP(), []int{12}
+	return file_synod_primitive_v1_reference_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *VersionResponse) GetVersion() uint64 {
@@ -847,7 +923,7 @@ type MoveRequest struct {
 
 func (x *MoveRequest) Reset() {
 	*x = MoveRequest{}
-	mi := &file_synod_primitive_v1_reference_proto_msgTypes[13]
+	mi := &file_synod_primitive_v1_reference_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -859,7 +935,7 @@ func (x *MoveRequest) String() string {
 func (*MoveRequest) ProtoMessage() {}
 
 func (x *MoveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_primitive_v1_reference_proto_msgTypes[13]
+	mi := &file_synod_primitive_v1_reference_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -872,7 +948,7 @@ func (x *MoveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveRequest.ProtoReflect.Descriptor instead.
 func (*MoveRequest) Descriptor() ([]byte, []int) {
-	return file_synod_primitive_v1_reference_proto_rawDescGZIP(), []int{13}
+	return file_synod_primitive_v1_reference_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *MoveRequest) GetPrimitive() *PrimitiveReference {
@@ -912,7 +988,7 @@ type MoveResponse struct {
 
 func (x *MoveResponse) Reset() {
 	*x = MoveResponse{}
-	mi := &file_synod_primitive_v1_reference_proto_msgTypes[14]
+	mi := &file_synod_primitive_v1_reference_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -924,7 +1000,7 @@ func (x *MoveResponse) String() string {
 func (*MoveResponse) ProtoMessage() {}
 
 func (x *MoveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_primitive_v1_reference_proto_msgTypes[14]
+	mi := &file_synod_primitive_v1_reference_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -937,7 +1013,7 @@ func (x *MoveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveResponse.ProtoReflect.Descriptor instead.
 func (*MoveResponse) Descriptor() ([]byte, []int) {
-	return file_synod_primitive_v1_reference_proto_rawDescGZIP(), []int{14}
+	return file_synod_primitive_v1_reference_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *MoveResponse) GetValue() []byte {
@@ -957,7 +1033,7 @@ type CollectionOptions struct {
 
 func (x *CollectionOptions) Reset() {
 	*x = CollectionOptions{}
-	mi := &file_synod_primitive_v1_reference_proto_msgTypes[15]
+	mi := &file_synod_primitive_v1_reference_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -969,7 +1045,7 @@ func (x *CollectionOptions) String() string {
 func (*CollectionOptions) ProtoMessage() {}
 
 func (x *CollectionOptions) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_primitive_v1_reference_proto_msgTypes[15]
+	mi := &file_synod_primitive_v1_reference_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -982,7 +1058,7 @@ func (x *CollectionOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CollectionOptions.ProtoReflect.Descriptor instead.
 func (*CollectionOptions) Descriptor() ([]byte, []int) {
-	return file_synod_primitive_v1_reference_proto_rawDescGZIP(), []int{15}
+	return file_synod_primitive_v1_reference_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *CollectionOptions) GetMaxLen() uint64 {
@@ -1008,7 +1084,7 @@ type TtlOptions struct {
 
 func (x *TtlOptions) Reset() {
 	*x = TtlOptions{}
-	mi := &file_synod_primitive_v1_reference_proto_msgTypes[16]
+	mi := &file_synod_primitive_v1_reference_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1020,7 +1096,7 @@ func (x *TtlOptions) String() string {
 func (*TtlOptions) ProtoMessage() {}
 
 func (x *TtlOptions) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_primitive_v1_reference_proto_msgTypes[16]
+	mi := &file_synod_primitive_v1_reference_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1033,7 +1109,7 @@ func (x *TtlOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TtlOptions.ProtoReflect.Descriptor instead.
 func (*TtlOptions) Descriptor() ([]byte, []int) {
-	return file_synod_primitive_v1_reference_proto_rawDescGZIP(), []int{16}
+	return file_synod_primitive_v1_reference_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *TtlOptions) GetDefaultTtlMs() uint64 {
@@ -1053,7 +1129,7 @@ type TtlResponse_Ttl struct {
 
 func (x *TtlResponse_Ttl) Reset() {
 	*x = TtlResponse_Ttl{}
-	mi := &file_synod_primitive_v1_reference_proto_msgTypes[17]
+	mi := &file_synod_primitive_v1_reference_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1065,7 +1141,7 @@ func (x *TtlResponse_Ttl) String() string {
 func (*TtlResponse_Ttl) ProtoMessage() {}
 
 func (x *TtlResponse_Ttl) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_primitive_v1_reference_proto_msgTypes[17]
+	mi := &file_synod_primitive_v1_reference_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1135,7 +1211,13 @@ const file_synod_primitive_v1_reference_proto_rawDesc = "" +
 	"\x0eCAUSE_REJECTED\x10\x01\x12\x13\n" +
 	"\x0fCAUSE_TIMED_OUT\x10\x02\x12\x14\n" +
 	"\x10CAUSE_TERMINATED\x10\x03\x12\x17\n" +
-	"\x13CAUSE_LIMIT_LOWERED\x10\x04\"\xd2\x01\n" +
+	"\x13CAUSE_LIMIT_LOWERED\x10\x04\"\x91\x01\n" +
+	"\x0eDeliveryCounts\x12\x1c\n" +
+	"\tsucceeded\x18\x01 \x01(\x04R\tsucceeded\x12\x16\n" +
+	"\x06failed\x18\x02 \x01(\x04R\x06failed\x12\x1b\n" +
+	"\ttimed_out\x18\x03 \x01(\x04R\btimedOut\x12\x18\n" +
+	"\aexpired\x18\x04 \x01(\x04R\aexpired\x12\x12\n" +
+	"\x04dead\x18\x05 \x01(\x04R\x04dead\"\xd2\x01\n" +
 	"\vKeysRequest\x12D\n" +
 	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x14\n" +
@@ -1193,7 +1275,7 @@ func file_synod_primitive_v1_reference_proto_rawDescGZIP() []byte {
 }
 
 var file_synod_primitive_v1_reference_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_synod_primitive_v1_reference_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_synod_primitive_v1_reference_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_synod_primitive_v1_reference_proto_goTypes = []any{
 	(MessageState)(0),          // 0: synod.primitive.v1.MessageState
 	(DeliveryFailure_Cause)(0), // 1: synod.primitive.v1.DeliveryFailure.Cause
@@ -1204,22 +1286,23 @@ var file_synod_primitive_v1_reference_proto_goTypes = []any{
 	(*TtlRequest)(nil),         // 6: synod.primitive.v1.TtlRequest
 	(*TtlResponse)(nil),        // 7: synod.primitive.v1.TtlResponse
 	(*DeliveryFailure)(nil),    // 8: synod.primitive.v1.DeliveryFailure
-	(*KeysRequest)(nil),        // 9: synod.primitive.v1.KeysRequest
-	(*KeysResponse)(nil),       // 10: synod.primitive.v1.KeysResponse
-	(*LenRequest)(nil),         // 11: synod.primitive.v1.LenRequest
-	(*LenResponse)(nil),        // 12: synod.primitive.v1.LenResponse
-	(*VersionRequest)(nil),     // 13: synod.primitive.v1.VersionRequest
-	(*VersionResponse)(nil),    // 14: synod.primitive.v1.VersionResponse
-	(*MoveRequest)(nil),        // 15: synod.primitive.v1.MoveRequest
-	(*MoveResponse)(nil),       // 16: synod.primitive.v1.MoveResponse
-	(*CollectionOptions)(nil),  // 17: synod.primitive.v1.CollectionOptions
-	(*TtlOptions)(nil),         // 18: synod.primitive.v1.TtlOptions
-	(*TtlResponse_Ttl)(nil),    // 19: synod.primitive.v1.TtlResponse.Ttl
+	(*DeliveryCounts)(nil),     // 9: synod.primitive.v1.DeliveryCounts
+	(*KeysRequest)(nil),        // 10: synod.primitive.v1.KeysRequest
+	(*KeysResponse)(nil),       // 11: synod.primitive.v1.KeysResponse
+	(*LenRequest)(nil),         // 12: synod.primitive.v1.LenRequest
+	(*LenResponse)(nil),        // 13: synod.primitive.v1.LenResponse
+	(*VersionRequest)(nil),     // 14: synod.primitive.v1.VersionRequest
+	(*VersionResponse)(nil),    // 15: synod.primitive.v1.VersionResponse
+	(*MoveRequest)(nil),        // 16: synod.primitive.v1.MoveRequest
+	(*MoveResponse)(nil),       // 17: synod.primitive.v1.MoveResponse
+	(*CollectionOptions)(nil),  // 18: synod.primitive.v1.CollectionOptions
+	(*TtlOptions)(nil),         // 19: synod.primitive.v1.TtlOptions
+	(*TtlResponse_Ttl)(nil),    // 20: synod.primitive.v1.TtlResponse.Ttl
 }
 var file_synod_primitive_v1_reference_proto_depIdxs = []int32{
 	3,  // 0: synod.primitive.v1.PrimitiveReference.if_fence:type_name -> synod.primitive.v1.Fence
 	2,  // 1: synod.primitive.v1.ExpireRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	19, // 2: synod.primitive.v1.TtlResponse.ttls:type_name -> synod.primitive.v1.TtlResponse.Ttl
+	20, // 2: synod.primitive.v1.TtlResponse.ttls:type_name -> synod.primitive.v1.TtlResponse.Ttl
 	1,  // 3: synod.primitive.v1.DeliveryFailure.cause:type_name -> synod.primitive.v1.DeliveryFailure.Cause
 	2,  // 4: synod.primitive.v1.KeysRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
 	2,  // 5: synod.primitive.v1.LenRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
@@ -1240,8 +1323,8 @@ func file_synod_primitive_v1_reference_proto_init() {
 	file_synod_primitive_v1_reference_proto_msgTypes[0].OneofWrappers = []any{}
 	file_synod_primitive_v1_reference_proto_msgTypes[2].OneofWrappers = []any{}
 	file_synod_primitive_v1_reference_proto_msgTypes[4].OneofWrappers = []any{}
-	file_synod_primitive_v1_reference_proto_msgTypes[7].OneofWrappers = []any{}
-	file_synod_primitive_v1_reference_proto_msgTypes[14].OneofWrappers = []any{}
+	file_synod_primitive_v1_reference_proto_msgTypes[8].OneofWrappers = []any{}
+	file_synod_primitive_v1_reference_proto_msgTypes[15].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		TypeRegistry: registry.Types,
@@ -1250,7 +1333,7 @@ func file_synod_primitive_v1_reference_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_synod_primitive_v1_reference_proto_rawDesc), len(file_synod_primitive_v1_reference_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   18,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -28,6 +28,9 @@ type Options struct {
 	MaxLen        uint64                 `protobuf:"varint,1,opt,name=max_len,json=maxLen,proto3" json:"max_len,omitempty"`
 	DefaultTtlMs  uint64                 `protobuf:"varint,2,opt,name=default_ttl_ms,json=defaultTtlMs,proto3" json:"default_ttl_ms,omitempty"`
 	MaxDeliveries uint32                 `protobuf:"varint,3,opt,name=max_deliveries,json=maxDeliveries,proto3" json:"max_deliveries,omitempty"`
+	MaxRate       uint32                 `protobuf:"varint,4,opt,name=max_rate,json=maxRate,proto3" json:"max_rate,omitempty"`
+	RatePeriodMs  uint64                 `protobuf:"varint,5,opt,name=rate_period_ms,json=ratePeriodMs,proto3" json:"rate_period_ms,omitempty"`
+	DeadMaxAgeMs  uint64                 `protobuf:"varint,6,opt,name=dead_max_age_ms,json=deadMaxAgeMs,proto3" json:"dead_max_age_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -79,6 +82,27 @@ func (x *Options) GetDefaultTtlMs() uint64 {
 func (x *Options) GetMaxDeliveries() uint32 {
 	if x != nil {
 		return x.MaxDeliveries
+	}
+	return 0
+}
+
+func (x *Options) GetMaxRate() uint32 {
+	if x != nil {
+		return x.MaxRate
+	}
+	return 0
+}
+
+func (x *Options) GetRatePeriodMs() uint64 {
+	if x != nil {
+		return x.RatePeriodMs
+	}
+	return 0
+}
+
+func (x *Options) GetDeadMaxAgeMs() uint64 {
+	if x != nil {
+		return x.DeadMaxAgeMs
 	}
 	return 0
 }
@@ -1699,6 +1723,346 @@ func (x *RetryResponse) GetPrevious() primitivepb.MessageState {
 	return primitivepb.MessageState(0)
 }
 
+type SetPausedRequest struct {
+	state         protoimpl.MessageState          `protogen:"open.v1"`
+	Primitive     *primitivepb.PrimitiveReference `protobuf:"bytes,1,opt,name=primitive,proto3" json:"primitive,omitempty"`
+	Paused        bool                            `protobuf:"varint,2,opt,name=paused,proto3" json:"paused,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetPausedRequest) Reset() {
+	*x = SetPausedRequest{}
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetPausedRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetPausedRequest) ProtoMessage() {}
+
+func (x *SetPausedRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetPausedRequest.ProtoReflect.Descriptor instead.
+func (*SetPausedRequest) Descriptor() ([]byte, []int) {
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *SetPausedRequest) GetPrimitive() *primitivepb.PrimitiveReference {
+	if x != nil {
+		return x.Primitive
+	}
+	return nil
+}
+
+func (x *SetPausedRequest) GetPaused() bool {
+	if x != nil {
+		return x.Paused
+	}
+	return false
+}
+
+type SetPausedResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	WasPaused     bool                   `protobuf:"varint,1,opt,name=was_paused,json=wasPaused,proto3" json:"was_paused,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetPausedResponse) Reset() {
+	*x = SetPausedResponse{}
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetPausedResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetPausedResponse) ProtoMessage() {}
+
+func (x *SetPausedResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetPausedResponse.ProtoReflect.Descriptor instead.
+func (*SetPausedResponse) Descriptor() ([]byte, []int) {
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *SetPausedResponse) GetWasPaused() bool {
+	if x != nil {
+		return x.WasPaused
+	}
+	return false
+}
+
+type DuplicateWindow struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	LeftMs        uint64                 `protobuf:"varint,2,opt,name=left_ms,json=leftMs,proto3" json:"left_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DuplicateWindow) Reset() {
+	*x = DuplicateWindow{}
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DuplicateWindow) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DuplicateWindow) ProtoMessage() {}
+
+func (x *DuplicateWindow) ProtoReflect() protoreflect.Message {
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DuplicateWindow.ProtoReflect.Descriptor instead.
+func (*DuplicateWindow) Descriptor() ([]byte, []int) {
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *DuplicateWindow) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *DuplicateWindow) GetLeftMs() uint64 {
+	if x != nil {
+		return x.LeftMs
+	}
+	return 0
+}
+
+type ListWindowsRequest struct {
+	state         protoimpl.MessageState          `protogen:"open.v1"`
+	Primitive     *primitivepb.PrimitiveReference `protobuf:"bytes,1,opt,name=primitive,proto3" json:"primitive,omitempty"`
+	Start         string                          `protobuf:"bytes,2,opt,name=start,proto3" json:"start,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListWindowsRequest) Reset() {
+	*x = ListWindowsRequest{}
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListWindowsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListWindowsRequest) ProtoMessage() {}
+
+func (x *ListWindowsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListWindowsRequest.ProtoReflect.Descriptor instead.
+func (*ListWindowsRequest) Descriptor() ([]byte, []int) {
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *ListWindowsRequest) GetPrimitive() *primitivepb.PrimitiveReference {
+	if x != nil {
+		return x.Primitive
+	}
+	return nil
+}
+
+func (x *ListWindowsRequest) GetStart() string {
+	if x != nil {
+		return x.Start
+	}
+	return ""
+}
+
+type ListWindowsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Windows       []*DuplicateWindow     `protobuf:"bytes,1,rep,name=windows,proto3" json:"windows,omitempty"`
+	Next          string                 `protobuf:"bytes,2,opt,name=next,proto3" json:"next,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListWindowsResponse) Reset() {
+	*x = ListWindowsResponse{}
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListWindowsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListWindowsResponse) ProtoMessage() {}
+
+func (x *ListWindowsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListWindowsResponse.ProtoReflect.Descriptor instead.
+func (*ListWindowsResponse) Descriptor() ([]byte, []int) {
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{31}
+}
+
+func (x *ListWindowsResponse) GetWindows() []*DuplicateWindow {
+	if x != nil {
+		return x.Windows
+	}
+	return nil
+}
+
+func (x *ListWindowsResponse) GetNext() string {
+	if x != nil {
+		return x.Next
+	}
+	return ""
+}
+
+type AddWindowsRequest struct {
+	state         protoimpl.MessageState          `protogen:"open.v1"`
+	Primitive     *primitivepb.PrimitiveReference `protobuf:"bytes,1,opt,name=primitive,proto3" json:"primitive,omitempty"`
+	Windows       []*DuplicateWindow              `protobuf:"bytes,2,rep,name=windows,proto3" json:"windows,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AddWindowsRequest) Reset() {
+	*x = AddWindowsRequest{}
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[32]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AddWindowsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AddWindowsRequest) ProtoMessage() {}
+
+func (x *AddWindowsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[32]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AddWindowsRequest.ProtoReflect.Descriptor instead.
+func (*AddWindowsRequest) Descriptor() ([]byte, []int) {
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{32}
+}
+
+func (x *AddWindowsRequest) GetPrimitive() *primitivepb.PrimitiveReference {
+	if x != nil {
+		return x.Primitive
+	}
+	return nil
+}
+
+func (x *AddWindowsRequest) GetWindows() []*DuplicateWindow {
+	if x != nil {
+		return x.Windows
+	}
+	return nil
+}
+
+type AddWindowsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AddWindowsResponse) Reset() {
+	*x = AddWindowsResponse{}
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[33]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AddWindowsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AddWindowsResponse) ProtoMessage() {}
+
+func (x *AddWindowsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[33]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AddWindowsResponse.ProtoReflect.Descriptor instead.
+func (*AddWindowsResponse) Descriptor() ([]byte, []int) {
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{33}
+}
+
 type LenRequest struct {
 	state         protoimpl.MessageState          `protogen:"open.v1"`
 	Primitive     *primitivepb.PrimitiveReference `protobuf:"bytes,1,opt,name=primitive,proto3" json:"primitive,omitempty"`
@@ -1708,7 +2072,7 @@ type LenRequest struct {
 
 func (x *LenRequest) Reset() {
 	*x = LenRequest{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[27]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1720,7 +2084,7 @@ func (x *LenRequest) String() string {
 func (*LenRequest) ProtoMessage() {}
 
 func (x *LenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[27]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1733,7 +2097,7 @@ func (x *LenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LenRequest.ProtoReflect.Descriptor instead.
 func (*LenRequest) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{27}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *LenRequest) GetPrimitive() *primitivepb.PrimitiveReference {
@@ -1744,21 +2108,24 @@ func (x *LenRequest) GetPrimitive() *primitivepb.PrimitiveReference {
 }
 
 type LenResponse struct {
-	state            protoimpl.MessageState `protogen:"open.v1"`
-	Ready            uint64                 `protobuf:"varint,1,opt,name=ready,proto3" json:"ready,omitempty"`
-	Delayed          uint64                 `protobuf:"varint,2,opt,name=delayed,proto3" json:"delayed,omitempty"`
-	Received         uint64                 `protobuf:"varint,3,opt,name=received,proto3" json:"received,omitempty"`
-	Dead             uint64                 `protobuf:"varint,4,opt,name=dead,proto3" json:"dead,omitempty"`
-	Waiting          uint64                 `protobuf:"varint,5,opt,name=waiting,proto3" json:"waiting,omitempty"`
-	Retrying         uint64                 `protobuf:"varint,6,opt,name=retrying,proto3" json:"retrying,omitempty"`
-	OldestReadyAgeMs *uint64                `protobuf:"varint,7,opt,name=oldest_ready_age_ms,json=oldestReadyAgeMs,proto3,oneof" json:"oldest_ready_age_ms,omitempty"`
+	state            protoimpl.MessageState      `protogen:"open.v1"`
+	Ready            uint64                      `protobuf:"varint,1,opt,name=ready,proto3" json:"ready,omitempty"`
+	Delayed          uint64                      `protobuf:"varint,2,opt,name=delayed,proto3" json:"delayed,omitempty"`
+	Received         uint64                      `protobuf:"varint,3,opt,name=received,proto3" json:"received,omitempty"`
+	Dead             uint64                      `protobuf:"varint,4,opt,name=dead,proto3" json:"dead,omitempty"`
+	Waiting          uint64                      `protobuf:"varint,5,opt,name=waiting,proto3" json:"waiting,omitempty"`
+	Retrying         uint64                      `protobuf:"varint,6,opt,name=retrying,proto3" json:"retrying,omitempty"`
+	OldestReadyAgeMs *uint64                     `protobuf:"varint,7,opt,name=oldest_ready_age_ms,json=oldestReadyAgeMs,proto3,oneof" json:"oldest_ready_age_ms,omitempty"`
+	Outcomes         *primitivepb.DeliveryCounts `protobuf:"bytes,8,opt,name=outcomes,proto3" json:"outcomes,omitempty"`
+	Paused           bool                        `protobuf:"varint,9,opt,name=paused,proto3" json:"paused,omitempty"`
+	Suspects         uint64                      `protobuf:"varint,10,opt,name=suspects,proto3" json:"suspects,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
 
 func (x *LenResponse) Reset() {
 	*x = LenResponse{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[28]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1770,7 +2137,7 @@ func (x *LenResponse) String() string {
 func (*LenResponse) ProtoMessage() {}
 
 func (x *LenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[28]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1783,7 +2150,7 @@ func (x *LenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LenResponse.ProtoReflect.Descriptor instead.
 func (*LenResponse) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{28}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *LenResponse) GetReady() uint64 {
@@ -1835,6 +2202,27 @@ func (x *LenResponse) GetOldestReadyAgeMs() uint64 {
 	return 0
 }
 
+func (x *LenResponse) GetOutcomes() *primitivepb.DeliveryCounts {
+	if x != nil {
+		return x.Outcomes
+	}
+	return nil
+}
+
+func (x *LenResponse) GetPaused() bool {
+	if x != nil {
+		return x.Paused
+	}
+	return false
+}
+
+func (x *LenResponse) GetSuspects() uint64 {
+	if x != nil {
+		return x.Suspects
+	}
+	return 0
+}
+
 type RedriveRequest struct {
 	state         protoimpl.MessageState          `protogen:"open.v1"`
 	Primitive     *primitivepb.PrimitiveReference `protobuf:"bytes,1,opt,name=primitive,proto3" json:"primitive,omitempty"`
@@ -1846,7 +2234,7 @@ type RedriveRequest struct {
 
 func (x *RedriveRequest) Reset() {
 	*x = RedriveRequest{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[29]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1858,7 +2246,7 @@ func (x *RedriveRequest) String() string {
 func (*RedriveRequest) ProtoMessage() {}
 
 func (x *RedriveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[29]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1871,7 +2259,7 @@ func (x *RedriveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedriveRequest.ProtoReflect.Descriptor instead.
 func (*RedriveRequest) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{29}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *RedriveRequest) GetPrimitive() *primitivepb.PrimitiveReference {
@@ -1906,7 +2294,7 @@ type RedriveOneRequest struct {
 
 func (x *RedriveOneRequest) Reset() {
 	*x = RedriveOneRequest{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[30]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1918,7 +2306,7 @@ func (x *RedriveOneRequest) String() string {
 func (*RedriveOneRequest) ProtoMessage() {}
 
 func (x *RedriveOneRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[30]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1931,7 +2319,7 @@ func (x *RedriveOneRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedriveOneRequest.ProtoReflect.Descriptor instead.
 func (*RedriveOneRequest) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{30}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *RedriveOneRequest) GetPrimitive() *primitivepb.PrimitiveReference {
@@ -1965,7 +2353,7 @@ type RedriveResponse struct {
 
 func (x *RedriveResponse) Reset() {
 	*x = RedriveResponse{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[31]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1977,7 +2365,7 @@ func (x *RedriveResponse) String() string {
 func (*RedriveResponse) ProtoMessage() {}
 
 func (x *RedriveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[31]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1990,7 +2378,7 @@ func (x *RedriveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedriveResponse.ProtoReflect.Descriptor instead.
 func (*RedriveResponse) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{31}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *RedriveResponse) GetMoved() uint64 {
@@ -2016,7 +2404,7 @@ type ClearRequest struct {
 
 func (x *ClearRequest) Reset() {
 	*x = ClearRequest{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[32]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2028,7 +2416,7 @@ func (x *ClearRequest) String() string {
 func (*ClearRequest) ProtoMessage() {}
 
 func (x *ClearRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[32]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2041,7 +2429,7 @@ func (x *ClearRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClearRequest.ProtoReflect.Descriptor instead.
 func (*ClearRequest) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{32}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ClearRequest) GetPrimitive() *primitivepb.PrimitiveReference {
@@ -2060,7 +2448,7 @@ type ClearResponse struct {
 
 func (x *ClearResponse) Reset() {
 	*x = ClearResponse{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[33]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2072,7 +2460,7 @@ func (x *ClearResponse) String() string {
 func (*ClearResponse) ProtoMessage() {}
 
 func (x *ClearResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[33]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2085,7 +2473,7 @@ func (x *ClearResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClearResponse.ProtoReflect.Descriptor instead.
 func (*ClearResponse) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{33}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ClearResponse) GetRemoved() uint64 {
@@ -2106,7 +2494,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[34]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2118,7 +2506,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[34]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2131,7 +2519,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{34}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *WatchRequest) GetPrimitive() *primitivepb.PrimitiveReference {
@@ -2166,7 +2554,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[35]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2178,7 +2566,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[35]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2191,7 +2579,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{35}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *WatchResponse) GetPosition() uint64 {
@@ -2239,7 +2627,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[36]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2251,7 +2639,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[36]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2264,7 +2652,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{36}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Event) GetEvent() isEvent_Event {
@@ -2482,7 +2870,7 @@ type Event_Pushed struct {
 
 func (x *Event_Pushed) Reset() {
 	*x = Event_Pushed{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[37]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2494,7 +2882,7 @@ func (x *Event_Pushed) String() string {
 func (*Event_Pushed) ProtoMessage() {}
 
 func (x *Event_Pushed) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[37]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2507,7 +2895,7 @@ func (x *Event_Pushed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event_Pushed.ProtoReflect.Descriptor instead.
 func (*Event_Pushed) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{36, 0}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{43, 0}
 }
 
 func (x *Event_Pushed) GetCount() uint64 {
@@ -2527,7 +2915,7 @@ type Event_Delivered struct {
 
 func (x *Event_Delivered) Reset() {
 	*x = Event_Delivered{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[38]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2539,7 +2927,7 @@ func (x *Event_Delivered) String() string {
 func (*Event_Delivered) ProtoMessage() {}
 
 func (x *Event_Delivered) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[38]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2552,7 +2940,7 @@ func (x *Event_Delivered) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event_Delivered.ProtoReflect.Descriptor instead.
 func (*Event_Delivered) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{36, 1}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{43, 1}
 }
 
 func (x *Event_Delivered) GetRequestId() string {
@@ -2578,7 +2966,7 @@ type Event_GaveUp struct {
 
 func (x *Event_GaveUp) Reset() {
 	*x = Event_GaveUp{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[39]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2590,7 +2978,7 @@ func (x *Event_GaveUp) String() string {
 func (*Event_GaveUp) ProtoMessage() {}
 
 func (x *Event_GaveUp) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[39]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2603,7 +2991,7 @@ func (x *Event_GaveUp) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event_GaveUp.ProtoReflect.Descriptor instead.
 func (*Event_GaveUp) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{36, 2}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{43, 2}
 }
 
 func (x *Event_GaveUp) GetRequestId() string {
@@ -2621,7 +3009,7 @@ type Event_Cleared struct {
 
 func (x *Event_Cleared) Reset() {
 	*x = Event_Cleared{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[40]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2633,7 +3021,7 @@ func (x *Event_Cleared) String() string {
 func (*Event_Cleared) ProtoMessage() {}
 
 func (x *Event_Cleared) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[40]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2646,7 +3034,7 @@ func (x *Event_Cleared) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event_Cleared.ProtoReflect.Descriptor instead.
 func (*Event_Cleared) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{36, 3}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{43, 3}
 }
 
 type Event_Expired struct {
@@ -2657,7 +3045,7 @@ type Event_Expired struct {
 
 func (x *Event_Expired) Reset() {
 	*x = Event_Expired{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[41]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2669,7 +3057,7 @@ func (x *Event_Expired) String() string {
 func (*Event_Expired) ProtoMessage() {}
 
 func (x *Event_Expired) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[41]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2682,7 +3070,7 @@ func (x *Event_Expired) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event_Expired.ProtoReflect.Descriptor instead.
 func (*Event_Expired) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{36, 4}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{43, 4}
 }
 
 type Event_Popped struct {
@@ -2694,7 +3082,7 @@ type Event_Popped struct {
 
 func (x *Event_Popped) Reset() {
 	*x = Event_Popped{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[42]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2706,7 +3094,7 @@ func (x *Event_Popped) String() string {
 func (*Event_Popped) ProtoMessage() {}
 
 func (x *Event_Popped) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[42]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2719,7 +3107,7 @@ func (x *Event_Popped) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event_Popped.ProtoReflect.Descriptor instead.
 func (*Event_Popped) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{36, 5}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{43, 5}
 }
 
 func (x *Event_Popped) GetCount() uint64 {
@@ -2738,7 +3126,7 @@ type Event_Received struct {
 
 func (x *Event_Received) Reset() {
 	*x = Event_Received{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[43]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2750,7 +3138,7 @@ func (x *Event_Received) String() string {
 func (*Event_Received) ProtoMessage() {}
 
 func (x *Event_Received) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[43]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2763,7 +3151,7 @@ func (x *Event_Received) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event_Received.ProtoReflect.Descriptor instead.
 func (*Event_Received) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{36, 6}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{43, 6}
 }
 
 func (x *Event_Received) GetCount() uint64 {
@@ -2782,7 +3170,7 @@ type Event_Acknowledged struct {
 
 func (x *Event_Acknowledged) Reset() {
 	*x = Event_Acknowledged{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[44]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2794,7 +3182,7 @@ func (x *Event_Acknowledged) String() string {
 func (*Event_Acknowledged) ProtoMessage() {}
 
 func (x *Event_Acknowledged) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[44]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2807,7 +3195,7 @@ func (x *Event_Acknowledged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event_Acknowledged.ProtoReflect.Descriptor instead.
 func (*Event_Acknowledged) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{36, 7}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{43, 7}
 }
 
 func (x *Event_Acknowledged) GetCount() uint64 {
@@ -2826,7 +3214,7 @@ type Event_Returned struct {
 
 func (x *Event_Returned) Reset() {
 	*x = Event_Returned{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[45]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2838,7 +3226,7 @@ func (x *Event_Returned) String() string {
 func (*Event_Returned) ProtoMessage() {}
 
 func (x *Event_Returned) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[45]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2851,7 +3239,7 @@ func (x *Event_Returned) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event_Returned.ProtoReflect.Descriptor instead.
 func (*Event_Returned) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{36, 8}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{43, 8}
 }
 
 func (x *Event_Returned) GetCount() uint64 {
@@ -2869,7 +3257,7 @@ type Event_DelayEnded struct {
 
 func (x *Event_DelayEnded) Reset() {
 	*x = Event_DelayEnded{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[46]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2881,7 +3269,7 @@ func (x *Event_DelayEnded) String() string {
 func (*Event_DelayEnded) ProtoMessage() {}
 
 func (x *Event_DelayEnded) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[46]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2894,7 +3282,7 @@ func (x *Event_DelayEnded) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event_DelayEnded.ProtoReflect.Descriptor instead.
 func (*Event_DelayEnded) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{36, 9}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{43, 9}
 }
 
 type Event_DeadLettered struct {
@@ -2906,7 +3294,7 @@ type Event_DeadLettered struct {
 
 func (x *Event_DeadLettered) Reset() {
 	*x = Event_DeadLettered{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[47]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2918,7 +3306,7 @@ func (x *Event_DeadLettered) String() string {
 func (*Event_DeadLettered) ProtoMessage() {}
 
 func (x *Event_DeadLettered) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[47]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2931,7 +3319,7 @@ func (x *Event_DeadLettered) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event_DeadLettered.ProtoReflect.Descriptor instead.
 func (*Event_DeadLettered) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{36, 10}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{43, 10}
 }
 
 func (x *Event_DeadLettered) GetCount() uint64 {
@@ -2950,7 +3338,7 @@ type Event_Redriven struct {
 
 func (x *Event_Redriven) Reset() {
 	*x = Event_Redriven{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[48]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2962,7 +3350,7 @@ func (x *Event_Redriven) String() string {
 func (*Event_Redriven) ProtoMessage() {}
 
 func (x *Event_Redriven) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[48]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2975,7 +3363,7 @@ func (x *Event_Redriven) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event_Redriven.ProtoReflect.Descriptor instead.
 func (*Event_Redriven) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{36, 11}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{43, 11}
 }
 
 func (x *Event_Redriven) GetCount() uint64 {
@@ -2994,7 +3382,7 @@ type Event_Discarded struct {
 
 func (x *Event_Discarded) Reset() {
 	*x = Event_Discarded{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[49]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3006,7 +3394,7 @@ func (x *Event_Discarded) String() string {
 func (*Event_Discarded) ProtoMessage() {}
 
 func (x *Event_Discarded) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[49]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3019,7 +3407,7 @@ func (x *Event_Discarded) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event_Discarded.ProtoReflect.Descriptor instead.
 func (*Event_Discarded) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{36, 12}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{43, 12}
 }
 
 func (x *Event_Discarded) GetCount() uint64 {
@@ -3033,11 +3421,14 @@ var File_synod_queue_v1_queue_proto protoreflect.FileDescriptor
 
 const file_synod_queue_v1_queue_proto_rawDesc = "" +
 	"\n" +
-	"\x1asynod/queue/v1/queue.proto\x12\x0esynod.queue.v1\x1a\"synod/primitive/v1/reference.proto\"o\n" +
+	"\x1asynod/queue/v1/queue.proto\x12\x0esynod.queue.v1\x1a\"synod/primitive/v1/reference.proto\"\xd7\x01\n" +
 	"\aOptions\x12\x17\n" +
 	"\amax_len\x18\x01 \x01(\x04R\x06maxLen\x12$\n" +
 	"\x0edefault_ttl_ms\x18\x02 \x01(\x04R\fdefaultTtlMs\x12%\n" +
-	"\x0emax_deliveries\x18\x03 \x01(\rR\rmaxDeliveries\"9\n" +
+	"\x0emax_deliveries\x18\x03 \x01(\rR\rmaxDeliveries\x12\x19\n" +
+	"\bmax_rate\x18\x04 \x01(\rR\amaxRate\x12$\n" +
+	"\x0erate_period_ms\x18\x05 \x01(\x04R\fratePeriodMs\x12%\n" +
+	"\x0fdead_max_age_ms\x18\x06 \x01(\x04R\fdeadMaxAgeMs\"9\n" +
 	"\rMessageHeader\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value\"\x96\x02\n" +
@@ -3171,10 +3562,29 @@ const file_synod_queue_v1_queue_proto_rawDesc = "" +
 	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\"M\n" +
 	"\rRetryResponse\x12<\n" +
-	"\bprevious\x18\x01 \x01(\x0e2 .synod.primitive.v1.MessageStateR\bprevious\"R\n" +
+	"\bprevious\x18\x01 \x01(\x0e2 .synod.primitive.v1.MessageStateR\bprevious\"p\n" +
+	"\x10SetPausedRequest\x12D\n" +
+	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x16\n" +
+	"\x06paused\x18\x02 \x01(\bR\x06paused\"2\n" +
+	"\x11SetPausedResponse\x12\x1d\n" +
+	"\n" +
+	"was_paused\x18\x01 \x01(\bR\twasPaused\":\n" +
+	"\x0fDuplicateWindow\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x17\n" +
+	"\aleft_ms\x18\x02 \x01(\x04R\x06leftMs\"p\n" +
+	"\x12ListWindowsRequest\x12D\n" +
+	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x14\n" +
+	"\x05start\x18\x02 \x01(\tR\x05start\"d\n" +
+	"\x13ListWindowsResponse\x129\n" +
+	"\awindows\x18\x01 \x03(\v2\x1f.synod.queue.v1.DuplicateWindowR\awindows\x12\x12\n" +
+	"\x04next\x18\x02 \x01(\tR\x04next\"\x94\x01\n" +
+	"\x11AddWindowsRequest\x12D\n" +
+	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x129\n" +
+	"\awindows\x18\x02 \x03(\v2\x1f.synod.queue.v1.DuplicateWindowR\awindows\"\x14\n" +
+	"\x12AddWindowsResponse\"R\n" +
 	"\n" +
 	"LenRequest\x12D\n" +
-	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\"\xef\x01\n" +
+	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\"\xe3\x02\n" +
 	"\vLenResponse\x12\x14\n" +
 	"\x05ready\x18\x01 \x01(\x04R\x05ready\x12\x18\n" +
 	"\adelayed\x18\x02 \x01(\x04R\adelayed\x12\x1a\n" +
@@ -3182,7 +3592,11 @@ const file_synod_queue_v1_queue_proto_rawDesc = "" +
 	"\x04dead\x18\x04 \x01(\x04R\x04dead\x12\x18\n" +
 	"\awaiting\x18\x05 \x01(\x04R\awaiting\x12\x1a\n" +
 	"\bretrying\x18\x06 \x01(\x04R\bretrying\x122\n" +
-	"\x13oldest_ready_age_ms\x18\a \x01(\x04H\x00R\x10oldestReadyAgeMs\x88\x01\x01B\x16\n" +
+	"\x13oldest_ready_age_ms\x18\a \x01(\x04H\x00R\x10oldestReadyAgeMs\x88\x01\x01\x12>\n" +
+	"\boutcomes\x18\b \x01(\v2\".synod.primitive.v1.DeliveryCountsR\boutcomes\x12\x16\n" +
+	"\x06paused\x18\t \x01(\bR\x06paused\x12\x1a\n" +
+	"\bsuspects\x18\n" +
+	" \x01(\x04R\bsuspectsB\x16\n" +
 	"\x14_oldest_ready_age_ms\"\x86\x01\n" +
 	"\x0eRedriveRequest\x12D\n" +
 	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x18\n" +
@@ -3253,8 +3667,7 @@ const file_synod_queue_v1_queue_proto_rawDesc = "" +
 	"\x05count\x18\x01 \x01(\x04R\x05count\x1a!\n" +
 	"\tDiscarded\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\x04R\x05countB\a\n" +
-	"\x05event2\xac\n" +
-	"\n" +
+	"\x05event2\xab\f\n" +
 	"\x05Queue\x12A\n" +
 	"\x04Push\x12\x1b.synod.queue.v1.PushRequest\x1a\x1c.synod.queue.v1.PushResponse\x12>\n" +
 	"\x03Pop\x12\x1a.synod.queue.v1.PopRequest\x1a\x1b.synod.queue.v1.PopResponse\x12J\n" +
@@ -3266,7 +3679,11 @@ const file_synod_queue_v1_queue_proto_rawDesc = "" +
 	"\x04List\x12\x1b.synod.queue.v1.ListRequest\x1a\x1c.synod.queue.v1.ListResponse\x12>\n" +
 	"\x03Get\x12\x1a.synod.queue.v1.GetRequest\x1a\x1b.synod.queue.v1.GetResponse\x12G\n" +
 	"\x06Cancel\x12\x1d.synod.queue.v1.CancelRequest\x1a\x1e.synod.queue.v1.CancelResponse\x12D\n" +
-	"\x05Retry\x12\x1c.synod.queue.v1.RetryRequest\x1a\x1d.synod.queue.v1.RetryResponse\x12>\n" +
+	"\x05Retry\x12\x1c.synod.queue.v1.RetryRequest\x1a\x1d.synod.queue.v1.RetryResponse\x12P\n" +
+	"\tSetPaused\x12 .synod.queue.v1.SetPausedRequest\x1a!.synod.queue.v1.SetPausedResponse\x12V\n" +
+	"\vListWindows\x12\".synod.queue.v1.ListWindowsRequest\x1a#.synod.queue.v1.ListWindowsResponse\x12S\n" +
+	"\n" +
+	"AddWindows\x12!.synod.queue.v1.AddWindowsRequest\x1a\".synod.queue.v1.AddWindowsResponse\x12>\n" +
 	"\x03Len\x12\x1a.synod.queue.v1.LenRequest\x1a\x1b.synod.queue.v1.LenResponse\x12J\n" +
 	"\aRedrive\x12\x1e.synod.queue.v1.RedriveRequest\x1a\x1f.synod.queue.v1.RedriveResponse\x12P\n" +
 	"\n" +
@@ -3288,7 +3705,7 @@ func file_synod_queue_v1_queue_proto_rawDescGZIP() []byte {
 	return file_synod_queue_v1_queue_proto_rawDescData
 }
 
-var file_synod_queue_v1_queue_proto_msgTypes = make([]protoimpl.MessageInfo, 50)
+var file_synod_queue_v1_queue_proto_msgTypes = make([]protoimpl.MessageInfo, 57)
 var file_synod_queue_v1_queue_proto_goTypes = []any{
 	(*Options)(nil),                        // 0: synod.queue.v1.Options
 	(*MessageHeader)(nil),                  // 1: synod.queue.v1.MessageHeader
@@ -3317,123 +3734,143 @@ var file_synod_queue_v1_queue_proto_goTypes = []any{
 	(*CancelResponse)(nil),                 // 24: synod.queue.v1.CancelResponse
 	(*RetryRequest)(nil),                   // 25: synod.queue.v1.RetryRequest
 	(*RetryResponse)(nil),                  // 26: synod.queue.v1.RetryResponse
-	(*LenRequest)(nil),                     // 27: synod.queue.v1.LenRequest
-	(*LenResponse)(nil),                    // 28: synod.queue.v1.LenResponse
-	(*RedriveRequest)(nil),                 // 29: synod.queue.v1.RedriveRequest
-	(*RedriveOneRequest)(nil),              // 30: synod.queue.v1.RedriveOneRequest
-	(*RedriveResponse)(nil),                // 31: synod.queue.v1.RedriveResponse
-	(*ClearRequest)(nil),                   // 32: synod.queue.v1.ClearRequest
-	(*ClearResponse)(nil),                  // 33: synod.queue.v1.ClearResponse
-	(*WatchRequest)(nil),                   // 34: synod.queue.v1.WatchRequest
-	(*WatchResponse)(nil),                  // 35: synod.queue.v1.WatchResponse
-	(*Event)(nil),                          // 36: synod.queue.v1.Event
-	(*Event_Pushed)(nil),                   // 37: synod.queue.v1.Event.Pushed
-	(*Event_Delivered)(nil),                // 38: synod.queue.v1.Event.Delivered
-	(*Event_GaveUp)(nil),                   // 39: synod.queue.v1.Event.GaveUp
-	(*Event_Cleared)(nil),                  // 40: synod.queue.v1.Event.Cleared
-	(*Event_Expired)(nil),                  // 41: synod.queue.v1.Event.Expired
-	(*Event_Popped)(nil),                   // 42: synod.queue.v1.Event.Popped
-	(*Event_Received)(nil),                 // 43: synod.queue.v1.Event.Received
-	(*Event_Acknowledged)(nil),             // 44: synod.queue.v1.Event.Acknowledged
-	(*Event_Returned)(nil),                 // 45: synod.queue.v1.Event.Returned
-	(*Event_DelayEnded)(nil),               // 46: synod.queue.v1.Event.DelayEnded
-	(*Event_DeadLettered)(nil),             // 47: synod.queue.v1.Event.DeadLettered
-	(*Event_Redriven)(nil),                 // 48: synod.queue.v1.Event.Redriven
-	(*Event_Discarded)(nil),                // 49: synod.queue.v1.Event.Discarded
-	(*primitivepb.DeliveryFailure)(nil),    // 50: synod.primitive.v1.DeliveryFailure
-	(*primitivepb.PrimitiveReference)(nil), // 51: synod.primitive.v1.PrimitiveReference
-	(primitivepb.MessageState)(0),          // 52: synod.primitive.v1.MessageState
-	(*primitivepb.MoveRequest)(nil),        // 53: synod.primitive.v1.MoveRequest
-	(*primitivepb.VersionRequest)(nil),     // 54: synod.primitive.v1.VersionRequest
-	(*primitivepb.MoveResponse)(nil),       // 55: synod.primitive.v1.MoveResponse
-	(*primitivepb.VersionResponse)(nil),    // 56: synod.primitive.v1.VersionResponse
+	(*SetPausedRequest)(nil),               // 27: synod.queue.v1.SetPausedRequest
+	(*SetPausedResponse)(nil),              // 28: synod.queue.v1.SetPausedResponse
+	(*DuplicateWindow)(nil),                // 29: synod.queue.v1.DuplicateWindow
+	(*ListWindowsRequest)(nil),             // 30: synod.queue.v1.ListWindowsRequest
+	(*ListWindowsResponse)(nil),            // 31: synod.queue.v1.ListWindowsResponse
+	(*AddWindowsRequest)(nil),              // 32: synod.queue.v1.AddWindowsRequest
+	(*AddWindowsResponse)(nil),             // 33: synod.queue.v1.AddWindowsResponse
+	(*LenRequest)(nil),                     // 34: synod.queue.v1.LenRequest
+	(*LenResponse)(nil),                    // 35: synod.queue.v1.LenResponse
+	(*RedriveRequest)(nil),                 // 36: synod.queue.v1.RedriveRequest
+	(*RedriveOneRequest)(nil),              // 37: synod.queue.v1.RedriveOneRequest
+	(*RedriveResponse)(nil),                // 38: synod.queue.v1.RedriveResponse
+	(*ClearRequest)(nil),                   // 39: synod.queue.v1.ClearRequest
+	(*ClearResponse)(nil),                  // 40: synod.queue.v1.ClearResponse
+	(*WatchRequest)(nil),                   // 41: synod.queue.v1.WatchRequest
+	(*WatchResponse)(nil),                  // 42: synod.queue.v1.WatchResponse
+	(*Event)(nil),                          // 43: synod.queue.v1.Event
+	(*Event_Pushed)(nil),                   // 44: synod.queue.v1.Event.Pushed
+	(*Event_Delivered)(nil),                // 45: synod.queue.v1.Event.Delivered
+	(*Event_GaveUp)(nil),                   // 46: synod.queue.v1.Event.GaveUp
+	(*Event_Cleared)(nil),                  // 47: synod.queue.v1.Event.Cleared
+	(*Event_Expired)(nil),                  // 48: synod.queue.v1.Event.Expired
+	(*Event_Popped)(nil),                   // 49: synod.queue.v1.Event.Popped
+	(*Event_Received)(nil),                 // 50: synod.queue.v1.Event.Received
+	(*Event_Acknowledged)(nil),             // 51: synod.queue.v1.Event.Acknowledged
+	(*Event_Returned)(nil),                 // 52: synod.queue.v1.Event.Returned
+	(*Event_DelayEnded)(nil),               // 53: synod.queue.v1.Event.DelayEnded
+	(*Event_DeadLettered)(nil),             // 54: synod.queue.v1.Event.DeadLettered
+	(*Event_Redriven)(nil),                 // 55: synod.queue.v1.Event.Redriven
+	(*Event_Discarded)(nil),                // 56: synod.queue.v1.Event.Discarded
+	(*primitivepb.DeliveryFailure)(nil),    // 57: synod.primitive.v1.DeliveryFailure
+	(*primitivepb.PrimitiveReference)(nil), // 58: synod.primitive.v1.PrimitiveReference
+	(primitivepb.MessageState)(0),          // 59: synod.primitive.v1.MessageState
+	(*primitivepb.DeliveryCounts)(nil),     // 60: synod.primitive.v1.DeliveryCounts
+	(*primitivepb.MoveRequest)(nil),        // 61: synod.primitive.v1.MoveRequest
+	(*primitivepb.VersionRequest)(nil),     // 62: synod.primitive.v1.VersionRequest
+	(*primitivepb.MoveResponse)(nil),       // 63: synod.primitive.v1.MoveResponse
+	(*primitivepb.VersionResponse)(nil),    // 64: synod.primitive.v1.VersionResponse
 }
 var file_synod_queue_v1_queue_proto_depIdxs = []int32{
 	1,  // 0: synod.queue.v1.MessageRecord.headers:type_name -> synod.queue.v1.MessageHeader
-	50, // 1: synod.queue.v1.MessageRecord.last_failure:type_name -> synod.primitive.v1.DeliveryFailure
-	51, // 2: synod.queue.v1.PushRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	57, // 1: synod.queue.v1.MessageRecord.last_failure:type_name -> synod.primitive.v1.DeliveryFailure
+	58, // 2: synod.queue.v1.PushRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
 	2,  // 3: synod.queue.v1.PushRequest.records:type_name -> synod.queue.v1.MessageRecord
 	5,  // 4: synod.queue.v1.PushResponse.results:type_name -> synod.queue.v1.PushResult
-	51, // 5: synod.queue.v1.PopRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	51, // 6: synod.queue.v1.ReceiveRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	58, // 5: synod.queue.v1.PopRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	58, // 6: synod.queue.v1.ReceiveRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
 	10, // 7: synod.queue.v1.ReceiveResponse.messages:type_name -> synod.queue.v1.Message
-	50, // 8: synod.queue.v1.Message.failure:type_name -> synod.primitive.v1.DeliveryFailure
+	57, // 8: synod.queue.v1.Message.failure:type_name -> synod.primitive.v1.DeliveryFailure
 	2,  // 9: synod.queue.v1.Message.record:type_name -> synod.queue.v1.MessageRecord
-	52, // 10: synod.queue.v1.Message.state:type_name -> synod.primitive.v1.MessageState
-	51, // 11: synod.queue.v1.WithdrawRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	51, // 12: synod.queue.v1.AcknowledgeRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	51, // 13: synod.queue.v1.RejectRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	51, // 14: synod.queue.v1.ExtendRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	51, // 15: synod.queue.v1.ListRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	52, // 16: synod.queue.v1.ListRequest.state:type_name -> synod.primitive.v1.MessageState
+	59, // 10: synod.queue.v1.Message.state:type_name -> synod.primitive.v1.MessageState
+	58, // 11: synod.queue.v1.WithdrawRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	58, // 12: synod.queue.v1.AcknowledgeRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	58, // 13: synod.queue.v1.RejectRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	58, // 14: synod.queue.v1.ExtendRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	58, // 15: synod.queue.v1.ListRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	59, // 16: synod.queue.v1.ListRequest.state:type_name -> synod.primitive.v1.MessageState
 	10, // 17: synod.queue.v1.ListResponse.messages:type_name -> synod.queue.v1.Message
-	51, // 18: synod.queue.v1.GetRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	58, // 18: synod.queue.v1.GetRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
 	10, // 19: synod.queue.v1.GetResponse.message:type_name -> synod.queue.v1.Message
-	51, // 20: synod.queue.v1.CancelRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	52, // 21: synod.queue.v1.CancelResponse.previous:type_name -> synod.primitive.v1.MessageState
-	51, // 22: synod.queue.v1.RetryRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	52, // 23: synod.queue.v1.RetryResponse.previous:type_name -> synod.primitive.v1.MessageState
-	51, // 24: synod.queue.v1.LenRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	51, // 25: synod.queue.v1.RedriveRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	51, // 26: synod.queue.v1.RedriveOneRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	51, // 27: synod.queue.v1.ClearRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	51, // 28: synod.queue.v1.WatchRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	36, // 29: synod.queue.v1.WatchResponse.event:type_name -> synod.queue.v1.Event
-	37, // 30: synod.queue.v1.Event.pushed:type_name -> synod.queue.v1.Event.Pushed
-	38, // 31: synod.queue.v1.Event.delivered:type_name -> synod.queue.v1.Event.Delivered
-	39, // 32: synod.queue.v1.Event.gave_up:type_name -> synod.queue.v1.Event.GaveUp
-	40, // 33: synod.queue.v1.Event.cleared:type_name -> synod.queue.v1.Event.Cleared
-	41, // 34: synod.queue.v1.Event.expired:type_name -> synod.queue.v1.Event.Expired
-	42, // 35: synod.queue.v1.Event.popped:type_name -> synod.queue.v1.Event.Popped
-	43, // 36: synod.queue.v1.Event.received:type_name -> synod.queue.v1.Event.Received
-	44, // 37: synod.queue.v1.Event.acknowledged:type_name -> synod.queue.v1.Event.Acknowledged
-	45, // 38: synod.queue.v1.Event.returned:type_name -> synod.queue.v1.Event.Returned
-	46, // 39: synod.queue.v1.Event.delay_ended:type_name -> synod.queue.v1.Event.DelayEnded
-	47, // 40: synod.queue.v1.Event.dead_lettered:type_name -> synod.queue.v1.Event.DeadLettered
-	48, // 41: synod.queue.v1.Event.redriven:type_name -> synod.queue.v1.Event.Redriven
-	49, // 42: synod.queue.v1.Event.discarded:type_name -> synod.queue.v1.Event.Discarded
-	10, // 43: synod.queue.v1.Event.Delivered.messages:type_name -> synod.queue.v1.Message
-	3,  // 44: synod.queue.v1.Queue.Push:input_type -> synod.queue.v1.PushRequest
-	6,  // 45: synod.queue.v1.Queue.Pop:input_type -> synod.queue.v1.PopRequest
-	8,  // 46: synod.queue.v1.Queue.Receive:input_type -> synod.queue.v1.ReceiveRequest
-	11, // 47: synod.queue.v1.Queue.Withdraw:input_type -> synod.queue.v1.WithdrawRequest
-	13, // 48: synod.queue.v1.Queue.Acknowledge:input_type -> synod.queue.v1.AcknowledgeRequest
-	15, // 49: synod.queue.v1.Queue.Reject:input_type -> synod.queue.v1.RejectRequest
-	17, // 50: synod.queue.v1.Queue.Extend:input_type -> synod.queue.v1.ExtendRequest
-	19, // 51: synod.queue.v1.Queue.List:input_type -> synod.queue.v1.ListRequest
-	21, // 52: synod.queue.v1.Queue.Get:input_type -> synod.queue.v1.GetRequest
-	23, // 53: synod.queue.v1.Queue.Cancel:input_type -> synod.queue.v1.CancelRequest
-	25, // 54: synod.queue.v1.Queue.Retry:input_type -> synod.queue.v1.RetryRequest
-	27, // 55: synod.queue.v1.Queue.Len:input_type -> synod.queue.v1.LenRequest
-	29, // 56: synod.queue.v1.Queue.Redrive:input_type -> synod.queue.v1.RedriveRequest
-	30, // 57: synod.queue.v1.Queue.RedriveOne:input_type -> synod.queue.v1.RedriveOneRequest
-	32, // 58: synod.queue.v1.Queue.Clear:input_type -> synod.queue.v1.ClearRequest
-	53, // 59: synod.queue.v1.Queue.Move:input_type -> synod.primitive.v1.MoveRequest
-	54, // 60: synod.queue.v1.Queue.Version:input_type -> synod.primitive.v1.VersionRequest
-	34, // 61: synod.queue.v1.Queue.Watch:input_type -> synod.queue.v1.WatchRequest
-	4,  // 62: synod.queue.v1.Queue.Push:output_type -> synod.queue.v1.PushResponse
-	7,  // 63: synod.queue.v1.Queue.Pop:output_type -> synod.queue.v1.PopResponse
-	9,  // 64: synod.queue.v1.Queue.Receive:output_type -> synod.queue.v1.ReceiveResponse
-	12, // 65: synod.queue.v1.Queue.Withdraw:output_type -> synod.queue.v1.WithdrawResponse
-	14, // 66: synod.queue.v1.Queue.Acknowledge:output_type -> synod.queue.v1.AcknowledgeResponse
-	16, // 67: synod.queue.v1.Queue.Reject:output_type -> synod.queue.v1.RejectResponse
-	18, // 68: synod.queue.v1.Queue.Extend:output_type -> synod.queue.v1.ExtendResponse
-	20, // 69: synod.queue.v1.Queue.List:output_type -> synod.queue.v1.ListResponse
-	22, // 70: synod.queue.v1.Queue.Get:output_type -> synod.queue.v1.GetResponse
-	24, // 71: synod.queue.v1.Queue.Cancel:output_type -> synod.queue.v1.CancelResponse
-	26, // 72: synod.queue.v1.Queue.Retry:output_type -> synod.queue.v1.RetryResponse
-	28, // 73: synod.queue.v1.Queue.Len:output_type -> synod.queue.v1.LenResponse
-	31, // 74: synod.queue.v1.Queue.Redrive:output_type -> synod.queue.v1.RedriveResponse
-	31, // 75: synod.queue.v1.Queue.RedriveOne:output_type -> synod.queue.v1.RedriveResponse
-	33, // 76: synod.queue.v1.Queue.Clear:output_type -> synod.queue.v1.ClearResponse
-	55, // 77: synod.queue.v1.Queue.Move:output_type -> synod.primitive.v1.MoveResponse
-	56, // 78: synod.queue.v1.Queue.Version:output_type -> synod.primitive.v1.VersionResponse
-	35, // 79: synod.queue.v1.Queue.Watch:output_type -> synod.queue.v1.WatchResponse
-	62, // [62:80] is the sub-list for method output_type
-	44, // [44:62] is the sub-list for method input_type
-	44, // [44:44] is the sub-list for extension type_name
-	44, // [44:44] is the sub-list for extension extendee
-	0,  // [0:44] is the sub-list for field type_name
+	58, // 20: synod.queue.v1.CancelRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	59, // 21: synod.queue.v1.CancelResponse.previous:type_name -> synod.primitive.v1.MessageState
+	58, // 22: synod.queue.v1.RetryRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	59, // 23: synod.queue.v1.RetryResponse.previous:type_name -> synod.primitive.v1.MessageState
+	58, // 24: synod.queue.v1.SetPausedRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	58, // 25: synod.queue.v1.ListWindowsRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	29, // 26: synod.queue.v1.ListWindowsResponse.windows:type_name -> synod.queue.v1.DuplicateWindow
+	58, // 27: synod.queue.v1.AddWindowsRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	29, // 28: synod.queue.v1.AddWindowsRequest.windows:type_name -> synod.queue.v1.DuplicateWindow
+	58, // 29: synod.queue.v1.LenRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	60, // 30: synod.queue.v1.LenResponse.outcomes:type_name -> synod.primitive.v1.DeliveryCounts
+	58, // 31: synod.queue.v1.RedriveRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	58, // 32: synod.queue.v1.RedriveOneRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	58, // 33: synod.queue.v1.ClearRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	58, // 34: synod.queue.v1.WatchRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	43, // 35: synod.queue.v1.WatchResponse.event:type_name -> synod.queue.v1.Event
+	44, // 36: synod.queue.v1.Event.pushed:type_name -> synod.queue.v1.Event.Pushed
+	45, // 37: synod.queue.v1.Event.delivered:type_name -> synod.queue.v1.Event.Delivered
+	46, // 38: synod.queue.v1.Event.gave_up:type_name -> synod.queue.v1.Event.GaveUp
+	47, // 39: synod.queue.v1.Event.cleared:type_name -> synod.queue.v1.Event.Cleared
+	48, // 40: synod.queue.v1.Event.expired:type_name -> synod.queue.v1.Event.Expired
+	49, // 41: synod.queue.v1.Event.popped:type_name -> synod.queue.v1.Event.Popped
+	50, // 42: synod.queue.v1.Event.received:type_name -> synod.queue.v1.Event.Received
+	51, // 43: synod.queue.v1.Event.acknowledged:type_name -> synod.queue.v1.Event.Acknowledged
+	52, // 44: synod.queue.v1.Event.returned:type_name -> synod.queue.v1.Event.Returned
+	53, // 45: synod.queue.v1.Event.delay_ended:type_name -> synod.queue.v1.Event.DelayEnded
+	54, // 46: synod.queue.v1.Event.dead_lettered:type_name -> synod.queue.v1.Event.DeadLettered
+	55, // 47: synod.queue.v1.Event.redriven:type_name -> synod.queue.v1.Event.Redriven
+	56, // 48: synod.queue.v1.Event.discarded:type_name -> synod.queue.v1.Event.Discarded
+	10, // 49: synod.queue.v1.Event.Delivered.messages:type_name -> synod.queue.v1.Message
+	3,  // 50: synod.queue.v1.Queue.Push:input_type -> synod.queue.v1.PushRequest
+	6,  // 51: synod.queue.v1.Queue.Pop:input_type -> synod.queue.v1.PopRequest
+	8,  // 52: synod.queue.v1.Queue.Receive:input_type -> synod.queue.v1.ReceiveRequest
+	11, // 53: synod.queue.v1.Queue.Withdraw:input_type -> synod.queue.v1.WithdrawRequest
+	13, // 54: synod.queue.v1.Queue.Acknowledge:input_type -> synod.queue.v1.AcknowledgeRequest
+	15, // 55: synod.queue.v1.Queue.Reject:input_type -> synod.queue.v1.RejectRequest
+	17, // 56: synod.queue.v1.Queue.Extend:input_type -> synod.queue.v1.ExtendRequest
+	19, // 57: synod.queue.v1.Queue.List:input_type -> synod.queue.v1.ListRequest
+	21, // 58: synod.queue.v1.Queue.Get:input_type -> synod.queue.v1.GetRequest
+	23, // 59: synod.queue.v1.Queue.Cancel:input_type -> synod.queue.v1.CancelRequest
+	25, // 60: synod.queue.v1.Queue.Retry:input_type -> synod.queue.v1.RetryRequest
+	27, // 61: synod.queue.v1.Queue.SetPaused:input_type -> synod.queue.v1.SetPausedRequest
+	30, // 62: synod.queue.v1.Queue.ListWindows:input_type -> synod.queue.v1.ListWindowsRequest
+	32, // 63: synod.queue.v1.Queue.AddWindows:input_type -> synod.queue.v1.AddWindowsRequest
+	34, // 64: synod.queue.v1.Queue.Len:input_type -> synod.queue.v1.LenRequest
+	36, // 65: synod.queue.v1.Queue.Redrive:input_type -> synod.queue.v1.RedriveRequest
+	37, // 66: synod.queue.v1.Queue.RedriveOne:input_type -> synod.queue.v1.RedriveOneRequest
+	39, // 67: synod.queue.v1.Queue.Clear:input_type -> synod.queue.v1.ClearRequest
+	61, // 68: synod.queue.v1.Queue.Move:input_type -> synod.primitive.v1.MoveRequest
+	62, // 69: synod.queue.v1.Queue.Version:input_type -> synod.primitive.v1.VersionRequest
+	41, // 70: synod.queue.v1.Queue.Watch:input_type -> synod.queue.v1.WatchRequest
+	4,  // 71: synod.queue.v1.Queue.Push:output_type -> synod.queue.v1.PushResponse
+	7,  // 72: synod.queue.v1.Queue.Pop:output_type -> synod.queue.v1.PopResponse
+	9,  // 73: synod.queue.v1.Queue.Receive:output_type -> synod.queue.v1.ReceiveResponse
+	12, // 74: synod.queue.v1.Queue.Withdraw:output_type -> synod.queue.v1.WithdrawResponse
+	14, // 75: synod.queue.v1.Queue.Acknowledge:output_type -> synod.queue.v1.AcknowledgeResponse
+	16, // 76: synod.queue.v1.Queue.Reject:output_type -> synod.queue.v1.RejectResponse
+	18, // 77: synod.queue.v1.Queue.Extend:output_type -> synod.queue.v1.ExtendResponse
+	20, // 78: synod.queue.v1.Queue.List:output_type -> synod.queue.v1.ListResponse
+	22, // 79: synod.queue.v1.Queue.Get:output_type -> synod.queue.v1.GetResponse
+	24, // 80: synod.queue.v1.Queue.Cancel:output_type -> synod.queue.v1.CancelResponse
+	26, // 81: synod.queue.v1.Queue.Retry:output_type -> synod.queue.v1.RetryResponse
+	28, // 82: synod.queue.v1.Queue.SetPaused:output_type -> synod.queue.v1.SetPausedResponse
+	31, // 83: synod.queue.v1.Queue.ListWindows:output_type -> synod.queue.v1.ListWindowsResponse
+	33, // 84: synod.queue.v1.Queue.AddWindows:output_type -> synod.queue.v1.AddWindowsResponse
+	35, // 85: synod.queue.v1.Queue.Len:output_type -> synod.queue.v1.LenResponse
+	38, // 86: synod.queue.v1.Queue.Redrive:output_type -> synod.queue.v1.RedriveResponse
+	38, // 87: synod.queue.v1.Queue.RedriveOne:output_type -> synod.queue.v1.RedriveResponse
+	40, // 88: synod.queue.v1.Queue.Clear:output_type -> synod.queue.v1.ClearResponse
+	63, // 89: synod.queue.v1.Queue.Move:output_type -> synod.primitive.v1.MoveResponse
+	64, // 90: synod.queue.v1.Queue.Version:output_type -> synod.primitive.v1.VersionResponse
+	42, // 91: synod.queue.v1.Queue.Watch:output_type -> synod.queue.v1.WatchResponse
+	71, // [71:92] is the sub-list for method output_type
+	50, // [50:71] is the sub-list for method input_type
+	50, // [50:50] is the sub-list for extension type_name
+	50, // [50:50] is the sub-list for extension extendee
+	0,  // [0:50] is the sub-list for field type_name
 }
 
 func init() { file_synod_queue_v1_queue_proto_init() }
@@ -3446,9 +3883,9 @@ func file_synod_queue_v1_queue_proto_init() {
 	file_synod_queue_v1_queue_proto_msgTypes[10].OneofWrappers = []any{}
 	file_synod_queue_v1_queue_proto_msgTypes[11].OneofWrappers = []any{}
 	file_synod_queue_v1_queue_proto_msgTypes[15].OneofWrappers = []any{}
-	file_synod_queue_v1_queue_proto_msgTypes[28].OneofWrappers = []any{}
-	file_synod_queue_v1_queue_proto_msgTypes[34].OneofWrappers = []any{}
-	file_synod_queue_v1_queue_proto_msgTypes[36].OneofWrappers = []any{
+	file_synod_queue_v1_queue_proto_msgTypes[35].OneofWrappers = []any{}
+	file_synod_queue_v1_queue_proto_msgTypes[41].OneofWrappers = []any{}
+	file_synod_queue_v1_queue_proto_msgTypes[43].OneofWrappers = []any{
 		(*Event_Pushed_)(nil),
 		(*Event_Delivered_)(nil),
 		(*Event_GaveUp_)(nil),
@@ -3471,7 +3908,7 @@ func file_synod_queue_v1_queue_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_synod_queue_v1_queue_proto_rawDesc), len(file_synod_queue_v1_queue_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   50,
+			NumMessages:   57,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

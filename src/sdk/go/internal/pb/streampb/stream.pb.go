@@ -1708,12 +1708,13 @@ func (x *ListConsumersResponse) GetMore() bool {
 }
 
 type Consumer struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Options       *ConsumerOptions       `protobuf:"bytes,2,opt,name=options,proto3" json:"options,omitempty"`
-	NextSequence  uint64                 `protobuf:"varint,3,opt,name=next_sequence,json=nextSequence,proto3" json:"next_sequence,omitempty"`
-	Pending       uint64                 `protobuf:"varint,4,opt,name=pending,proto3" json:"pending,omitempty"`
-	Waiting       uint64                 `protobuf:"varint,5,opt,name=waiting,proto3" json:"waiting,omitempty"`
+	state         protoimpl.MessageState      `protogen:"open.v1"`
+	Name          string                      `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Options       *ConsumerOptions            `protobuf:"bytes,2,opt,name=options,proto3" json:"options,omitempty"`
+	NextSequence  uint64                      `protobuf:"varint,3,opt,name=next_sequence,json=nextSequence,proto3" json:"next_sequence,omitempty"`
+	Pending       uint64                      `protobuf:"varint,4,opt,name=pending,proto3" json:"pending,omitempty"`
+	Waiting       uint64                      `protobuf:"varint,5,opt,name=waiting,proto3" json:"waiting,omitempty"`
+	Outcomes      *primitivepb.DeliveryCounts `protobuf:"bytes,6,opt,name=outcomes,proto3" json:"outcomes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1781,6 +1782,13 @@ func (x *Consumer) GetWaiting() uint64 {
 		return x.Waiting
 	}
 	return 0
+}
+
+func (x *Consumer) GetOutcomes() *primitivepb.DeliveryCounts {
+	if x != nil {
+		return x.Outcomes
+	}
+	return nil
 }
 
 type FetchRequest struct {
@@ -3830,13 +3838,14 @@ const file_synod_stream_v1_stream_proto_rawDesc = "" +
 	"\x05after\x18\x02 \x01(\tR\x05after\"d\n" +
 	"\x15ListConsumersResponse\x127\n" +
 	"\tconsumers\x18\x01 \x03(\v2\x19.synod.stream.v1.ConsumerR\tconsumers\x12\x12\n" +
-	"\x04more\x18\x02 \x01(\bR\x04more\"\xb3\x01\n" +
+	"\x04more\x18\x02 \x01(\bR\x04more\"\xf3\x01\n" +
 	"\bConsumer\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12:\n" +
 	"\aoptions\x18\x02 \x01(\v2 .synod.stream.v1.ConsumerOptionsR\aoptions\x12#\n" +
 	"\rnext_sequence\x18\x03 \x01(\x04R\fnextSequence\x12\x18\n" +
 	"\apending\x18\x04 \x01(\x04R\apending\x12\x18\n" +
-	"\awaiting\x18\x05 \x01(\x04R\awaiting\"\xf2\x01\n" +
+	"\awaiting\x18\x05 \x01(\x04R\awaiting\x12>\n" +
+	"\boutcomes\x18\x06 \x01(\v2\".synod.primitive.v1.DeliveryCountsR\boutcomes\"\xf2\x01\n" +
 	"\fFetchRequest\x12D\n" +
 	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x1d\n" +
 	"\n" +
@@ -4100,8 +4109,9 @@ var file_synod_stream_v1_stream_proto_goTypes = []any{
 	(*Event_Removed)(nil),                  // 56: synod.stream.v1.Event.Removed
 	(*Event_Purged)(nil),                   // 57: synod.stream.v1.Event.Purged
 	(*primitivepb.PrimitiveReference)(nil), // 58: synod.primitive.v1.PrimitiveReference
-	(*primitivepb.DeliveryFailure)(nil),    // 59: synod.primitive.v1.DeliveryFailure
-	(primitivepb.MessageState)(0),          // 60: synod.primitive.v1.MessageState
+	(*primitivepb.DeliveryCounts)(nil),     // 59: synod.primitive.v1.DeliveryCounts
+	(*primitivepb.DeliveryFailure)(nil),    // 60: synod.primitive.v1.DeliveryFailure
+	(primitivepb.MessageState)(0),          // 61: synod.primitive.v1.MessageState
 }
 var file_synod_stream_v1_stream_proto_depIdxs = []int32{
 	0,  // 0: synod.stream.v1.Options.retention:type_name -> synod.stream.v1.Retention
@@ -4125,74 +4135,75 @@ var file_synod_stream_v1_stream_proto_depIdxs = []int32{
 	58, // 18: synod.stream.v1.ListConsumersRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
 	27, // 19: synod.stream.v1.ListConsumersResponse.consumers:type_name -> synod.stream.v1.Consumer
 	20, // 20: synod.stream.v1.Consumer.options:type_name -> synod.stream.v1.ConsumerOptions
-	58, // 21: synod.stream.v1.FetchRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	30, // 22: synod.stream.v1.FetchResponse.deliveries:type_name -> synod.stream.v1.Delivery
-	5,  // 23: synod.stream.v1.Delivery.message:type_name -> synod.stream.v1.Message
-	59, // 24: synod.stream.v1.Delivery.failure:type_name -> synod.primitive.v1.DeliveryFailure
-	58, // 25: synod.stream.v1.WithdrawRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	58, // 26: synod.stream.v1.AcknowledgeRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	58, // 27: synod.stream.v1.RejectRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	58, // 28: synod.stream.v1.ExtendRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	58, // 29: synod.stream.v1.BacklogRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	58, // 30: synod.stream.v1.ListPendingRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	43, // 31: synod.stream.v1.ListPendingResponse.messages:type_name -> synod.stream.v1.PendingMessage
-	60, // 32: synod.stream.v1.PendingMessage.state:type_name -> synod.primitive.v1.MessageState
-	58, // 33: synod.stream.v1.ListFailedRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	30, // 34: synod.stream.v1.ListFailedResponse.messages:type_name -> synod.stream.v1.Delivery
-	58, // 35: synod.stream.v1.RedriveRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	58, // 36: synod.stream.v1.WatchRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	50, // 37: synod.stream.v1.WatchResponse.event:type_name -> synod.stream.v1.Event
-	51, // 38: synod.stream.v1.Event.appended:type_name -> synod.stream.v1.Event.Appended
-	52, // 39: synod.stream.v1.Event.delivered:type_name -> synod.stream.v1.Event.Delivered
-	53, // 40: synod.stream.v1.Event.gave_up:type_name -> synod.stream.v1.Event.GaveUp
-	54, // 41: synod.stream.v1.Event.failed:type_name -> synod.stream.v1.Event.Failed
-	55, // 42: synod.stream.v1.Event.deleted:type_name -> synod.stream.v1.Event.Deleted
-	56, // 43: synod.stream.v1.Event.removed:type_name -> synod.stream.v1.Event.Removed
-	57, // 44: synod.stream.v1.Event.purged:type_name -> synod.stream.v1.Event.Purged
-	30, // 45: synod.stream.v1.Event.Delivered.deliveries:type_name -> synod.stream.v1.Delivery
-	6,  // 46: synod.stream.v1.Stream.Publish:input_type -> synod.stream.v1.PublishRequest
-	10, // 47: synod.stream.v1.Stream.Get:input_type -> synod.stream.v1.GetRequest
-	12, // 48: synod.stream.v1.Stream.List:input_type -> synod.stream.v1.ListRequest
-	14, // 49: synod.stream.v1.Stream.Info:input_type -> synod.stream.v1.InfoRequest
-	16, // 50: synod.stream.v1.Stream.Remove:input_type -> synod.stream.v1.RemoveRequest
-	18, // 51: synod.stream.v1.Stream.Purge:input_type -> synod.stream.v1.PurgeRequest
-	21, // 52: synod.stream.v1.Stream.CreateConsumer:input_type -> synod.stream.v1.CreateConsumerRequest
-	23, // 53: synod.stream.v1.Stream.DeleteConsumer:input_type -> synod.stream.v1.DeleteConsumerRequest
-	25, // 54: synod.stream.v1.Stream.ListConsumers:input_type -> synod.stream.v1.ListConsumersRequest
-	28, // 55: synod.stream.v1.Stream.Fetch:input_type -> synod.stream.v1.FetchRequest
-	31, // 56: synod.stream.v1.Stream.Withdraw:input_type -> synod.stream.v1.WithdrawRequest
-	33, // 57: synod.stream.v1.Stream.Acknowledge:input_type -> synod.stream.v1.AcknowledgeRequest
-	35, // 58: synod.stream.v1.Stream.Reject:input_type -> synod.stream.v1.RejectRequest
-	37, // 59: synod.stream.v1.Stream.Extend:input_type -> synod.stream.v1.ExtendRequest
-	39, // 60: synod.stream.v1.Stream.Backlog:input_type -> synod.stream.v1.BacklogRequest
-	41, // 61: synod.stream.v1.Stream.ListPending:input_type -> synod.stream.v1.ListPendingRequest
-	44, // 62: synod.stream.v1.Stream.ListFailed:input_type -> synod.stream.v1.ListFailedRequest
-	46, // 63: synod.stream.v1.Stream.Redrive:input_type -> synod.stream.v1.RedriveRequest
-	48, // 64: synod.stream.v1.Stream.Watch:input_type -> synod.stream.v1.WatchRequest
-	8,  // 65: synod.stream.v1.Stream.Publish:output_type -> synod.stream.v1.PublishResponse
-	11, // 66: synod.stream.v1.Stream.Get:output_type -> synod.stream.v1.GetResponse
-	13, // 67: synod.stream.v1.Stream.List:output_type -> synod.stream.v1.ListResponse
-	15, // 68: synod.stream.v1.Stream.Info:output_type -> synod.stream.v1.InfoResponse
-	17, // 69: synod.stream.v1.Stream.Remove:output_type -> synod.stream.v1.RemoveResponse
-	19, // 70: synod.stream.v1.Stream.Purge:output_type -> synod.stream.v1.PurgeResponse
-	22, // 71: synod.stream.v1.Stream.CreateConsumer:output_type -> synod.stream.v1.CreateConsumerResponse
-	24, // 72: synod.stream.v1.Stream.DeleteConsumer:output_type -> synod.stream.v1.DeleteConsumerResponse
-	26, // 73: synod.stream.v1.Stream.ListConsumers:output_type -> synod.stream.v1.ListConsumersResponse
-	29, // 74: synod.stream.v1.Stream.Fetch:output_type -> synod.stream.v1.FetchResponse
-	32, // 75: synod.stream.v1.Stream.Withdraw:output_type -> synod.stream.v1.WithdrawResponse
-	34, // 76: synod.stream.v1.Stream.Acknowledge:output_type -> synod.stream.v1.AcknowledgeResponse
-	36, // 77: synod.stream.v1.Stream.Reject:output_type -> synod.stream.v1.RejectResponse
-	38, // 78: synod.stream.v1.Stream.Extend:output_type -> synod.stream.v1.ExtendResponse
-	40, // 79: synod.stream.v1.Stream.Backlog:output_type -> synod.stream.v1.BacklogResponse
-	42, // 80: synod.stream.v1.Stream.ListPending:output_type -> synod.stream.v1.ListPendingResponse
-	45, // 81: synod.stream.v1.Stream.ListFailed:output_type -> synod.stream.v1.ListFailedResponse
-	47, // 82: synod.stream.v1.Stream.Redrive:output_type -> synod.stream.v1.RedriveResponse
-	49, // 83: synod.stream.v1.Stream.Watch:output_type -> synod.stream.v1.WatchResponse
-	65, // [65:84] is the sub-list for method output_type
-	46, // [46:65] is the sub-list for method input_type
-	46, // [46:46] is the sub-list for extension type_name
-	46, // [46:46] is the sub-list for extension extendee
-	0,  // [0:46] is the sub-list for field type_name
+	59, // 21: synod.stream.v1.Consumer.outcomes:type_name -> synod.primitive.v1.DeliveryCounts
+	58, // 22: synod.stream.v1.FetchRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	30, // 23: synod.stream.v1.FetchResponse.deliveries:type_name -> synod.stream.v1.Delivery
+	5,  // 24: synod.stream.v1.Delivery.message:type_name -> synod.stream.v1.Message
+	60, // 25: synod.stream.v1.Delivery.failure:type_name -> synod.primitive.v1.DeliveryFailure
+	58, // 26: synod.stream.v1.WithdrawRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	58, // 27: synod.stream.v1.AcknowledgeRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	58, // 28: synod.stream.v1.RejectRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	58, // 29: synod.stream.v1.ExtendRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	58, // 30: synod.stream.v1.BacklogRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	58, // 31: synod.stream.v1.ListPendingRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	43, // 32: synod.stream.v1.ListPendingResponse.messages:type_name -> synod.stream.v1.PendingMessage
+	61, // 33: synod.stream.v1.PendingMessage.state:type_name -> synod.primitive.v1.MessageState
+	58, // 34: synod.stream.v1.ListFailedRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	30, // 35: synod.stream.v1.ListFailedResponse.messages:type_name -> synod.stream.v1.Delivery
+	58, // 36: synod.stream.v1.RedriveRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	58, // 37: synod.stream.v1.WatchRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	50, // 38: synod.stream.v1.WatchResponse.event:type_name -> synod.stream.v1.Event
+	51, // 39: synod.stream.v1.Event.appended:type_name -> synod.stream.v1.Event.Appended
+	52, // 40: synod.stream.v1.Event.delivered:type_name -> synod.stream.v1.Event.Delivered
+	53, // 41: synod.stream.v1.Event.gave_up:type_name -> synod.stream.v1.Event.GaveUp
+	54, // 42: synod.stream.v1.Event.failed:type_name -> synod.stream.v1.Event.Failed
+	55, // 43: synod.stream.v1.Event.deleted:type_name -> synod.stream.v1.Event.Deleted
+	56, // 44: synod.stream.v1.Event.removed:type_name -> synod.stream.v1.Event.Removed
+	57, // 45: synod.stream.v1.Event.purged:type_name -> synod.stream.v1.Event.Purged
+	30, // 46: synod.stream.v1.Event.Delivered.deliveries:type_name -> synod.stream.v1.Delivery
+	6,  // 47: synod.stream.v1.Stream.Publish:input_type -> synod.stream.v1.PublishRequest
+	10, // 48: synod.stream.v1.Stream.Get:input_type -> synod.stream.v1.GetRequest
+	12, // 49: synod.stream.v1.Stream.List:input_type -> synod.stream.v1.ListRequest
+	14, // 50: synod.stream.v1.Stream.Info:input_type -> synod.stream.v1.InfoRequest
+	16, // 51: synod.stream.v1.Stream.Remove:input_type -> synod.stream.v1.RemoveRequest
+	18, // 52: synod.stream.v1.Stream.Purge:input_type -> synod.stream.v1.PurgeRequest
+	21, // 53: synod.stream.v1.Stream.CreateConsumer:input_type -> synod.stream.v1.CreateConsumerRequest
+	23, // 54: synod.stream.v1.Stream.DeleteConsumer:input_type -> synod.stream.v1.DeleteConsumerRequest
+	25, // 55: synod.stream.v1.Stream.ListConsumers:input_type -> synod.stream.v1.ListConsumersRequest
+	28, // 56: synod.stream.v1.Stream.Fetch:input_type -> synod.stream.v1.FetchRequest
+	31, // 57: synod.stream.v1.Stream.Withdraw:input_type -> synod.stream.v1.WithdrawRequest
+	33, // 58: synod.stream.v1.Stream.Acknowledge:input_type -> synod.stream.v1.AcknowledgeRequest
+	35, // 59: synod.stream.v1.Stream.Reject:input_type -> synod.stream.v1.RejectRequest
+	37, // 60: synod.stream.v1.Stream.Extend:input_type -> synod.stream.v1.ExtendRequest
+	39, // 61: synod.stream.v1.Stream.Backlog:input_type -> synod.stream.v1.BacklogRequest
+	41, // 62: synod.stream.v1.Stream.ListPending:input_type -> synod.stream.v1.ListPendingRequest
+	44, // 63: synod.stream.v1.Stream.ListFailed:input_type -> synod.stream.v1.ListFailedRequest
+	46, // 64: synod.stream.v1.Stream.Redrive:input_type -> synod.stream.v1.RedriveRequest
+	48, // 65: synod.stream.v1.Stream.Watch:input_type -> synod.stream.v1.WatchRequest
+	8,  // 66: synod.stream.v1.Stream.Publish:output_type -> synod.stream.v1.PublishResponse
+	11, // 67: synod.stream.v1.Stream.Get:output_type -> synod.stream.v1.GetResponse
+	13, // 68: synod.stream.v1.Stream.List:output_type -> synod.stream.v1.ListResponse
+	15, // 69: synod.stream.v1.Stream.Info:output_type -> synod.stream.v1.InfoResponse
+	17, // 70: synod.stream.v1.Stream.Remove:output_type -> synod.stream.v1.RemoveResponse
+	19, // 71: synod.stream.v1.Stream.Purge:output_type -> synod.stream.v1.PurgeResponse
+	22, // 72: synod.stream.v1.Stream.CreateConsumer:output_type -> synod.stream.v1.CreateConsumerResponse
+	24, // 73: synod.stream.v1.Stream.DeleteConsumer:output_type -> synod.stream.v1.DeleteConsumerResponse
+	26, // 74: synod.stream.v1.Stream.ListConsumers:output_type -> synod.stream.v1.ListConsumersResponse
+	29, // 75: synod.stream.v1.Stream.Fetch:output_type -> synod.stream.v1.FetchResponse
+	32, // 76: synod.stream.v1.Stream.Withdraw:output_type -> synod.stream.v1.WithdrawResponse
+	34, // 77: synod.stream.v1.Stream.Acknowledge:output_type -> synod.stream.v1.AcknowledgeResponse
+	36, // 78: synod.stream.v1.Stream.Reject:output_type -> synod.stream.v1.RejectResponse
+	38, // 79: synod.stream.v1.Stream.Extend:output_type -> synod.stream.v1.ExtendResponse
+	40, // 80: synod.stream.v1.Stream.Backlog:output_type -> synod.stream.v1.BacklogResponse
+	42, // 81: synod.stream.v1.Stream.ListPending:output_type -> synod.stream.v1.ListPendingResponse
+	45, // 82: synod.stream.v1.Stream.ListFailed:output_type -> synod.stream.v1.ListFailedResponse
+	47, // 83: synod.stream.v1.Stream.Redrive:output_type -> synod.stream.v1.RedriveResponse
+	49, // 84: synod.stream.v1.Stream.Watch:output_type -> synod.stream.v1.WatchResponse
+	66, // [66:85] is the sub-list for method output_type
+	47, // [47:66] is the sub-list for method input_type
+	47, // [47:47] is the sub-list for extension type_name
+	47, // [47:47] is the sub-list for extension extendee
+	0,  // [0:47] is the sub-list for field type_name
 }
 
 func init() { file_synod_stream_v1_stream_proto_init() }

@@ -9,14 +9,20 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class Options(_message.Message):
-    __slots__ = ("max_len", "default_ttl_ms", "max_deliveries")
+    __slots__ = ("max_len", "default_ttl_ms", "max_deliveries", "max_rate", "rate_period_ms", "dead_max_age_ms")
     MAX_LEN_FIELD_NUMBER: _ClassVar[int]
     DEFAULT_TTL_MS_FIELD_NUMBER: _ClassVar[int]
     MAX_DELIVERIES_FIELD_NUMBER: _ClassVar[int]
+    MAX_RATE_FIELD_NUMBER: _ClassVar[int]
+    RATE_PERIOD_MS_FIELD_NUMBER: _ClassVar[int]
+    DEAD_MAX_AGE_MS_FIELD_NUMBER: _ClassVar[int]
     max_len: int
     default_ttl_ms: int
     max_deliveries: int
-    def __init__(self, max_len: _Optional[int] = ..., default_ttl_ms: _Optional[int] = ..., max_deliveries: _Optional[int] = ...) -> None: ...
+    max_rate: int
+    rate_period_ms: int
+    dead_max_age_ms: int
+    def __init__(self, max_len: _Optional[int] = ..., default_ttl_ms: _Optional[int] = ..., max_deliveries: _Optional[int] = ..., max_rate: _Optional[int] = ..., rate_period_ms: _Optional[int] = ..., dead_max_age_ms: _Optional[int] = ...) -> None: ...
 
 class MessageHeader(_message.Message):
     __slots__ = ("name", "value")
@@ -292,6 +298,56 @@ class RetryResponse(_message.Message):
     previous: _reference_pb2.MessageState
     def __init__(self, previous: _Optional[_Union[_reference_pb2.MessageState, str]] = ...) -> None: ...
 
+class SetPausedRequest(_message.Message):
+    __slots__ = ("primitive", "paused")
+    PRIMITIVE_FIELD_NUMBER: _ClassVar[int]
+    PAUSED_FIELD_NUMBER: _ClassVar[int]
+    primitive: _reference_pb2.PrimitiveReference
+    paused: bool
+    def __init__(self, primitive: _Optional[_Union[_reference_pb2.PrimitiveReference, _Mapping]] = ..., paused: _Optional[bool] = ...) -> None: ...
+
+class SetPausedResponse(_message.Message):
+    __slots__ = ("was_paused",)
+    WAS_PAUSED_FIELD_NUMBER: _ClassVar[int]
+    was_paused: bool
+    def __init__(self, was_paused: _Optional[bool] = ...) -> None: ...
+
+class DuplicateWindow(_message.Message):
+    __slots__ = ("id", "left_ms")
+    ID_FIELD_NUMBER: _ClassVar[int]
+    LEFT_MS_FIELD_NUMBER: _ClassVar[int]
+    id: str
+    left_ms: int
+    def __init__(self, id: _Optional[str] = ..., left_ms: _Optional[int] = ...) -> None: ...
+
+class ListWindowsRequest(_message.Message):
+    __slots__ = ("primitive", "start")
+    PRIMITIVE_FIELD_NUMBER: _ClassVar[int]
+    START_FIELD_NUMBER: _ClassVar[int]
+    primitive: _reference_pb2.PrimitiveReference
+    start: str
+    def __init__(self, primitive: _Optional[_Union[_reference_pb2.PrimitiveReference, _Mapping]] = ..., start: _Optional[str] = ...) -> None: ...
+
+class ListWindowsResponse(_message.Message):
+    __slots__ = ("windows", "next")
+    WINDOWS_FIELD_NUMBER: _ClassVar[int]
+    NEXT_FIELD_NUMBER: _ClassVar[int]
+    windows: _containers.RepeatedCompositeFieldContainer[DuplicateWindow]
+    next: str
+    def __init__(self, windows: _Optional[_Iterable[_Union[DuplicateWindow, _Mapping]]] = ..., next: _Optional[str] = ...) -> None: ...
+
+class AddWindowsRequest(_message.Message):
+    __slots__ = ("primitive", "windows")
+    PRIMITIVE_FIELD_NUMBER: _ClassVar[int]
+    WINDOWS_FIELD_NUMBER: _ClassVar[int]
+    primitive: _reference_pb2.PrimitiveReference
+    windows: _containers.RepeatedCompositeFieldContainer[DuplicateWindow]
+    def __init__(self, primitive: _Optional[_Union[_reference_pb2.PrimitiveReference, _Mapping]] = ..., windows: _Optional[_Iterable[_Union[DuplicateWindow, _Mapping]]] = ...) -> None: ...
+
+class AddWindowsResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
 class LenRequest(_message.Message):
     __slots__ = ("primitive",)
     PRIMITIVE_FIELD_NUMBER: _ClassVar[int]
@@ -299,7 +355,7 @@ class LenRequest(_message.Message):
     def __init__(self, primitive: _Optional[_Union[_reference_pb2.PrimitiveReference, _Mapping]] = ...) -> None: ...
 
 class LenResponse(_message.Message):
-    __slots__ = ("ready", "delayed", "received", "dead", "waiting", "retrying", "oldest_ready_age_ms")
+    __slots__ = ("ready", "delayed", "received", "dead", "waiting", "retrying", "oldest_ready_age_ms", "outcomes", "paused", "suspects")
     READY_FIELD_NUMBER: _ClassVar[int]
     DELAYED_FIELD_NUMBER: _ClassVar[int]
     RECEIVED_FIELD_NUMBER: _ClassVar[int]
@@ -307,6 +363,9 @@ class LenResponse(_message.Message):
     WAITING_FIELD_NUMBER: _ClassVar[int]
     RETRYING_FIELD_NUMBER: _ClassVar[int]
     OLDEST_READY_AGE_MS_FIELD_NUMBER: _ClassVar[int]
+    OUTCOMES_FIELD_NUMBER: _ClassVar[int]
+    PAUSED_FIELD_NUMBER: _ClassVar[int]
+    SUSPECTS_FIELD_NUMBER: _ClassVar[int]
     ready: int
     delayed: int
     received: int
@@ -314,7 +373,10 @@ class LenResponse(_message.Message):
     waiting: int
     retrying: int
     oldest_ready_age_ms: int
-    def __init__(self, ready: _Optional[int] = ..., delayed: _Optional[int] = ..., received: _Optional[int] = ..., dead: _Optional[int] = ..., waiting: _Optional[int] = ..., retrying: _Optional[int] = ..., oldest_ready_age_ms: _Optional[int] = ...) -> None: ...
+    outcomes: _reference_pb2.DeliveryCounts
+    paused: bool
+    suspects: int
+    def __init__(self, ready: _Optional[int] = ..., delayed: _Optional[int] = ..., received: _Optional[int] = ..., dead: _Optional[int] = ..., waiting: _Optional[int] = ..., retrying: _Optional[int] = ..., oldest_ready_age_ms: _Optional[int] = ..., outcomes: _Optional[_Union[_reference_pb2.DeliveryCounts, _Mapping]] = ..., paused: _Optional[bool] = ..., suspects: _Optional[int] = ...) -> None: ...
 
 class RedriveRequest(_message.Message):
     __slots__ = ("primitive", "discard", "count")

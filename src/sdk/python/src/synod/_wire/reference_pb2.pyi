@@ -100,6 +100,20 @@ class DeliveryFailure(_message.Message):
     cause: DeliveryFailure.Cause
     def __init__(self, time_ms: _Optional[int] = ..., cause: _Optional[_Union[DeliveryFailure.Cause, str]] = ...) -> None: ...
 
+class DeliveryCounts(_message.Message):
+    __slots__ = ("succeeded", "failed", "timed_out", "expired", "dead")
+    SUCCEEDED_FIELD_NUMBER: _ClassVar[int]
+    FAILED_FIELD_NUMBER: _ClassVar[int]
+    TIMED_OUT_FIELD_NUMBER: _ClassVar[int]
+    EXPIRED_FIELD_NUMBER: _ClassVar[int]
+    DEAD_FIELD_NUMBER: _ClassVar[int]
+    succeeded: int
+    failed: int
+    timed_out: int
+    expired: int
+    dead: int
+    def __init__(self, succeeded: _Optional[int] = ..., failed: _Optional[int] = ..., timed_out: _Optional[int] = ..., expired: _Optional[int] = ..., dead: _Optional[int] = ...) -> None: ...
+
 class KeysRequest(_message.Message):
     __slots__ = ("primitive", "partition", "after", "limit", "start", "end")
     PRIMITIVE_FIELD_NUMBER: _ClassVar[int]

@@ -246,6 +246,11 @@ class Queue:
     Get = Method("/synod.queue.v1.Queue/Get", queue_pb2.GetRequest, queue_pb2.GetResponse)
     Cancel = Method("/synod.queue.v1.Queue/Cancel", queue_pb2.CancelRequest, queue_pb2.CancelResponse)
     Retry = Method("/synod.queue.v1.Queue/Retry", queue_pb2.RetryRequest, queue_pb2.RetryResponse)
+    SetPaused = Method("/synod.queue.v1.Queue/SetPaused", queue_pb2.SetPausedRequest, queue_pb2.SetPausedResponse)
+    ListWindows = Method(
+        "/synod.queue.v1.Queue/ListWindows", queue_pb2.ListWindowsRequest, queue_pb2.ListWindowsResponse
+    )
+    AddWindows = Method("/synod.queue.v1.Queue/AddWindows", queue_pb2.AddWindowsRequest, queue_pb2.AddWindowsResponse)
     Len = Method("/synod.queue.v1.Queue/Len", queue_pb2.LenRequest, queue_pb2.LenResponse)
     Redrive = Method("/synod.queue.v1.Queue/Redrive", queue_pb2.RedriveRequest, queue_pb2.RedriveResponse)
     RedriveOne = Method("/synod.queue.v1.Queue/RedriveOne", queue_pb2.RedriveOneRequest, queue_pb2.RedriveResponse)

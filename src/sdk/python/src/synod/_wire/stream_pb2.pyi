@@ -293,18 +293,20 @@ class ListConsumersResponse(_message.Message):
     def __init__(self, consumers: _Optional[_Iterable[_Union[Consumer, _Mapping]]] = ..., more: _Optional[bool] = ...) -> None: ...
 
 class Consumer(_message.Message):
-    __slots__ = ("name", "options", "next_sequence", "pending", "waiting")
+    __slots__ = ("name", "options", "next_sequence", "pending", "waiting", "outcomes")
     NAME_FIELD_NUMBER: _ClassVar[int]
     OPTIONS_FIELD_NUMBER: _ClassVar[int]
     NEXT_SEQUENCE_FIELD_NUMBER: _ClassVar[int]
     PENDING_FIELD_NUMBER: _ClassVar[int]
     WAITING_FIELD_NUMBER: _ClassVar[int]
+    OUTCOMES_FIELD_NUMBER: _ClassVar[int]
     name: str
     options: ConsumerOptions
     next_sequence: int
     pending: int
     waiting: int
-    def __init__(self, name: _Optional[str] = ..., options: _Optional[_Union[ConsumerOptions, _Mapping]] = ..., next_sequence: _Optional[int] = ..., pending: _Optional[int] = ..., waiting: _Optional[int] = ...) -> None: ...
+    outcomes: _reference_pb2.DeliveryCounts
+    def __init__(self, name: _Optional[str] = ..., options: _Optional[_Union[ConsumerOptions, _Mapping]] = ..., next_sequence: _Optional[int] = ..., pending: _Optional[int] = ..., waiting: _Optional[int] = ..., outcomes: _Optional[_Union[_reference_pb2.DeliveryCounts, _Mapping]] = ...) -> None: ...
 
 class FetchRequest(_message.Message):
     __slots__ = ("primitive", "request_id", "consumer", "count", "max_wait_ms", "worker")

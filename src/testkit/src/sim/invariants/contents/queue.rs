@@ -1,6 +1,7 @@
 //! A queue neither loses nor invents messages. A receipt is issued once, and ends at most one delivery. Higher priorities come
 //! first. The events alone determine the number of messages. Each message is in the listing of one state, and its ID finds it.
 //! No push repeats an ID within its window. A withdrawal returns exactly the unseen messages of its request.
+//! A paused queue delivers nothing, and one with a rate no more than that allows. Only a maximum age removes dead letters by itself.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +17,8 @@ use super::{
 use crate::sim::kinds::Profile;
 
 pub(in crate::sim) fn profile() -> Profile {
-    let options = wire::Options { max_len: 6, default_ttl_ms: 2_000, max_deliveries: 2 };
+    let options =
+        wire::Options { max_len: 6, default_ttl_ms: 2_000, max_deliveries: 2, ..Default::default() };
     checked_by::<Queue>().with_versions().with_options(OfType::Queue(options))
 }
 
@@ -36,6 +38,28 @@ struct Queue {
     /// The last command that added or removed messages. `None` after an expiry.
     changed_at: Option<u64>,
     watched: Watched,
+    controls: Controls,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Controls {
+    is_paused: bool,
+    options: wire::Options,
+    /// Since when the queue has these options, and its deliveries since then.
+    since_ms: u64,
+    delivered: u64,
+    /// The dead letters that commands have removed since the last event.
+    discarded: u64,
+}
+
+impl Controls {
+    fn deliver(&mut self, count: usize, now_ms: u64) -> Verdict {
+        self.delivered += count as u64;
+        // The samples have the default period.
+        let allowed = (now_ms - self.since_ms + 20) * u64::from(self.options.max_rate) / 1_000 + 1;
+        require(self.options.max_rate == 0 || self.delivered <= allowed, "faster than the maximum rate")?;
+        require(count == 0 || !self.is_paused, "delivered during a pause")
+    }
 }
 
 /// The number of messages that a watcher computes from the events.
@@ -107,6 +131,7 @@ impl Queue {
     }
 
     fn pop(&mut self, popped: &Bytes, done: &Done) -> Verdict {
+        require(!self.controls.is_paused, "popped during a pause")?;
         let at = self.values.iter().position(|value| value == popped);
         self.values.remove(at.ok_or("unknown message popped")?);
         self.remove(1, Some(done.index))
@@ -140,6 +165,7 @@ impl Queue {
                 windows_ms,
                 last_receipt: self.last_receipt,
                 watched: self.watched,
+                controls: self.controls,
                 ..Self::default()
             };
         }
@@ -174,7 +200,16 @@ fn check_states(queue: &State<'_>, len: &wire::LenResponse) -> Verdict {
 
 impl Model for Queue {
     fn apply(&mut self, command: Write, done: &Done) -> Verdict {
+        if let Some(OfType::Queue(options)) = done.options
+            && options != self.controls.options
+        {
+            self.controls = Controls { options, since_ms: done.now_ms, delivered: 0, ..self.controls };
+        }
         match command {
+            Write::QueueSetPaused(request) => {
+                let was_paused = std::mem::replace(&mut self.controls.is_paused, request.paused);
+                done.returns(wire::SetPausedResponse { was_paused })
+            }
             Write::QueuePush(push) => self.push_all(push, done),
             Write::QueuePop(_) => done
                 .response::<wire::PopResponse>()?
@@ -190,6 +225,7 @@ impl Model for Queue {
                 let counted =
                     |it: &wire::Message| it.deliveries - it.record.as_ref().map_or(0, |it| it.excused);
                 require(max == 0 || messages.iter().all(|it| counted(it) <= max), "delivered too often")?;
+                self.controls.deliver(messages.len(), done.now_ms)?;
                 self.deliver(&receive.request_id, &messages)
             }
             Write::QueueAcknowledge(request) => {
@@ -210,15 +246,19 @@ impl Model for Queue {
                 require(returned <= (before - self.receipts.len()) as u64, "seen message returned")
             }
             Write::QueueCancel(cancel) => {
-                if done.response::<wire::CancelResponse>()?.previous() == MessageState::Unspecified {
+                let previous = done.response::<wire::CancelResponse>()?.previous();
+                if previous == MessageState::Unspecified {
                     return Ok(());
                 }
+                self.controls.discarded += u64::from(previous == MessageState::Dead);
                 self.windows_ms.remove(&cancel.id);
                 self.remove(1, Some(done.index))
             }
             Write::QueueRedrive(wire::RedriveRequest { discard: true, .. })
             | Write::QueueRedriveOne(wire::RedriveOneRequest { discard: true, .. }) => {
-                self.remove(done.response::<wire::RedriveResponse>()?.moved, Some(done.index))
+                let moved = done.response::<wire::RedriveResponse>()?.moved;
+                self.controls.discarded += moved;
+                self.remove(moved, Some(done.index))
             }
             Write::QueueClear(_) => {
                 self.windows_ms.clear();
@@ -237,7 +277,17 @@ impl Model for Queue {
                 check_due(self.deadlines_ms.pop(), now_ms)?;
                 self.remove(1, None)
             }
-            QueueEvent::Delivered(to) => self.deliver(&to.request_id, &to.messages),
+            QueueEvent::Delivered(to) => {
+                self.controls.deliver(to.messages.len(), now_ms)?;
+                self.deliver(&to.request_id, &to.messages)
+            }
+            QueueEvent::Discarded(it) if std::mem::take(&mut self.controls.discarded) == 0 => {
+                require(
+                    self.controls.options.dead_max_age_ms > 0,
+                    "dead letter removed without a maximum age",
+                )?;
+                self.remove(it.count, None)
+            }
             _ => Ok(()),
         }
     }
@@ -268,7 +318,15 @@ impl Model for Queue {
         let stored = Watched { queued: len.ready + len.delayed, received: len.received, dead: len.dead };
         same("messages according to the events", self.watched, stored)?;
         require(len.received <= self.receipts.len() as u64, "a message is hidden without a receipt")?;
-        require(len.ready == 0 || len.waiting == 0, "a request waits although a message is ready")?;
+        same("pause", len.paused, self.controls.is_paused)?;
+        // A suspect that runs alone keeps all other messages from its worker.
+        let might_isolate = len.received > 0 && len.outcomes.is_some_and(|it| it.timed_out >= 2);
+        let is_withheld =
+            len.paused || self.controls.options.max_rate > 0 || len.suspects > 0 || might_isolate;
+        require(
+            len.ready == 0 || len.waiting == 0 || is_withheld,
+            "a request waits although a message is ready",
+        )?;
         let ready = state.read::<wire::ListResponse>(Read::QueueList(Default::default()))?.messages;
         same("ready messages", ready.len() as u64, len.ready)?;
         check_states(state, &len)?;

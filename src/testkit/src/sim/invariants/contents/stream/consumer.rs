@@ -42,11 +42,18 @@ struct Pending {
     might_have_returned: bool,
     /// The last rejection was a failure.
     is_retrying: bool,
+    /// Its earlier timeouts. A later delivery can excuse those that were shared.
+    timeouts: u32,
 }
 
 impl Pending {
     const fn counted(&self) -> u32 {
         self.deliveries - self.excused
+    }
+
+    /// Whether the consumer can have ended the wait without another delivery, because the message is a suspect now.
+    fn might_be_parked(&self, max_deliveries: u32, now_ms: u64) -> bool {
+        self.due_ms <= now_ms && (self.timeouts > 0 || (1..=self.counted()).contains(&max_deliveries))
     }
 
     fn check_counts(&self, deliveries: u32, excused: u32) -> Verdict {
@@ -64,6 +71,7 @@ impl Pending {
             excused: self.excused + u32::from(how.excused),
             due_ms: now_ms + how.delay_ms.unwrap_or(0),
             is_retrying: !how.unstarted && !how.excused,
+            timeouts: self.timeouts,
             ..Self::default()
         };
     }
@@ -112,6 +120,7 @@ impl Consumer {
         let (excused, counted) = (delivery.excused, deliveries.saturating_sub(delivery.excused));
         require(counted > 0, "the delivery does not count")?;
         require(options.max_deliveries == 0 || counted <= options.max_deliveries, "delivered too often")?;
+        let mut timeouts = 0;
         if sequence >= self.next {
             same("deliveries", deliveries, 1)?;
             let mut before = messages.range(self.next..sequence);
@@ -121,7 +130,11 @@ impl Consumer {
         } else {
             let pending = self.pending.get(&sequence).filter(|pending| !pending.has_failed);
             let pending = pending.ok_or("delivered again after it was acknowledged or has failed")?;
-            pending.check_counts(deliveries - 1, excused)?;
+            timeouts = pending.timeouts + u32::from(!pending.receipt.is_empty());
+            // Only the maximum is a reason to excuse a timeout.
+            let allowed = if counted == options.max_deliveries { timeouts } else { 0 };
+            let shared = excused.saturating_sub(pending.excused).min(allowed);
+            pending.check_counts(deliveries - 1, excused - shared)?;
             require(pending.due_ms <= latest_ms, "delivered again too early")?;
         }
         if options.acknowledgment() != Acknowledgment::None {
@@ -129,7 +142,7 @@ impl Consumer {
             let taker = Some((request_id.to_owned(), delivery.index));
             self.pending.insert(
                 sequence,
-                Pending { deliveries, receipt, due_ms, excused, taker, ..Pending::default() },
+                Pending { deliveries, receipt, due_ms, excused, taker, timeouts, ..Pending::default() },
             );
         }
         Ok(())
@@ -140,11 +153,13 @@ impl Consumer {
         &self,
         messages: &Messages,
         receipts: &[Bytes],
-        accepted: bool,
+        (accepted, now_ms): (bool, u64),
     ) -> Verdict<Option<u64>> {
         let mut pending = self.pending.iter();
         let found = pending.find(|(_, it)| !it.receipt.is_empty() && receipts.contains(&it.receipt));
-        let might_have_returned = found.is_some_and(|(_, it)| it.might_have_returned);
+        let might_have_returned = found.is_some_and(|(_, it)| {
+            it.might_have_returned || it.might_be_parked(self.options.max_deliveries, now_ms)
+        });
         let found = found.map(|(sequence, _)| *sequence);
         require(!accepted || found.is_some(), "invalid receipt accepted")?;
         // The receipt of a removed message can become invalid at any time.
@@ -172,12 +187,16 @@ impl Consumer {
         messages: &Messages,
         request_id: &str,
         seen: u64,
-        returned: u64,
+        (returned, now_ms): (u64, u64),
     ) -> Verdict {
         let (mut unseen, mut certain) = (Vec::new(), 0);
         for (sequence, pending) in &mut self.pending {
             if pending.taker.take_if(|(id, index)| id.as_str() == request_id && *index > seen).is_some() {
-                certain += u64::from(pending.has_details && messages.contains_key(sequence));
+                certain += u64::from(
+                    pending.has_details
+                        && !pending.might_be_parked(self.options.max_deliveries, now_ms)
+                        && messages.contains_key(sequence),
+                );
                 unseen.push(pending);
             }
         }

@@ -98,7 +98,9 @@ impl Stream {
             Write::StreamAcknowledge(request) => {
                 let consumer = consumers.get_mut(&request.consumer).ok_or("unknown consumer")?;
                 let accepted = done.response::<wire::AcknowledgeResponse>()?.acknowledged > 0;
-                if let Some(sequence) = consumer.changed(messages, &request.receipts, accepted)? {
+                if let Some(sequence) =
+                    consumer.changed(messages, &request.receipts, (accepted, done.now_ms))?
+                {
                     consumer.acknowledge(sequence, request.failed);
                     if options.retention() == Retention::WorkQueue {
                         messages.remove(&sequence);
@@ -108,7 +110,9 @@ impl Stream {
             Write::StreamReject(request) => {
                 let consumer = consumers.get_mut(&request.consumer).ok_or("unknown consumer")?;
                 let accepted = done.response::<wire::RejectResponse>()?.rejected > 0;
-                if let Some(sequence) = consumer.changed(messages, &request.receipts, accepted)? {
+                if let Some(sequence) =
+                    consumer.changed(messages, &request.receipts, (accepted, done.now_ms))?
+                {
                     consumer.reject(sequence, &request, done.now_ms);
                 }
             }
@@ -116,7 +120,7 @@ impl Stream {
                 let wire::WithdrawResponse { returned, .. } = done.response()?;
                 match consumers.get_mut(&request.consumer).zip(request.unseen_after) {
                     Some((consumer, seen)) => {
-                        consumer.withdraw(messages, &request.request_id, seen, returned)?
+                        consumer.withdraw(messages, &request.request_id, seen, (returned, done.now_ms))?
                     }
                     None => same("returned messages", returned, 0)?,
                 }
@@ -125,7 +129,9 @@ impl Stream {
                 let consumer = consumers.get_mut(&request.consumer).ok_or("unknown consumer")?;
                 let receipts = done.response::<wire::ExtendResponse>()?.receipts;
                 let receipt = receipts.into_iter().find(|receipt| !receipt.is_empty());
-                if let Some(sequence) = consumer.changed(messages, &request.receipts, receipt.is_some())? {
+                if let Some(sequence) =
+                    consumer.changed(messages, &request.receipts, (receipt.is_some(), done.now_ms))?
+                {
                     consumer.extend(sequence, receipt.unwrap_or_default(), done.now_ms);
                 }
             }

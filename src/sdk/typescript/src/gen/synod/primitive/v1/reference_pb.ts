@@ -10,7 +10,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file synod/primitive/v1/reference.proto.
  */
 export const file_synod_primitive_v1_reference: GenFile = /*@__PURE__*/
-  fileDesc("CiJzeW5vZC9wcmltaXRpdmUvdjEvcmVmZXJlbmNlLnByb3RvEhJzeW5vZC5wcmltaXRpdmUudjEirQEKElByaW1pdGl2ZVJlZmVyZW5jZRINCgVncm91cBgBIAEoCRITCgthcHBsaWNhdGlvbhgCIAEoCRIMCgRuYW1lGAMgASgJEhAKCGV4aXN0aW5nGAQgASgIEisKCGlmX2ZlbmNlGAUgASgLMhkuc3lub2QucHJpbWl0aXZlLnYxLkZlbmNlEhcKCmlmX3ZlcnNpb24YBiABKARIAIgBAUINCgtfaWZfdmVyc2lvbiIkCgVGZW5jZRIMCgRsb2NrGAEgASgJEg0KBWZlbmNlGAIgASgEImoKDUV4cGlyZVJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRITCgZ0dGxfbXMYAiABKARIAIgBAUIJCgdfdHRsX21zIhAKDkV4cGlyZVJlc3BvbnNlIjoKClR0bFJlcXVlc3QSDAoEa2V5cxgBIAMoCRITCgZvZl9rZXkYAiABKAlIAIgBAUIJCgdfb2Zfa2V5ImUKC1R0bFJlc3BvbnNlEjEKBHR0bHMYASADKAsyIy5zeW5vZC5wcmltaXRpdmUudjEuVHRsUmVzcG9uc2UuVHRsGiMKA1R0bBILCgNrZXkYASABKAkSDwoHbGVmdF9tcxgCIAEoBCLUAQoPRGVsaXZlcnlGYWlsdXJlEg8KB3RpbWVfbXMYASABKAQSOAoFY2F1c2UYAiABKA4yKS5zeW5vZC5wcmltaXRpdmUudjEuRGVsaXZlcnlGYWlsdXJlLkNhdXNlInYKBUNhdXNlEhUKEUNBVVNFX1VOU1BFQ0lGSUVEEAASEgoOQ0FVU0VfUkVKRUNURUQQARITCg9DQVVTRV9USU1FRF9PVVQQAhIUChBDQVVTRV9URVJNSU5BVEVEEAMSFwoTQ0FVU0VfTElNSVRfTE9XRVJFRBAEIqIBCgtLZXlzUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEhEKCXBhcnRpdGlvbhgCIAEoDRINCgVhZnRlchgDIAEoCRINCgVsaW1pdBgEIAEoDRINCgVzdGFydBgFIAEoCRIQCgNlbmQYBiABKAlIAIgBAUIGCgRfZW5kIioKDEtleXNSZXNwb25zZRIMCgRrZXlzGAEgAygJEgwKBG1vcmUYAiABKAgiWgoKTGVuUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEhEKCXBhcnRpdGlvbhgCIAEoDSIbCgtMZW5SZXNwb25zZRIMCgRrZXlzGAEgASgEIlgKDlZlcnNpb25SZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USCwoDa2V5GAIgASgJIiIKD1ZlcnNpb25SZXNwb25zZRIPCgd2ZXJzaW9uGAEgASgEIoIBCgtNb3ZlUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEhMKC2Rlc3RpbmF0aW9uGAIgASgJEhEKCWZyb21fYmFjaxgDIAEoCBIQCgh0b19mcm9udBgEIAEoCCIsCgxNb3ZlUmVzcG9uc2USEgoFdmFsdWUYASABKAxIAIgBAUIICgZfdmFsdWUiPAoRQ29sbGVjdGlvbk9wdGlvbnMSDwoHbWF4X2xlbhgBIAEoBBIWCg5kZWZhdWx0X3R0bF9tcxgCIAEoBCIkCgpUdGxPcHRpb25zEhYKDmRlZmF1bHRfdHRsX21zGAEgASgEKrABCgxNZXNzYWdlU3RhdGUSHQoZTUVTU0FHRV9TVEFURV9VTlNQRUNJRklFRBAAEhcKE01FU1NBR0VfU1RBVEVfUkVBRFkQARIZChVNRVNTQUdFX1NUQVRFX0RFTEFZRUQQAhIZChVNRVNTQUdFX1NUQVRFX1JVTk5JTkcQAxIaChZNRVNTQUdFX1NUQVRFX1JFVFJZSU5HEAQSFgoSTUVTU0FHRV9TVEFURV9ERUFEEAViBnByb3RvMw");
+  fileDesc("CiJzeW5vZC9wcmltaXRpdmUvdjEvcmVmZXJlbmNlLnByb3RvEhJzeW5vZC5wcmltaXRpdmUudjEirQEKElByaW1pdGl2ZVJlZmVyZW5jZRINCgVncm91cBgBIAEoCRITCgthcHBsaWNhdGlvbhgCIAEoCRIMCgRuYW1lGAMgASgJEhAKCGV4aXN0aW5nGAQgASgIEisKCGlmX2ZlbmNlGAUgASgLMhkuc3lub2QucHJpbWl0aXZlLnYxLkZlbmNlEhcKCmlmX3ZlcnNpb24YBiABKARIAIgBAUINCgtfaWZfdmVyc2lvbiIkCgVGZW5jZRIMCgRsb2NrGAEgASgJEg0KBWZlbmNlGAIgASgEImoKDUV4cGlyZVJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRITCgZ0dGxfbXMYAiABKARIAIgBAUIJCgdfdHRsX21zIhAKDkV4cGlyZVJlc3BvbnNlIjoKClR0bFJlcXVlc3QSDAoEa2V5cxgBIAMoCRITCgZvZl9rZXkYAiABKAlIAIgBAUIJCgdfb2Zfa2V5ImUKC1R0bFJlc3BvbnNlEjEKBHR0bHMYASADKAsyIy5zeW5vZC5wcmltaXRpdmUudjEuVHRsUmVzcG9uc2UuVHRsGiMKA1R0bBILCgNrZXkYASABKAkSDwoHbGVmdF9tcxgCIAEoBCLUAQoPRGVsaXZlcnlGYWlsdXJlEg8KB3RpbWVfbXMYASABKAQSOAoFY2F1c2UYAiABKA4yKS5zeW5vZC5wcmltaXRpdmUudjEuRGVsaXZlcnlGYWlsdXJlLkNhdXNlInYKBUNhdXNlEhUKEUNBVVNFX1VOU1BFQ0lGSUVEEAASEgoOQ0FVU0VfUkVKRUNURUQQARITCg9DQVVTRV9USU1FRF9PVVQQAhIUChBDQVVTRV9URVJNSU5BVEVEEAMSFwoTQ0FVU0VfTElNSVRfTE9XRVJFRBAEImUKDkRlbGl2ZXJ5Q291bnRzEhEKCXN1Y2NlZWRlZBgBIAEoBBIOCgZmYWlsZWQYAiABKAQSEQoJdGltZWRfb3V0GAMgASgEEg8KB2V4cGlyZWQYBCABKAQSDAoEZGVhZBgFIAEoBCKiAQoLS2V5c1JlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRIRCglwYXJ0aXRpb24YAiABKA0SDQoFYWZ0ZXIYAyABKAkSDQoFbGltaXQYBCABKA0SDQoFc3RhcnQYBSABKAkSEAoDZW5kGAYgASgJSACIAQFCBgoEX2VuZCIqCgxLZXlzUmVzcG9uc2USDAoEa2V5cxgBIAMoCRIMCgRtb3JlGAIgASgIIloKCkxlblJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRIRCglwYXJ0aXRpb24YAiABKA0iGwoLTGVuUmVzcG9uc2USDAoEa2V5cxgBIAEoBCJYCg5WZXJzaW9uUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEgsKA2tleRgCIAEoCSIiCg9WZXJzaW9uUmVzcG9uc2USDwoHdmVyc2lvbhgBIAEoBCKCAQoLTW92ZVJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRITCgtkZXN0aW5hdGlvbhgCIAEoCRIRCglmcm9tX2JhY2sYAyABKAgSEAoIdG9fZnJvbnQYBCABKAgiLAoMTW92ZVJlc3BvbnNlEhIKBXZhbHVlGAEgASgMSACIAQFCCAoGX3ZhbHVlIjwKEUNvbGxlY3Rpb25PcHRpb25zEg8KB21heF9sZW4YASABKAQSFgoOZGVmYXVsdF90dGxfbXMYAiABKAQiJAoKVHRsT3B0aW9ucxIWCg5kZWZhdWx0X3R0bF9tcxgBIAEoBCqwAQoMTWVzc2FnZVN0YXRlEh0KGU1FU1NBR0VfU1RBVEVfVU5TUEVDSUZJRUQQABIXChNNRVNTQUdFX1NUQVRFX1JFQURZEAESGQoVTUVTU0FHRV9TVEFURV9ERUxBWUVEEAISGQoVTUVTU0FHRV9TVEFURV9SVU5OSU5HEAMSGgoWTUVTU0FHRV9TVEFURV9SRVRSWUlORxAEEhYKEk1FU1NBR0VfU1RBVEVfREVBRBAFYgZwcm90bzM");
 
 /**
  * Identifies a primitive in a unary call. Not set on session streams and in the log: there, the enclosing Command or
@@ -278,6 +278,57 @@ export const DeliveryFailure_CauseSchema: GenEnum<DeliveryFailure_Cause> = /*@__
   enumDesc(file_synod_primitive_v1_reference, 6, 0);
 
 /**
+ * How the deliveries of a queue or a consumer have ended, from feature level 5 on. The numbers only rise while it exists.
+ *
+ * PERSISTED.
+ *
+ * @generated from message synod.primitive.v1.DeliveryCounts
+ */
+export type DeliveryCounts = Message<"synod.primitive.v1.DeliveryCounts"> & {
+  /**
+   * Acknowledged deliveries.
+   *
+   * @generated from field: uint64 succeeded = 1;
+   */
+  succeeded: bigint;
+
+  /**
+   * Deliveries that a client has reported as failed.
+   *
+   * @generated from field: uint64 failed = 2;
+   */
+  failed: bigint;
+
+  /**
+   * Deliveries that no client has ended in time.
+   *
+   * @generated from field: uint64 timed_out = 3;
+   */
+  timedOut: bigint;
+
+  /**
+   * Messages whose TTL has ended. For a consumer: pending messages that the stream has removed.
+   *
+   * @generated from field: uint64 expired = 4;
+   */
+  expired: bigint;
+
+  /**
+   * Messages that have become dead letters. Their last delivery also counts as failed or timed out.
+   *
+   * @generated from field: uint64 dead = 5;
+   */
+  dead: bigint;
+};
+
+/**
+ * Describes the message synod.primitive.v1.DeliveryCounts.
+ * Use `create(DeliveryCountsSchema)` to create a new message.
+ */
+export const DeliveryCountsSchema: GenMessage<DeliveryCounts> = /*@__PURE__*/
+  messageDesc(file_synod_primitive_v1_reference, 7);
+
+/**
  * Lists the keys of a multimap or hash.
  *
  * @generated from message synod.primitive.v1.KeysRequest
@@ -327,7 +378,7 @@ export type KeysRequest = Message<"synod.primitive.v1.KeysRequest"> & {
  * Use `create(KeysRequestSchema)` to create a new message.
  */
 export const KeysRequestSchema: GenMessage<KeysRequest> = /*@__PURE__*/
-  messageDesc(file_synod_primitive_v1_reference, 7);
+  messageDesc(file_synod_primitive_v1_reference, 8);
 
 /**
  * @generated from message synod.primitive.v1.KeysResponse
@@ -351,7 +402,7 @@ export type KeysResponse = Message<"synod.primitive.v1.KeysResponse"> & {
  * Use `create(KeysResponseSchema)` to create a new message.
  */
 export const KeysResponseSchema: GenMessage<KeysResponse> = /*@__PURE__*/
-  messageDesc(file_synod_primitive_v1_reference, 8);
+  messageDesc(file_synod_primitive_v1_reference, 9);
 
 /**
  * Counts the keys of a multimap or hash.
@@ -375,7 +426,7 @@ export type LenRequest = Message<"synod.primitive.v1.LenRequest"> & {
  * Use `create(LenRequestSchema)` to create a new message.
  */
 export const LenRequestSchema: GenMessage<LenRequest> = /*@__PURE__*/
-  messageDesc(file_synod_primitive_v1_reference, 9);
+  messageDesc(file_synod_primitive_v1_reference, 10);
 
 /**
  * @generated from message synod.primitive.v1.LenResponse
@@ -392,7 +443,7 @@ export type LenResponse = Message<"synod.primitive.v1.LenResponse"> & {
  * Use `create(LenResponseSchema)` to create a new message.
  */
 export const LenResponseSchema: GenMessage<LenResponse> = /*@__PURE__*/
-  messageDesc(file_synod_primitive_v1_reference, 10);
+  messageDesc(file_synod_primitive_v1_reference, 11);
 
 /**
  * Reads the version for `if_version`. Read it before the data on which the write depends.
@@ -418,7 +469,7 @@ export type VersionRequest = Message<"synod.primitive.v1.VersionRequest"> & {
  * Use `create(VersionRequestSchema)` to create a new message.
  */
 export const VersionRequestSchema: GenMessage<VersionRequest> = /*@__PURE__*/
-  messageDesc(file_synod_primitive_v1_reference, 11);
+  messageDesc(file_synod_primitive_v1_reference, 12);
 
 /**
  * @generated from message synod.primitive.v1.VersionResponse
@@ -437,7 +488,7 @@ export type VersionResponse = Message<"synod.primitive.v1.VersionResponse"> & {
  * Use `create(VersionResponseSchema)` to create a new message.
  */
 export const VersionResponseSchema: GenMessage<VersionResponse> = /*@__PURE__*/
-  messageDesc(file_synod_primitive_v1_reference, 12);
+  messageDesc(file_synod_primitive_v1_reference, 13);
 
 /**
  * Moves one value from a list to another list, or from a queue to another queue.
@@ -478,7 +529,7 @@ export type MoveRequest = Message<"synod.primitive.v1.MoveRequest"> & {
  * Use `create(MoveRequestSchema)` to create a new message.
  */
 export const MoveRequestSchema: GenMessage<MoveRequest> = /*@__PURE__*/
-  messageDesc(file_synod_primitive_v1_reference, 13);
+  messageDesc(file_synod_primitive_v1_reference, 14);
 
 /**
  * @generated from message synod.primitive.v1.MoveResponse
@@ -497,7 +548,7 @@ export type MoveResponse = Message<"synod.primitive.v1.MoveResponse"> & {
  * Use `create(MoveResponseSchema)` to create a new message.
  */
 export const MoveResponseSchema: GenMessage<MoveResponse> = /*@__PURE__*/
-  messageDesc(file_synod_primitive_v1_reference, 14);
+  messageDesc(file_synod_primitive_v1_reference, 15);
 
 /**
  * Changes apply to later writes.
@@ -528,7 +579,7 @@ export type CollectionOptions = Message<"synod.primitive.v1.CollectionOptions"> 
  * Use `create(CollectionOptionsSchema)` to create a new message.
  */
 export const CollectionOptionsSchema: GenMessage<CollectionOptions> = /*@__PURE__*/
-  messageDesc(file_synod_primitive_v1_reference, 15);
+  messageDesc(file_synod_primitive_v1_reference, 16);
 
 /**
  * Changes apply to later writes.
@@ -551,7 +602,7 @@ export type TtlOptions = Message<"synod.primitive.v1.TtlOptions"> & {
  * Use `create(TtlOptionsSchema)` to create a new message.
  */
 export const TtlOptionsSchema: GenMessage<TtlOptions> = /*@__PURE__*/
-  messageDesc(file_synod_primitive_v1_reference, 16);
+  messageDesc(file_synod_primitive_v1_reference, 17);
 
 /**
  * Where a message of a queue or a consumer is.

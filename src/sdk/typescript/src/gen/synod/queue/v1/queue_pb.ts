@@ -4,7 +4,7 @@
 
 import type { GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
 import { fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
-import type { DeliveryFailure, MessageState, MoveRequestSchema, MoveResponseSchema, PrimitiveReference, VersionRequestSchema, VersionResponseSchema } from "../../primitive/v1/reference_pb.js";
+import type { DeliveryCounts, DeliveryFailure, MessageState, MoveRequestSchema, MoveResponseSchema, PrimitiveReference, VersionRequestSchema, VersionResponseSchema } from "../../primitive/v1/reference_pb.js";
 import { file_synod_primitive_v1_reference } from "../../primitive/v1/reference_pb.js";
 import type { Message as Message$1 } from "@bufbuild/protobuf";
 
@@ -12,7 +12,7 @@ import type { Message as Message$1 } from "@bufbuild/protobuf";
  * Describes the file synod/queue/v1/queue.proto.
  */
 export const file_synod_queue_v1_queue: GenFile = /*@__PURE__*/
-  fileDesc("ChpzeW5vZC9xdWV1ZS92MS9xdWV1ZS5wcm90bxIOc3lub2QucXVldWUudjEiSgoHT3B0aW9ucxIPCgdtYXhfbGVuGAEgASgEEhYKDmRlZmF1bHRfdHRsX21zGAIgASgEEhYKDm1heF9kZWxpdmVyaWVzGAMgASgNIiwKDU1lc3NhZ2VIZWFkZXISDAoEbmFtZRgBIAEoCRINCgV2YWx1ZRgCIAEoCSLSAQoNTWVzc2FnZVJlY29yZBIKCgJpZBgBIAEoCRIuCgdoZWFkZXJzGAIgAygLMh0uc3lub2QucXVldWUudjEuTWVzc2FnZUhlYWRlchIRCglwdXNoZWRfbXMYAyABKAQSEgoKZGVsaXZlcmllcxgEIAEoDRIPCgdleGN1c2VkGAUgASgNEhIKCmxhc3RfZXJyb3IYBiABKAkSOQoMbGFzdF9mYWlsdXJlGAcgASgLMiMuc3lub2QucHJpbWl0aXZlLnYxLkRlbGl2ZXJ5RmFpbHVyZSK1AgoLUHVzaFJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRIOCgZ2YWx1ZXMYAiADKAwSDQoFZnJvbnQYAyABKAgSEAoIcHJpb3JpdHkYBCABKA0SFQoIZGVsYXlfbXMYBSABKARIAIgBARITCgZ0dGxfbXMYBiABKARIAYgBARIuCgdyZWNvcmRzGAcgAygLMh0uc3lub2QucXVldWUudjEuTWVzc2FnZVJlY29yZBIgChNkdXBsaWNhdGVfd2luZG93X21zGAggASgESAKIAQESDAoEZGVhZBgJIAEoCEILCglfZGVsYXlfbXNCCQoHX3R0bF9tc0IWChRfZHVwbGljYXRlX3dpbmRvd19tcyJKCgxQdXNoUmVzcG9uc2USDQoFcmVhZHkYASABKAQSKwoHcmVzdWx0cxgCIAMoCzIaLnN5bm9kLnF1ZXVlLnYxLlB1c2hSZXN1bHQiKwoKUHVzaFJlc3VsdBIKCgJpZBgBIAEoCRIRCglkdXBsaWNhdGUYAiABKAgiZAoKUG9wUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEg0KBWNvdW50GAIgASgEEgwKBGJhY2sYAyABKAgiHQoLUG9wUmVzcG9uc2USDgoGdmFsdWVzGAEgAygMIuUBCg5SZWNlaXZlUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEhIKCnJlcXVlc3RfaWQYAiABKAkSDQoFY291bnQYAyABKAQSFQoNdmlzaWJpbGl0eV9tcxgEIAEoBBIYCgttYXhfd2FpdF9tcxgFIAEoBEgAiAEBEhYKDm1heF9kZWxpdmVyaWVzGAYgASgNEgwKBGJhY2sYByABKAgSDgoGd29ya2VyGAggASgJQg4KDF9tYXhfd2FpdF9tcyJfCg9SZWNlaXZlUmVzcG9uc2USKQoIbWVzc2FnZXMYASADKAsyFy5zeW5vZC5xdWV1ZS52MS5NZXNzYWdlEg8KB3dhaXRpbmcYAiABKAgSEAoIcG9zaXRpb24YAyABKAQi/QIKB01lc3NhZ2USDwoHcmVjZWlwdBgBIAEoBBINCgV2YWx1ZRgCIAEoDBISCgpkZWxpdmVyaWVzGAMgASgNEhAKCHByaW9yaXR5GAQgASgNEhYKDmRlYWRfbGV0dGVyX2lkGAUgASgEEjQKB2ZhaWx1cmUYBiABKAsyIy5zeW5vZC5wcmltaXRpdmUudjEuRGVsaXZlcnlGYWlsdXJlEhgKC3R0bF9sZWZ0X21zGAcgASgESACIAQESLQoGcmVjb3JkGAggASgLMh0uc3lub2QucXVldWUudjEuTWVzc2FnZVJlY29yZBIvCgVzdGF0ZRgJIAEoDjIgLnN5bm9kLnByaW1pdGl2ZS52MS5NZXNzYWdlU3RhdGUSEwoGYWdlX21zGAogASgESAGIAQESFgoJZHVlX2luX21zGAsgASgESAKIAQESDgoGd29ya2VyGAwgASgJQg4KDF90dGxfbGVmdF9tc0IJCgdfYWdlX21zQgwKCl9kdWVfaW5fbXMioAEKD1dpdGhkcmF3UmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEhIKCnJlcXVlc3RfaWQYAiABKAkSEgoKc2Vzc2lvbl9pZBgDIAEoBBIZCgx1bnNlZW5fYWZ0ZXIYBCABKARIAIgBAUIPCg1fdW5zZWVuX2FmdGVyIjkKEFdpdGhkcmF3UmVzcG9uc2USEwoLd2FzX3dhaXRpbmcYASABKAgSEAoIcmV0dXJuZWQYAiABKAQiYQoSQWNrbm93bGVkZ2VSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USEAoIcmVjZWlwdHMYAiADKAQiKwoTQWNrbm93bGVkZ2VSZXNwb25zZRIUCgxhY2tub3dsZWRnZWQYASABKAQiwQEKDVJlamVjdFJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRIQCghyZWNlaXB0cxgCIAMoBBIVCghkZWxheV9tcxgDIAEoBEgAiAEBEhEKCXVuc3RhcnRlZBgEIAEoCBIPCgdleGN1c2VkGAUgASgIEg0KBWVycm9yGAYgASgJEgwKBGRlYWQYByABKAhCCwoJX2RlbGF5X21zIiIKDlJlamVjdFJlc3BvbnNlEhAKCHJlamVjdGVkGAEgASgEInIKDUV4dGVuZFJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRIPCgdyZWNlaXB0GAIgASgEEhUKDXZpc2liaWxpdHlfbXMYAyABKAQiEAoORXh0ZW5kUmVzcG9uc2UipQEKC0xpc3RSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USDAoEZGVhZBgCIAEoCBINCgVhZnRlchgDIAEoDBINCgVsaW1pdBgEIAEoDRIvCgVzdGF0ZRgFIAEoDjIgLnN5bm9kLnByaW1pdGl2ZS52MS5NZXNzYWdlU3RhdGUiRwoMTGlzdFJlc3BvbnNlEikKCG1lc3NhZ2VzGAEgAygLMhcuc3lub2QucXVldWUudjEuTWVzc2FnZRIMCgRuZXh0GAIgASgMIlMKCkdldFJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRIKCgJpZBgCIAEoCSI3CgtHZXRSZXNwb25zZRIoCgdtZXNzYWdlGAEgASgLMhcuc3lub2QucXVldWUudjEuTWVzc2FnZSJWCg1DYW5jZWxSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USCgoCaWQYAiABKAkiRAoOQ2FuY2VsUmVzcG9uc2USMgoIcHJldmlvdXMYASABKA4yIC5zeW5vZC5wcmltaXRpdmUudjEuTWVzc2FnZVN0YXRlIlUKDFJldHJ5UmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEgoKAmlkGAIgASgJIkMKDVJldHJ5UmVzcG9uc2USMgoIcHJldmlvdXMYASABKA4yIC5zeW5vZC5wcmltaXRpdmUudjEuTWVzc2FnZVN0YXRlIkcKCkxlblJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZSKqAQoLTGVuUmVzcG9uc2USDQoFcmVhZHkYASABKAQSDwoHZGVsYXllZBgCIAEoBBIQCghyZWNlaXZlZBgDIAEoBBIMCgRkZWFkGAQgASgEEg8KB3dhaXRpbmcYBSABKAQSEAoIcmV0cnlpbmcYBiABKAQSIAoTb2xkZXN0X3JlYWR5X2FnZV9tcxgHIAEoBEgAiAEBQhYKFF9vbGRlc3RfcmVhZHlfYWdlX21zImsKDlJlZHJpdmVSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USDwoHZGlzY2FyZBgCIAEoCBINCgVjb3VudBgDIAEoBCJ3ChFSZWRyaXZlT25lUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEg8KB2Rpc2NhcmQYAiABKAgSFgoOZGVhZF9sZXR0ZXJfaWQYAyABKAQiLgoPUmVkcml2ZVJlc3BvbnNlEg0KBW1vdmVkGAEgASgEEgwKBGxlZnQYAiABKAQiSQoMQ2xlYXJSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2UiIAoNQ2xlYXJSZXNwb25zZRIPCgdyZW1vdmVkGAEgASgEIokBCgxXYXRjaFJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRIWCg5hZnRlcl9wb3NpdGlvbhgDIAEoBBIXCgpyZXF1ZXN0X2lkGAQgASgJSACIAQFCDQoLX3JlcXVlc3RfaWQiVgoNV2F0Y2hSZXNwb25zZRIQCghwb3NpdGlvbhgBIAEoBBINCgVpbmRleBgCIAEoBBIkCgVldmVudBgDIAEoCzIVLnN5bm9kLnF1ZXVlLnYxLkV2ZW50IqoICgVFdmVudBIuCgZwdXNoZWQYASABKAsyHC5zeW5vZC5xdWV1ZS52MS5FdmVudC5QdXNoZWRIABI0CglkZWxpdmVyZWQYAiABKAsyHy5zeW5vZC5xdWV1ZS52MS5FdmVudC5EZWxpdmVyZWRIABIvCgdnYXZlX3VwGAMgASgLMhwuc3lub2QucXVldWUudjEuRXZlbnQuR2F2ZVVwSAASMAoHY2xlYXJlZBgEIAEoCzIdLnN5bm9kLnF1ZXVlLnYxLkV2ZW50LkNsZWFyZWRIABIwCgdleHBpcmVkGAUgASgLMh0uc3lub2QucXVldWUudjEuRXZlbnQuRXhwaXJlZEgAEi4KBnBvcHBlZBgGIAEoCzIcLnN5bm9kLnF1ZXVlLnYxLkV2ZW50LlBvcHBlZEgAEjIKCHJlY2VpdmVkGAcgASgLMh4uc3lub2QucXVldWUudjEuRXZlbnQuUmVjZWl2ZWRIABI6CgxhY2tub3dsZWRnZWQYCCABKAsyIi5zeW5vZC5xdWV1ZS52MS5FdmVudC5BY2tub3dsZWRnZWRIABIyCghyZXR1cm5lZBgJIAEoCzIeLnN5bm9kLnF1ZXVlLnYxLkV2ZW50LlJldHVybmVkSAASNwoLZGVsYXlfZW5kZWQYCiABKAsyIC5zeW5vZC5xdWV1ZS52MS5FdmVudC5EZWxheUVuZGVkSAASOwoNZGVhZF9sZXR0ZXJlZBgLIAEoCzIiLnN5bm9kLnF1ZXVlLnYxLkV2ZW50LkRlYWRMZXR0ZXJlZEgAEjIKCHJlZHJpdmVuGAwgASgLMh4uc3lub2QucXVldWUudjEuRXZlbnQuUmVkcml2ZW5IABI0CglkaXNjYXJkZWQYDSABKAsyHy5zeW5vZC5xdWV1ZS52MS5FdmVudC5EaXNjYXJkZWRIABoXCgZQdXNoZWQSDQoFY291bnQYASABKAQaSgoJRGVsaXZlcmVkEhIKCnJlcXVlc3RfaWQYASABKAkSKQoIbWVzc2FnZXMYAiADKAsyFy5zeW5vZC5xdWV1ZS52MS5NZXNzYWdlGhwKBkdhdmVVcBISCgpyZXF1ZXN0X2lkGAEgASgJGgkKB0NsZWFyZWQaCQoHRXhwaXJlZBoXCgZQb3BwZWQSDQoFY291bnQYASABKAQaGQoIUmVjZWl2ZWQSDQoFY291bnQYASABKAQaHQoMQWNrbm93bGVkZ2VkEg0KBWNvdW50GAEgASgEGhkKCFJldHVybmVkEg0KBWNvdW50GAEgASgEGgwKCkRlbGF5RW5kZWQaHQoMRGVhZExldHRlcmVkEg0KBWNvdW50GAEgASgEGhkKCFJlZHJpdmVuEg0KBWNvdW50GAEgASgEGhoKCURpc2NhcmRlZBINCgVjb3VudBgBIAEoBEIHCgVldmVudDKsCgoFUXVldWUSQQoEUHVzaBIbLnN5bm9kLnF1ZXVlLnYxLlB1c2hSZXF1ZXN0Ghwuc3lub2QucXVldWUudjEuUHVzaFJlc3BvbnNlEj4KA1BvcBIaLnN5bm9kLnF1ZXVlLnYxLlBvcFJlcXVlc3QaGy5zeW5vZC5xdWV1ZS52MS5Qb3BSZXNwb25zZRJKCgdSZWNlaXZlEh4uc3lub2QucXVldWUudjEuUmVjZWl2ZVJlcXVlc3QaHy5zeW5vZC5xdWV1ZS52MS5SZWNlaXZlUmVzcG9uc2USTQoIV2l0aGRyYXcSHy5zeW5vZC5xdWV1ZS52MS5XaXRoZHJhd1JlcXVlc3QaIC5zeW5vZC5xdWV1ZS52MS5XaXRoZHJhd1Jlc3BvbnNlElYKC0Fja25vd2xlZGdlEiIuc3lub2QucXVldWUudjEuQWNrbm93bGVkZ2VSZXF1ZXN0GiMuc3lub2QucXVldWUudjEuQWNrbm93bGVkZ2VSZXNwb25zZRJHCgZSZWplY3QSHS5zeW5vZC5xdWV1ZS52MS5SZWplY3RSZXF1ZXN0Gh4uc3lub2QucXVldWUudjEuUmVqZWN0UmVzcG9uc2USRwoGRXh0ZW5kEh0uc3lub2QucXVldWUudjEuRXh0ZW5kUmVxdWVzdBoeLnN5bm9kLnF1ZXVlLnYxLkV4dGVuZFJlc3BvbnNlEkEKBExpc3QSGy5zeW5vZC5xdWV1ZS52MS5MaXN0UmVxdWVzdBocLnN5bm9kLnF1ZXVlLnYxLkxpc3RSZXNwb25zZRI+CgNHZXQSGi5zeW5vZC5xdWV1ZS52MS5HZXRSZXF1ZXN0Ghsuc3lub2QucXVldWUudjEuR2V0UmVzcG9uc2USRwoGQ2FuY2VsEh0uc3lub2QucXVldWUudjEuQ2FuY2VsUmVxdWVzdBoeLnN5bm9kLnF1ZXVlLnYxLkNhbmNlbFJlc3BvbnNlEkQKBVJldHJ5Ehwuc3lub2QucXVldWUudjEuUmV0cnlSZXF1ZXN0Gh0uc3lub2QucXVldWUudjEuUmV0cnlSZXNwb25zZRI+CgNMZW4SGi5zeW5vZC5xdWV1ZS52MS5MZW5SZXF1ZXN0Ghsuc3lub2QucXVldWUudjEuTGVuUmVzcG9uc2USSgoHUmVkcml2ZRIeLnN5bm9kLnF1ZXVlLnYxLlJlZHJpdmVSZXF1ZXN0Gh8uc3lub2QucXVldWUudjEuUmVkcml2ZVJlc3BvbnNlElAKClJlZHJpdmVPbmUSIS5zeW5vZC5xdWV1ZS52MS5SZWRyaXZlT25lUmVxdWVzdBofLnN5bm9kLnF1ZXVlLnYxLlJlZHJpdmVSZXNwb25zZRJECgVDbGVhchIcLnN5bm9kLnF1ZXVlLnYxLkNsZWFyUmVxdWVzdBodLnN5bm9kLnF1ZXVlLnYxLkNsZWFyUmVzcG9uc2USSQoETW92ZRIfLnN5bm9kLnByaW1pdGl2ZS52MS5Nb3ZlUmVxdWVzdBogLnN5bm9kLnByaW1pdGl2ZS52MS5Nb3ZlUmVzcG9uc2USUgoHVmVyc2lvbhIiLnN5bm9kLnByaW1pdGl2ZS52MS5WZXJzaW9uUmVxdWVzdBojLnN5bm9kLnByaW1pdGl2ZS52MS5WZXJzaW9uUmVzcG9uc2USRgoFV2F0Y2gSHC5zeW5vZC5xdWV1ZS52MS5XYXRjaFJlcXVlc3QaHS5zeW5vZC5xdWV1ZS52MS5XYXRjaFJlc3BvbnNlMAFiBnByb3RvMw", [file_synod_primitive_v1_reference]);
+  fileDesc("ChpzeW5vZC9xdWV1ZS92MS9xdWV1ZS5wcm90bxIOc3lub2QucXVldWUudjEijQEKB09wdGlvbnMSDwoHbWF4X2xlbhgBIAEoBBIWCg5kZWZhdWx0X3R0bF9tcxgCIAEoBBIWCg5tYXhfZGVsaXZlcmllcxgDIAEoDRIQCghtYXhfcmF0ZRgEIAEoDRIWCg5yYXRlX3BlcmlvZF9tcxgFIAEoBBIXCg9kZWFkX21heF9hZ2VfbXMYBiABKAQiLAoNTWVzc2FnZUhlYWRlchIMCgRuYW1lGAEgASgJEg0KBXZhbHVlGAIgASgJItIBCg1NZXNzYWdlUmVjb3JkEgoKAmlkGAEgASgJEi4KB2hlYWRlcnMYAiADKAsyHS5zeW5vZC5xdWV1ZS52MS5NZXNzYWdlSGVhZGVyEhEKCXB1c2hlZF9tcxgDIAEoBBISCgpkZWxpdmVyaWVzGAQgASgNEg8KB2V4Y3VzZWQYBSABKA0SEgoKbGFzdF9lcnJvchgGIAEoCRI5CgxsYXN0X2ZhaWx1cmUYByABKAsyIy5zeW5vZC5wcmltaXRpdmUudjEuRGVsaXZlcnlGYWlsdXJlIrUCCgtQdXNoUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEg4KBnZhbHVlcxgCIAMoDBINCgVmcm9udBgDIAEoCBIQCghwcmlvcml0eRgEIAEoDRIVCghkZWxheV9tcxgFIAEoBEgAiAEBEhMKBnR0bF9tcxgGIAEoBEgBiAEBEi4KB3JlY29yZHMYByADKAsyHS5zeW5vZC5xdWV1ZS52MS5NZXNzYWdlUmVjb3JkEiAKE2R1cGxpY2F0ZV93aW5kb3dfbXMYCCABKARIAogBARIMCgRkZWFkGAkgASgIQgsKCV9kZWxheV9tc0IJCgdfdHRsX21zQhYKFF9kdXBsaWNhdGVfd2luZG93X21zIkoKDFB1c2hSZXNwb25zZRINCgVyZWFkeRgBIAEoBBIrCgdyZXN1bHRzGAIgAygLMhouc3lub2QucXVldWUudjEuUHVzaFJlc3VsdCIrCgpQdXNoUmVzdWx0EgoKAmlkGAEgASgJEhEKCWR1cGxpY2F0ZRgCIAEoCCJkCgpQb3BSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USDQoFY291bnQYAiABKAQSDAoEYmFjaxgDIAEoCCIdCgtQb3BSZXNwb25zZRIOCgZ2YWx1ZXMYASADKAwi5QEKDlJlY2VpdmVSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USEgoKcmVxdWVzdF9pZBgCIAEoCRINCgVjb3VudBgDIAEoBBIVCg12aXNpYmlsaXR5X21zGAQgASgEEhgKC21heF93YWl0X21zGAUgASgESACIAQESFgoObWF4X2RlbGl2ZXJpZXMYBiABKA0SDAoEYmFjaxgHIAEoCBIOCgZ3b3JrZXIYCCABKAlCDgoMX21heF93YWl0X21zIl8KD1JlY2VpdmVSZXNwb25zZRIpCghtZXNzYWdlcxgBIAMoCzIXLnN5bm9kLnF1ZXVlLnYxLk1lc3NhZ2USDwoHd2FpdGluZxgCIAEoCBIQCghwb3NpdGlvbhgDIAEoBCL9AgoHTWVzc2FnZRIPCgdyZWNlaXB0GAEgASgEEg0KBXZhbHVlGAIgASgMEhIKCmRlbGl2ZXJpZXMYAyABKA0SEAoIcHJpb3JpdHkYBCABKA0SFgoOZGVhZF9sZXR0ZXJfaWQYBSABKAQSNAoHZmFpbHVyZRgGIAEoCzIjLnN5bm9kLnByaW1pdGl2ZS52MS5EZWxpdmVyeUZhaWx1cmUSGAoLdHRsX2xlZnRfbXMYByABKARIAIgBARItCgZyZWNvcmQYCCABKAsyHS5zeW5vZC5xdWV1ZS52MS5NZXNzYWdlUmVjb3JkEi8KBXN0YXRlGAkgASgOMiAuc3lub2QucHJpbWl0aXZlLnYxLk1lc3NhZ2VTdGF0ZRITCgZhZ2VfbXMYCiABKARIAYgBARIWCglkdWVfaW5fbXMYCyABKARIAogBARIOCgZ3b3JrZXIYDCABKAlCDgoMX3R0bF9sZWZ0X21zQgkKB19hZ2VfbXNCDAoKX2R1ZV9pbl9tcyKgAQoPV2l0aGRyYXdSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USEgoKcmVxdWVzdF9pZBgCIAEoCRISCgpzZXNzaW9uX2lkGAMgASgEEhkKDHVuc2Vlbl9hZnRlchgEIAEoBEgAiAEBQg8KDV91bnNlZW5fYWZ0ZXIiOQoQV2l0aGRyYXdSZXNwb25zZRITCgt3YXNfd2FpdGluZxgBIAEoCBIQCghyZXR1cm5lZBgCIAEoBCJhChJBY2tub3dsZWRnZVJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRIQCghyZWNlaXB0cxgCIAMoBCIrChNBY2tub3dsZWRnZVJlc3BvbnNlEhQKDGFja25vd2xlZGdlZBgBIAEoBCLBAQoNUmVqZWN0UmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEhAKCHJlY2VpcHRzGAIgAygEEhUKCGRlbGF5X21zGAMgASgESACIAQESEQoJdW5zdGFydGVkGAQgASgIEg8KB2V4Y3VzZWQYBSABKAgSDQoFZXJyb3IYBiABKAkSDAoEZGVhZBgHIAEoCEILCglfZGVsYXlfbXMiIgoOUmVqZWN0UmVzcG9uc2USEAoIcmVqZWN0ZWQYASABKAQicgoNRXh0ZW5kUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEg8KB3JlY2VpcHQYAiABKAQSFQoNdmlzaWJpbGl0eV9tcxgDIAEoBCIQCg5FeHRlbmRSZXNwb25zZSKlAQoLTGlzdFJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRIMCgRkZWFkGAIgASgIEg0KBWFmdGVyGAMgASgMEg0KBWxpbWl0GAQgASgNEi8KBXN0YXRlGAUgASgOMiAuc3lub2QucHJpbWl0aXZlLnYxLk1lc3NhZ2VTdGF0ZSJHCgxMaXN0UmVzcG9uc2USKQoIbWVzc2FnZXMYASADKAsyFy5zeW5vZC5xdWV1ZS52MS5NZXNzYWdlEgwKBG5leHQYAiABKAwiUwoKR2V0UmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEgoKAmlkGAIgASgJIjcKC0dldFJlc3BvbnNlEigKB21lc3NhZ2UYASABKAsyFy5zeW5vZC5xdWV1ZS52MS5NZXNzYWdlIlYKDUNhbmNlbFJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRIKCgJpZBgCIAEoCSJECg5DYW5jZWxSZXNwb25zZRIyCghwcmV2aW91cxgBIAEoDjIgLnN5bm9kLnByaW1pdGl2ZS52MS5NZXNzYWdlU3RhdGUiVQoMUmV0cnlSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USCgoCaWQYAiABKAkiQwoNUmV0cnlSZXNwb25zZRIyCghwcmV2aW91cxgBIAEoDjIgLnN5bm9kLnByaW1pdGl2ZS52MS5NZXNzYWdlU3RhdGUiXQoQU2V0UGF1c2VkUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEg4KBnBhdXNlZBgCIAEoCCInChFTZXRQYXVzZWRSZXNwb25zZRISCgp3YXNfcGF1c2VkGAEgASgIIi4KD0R1cGxpY2F0ZVdpbmRvdxIKCgJpZBgBIAEoCRIPCgdsZWZ0X21zGAIgASgEIl4KEkxpc3RXaW5kb3dzUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEg0KBXN0YXJ0GAIgASgJIlUKE0xpc3RXaW5kb3dzUmVzcG9uc2USMAoHd2luZG93cxgBIAMoCzIfLnN5bm9kLnF1ZXVlLnYxLkR1cGxpY2F0ZVdpbmRvdxIMCgRuZXh0GAIgASgJIoABChFBZGRXaW5kb3dzUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEjAKB3dpbmRvd3MYAiADKAsyHy5zeW5vZC5xdWV1ZS52MS5EdXBsaWNhdGVXaW5kb3ciFAoSQWRkV2luZG93c1Jlc3BvbnNlIkcKCkxlblJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZSKCAgoLTGVuUmVzcG9uc2USDQoFcmVhZHkYASABKAQSDwoHZGVsYXllZBgCIAEoBBIQCghyZWNlaXZlZBgDIAEoBBIMCgRkZWFkGAQgASgEEg8KB3dhaXRpbmcYBSABKAQSEAoIcmV0cnlpbmcYBiABKAQSIAoTb2xkZXN0X3JlYWR5X2FnZV9tcxgHIAEoBEgAiAEBEjQKCG91dGNvbWVzGAggASgLMiIuc3lub2QucHJpbWl0aXZlLnYxLkRlbGl2ZXJ5Q291bnRzEg4KBnBhdXNlZBgJIAEoCBIQCghzdXNwZWN0cxgKIAEoBEIWChRfb2xkZXN0X3JlYWR5X2FnZV9tcyJrCg5SZWRyaXZlUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEg8KB2Rpc2NhcmQYAiABKAgSDQoFY291bnQYAyABKAQidwoRUmVkcml2ZU9uZVJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRIPCgdkaXNjYXJkGAIgASgIEhYKDmRlYWRfbGV0dGVyX2lkGAMgASgEIi4KD1JlZHJpdmVSZXNwb25zZRINCgVtb3ZlZBgBIAEoBBIMCgRsZWZ0GAIgASgEIkkKDENsZWFyUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlIiAKDUNsZWFyUmVzcG9uc2USDwoHcmVtb3ZlZBgBIAEoBCKJAQoMV2F0Y2hSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USFgoOYWZ0ZXJfcG9zaXRpb24YAyABKAQSFwoKcmVxdWVzdF9pZBgEIAEoCUgAiAEBQg0KC19yZXF1ZXN0X2lkIlYKDVdhdGNoUmVzcG9uc2USEAoIcG9zaXRpb24YASABKAQSDQoFaW5kZXgYAiABKAQSJAoFZXZlbnQYAyABKAsyFS5zeW5vZC5xdWV1ZS52MS5FdmVudCKqCAoFRXZlbnQSLgoGcHVzaGVkGAEgASgLMhwuc3lub2QucXVldWUudjEuRXZlbnQuUHVzaGVkSAASNAoJZGVsaXZlcmVkGAIgASgLMh8uc3lub2QucXVldWUudjEuRXZlbnQuRGVsaXZlcmVkSAASLwoHZ2F2ZV91cBgDIAEoCzIcLnN5bm9kLnF1ZXVlLnYxLkV2ZW50LkdhdmVVcEgAEjAKB2NsZWFyZWQYBCABKAsyHS5zeW5vZC5xdWV1ZS52MS5FdmVudC5DbGVhcmVkSAASMAoHZXhwaXJlZBgFIAEoCzIdLnN5bm9kLnF1ZXVlLnYxLkV2ZW50LkV4cGlyZWRIABIuCgZwb3BwZWQYBiABKAsyHC5zeW5vZC5xdWV1ZS52MS5FdmVudC5Qb3BwZWRIABIyCghyZWNlaXZlZBgHIAEoCzIeLnN5bm9kLnF1ZXVlLnYxLkV2ZW50LlJlY2VpdmVkSAASOgoMYWNrbm93bGVkZ2VkGAggASgLMiIuc3lub2QucXVldWUudjEuRXZlbnQuQWNrbm93bGVkZ2VkSAASMgoIcmV0dXJuZWQYCSABKAsyHi5zeW5vZC5xdWV1ZS52MS5FdmVudC5SZXR1cm5lZEgAEjcKC2RlbGF5X2VuZGVkGAogASgLMiAuc3lub2QucXVldWUudjEuRXZlbnQuRGVsYXlFbmRlZEgAEjsKDWRlYWRfbGV0dGVyZWQYCyABKAsyIi5zeW5vZC5xdWV1ZS52MS5FdmVudC5EZWFkTGV0dGVyZWRIABIyCghyZWRyaXZlbhgMIAEoCzIeLnN5bm9kLnF1ZXVlLnYxLkV2ZW50LlJlZHJpdmVuSAASNAoJZGlzY2FyZGVkGA0gASgLMh8uc3lub2QucXVldWUudjEuRXZlbnQuRGlzY2FyZGVkSAAaFwoGUHVzaGVkEg0KBWNvdW50GAEgASgEGkoKCURlbGl2ZXJlZBISCgpyZXF1ZXN0X2lkGAEgASgJEikKCG1lc3NhZ2VzGAIgAygLMhcuc3lub2QucXVldWUudjEuTWVzc2FnZRocCgZHYXZlVXASEgoKcmVxdWVzdF9pZBgBIAEoCRoJCgdDbGVhcmVkGgkKB0V4cGlyZWQaFwoGUG9wcGVkEg0KBWNvdW50GAEgASgEGhkKCFJlY2VpdmVkEg0KBWNvdW50GAEgASgEGh0KDEFja25vd2xlZGdlZBINCgVjb3VudBgBIAEoBBoZCghSZXR1cm5lZBINCgVjb3VudBgBIAEoBBoMCgpEZWxheUVuZGVkGh0KDERlYWRMZXR0ZXJlZBINCgVjb3VudBgBIAEoBBoZCghSZWRyaXZlbhINCgVjb3VudBgBIAEoBBoaCglEaXNjYXJkZWQSDQoFY291bnQYASABKARCBwoFZXZlbnQyqwwKBVF1ZXVlEkEKBFB1c2gSGy5zeW5vZC5xdWV1ZS52MS5QdXNoUmVxdWVzdBocLnN5bm9kLnF1ZXVlLnYxLlB1c2hSZXNwb25zZRI+CgNQb3ASGi5zeW5vZC5xdWV1ZS52MS5Qb3BSZXF1ZXN0Ghsuc3lub2QucXVldWUudjEuUG9wUmVzcG9uc2USSgoHUmVjZWl2ZRIeLnN5bm9kLnF1ZXVlLnYxLlJlY2VpdmVSZXF1ZXN0Gh8uc3lub2QucXVldWUudjEuUmVjZWl2ZVJlc3BvbnNlEk0KCFdpdGhkcmF3Eh8uc3lub2QucXVldWUudjEuV2l0aGRyYXdSZXF1ZXN0GiAuc3lub2QucXVldWUudjEuV2l0aGRyYXdSZXNwb25zZRJWCgtBY2tub3dsZWRnZRIiLnN5bm9kLnF1ZXVlLnYxLkFja25vd2xlZGdlUmVxdWVzdBojLnN5bm9kLnF1ZXVlLnYxLkFja25vd2xlZGdlUmVzcG9uc2USRwoGUmVqZWN0Eh0uc3lub2QucXVldWUudjEuUmVqZWN0UmVxdWVzdBoeLnN5bm9kLnF1ZXVlLnYxLlJlamVjdFJlc3BvbnNlEkcKBkV4dGVuZBIdLnN5bm9kLnF1ZXVlLnYxLkV4dGVuZFJlcXVlc3QaHi5zeW5vZC5xdWV1ZS52MS5FeHRlbmRSZXNwb25zZRJBCgRMaXN0Ehsuc3lub2QucXVldWUudjEuTGlzdFJlcXVlc3QaHC5zeW5vZC5xdWV1ZS52MS5MaXN0UmVzcG9uc2USPgoDR2V0Ehouc3lub2QucXVldWUudjEuR2V0UmVxdWVzdBobLnN5bm9kLnF1ZXVlLnYxLkdldFJlc3BvbnNlEkcKBkNhbmNlbBIdLnN5bm9kLnF1ZXVlLnYxLkNhbmNlbFJlcXVlc3QaHi5zeW5vZC5xdWV1ZS52MS5DYW5jZWxSZXNwb25zZRJECgVSZXRyeRIcLnN5bm9kLnF1ZXVlLnYxLlJldHJ5UmVxdWVzdBodLnN5bm9kLnF1ZXVlLnYxLlJldHJ5UmVzcG9uc2USUAoJU2V0UGF1c2VkEiAuc3lub2QucXVldWUudjEuU2V0UGF1c2VkUmVxdWVzdBohLnN5bm9kLnF1ZXVlLnYxLlNldFBhdXNlZFJlc3BvbnNlElYKC0xpc3RXaW5kb3dzEiIuc3lub2QucXVldWUudjEuTGlzdFdpbmRvd3NSZXF1ZXN0GiMuc3lub2QucXVldWUudjEuTGlzdFdpbmRvd3NSZXNwb25zZRJTCgpBZGRXaW5kb3dzEiEuc3lub2QucXVldWUudjEuQWRkV2luZG93c1JlcXVlc3QaIi5zeW5vZC5xdWV1ZS52MS5BZGRXaW5kb3dzUmVzcG9uc2USPgoDTGVuEhouc3lub2QucXVldWUudjEuTGVuUmVxdWVzdBobLnN5bm9kLnF1ZXVlLnYxLkxlblJlc3BvbnNlEkoKB1JlZHJpdmUSHi5zeW5vZC5xdWV1ZS52MS5SZWRyaXZlUmVxdWVzdBofLnN5bm9kLnF1ZXVlLnYxLlJlZHJpdmVSZXNwb25zZRJQCgpSZWRyaXZlT25lEiEuc3lub2QucXVldWUudjEuUmVkcml2ZU9uZVJlcXVlc3QaHy5zeW5vZC5xdWV1ZS52MS5SZWRyaXZlUmVzcG9uc2USRAoFQ2xlYXISHC5zeW5vZC5xdWV1ZS52MS5DbGVhclJlcXVlc3QaHS5zeW5vZC5xdWV1ZS52MS5DbGVhclJlc3BvbnNlEkkKBE1vdmUSHy5zeW5vZC5wcmltaXRpdmUudjEuTW92ZVJlcXVlc3QaIC5zeW5vZC5wcmltaXRpdmUudjEuTW92ZVJlc3BvbnNlElIKB1ZlcnNpb24SIi5zeW5vZC5wcmltaXRpdmUudjEuVmVyc2lvblJlcXVlc3QaIy5zeW5vZC5wcmltaXRpdmUudjEuVmVyc2lvblJlc3BvbnNlEkYKBVdhdGNoEhwuc3lub2QucXVldWUudjEuV2F0Y2hSZXF1ZXN0Gh0uc3lub2QucXVldWUudjEuV2F0Y2hSZXNwb25zZTABYgZwcm90bzM", [file_synod_primitive_v1_reference]);
 
 /**
  * Changes apply to later requests. A lower `max_deliveries` also applies to the messages in the queue.
@@ -44,6 +44,28 @@ export type Options = Message$1<"synod.queue.v1.Options"> & {
    * @generated from field: uint32 max_deliveries = 3;
    */
   maxDeliveries: number;
+
+  /**
+   * Maximum number of deliveries in each `rate_period_ms`, to all receivers together. They are evenly spaced. Up to 1,000,000.
+   * 0: no limit. Requires feature level 5, like the fields below.
+   *
+   * @generated from field: uint32 max_rate = 4;
+   */
+  maxRate: number;
+
+  /**
+   * Up to 86,400,000, and only with `max_rate`. 0: 1,000.
+   *
+   * @generated from field: uint64 rate_period_ms = 5;
+   */
+  ratePeriodMs: bigint;
+
+  /**
+   * Time after which a dead letter is removed. Up to 10 years. 0: it stays.
+   *
+   * @generated from field: uint64 dead_max_age_ms = 6;
+   */
+  deadMaxAgeMs: bigint;
 };
 
 /**
@@ -626,7 +648,8 @@ export type RejectRequest = Message$1<"synod.queue.v1.RejectRequest"> & {
   receipts: bigint[];
 
   /**
-   * Time until the messages can be delivered again. Not set: at once, to their earlier place in the queue.
+   * Time until the messages can be delivered again. Not set: at once, to their earlier place in the queue. From feature level 5
+   * on, 0 with `excused` returns them to the end.
    *
    * @generated from field: optional uint64 delay_ms = 3;
    */
@@ -925,6 +948,158 @@ export const RetryResponseSchema: GenMessage<RetryResponse> = /*@__PURE__*/
   messageDesc(file_synod_queue_v1_queue, 26);
 
 /**
+ * @generated from message synod.queue.v1.SetPausedRequest
+ */
+export type SetPausedRequest = Message$1<"synod.queue.v1.SetPausedRequest"> & {
+  /**
+   * @generated from field: synod.primitive.v1.PrimitiveReference primitive = 1;
+   */
+  primitive?: PrimitiveReference;
+
+  /**
+   * @generated from field: bool paused = 2;
+   */
+  paused: boolean;
+};
+
+/**
+ * Describes the message synod.queue.v1.SetPausedRequest.
+ * Use `create(SetPausedRequestSchema)` to create a new message.
+ */
+export const SetPausedRequestSchema: GenMessage<SetPausedRequest> = /*@__PURE__*/
+  messageDesc(file_synod_queue_v1_queue, 27);
+
+/**
+ * @generated from message synod.queue.v1.SetPausedResponse
+ */
+export type SetPausedResponse = Message$1<"synod.queue.v1.SetPausedResponse"> & {
+  /**
+   * @generated from field: bool was_paused = 1;
+   */
+  wasPaused: boolean;
+};
+
+/**
+ * Describes the message synod.queue.v1.SetPausedResponse.
+ * Use `create(SetPausedResponseSchema)` to create a new message.
+ */
+export const SetPausedResponseSchema: GenMessage<SetPausedResponse> = /*@__PURE__*/
+  messageDesc(file_synod_queue_v1_queue, 28);
+
+/**
+ * PERSISTED.
+ *
+ * @generated from message synod.queue.v1.DuplicateWindow
+ */
+export type DuplicateWindow = Message$1<"synod.queue.v1.DuplicateWindow"> & {
+  /**
+   * The ID of a message.
+   *
+   * @generated from field: string id = 1;
+   */
+  id: string;
+
+  /**
+   * Time until the ID can be pushed again. Up to 10 years.
+   *
+   * @generated from field: uint64 left_ms = 2;
+   */
+  leftMs: bigint;
+};
+
+/**
+ * Describes the message synod.queue.v1.DuplicateWindow.
+ * Use `create(DuplicateWindowSchema)` to create a new message.
+ */
+export const DuplicateWindowSchema: GenMessage<DuplicateWindow> = /*@__PURE__*/
+  messageDesc(file_synod_queue_v1_queue, 29);
+
+/**
+ * @generated from message synod.queue.v1.ListWindowsRequest
+ */
+export type ListWindowsRequest = Message$1<"synod.queue.v1.ListWindowsRequest"> & {
+  /**
+   * @generated from field: synod.primitive.v1.PrimitiveReference primitive = 1;
+   */
+  primitive?: PrimitiveReference;
+
+  /**
+   * Continue with this ID: the value of `next` in the last page. Empty: start with the first.
+   *
+   * @generated from field: string start = 2;
+   */
+  start: string;
+};
+
+/**
+ * Describes the message synod.queue.v1.ListWindowsRequest.
+ * Use `create(ListWindowsRequestSchema)` to create a new message.
+ */
+export const ListWindowsRequestSchema: GenMessage<ListWindowsRequest> = /*@__PURE__*/
+  messageDesc(file_synod_queue_v1_queue, 30);
+
+/**
+ * @generated from message synod.queue.v1.ListWindowsResponse
+ */
+export type ListWindowsResponse = Message$1<"synod.queue.v1.ListWindowsResponse"> & {
+  /**
+   * In the order of the IDs.
+   *
+   * @generated from field: repeated synod.queue.v1.DuplicateWindow windows = 1;
+   */
+  windows: DuplicateWindow[];
+
+  /**
+   * Where the next page starts. Empty after the last page. Pages can be empty.
+   *
+   * @generated from field: string next = 2;
+   */
+  next: string;
+};
+
+/**
+ * Describes the message synod.queue.v1.ListWindowsResponse.
+ * Use `create(ListWindowsResponseSchema)` to create a new message.
+ */
+export const ListWindowsResponseSchema: GenMessage<ListWindowsResponse> = /*@__PURE__*/
+  messageDesc(file_synod_queue_v1_queue, 31);
+
+/**
+ * @generated from message synod.queue.v1.AddWindowsRequest
+ */
+export type AddWindowsRequest = Message$1<"synod.queue.v1.AddWindowsRequest"> & {
+  /**
+   * @generated from field: synod.primitive.v1.PrimitiveReference primitive = 1;
+   */
+  primitive?: PrimitiveReference;
+
+  /**
+   * @generated from field: repeated synod.queue.v1.DuplicateWindow windows = 2;
+   */
+  windows: DuplicateWindow[];
+};
+
+/**
+ * Describes the message synod.queue.v1.AddWindowsRequest.
+ * Use `create(AddWindowsRequestSchema)` to create a new message.
+ */
+export const AddWindowsRequestSchema: GenMessage<AddWindowsRequest> = /*@__PURE__*/
+  messageDesc(file_synod_queue_v1_queue, 32);
+
+/**
+ * @generated from message synod.queue.v1.AddWindowsResponse
+ */
+export type AddWindowsResponse = Message$1<"synod.queue.v1.AddWindowsResponse"> & {
+};
+
+/**
+ * Describes the message synod.queue.v1.AddWindowsResponse.
+ * Use `create(AddWindowsResponseSchema)` to create a new message.
+ */
+export const AddWindowsResponseSchema: GenMessage<AddWindowsResponse> = /*@__PURE__*/
+  messageDesc(file_synod_queue_v1_queue, 33);
+
+/**
  * @generated from message synod.queue.v1.LenRequest
  */
 export type LenRequest = Message$1<"synod.queue.v1.LenRequest"> & {
@@ -939,7 +1114,7 @@ export type LenRequest = Message$1<"synod.queue.v1.LenRequest"> & {
  * Use `create(LenRequestSchema)` to create a new message.
  */
 export const LenRequestSchema: GenMessage<LenRequest> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 27);
+  messageDesc(file_synod_queue_v1_queue, 34);
 
 /**
  * @generated from message synod.queue.v1.LenResponse
@@ -994,6 +1169,25 @@ export type LenResponse = Message$1<"synod.queue.v1.LenResponse"> & {
    * @generated from field: optional uint64 oldest_ready_age_ms = 7;
    */
   oldestReadyAgeMs?: bigint;
+
+  /**
+   * Not set: no delivery has ended. A queue that its first use has created loses these numbers when it disappears.
+   *
+   * @generated from field: synod.primitive.v1.DeliveryCounts outcomes = 8;
+   */
+  outcomes?: DeliveryCounts;
+
+  /**
+   * @generated from field: bool paused = 9;
+   */
+  paused: boolean;
+
+  /**
+   * The part of `ready` that has timed out together with other messages, and is now delivered separately.
+   *
+   * @generated from field: uint64 suspects = 10;
+   */
+  suspects: bigint;
 };
 
 /**
@@ -1001,7 +1195,7 @@ export type LenResponse = Message$1<"synod.queue.v1.LenResponse"> & {
  * Use `create(LenResponseSchema)` to create a new message.
  */
 export const LenResponseSchema: GenMessage<LenResponse> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 28);
+  messageDesc(file_synod_queue_v1_queue, 35);
 
 /**
  * @generated from message synod.queue.v1.RedriveRequest
@@ -1032,7 +1226,7 @@ export type RedriveRequest = Message$1<"synod.queue.v1.RedriveRequest"> & {
  * Use `create(RedriveRequestSchema)` to create a new message.
  */
 export const RedriveRequestSchema: GenMessage<RedriveRequest> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 29);
+  messageDesc(file_synod_queue_v1_queue, 36);
 
 /**
  * @generated from message synod.queue.v1.RedriveOneRequest
@@ -1063,7 +1257,7 @@ export type RedriveOneRequest = Message$1<"synod.queue.v1.RedriveOneRequest"> & 
  * Use `create(RedriveOneRequestSchema)` to create a new message.
  */
 export const RedriveOneRequestSchema: GenMessage<RedriveOneRequest> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 30);
+  messageDesc(file_synod_queue_v1_queue, 37);
 
 /**
  * @generated from message synod.queue.v1.RedriveResponse
@@ -1089,7 +1283,7 @@ export type RedriveResponse = Message$1<"synod.queue.v1.RedriveResponse"> & {
  * Use `create(RedriveResponseSchema)` to create a new message.
  */
 export const RedriveResponseSchema: GenMessage<RedriveResponse> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 31);
+  messageDesc(file_synod_queue_v1_queue, 38);
 
 /**
  * @generated from message synod.queue.v1.ClearRequest
@@ -1106,7 +1300,7 @@ export type ClearRequest = Message$1<"synod.queue.v1.ClearRequest"> & {
  * Use `create(ClearRequestSchema)` to create a new message.
  */
 export const ClearRequestSchema: GenMessage<ClearRequest> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 32);
+  messageDesc(file_synod_queue_v1_queue, 39);
 
 /**
  * @generated from message synod.queue.v1.ClearResponse
@@ -1125,7 +1319,7 @@ export type ClearResponse = Message$1<"synod.queue.v1.ClearResponse"> & {
  * Use `create(ClearResponseSchema)` to create a new message.
  */
 export const ClearResponseSchema: GenMessage<ClearResponse> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 33);
+  messageDesc(file_synod_queue_v1_queue, 40);
 
 /**
  * @generated from message synod.queue.v1.WatchRequest
@@ -1156,7 +1350,7 @@ export type WatchRequest = Message$1<"synod.queue.v1.WatchRequest"> & {
  * Use `create(WatchRequestSchema)` to create a new message.
  */
 export const WatchRequestSchema: GenMessage<WatchRequest> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 34);
+  messageDesc(file_synod_queue_v1_queue, 41);
 
 /**
  * @generated from message synod.queue.v1.WatchResponse
@@ -1189,7 +1383,7 @@ export type WatchResponse = Message$1<"synod.queue.v1.WatchResponse"> & {
  * Use `create(WatchResponseSchema)` to create a new message.
  */
 export const WatchResponseSchema: GenMessage<WatchResponse> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 35);
+  messageDesc(file_synod_queue_v1_queue, 42);
 
 /**
  * @generated from message synod.queue.v1.Event
@@ -1284,7 +1478,7 @@ export type Event = Message$1<"synod.queue.v1.Event"> & {
  * Use `create(EventSchema)` to create a new message.
  */
 export const EventSchema: GenMessage<Event> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 36);
+  messageDesc(file_synod_queue_v1_queue, 43);
 
 /**
  * @generated from message synod.queue.v1.Event.Pushed
@@ -1301,7 +1495,7 @@ export type Event_Pushed = Message$1<"synod.queue.v1.Event.Pushed"> & {
  * Use `create(Event_PushedSchema)` to create a new message.
  */
 export const Event_PushedSchema: GenMessage<Event_Pushed> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 36, 0);
+  messageDesc(file_synod_queue_v1_queue, 43, 0);
 
 /**
  * A waiting request got messages.
@@ -1325,7 +1519,7 @@ export type Event_Delivered = Message$1<"synod.queue.v1.Event.Delivered"> & {
  * Use `create(Event_DeliveredSchema)` to create a new message.
  */
 export const Event_DeliveredSchema: GenMessage<Event_Delivered> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 36, 1);
+  messageDesc(file_synod_queue_v1_queue, 43, 1);
 
 /**
  * A waiting request ended without a message.
@@ -1344,7 +1538,7 @@ export type Event_GaveUp = Message$1<"synod.queue.v1.Event.GaveUp"> & {
  * Use `create(Event_GaveUpSchema)` to create a new message.
  */
 export const Event_GaveUpSchema: GenMessage<Event_GaveUp> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 36, 2);
+  messageDesc(file_synod_queue_v1_queue, 43, 2);
 
 /**
  * All messages were removed.
@@ -1359,7 +1553,7 @@ export type Event_Cleared = Message$1<"synod.queue.v1.Event.Cleared"> & {
  * Use `create(Event_ClearedSchema)` to create a new message.
  */
 export const Event_ClearedSchema: GenMessage<Event_Cleared> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 36, 3);
+  messageDesc(file_synod_queue_v1_queue, 43, 3);
 
 /**
  * A message was removed after its TTL.
@@ -1374,7 +1568,7 @@ export type Event_Expired = Message$1<"synod.queue.v1.Event.Expired"> & {
  * Use `create(Event_ExpiredSchema)` to create a new message.
  */
 export const Event_ExpiredSchema: GenMessage<Event_Expired> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 36, 4);
+  messageDesc(file_synod_queue_v1_queue, 43, 4);
 
 /**
  * Messages were removed by Pop, Move or Cancel.
@@ -1393,7 +1587,7 @@ export type Event_Popped = Message$1<"synod.queue.v1.Event.Popped"> & {
  * Use `create(Event_PoppedSchema)` to create a new message.
  */
 export const Event_PoppedSchema: GenMessage<Event_Popped> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 36, 5);
+  messageDesc(file_synod_queue_v1_queue, 43, 5);
 
 /**
  * A request got messages without waiting.
@@ -1412,7 +1606,7 @@ export type Event_Received = Message$1<"synod.queue.v1.Event.Received"> & {
  * Use `create(Event_ReceivedSchema)` to create a new message.
  */
 export const Event_ReceivedSchema: GenMessage<Event_Received> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 36, 6);
+  messageDesc(file_synod_queue_v1_queue, 43, 6);
 
 /**
  * Received messages were acknowledged and removed.
@@ -1431,7 +1625,7 @@ export type Event_Acknowledged = Message$1<"synod.queue.v1.Event.Acknowledged"> 
  * Use `create(Event_AcknowledgedSchema)` to create a new message.
  */
 export const Event_AcknowledgedSchema: GenMessage<Event_Acknowledged> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 36, 7);
+  messageDesc(file_synod_queue_v1_queue, 43, 7);
 
 /**
  * Received messages were rejected, or their visibility timeout ended.
@@ -1450,7 +1644,7 @@ export type Event_Returned = Message$1<"synod.queue.v1.Event.Returned"> & {
  * Use `create(Event_ReturnedSchema)` to create a new message.
  */
 export const Event_ReturnedSchema: GenMessage<Event_Returned> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 36, 8);
+  messageDesc(file_synod_queue_v1_queue, 43, 8);
 
 /**
  * The delay of a message ended.
@@ -1465,7 +1659,7 @@ export type Event_DelayEnded = Message$1<"synod.queue.v1.Event.DelayEnded"> & {
  * Use `create(Event_DelayEndedSchema)` to create a new message.
  */
 export const Event_DelayEndedSchema: GenMessage<Event_DelayEnded> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 36, 9);
+  messageDesc(file_synod_queue_v1_queue, 43, 9);
 
 /**
  * Messages became dead letters.
@@ -1484,7 +1678,7 @@ export type Event_DeadLettered = Message$1<"synod.queue.v1.Event.DeadLettered"> 
  * Use `create(Event_DeadLetteredSchema)` to create a new message.
  */
 export const Event_DeadLetteredSchema: GenMessage<Event_DeadLettered> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 36, 10);
+  messageDesc(file_synod_queue_v1_queue, 43, 10);
 
 /**
  * Dead letters were returned to the queue.
@@ -1503,7 +1697,7 @@ export type Event_Redriven = Message$1<"synod.queue.v1.Event.Redriven"> & {
  * Use `create(Event_RedrivenSchema)` to create a new message.
  */
 export const Event_RedrivenSchema: GenMessage<Event_Redriven> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 36, 11);
+  messageDesc(file_synod_queue_v1_queue, 43, 11);
 
 /**
  * Dead letters were removed.
@@ -1522,7 +1716,7 @@ export type Event_Discarded = Message$1<"synod.queue.v1.Event.Discarded"> & {
  * Use `create(Event_DiscardedSchema)` to create a new message.
  */
 export const Event_DiscardedSchema: GenMessage<Event_Discarded> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 36, 12);
+  messageDesc(file_synod_queue_v1_queue, 43, 12);
 
 /**
  * A queue of byte strings. Its name determines the partition that stores it.
@@ -1643,6 +1837,37 @@ export const Queue: GenService<{
     methodKind: "unary";
     input: typeof RetryRequestSchema;
     output: typeof RetryResponseSchema;
+  },
+  /**
+   * Pauses or resumes the queue. A paused queue accepts pushes, but Receive, Pop and Move get no messages. New options do not end a
+   * pause. Requires feature level 5.
+   *
+   * @generated from rpc synod.queue.v1.Queue.SetPaused
+   */
+  setPaused: {
+    methodKind: "unary";
+    input: typeof SetPausedRequestSchema;
+    output: typeof SetPausedResponseSchema;
+  },
+  /**
+   * Returns the duplicate windows of messages that have left the queue, page by page, for an export.
+   *
+   * @generated from rpc synod.queue.v1.Queue.ListWindows
+   */
+  listWindows: {
+    methodKind: "unary";
+    input: typeof ListWindowsRequestSchema;
+    output: typeof ListWindowsResponseSchema;
+  },
+  /**
+   * Adds duplicate windows without messages, for an import. An ID that is in use stays as it is. Requires feature level 5.
+   *
+   * @generated from rpc synod.queue.v1.Queue.AddWindows
+   */
+  addWindows: {
+    methodKind: "unary";
+    input: typeof AddWindowsRequestSchema;
+    output: typeof AddWindowsResponseSchema;
   },
   /**
    * Returns the number of messages.

@@ -1,0 +1,57 @@
+//! The pause and the options of a queue in an export.
+
+use std::num::NonZeroU64;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use synod_client::queue::{self, Options};
+use synod_client::{Queue, Result};
+
+/// The aliases are the names in stored options.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct Settings {
+    paused: bool,
+    #[serde(alias = "maxLen")]
+    max_len: u64,
+    #[serde(alias = "defaultTtlMs")]
+    default_ttl_ms: u64,
+    #[serde(alias = "maxDeliveries")]
+    max_deliveries: u32,
+    #[serde(alias = "maxRate")]
+    max_rate: u32,
+    #[serde(alias = "ratePeriodMs")]
+    rate_period_ms: u64,
+    #[serde(alias = "deadMaxAgeMs")]
+    dead_max_age_ms: u64,
+}
+
+impl Settings {
+    /// `None` if the queue has none of feature level 5. The files of other queues then have only messages, as in earlier releases.
+    pub(super) async fn read(queue: Queue) -> Result<Option<Self>> {
+        let stored = serde_json::to_value(queue.stored_options().await?).unwrap_or_default();
+        let options = stored.get("queue").and_then(|options| Self::deserialize(options).ok());
+        let settings = Self { paused: queue.summary().await?.paused, ..options.unwrap_or_default() };
+        Ok(Some(settings).filter(|it| it.paused || it.max_rate > 0 || it.dead_max_age_ms > 0))
+    }
+
+    /// Like an undo, this keeps the options that a queue has, and ends no pause.
+    pub(super) async fn write(self, queue: &Queue) -> Result<()> {
+        if self.paused {
+            queue.pause().await?;
+        }
+        if (Self { paused: false, ..self }) == Self::default() || queue.stored_options().await?.is_some() {
+            return Ok(());
+        }
+        let duration = |ms: u64| (ms > 0).then(|| Duration::from_millis(ms));
+        let (max_len, default_ttl) = (NonZeroU64::new(self.max_len), duration(self.default_ttl_ms));
+        let limited =
+            queue::Settings::from(Options { max_len, default_ttl, max_deliveries: self.max_deliveries })
+                .max_rate(self.max_rate, duration(self.rate_period_ms).unwrap_or(Duration::from_secs(1)));
+        queue
+            .configure_with(
+                duration(self.dead_max_age_ms).into_iter().fold(limited, queue::Settings::dead_max_age),
+            )
+            .await
+    }
+}
