@@ -26,6 +26,12 @@ type QueueConfig struct {
 	DefaultTTL time.Duration
 	// MaxDeliveries turns a message into a dead letter after this many failed deliveries.
 	MaxDeliveries uint32
+	// MaxRate limits the deliveries in each RatePeriod, to all workers together. It requires feature level 5, like the fields below.
+	MaxRate uint32
+	// RatePeriod is up to 24 hours. 0 means 1 second.
+	RatePeriod time.Duration
+	// DeadMaxAge is the time after which a dead letter is removed.
+	DeadMaxAge time.Duration
 }
 
 // Queue returns the queue with a name, whose messages are bytes.
@@ -41,6 +47,8 @@ func (q *Queue[V]) Configure(ctx context.Context, config QueueConfig) error {
 	o := q.plain(ctx)
 	return o.setOptions(&commandpb.Options{OfType: &commandpb.Options_Queue{Queue: &queuepb.Options{
 		MaxLen: config.MaxLen, DefaultTtlMs: o.millis("DefaultTTL", config.DefaultTTL), MaxDeliveries: config.MaxDeliveries,
+		MaxRate: config.MaxRate, RatePeriodMs: o.millis("RatePeriod", config.RatePeriod),
+		DeadMaxAgeMs: o.millis("DeadMaxAge", config.DeadMaxAge),
 	}}})
 }
 
@@ -48,7 +56,10 @@ func (q *Queue[V]) Configure(ctx context.Context, config QueueConfig) error {
 func (q *Queue[V]) Config(ctx context.Context) (QueueConfig, error) {
 	options, err := q.options(ctx)
 	wire := options.GetQueue()
-	return QueueConfig{wire.GetMaxLen(), duration(wire.GetDefaultTtlMs()), wire.GetMaxDeliveries()}, err
+	return QueueConfig{
+		wire.GetMaxLen(), duration(wire.GetDefaultTtlMs()), wire.GetMaxDeliveries(),
+		wire.GetMaxRate(), duration(wire.GetRatePeriodMs()), duration(wire.GetDeadMaxAgeMs()),
+	}, err
 }
 
 // Pop removes and returns ready messages, without acknowledgment. Options: [Count], [FromBack], [IfVersion].

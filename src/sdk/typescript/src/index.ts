@@ -76,6 +76,7 @@ export type {
   PeekedMessage,
   PushOptions,
   Queue,
+  QueueActivity,
   QueueEvent,
   QueueMessage,
   QueueOptions,
@@ -85,7 +86,7 @@ export type {
   RecordedMessage,
 } from "./primitives/queue.js";
 export type { WaitOptions } from "./primitives/receiving.js";
-export type { DeliveryFailure, JobInfo, JobProgress, JobRecord, JobState } from "./primitives/records.js";
+export type { DeliveryCounts, DeliveryFailure, JobInfo, JobProgress, JobRecord, JobState } from "./primitives/records.js";
 export type { SetEvent, SynodSet } from "./primitives/set.js";
 export type {
   Bloom,

@@ -121,3 +121,14 @@ test("a method that an older node does not know is not supported", () => {
   equal(codeOf('invalid method "/synod.queue.v1.Queue/Get": use a unary one of a type'), "NOT_SUPPORTED");
   equal(codeOf('invalid name "/synod.queue"'), "INVALID");
 });
+
+scenario("a pause outlasts options, and deliveries are counted", async (client) => {
+  const [queue, options] = [client.queue("q"), { maxRate: 5, ratePeriodMs: 60_000, deadMaxAgeMs: LONG_MS }];
+  equal(await queue.pause(), false);
+  await queue.configure(options);
+  await queue.push("a");
+  equal([await queue.options(), await queue.receive(), (await queue.activity()).paused], [options, undefined, true]);
+  equal([await queue.resume(), await some(await queue.receive()).ack()], [true, true]);
+  const outcomes = { succeeded: 1, failed: 0, timedOut: 0, expired: 0, dead: 0 };
+  equal(await queue.activity(), { paused: false, suspects: 0, outcomes });
+});

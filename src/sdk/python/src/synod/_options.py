@@ -34,11 +34,18 @@ class CacheOptions:
 
 @dataclass(frozen=True, kw_only=True)
 class QueueOptions:
-    """Options of a queue. A message becomes a dead letter when `max_deliveries` deliveries have failed."""
+    """Options of a queue. A message becomes a dead letter when `max_deliveries` deliveries have failed.
+
+    All workers together get at most `max_rate` deliveries in each `rate_period`, by default a second. A dead letter is
+    removed after `dead_max_age`. These require feature level 5.
+    """
 
     max_len: int | None = None
     default_ttl: Duration | None = None
     max_deliveries: int | None = None
+    max_rate: int | None = None
+    rate_period: Duration | None = None
+    dead_max_age: Duration | None = None
 
 
 @dataclass(frozen=True, kw_only=True)

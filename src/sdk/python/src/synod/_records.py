@@ -153,6 +153,26 @@ class QueueSummary:
 
 
 @dataclass(frozen=True, slots=True)
+class DeliveryCounts:
+    """How the deliveries of a queue or consumer have ended. `expired` and `dead` count messages."""
+
+    succeeded: int = 0
+    failed: int = 0
+    timed_out: int = 0
+    expired: int = 0
+    dead: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class QueueActivity:
+    """Whether a queue delivers. `suspects` are ready messages that have timed out together with others."""
+
+    paused: bool
+    suspects: int
+    outcomes: DeliveryCounts
+
+
+@dataclass(frozen=True, slots=True)
 class Enqueued:
     """The ID of a message, and whether it was in use, so that nothing was stored."""
 
@@ -261,6 +281,7 @@ class ConsumerInfo:
     next_sequence: int
     pending: int
     waiting: int
+    outcomes: DeliveryCounts = field(default=DeliveryCounts(), compare=False)
 
 
 @dataclass(frozen=True, slots=True)

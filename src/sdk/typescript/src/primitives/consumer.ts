@@ -11,7 +11,7 @@ import { throwIfAborted, waitFor } from "../protocol/waiting.js";
 import { Caller, type Context, pages, type WriteOptions } from "./primitive.js";
 import { consume, type PrefetchOptions } from "./prefetch.js";
 import { type Inbox, receive, type Received, type WaitOptions } from "./receiving.js";
-import { type DeliveryFailure, type JobProgress, toFailure, toProgress } from "./records.js";
+import { type DeliveryCounts, type DeliveryFailure, type JobProgress, toCounts, toFailure, toProgress } from "./records.js";
 import { type RunningJob, WORK, work, type WorkOptions } from "./worker.js";
 
 const rpc = wire.Stream.method;
@@ -48,6 +48,8 @@ export interface ConsumerInfo {
   pending: number;
   /** The number of requests that wait. */
   waiting: number;
+  /** How its deliveries have ended. Missing before the first one has, and before feature level 5. */
+  outcomes?: DeliveryCounts;
 }
 
 /** A stored message. */
@@ -129,13 +131,15 @@ export function toOptions({ start, ...rest }: ConsumerOptions): Init<wire.Consum
   return { ...rest, start: start === undefined ? undefined : chosen } as Init<wire.ConsumerOptions>;
 }
 
-export function toInfo({ name, options: stored, nextSequence, pending, waiting }: wire.Consumer): ConsumerInfo {
+export function toInfo(consumer: wire.Consumer): ConsumerInfo {
+  const { name, options: stored, nextSequence, pending, waiting, outcomes } = consumer;
   const options: ConsumerOptions = readable(wire.ConsumerOptionsSchema, present(stored));
   const start = stored?.start;
   if (start?.case === "startSequence") options.start = start.value;
   if (start?.case === "startTimeMs") options.start = new Date(Number(start.value));
   if (start?.case === "startAt") options.start = (["first", "new", "lastPerSubject", "last"] as const)[start.value];
-  return { name, options, nextSequence, pending: count(pending), waiting: count(waiting) };
+  const info = { name, options, nextSequence, pending: count(pending), waiting: count(waiting) };
+  return outcomes ? { ...info, outcomes: toCounts(outcomes) } : info;
 }
 
 export function toMessage<T>(stored: wire.Message | undefined, values: Values<T>): StreamMessage<T> {

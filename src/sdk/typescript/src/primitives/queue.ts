@@ -32,6 +32,7 @@ import { type Inbox, receive, type Received, type WaitOptions } from "./receivin
 import {
   fromHeaders,
   fromState,
+  type DeliveryCounts,
   type Headers,
   type JobInfo,
   type JobRecord,
@@ -41,6 +42,7 @@ import {
   toRecord,
   toState,
   traced,
+  toCounts,
 } from "./records.js";
 import { type RunningJob, WORK, work, type WorkOptions } from "./worker.js";
 
@@ -50,6 +52,22 @@ const rpc = Service.method;
 export interface QueueOptions extends CollectionOptions {
   /** A message becomes a dead letter when this many deliveries have failed. */
   maxDeliveries?: number;
+  /** Maximum number of deliveries in each `ratePeriodMs`, to all workers together. Requires feature level 5. */
+  maxRate?: number;
+  /** Up to 24 hours. Default: 1,000. */
+  ratePeriodMs?: number;
+  /** Time after which a dead letter is removed. Requires feature level 5. */
+  deadMaxAgeMs?: number;
+}
+
+/** Whether a queue delivers, and how its deliveries have ended. */
+export interface QueueActivity {
+  /** Whether it is paused. */
+  paused: boolean;
+  /** The number of ready jobs that have timed out together with others, and are now delivered separately. */
+  suspects: number;
+  /** From feature level 5 on. */
+  outcomes: DeliveryCounts;
 }
 
 /** Options of `push`. */
@@ -341,6 +359,22 @@ export class Queue<T> extends Configurable<QueueOptions> {
       waiting: count(found.waiting),
       oldestReadyAgeMs: toMs(found.oldestReadyAgeMs),
     };
+  }
+
+  /** Returns whether the queue is paused, and how its deliveries have ended. */
+  async activity(options: CallOptions = {}): Promise<QueueActivity> {
+    const { paused, suspects, outcomes } = await this.read(rpc.len, {}, options);
+    return { paused, suspects: count(suspects), outcomes: toCounts(outcomes) };
+  }
+
+  /** Stops all deliveries until `resume`, also after `configure`. Returns whether the queue was paused before. */
+  async pause(options: WriteOptions = {}): Promise<boolean> {
+    return (await this.write(rpc.setPaused, { paused: true }, options)).wasPaused;
+  }
+
+  /** Ends a pause. Returns whether there was one. */
+  async resume(options: WriteOptions = {}): Promise<boolean> {
+    return (await this.write(rpc.setPaused, { paused: false }, options)).wasPaused;
   }
 
   /** Returns the present dead letters to the queue, or removes them with `discard`. Returns their number. */

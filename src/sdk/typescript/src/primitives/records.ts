@@ -8,6 +8,19 @@ import { count, type Init, invalid, present } from "../protocol/messages.js";
 /** Where a message is. A `delayed` one was postponed, and a `retrying` one has failed. */
 export type JobState = "ready" | "delayed" | "running" | "retrying" | "dead";
 
+/** How the deliveries of a queue or consumer have ended. `expired` and `dead` count messages. */
+export type DeliveryCounts = Record<"succeeded" | "failed" | "timedOut" | "expired" | "dead", number>;
+
+export function toCounts(found: wire.DeliveryCounts | undefined): DeliveryCounts {
+  return {
+    succeeded: count(found?.succeeded ?? 0n),
+    failed: count(found?.failed ?? 0n),
+    timedOut: count(found?.timedOut ?? 0n),
+    expired: count(found?.expired ?? 0n),
+    dead: count(found?.dead ?? 0n),
+  };
+}
+
 /** When and how a delivery has failed. */
 export interface DeliveryFailure {
   /** By the clock of the server. */

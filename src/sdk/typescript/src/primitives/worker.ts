@@ -365,7 +365,7 @@ class Worker<M extends Message> {
     }
     if (!thrown) return undefined;
     const answer = chainOf(thrown.error).find((each) => each instanceof Later || each instanceof Never);
-    if (answer instanceof Later) return excused(answer.delayMs || undefined);
+    if (answer instanceof Later) return excused(answer.delayMs);
     return this.#failed(kept, thrown.error, answer !== undefined);
   }
 

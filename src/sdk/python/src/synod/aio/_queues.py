@@ -16,12 +16,14 @@ from synod._operations import NewMessage
 from synod._options import ConsumerOptions, QueueOptions, StreamOptions
 from synod._records import (
     ConsumerInfo,
+    DeliveryCounts,
     Enqueued,
     FailedMessage,
     JobInfo,
     JobState,
     PendingMessage,
     Published,
+    QueueActivity,
     QueuedMessage,
     QueueEvent,
     QueueInfo,
@@ -273,6 +275,19 @@ class Queue(Configurable[QueueOptions], Generic[V]):
     async def retry(self, id: str) -> JobState | None:
         """Makes a delayed, retrying or dead message ready now. Returns the state that it had, if it exists."""
         return records.state((await self._write(rpc.Queue.Retry(id=id))).previous)
+
+    async def pause(self) -> bool:
+        """Stops all deliveries until `resume`, also after `configure`. Returns whether the queue was paused before."""
+        return (await self._write(rpc.Queue.SetPaused(paused=True))).was_paused
+
+    async def resume(self) -> bool:
+        """Ends a pause. Returns whether there was one."""
+        return (await self._write(rpc.Queue.SetPaused(paused=False))).was_paused
+
+    async def activity(self) -> QueueActivity:
+        """Returns whether the queue is paused, and how its deliveries have ended."""
+        counts = await self._read(rpc.Queue.Len())
+        return load(QueueActivity, counts, outcomes=load(DeliveryCounts, counts.outcomes))
 
     async def summary(self) -> QueueSummary:
         """Returns the number of messages in each state, and how long the oldest ready one has waited."""
@@ -528,7 +543,8 @@ class Stream(Configurable[StreamOptions], Generic[V]):
         advance = after_last("after", "consumers", lambda consumer: consumer.name)
         async for page in self._pages(rpc.Stream.ListConsumers(), advance):
             for consumer in page.consumers:
-                yield load(ConsumerInfo, consumer, options=load(ConsumerOptions, consumer.options))
+                options, outcomes = load(ConsumerOptions, consumer.options), load(DeliveryCounts, consumer.outcomes)
+                yield load(ConsumerInfo, consumer, options=options, outcomes=outcomes)
 
     @opening
     async def watch(self, *, after: str | None = None) -> Watch[StreamEvent]:

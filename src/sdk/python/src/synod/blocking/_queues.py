@@ -17,12 +17,14 @@ from synod._operations import NewMessage
 from synod._options import ConsumerOptions, QueueOptions, StreamOptions
 from synod._records import (
     ConsumerInfo,
+    DeliveryCounts,
     Enqueued,
     FailedMessage,
     JobInfo,
     JobState,
     PendingMessage,
     Published,
+    QueueActivity,
     QueuedMessage,
     QueueEvent,
     QueueInfo,
@@ -274,6 +276,19 @@ class Queue(Configurable[QueueOptions], Generic[V]):
         """Makes a delayed, retrying or dead message ready now. Returns the state that it had, if it exists."""
         return records.state((self._write(rpc.Queue.Retry(id=id))).previous)
 
+    def pause(self) -> bool:
+        """Stops all deliveries until `resume`, also after `configure`. Returns whether the queue was paused before."""
+        return (self._write(rpc.Queue.SetPaused(paused=True))).was_paused
+
+    def resume(self) -> bool:
+        """Ends a pause. Returns whether there was one."""
+        return (self._write(rpc.Queue.SetPaused(paused=False))).was_paused
+
+    def activity(self) -> QueueActivity:
+        """Returns whether the queue is paused, and how its deliveries have ended."""
+        counts = self._read(rpc.Queue.Len())
+        return load(QueueActivity, counts, outcomes=load(DeliveryCounts, counts.outcomes))
+
     def summary(self) -> QueueSummary:
         """Returns the number of messages in each state, and how long the oldest ready one has waited."""
         counts = self._read(rpc.Queue.Len())
@@ -523,7 +538,8 @@ class Stream(Configurable[StreamOptions], Generic[V]):
         advance = after_last("after", "consumers", lambda consumer: consumer.name)
         for page in self._pages(rpc.Stream.ListConsumers(), advance):
             for consumer in page.consumers:
-                yield load(ConsumerInfo, consumer, options=load(ConsumerOptions, consumer.options))
+                options, outcomes = load(ConsumerOptions, consumer.options), load(DeliveryCounts, consumer.outcomes)
+                yield load(ConsumerInfo, consumer, options=options, outcomes=outcomes)
 
     def watch(self, *, after: str | None = None) -> Watch[StreamEvent]:
         """Starts a watch, now or after a cursor."""

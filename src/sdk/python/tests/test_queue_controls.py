@@ -1,0 +1,16 @@
+"""The pause, the options and the counts of a queue."""
+
+import synod
+from synod import Client
+
+
+def test_pause_outlasts_options_and_deliveries_are_counted(client: Client) -> None:
+    jobs = client.queue("controlled", synod.TEXT)
+    options = synod.QueueOptions(max_rate=5, rate_period=60, dead_max_age=3600)
+    assert not jobs.pause()
+    jobs.configure(options)
+    jobs.push("a")
+    assert (jobs.options(), jobs.receive(), jobs.activity().paused) == (options, [], True)
+    assert jobs.resume()
+    jobs.receive()[0].ack()
+    assert jobs.activity() == synod.QueueActivity(False, 0, synod.DeliveryCounts(succeeded=1))
