@@ -227,6 +227,19 @@ groups:
         application {{ $labels.application }} in {{ $labels.group }} has waited {{ humanizeDuration $value }} for a worker.
       description: Start or add workers, or find the jobs that block them.
       runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodmessageswaiting
+  # The window is longer than the longest default delay of a retry. One failure alone ends before the alert fires.
+  - alert: SynodJobsFailing
+    expr: |
+      sum by (group, application, kind, name, consumer) (increase(synod_delivery_outcomes_total{outcome=~"failed|timed_out"}[10m]))
+      > sum by (group, application, kind, name, consumer) (increase(synod_delivery_outcomes_total{outcome="succeeded"}[10m]))
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: >-
+        Most deliveries of the {{ with $labels.consumer }}consumer {{ . }} of the {{ end }}{{ $labels.kind }} {{ $labels.name }} of the
+        application {{ $labels.application }} in {{ $labels.group }} fail or time out.
+      description: Read the last errors of the jobs, and fix the worker. A pause of the queue keeps its jobs from using up their deliveries.
+      runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodjobsfailing
   - record: synod:dead_letters_growing
     expr: |
       max by (group, partition, kind) (last_over_time(synod_replica_dead_letters[2m]))

@@ -27,6 +27,7 @@ const FILES: &[(&str, &str)] = &files![
     "load.js",
     "main.js",
     "missing.js",
+    "outcomes.js",
     "page.js",
     "partitions.js",
     "primitive.js",

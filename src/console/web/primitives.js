@@ -7,7 +7,7 @@ import { addressOf, field, Region } from "./page.js";
 import { KINDS } from "./primitive.js";
 import { short } from "./values.js";
 
-/** @typedef {{application: string, name: string, kind: string, numbers: Record<string, string>, isUpperBound: boolean}} Primitive */
+/** @typedef {{application: string, name: string, kind: string, numbers: Record<string, string>, isUpperBound: boolean, isPaused: boolean}} Primitive */
 /** @typedef {{primitives: Primitive[], total: number, isComplete: boolean, applications: string[]}} Primitives */
 
 /** The titles of the numbers, by their names in the parameter `sort`. */
@@ -61,7 +61,8 @@ export function primitivesPage(page, group) {
     const rows = found.primitives.map((it) => {
       const href = addressOf(group, "primitive", { application: it.application, kind: it.kind, name: it.name });
       const numbers = Object.keys(NUMBERS).map((name) => number(it, name));
-      return [h("a", { href }, short(it.name)), badge("plain", it.kind), short(it.application), ...numbers];
+      const type = [badge("plain", it.kind), it.isPaused && badge("warning", "paused")];
+      return [h("a", { href }, short(it.name)), type, short(it.application), ...numbers];
     });
     const titles = Object.values(NUMBERS).map((title) => `${title}|number`);
     const whenEmpty =

@@ -4,13 +4,15 @@ import { causeOf, deliveriesOf, errorOf, explained, span, workerOf } from "./del
 import { card, facts, h, note, table } from "./dom.js";
 import { count, size } from "./format.js";
 import { jobContent } from "./job.js";
+import { outcomesOf } from "./outcomes.js";
 import { withTtls } from "./ttls.js";
 import { short, value } from "./values.js";
 
 /** @typedef {import("./dom.js").Content} Content */
 /** @typedef {import("./job.js").Job} Job */
 /** @typedef {import("./primitive.js").Reader} Reader */
-/** @typedef {Record<"ready" | "delayed" | "received" | "retrying" | "dead" | "waiting", string> & {oldestReadyAgeMs?: string}} Lengths */
+/** @typedef {{oldestReadyAgeMs?: string, outcomes?: import("./outcomes.js").Outcomes, paused: boolean}} Activity */
+/** @typedef {Record<"ready" | "delayed" | "received" | "retrying" | "dead" | "waiting" | "suspects", string> & Activity} Lengths */
 
 /**
  * @typedef {object} State
@@ -29,7 +31,10 @@ const STATES = [
     length: (it) => Number(it.ready),
     query: {},
     columns: { "Size|number wide": (it) => size(it.value.size), "Priority|number": (it) => it.priority },
-    remark: (it) => it.received === "0" && it.waiting === "0" && "No worker takes messages at the moment.",
+    remark: (it) =>
+      it.suspects === "0"
+        ? !it.paused && it.received === "0" && it.waiting === "0" && "No worker takes messages at the moment."
+        : `${count(it.suspects)} of these have timed out together with others, and are delivered separately.`,
   },
   {
     title: "Delayed",
@@ -121,7 +126,7 @@ function figures(lengths) {
     title,
     h("span", { class: hasFailed && length(lengths) > 0 && "tone warning" }, count(length(lengths))),
   ]);
-  // Workers wait only while no message is ready.
+  // Without a pause or a rate, workers wait only while no message is ready.
   const last =
     lengths.ready === "0"
       ? { "Waiting workers": count(lengths.waiting) }
@@ -141,8 +146,11 @@ export const QUEUE = {
     /** @type {Lengths} */
     const lengths = await reader.read("queue");
     const sections = await Promise.all(STATES.map((state) => section(reader, state, lengths)));
+    const outcomes = outcomesOf(reader.link({}), lengths.outcomes);
     return [
+      lengths.paused && h("p", { class: "problem" }, "This queue is paused. It accepts messages, but delivers none."),
       figures(lengths),
+      lengths.outcomes && facts(Object.fromEntries(outcomes.map((it) => [it.title, it.content]))),
       sections,
       sections.every((it) => it.hidden) && h("p", { class: "empty" }, "No messages."),
     ];

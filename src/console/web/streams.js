@@ -4,16 +4,18 @@ import { badgeOf, causeOf, deliveriesOf, errorOf, explained, span, workerOf } fr
 import { card, facts, h, note, table } from "./dom.js";
 import { PAGE } from "./folders.js";
 import { count, moment, size } from "./format.js";
+import { outcomesOf } from "./outcomes.js";
 import { sinceOf } from "./since.js";
 import { opener, short, value } from "./values.js";
 
 /** @typedef {import("./api.js").Bytes} Bytes */
 /** @typedef {import("./primitive.js").Reader} Reader */
 /** @typedef {import("./deliveries.js").Failure} Failure */
+/** @typedef {import("./outcomes.js").Outcomes} Outcomes */
 /** @typedef {{deliveries: number, excused: number, lastError: string}} History */
 /** @typedef {History & {sequence: string, subject: string, state: string, worker: string, ageMs?: string, dueInMs?: string}} Pending */
 /** @typedef {{subject: string, payload: Bytes, sequence: string, timeMs: string}} Message */
-/** @typedef {{name: string, options?: {filters: string[], maxPending: number}, nextSequence: string, pending: string, waiting: string}} Consumer */
+/** @typedef {{name: string, options?: {filters: string[], maxPending: number}, nextSequence: string, pending: string, waiting: string, outcomes?: Outcomes}} Consumer */
 /** @typedef {{messages: (History & {message: Message, failure?: Failure})[], messagesOmitted?: number, nextSequence: string}} Failed */
 
 /** Each consumer on a page needs reads of its own. */
@@ -98,7 +100,19 @@ async function consumers(reader, last) {
     "Dead letters|number",
   ];
   const next = found.more || found.consumers.length > CONSUMERS ? shown.at(-1)?.name : undefined;
-  return card("Consumers", table(columns, rows, "No consumers."), pager.buttons(next));
+  return card("Consumers", table(columns, rows, "No consumers."), outcomesTable(reader, shown), pager.buttons(next));
+}
+
+/**
+ * @param {Reader} reader
+ * @param {Consumer[]} shown
+ * @returns {import("./dom.js").Content} Nothing until a delivery has ended.
+ */
+function outcomesTable({ link }, shown) {
+  const all = shown.map(({ name, outcomes }) => ({ name, cells: outcomesOf(link({ consumer: name }), outcomes) }));
+  const rows = all.map(({ name, cells }) => [short(name), ...cells.map((it) => it.content)]);
+  const titles = all[0]?.cells.map((it) => `${it.title}|number`) ?? [];
+  return shown.some((it) => it.outcomes) && table(["Deliveries of|fill", ...titles], rows, "");
 }
 
 /**

@@ -283,6 +283,42 @@ tests:
         description: Start or add workers, or find the jobs that block them.
         runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodmessageswaiting
 
+# All jobs of a queue fail, across a leader change, until a fix. Another queue has a few failures, and a third had one.
+- interval: 1m
+  input_series:
+  - series: 'synod_delivery_outcomes_total{group="shop/a", partition="0", job="synod", instance="n0", kind="queue", application="mail", name="invoices", outcome="failed"}'
+    values: 0+10x9 stale
+  - series: 'synod_delivery_outcomes_total{group="shop/a", partition="0", job="synod", instance="n0", kind="queue", application="mail", name="invoices", outcome="succeeded"}'
+    values: 7x9 stale
+  - series: 'synod_delivery_outcomes_total{group="shop/a", partition="0", job="synod", instance="n1", kind="queue", application="mail", name="invoices", outcome="failed"}'
+    values: _x10 100+10x19 290x20
+  - series: 'synod_delivery_outcomes_total{group="shop/a", partition="0", job="synod", instance="n1", kind="queue", application="mail", name="invoices", outcome="succeeded"}'
+    values: _x10 7x19 17+10x20
+  - series: 'synod_delivery_outcomes_total{group="shop/a", partition="0", job="synod", instance="n1", kind="queue", application="mail", name="busy", outcome="timed_out"}'
+    values: 0+1x50
+  - series: 'synod_delivery_outcomes_total{group="shop/a", partition="0", job="synod", instance="n1", kind="queue", application="mail", name="busy", outcome="succeeded"}'
+    values: 0+20x50
+  - series: 'synod_delivery_outcomes_total{group="shop/a", partition="0", job="synod", instance="n1", kind="queue", application="mail", name="quiet", outcome="failed"}'
+    values: 0x4 1x45
+  - series: 'synod_delivery_outcomes_total{group="shop/a", partition="0", job="synod", instance="n1", kind="queue", application="mail", name="quiet", outcome="succeeded"}'
+    values: 0x50
+  promql_expr_test:
+  - expr: 'ALERTS{alertstate="firing"}'
+    eval_time: 29m
+    exp_samples:
+    - {value: 1, labels: 'ALERTS{alertname="SynodJobsFailing", alertstate="firing", severity="warning", group="shop/a", kind="queue", application="mail", name="invoices"}'}
+  alert_rule_test:
+  - {alertname: SynodJobsFailing, eval_time: 15m, exp_alerts: []}
+  - alertname: SynodJobsFailing
+    eval_time: 20m
+    exp_alerts:
+    - exp_labels: {severity: warning, group: shop/a, kind: queue, application: mail, name: invoices}
+      exp_annotations:
+        summary: Most deliveries of the queue invoices of the application mail in shop/a fail or time out.
+        description: Read the last errors of the jobs, and fix the worker. A pause of the queue keeps its jobs from using up their deliveries.
+        runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodjobsfailing
+  - {alertname: SynodJobsFailing, eval_time: 40m, exp_alerts: []}
+
 # Queues get dead letters, which are then returned. Those of streams are old.
 - interval: 1m
   input_series:
