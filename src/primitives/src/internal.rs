@@ -7,6 +7,7 @@ pub use crate::engine::files::{discard_lost, might_need, might_read_files, name_
 pub use crate::engine::quota::{VolumeUse, message_limit, set_message_limit, volume_full, volume_use};
 pub use crate::engine::recovery::epoch::{GAP, Loss, NUMBERS_PER_MS, epoch, set_epoch, skip_lost};
 pub use crate::engine::references::{References, piece_from_wire, piece_to_wire};
+pub use crate::engine::registry::might_exist;
 pub use crate::engine::registry::sizes::stored_sizes;
 pub use crate::engine::split::{end_transaction, keep_share};
 pub use crate::features::leases::leader_changed;

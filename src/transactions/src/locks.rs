@@ -94,9 +94,10 @@ fn still_locked(Transaction { decided_by, begun_at }: Transaction) -> Error {
 pub fn locks_of_command(command: &Write) -> LocksRequest {
     let keys = |operations: &[Operation]| operations.iter().map(|it| key_of(it).to_owned()).collect();
     let keys = match command {
-        Write::MapPut(request) => vec![request.key.clone()],
+        Write::MapPut(request) | Write::MapPutKeepTtl(request) => vec![request.key.clone()],
         Write::MapInsert(request) => vec![request.key.clone()],
-        Write::MapUpdate(request) => vec![request.key.clone()],
+        Write::MapUpdate(request) | Write::MapUpdateKeepTtl(request) => vec![request.key.clone()],
+        Write::MapExpire(request) => vec![request.key.clone()],
         Write::MapRemove(request) => vec![request.key.clone()],
         Write::MapIncrement(request) => vec![request.key.clone()],
         Write::MapTransact(request) => keys(&request.operations),

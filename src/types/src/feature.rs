@@ -140,6 +140,10 @@ features! {
         DeclaredCopies,
         /// A primitive can return from a backup into a running partition.
         Undo,
+        /// A map can change only the TTL of an entry, or only its value.
+        SeparateMapTtl,
+        /// A snapshot has the last change of each primitive that its history lacks.
+        DroppedChanges,
         /// Locks, semaphores and elections can use half of the reserve of a full partition.
         CoordinationReserve,
         /// The stored bytes of each application can have a limit.

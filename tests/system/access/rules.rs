@@ -108,6 +108,7 @@ pub(crate) const RULES: &[(&str, Rule, &[&str])] = &[
     ("synod.value.v1.Value", WRITE, &["Set", "Insert", "Update", "Delete"]),
     ("synod.map.v1.Map", READ, &["Get", "Len", "Stats", "List", "Watch"]),
     ("synod.map.v1.Map", WRITE, &["Put", "Insert", "Update", "Increment", "Remove", "Clear", "Transact"]),
+    ("synod.map.v1.Map", WRITE, &["PutKeepTtl", "UpdateKeepTtl", "Expire"]),
     ("synod.set.v1.Set", READ, &["Version", "Contains", "Len", "List", "Watch"]),
     ("synod.set.v1.Set", WRITE, &["Add", "Remove", "Clear"]),
     ("synod.lock.v1.Lock", READ, &["Get", "CheckFence", "Watch"]),

@@ -67,6 +67,10 @@ pub(crate) struct ChangeFeed {
     /// Where the feed reports that it is stale, if it belongs to a watch of the program.
     freshness: Option<Health>,
     staleness: Option<Fault>,
+    /// Whether the feed is stale until it has returned the changes that came before the start of its watch.
+    must_catch_up: bool,
+    /// The position of the last of these changes, until it is reached.
+    latest: Option<Position>,
 }
 
 impl ChangeFeed {
@@ -86,6 +90,8 @@ impl ChangeFeed {
             backoff: Backoff::new(Duration::from_millis(20), Duration::from_secs(1), clock::random()),
             freshness: None,
             staleness: None,
+            must_catch_up: false,
+            latest: None,
         }
     }
 
@@ -94,8 +100,13 @@ impl ChangeFeed {
         Self { freshness: Some(freshness), ..self }
     }
 
+    /// Reports a fault from now on, and from the end of each watch, until the caller has taken all earlier changes.
+    pub(crate) fn catching_up(self, freshness: Health) -> Self {
+        Self { staleness: Some(freshness.fault()), must_catch_up: true, ..self.reporting_to(freshness) }
+    }
+
     fn ended(&mut self) {
-        self.receiver = None;
+        (self.receiver, self.latest) = (None, None);
         if let (Some(freshness), None) = (&self.freshness, &self.staleness) {
             self.staleness = Some(freshness.fault());
             let (name, partition) = (&self.description.name, self.partition.id());
@@ -115,6 +126,9 @@ impl ChangeFeed {
     /// caller that then reads the state misses nothing. The feed continues after this error, and ends after any other.
     pub(crate) async fn next(&mut self) -> Result<FeedItem> {
         loop {
+            if self.latest.take_if(|latest| matches!(self.at, Start::After(at) if at >= *latest)).is_some() {
+                self.staleness = None;
+            }
             if let Some(start) = self.start.take() {
                 return Ok(FeedItem::Started(start));
             }
@@ -132,9 +146,11 @@ impl ChangeFeed {
                 }
             };
             match receiver.next().await {
-                Some(Ok(WatchItem::Started(position))) => {
+                Some(Ok(WatchItem::Started(position, latest))) => {
                     self.backoff.reset();
-                    if self.staleness.take().is_some() {
+                    if self.must_catch_up {
+                        self.latest = Some(latest);
+                    } else if self.staleness.take().is_some() {
                         tracing::info!(name = self.description.name, "watch has resumed");
                     }
                     self.started(position);

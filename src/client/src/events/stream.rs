@@ -171,7 +171,7 @@ impl<C> Events<C> {
 
     /// Starts after the position of an earlier stream instead of now.
     ///
-    /// Awaiting then fails with [`ErrorCode::Compacted`] if the event history no longer contains this position. In
+    /// Awaiting then fails with [`ErrorCode::Compacted`] if the event history has lost later changes of this primitive. In
     /// this case, read the current state and subscribe without a cursor. By default, each partition keeps at most
     /// 1,000,000 changes and 128 MiB. It keeps changes older than 10 seconds only within the newest 16 MiB.
     ///

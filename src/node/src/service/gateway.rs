@@ -496,6 +496,16 @@ impl Watch {
     /// # Errors
     /// If the watch has ended, for example because the node is cut off: start another one.
     pub async fn changed(&mut self) -> Result<(), Error> {
+        match self.next().await {
+            // The caller reads what has changed, so it needs no events.
+            Err(error) if error.code() == ErrorCode::Compacted => {
+                Box::pin(self.call.restart()).await.map_err(from_status)
+            }
+            changed => changed,
+        }
+    }
+
+    async fn next(&mut self) -> Result<(), Error> {
         let outgoing = match self.first.take().filter(|first| !first.deliveries.is_empty()) {
             Some(first) => first,
             None => self.call.next().await?,

@@ -23,6 +23,7 @@ mod replication;
 mod rounds;
 mod services;
 mod sessions;
+mod short_history;
 mod tls;
 mod transactions;
 mod unary;

@@ -261,7 +261,7 @@ pub(crate) fn check_disk_space(
 /// Whether a command ends something: now, or with a TTL.
 pub(crate) fn ends_something(operation: &Operation) -> bool {
     use Operation::{
-        BloomExpire, CountMinExpire, HashExpire, HyperloglogExpire, ListExpire, MultimapExpire,
+        BloomExpire, CountMinExpire, HashExpire, HyperloglogExpire, ListExpire, MapExpire, MultimapExpire,
         TDigestExpire, TopKExpire,
     };
     let sets_ttl = matches!(
@@ -271,6 +271,7 @@ pub(crate) fn ends_something(operation: &Operation) -> bool {
             | HashExpire(_)
             | HyperloglogExpire(_)
             | ListExpire(_)
+            | MapExpire(_)
             | MultimapExpire(_)
             | TDigestExpire(_)
             | TopKExpire(_)

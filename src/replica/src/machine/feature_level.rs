@@ -92,6 +92,9 @@ const ADDED: &[Addition] = &[
     Addition::field(Feature::KeyspaceMoves, "freezing a keyspace", &[4, 1316]),
     Addition::field(Feature::DeclaredCopies, "beginning an epoch", &[40]),
     Addition::field(Feature::Undo, "an undo", &[4, 9]),
+    Addition::field(Feature::SeparateMapTtl, "changing only the TTL of an entry", &[4, 312]),
+    Addition::field(Feature::SeparateMapTtl, "keeping the TTL of an entry", &[4, 313]),
+    Addition::field(Feature::SeparateMapTtl, "keeping the TTL of an entry", &[4, 314]),
     Addition::field(Feature::ApplicationLimit, "a limit of the applications", &[8, 60]),
     Addition::field(Feature::QueueControls, "pausing a queue", &[4, 1114]),
     Addition::field(Feature::QueueControls, "a maximum rate", &[4, 2, 4, 1100, 4]),
@@ -464,6 +467,17 @@ mod tests {
         }
         assert!(!is_rejected(&import(0, Step::Commit(Commit::default())), 3));
         assert!(is_rejected(&import(1, Step::Advance(Advance { stage: 99, ..Default::default() })), 4));
+    }
+
+    #[test]
+    fn separate_ttl_of_a_map_requires_level_5() {
+        for new in [
+            Operation::MapExpire(Default::default()),
+            Operation::MapPutKeepTtl(Default::default()),
+            Operation::MapUpdateKeepTtl(Default::default()),
+        ] {
+            assert!(is_rejected(&new, 4) && !is_rejected(&new, 5), "{new:?}");
+        }
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! The change history, from which watches read and resume.
 //!
 //! Every replica derives the history from the log, so a watch can resume on another replica. The history is bounded: a
-//! client that falls behind it must read the state again.
+//! client must read the state again if it has missed a [dropped](Dropped) change of its primitive.
 //!
 //! # Size
 //!
@@ -34,6 +34,7 @@ use synod_storage::internal::Piece;
 use synod_storage::state::Fault;
 use synod_types::{Limits, LogTime, Position, PrimitiveId, Sequence, SessionId};
 
+use super::dropped::Dropped;
 use crate::internal::Neighbors;
 
 const FORMAT: u8 = 1;
@@ -195,12 +196,13 @@ pub struct History {
     /// The position of the latest change ever recorded.
     last: Position,
     references: OrdMap<Referrer, References>,
+    dropped: Dropped,
 }
 
 impl History {
     /// An empty history that continues after `last`.
     pub fn after(last: Position) -> Self {
-        Self { last, ..Self::default() }
+        Self { last, dropped: Dropped::unknown_through(last), ..Self::default() }
     }
 
     /// The position of the last change.
@@ -233,7 +235,7 @@ impl History {
 
     /// The size of the changes that a snapshot contains.
     pub(super) fn recent_bytes(&self) -> u64 {
-        self.bytes.min(RECENT_BYTES)
+        self.bytes.min(RECENT_BYTES) + self.dropped.bytes()
     }
 
     /// The payloads of all events and results.
@@ -306,6 +308,11 @@ impl History {
         }
     }
 
+    /// Limits what is known about the dropped changes of primitives that are gone.
+    pub(super) fn sweep(&mut self, exists: impl Fn(PrimitiveId) -> bool) {
+        self.dropped.sweep(exists);
+    }
+
     /// Drops the oldest change, unless it is the latest. Returns whether it did.
     fn drop_oldest(&mut self) -> bool {
         if self.changes.len() <= 1 {
@@ -313,6 +320,7 @@ impl History {
         }
         if let Some(oldest) = self.changes.pop_front() {
             self.bytes -= oldest.bytes();
+            self.dropped.add(oldest.primitive, oldest.position);
             if oldest.references.is_some() {
                 self.references.remove(&(SessionId::default(), oldest.position.get()));
             }
@@ -353,6 +361,9 @@ impl History {
         if event.event.is_none() || (!self.changes.is_empty() && position != self.last.next()) {
             return Err(unreadable());
         }
+        if self.changes.is_empty() {
+            self.dropped = Dropped::unknown_through(position.previous());
+        }
         // Restored changes are the newest of their time, and the first to go when there are enough new ones.
         let (time, content) = (LogTime::default(), Bytes::from([encoded, key].concat()));
         self.append(Recorded {
@@ -371,6 +382,30 @@ impl History {
 /// Internal methods.
 #[doc(hidden)]
 impl History {
+    /// Whether the history still contains every change of one primitive after `position`.
+    pub fn is_complete_for(&self, primitive: PrimitiveId, position: Position) -> bool {
+        self.reaches_back_to(position) || position >= self.dropped.last_of(primitive)
+    }
+
+    /// What is known about the changes before those of [`History::records`], as snapshot records.
+    pub fn dropped_records(&self) -> impl Iterator<Item = (Vec<u8>, [u8; 8])> + use<> {
+        let first = self.recent().next().map_or(Position(u64::MAX), |first| first.position);
+        let mut dropped = self.dropped.clone();
+        for omitted in self.changes.iter().take_while(|it| it.position < first) {
+            dropped.add(omitted.primitive, omitted.position);
+        }
+        dropped.into_records()
+    }
+
+    /// Adds such a record from a snapshot, after all changes.
+    ///
+    /// # Errors
+    /// [`Fault`] if the record cannot be read.
+    pub fn restore_dropped(&mut self, key: &[u8], value: &[u8]) -> Result<(), Fault> {
+        let unreadable = || Fault("cannot read a dropped change: unknown format or corrupt data".to_owned());
+        self.dropped.restore(key, value).ok_or_else(unreadable)
+    }
+
     /// The payloads of these changes and of the stored results, as snapshot records. Reads files.
     pub fn payload_records(&self) -> impl Iterator<Item = Result<([u8; 16], Vec<u8>), Fault>> + '_ {
         let first = self.recent().next().map_or(u64::MAX, |first| first.position.get());
@@ -509,5 +544,11 @@ mod tests {
             (recorded.key().to_vec(), recorded.encoded())
         };
         assert_eq!(newest(&restored), newest(&history));
+
+        let (busy, quiet) = (PrimitiveId(1), PrimitiveId(2));
+        assert!(!restored.is_complete_for(quiet, Position(34)), "an earlier level knows nothing about them");
+        history.dropped_records().for_each(|(key, value)| restored.restore_dropped(&key, &value).unwrap());
+        let is_complete = |(primitive, position)| restored.is_complete_for(primitive, Position(position));
+        assert_eq!([(quiet, 0), (busy, 34), (busy, 35)].map(is_complete), [true, false, true]);
     }
 }

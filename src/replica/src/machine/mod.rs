@@ -19,10 +19,12 @@
 //! | `Results` | session(8) sequence(8) | 1, `ResultRecord` message |
 //! | snapshot section 128 | position(8) | 1, `Event` message with the filter key: see [`History`] |
 //! | snapshot section 129 | session(8) sequence(8), or 0(8) position(8) | the payloads of a result or an event: {holder, payloads {position, `Piece` message, value?}} |
+//! | snapshot section 130 | primitive(8), or type(4), or nothing for all | position(8): an upper bound of its changes that section 128 lacks |
 
 mod batch;
 pub(crate) mod chosen_sessions;
 pub(crate) mod commands;
+mod dropped;
 pub(crate) mod feature_level;
 mod history;
 mod meta;

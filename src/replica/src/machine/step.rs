@@ -198,6 +198,7 @@ impl Machine {
             self.history.set_result(session, sequence, None);
         }
         self.history.trim(&self.context.configuration.limits, self.context.applied.time, self.neighbors);
+        self.history.sweep(|primitive| primitives::internal::might_exist(&*self.store, primitive));
         Ok(())
     }
 

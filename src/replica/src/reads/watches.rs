@@ -5,7 +5,7 @@
 //!
 //! Each client has a limit on the bytes of events that were handed out and not yet reported as sent. At the limit, a
 //! watch stops just before the next change that it selects, and later continues from the history. It ends with an error
-//! only if the history no longer contains that change. It also stops before an event whose payload must be repaired.
+//! only if the history has dropped a later change of its primitive. It also stops before an event whose payload must be repaired.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -164,7 +164,7 @@ impl Watches {
         self.watches.contains_key(&watch)
     }
 
-    /// Adds a watch for all changes after `position`, which the history must still contain.
+    /// Adds a watch for all changes after `position`. The history must still contain those of its primitive.
     pub(crate) fn add(
         &mut self,
         watch: WatchId,
@@ -350,7 +350,7 @@ impl Watches {
             let (Some(watch), Some(client)) = (self.watches.get_mut(&id), self.clients.get_mut(&id.0)) else {
                 continue;
             };
-            if !history.reaches_back_to(watch.position) {
+            if !history.is_complete_for(watch.filter.primitive, watch.position) {
                 lost.push((id, compacted()));
                 continue;
             }

@@ -524,10 +524,11 @@ impl Replica {
         let is_foreign = position > history.last()
             && self.lease_until().is_some_and(|until| self.now < until)
             && self.machine.applied().log_index >= self.commit();
-        if is_foreign || !history.reaches_back_to(position) {
+        if is_foreign || !history.is_complete_for(filter.primitive, position) {
             return self.reply_error(client, tag, &compacted());
         }
-        self.reply(client, tag, reply::Body::Watching(Watching { position: position.get() }));
+        let watching = Watching { position: position.get(), latest: history.last().get() };
+        self.reply(client, tag, reply::Body::Watching(watching));
         self.watches.add((client, tag), self.callers.user_of(client), application, filter, position);
     }
 

@@ -18,6 +18,9 @@ pub(super) fn copy(job: &SnapshotJob) -> (Box<dyn StateStore>, History) {
     for (_, value) in job.history.records() {
         history.restore(&value).unwrap();
     }
+    for (key, value) in job.history.dropped_records() {
+        history.restore_dropped(&key, &value).unwrap();
+    }
     (Box::new(store), history)
 }
 

@@ -88,6 +88,77 @@ fn watch_from_compacted_position_is_rejected() {
     assert_eq!(partition.keys(no_gap), ["c", "d", "e"]);
 }
 
+/// A partition with a history of 3 changes, a map with one entry, and the position after that entry.
+fn with_short_history() -> (Partition, PrimitiveId, u64) {
+    let mut partition =
+        Partition::with(Limits { history_changes: 3, ..Limits::default() }, Options::default());
+    let flags = partition.create(PrimitiveKind::Map, "flags");
+    partition.put(flags, "sale", "off");
+    let seen = partition.replica.machine().applied().position.get();
+    (partition, flags, seen)
+}
+
+fn move_history_on(partition: &mut Partition) {
+    let busy = partition.create(PrimitiveKind::Map, "busy");
+    for number in 0..10 {
+        partition.put(busy, &number.to_string(), "x");
+    }
+}
+
+#[test]
+fn watch_that_has_missed_nothing_resumes_also_after_a_restart() {
+    let (mut partition, flags, seen) = with_short_history();
+    move_history_on(&mut partition);
+    partition.put(flags, "kept", "in the history");
+    let restarted = partition.restart_from_snapshot();
+    for mut partition in [partition, restarted] {
+        let latest = partition.replica.machine().applied().position.get();
+        let watch = partition.watch(flags, seen, None);
+        let started = synod_proto::session::v1::Watching { position: seen, latest };
+        assert_eq!(partition.reply(watch), Some(Ok(reply::Body::Watching(started))));
+        partition.put(flags, "sale", "on");
+        assert_eq!(partition.keys(watch), ["kept", "sale"]);
+    }
+}
+
+#[test]
+fn watch_that_has_missed_any_kind_of_change_is_rejected_also_after_a_restart() {
+    use synod_proto::map::v1::{ExpireRequest, RemoveRequest};
+    for missed in [
+        put("sale", "on"),
+        Operation::MapRemove(RemoveRequest { key: "sale".into(), ..Default::default() }),
+        Operation::MapClear(Default::default()),
+        Operation::MapExpire(ExpireRequest { primitive: None, key: "sale".into(), ttl_ms: Some(1) }),
+        Operation::Delete(Default::default()),
+    ] {
+        let (mut partition, flags, seen) = with_short_history();
+        partition.propose(0, 0, 0, flags, missed.clone()).unwrap();
+        partition.run(ms(500));
+        partition.create(PrimitiveKind::Map, "flags");
+        move_history_on(&mut partition);
+        let restarted = partition.restart_from_snapshot();
+        for mut partition in [partition, restarted] {
+            let watch = partition.watch(flags, seen, None);
+            assert_eq!(partition.reply(watch), Some(Err(ErrorCode::Compacted)), "{missed:?}");
+        }
+    }
+}
+
+#[test]
+fn watch_continues_if_a_batch_of_other_changes_exceeds_history() {
+    let (mut partition, flags, _) = with_short_history();
+    let (busy, watch) = (partition.create(PrimitiveKind::Map, "busy"), partition.watch(flags, 0, None));
+    partition.disk_works = false;
+    for key in ["a", "b", "c", "d", "e", "f"] {
+        let propose = Propose { command: command(busy, put(key, "x")), ..Propose::default() };
+        partition.send(request::Body::Propose(propose));
+    }
+    partition.disk_works = true;
+    partition.flush();
+    partition.put(flags, "sale", "on");
+    assert_eq!(partition.keys(watch), ["sale"]);
+}
+
 #[test]
 fn slow_watch_does_not_delay_writes_and_misses_nothing() {
     let options = Options { events_in_flight_bytes_max: 200, ..Options::default() };

@@ -156,12 +156,12 @@ impl InvariantChecker {
         self.leader_completeness.check(member, leadership, &shadow.log, &self.committed_log)?;
         self.fresh_reads.check(member, step.effects, step.replica.machine().applied().log_index)?;
         self.capacity.check(member, step.effects)?;
-        self.ended_watches.check(member, step.effects, step.replica.machine().history())?;
         self.leases.check(step.now, member, leadership, step.lease_until)?;
         let last = shadow.log.last().0;
         self.commits(step)?;
         self.writes.check(member, step.effects, &self.committed_log)?;
         let machine = step.replica.machine();
+        self.ended_watches.check(member, step.effects, machine.history(), &self.committed_log)?;
         let (term, commit, applied) = (leadership.term, step.replica.commit(), machine.applied().log_index);
         let time = machine.applied().time;
         let progress = self.progress.entry(member).or_default();

@@ -216,7 +216,9 @@ impl Pipeline {
 
     fn watch_answered(&mut self, tag: Tag, body: Option<Body>) {
         match body {
-            Some(Body::Watching(watching)) => self.watches.started(tag, Position(watching.position)),
+            Some(Body::Watching(watching)) => {
+                self.watches.started(tag, Position(watching.position), Position(watching.latest))
+            }
             Some(Body::Error(error)) => self.watches.failed(tag, error.into()),
             _ => {}
         }

@@ -737,9 +737,9 @@ fn watch_receives_events_until_its_stream_is_lost() {
     let (_, mut items) = watch(&mut client, 8);
     let sent = client.send();
     assert!(matches!(sent[0].1, RequestBody::Watch(wire::Watch { after_position: 4, .. })));
-    client.answer(sent[0].0, reply::Body::Watching(Watching { position: 4 }));
+    client.answer(sent[0].0, reply::Body::Watching(Watching { position: 4, latest: 6 }));
     deliver(&mut client, sent[0].0, 6);
-    assert_eq!(items.try_recv().unwrap().unwrap(), WatchItem::Started(Position(4)));
+    assert_eq!(items.try_recv().unwrap().unwrap(), WatchItem::Started(Position(4), Position(6)));
     assert_eq!(items.try_recv().unwrap().unwrap(), WatchItem::Events(vec![Bytes::new()], Position(6)));
     client.pass(SECOND * 60);
     assert!(!client.pipeline.is_stalled(client.now), "a watch is not a request in flight");
@@ -779,7 +779,7 @@ fn slow_watch_is_cancelled() {
     let mut client = Client::connected();
     let (_, mut items) = watch(&mut client, 2);
     let tag = client.send()[0].0;
-    client.answer(tag, reply::Body::Watching(Watching { position: 4 }));
+    client.answer(tag, reply::Body::Watching(Watching { position: 4, latest: 6 }));
     deliver(&mut client, tag, 5);
     deliver(&mut client, tag, 6);
     deliver(&mut client, tag, 7);
@@ -800,7 +800,7 @@ fn dropped_watch_is_cancelled_and_failed_watch_returns_its_error() {
     let sent = client.send();
     client.pipeline.cancel_watch(id);
     assert!(matches!(client.send().as_slice(), [(_, RequestBody::CancelWatch(_))]));
-    client.answer(sent[1].0, reply::Body::Watching(Watching { position: 4 }));
+    client.answer(sent[1].0, reply::Body::Watching(Watching { position: 4, latest: 6 }));
     client.reject(sent[1].0, Error::new(ErrorCode::Compacted, "too far back"));
     assert!(lost.try_recv().unwrap().is_ok());
     assert_eq!(lost.try_recv().unwrap().unwrap_err().code(), ErrorCode::Compacted);
@@ -818,7 +818,7 @@ fn cancellation_in_a_session_waits_for_a_request_an_event_or_a_keep_alive() {
         let mut client = Client::in_session();
         let (id, _items) = watch(&mut client, 8);
         let tag = client.send()[0].0;
-        client.answer(tag, reply::Body::Watching(Watching { position: 4 }));
+        client.answer(tag, reply::Body::Watching(Watching { position: 4, latest: 6 }));
         client.pipeline.cancel_watch(id);
         assert_eq!(client.send(), []);
         cause(&mut client, tag);

@@ -25,8 +25,8 @@ pub(crate) struct WatchRequest {
 /// An item of a watch.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum WatchItem {
-    /// All events after this position follow.
-    Started(Position),
+    /// All events after this position follow. The second position is that of the latest change, or 0.
+    Started(Position, Position),
     /// Encoded events in order, possibly none. All events up to the position were delivered.
     Events(Vec<Bytes>, Position),
 }
@@ -102,8 +102,8 @@ impl Watches {
         }
     }
 
-    pub(super) fn started(&mut self, tag: Tag, position: Position) {
-        self.hand_over(tag, WatchItem::Started(position));
+    pub(super) fn started(&mut self, tag: Tag, position: Position, latest: Position) {
+        self.hand_over(tag, WatchItem::Started(position, latest));
     }
 
     pub(super) fn delivered(&mut self, delivery: wire::Delivery) {

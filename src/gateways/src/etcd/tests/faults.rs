@@ -305,3 +305,25 @@ async fn call_that_waits_for_a_lock_keeps_the_feed_while_it_reads_the_queue() {
         assert!(Arc::strong_count(&feed) > 1, "the next wait would start another feed");
     }
 }
+
+/// Locks and elections wait on the same feed as watches.
+#[tokio::test]
+async fn watch_continues_if_one_entry_has_more_revisions_than_the_event_history() {
+    let mut group = synod_harness::Group::default();
+    group.settings.limits = Some(synod_proto::types::v1::Limits { history_changes: 1, ..Default::default() });
+    let server = Server::of(group).await;
+    let mut clients = server.clients();
+    let mut seen = clients.put("", "k").await.unwrap();
+    let mut watching = Watching::open(&mut clients, "").await;
+    assert!(watching.create("k", "").await.created);
+    let puts = (0..50).map(async |_| clients.clone().put("", "k").await.unwrap());
+    let last = futures::future::join_all(puts).await.into_iter().max().unwrap();
+    while seen < last {
+        let response = watching.next().await.unwrap();
+        assert!(!response.canceled, "{response:?}");
+        for event in response.events {
+            seen += 1;
+            assert_eq!(event.kv.unwrap().mod_revision, seen);
+        }
+    }
+}

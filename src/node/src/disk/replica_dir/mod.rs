@@ -45,9 +45,10 @@ use self::damage::Findings;
 use crate::disk::log::from_record;
 use crate::disk::offer_delays::OfferDelays;
 
-/// Numbers of the snapshot sections that contain the history, and the payloads of its events and of results.
+/// Numbers of the snapshot sections that contain the history, the payloads of its events and of results, and what it has dropped.
 const HISTORY_SECTION: u8 = 128;
 const PAYLOADS_SECTION: u8 = 129;
+const DROPPED_SECTION: u8 = 130;
 
 /// Number of bytes of a snapshot that are written per step. The writer can pause between steps.
 const SNAPSHOT_STEP_BYTES: u64 = 1 << 20;
@@ -469,7 +470,8 @@ impl ReplicaDir {
         let id = SnapshotId { index: metadata.index, term: metadata.term };
         let meta = SnapshotMeta { id, header: bytes::Bytes::new() };
         // Until the level is raised, the previous release must be able to read the snapshot.
-        let mut writer = match feature_level_of(&*state)? {
+        let level = feature_level_of(&*state)?;
+        let mut writer = match level {
             Some(level) if level.has(Feature::SnapshotsWithFiles) => store.writer_with_files(&meta, state)?,
             _ => store.writer(&meta, state)?,
         };
@@ -479,6 +481,11 @@ impl ReplicaDir {
         for record in history.payload_records() {
             let (key, value) = record.map_err(SnapshotError::from)?;
             writer.section(PAYLOADS_SECTION, &key, &value)?;
+        }
+        if level.is_some_and(|level| level.has(Feature::DroppedChanges)) {
+            for (key, value) in history.dropped_records() {
+                writer.section(DROPPED_SECTION, &key, &value)?;
+            }
         }
         // It would keep all changes in memory that expire during the slow part.
         drop(history);
@@ -538,6 +545,7 @@ impl ReplicaDir {
             HISTORY_SECTION if reader.is_first_version() => Ok(()),
             HISTORY_SECTION => history.restore(value).map_err(|fault| fault.to_string()),
             PAYLOADS_SECTION => history.restore_payloads(key, value).map_err(|fault| fault.to_string()),
+            DROPPED_SECTION => history.restore_dropped(key, value).map_err(|fault| fault.to_string()),
             _ => Err(String::new()),
         });
         if loaded.is_err()
@@ -546,7 +554,7 @@ impl ReplicaDir {
             return Err(error.into());
         }
         match loaded {
-            Err(SnapshotError::Section { number, .. }) if number > PAYLOADS_SECTION => {
+            Err(SnapshotError::Section { number, .. }) if number > DROPPED_SECTION => {
                 return Err(versions::newer_section(reader, number));
             }
             loaded => loaded?,

@@ -6,7 +6,7 @@ use synod_storage::snapshot::{SECTION_FIRST, SnapshotError, SnapshotReader, Snap
 use synod_storage::wal::{self, EntryKind, WalError};
 use synod_types::{ErrorCode, LogIndex};
 
-use super::{HISTORY_SECTION, PAYLOADS_SECTION, ReplicaDir, ReplicaDirError};
+use super::{DROPPED_SECTION, HISTORY_SECTION, PAYLOADS_SECTION, ReplicaDir, ReplicaDirError};
 
 impl ReplicaDir {
     /// Checks the format versions of all snapshots and log segments. Changes nothing, and leaves other problems to
@@ -49,7 +49,7 @@ impl ReplicaDir {
     pub(super) fn check_snapshot(&self, reader: &SnapshotReader) -> Result<bool, ReplicaDirError> {
         let (mut level, mut unknown_section) = (None, None);
         reader.preview(|number, key, value| match number {
-            HISTORY_SECTION | PAYLOADS_SECTION => {}
+            HISTORY_SECTION | PAYLOADS_SECTION | DROPPED_SECTION => {}
             _ if number >= SECTION_FIRST => unknown_section = Some(number),
             _ => level = level.or_else(|| stored_feature_level(key, value)),
         })?;

@@ -161,8 +161,21 @@ impl UnaryService {
     }
 }
 
-/// Waits for an event of one key after a position in the history, for which `pick` returns an outcome.
+/// Waits for an event of one key after a position in the history, for which `pick` returns an outcome. Returns `None` if the
+/// history might have lost that event. The caller must then find the outcome in the state, because no wait fails for this reason.
 pub(super) async fn outcome<T>(
+    target: &Target,
+    key: &str,
+    since: (u64, u64),
+    pick: impl Fn(Event) -> Option<Result<T, Status>>,
+) -> Result<Option<T>, Status> {
+    match event_after(target, key, since, pick).await {
+        Err(error) if WireError::from_status(&error).code == ErrorCode::Compacted.number() => Ok(None),
+        found => found.map(Some),
+    }
+}
+
+async fn event_after<T>(
     target: &Target,
     key: &str,
     (position, index): (u64, u64),

@@ -9,6 +9,8 @@
 //! sending the same request ID again, or release the request. The same applies to every caller whose wait ends with
 //! UNAVAILABLE, because the node shut down or is cut off, or with UNAUTHENTICATED, because its grant has expired.
 
+use std::time::Duration;
+
 use synod_proto::lock::v1::acquire_response::{Granted, Outcome, Queued};
 use synod_proto::lock::v1::event::{Event as LockEvent, Reason};
 use synod_proto::lock::v1::lock_server::Lock;
@@ -17,13 +19,16 @@ use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::query::Operation as Query;
 use synod_proto::types::v1::Error as WireError;
 use synod_types::{Error, ErrorCode, Random as _};
+use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
 use super::answers::{Filter, event_of, outcome};
 use super::target::Target;
-use super::{RequestId, Routing, UnaryService, decode, primitive_requests, result, service};
+use super::{RequestId, Routing, UnaryService, Watching, decode, primitive_requests, result, service};
 use crate::clock::SystemRandom;
 use crate::service::status;
+
+const TIMED_OUT: &str = "timed out while waiting for the lock";
 
 primitive_requests!(
     |_request| Routing::Name,
@@ -79,8 +84,9 @@ impl UnaryService {
         let request_id = request.get_ref().request_id.clone();
         let call = if id.has_session() { 0 } else { new_call() };
         request.get_mut().call = call;
+        let terms = Terms::of(request.get_ref());
         let (target, operation) = Target::of(&self.host, request, operations.acquire).map_err(status)?;
-        let mut waiter = Waiter { target, id, request_id, call, operations, withdraw_on_drop: true };
+        let mut waiter = Waiter { target, id, request_id, call, terms, operations, withdraw_on_drop: true };
         let outcome = waiter.acquire(self, operation).await;
         // Otherwise, the request has ended, or the caller continues to wait with another call.
         waiter.withdraw_on_drop = outcome.as_ref().is_err_and(is_timeout);
@@ -98,6 +104,20 @@ fn is_timeout(status: &Status) -> bool {
     ErrorCode::from_number(WireError::from_status(status).code) == ErrorCode::Timeout
 }
 
+/// What the events about a request would tell.
+struct Terms {
+    lease_ms: Option<u64>,
+    wait_ends: Option<Instant>,
+}
+
+impl Terms {
+    fn of(request: &AcquireRequest) -> Self {
+        let wait_ends =
+            request.max_wait_ms.and_then(|ms| Instant::now().checked_add(Duration::from_millis(ms)));
+        Self { lease_ms: request.lease_ms, wait_ends }
+    }
+}
+
 /// A caller that waits for a lock.
 pub(super) struct Waiter {
     target: Target,
@@ -105,6 +125,7 @@ pub(super) struct Waiter {
     request_id: String,
     /// Identifies the call, if the caller has no session.
     call: u64,
+    terms: Terms,
     operations: &'static Operations,
     /// Whether to withdraw the request when the caller is gone.
     pub(super) withdraw_on_drop: bool,
@@ -113,8 +134,16 @@ pub(super) struct Waiter {
 impl Waiter {
     /// The waiter of a request for a lock without a session.
     pub(super) fn of_lock(target: Target, request: &AcquireRequest) -> Self {
-        let (request_id, call) = (request.request_id.clone(), request.call);
-        Self { target, id: RequestId::default(), request_id, call, operations: &LOCK, withdraw_on_drop: true }
+        let (request_id, call, terms) = (request.request_id.clone(), request.call, Terms::of(request));
+        Self {
+            target,
+            id: RequestId::default(),
+            request_id,
+            call,
+            terms,
+            operations: &LOCK,
+            withdraw_on_drop: true,
+        }
     }
 
     /// Restarts the lease of a grant without a session.
@@ -137,12 +166,46 @@ impl Waiter {
         match answer.outcome {
             Some(Outcome::Granted(granted)) => Ok(granted),
             Some(Outcome::Queued(Queued { position, .. })) => {
-                let pick = |event| self.outcome(event_of!(Some(event), Lock)?.event?);
-                let granted = outcome(&self.target, &self.request_id, (position, index), pick).await?;
-                self.confirm(granted).await
+                self.confirm(self.wait((position, index)).await?).await
             }
             None => Err(status(Error::new(ErrorCode::Internal, "the replica sent an unexpected response"))),
         }
+    }
+
+    /// Waits in the queue, from a position and an index on.
+    async fn wait(&self, mut since: (u64, u64)) -> Result<Granted, Status> {
+        let id = &self.request_id;
+        loop {
+            let pick = |event| self.outcome(event_of!(Some(event), Lock)?.event?);
+            if let Some(granted) = outcome(&self.target.with_new_deadline(), id, since, pick).await? {
+                return Ok(granted);
+            }
+            let (position, index, lock) = Box::pin(self.read_state()).await?;
+            if let Some(own) = lock.holders.iter().find(|holder| holder.request_id == *id) {
+                let lease_ms = own.lease_left_ms.map(|left_ms| self.terms.lease_ms.unwrap_or(left_ms));
+                return Ok(Granted { fence: own.fence, lease_ms });
+            }
+            if !lock.queue.iter().any(|waiter| waiter.request_id == *id) {
+                return Err(if self.terms.wait_ends.is_some_and(|end| end <= Instant::now()) {
+                    self.failure(ErrorCode::Expired, TIMED_OUT)
+                } else {
+                    self.failure(ErrorCode::NotHeld, "has ended: acquire the lock again")
+                });
+            }
+            since = (position, index);
+        }
+    }
+
+    /// A position after which all later changes follow, and the index and the state of the lock.
+    async fn read_state(&self) -> Result<(u64, u64, GetResponse), Status> {
+        let (target, filter) = (self.target.with_new_deadline(), Filter::of(Some(&self.request_id), None));
+        let position = Watching::start_for_client(&target, 0, filter.map_err(status)?).await?.0.position();
+        let reply = target.read((self.operations.get)(GetRequest::default())).await?;
+        Ok((position, reply.index, decode(result(reply)?)?))
+    }
+
+    fn failure(&self, code: ErrorCode, what: &str) -> Status {
+        status(Error::new(code, format!("request \"{}\" {what}", self.request_id)))
     }
 
     /// Confirms a grant from the queue. Its lease has begun before the event arrived on this node, so the caller gets a new
@@ -166,15 +229,13 @@ impl Waiter {
 
     /// The outcome that an event has for this caller, if any.
     fn outcome(&self, event: LockEvent) -> Option<Result<Granted, Status>> {
-        let id = &self.request_id;
-        let failed =
-            |code, what: &str| Some(Err(status(Error::new(code, format!("request \"{id}\" {what}")))));
+        let failed = |code, what| Some(Err(self.failure(code, what)));
         match event {
             LockEvent::Granted(granted) => {
                 Some(Ok(Granted { fence: granted.fence, lease_ms: granted.lease_ms }))
             }
             LockEvent::GaveUp(end) => match end.reason() {
-                Reason::WaitExpired => failed(ErrorCode::Expired, "timed out while waiting for the lock"),
+                Reason::WaitExpired => failed(ErrorCode::Expired, TIMED_OUT),
                 Reason::SessionEnded => failed(ErrorCode::SessionNotFound, "ended because its session ended"),
                 _ => failed(ErrorCode::Cancelled, "was withdrawn"),
             },

@@ -15,6 +15,7 @@ primitive_requests!(
     PutRequest,
     InsertRequest,
     UpdateRequest,
+    ExpireRequest,
     IncrementRequest,
     RemoveRequest
 );
@@ -49,6 +50,9 @@ service! {
         put: PutRequest -> PutResponse = MapPut,
         insert: InsertRequest -> InsertResponse = MapInsert,
         update: UpdateRequest -> UpdateResponse = MapUpdate,
+        put_keep_ttl: PutRequest -> PutResponse = MapPutKeepTtl,
+        update_keep_ttl: UpdateRequest -> UpdateResponse = MapUpdateKeepTtl,
+        expire: ExpireRequest -> ExpireResponse = MapExpire,
         increment: IncrementRequest -> IncrementResponse = MapIncrement,
         remove: RemoveRequest -> RemoveResponse = MapRemove,
         clear: ClearRequest -> ClearResponse = MapClear,

@@ -84,9 +84,13 @@ impl Waits for ReceiveRequest {
         Operation::QueueReceive(self)
     }
 
-    fn withdraw(&self, unseen_after: Option<u64>) -> Operation {
+    fn max_wait_ms(&mut self) -> &mut Option<u64> {
+        &mut self.max_wait_ms
+    }
+
+    fn withdraw(&self, session_id: u64, unseen_after: Option<u64>) -> Operation {
         let request_id = self.request_id.clone();
-        Operation::QueueWithdraw(WithdrawRequest { request_id, unseen_after, ..Default::default() })
+        Operation::QueueWithdraw(WithdrawRequest { primitive: None, request_id, session_id, unseen_after })
     }
 
     fn last_delivery(answer: &ReceiveResponse) -> Option<u64> {

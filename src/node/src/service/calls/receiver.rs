@@ -6,12 +6,15 @@
 use std::pin::pin;
 use std::sync::Arc;
 
+use futures::FutureExt as _;
+use futures::future::{Fuse, FusedFuture as _};
 use parking_lot::Mutex;
 use synod_proto::queue::v1::WithdrawResponse;
 use synod_proto::types::v1::Error as WireError;
 use synod_types::ErrorCode;
 use synod_types::internal::Reason;
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 use tonic::Status;
 
 use super::waiting::{Waits, end_of_wait};
@@ -91,7 +94,9 @@ impl<R: Waits> Receiver<R> {
                 if !self.is_open {
                     return;
                 }
-                Box::pin(self.withdraw(is_readable.then_some(self.seen))).await
+                Box::pin(withdraw(&self.target, &self.request, is_readable.then_some(self.seen)))
+                    .await
+                    .map(drop)
             }
         };
         if let Err(error) = cleaned {
@@ -99,7 +104,29 @@ impl<R: Waits> Receiver<R> {
         }
     }
 
+    /// Repeats a request whose outcome the history has lost, for the rest of its time.
     async fn receive(&mut self, stopped: oneshot::Receiver<()>) -> Result<R::Answer, Status> {
+        let (mut stopped, began, wait_ms) = (stopped.fuse(), Instant::now(), *self.request.max_wait_ms());
+        loop {
+            if let Some(answer) = self.attempt(&mut stopped).await? {
+                return Ok(answer);
+            }
+            let was_open = Box::pin(withdraw(&self.target, &self.request, Some(self.seen))).await?;
+            self.is_open = false;
+            if !was_open || stopped.is_terminated() {
+                return Ok(R::Answer::default());
+            }
+            let waited_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
+            *self.request.max_wait_ms() = wait_ms.map(|ms| ms.saturating_sub(waited_ms));
+            self.target = self.target.with_new_deadline();
+        }
+    }
+
+    /// Sends the request once. Returns `None` if its outcome is unknown.
+    async fn attempt(
+        &mut self,
+        stopped: &mut Fuse<oneshot::Receiver<()>>,
+    ) -> Result<Option<R::Answer>, Status> {
         let (drain, target) = (&self.service.host.drain, &self.target);
         drain.admit_receive().map_err(status)?;
         let reply = self.service.write_to(target, RequestId::default(), self.request.clone().command()).await;
@@ -107,7 +134,7 @@ impl<R: Waits> Receiver<R> {
         let reply = reply?;
         let index = reply.index;
         let answer: R::Answer = decode(result(reply)?)?;
-        let Some(position) = R::position(&answer) else { return Ok(answer) };
+        let Some(position) = R::position(&answer) else { return Ok(Some(answer)) };
         // Messages can arrive until the request is withdrawn.
         let watcher = target.with_client(target.client.for_cleanup());
         let mut outcome = pin!(end_of_wait(&watcher, &self.request, (position, index)));
@@ -118,11 +145,11 @@ impl<R: Waits> Receiver<R> {
             () = drain.receives_ended() => Some(shutting_down()),
         };
         // One event follows: the messages that came first, or the end of the wait.
-        Box::pin(self.withdraw(None)).await?;
+        Box::pin(withdraw(target, &self.request, None)).await?;
         let answer = outcome.await?;
-        self.is_open = false;
+        self.is_open = answer.is_none();
         match interruption {
-            Some(error) if R::last_delivery(&answer).is_none() => Err(status(error)),
+            Some(error) if answer.as_ref().and_then(R::last_delivery).is_none() => Err(status(error)),
             _ => Ok(answer),
         }
     }
@@ -139,26 +166,33 @@ impl<R: Waits> Receiver<R> {
         }
         Ok(())
     }
+}
 
-    /// Ends the wait. From feature level 4 on, it can also undo the deliveries whose response was lost.
-    async fn withdraw(&self, mut unseen_after: Option<u64>) -> Result<(), WireError> {
-        let target = self.target.unguarded();
-        loop {
-            match target.propose_idempotent(self.request.withdraw(unseen_after)).await {
-                Ok(reply) => {
-                    // The response of a stream has the same fields.
-                    if decode_reply::<WithdrawResponse>(reply)?.returned == 0 {
-                        return Ok(());
-                    }
+/// Ends a wait without a session. From feature level 4 on, it can also undo the deliveries whose response was lost. Returns whether the
+/// request was waiting or had such messages.
+pub(super) async fn withdraw<R: Waits>(
+    target: &Target,
+    request: &R,
+    mut unseen_after: Option<u64>,
+) -> Result<bool, WireError> {
+    let (target, mut was_open) = (target.unguarded(), false);
+    loop {
+        match target.propose_idempotent(request.withdraw(0, unseen_after)).await {
+            Ok(reply) => {
+                // The response of a stream has the same fields.
+                let WithdrawResponse { was_waiting, returned } = decode_reply(reply)?;
+                was_open |= was_waiting || returned > 0;
+                if returned == 0 {
+                    return Ok(was_open);
                 }
-                Err(error)
-                    if unseen_after.is_some()
-                        && (error.is_final || error.code == ErrorCode::NotSupported.number()) =>
-                {
-                    unseen_after = None
-                }
-                Err(error) => return Err(error),
             }
+            Err(error)
+                if unseen_after.is_some()
+                    && (error.is_final || error.code == ErrorCode::NotSupported.number()) =>
+            {
+                unseen_after = None
+            }
+            Err(error) => return Err(error),
         }
     }
 }

@@ -107,6 +107,11 @@ impl RequestId {
         matches!(self.session, Session::Opened(_))
     }
 
+    /// The ID of a session that was opened on one partition.
+    pub(crate) const fn opened_session(self) -> Option<u64> {
+        if let Session::Opened(session) = self.session { Some(session) } else { None }
+    }
+
     /// The same ID for a write to several partitions.
     ///
     /// # Errors
@@ -116,7 +121,7 @@ impl RequestId {
         if self.is_for_one_partition() { Err(invalid(message)) } else { Ok(self) }
     }
 
-    /// The ID of the command that decides a transaction or move.
+    /// The ID of the command that decides a transaction or move, or ends a wait.
     pub(crate) const fn of_decision(self) -> Self {
         if self.has_session() { Self { sequence: self.sequence + 1, ..self } } else { self }
     }

@@ -79,14 +79,19 @@ impl Waits for FetchRequest {
         Operation::StreamFetch(self)
     }
 
-    fn withdraw(&self, unseen_after: Option<u64>) -> Operation {
+    fn max_wait_ms(&mut self) -> &mut Option<u64> {
+        &mut self.max_wait_ms
+    }
+
+    fn withdraw(&self, session_id: u64, unseen_after: Option<u64>) -> Operation {
         let request_id = self.request_id.clone();
         let consumer = if unseen_after.is_some() { self.consumer.clone() } else { String::new() };
         Operation::StreamWithdraw(WithdrawRequest {
+            primitive: None,
             request_id,
+            session_id,
             unseen_after,
             consumer,
-            ..Default::default()
         })
     }
 

@@ -11,6 +11,7 @@ use synod_types::{PrimitiveKind, Random as _};
 use tonic::{Request, Response, Status};
 
 use super::answers::outcome;
+use super::receiver::withdraw;
 use super::target::{Target, addressed};
 use super::{PrimitiveRequest, RequestId, UnaryService, decode, result};
 use crate::clock::SystemRandom;
@@ -30,8 +31,11 @@ pub(super) trait Waits: PrimitiveRequest + Clone + Sync + 'static {
     /// The command.
     fn command(self) -> Operation;
 
-    /// The command that ends the wait.
-    fn withdraw(&self, unseen_after: Option<u64>) -> Operation;
+    /// The maximum time to wait.
+    fn max_wait_ms(&mut self) -> &mut Option<u64>;
+
+    /// The command that ends the wait of a session. 0 is the session of the command.
+    fn withdraw(&self, session_id: u64, unseen_after: Option<u64>) -> Operation;
 
     /// The value of `unseen_after` after a response has arrived. `None` if it has no messages.
     fn last_delivery(answer: &Self::Answer) -> Option<u64>;
@@ -63,16 +67,26 @@ impl UnaryService {
         let index = reply.index;
         let answer: R::Answer = decode(result(reply)?)?;
         let Some(position) = R::position(&answer) else { return Ok(Response::new(answer)) };
-        end_of_wait(&target, &request, (position, index)).await.map(Response::new)
+        if let Some(answer) = end_of_wait(&target, &request, (position, index)).await? {
+            return Ok(Response::new(answer));
+        }
+        // Only the caller can send another request in its session. So the wait ends early, and its messages return.
+        let target = target.unguarded();
+        match id.opened_session() {
+            Some(session) => target.propose_idempotent(request.withdraw(session, None)).await?,
+            None => target.propose(id.of_decision(), request.withdraw(0, None)).await?,
+        };
+        Box::pin(withdraw(&target, &request, Some(0))).await?;
+        Ok(Response::new(R::Answer::default()))
     }
 }
 
-/// The response to a request that waits since a position and an index.
+/// The response to a request that waits since a position and an index. `None` if the history might have lost it.
 pub(super) async fn end_of_wait<R: Waits>(
     target: &Target,
     request: &R,
     since: (u64, u64),
-) -> Result<R::Answer, Status> {
+) -> Result<Option<R::Answer>, Status> {
     outcome(target, request.request_id(), since, |event| R::outcome(event).map(Ok)).await
 }
 

@@ -96,6 +96,17 @@ impl Watching {
         }
     }
 
+    /// The position up to which all events were returned.
+    pub(super) const fn position(&self) -> u64 {
+        self.request.after_position
+    }
+
+    /// Continues with the next change, after changes were missed.
+    pub(crate) async fn restart(&mut self) -> Result<(), Status> {
+        self.request.after_position = 0;
+        self.resume().await.map(drop)
+    }
+
     fn advance(&mut self, outgoing: &Outgoing) {
         let started = outgoing.replies.iter().filter_map(|reply| match &reply.body {
             Some(reply::Body::Watching(watching)) => Some(watching.position),

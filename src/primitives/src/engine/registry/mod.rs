@@ -23,6 +23,11 @@ use crate::records::keys;
 
 const FORMAT: u8 = 1;
 
+/// Whether a primitive exists, or the store cannot tell.
+pub fn might_exist(store: &dyn StateRead, primitive: PrimitiveId) -> bool {
+    !matches!(store.get(Table::Registry, &keys::registry_id(primitive)), Ok(None))
+}
+
 /// What every command must know about its primitive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Found {

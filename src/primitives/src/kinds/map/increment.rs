@@ -1,7 +1,6 @@
 //! `map increment`: adds to the [number](crate::records::number) in an entry and returns the sum.
 
 use synod_proto::map::v1::{IncrementRequest, IncrementResponse};
-use synod_types::LogTime;
 
 use super::Write;
 use crate::engine::apply::Apply;
@@ -18,10 +17,8 @@ impl Apply for IncrementRequest {
         bounds::key(&context.environment, "key", &self.key)?;
         let found = super::read(&context.view(), &self.key)?;
         let value = number::parse(found.as_ref().map(|item| &*item.value))?.wrapping_add(self.delta);
-        // An entry whose timer is due, but has not fired yet, still exists.
-        let left_ms = |deadline: LogTime| deadline.get().saturating_sub(context.now().get()).max(1);
         let ttl_ms = match &found {
-            Some(item) => item.deadline.map(left_ms),
+            Some(item) => super::ttl::left_ms(item, context.now()),
             None => context.view().ttl_ms(None),
         };
         let write = Write { value: value.to_string().into(), ttl_ms };

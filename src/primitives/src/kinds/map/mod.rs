@@ -18,6 +18,7 @@ mod put;
 mod remove;
 mod transact;
 mod transaction;
+mod ttl;
 mod undo;
 mod update;
 
@@ -207,6 +208,9 @@ impl StateMachine for Map {
             Command::MapPut(request) => encode(request.apply(context)),
             Command::MapInsert(request) => encode(request.apply(context)),
             Command::MapUpdate(request) => encode(request.apply(context)),
+            Command::MapPutKeepTtl(request) => encode(ttl::KeepTtl(request).apply(context)),
+            Command::MapUpdateKeepTtl(request) => encode(ttl::KeepTtl(request).apply(context)),
+            Command::MapExpire(request) => encode(request.apply(context)),
             Command::MapRemove(request) => encode(request.apply(context)),
             Command::MapClear(request) => encode(request.apply(context)),
             Command::MapTransact(request) => encode(request.apply(context)),
@@ -259,6 +263,7 @@ impl StateMachine for Map {
     fn adds_data(&self, command: &Command) -> bool {
         match command {
             Command::MapRemove(_)
+            | Command::MapExpire(_)
             | Command::MapClear(_)
             | Command::MapDecide(_)
             | Command::MapResolve(_)
@@ -275,9 +280,10 @@ impl StateMachine for Map {
 
     fn key_of<'a>(&self, command: &'a Command) -> Cow<'a, str> {
         let key = match command {
-            Command::MapPut(request) => &request.key,
+            Command::MapPut(request) | Command::MapPutKeepTtl(request) => &request.key,
             Command::MapInsert(request) => &request.key,
-            Command::MapUpdate(request) => &request.key,
+            Command::MapUpdate(request) | Command::MapUpdateKeepTtl(request) => &request.key,
+            Command::MapExpire(request) => &request.key,
             Command::MapRemove(request) => &request.key,
             Command::MapIncrement(request) => &request.key,
             Command::MapTransact(request) => return transact::keys_of(&request.operations).into(),

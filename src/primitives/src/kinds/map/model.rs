@@ -43,6 +43,8 @@ enum Expect {
 enum Step {
     One(Write),
     Transact(Vec<Write>),
+    KeepTtl(Write),
+    Expire(Write),
     Clear,
     Advance(u64),
 }
@@ -64,6 +66,8 @@ fn steps() -> impl Strategy<Value = Step> {
     prop_oneof![
         6 => writes().prop_map(Step::One),
         2 => prop::collection::vec(writes(), 0..4).prop_map(Step::Transact),
+        2 => writes().prop_map(|write| Step::KeepTtl(Write { kind: WriteKind::Put, ..write })),
+        2 => writes().prop_map(Step::Expire),
         1 => Just(Step::Clear),
         3 => (1u64..40).prop_map(Step::Advance),
     ]
@@ -240,6 +244,20 @@ proptest! {
                     let parts: Vec<_> = writes.iter().map(|write| part(&model, write)).collect();
                     let expected = model.transact(&writes, index, now);
                     prop_assert_eq!(map.transact(parts).map(|_| ()), expected);
+                }
+                Step::KeepTtl(write) => {
+                    let Part::Put(put) = part(&model, &write) else { unreachable!() };
+                    let left_ms = |entry: &Entry| entry.deadline.map(|deadline| deadline - now);
+                    let ttl_ms = model.0.get(write.key).map_or(write.ttl_ms, left_ms);
+                    let done = map.machine.apply(map.id, Operation::MapPutKeepTtl(put));
+                    let expected = model.write(&Write { ttl_ms, ..write }, index, now);
+                    prop_assert_eq!(done.map(|_: wire::PutResponse| ()), expected);
+                }
+                Step::Expire(Write { key, ttl_ms, .. }) => {
+                    let expire = wire::ExpireRequest { primitive: None, key: key.into(), ttl_ms };
+                    let done = map.machine.apply(map.id, Operation::MapExpire(expire));
+                    let renewed = model.0.get_mut(key).map(|entry| entry.deadline = ttl_ms.map(|ms| now + ms));
+                    prop_assert_eq!(done.map(|_: wire::ExpireResponse| ()), renewed.ok_or(ErrorCode::NotFound));
                 }
                 Step::Clear => {
                     prop_assert_eq!(map.clear(), model.0.len() as u64);

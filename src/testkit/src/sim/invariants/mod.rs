@@ -21,7 +21,7 @@
 //! | [`leftovers`] | what has ended takes no space |
 //! | [`work`] | the work of an entry is bounded |
 //! | [`eviction`] | caches hold their limits, and evict no more than they must |
-//! | [`ended_watches`] | a watch ends only if it has missed changes |
+//! | [`ended_watches`] | a watch ends only if it has missed changes of its primitive |
 //! | [`keyspace_watches`] | the changes of a keyspace have the watch guarantees of etcd |
 //! | [`holders`] | locks and elections have compatible holders, according to their events |
 //! | [`fences`] | a write with an outdated fencing token is rejected, and no other |

@@ -101,6 +101,7 @@ fn ceiling(operation: &Operation, limits: &Limits, level: FeatureLevel) -> Optio
         Operation::QueueReject(_) if level.has(Feature::MessageRecords) => None,
         Operation::MapDecide(_)
         | Operation::MapResolve(_)
+        | Operation::MapExpire(_)
         | Operation::MultimapExpire(_)
         | Operation::HashExpire(_)
         | Operation::ListExpire(_)

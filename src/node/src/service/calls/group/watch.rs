@@ -4,7 +4,7 @@ use futures::future::try_join_all;
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use synod_proto::group::v1::{Cursor, WatchRequest, WatchResponse};
 use synod_proto::primitive::v1::Event;
-use synod_proto::session::v1::{Reply, reply};
+use synod_proto::session::v1::{Reply, Watching as Started, reply};
 use synod_types::{Error, ErrorCode};
 use tonic::{Request, Status};
 
@@ -44,21 +44,25 @@ pub(super) async fn watch(
         })?;
         starts.push(start(part, position, Filter::of(key.as_deref(), prefix.as_deref()).map_err(status)?));
     }
-    let (positions, feeds): (Vec<_>, Vec<_>) = try_join_all(starts).await?.into_iter().unzip();
-    let cursor = Cursor { positions: parts.iter().map(|part| part.partition).zip(positions).collect() };
-    let first = WatchResponse { cursor: Some(cursor), ..WatchResponse::default() };
+    let (started, feeds): (Vec<_>, Vec<_>) = try_join_all(starts).await?.into_iter().unzip();
+    let cursor_of = |position: fn(&Started) -> u64| {
+        let positions = parts.iter().map(|part| part.partition).zip(started.iter().map(position));
+        Some(Cursor { positions: positions.collect() })
+    };
+    let (cursor, latest) = (cursor_of(|it| it.position), cursor_of(|it| it.latest));
+    let first = WatchResponse { cursor, latest, ..WatchResponse::default() };
     Ok(stream::iter([Ok(first)]).chain(until_interrupted(&target.client, stream::select_all(feeds))).boxed())
 }
 
-/// Starts the watch of one partition, and returns its position and its later responses.
+/// Starts the watch of one partition, and returns its acknowledgment and its later responses.
 pub(super) async fn start(
     part: &Target,
     after: u64,
     filter: Filter,
-) -> Result<(u64, Answers<WatchResponse>), Status> {
+) -> Result<(Started, Answers<WatchResponse>), Status> {
     let (call, first) = Watching::start_for_client(part, after, filter).await?;
-    let position = first.replies.iter().find_map(|reply| match &reply.body {
-        Some(reply::Body::Watching(watching)) => Some(watching.position),
+    let started = first.replies.iter().find_map(|reply| match &reply.body {
+        Some(reply::Body::Watching(watching)) => Some(*watching),
         _ => None,
     });
     let unexpected = || status(Error::new(ErrorCode::Internal, "the replica sent an unexpected response"));
@@ -68,7 +72,7 @@ pub(super) async fn start(
     let partition = part.partition;
     let responses =
         stream::iter([Ok(first)]).chain(later).map_ok(move |it| responses(partition, it)).try_flatten();
-    Ok((position.ok_or_else(unexpected)?, responses.boxed()))
+    Ok((started.ok_or_else(unexpected)?, responses.boxed()))
 }
 
 /// The events in the output of a replica, then the error that ends the watch.
@@ -77,7 +81,7 @@ fn responses(partition: u32, outgoing: Outgoing) -> impl Stream<Item = Result<Wa
         let events = delivery.events.into_iter().map(Event::decode).collect::<Result<_, _>>();
         let events = events
             .map_err(|_| status(Error::new(ErrorCode::Internal, "cannot decode an event of the replica")))?;
-        Ok(WatchResponse { cursor: None, partition, events, position: delivery.position })
+        Ok(WatchResponse { partition, events, position: delivery.position, ..WatchResponse::default() })
     });
     let end = outgoing.replies.into_iter().filter_map(|reply| match reply {
         Reply { body: Some(reply::Body::Error(error)), .. } => Some(Err(error.into())),

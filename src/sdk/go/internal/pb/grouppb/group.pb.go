@@ -1053,6 +1053,7 @@ type WatchResponse struct {
 	Partition     uint32                 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
 	Events        []*commandpb.Event     `protobuf:"bytes,3,rep,name=events,proto3" json:"events,omitempty"`
 	Position      uint64                 `protobuf:"varint,4,opt,name=position,proto3" json:"position,omitempty"`
+	Latest        *Cursor                `protobuf:"bytes,5,opt,name=latest,proto3" json:"latest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1113,6 +1114,13 @@ func (x *WatchResponse) GetPosition() uint64 {
 		return x.Position
 	}
 	return 0
+}
+
+func (x *WatchResponse) GetLatest() *Cursor {
+	if x != nil {
+		return x.Latest
+	}
+	return nil
 }
 
 type CombineRequest struct {
@@ -2323,12 +2331,13 @@ const file_synod_group_v1_group_proto_rawDesc = "" +
 	"\x03key\x18\x04 \x01(\tH\x00R\x03key\x88\x01\x01\x12\x1b\n" +
 	"\x06prefix\x18\x05 \x01(\tH\x01R\x06prefix\x88\x01\x01B\x06\n" +
 	"\x04_keyB\t\n" +
-	"\a_prefix\"\xac\x01\n" +
+	"\a_prefix\"\xdc\x01\n" +
 	"\rWatchResponse\x12.\n" +
 	"\x06cursor\x18\x01 \x01(\v2\x16.synod.group.v1.CursorR\x06cursor\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x121\n" +
 	"\x06events\x18\x03 \x03(\v2\x19.synod.primitive.v1.EventR\x06events\x12\x1a\n" +
-	"\bposition\x18\x04 \x01(\x04R\bposition\"\xbb\x02\n" +
+	"\bposition\x18\x04 \x01(\x04R\bposition\x12.\n" +
+	"\x06latest\x18\x05 \x01(\v2\x16.synod.group.v1.CursorR\x06latest\"\xbb\x02\n" +
 	"\x0eCombineRequest\x12D\n" +
 	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12F\n" +
 	"\toperation\x18\x02 \x01(\x0e2(.synod.group.v1.CombineRequest.OperationR\toperation\x12\x12\n" +
@@ -2533,69 +2542,70 @@ var file_synod_group_v1_group_proto_depIdxs = []int32{
 	16, // 18: synod.group.v1.WatchRequest.after:type_name -> synod.group.v1.Cursor
 	16, // 19: synod.group.v1.WatchResponse.cursor:type_name -> synod.group.v1.Cursor
 	45, // 20: synod.group.v1.WatchResponse.events:type_name -> synod.primitive.v1.Event
-	40, // 21: synod.group.v1.CombineRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	0,  // 22: synod.group.v1.CombineRequest.operation:type_name -> synod.group.v1.CombineRequest.Operation
-	40, // 23: synod.group.v1.FollowRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	40, // 24: synod.group.v1.AcquireAllRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	38, // 25: synod.group.v1.AcquireAllRequest.locks:type_name -> synod.group.v1.AcquireAllRequest.Wanted
-	46, // 26: synod.group.v1.PutObjectRequest.object:type_name -> synod.objects.v1.CommitRequest
-	40, // 27: synod.group.v1.GetObjectRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	47, // 28: synod.group.v1.GetObjectResponse.object:type_name -> synod.objects.v1.Object
-	48, // 29: synod.group.v1.ConsumeRequest.queue:type_name -> synod.queue.v1.ReceiveRequest
-	49, // 30: synod.group.v1.ConsumeRequest.stream:type_name -> synod.stream.v1.FetchRequest
-	50, // 31: synod.group.v1.ConsumeResponse.messages:type_name -> synod.queue.v1.Message
-	51, // 32: synod.group.v1.ConsumeResponse.deliveries:type_name -> synod.stream.v1.Delivery
-	40, // 33: synod.group.v1.KeepAliveRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	40, // 34: synod.group.v1.CloseSessionRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	34, // 35: synod.group.v1.BatchRequest.calls:type_name -> synod.group.v1.Call
-	36, // 36: synod.group.v1.BatchResponse.results:type_name -> synod.group.v1.CallResult
-	52, // 37: synod.group.v1.CallResult.error:type_name -> synod.types.v1.Error
-	53, // 38: synod.group.v1.AcquireAllRequest.Wanted.mode:type_name -> synod.lock.v1.Mode
-	1,  // 39: synod.group.v1.Group.Describe:input_type -> synod.group.v1.DescribeRequest
-	4,  // 40: synod.group.v1.Group.ListPrimitives:input_type -> synod.group.v1.ListPrimitivesRequest
-	8,  // 41: synod.group.v1.Group.Configure:input_type -> synod.group.v1.ConfigureRequest
-	6,  // 42: synod.group.v1.Group.GetOptions:input_type -> synod.group.v1.WholeRequest
-	6,  // 43: synod.group.v1.Group.Delete:input_type -> synod.group.v1.WholeRequest
-	6,  // 44: synod.group.v1.Group.Len:input_type -> synod.group.v1.WholeRequest
-	6,  // 45: synod.group.v1.Group.Clear:input_type -> synod.group.v1.WholeRequest
-	6,  // 46: synod.group.v1.Group.Stats:input_type -> synod.group.v1.WholeRequest
-	7,  // 47: synod.group.v1.Group.Ttl:input_type -> synod.group.v1.TtlRequest
-	14, // 48: synod.group.v1.Group.List:input_type -> synod.group.v1.ListRequest
-	17, // 49: synod.group.v1.Group.Watch:input_type -> synod.group.v1.WatchRequest
-	19, // 50: synod.group.v1.Group.Combine:input_type -> synod.group.v1.CombineRequest
-	21, // 51: synod.group.v1.Group.Follow:input_type -> synod.group.v1.FollowRequest
-	22, // 52: synod.group.v1.Group.AcquireAll:input_type -> synod.group.v1.AcquireAllRequest
-	24, // 53: synod.group.v1.Group.PutObject:input_type -> synod.group.v1.PutObjectRequest
-	25, // 54: synod.group.v1.Group.GetObject:input_type -> synod.group.v1.GetObjectRequest
-	27, // 55: synod.group.v1.Group.Consume:input_type -> synod.group.v1.ConsumeRequest
-	29, // 56: synod.group.v1.Group.KeepAlive:input_type -> synod.group.v1.KeepAliveRequest
-	31, // 57: synod.group.v1.Group.CloseSession:input_type -> synod.group.v1.CloseSessionRequest
-	33, // 58: synod.group.v1.Group.Batch:input_type -> synod.group.v1.BatchRequest
-	2,  // 59: synod.group.v1.Group.Describe:output_type -> synod.group.v1.DescribeResponse
-	5,  // 60: synod.group.v1.Group.ListPrimitives:output_type -> synod.group.v1.ListPrimitivesResponse
-	9,  // 61: synod.group.v1.Group.Configure:output_type -> synod.group.v1.ConfigureResponse
-	10, // 62: synod.group.v1.Group.GetOptions:output_type -> synod.group.v1.GetOptionsResponse
-	11, // 63: synod.group.v1.Group.Delete:output_type -> synod.group.v1.DeleteResponse
-	12, // 64: synod.group.v1.Group.Len:output_type -> synod.group.v1.LenResponse
-	13, // 65: synod.group.v1.Group.Clear:output_type -> synod.group.v1.ClearResponse
-	54, // 66: synod.group.v1.Group.Stats:output_type -> synod.primitive.v1.StatsResponse
-	55, // 67: synod.group.v1.Group.Ttl:output_type -> synod.primitive.v1.TtlResponse
-	15, // 68: synod.group.v1.Group.List:output_type -> synod.group.v1.ListResponse
-	18, // 69: synod.group.v1.Group.Watch:output_type -> synod.group.v1.WatchResponse
-	20, // 70: synod.group.v1.Group.Combine:output_type -> synod.group.v1.CombineResponse
-	56, // 71: synod.group.v1.Group.Follow:output_type -> synod.keyspace.v1.ChangesResponse
-	23, // 72: synod.group.v1.Group.AcquireAll:output_type -> synod.group.v1.AcquireAllResponse
-	57, // 73: synod.group.v1.Group.PutObject:output_type -> synod.objects.v1.CommitResponse
-	26, // 74: synod.group.v1.Group.GetObject:output_type -> synod.group.v1.GetObjectResponse
-	28, // 75: synod.group.v1.Group.Consume:output_type -> synod.group.v1.ConsumeResponse
-	30, // 76: synod.group.v1.Group.KeepAlive:output_type -> synod.group.v1.KeepAliveResponse
-	32, // 77: synod.group.v1.Group.CloseSession:output_type -> synod.group.v1.CloseSessionResponse
-	35, // 78: synod.group.v1.Group.Batch:output_type -> synod.group.v1.BatchResponse
-	59, // [59:79] is the sub-list for method output_type
-	39, // [39:59] is the sub-list for method input_type
-	39, // [39:39] is the sub-list for extension type_name
-	39, // [39:39] is the sub-list for extension extendee
-	0,  // [0:39] is the sub-list for field type_name
+	16, // 21: synod.group.v1.WatchResponse.latest:type_name -> synod.group.v1.Cursor
+	40, // 22: synod.group.v1.CombineRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	0,  // 23: synod.group.v1.CombineRequest.operation:type_name -> synod.group.v1.CombineRequest.Operation
+	40, // 24: synod.group.v1.FollowRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	40, // 25: synod.group.v1.AcquireAllRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	38, // 26: synod.group.v1.AcquireAllRequest.locks:type_name -> synod.group.v1.AcquireAllRequest.Wanted
+	46, // 27: synod.group.v1.PutObjectRequest.object:type_name -> synod.objects.v1.CommitRequest
+	40, // 28: synod.group.v1.GetObjectRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	47, // 29: synod.group.v1.GetObjectResponse.object:type_name -> synod.objects.v1.Object
+	48, // 30: synod.group.v1.ConsumeRequest.queue:type_name -> synod.queue.v1.ReceiveRequest
+	49, // 31: synod.group.v1.ConsumeRequest.stream:type_name -> synod.stream.v1.FetchRequest
+	50, // 32: synod.group.v1.ConsumeResponse.messages:type_name -> synod.queue.v1.Message
+	51, // 33: synod.group.v1.ConsumeResponse.deliveries:type_name -> synod.stream.v1.Delivery
+	40, // 34: synod.group.v1.KeepAliveRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	40, // 35: synod.group.v1.CloseSessionRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	34, // 36: synod.group.v1.BatchRequest.calls:type_name -> synod.group.v1.Call
+	36, // 37: synod.group.v1.BatchResponse.results:type_name -> synod.group.v1.CallResult
+	52, // 38: synod.group.v1.CallResult.error:type_name -> synod.types.v1.Error
+	53, // 39: synod.group.v1.AcquireAllRequest.Wanted.mode:type_name -> synod.lock.v1.Mode
+	1,  // 40: synod.group.v1.Group.Describe:input_type -> synod.group.v1.DescribeRequest
+	4,  // 41: synod.group.v1.Group.ListPrimitives:input_type -> synod.group.v1.ListPrimitivesRequest
+	8,  // 42: synod.group.v1.Group.Configure:input_type -> synod.group.v1.ConfigureRequest
+	6,  // 43: synod.group.v1.Group.GetOptions:input_type -> synod.group.v1.WholeRequest
+	6,  // 44: synod.group.v1.Group.Delete:input_type -> synod.group.v1.WholeRequest
+	6,  // 45: synod.group.v1.Group.Len:input_type -> synod.group.v1.WholeRequest
+	6,  // 46: synod.group.v1.Group.Clear:input_type -> synod.group.v1.WholeRequest
+	6,  // 47: synod.group.v1.Group.Stats:input_type -> synod.group.v1.WholeRequest
+	7,  // 48: synod.group.v1.Group.Ttl:input_type -> synod.group.v1.TtlRequest
+	14, // 49: synod.group.v1.Group.List:input_type -> synod.group.v1.ListRequest
+	17, // 50: synod.group.v1.Group.Watch:input_type -> synod.group.v1.WatchRequest
+	19, // 51: synod.group.v1.Group.Combine:input_type -> synod.group.v1.CombineRequest
+	21, // 52: synod.group.v1.Group.Follow:input_type -> synod.group.v1.FollowRequest
+	22, // 53: synod.group.v1.Group.AcquireAll:input_type -> synod.group.v1.AcquireAllRequest
+	24, // 54: synod.group.v1.Group.PutObject:input_type -> synod.group.v1.PutObjectRequest
+	25, // 55: synod.group.v1.Group.GetObject:input_type -> synod.group.v1.GetObjectRequest
+	27, // 56: synod.group.v1.Group.Consume:input_type -> synod.group.v1.ConsumeRequest
+	29, // 57: synod.group.v1.Group.KeepAlive:input_type -> synod.group.v1.KeepAliveRequest
+	31, // 58: synod.group.v1.Group.CloseSession:input_type -> synod.group.v1.CloseSessionRequest
+	33, // 59: synod.group.v1.Group.Batch:input_type -> synod.group.v1.BatchRequest
+	2,  // 60: synod.group.v1.Group.Describe:output_type -> synod.group.v1.DescribeResponse
+	5,  // 61: synod.group.v1.Group.ListPrimitives:output_type -> synod.group.v1.ListPrimitivesResponse
+	9,  // 62: synod.group.v1.Group.Configure:output_type -> synod.group.v1.ConfigureResponse
+	10, // 63: synod.group.v1.Group.GetOptions:output_type -> synod.group.v1.GetOptionsResponse
+	11, // 64: synod.group.v1.Group.Delete:output_type -> synod.group.v1.DeleteResponse
+	12, // 65: synod.group.v1.Group.Len:output_type -> synod.group.v1.LenResponse
+	13, // 66: synod.group.v1.Group.Clear:output_type -> synod.group.v1.ClearResponse
+	54, // 67: synod.group.v1.Group.Stats:output_type -> synod.primitive.v1.StatsResponse
+	55, // 68: synod.group.v1.Group.Ttl:output_type -> synod.primitive.v1.TtlResponse
+	15, // 69: synod.group.v1.Group.List:output_type -> synod.group.v1.ListResponse
+	18, // 70: synod.group.v1.Group.Watch:output_type -> synod.group.v1.WatchResponse
+	20, // 71: synod.group.v1.Group.Combine:output_type -> synod.group.v1.CombineResponse
+	56, // 72: synod.group.v1.Group.Follow:output_type -> synod.keyspace.v1.ChangesResponse
+	23, // 73: synod.group.v1.Group.AcquireAll:output_type -> synod.group.v1.AcquireAllResponse
+	57, // 74: synod.group.v1.Group.PutObject:output_type -> synod.objects.v1.CommitResponse
+	26, // 75: synod.group.v1.Group.GetObject:output_type -> synod.group.v1.GetObjectResponse
+	28, // 76: synod.group.v1.Group.Consume:output_type -> synod.group.v1.ConsumeResponse
+	30, // 77: synod.group.v1.Group.KeepAlive:output_type -> synod.group.v1.KeepAliveResponse
+	32, // 78: synod.group.v1.Group.CloseSession:output_type -> synod.group.v1.CloseSessionResponse
+	35, // 79: synod.group.v1.Group.Batch:output_type -> synod.group.v1.BatchResponse
+	60, // [60:80] is the sub-list for method output_type
+	40, // [40:60] is the sub-list for method input_type
+	40, // [40:40] is the sub-list for extension type_name
+	40, // [40:40] is the sub-list for extension extendee
+	0,  // [0:40] is the sub-list for field type_name
 }
 
 func init() { file_synod_group_v1_group_proto_init() }

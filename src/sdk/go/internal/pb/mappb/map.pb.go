@@ -563,6 +563,102 @@ func (x *UpdateResponse) GetPrevious() *Versioned {
 	return nil
 }
 
+type ExpireRequest struct {
+	state         protoimpl.MessageState          `protogen:"open.v1"`
+	Primitive     *primitivepb.PrimitiveReference `protobuf:"bytes,1,opt,name=primitive,proto3" json:"primitive,omitempty"`
+	Key           string                          `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	TtlMs         *uint64                         `protobuf:"varint,3,opt,name=ttl_ms,json=ttlMs,proto3,oneof" json:"ttl_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExpireRequest) Reset() {
+	*x = ExpireRequest{}
+	mi := &file_synod_map_v1_map_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExpireRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExpireRequest) ProtoMessage() {}
+
+func (x *ExpireRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_synod_map_v1_map_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExpireRequest.ProtoReflect.Descriptor instead.
+func (*ExpireRequest) Descriptor() ([]byte, []int) {
+	return file_synod_map_v1_map_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *ExpireRequest) GetPrimitive() *primitivepb.PrimitiveReference {
+	if x != nil {
+		return x.Primitive
+	}
+	return nil
+}
+
+func (x *ExpireRequest) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *ExpireRequest) GetTtlMs() uint64 {
+	if x != nil && x.TtlMs != nil {
+		return *x.TtlMs
+	}
+	return 0
+}
+
+type ExpireResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExpireResponse) Reset() {
+	*x = ExpireResponse{}
+	mi := &file_synod_map_v1_map_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExpireResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExpireResponse) ProtoMessage() {}
+
+func (x *ExpireResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_synod_map_v1_map_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExpireResponse.ProtoReflect.Descriptor instead.
+func (*ExpireResponse) Descriptor() ([]byte, []int) {
+	return file_synod_map_v1_map_proto_rawDescGZIP(), []int{10}
+}
+
 type IncrementRequest struct {
 	state         protoimpl.MessageState          `protogen:"open.v1"`
 	Primitive     *primitivepb.PrimitiveReference `protobuf:"bytes,1,opt,name=primitive,proto3" json:"primitive,omitempty"`
@@ -574,7 +670,7 @@ type IncrementRequest struct {
 
 func (x *IncrementRequest) Reset() {
 	*x = IncrementRequest{}
-	mi := &file_synod_map_v1_map_proto_msgTypes[9]
+	mi := &file_synod_map_v1_map_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -586,7 +682,7 @@ func (x *IncrementRequest) String() string {
 func (*IncrementRequest) ProtoMessage() {}
 
 func (x *IncrementRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_map_v1_map_proto_msgTypes[9]
+	mi := &file_synod_map_v1_map_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -599,7 +695,7 @@ func (x *IncrementRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IncrementRequest.ProtoReflect.Descriptor instead.
 func (*IncrementRequest) Descriptor() ([]byte, []int) {
-	return file_synod_map_v1_map_proto_rawDescGZIP(), []int{9}
+	return file_synod_map_v1_map_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *IncrementRequest) GetPrimitive() *primitivepb.PrimitiveReference {
@@ -633,7 +729,7 @@ type IncrementResponse struct {
 
 func (x *IncrementResponse) Reset() {
 	*x = IncrementResponse{}
-	mi := &file_synod_map_v1_map_proto_msgTypes[10]
+	mi := &file_synod_map_v1_map_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -645,7 +741,7 @@ func (x *IncrementResponse) String() string {
 func (*IncrementResponse) ProtoMessage() {}
 
 func (x *IncrementResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_map_v1_map_proto_msgTypes[10]
+	mi := &file_synod_map_v1_map_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -658,7 +754,7 @@ func (x *IncrementResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IncrementResponse.ProtoReflect.Descriptor instead.
 func (*IncrementResponse) Descriptor() ([]byte, []int) {
-	return file_synod_map_v1_map_proto_rawDescGZIP(), []int{10}
+	return file_synod_map_v1_map_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *IncrementResponse) GetValue() int64 {
@@ -686,7 +782,7 @@ type GetRequest struct {
 
 func (x *GetRequest) Reset() {
 	*x = GetRequest{}
-	mi := &file_synod_map_v1_map_proto_msgTypes[11]
+	mi := &file_synod_map_v1_map_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -698,7 +794,7 @@ func (x *GetRequest) String() string {
 func (*GetRequest) ProtoMessage() {}
 
 func (x *GetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_map_v1_map_proto_msgTypes[11]
+	mi := &file_synod_map_v1_map_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -711,7 +807,7 @@ func (x *GetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRequest.ProtoReflect.Descriptor instead.
 func (*GetRequest) Descriptor() ([]byte, []int) {
-	return file_synod_map_v1_map_proto_rawDescGZIP(), []int{11}
+	return file_synod_map_v1_map_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *GetRequest) GetPrimitive() *primitivepb.PrimitiveReference {
@@ -746,7 +842,7 @@ type GetResponse struct {
 
 func (x *GetResponse) Reset() {
 	*x = GetResponse{}
-	mi := &file_synod_map_v1_map_proto_msgTypes[12]
+	mi := &file_synod_map_v1_map_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -758,7 +854,7 @@ func (x *GetResponse) String() string {
 func (*GetResponse) ProtoMessage() {}
 
 func (x *GetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_map_v1_map_proto_msgTypes[12]
+	mi := &file_synod_map_v1_map_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -771,7 +867,7 @@ func (x *GetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetResponse.ProtoReflect.Descriptor instead.
 func (*GetResponse) Descriptor() ([]byte, []int) {
-	return file_synod_map_v1_map_proto_rawDescGZIP(), []int{12}
+	return file_synod_map_v1_map_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *GetResponse) GetValue() []byte {
@@ -805,7 +901,7 @@ type PreparedChange struct {
 
 func (x *PreparedChange) Reset() {
 	*x = PreparedChange{}
-	mi := &file_synod_map_v1_map_proto_msgTypes[13]
+	mi := &file_synod_map_v1_map_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -817,7 +913,7 @@ func (x *PreparedChange) String() string {
 func (*PreparedChange) ProtoMessage() {}
 
 func (x *PreparedChange) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_map_v1_map_proto_msgTypes[13]
+	mi := &file_synod_map_v1_map_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -830,7 +926,7 @@ func (x *PreparedChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreparedChange.ProtoReflect.Descriptor instead.
 func (*PreparedChange) Descriptor() ([]byte, []int) {
-	return file_synod_map_v1_map_proto_rawDescGZIP(), []int{13}
+	return file_synod_map_v1_map_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *PreparedChange) GetTransaction() *Transaction {
@@ -858,7 +954,7 @@ type RemoveRequest struct {
 
 func (x *RemoveRequest) Reset() {
 	*x = RemoveRequest{}
-	mi := &file_synod_map_v1_map_proto_msgTypes[14]
+	mi := &file_synod_map_v1_map_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -870,7 +966,7 @@ func (x *RemoveRequest) String() string {
 func (*RemoveRequest) ProtoMessage() {}
 
 func (x *RemoveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_map_v1_map_proto_msgTypes[14]
+	mi := &file_synod_map_v1_map_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -883,7 +979,7 @@ func (x *RemoveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveRequest.ProtoReflect.Descriptor instead.
 func (*RemoveRequest) Descriptor() ([]byte, []int) {
-	return file_synod_map_v1_map_proto_rawDescGZIP(), []int{14}
+	return file_synod_map_v1_map_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RemoveRequest) GetPrimitive() *primitivepb.PrimitiveReference {
@@ -916,7 +1012,7 @@ type RemoveResponse struct {
 
 func (x *RemoveResponse) Reset() {
 	*x = RemoveResponse{}
-	mi := &file_synod_map_v1_map_proto_msgTypes[15]
+	mi := &file_synod_map_v1_map_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -928,7 +1024,7 @@ func (x *RemoveResponse) String() string {
 func (*RemoveResponse) ProtoMessage() {}
 
 func (x *RemoveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_map_v1_map_proto_msgTypes[15]
+	mi := &file_synod_map_v1_map_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -941,7 +1037,7 @@ func (x *RemoveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveResponse.ProtoReflect.Descriptor instead.
 func (*RemoveResponse) Descriptor() ([]byte, []int) {
-	return file_synod_map_v1_map_proto_rawDescGZIP(), []int{15}
+	return file_synod_map_v1_map_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RemoveResponse) GetRemoved() *Versioned {
@@ -962,7 +1058,7 @@ type LenRequest struct {
 
 func (x *LenRequest) Reset() {
 	*x = LenRequest{}
-	mi := &file_synod_map_v1_map_proto_msgTypes[16]
+	mi := &file_synod_map_v1_map_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -974,7 +1070,7 @@ func (x *LenRequest) String() string {
 func (*LenRequest) ProtoMessage() {}
 
 func (x *LenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_map_v1_map_proto_msgTypes[16]
+	mi := &file_synod_map_v1_map_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -987,7 +1083,7 @@ func (x *LenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LenRequest.ProtoReflect.Descriptor instead.
 func (*LenRequest) Descriptor() ([]byte, []int) {
-	return file_synod_map_v1_map_proto_rawDescGZIP(), []int{16}
+	return file_synod_map_v1_map_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *LenRequest) GetPrimitive() *primitivepb.PrimitiveReference {
@@ -1020,7 +1116,7 @@ type LenResponse struct {
 
 func (x *LenResponse) Reset() {
 	*x = LenResponse{}
-	mi := &file_synod_map_v1_map_proto_msgTypes[17]
+	mi := &file_synod_map_v1_map_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1032,7 +1128,7 @@ func (x *LenResponse) String() string {
 func (*LenResponse) ProtoMessage() {}
 
 func (x *LenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_map_v1_map_proto_msgTypes[17]
+	mi := &file_synod_map_v1_map_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1045,7 +1141,7 @@ func (x *LenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LenResponse.ProtoReflect.Descriptor instead.
 func (*LenResponse) Descriptor() ([]byte, []int) {
-	return file_synod_map_v1_map_proto_rawDescGZIP(), []int{17}
+	return file_synod_map_v1_map_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *LenResponse) GetEntries() uint64 {
@@ -1065,7 +1161,7 @@ type ClearRequest struct {
 
 func (x *ClearRequest) Reset() {
 	*x = ClearRequest{}
-	mi := &file_synod_map_v1_map_proto_msgTypes[18]
+	mi := &file_synod_map_v1_map_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1077,7 +1173,7 @@ func (x *ClearRequest) String() string {
 func (*ClearRequest) ProtoMessage() {}
 
 func (x *ClearRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_map_v1_map_proto_msgTypes[18]
+	mi := &file_synod_map_v1_map_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1090,7 +1186,7 @@ func (x *ClearRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClearRequest.ProtoReflect.Descriptor instead.
 func (*ClearRequest) Descriptor() ([]byte, []int) {
-	return file_synod_map_v1_map_proto_rawDescGZIP(), []int{18}
+	return file_synod_map_v1_map_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ClearRequest) GetPrimitive() *primitivepb.PrimitiveReference {
@@ -1116,7 +1212,7 @@ type ClearResponse struct {
 
 func (x *ClearResponse) Reset() {
 	*x = ClearResponse{}
-	mi := &file_synod_map_v1_map_proto_msgTypes[19]
+	mi := &file_synod_map_v1_map_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1128,7 +1224,7 @@ func (x *ClearResponse) String() string {
 func (*ClearResponse) ProtoMessage() {}
 
 func (x *ClearResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_map_v1_map_proto_msgTypes[19]
+	mi := &file_synod_map_v1_map_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1141,7 +1237,7 @@ func (x *ClearResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClearResponse.ProtoReflect.Descriptor instead.
 func (*ClearResponse) Descriptor() ([]byte, []int) {
-	return file_synod_map_v1_map_proto_rawDescGZIP(), []int{19}
+	return file_synod_map_v1_map_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ClearResponse) GetRemoved() uint64 {
@@ -1166,7 +1262,7 @@ type ListRequest struct {
 
 func (x *ListRequest) Reset() {
 	*x = ListRequest{}
-	mi := &file_synod_map_v1_map_proto_msgTypes[20]
+	mi := &file_synod_map_v1_map_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1178,7 +1274,7 @@ func (x *ListRequest) String() string {
 func (*ListRequest) ProtoMessage() {}
 
 func (x *ListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_map_v1_map_proto_msgTypes[20]
+	mi := &file_synod_map_v1_map_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1191,7 +1287,7 @@ func (x *ListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRequest.ProtoReflect.Descriptor instead.
 func (*ListRequest) Descriptor() ([]byte, []int) {
-	return file_synod_map_v1_map_proto_rawDescGZIP(), []int{20}
+	return file_synod_map_v1_map_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ListRequest) GetPrimitive() *primitivepb.PrimitiveReference {
@@ -1253,7 +1349,7 @@ type ListResponse struct {
 
 func (x *ListResponse) Reset() {
 	*x = ListResponse{}
-	mi := &file_synod_map_v1_map_proto_msgTypes[21]
+	mi := &file_synod_map_v1_map_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1265,7 +1361,7 @@ func (x *ListResponse) String() string {
 func (*ListResponse) ProtoMessage() {}
 
 func (x *ListResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_map_v1_map_proto_msgTypes[21]
+	mi := &file_synod_map_v1_map_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1278,7 +1374,7 @@ func (x *ListResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListResponse.ProtoReflect.Descriptor instead.
 func (*ListResponse) Descriptor() ([]byte, []int) {
-	return file_synod_map_v1_map_proto_rawDescGZIP(), []int{21}
+	return file_synod_map_v1_map_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ListResponse) GetEntries() []*Entry {
@@ -1305,7 +1401,7 @@ type TransactRequest struct {
 
 func (x *TransactRequest) Reset() {
 	*x = TransactRequest{}
-	mi := &file_synod_map_v1_map_proto_msgTypes[22]
+	mi := &file_synod_map_v1_map_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1317,7 +1413,7 @@ func (x *TransactRequest) String() string {
 func (*TransactRequest) ProtoMessage() {}
 
 func (x *TransactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_map_v1_map_proto_msgTypes[22]
+	mi := &file_synod_map_v1_map_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1330,7 +1426,7 @@ func (x *TransactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactRequest.ProtoReflect.Descriptor instead.
 func (*TransactRequest) Descriptor() ([]byte, []int) {
-	return file_synod_map_v1_map_proto_rawDescGZIP(), []int{22}
+	return file_synod_map_v1_map_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *TransactRequest) GetPrimitive() *primitivepb.PrimitiveReference {
@@ -1356,7 +1452,7 @@ type ReadRequest struct {
 
 func (x *ReadRequest) Reset() {
 	*x = ReadRequest{}
-	mi := &file_synod_map_v1_map_proto_msgTypes[23]
+	mi := &file_synod_map_v1_map_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1368,7 +1464,7 @@ func (x *ReadRequest) String() string {
 func (*ReadRequest) ProtoMessage() {}
 
 func (x *ReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_map_v1_map_proto_msgTypes[23]
+	mi := &file_synod_map_v1_map_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1381,7 +1477,7 @@ func (x *ReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRequest.ProtoReflect.Descriptor instead.
 func (*ReadRequest) Descriptor() ([]byte, []int) {
-	return file_synod_map_v1_map_proto_rawDescGZIP(), []int{23}
+	return file_synod_map_v1_map_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ReadRequest) GetKey() string {
@@ -1401,7 +1497,7 @@ type CheckRequest struct {
 
 func (x *CheckRequest) Reset() {
 	*x = CheckRequest{}
-	mi := &file_synod_map_v1_map_proto_msgTypes[24]
+	mi := &file_synod_map_v1_map_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1413,7 +1509,7 @@ func (x *CheckRequest) String() string {
 func (*CheckRequest) ProtoMessage() {}
 
 func (x *CheckRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_map_v1_map_proto_msgTypes[24]
+	mi := &file_synod_map_v1_map_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1426,7 +1522,7 @@ func (x *CheckRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckRequest.ProtoReflect.Descriptor instead.
 func (*CheckRequest) Descriptor() ([]byte, []int) {
-	return file_synod_map_v1_map_proto_rawDescGZIP(), []int{24}
+	return file_synod_map_v1_map_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *CheckRequest) GetKey() string {
@@ -1452,7 +1548,7 @@ type TransactResponse struct {
 
 func (x *TransactResponse) Reset() {
 	*x = TransactResponse{}
-	mi := &file_synod_map_v1_map_proto_msgTypes[25]
+	mi := &file_synod_map_v1_map_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1464,7 +1560,7 @@ func (x *TransactResponse) String() string {
 func (*TransactResponse) ProtoMessage() {}
 
 func (x *TransactResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_map_v1_map_proto_msgTypes[25]
+	mi := &file_synod_map_v1_map_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1477,7 +1573,7 @@ func (x *TransactResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactResponse.ProtoReflect.Descriptor instead.
 func (*TransactResponse) Descriptor() ([]byte, []int) {
-	return file_synod_map_v1_map_proto_rawDescGZIP(), []int{25}
+	return file_synod_map_v1_map_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *TransactResponse) GetResults() []*TransactResponse_Result {
@@ -1500,7 +1596,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_synod_map_v1_map_proto_msgTypes[26]
+	mi := &file_synod_map_v1_map_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1512,7 +1608,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_map_v1_map_proto_msgTypes[26]
+	mi := &file_synod_map_v1_map_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1525,7 +1621,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_synod_map_v1_map_proto_rawDescGZIP(), []int{26}
+	return file_synod_map_v1_map_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *WatchRequest) GetPrimitive() *primitivepb.PrimitiveReference {
@@ -1574,7 +1670,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_synod_map_v1_map_proto_msgTypes[27]
+	mi := &file_synod_map_v1_map_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1586,7 +1682,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_map_v1_map_proto_msgTypes[27]
+	mi := &file_synod_map_v1_map_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1599,7 +1695,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_synod_map_v1_map_proto_rawDescGZIP(), []int{27}
+	return file_synod_map_v1_map_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *WatchResponse) GetPosition() uint64 {
@@ -1638,7 +1734,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_synod_map_v1_map_proto_msgTypes[28]
+	mi := &file_synod_map_v1_map_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1650,7 +1746,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_map_v1_map_proto_msgTypes[28]
+	mi := &file_synod_map_v1_map_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1663,7 +1759,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_synod_map_v1_map_proto_rawDescGZIP(), []int{28}
+	return file_synod_map_v1_map_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Event) GetKey() string {
@@ -1739,7 +1835,7 @@ type Transaction struct {
 
 func (x *Transaction) Reset() {
 	*x = Transaction{}
-	mi := &file_synod_map_v1_map_proto_msgTypes[29]
+	mi := &file_synod_map_v1_map_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1751,7 +1847,7 @@ func (x *Transaction) String() string {
 func (*Transaction) ProtoMessage() {}
 
 func (x *Transaction) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_map_v1_map_proto_msgTypes[29]
+	mi := &file_synod_map_v1_map_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1764,7 +1860,7 @@ func (x *Transaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Transaction.ProtoReflect.Descriptor instead.
 func (*Transaction) Descriptor() ([]byte, []int) {
-	return file_synod_map_v1_map_proto_rawDescGZIP(), []int{29}
+	return file_synod_map_v1_map_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Transaction) GetDecidedBy() uint32 {
@@ -1799,7 +1895,7 @@ type TransactRequest_Operation struct {
 
 func (x *TransactRequest_Operation) Reset() {
 	*x = TransactRequest_Operation{}
-	mi := &file_synod_map_v1_map_proto_msgTypes[30]
+	mi := &file_synod_map_v1_map_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1811,7 +1907,7 @@ func (x *TransactRequest_Operation) String() string {
 func (*TransactRequest_Operation) ProtoMessage() {}
 
 func (x *TransactRequest_Operation) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_map_v1_map_proto_msgTypes[30]
+	mi := &file_synod_map_v1_map_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1824,7 +1920,7 @@ func (x *TransactRequest_Operation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactRequest_Operation.ProtoReflect.Descriptor instead.
 func (*TransactRequest_Operation) Descriptor() ([]byte, []int) {
-	return file_synod_map_v1_map_proto_rawDescGZIP(), []int{22, 0}
+	return file_synod_map_v1_map_proto_rawDescGZIP(), []int{24, 0}
 }
 
 func (x *TransactRequest_Operation) GetOperation() isTransactRequest_Operation_Operation {
@@ -1945,7 +2041,7 @@ type TransactResponse_Result struct {
 
 func (x *TransactResponse_Result) Reset() {
 	*x = TransactResponse_Result{}
-	mi := &file_synod_map_v1_map_proto_msgTypes[31]
+	mi := &file_synod_map_v1_map_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1957,7 +2053,7 @@ func (x *TransactResponse_Result) String() string {
 func (*TransactResponse_Result) ProtoMessage() {}
 
 func (x *TransactResponse_Result) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_map_v1_map_proto_msgTypes[31]
+	mi := &file_synod_map_v1_map_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1970,7 +2066,7 @@ func (x *TransactResponse_Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactResponse_Result.ProtoReflect.Descriptor instead.
 func (*TransactResponse_Result) Descriptor() ([]byte, []int) {
-	return file_synod_map_v1_map_proto_rawDescGZIP(), []int{25, 0}
+	return file_synod_map_v1_map_proto_rawDescGZIP(), []int{27, 0}
 }
 
 func (x *TransactResponse_Result) GetVersion() uint64 {
@@ -1996,7 +2092,7 @@ type Event_Inserted struct {
 
 func (x *Event_Inserted) Reset() {
 	*x = Event_Inserted{}
-	mi := &file_synod_map_v1_map_proto_msgTypes[32]
+	mi := &file_synod_map_v1_map_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2008,7 +2104,7 @@ func (x *Event_Inserted) String() string {
 func (*Event_Inserted) ProtoMessage() {}
 
 func (x *Event_Inserted) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_map_v1_map_proto_msgTypes[32]
+	mi := &file_synod_map_v1_map_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2021,7 +2117,7 @@ func (x *Event_Inserted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event_Inserted.ProtoReflect.Descriptor instead.
 func (*Event_Inserted) Descriptor() ([]byte, []int) {
-	return file_synod_map_v1_map_proto_rawDescGZIP(), []int{28, 0}
+	return file_synod_map_v1_map_proto_rawDescGZIP(), []int{30, 0}
 }
 
 func (x *Event_Inserted) GetValue() *Versioned {
@@ -2041,7 +2137,7 @@ type Event_Updated struct {
 
 func (x *Event_Updated) Reset() {
 	*x = Event_Updated{}
-	mi := &file_synod_map_v1_map_proto_msgTypes[33]
+	mi := &file_synod_map_v1_map_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2053,7 +2149,7 @@ func (x *Event_Updated) String() string {
 func (*Event_Updated) ProtoMessage() {}
 
 func (x *Event_Updated) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_map_v1_map_proto_msgTypes[33]
+	mi := &file_synod_map_v1_map_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2066,7 +2162,7 @@ func (x *Event_Updated) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event_Updated.ProtoReflect.Descriptor instead.
 func (*Event_Updated) Descriptor() ([]byte, []int) {
-	return file_synod_map_v1_map_proto_rawDescGZIP(), []int{28, 1}
+	return file_synod_map_v1_map_proto_rawDescGZIP(), []int{30, 1}
 }
 
 func (x *Event_Updated) GetValue() *Versioned {
@@ -2094,7 +2190,7 @@ type Event_Removed struct {
 
 func (x *Event_Removed) Reset() {
 	*x = Event_Removed{}
-	mi := &file_synod_map_v1_map_proto_msgTypes[34]
+	mi := &file_synod_map_v1_map_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2106,7 +2202,7 @@ func (x *Event_Removed) String() string {
 func (*Event_Removed) ProtoMessage() {}
 
 func (x *Event_Removed) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_map_v1_map_proto_msgTypes[34]
+	mi := &file_synod_map_v1_map_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2119,7 +2215,7 @@ func (x *Event_Removed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event_Removed.ProtoReflect.Descriptor instead.
 func (*Event_Removed) Descriptor() ([]byte, []int) {
-	return file_synod_map_v1_map_proto_rawDescGZIP(), []int{28, 2}
+	return file_synod_map_v1_map_proto_rawDescGZIP(), []int{30, 2}
 }
 
 func (x *Event_Removed) GetValue() *Versioned {
@@ -2187,7 +2283,13 @@ const file_synod_map_v1_map_proto_rawDesc = "" +
 	"\a_ttl_ms\"_\n" +
 	"\x0eUpdateResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x123\n" +
-	"\bprevious\x18\x02 \x01(\v2\x17.synod.map.v1.VersionedR\bprevious\"\x80\x01\n" +
+	"\bprevious\x18\x02 \x01(\v2\x17.synod.map.v1.VersionedR\bprevious\"\x8e\x01\n" +
+	"\rExpireRequest\x12D\n" +
+	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x10\n" +
+	"\x03key\x18\x02 \x01(\tR\x03key\x12\x1a\n" +
+	"\x06ttl_ms\x18\x03 \x01(\x04H\x00R\x05ttlMs\x88\x01\x01B\t\n" +
+	"\a_ttl_ms\"\x10\n" +
+	"\x0eExpireResponse\"\x80\x01\n" +
 	"\x10IncrementRequest\x12D\n" +
 	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x14\n" +
@@ -2291,11 +2393,15 @@ const file_synod_map_v1_map_proto_rawDesc = "" +
 	"\vTransaction\x12\x1d\n" +
 	"\n" +
 	"decided_by\x18\x01 \x01(\rR\tdecidedBy\x12\x19\n" +
-	"\bbegun_at\x18\x02 \x01(\x04R\abegunAt2\xb6\x06\n" +
+	"\bbegun_at\x18\x02 \x01(\x04R\abegunAt2\x8a\b\n" +
 	"\x03Map\x12:\n" +
 	"\x03Put\x12\x18.synod.map.v1.PutRequest\x1a\x19.synod.map.v1.PutResponse\x12C\n" +
 	"\x06Insert\x12\x1b.synod.map.v1.InsertRequest\x1a\x1c.synod.map.v1.InsertResponse\x12C\n" +
-	"\x06Update\x12\x1b.synod.map.v1.UpdateRequest\x1a\x1c.synod.map.v1.UpdateResponse\x12L\n" +
+	"\x06Update\x12\x1b.synod.map.v1.UpdateRequest\x1a\x1c.synod.map.v1.UpdateResponse\x12A\n" +
+	"\n" +
+	"PutKeepTtl\x12\x18.synod.map.v1.PutRequest\x1a\x19.synod.map.v1.PutResponse\x12J\n" +
+	"\rUpdateKeepTtl\x12\x1b.synod.map.v1.UpdateRequest\x1a\x1c.synod.map.v1.UpdateResponse\x12C\n" +
+	"\x06Expire\x12\x1b.synod.map.v1.ExpireRequest\x1a\x1c.synod.map.v1.ExpireResponse\x12L\n" +
 	"\tIncrement\x12\x1e.synod.map.v1.IncrementRequest\x1a\x1f.synod.map.v1.IncrementResponse\x12:\n" +
 	"\x03Get\x12\x18.synod.map.v1.GetRequest\x1a\x19.synod.map.v1.GetResponse\x12C\n" +
 	"\x06Remove\x12\x1b.synod.map.v1.RemoveRequest\x1a\x1c.synod.map.v1.RemoveResponse\x12:\n" +
@@ -2318,7 +2424,7 @@ func file_synod_map_v1_map_proto_rawDescGZIP() []byte {
 	return file_synod_map_v1_map_proto_rawDescData
 }
 
-var file_synod_map_v1_map_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
+var file_synod_map_v1_map_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
 var file_synod_map_v1_map_proto_goTypes = []any{
 	(*Options)(nil),                        // 0: synod.map.v1.Options
 	(*Versioned)(nil),                      // 1: synod.map.v1.Versioned
@@ -2329,103 +2435,112 @@ var file_synod_map_v1_map_proto_goTypes = []any{
 	(*InsertResponse)(nil),                 // 6: synod.map.v1.InsertResponse
 	(*UpdateRequest)(nil),                  // 7: synod.map.v1.UpdateRequest
 	(*UpdateResponse)(nil),                 // 8: synod.map.v1.UpdateResponse
-	(*IncrementRequest)(nil),               // 9: synod.map.v1.IncrementRequest
-	(*IncrementResponse)(nil),              // 10: synod.map.v1.IncrementResponse
-	(*GetRequest)(nil),                     // 11: synod.map.v1.GetRequest
-	(*GetResponse)(nil),                    // 12: synod.map.v1.GetResponse
-	(*PreparedChange)(nil),                 // 13: synod.map.v1.PreparedChange
-	(*RemoveRequest)(nil),                  // 14: synod.map.v1.RemoveRequest
-	(*RemoveResponse)(nil),                 // 15: synod.map.v1.RemoveResponse
-	(*LenRequest)(nil),                     // 16: synod.map.v1.LenRequest
-	(*LenResponse)(nil),                    // 17: synod.map.v1.LenResponse
-	(*ClearRequest)(nil),                   // 18: synod.map.v1.ClearRequest
-	(*ClearResponse)(nil),                  // 19: synod.map.v1.ClearResponse
-	(*ListRequest)(nil),                    // 20: synod.map.v1.ListRequest
-	(*ListResponse)(nil),                   // 21: synod.map.v1.ListResponse
-	(*TransactRequest)(nil),                // 22: synod.map.v1.TransactRequest
-	(*ReadRequest)(nil),                    // 23: synod.map.v1.ReadRequest
-	(*CheckRequest)(nil),                   // 24: synod.map.v1.CheckRequest
-	(*TransactResponse)(nil),               // 25: synod.map.v1.TransactResponse
-	(*WatchRequest)(nil),                   // 26: synod.map.v1.WatchRequest
-	(*WatchResponse)(nil),                  // 27: synod.map.v1.WatchResponse
-	(*Event)(nil),                          // 28: synod.map.v1.Event
-	(*Transaction)(nil),                    // 29: synod.map.v1.Transaction
-	(*TransactRequest_Operation)(nil),      // 30: synod.map.v1.TransactRequest.Operation
-	(*TransactResponse_Result)(nil),        // 31: synod.map.v1.TransactResponse.Result
-	(*Event_Inserted)(nil),                 // 32: synod.map.v1.Event.Inserted
-	(*Event_Updated)(nil),                  // 33: synod.map.v1.Event.Updated
-	(*Event_Removed)(nil),                  // 34: synod.map.v1.Event.Removed
-	(*primitivepb.Eviction)(nil),           // 35: synod.primitive.v1.Eviction
-	(*primitivepb.PrimitiveReference)(nil), // 36: synod.primitive.v1.PrimitiveReference
-	(*primitivepb.StatsRequest)(nil),       // 37: synod.primitive.v1.StatsRequest
-	(*primitivepb.StatsResponse)(nil),      // 38: synod.primitive.v1.StatsResponse
+	(*ExpireRequest)(nil),                  // 9: synod.map.v1.ExpireRequest
+	(*ExpireResponse)(nil),                 // 10: synod.map.v1.ExpireResponse
+	(*IncrementRequest)(nil),               // 11: synod.map.v1.IncrementRequest
+	(*IncrementResponse)(nil),              // 12: synod.map.v1.IncrementResponse
+	(*GetRequest)(nil),                     // 13: synod.map.v1.GetRequest
+	(*GetResponse)(nil),                    // 14: synod.map.v1.GetResponse
+	(*PreparedChange)(nil),                 // 15: synod.map.v1.PreparedChange
+	(*RemoveRequest)(nil),                  // 16: synod.map.v1.RemoveRequest
+	(*RemoveResponse)(nil),                 // 17: synod.map.v1.RemoveResponse
+	(*LenRequest)(nil),                     // 18: synod.map.v1.LenRequest
+	(*LenResponse)(nil),                    // 19: synod.map.v1.LenResponse
+	(*ClearRequest)(nil),                   // 20: synod.map.v1.ClearRequest
+	(*ClearResponse)(nil),                  // 21: synod.map.v1.ClearResponse
+	(*ListRequest)(nil),                    // 22: synod.map.v1.ListRequest
+	(*ListResponse)(nil),                   // 23: synod.map.v1.ListResponse
+	(*TransactRequest)(nil),                // 24: synod.map.v1.TransactRequest
+	(*ReadRequest)(nil),                    // 25: synod.map.v1.ReadRequest
+	(*CheckRequest)(nil),                   // 26: synod.map.v1.CheckRequest
+	(*TransactResponse)(nil),               // 27: synod.map.v1.TransactResponse
+	(*WatchRequest)(nil),                   // 28: synod.map.v1.WatchRequest
+	(*WatchResponse)(nil),                  // 29: synod.map.v1.WatchResponse
+	(*Event)(nil),                          // 30: synod.map.v1.Event
+	(*Transaction)(nil),                    // 31: synod.map.v1.Transaction
+	(*TransactRequest_Operation)(nil),      // 32: synod.map.v1.TransactRequest.Operation
+	(*TransactResponse_Result)(nil),        // 33: synod.map.v1.TransactResponse.Result
+	(*Event_Inserted)(nil),                 // 34: synod.map.v1.Event.Inserted
+	(*Event_Updated)(nil),                  // 35: synod.map.v1.Event.Updated
+	(*Event_Removed)(nil),                  // 36: synod.map.v1.Event.Removed
+	(*primitivepb.Eviction)(nil),           // 37: synod.primitive.v1.Eviction
+	(*primitivepb.PrimitiveReference)(nil), // 38: synod.primitive.v1.PrimitiveReference
+	(*primitivepb.StatsRequest)(nil),       // 39: synod.primitive.v1.StatsRequest
+	(*primitivepb.StatsResponse)(nil),      // 40: synod.primitive.v1.StatsResponse
 }
 var file_synod_map_v1_map_proto_depIdxs = []int32{
-	35, // 0: synod.map.v1.Options.eviction:type_name -> synod.primitive.v1.Eviction
-	36, // 1: synod.map.v1.PutRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	37, // 0: synod.map.v1.Options.eviction:type_name -> synod.primitive.v1.Eviction
+	38, // 1: synod.map.v1.PutRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
 	1,  // 2: synod.map.v1.PutResponse.previous:type_name -> synod.map.v1.Versioned
-	36, // 3: synod.map.v1.InsertRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	36, // 4: synod.map.v1.UpdateRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	38, // 3: synod.map.v1.InsertRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	38, // 4: synod.map.v1.UpdateRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
 	1,  // 5: synod.map.v1.UpdateResponse.previous:type_name -> synod.map.v1.Versioned
-	36, // 6: synod.map.v1.IncrementRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	36, // 7: synod.map.v1.GetRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	13, // 8: synod.map.v1.GetResponse.change:type_name -> synod.map.v1.PreparedChange
-	29, // 9: synod.map.v1.PreparedChange.transaction:type_name -> synod.map.v1.Transaction
-	1,  // 10: synod.map.v1.PreparedChange.value:type_name -> synod.map.v1.Versioned
-	36, // 11: synod.map.v1.RemoveRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	1,  // 12: synod.map.v1.RemoveResponse.removed:type_name -> synod.map.v1.Versioned
-	36, // 13: synod.map.v1.LenRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	36, // 14: synod.map.v1.ClearRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	36, // 15: synod.map.v1.ListRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	2,  // 16: synod.map.v1.ListResponse.entries:type_name -> synod.map.v1.Entry
-	36, // 17: synod.map.v1.TransactRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	30, // 18: synod.map.v1.TransactRequest.operations:type_name -> synod.map.v1.TransactRequest.Operation
-	31, // 19: synod.map.v1.TransactResponse.results:type_name -> synod.map.v1.TransactResponse.Result
-	36, // 20: synod.map.v1.WatchRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	28, // 21: synod.map.v1.WatchResponse.event:type_name -> synod.map.v1.Event
-	32, // 22: synod.map.v1.Event.inserted:type_name -> synod.map.v1.Event.Inserted
-	33, // 23: synod.map.v1.Event.updated:type_name -> synod.map.v1.Event.Updated
-	34, // 24: synod.map.v1.Event.removed:type_name -> synod.map.v1.Event.Removed
-	3,  // 25: synod.map.v1.TransactRequest.Operation.put:type_name -> synod.map.v1.PutRequest
-	5,  // 26: synod.map.v1.TransactRequest.Operation.insert:type_name -> synod.map.v1.InsertRequest
-	7,  // 27: synod.map.v1.TransactRequest.Operation.update:type_name -> synod.map.v1.UpdateRequest
-	14, // 28: synod.map.v1.TransactRequest.Operation.remove:type_name -> synod.map.v1.RemoveRequest
-	24, // 29: synod.map.v1.TransactRequest.Operation.check:type_name -> synod.map.v1.CheckRequest
-	23, // 30: synod.map.v1.TransactRequest.Operation.read:type_name -> synod.map.v1.ReadRequest
-	1,  // 31: synod.map.v1.TransactResponse.Result.previous:type_name -> synod.map.v1.Versioned
-	1,  // 32: synod.map.v1.Event.Inserted.value:type_name -> synod.map.v1.Versioned
-	1,  // 33: synod.map.v1.Event.Updated.value:type_name -> synod.map.v1.Versioned
-	1,  // 34: synod.map.v1.Event.Updated.previous:type_name -> synod.map.v1.Versioned
-	1,  // 35: synod.map.v1.Event.Removed.value:type_name -> synod.map.v1.Versioned
-	3,  // 36: synod.map.v1.Map.Put:input_type -> synod.map.v1.PutRequest
-	5,  // 37: synod.map.v1.Map.Insert:input_type -> synod.map.v1.InsertRequest
-	7,  // 38: synod.map.v1.Map.Update:input_type -> synod.map.v1.UpdateRequest
-	9,  // 39: synod.map.v1.Map.Increment:input_type -> synod.map.v1.IncrementRequest
-	11, // 40: synod.map.v1.Map.Get:input_type -> synod.map.v1.GetRequest
-	14, // 41: synod.map.v1.Map.Remove:input_type -> synod.map.v1.RemoveRequest
-	16, // 42: synod.map.v1.Map.Len:input_type -> synod.map.v1.LenRequest
-	37, // 43: synod.map.v1.Map.Stats:input_type -> synod.primitive.v1.StatsRequest
-	18, // 44: synod.map.v1.Map.Clear:input_type -> synod.map.v1.ClearRequest
-	20, // 45: synod.map.v1.Map.List:input_type -> synod.map.v1.ListRequest
-	22, // 46: synod.map.v1.Map.Transact:input_type -> synod.map.v1.TransactRequest
-	26, // 47: synod.map.v1.Map.Watch:input_type -> synod.map.v1.WatchRequest
-	4,  // 48: synod.map.v1.Map.Put:output_type -> synod.map.v1.PutResponse
-	6,  // 49: synod.map.v1.Map.Insert:output_type -> synod.map.v1.InsertResponse
-	8,  // 50: synod.map.v1.Map.Update:output_type -> synod.map.v1.UpdateResponse
-	10, // 51: synod.map.v1.Map.Increment:output_type -> synod.map.v1.IncrementResponse
-	12, // 52: synod.map.v1.Map.Get:output_type -> synod.map.v1.GetResponse
-	15, // 53: synod.map.v1.Map.Remove:output_type -> synod.map.v1.RemoveResponse
-	17, // 54: synod.map.v1.Map.Len:output_type -> synod.map.v1.LenResponse
-	38, // 55: synod.map.v1.Map.Stats:output_type -> synod.primitive.v1.StatsResponse
-	19, // 56: synod.map.v1.Map.Clear:output_type -> synod.map.v1.ClearResponse
-	21, // 57: synod.map.v1.Map.List:output_type -> synod.map.v1.ListResponse
-	25, // 58: synod.map.v1.Map.Transact:output_type -> synod.map.v1.TransactResponse
-	27, // 59: synod.map.v1.Map.Watch:output_type -> synod.map.v1.WatchResponse
-	48, // [48:60] is the sub-list for method output_type
-	36, // [36:48] is the sub-list for method input_type
-	36, // [36:36] is the sub-list for extension type_name
-	36, // [36:36] is the sub-list for extension extendee
-	0,  // [0:36] is the sub-list for field type_name
+	38, // 6: synod.map.v1.ExpireRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	38, // 7: synod.map.v1.IncrementRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	38, // 8: synod.map.v1.GetRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	15, // 9: synod.map.v1.GetResponse.change:type_name -> synod.map.v1.PreparedChange
+	31, // 10: synod.map.v1.PreparedChange.transaction:type_name -> synod.map.v1.Transaction
+	1,  // 11: synod.map.v1.PreparedChange.value:type_name -> synod.map.v1.Versioned
+	38, // 12: synod.map.v1.RemoveRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	1,  // 13: synod.map.v1.RemoveResponse.removed:type_name -> synod.map.v1.Versioned
+	38, // 14: synod.map.v1.LenRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	38, // 15: synod.map.v1.ClearRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	38, // 16: synod.map.v1.ListRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	2,  // 17: synod.map.v1.ListResponse.entries:type_name -> synod.map.v1.Entry
+	38, // 18: synod.map.v1.TransactRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	32, // 19: synod.map.v1.TransactRequest.operations:type_name -> synod.map.v1.TransactRequest.Operation
+	33, // 20: synod.map.v1.TransactResponse.results:type_name -> synod.map.v1.TransactResponse.Result
+	38, // 21: synod.map.v1.WatchRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	30, // 22: synod.map.v1.WatchResponse.event:type_name -> synod.map.v1.Event
+	34, // 23: synod.map.v1.Event.inserted:type_name -> synod.map.v1.Event.Inserted
+	35, // 24: synod.map.v1.Event.updated:type_name -> synod.map.v1.Event.Updated
+	36, // 25: synod.map.v1.Event.removed:type_name -> synod.map.v1.Event.Removed
+	3,  // 26: synod.map.v1.TransactRequest.Operation.put:type_name -> synod.map.v1.PutRequest
+	5,  // 27: synod.map.v1.TransactRequest.Operation.insert:type_name -> synod.map.v1.InsertRequest
+	7,  // 28: synod.map.v1.TransactRequest.Operation.update:type_name -> synod.map.v1.UpdateRequest
+	16, // 29: synod.map.v1.TransactRequest.Operation.remove:type_name -> synod.map.v1.RemoveRequest
+	26, // 30: synod.map.v1.TransactRequest.Operation.check:type_name -> synod.map.v1.CheckRequest
+	25, // 31: synod.map.v1.TransactRequest.Operation.read:type_name -> synod.map.v1.ReadRequest
+	1,  // 32: synod.map.v1.TransactResponse.Result.previous:type_name -> synod.map.v1.Versioned
+	1,  // 33: synod.map.v1.Event.Inserted.value:type_name -> synod.map.v1.Versioned
+	1,  // 34: synod.map.v1.Event.Updated.value:type_name -> synod.map.v1.Versioned
+	1,  // 35: synod.map.v1.Event.Updated.previous:type_name -> synod.map.v1.Versioned
+	1,  // 36: synod.map.v1.Event.Removed.value:type_name -> synod.map.v1.Versioned
+	3,  // 37: synod.map.v1.Map.Put:input_type -> synod.map.v1.PutRequest
+	5,  // 38: synod.map.v1.Map.Insert:input_type -> synod.map.v1.InsertRequest
+	7,  // 39: synod.map.v1.Map.Update:input_type -> synod.map.v1.UpdateRequest
+	3,  // 40: synod.map.v1.Map.PutKeepTtl:input_type -> synod.map.v1.PutRequest
+	7,  // 41: synod.map.v1.Map.UpdateKeepTtl:input_type -> synod.map.v1.UpdateRequest
+	9,  // 42: synod.map.v1.Map.Expire:input_type -> synod.map.v1.ExpireRequest
+	11, // 43: synod.map.v1.Map.Increment:input_type -> synod.map.v1.IncrementRequest
+	13, // 44: synod.map.v1.Map.Get:input_type -> synod.map.v1.GetRequest
+	16, // 45: synod.map.v1.Map.Remove:input_type -> synod.map.v1.RemoveRequest
+	18, // 46: synod.map.v1.Map.Len:input_type -> synod.map.v1.LenRequest
+	39, // 47: synod.map.v1.Map.Stats:input_type -> synod.primitive.v1.StatsRequest
+	20, // 48: synod.map.v1.Map.Clear:input_type -> synod.map.v1.ClearRequest
+	22, // 49: synod.map.v1.Map.List:input_type -> synod.map.v1.ListRequest
+	24, // 50: synod.map.v1.Map.Transact:input_type -> synod.map.v1.TransactRequest
+	28, // 51: synod.map.v1.Map.Watch:input_type -> synod.map.v1.WatchRequest
+	4,  // 52: synod.map.v1.Map.Put:output_type -> synod.map.v1.PutResponse
+	6,  // 53: synod.map.v1.Map.Insert:output_type -> synod.map.v1.InsertResponse
+	8,  // 54: synod.map.v1.Map.Update:output_type -> synod.map.v1.UpdateResponse
+	4,  // 55: synod.map.v1.Map.PutKeepTtl:output_type -> synod.map.v1.PutResponse
+	8,  // 56: synod.map.v1.Map.UpdateKeepTtl:output_type -> synod.map.v1.UpdateResponse
+	10, // 57: synod.map.v1.Map.Expire:output_type -> synod.map.v1.ExpireResponse
+	12, // 58: synod.map.v1.Map.Increment:output_type -> synod.map.v1.IncrementResponse
+	14, // 59: synod.map.v1.Map.Get:output_type -> synod.map.v1.GetResponse
+	17, // 60: synod.map.v1.Map.Remove:output_type -> synod.map.v1.RemoveResponse
+	19, // 61: synod.map.v1.Map.Len:output_type -> synod.map.v1.LenResponse
+	40, // 62: synod.map.v1.Map.Stats:output_type -> synod.primitive.v1.StatsResponse
+	21, // 63: synod.map.v1.Map.Clear:output_type -> synod.map.v1.ClearResponse
+	23, // 64: synod.map.v1.Map.List:output_type -> synod.map.v1.ListResponse
+	27, // 65: synod.map.v1.Map.Transact:output_type -> synod.map.v1.TransactResponse
+	29, // 66: synod.map.v1.Map.Watch:output_type -> synod.map.v1.WatchResponse
+	52, // [52:67] is the sub-list for method output_type
+	37, // [37:52] is the sub-list for method input_type
+	37, // [37:37] is the sub-list for extension type_name
+	37, // [37:37] is the sub-list for extension extendee
+	0,  // [0:37] is the sub-list for field type_name
 }
 
 func init() { file_synod_map_v1_map_proto_init() }
@@ -2436,14 +2551,15 @@ func file_synod_map_v1_map_proto_init() {
 	file_synod_map_v1_map_proto_msgTypes[3].OneofWrappers = []any{}
 	file_synod_map_v1_map_proto_msgTypes[5].OneofWrappers = []any{}
 	file_synod_map_v1_map_proto_msgTypes[7].OneofWrappers = []any{}
-	file_synod_map_v1_map_proto_msgTypes[20].OneofWrappers = []any{}
-	file_synod_map_v1_map_proto_msgTypes[26].OneofWrappers = []any{}
-	file_synod_map_v1_map_proto_msgTypes[28].OneofWrappers = []any{
+	file_synod_map_v1_map_proto_msgTypes[9].OneofWrappers = []any{}
+	file_synod_map_v1_map_proto_msgTypes[22].OneofWrappers = []any{}
+	file_synod_map_v1_map_proto_msgTypes[28].OneofWrappers = []any{}
+	file_synod_map_v1_map_proto_msgTypes[30].OneofWrappers = []any{
 		(*Event_Inserted_)(nil),
 		(*Event_Updated_)(nil),
 		(*Event_Removed_)(nil),
 	}
-	file_synod_map_v1_map_proto_msgTypes[30].OneofWrappers = []any{
+	file_synod_map_v1_map_proto_msgTypes[32].OneofWrappers = []any{
 		(*TransactRequest_Operation_Put)(nil),
 		(*TransactRequest_Operation_Insert)(nil),
 		(*TransactRequest_Operation_Update)(nil),
@@ -2459,7 +2575,7 @@ func file_synod_map_v1_map_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_synod_map_v1_map_proto_rawDesc), len(file_synod_map_v1_map_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   35,
+			NumMessages:   37,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -182,16 +182,18 @@ class WatchRequest(_message.Message):
     def __init__(self, primitive: _Optional[_Union[_reference_pb2.PrimitiveReference, _Mapping]] = ..., kind: _Optional[_Union[_types_pb2.Kind, str]] = ..., after: _Optional[_Union[Cursor, _Mapping]] = ..., key: _Optional[str] = ..., prefix: _Optional[str] = ...) -> None: ...
 
 class WatchResponse(_message.Message):
-    __slots__ = ("cursor", "partition", "events", "position")
+    __slots__ = ("cursor", "partition", "events", "position", "latest")
     CURSOR_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     EVENTS_FIELD_NUMBER: _ClassVar[int]
     POSITION_FIELD_NUMBER: _ClassVar[int]
+    LATEST_FIELD_NUMBER: _ClassVar[int]
     cursor: Cursor
     partition: int
     events: _containers.RepeatedCompositeFieldContainer[_command_pb2.Event]
     position: int
-    def __init__(self, cursor: _Optional[_Union[Cursor, _Mapping]] = ..., partition: _Optional[int] = ..., events: _Optional[_Iterable[_Union[_command_pb2.Event, _Mapping]]] = ..., position: _Optional[int] = ...) -> None: ...
+    latest: Cursor
+    def __init__(self, cursor: _Optional[_Union[Cursor, _Mapping]] = ..., partition: _Optional[int] = ..., events: _Optional[_Iterable[_Union[_command_pb2.Event, _Mapping]]] = ..., position: _Optional[int] = ..., latest: _Optional[_Union[Cursor, _Mapping]] = ...) -> None: ...
 
 class CombineRequest(_message.Message):
     __slots__ = ("primitive", "operation", "keys", "after")

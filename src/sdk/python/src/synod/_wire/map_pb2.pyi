@@ -109,6 +109,20 @@ class UpdateResponse(_message.Message):
     previous: Versioned
     def __init__(self, version: _Optional[int] = ..., previous: _Optional[_Union[Versioned, _Mapping]] = ...) -> None: ...
 
+class ExpireRequest(_message.Message):
+    __slots__ = ("primitive", "key", "ttl_ms")
+    PRIMITIVE_FIELD_NUMBER: _ClassVar[int]
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    TTL_MS_FIELD_NUMBER: _ClassVar[int]
+    primitive: _reference_pb2.PrimitiveReference
+    key: str
+    ttl_ms: int
+    def __init__(self, primitive: _Optional[_Union[_reference_pb2.PrimitiveReference, _Mapping]] = ..., key: _Optional[str] = ..., ttl_ms: _Optional[int] = ...) -> None: ...
+
+class ExpireResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
 class IncrementRequest(_message.Message):
     __slots__ = ("primitive", "key", "delta")
     PRIMITIVE_FIELD_NUMBER: _ClassVar[int]

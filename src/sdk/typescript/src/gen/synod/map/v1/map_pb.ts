@@ -14,7 +14,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file synod/map/v1/map.proto.
  */
 export const file_synod_map_v1_map: GenFile = /*@__PURE__*/
-  fileDesc("ChZzeW5vZC9tYXAvdjEvbWFwLnByb3RvEgxzeW5vZC5tYXAudjEiOQoHT3B0aW9ucxIuCghldmljdGlvbhgBIAEoCzIcLnN5bm9kLnByaW1pdGl2ZS52MS5FdmljdGlvbiIrCglWZXJzaW9uZWQSDQoFdmFsdWUYASABKAwSDwoHdmVyc2lvbhgCIAEoBCI0CgVFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAwSDwoHdmVyc2lvbhgDIAEoBCLLAQoKUHV0UmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEgsKA2tleRgCIAEoCRINCgV2YWx1ZRgDIAEoDBITCgZ0dGxfbXMYBCABKARIAIgBARIYChBleHBlY3RlZF92ZXJzaW9uGAUgASgEEhUKDXNraXBfaWZfZXF1YWwYBiABKAgSFQoNb21pdF9wcmV2aW91cxgHIAEoCEIJCgdfdHRsX21zIkkKC1B1dFJlc3BvbnNlEg8KB3ZlcnNpb24YASABKAQSKQoIcHJldmlvdXMYAiABKAsyFy5zeW5vZC5tYXAudjEuVmVyc2lvbmVkIoYBCg1JbnNlcnRSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USCwoDa2V5GAIgASgJEg0KBXZhbHVlGAMgASgMEhMKBnR0bF9tcxgEIAEoBEgAiAEBQgkKB190dGxfbXMiIQoOSW5zZXJ0UmVzcG9uc2USDwoHdmVyc2lvbhgBIAEoBCKgAQoNVXBkYXRlUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEgsKA2tleRgCIAEoCRINCgV2YWx1ZRgDIAEoDBITCgZ0dGxfbXMYBCABKARIAIgBARIYChBleHBlY3RlZF92ZXJzaW9uGAUgASgEQgkKB190dGxfbXMiTAoOVXBkYXRlUmVzcG9uc2USDwoHdmVyc2lvbhgBIAEoBBIpCghwcmV2aW91cxgCIAEoCzIXLnN5bm9kLm1hcC52MS5WZXJzaW9uZWQiaQoQSW5jcmVtZW50UmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEgsKA2tleRgCIAEoCRINCgVkZWx0YRgDIAEoEiIzChFJbmNyZW1lbnRSZXNwb25zZRINCgV2YWx1ZRgBIAEoAxIPCgd2ZXJzaW9uGAIgASgEInEKCkdldFJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRILCgNrZXkYAiABKAkSGwoTaWdub3JlX3RyYW5zYWN0aW9ucxgDIAEoCCJbCgtHZXRSZXNwb25zZRINCgV2YWx1ZRgBIAEoDBIPCgd2ZXJzaW9uGAIgASgEEiwKBmNoYW5nZRgDIAEoCzIcLnN5bm9kLm1hcC52MS5QcmVwYXJlZENoYW5nZSJoCg5QcmVwYXJlZENoYW5nZRIuCgt0cmFuc2FjdGlvbhgBIAEoCzIZLnN5bm9kLm1hcC52MS5UcmFuc2FjdGlvbhImCgV2YWx1ZRgCIAEoCzIXLnN5bm9kLm1hcC52MS5WZXJzaW9uZWQicQoNUmVtb3ZlUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEgsKA2tleRgCIAEoCRIYChBleHBlY3RlZF92ZXJzaW9uGAMgASgEIjoKDlJlbW92ZVJlc3BvbnNlEigKB3JlbW92ZWQYASABKAsyFy5zeW5vZC5tYXAudjEuVmVyc2lvbmVkIncKCkxlblJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRIRCglwYXJ0aXRpb24YAiABKA0SGwoTaWdub3JlX3RyYW5zYWN0aW9ucxgDIAEoCCIeCgtMZW5SZXNwb25zZRIPCgdlbnRyaWVzGAEgASgEIlwKDENsZWFyUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEhEKCXBhcnRpdGlvbhgCIAEoDSIgCg1DbGVhclJlc3BvbnNlEg8KB3JlbW92ZWQYASABKAQiwAEKC0xpc3RSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USEQoJcGFydGl0aW9uGAIgASgNEg4KBnByZWZpeBgDIAEoCRIbChNpZ25vcmVfdHJhbnNhY3Rpb25zGAQgASgIEg0KBXN0YXJ0GAUgASgJEhAKA2VuZBgGIAEoCUgAiAEBEg0KBWxpbWl0GAcgASgNQgYKBF9lbmQiRgoMTGlzdFJlc3BvbnNlEiQKB2VudHJpZXMYASADKAsyEy5zeW5vZC5tYXAudjEuRW50cnkSEAoIcG9zaXRpb24YAiABKAQiwgMKD1RyYW5zYWN0UmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEjsKCm9wZXJhdGlvbnMYAiADKAsyJy5zeW5vZC5tYXAudjEuVHJhbnNhY3RSZXF1ZXN0Lk9wZXJhdGlvbhq2AgoJT3BlcmF0aW9uEicKA3B1dBgBIAEoCzIYLnN5bm9kLm1hcC52MS5QdXRSZXF1ZXN0SAASLQoGaW5zZXJ0GAIgASgLMhsuc3lub2QubWFwLnYxLkluc2VydFJlcXVlc3RIABItCgZ1cGRhdGUYAyABKAsyGy5zeW5vZC5tYXAudjEuVXBkYXRlUmVxdWVzdEgAEi0KBnJlbW92ZRgEIAEoCzIbLnN5bm9kLm1hcC52MS5SZW1vdmVSZXF1ZXN0SAASKwoFY2hlY2sYBSABKAsyGi5zeW5vZC5tYXAudjEuQ2hlY2tSZXF1ZXN0SAASKQoEcmVhZBgGIAEoCzIZLnN5bm9kLm1hcC52MS5SZWFkUmVxdWVzdEgAEg4KBm51bWJlchgHIAEoDUILCglvcGVyYXRpb24iGgoLUmVhZFJlcXVlc3QSCwoDa2V5GAEgASgJIjUKDENoZWNrUmVxdWVzdBILCgNrZXkYASABKAkSGAoQZXhwZWN0ZWRfdmVyc2lvbhgCIAEoBCKQAQoQVHJhbnNhY3RSZXNwb25zZRI2CgdyZXN1bHRzGAEgAygLMiUuc3lub2QubWFwLnYxLlRyYW5zYWN0UmVzcG9uc2UuUmVzdWx0GkQKBlJlc3VsdBIPCgd2ZXJzaW9uGAEgASgEEikKCHByZXZpb3VzGAIgASgLMhcuc3lub2QubWFwLnYxLlZlcnNpb25lZCKuAQoMV2F0Y2hSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USEQoJcGFydGl0aW9uGAIgASgNEhYKDmFmdGVyX3Bvc2l0aW9uGAMgASgEEhAKA2tleRgEIAEoCUgAiAEBEhMKBnByZWZpeBgFIAEoCUgBiAEBQgYKBF9rZXlCCQoHX3ByZWZpeCJUCg1XYXRjaFJlc3BvbnNlEhAKCHBvc2l0aW9uGAEgASgEEg0KBWluZGV4GAIgASgEEiIKBWV2ZW50GAMgASgLMhMuc3lub2QubWFwLnYxLkV2ZW50IpYDCgVFdmVudBILCgNrZXkYASABKAkSMAoIaW5zZXJ0ZWQYAiABKAsyHC5zeW5vZC5tYXAudjEuRXZlbnQuSW5zZXJ0ZWRIABIuCgd1cGRhdGVkGAMgASgLMhsuc3lub2QubWFwLnYxLkV2ZW50LlVwZGF0ZWRIABIuCgdyZW1vdmVkGAQgASgLMhsuc3lub2QubWFwLnYxLkV2ZW50LlJlbW92ZWRIABoyCghJbnNlcnRlZBImCgV2YWx1ZRgBIAEoCzIXLnN5bm9kLm1hcC52MS5WZXJzaW9uZWQaXAoHVXBkYXRlZBImCgV2YWx1ZRgBIAEoCzIXLnN5bm9kLm1hcC52MS5WZXJzaW9uZWQSKQoIcHJldmlvdXMYAiABKAsyFy5zeW5vZC5tYXAudjEuVmVyc2lvbmVkGlMKB1JlbW92ZWQSJgoFdmFsdWUYASABKAsyFy5zeW5vZC5tYXAudjEuVmVyc2lvbmVkEg8KB2V4cGlyZWQYAiABKAgSDwoHZXZpY3RlZBgDIAEoCEIHCgVldmVudCIzCgtUcmFuc2FjdGlvbhISCgpkZWNpZGVkX2J5GAEgASgNEhAKCGJlZ3VuX2F0GAIgASgEIpEBCg5QcmVwYXJlUmVxdWVzdBIuCgt0cmFuc2FjdGlvbhgBIAEoCzIZLnN5bm9kLm1hcC52MS5UcmFuc2FjdGlvbhI7CgpvcGVyYXRpb25zGAIgAygLMicuc3lub2QubWFwLnYxLlRyYW5zYWN0UmVxdWVzdC5PcGVyYXRpb24SEgoKdGltZW91dF9tcxgDIAEoBCJ5Cg9QcmVwYXJlUmVzcG9uc2USLgoLdHJhbnNhY3Rpb24YASABKAsyGS5zeW5vZC5tYXAudjEuVHJhbnNhY3Rpb24SNgoHcmVzdWx0cxgCIAMoCzIlLnN5bm9kLm1hcC52MS5UcmFuc2FjdFJlc3BvbnNlLlJlc3VsdCJHCg1EZWNpZGVSZXF1ZXN0EhAKCGJlZ3VuX2F0GAEgASgEEg4KBmNvbW1pdBgCIAEoCBIUCgxwYXJ0aWNpcGFudHMYAyADKA0iUAoOUmVzb2x2ZVJlcXVlc3QSLgoLdHJhbnNhY3Rpb24YASABKAsyGS5zeW5vZC5tYXAudjEuVHJhbnNhY3Rpb24SDgoGY29tbWl0GAIgASgIIhEKD1Jlc29sdmVSZXNwb25zZSIhCg1Gb3JnZXRSZXF1ZXN0EhAKCGJlZ3VuX2F0GAEgASgEIhAKDkZvcmdldFJlc3BvbnNlIkoKDk91dGNvbWVSZXF1ZXN0EhAKCGJlZ3VuX2F0GAEgASgEEhcKCmRlY2lkZWRfYnkYAiABKA1IAIgBAUINCgtfZGVjaWRlZF9ieSJPCg9PdXRjb21lUmVzcG9uc2USJgoHb3V0Y29tZRgBIAEoDjIVLnN5bm9kLm1hcC52MS5PdXRjb21lEhQKDHBhcnRpY2lwYW50cxgCIAMoDSIsCgxMb2Nrc1JlcXVlc3QSDAoEa2V5cxgBIAMoCRIOCgZwcmVmaXgYAiABKAkiQAoNTG9ja3NSZXNwb25zZRIvCgx0cmFuc2FjdGlvbnMYASADKAsyGS5zeW5vZC5tYXAudjEuVHJhbnNhY3Rpb24qTAoHT3V0Y29tZRITCg9PVVRDT01FX0FCT1JURUQQABIVChFPVVRDT01FX1VOREVDSURFRBABEhUKEU9VVENPTUVfQ09NTUlUVEVEEAIytgYKA01hcBI6CgNQdXQSGC5zeW5vZC5tYXAudjEuUHV0UmVxdWVzdBoZLnN5bm9kLm1hcC52MS5QdXRSZXNwb25zZRJDCgZJbnNlcnQSGy5zeW5vZC5tYXAudjEuSW5zZXJ0UmVxdWVzdBocLnN5bm9kLm1hcC52MS5JbnNlcnRSZXNwb25zZRJDCgZVcGRhdGUSGy5zeW5vZC5tYXAudjEuVXBkYXRlUmVxdWVzdBocLnN5bm9kLm1hcC52MS5VcGRhdGVSZXNwb25zZRJMCglJbmNyZW1lbnQSHi5zeW5vZC5tYXAudjEuSW5jcmVtZW50UmVxdWVzdBofLnN5bm9kLm1hcC52MS5JbmNyZW1lbnRSZXNwb25zZRI6CgNHZXQSGC5zeW5vZC5tYXAudjEuR2V0UmVxdWVzdBoZLnN5bm9kLm1hcC52MS5HZXRSZXNwb25zZRJDCgZSZW1vdmUSGy5zeW5vZC5tYXAudjEuUmVtb3ZlUmVxdWVzdBocLnN5bm9kLm1hcC52MS5SZW1vdmVSZXNwb25zZRI6CgNMZW4SGC5zeW5vZC5tYXAudjEuTGVuUmVxdWVzdBoZLnN5bm9kLm1hcC52MS5MZW5SZXNwb25zZRJMCgVTdGF0cxIgLnN5bm9kLnByaW1pdGl2ZS52MS5TdGF0c1JlcXVlc3QaIS5zeW5vZC5wcmltaXRpdmUudjEuU3RhdHNSZXNwb25zZRJACgVDbGVhchIaLnN5bm9kLm1hcC52MS5DbGVhclJlcXVlc3QaGy5zeW5vZC5tYXAudjEuQ2xlYXJSZXNwb25zZRI/CgRMaXN0Ehkuc3lub2QubWFwLnYxLkxpc3RSZXF1ZXN0Ghouc3lub2QubWFwLnYxLkxpc3RSZXNwb25zZTABEkkKCFRyYW5zYWN0Eh0uc3lub2QubWFwLnYxLlRyYW5zYWN0UmVxdWVzdBoeLnN5bm9kLm1hcC52MS5UcmFuc2FjdFJlc3BvbnNlEkIKBVdhdGNoEhouc3lub2QubWFwLnYxLldhdGNoUmVxdWVzdBobLnN5bm9kLm1hcC52MS5XYXRjaFJlc3BvbnNlMAFiBnByb3RvMw", [file_synod_primitive_v1_cache, file_synod_primitive_v1_reference]);
+  fileDesc("ChZzeW5vZC9tYXAvdjEvbWFwLnByb3RvEgxzeW5vZC5tYXAudjEiOQoHT3B0aW9ucxIuCghldmljdGlvbhgBIAEoCzIcLnN5bm9kLnByaW1pdGl2ZS52MS5FdmljdGlvbiIrCglWZXJzaW9uZWQSDQoFdmFsdWUYASABKAwSDwoHdmVyc2lvbhgCIAEoBCI0CgVFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAwSDwoHdmVyc2lvbhgDIAEoBCLLAQoKUHV0UmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEgsKA2tleRgCIAEoCRINCgV2YWx1ZRgDIAEoDBITCgZ0dGxfbXMYBCABKARIAIgBARIYChBleHBlY3RlZF92ZXJzaW9uGAUgASgEEhUKDXNraXBfaWZfZXF1YWwYBiABKAgSFQoNb21pdF9wcmV2aW91cxgHIAEoCEIJCgdfdHRsX21zIkkKC1B1dFJlc3BvbnNlEg8KB3ZlcnNpb24YASABKAQSKQoIcHJldmlvdXMYAiABKAsyFy5zeW5vZC5tYXAudjEuVmVyc2lvbmVkIoYBCg1JbnNlcnRSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USCwoDa2V5GAIgASgJEg0KBXZhbHVlGAMgASgMEhMKBnR0bF9tcxgEIAEoBEgAiAEBQgkKB190dGxfbXMiIQoOSW5zZXJ0UmVzcG9uc2USDwoHdmVyc2lvbhgBIAEoBCKgAQoNVXBkYXRlUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEgsKA2tleRgCIAEoCRINCgV2YWx1ZRgDIAEoDBITCgZ0dGxfbXMYBCABKARIAIgBARIYChBleHBlY3RlZF92ZXJzaW9uGAUgASgEQgkKB190dGxfbXMiTAoOVXBkYXRlUmVzcG9uc2USDwoHdmVyc2lvbhgBIAEoBBIpCghwcmV2aW91cxgCIAEoCzIXLnN5bm9kLm1hcC52MS5WZXJzaW9uZWQidwoNRXhwaXJlUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEgsKA2tleRgCIAEoCRITCgZ0dGxfbXMYAyABKARIAIgBAUIJCgdfdHRsX21zIhAKDkV4cGlyZVJlc3BvbnNlImkKEEluY3JlbWVudFJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRILCgNrZXkYAiABKAkSDQoFZGVsdGEYAyABKBIiMwoRSW5jcmVtZW50UmVzcG9uc2USDQoFdmFsdWUYASABKAMSDwoHdmVyc2lvbhgCIAEoBCJxCgpHZXRSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USCwoDa2V5GAIgASgJEhsKE2lnbm9yZV90cmFuc2FjdGlvbnMYAyABKAgiWwoLR2V0UmVzcG9uc2USDQoFdmFsdWUYASABKAwSDwoHdmVyc2lvbhgCIAEoBBIsCgZjaGFuZ2UYAyABKAsyHC5zeW5vZC5tYXAudjEuUHJlcGFyZWRDaGFuZ2UiaAoOUHJlcGFyZWRDaGFuZ2USLgoLdHJhbnNhY3Rpb24YASABKAsyGS5zeW5vZC5tYXAudjEuVHJhbnNhY3Rpb24SJgoFdmFsdWUYAiABKAsyFy5zeW5vZC5tYXAudjEuVmVyc2lvbmVkInEKDVJlbW92ZVJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRILCgNrZXkYAiABKAkSGAoQZXhwZWN0ZWRfdmVyc2lvbhgDIAEoBCI6Cg5SZW1vdmVSZXNwb25zZRIoCgdyZW1vdmVkGAEgASgLMhcuc3lub2QubWFwLnYxLlZlcnNpb25lZCJ3CgpMZW5SZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USEQoJcGFydGl0aW9uGAIgASgNEhsKE2lnbm9yZV90cmFuc2FjdGlvbnMYAyABKAgiHgoLTGVuUmVzcG9uc2USDwoHZW50cmllcxgBIAEoBCJcCgxDbGVhclJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRIRCglwYXJ0aXRpb24YAiABKA0iIAoNQ2xlYXJSZXNwb25zZRIPCgdyZW1vdmVkGAEgASgEIsABCgtMaXN0UmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEhEKCXBhcnRpdGlvbhgCIAEoDRIOCgZwcmVmaXgYAyABKAkSGwoTaWdub3JlX3RyYW5zYWN0aW9ucxgEIAEoCBINCgVzdGFydBgFIAEoCRIQCgNlbmQYBiABKAlIAIgBARINCgVsaW1pdBgHIAEoDUIGCgRfZW5kIkYKDExpc3RSZXNwb25zZRIkCgdlbnRyaWVzGAEgAygLMhMuc3lub2QubWFwLnYxLkVudHJ5EhAKCHBvc2l0aW9uGAIgASgEIsIDCg9UcmFuc2FjdFJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRI7CgpvcGVyYXRpb25zGAIgAygLMicuc3lub2QubWFwLnYxLlRyYW5zYWN0UmVxdWVzdC5PcGVyYXRpb24atgIKCU9wZXJhdGlvbhInCgNwdXQYASABKAsyGC5zeW5vZC5tYXAudjEuUHV0UmVxdWVzdEgAEi0KBmluc2VydBgCIAEoCzIbLnN5bm9kLm1hcC52MS5JbnNlcnRSZXF1ZXN0SAASLQoGdXBkYXRlGAMgASgLMhsuc3lub2QubWFwLnYxLlVwZGF0ZVJlcXVlc3RIABItCgZyZW1vdmUYBCABKAsyGy5zeW5vZC5tYXAudjEuUmVtb3ZlUmVxdWVzdEgAEisKBWNoZWNrGAUgASgLMhouc3lub2QubWFwLnYxLkNoZWNrUmVxdWVzdEgAEikKBHJlYWQYBiABKAsyGS5zeW5vZC5tYXAudjEuUmVhZFJlcXVlc3RIABIOCgZudW1iZXIYByABKA1CCwoJb3BlcmF0aW9uIhoKC1JlYWRSZXF1ZXN0EgsKA2tleRgBIAEoCSI1CgxDaGVja1JlcXVlc3QSCwoDa2V5GAEgASgJEhgKEGV4cGVjdGVkX3ZlcnNpb24YAiABKAQikAEKEFRyYW5zYWN0UmVzcG9uc2USNgoHcmVzdWx0cxgBIAMoCzIlLnN5bm9kLm1hcC52MS5UcmFuc2FjdFJlc3BvbnNlLlJlc3VsdBpECgZSZXN1bHQSDwoHdmVyc2lvbhgBIAEoBBIpCghwcmV2aW91cxgCIAEoCzIXLnN5bm9kLm1hcC52MS5WZXJzaW9uZWQirgEKDFdhdGNoUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEhEKCXBhcnRpdGlvbhgCIAEoDRIWCg5hZnRlcl9wb3NpdGlvbhgDIAEoBBIQCgNrZXkYBCABKAlIAIgBARITCgZwcmVmaXgYBSABKAlIAYgBAUIGCgRfa2V5QgkKB19wcmVmaXgiVAoNV2F0Y2hSZXNwb25zZRIQCghwb3NpdGlvbhgBIAEoBBINCgVpbmRleBgCIAEoBBIiCgVldmVudBgDIAEoCzITLnN5bm9kLm1hcC52MS5FdmVudCKWAwoFRXZlbnQSCwoDa2V5GAEgASgJEjAKCGluc2VydGVkGAIgASgLMhwuc3lub2QubWFwLnYxLkV2ZW50Lkluc2VydGVkSAASLgoHdXBkYXRlZBgDIAEoCzIbLnN5bm9kLm1hcC52MS5FdmVudC5VcGRhdGVkSAASLgoHcmVtb3ZlZBgEIAEoCzIbLnN5bm9kLm1hcC52MS5FdmVudC5SZW1vdmVkSAAaMgoISW5zZXJ0ZWQSJgoFdmFsdWUYASABKAsyFy5zeW5vZC5tYXAudjEuVmVyc2lvbmVkGlwKB1VwZGF0ZWQSJgoFdmFsdWUYASABKAsyFy5zeW5vZC5tYXAudjEuVmVyc2lvbmVkEikKCHByZXZpb3VzGAIgASgLMhcuc3lub2QubWFwLnYxLlZlcnNpb25lZBpTCgdSZW1vdmVkEiYKBXZhbHVlGAEgASgLMhcuc3lub2QubWFwLnYxLlZlcnNpb25lZBIPCgdleHBpcmVkGAIgASgIEg8KB2V2aWN0ZWQYAyABKAhCBwoFZXZlbnQiMwoLVHJhbnNhY3Rpb24SEgoKZGVjaWRlZF9ieRgBIAEoDRIQCghiZWd1bl9hdBgCIAEoBCKRAQoOUHJlcGFyZVJlcXVlc3QSLgoLdHJhbnNhY3Rpb24YASABKAsyGS5zeW5vZC5tYXAudjEuVHJhbnNhY3Rpb24SOwoKb3BlcmF0aW9ucxgCIAMoCzInLnN5bm9kLm1hcC52MS5UcmFuc2FjdFJlcXVlc3QuT3BlcmF0aW9uEhIKCnRpbWVvdXRfbXMYAyABKAQieQoPUHJlcGFyZVJlc3BvbnNlEi4KC3RyYW5zYWN0aW9uGAEgASgLMhkuc3lub2QubWFwLnYxLlRyYW5zYWN0aW9uEjYKB3Jlc3VsdHMYAiADKAsyJS5zeW5vZC5tYXAudjEuVHJhbnNhY3RSZXNwb25zZS5SZXN1bHQiRwoNRGVjaWRlUmVxdWVzdBIQCghiZWd1bl9hdBgBIAEoBBIOCgZjb21taXQYAiABKAgSFAoMcGFydGljaXBhbnRzGAMgAygNIlAKDlJlc29sdmVSZXF1ZXN0Ei4KC3RyYW5zYWN0aW9uGAEgASgLMhkuc3lub2QubWFwLnYxLlRyYW5zYWN0aW9uEg4KBmNvbW1pdBgCIAEoCCIRCg9SZXNvbHZlUmVzcG9uc2UiIQoNRm9yZ2V0UmVxdWVzdBIQCghiZWd1bl9hdBgBIAEoBCIQCg5Gb3JnZXRSZXNwb25zZSJKCg5PdXRjb21lUmVxdWVzdBIQCghiZWd1bl9hdBgBIAEoBBIXCgpkZWNpZGVkX2J5GAIgASgNSACIAQFCDQoLX2RlY2lkZWRfYnkiTwoPT3V0Y29tZVJlc3BvbnNlEiYKB291dGNvbWUYASABKA4yFS5zeW5vZC5tYXAudjEuT3V0Y29tZRIUCgxwYXJ0aWNpcGFudHMYAiADKA0iLAoMTG9ja3NSZXF1ZXN0EgwKBGtleXMYASADKAkSDgoGcHJlZml4GAIgASgJIkAKDUxvY2tzUmVzcG9uc2USLwoMdHJhbnNhY3Rpb25zGAEgAygLMhkuc3lub2QubWFwLnYxLlRyYW5zYWN0aW9uKkwKB091dGNvbWUSEwoPT1VUQ09NRV9BQk9SVEVEEAASFQoRT1VUQ09NRV9VTkRFQ0lERUQQARIVChFPVVRDT01FX0NPTU1JVFRFRBACMooICgNNYXASOgoDUHV0Ehguc3lub2QubWFwLnYxLlB1dFJlcXVlc3QaGS5zeW5vZC5tYXAudjEuUHV0UmVzcG9uc2USQwoGSW5zZXJ0Ehsuc3lub2QubWFwLnYxLkluc2VydFJlcXVlc3QaHC5zeW5vZC5tYXAudjEuSW5zZXJ0UmVzcG9uc2USQwoGVXBkYXRlEhsuc3lub2QubWFwLnYxLlVwZGF0ZVJlcXVlc3QaHC5zeW5vZC5tYXAudjEuVXBkYXRlUmVzcG9uc2USQQoKUHV0S2VlcFR0bBIYLnN5bm9kLm1hcC52MS5QdXRSZXF1ZXN0Ghkuc3lub2QubWFwLnYxLlB1dFJlc3BvbnNlEkoKDVVwZGF0ZUtlZXBUdGwSGy5zeW5vZC5tYXAudjEuVXBkYXRlUmVxdWVzdBocLnN5bm9kLm1hcC52MS5VcGRhdGVSZXNwb25zZRJDCgZFeHBpcmUSGy5zeW5vZC5tYXAudjEuRXhwaXJlUmVxdWVzdBocLnN5bm9kLm1hcC52MS5FeHBpcmVSZXNwb25zZRJMCglJbmNyZW1lbnQSHi5zeW5vZC5tYXAudjEuSW5jcmVtZW50UmVxdWVzdBofLnN5bm9kLm1hcC52MS5JbmNyZW1lbnRSZXNwb25zZRI6CgNHZXQSGC5zeW5vZC5tYXAudjEuR2V0UmVxdWVzdBoZLnN5bm9kLm1hcC52MS5HZXRSZXNwb25zZRJDCgZSZW1vdmUSGy5zeW5vZC5tYXAudjEuUmVtb3ZlUmVxdWVzdBocLnN5bm9kLm1hcC52MS5SZW1vdmVSZXNwb25zZRI6CgNMZW4SGC5zeW5vZC5tYXAudjEuTGVuUmVxdWVzdBoZLnN5bm9kLm1hcC52MS5MZW5SZXNwb25zZRJMCgVTdGF0cxIgLnN5bm9kLnByaW1pdGl2ZS52MS5TdGF0c1JlcXVlc3QaIS5zeW5vZC5wcmltaXRpdmUudjEuU3RhdHNSZXNwb25zZRJACgVDbGVhchIaLnN5bm9kLm1hcC52MS5DbGVhclJlcXVlc3QaGy5zeW5vZC5tYXAudjEuQ2xlYXJSZXNwb25zZRI/CgRMaXN0Ehkuc3lub2QubWFwLnYxLkxpc3RSZXF1ZXN0Ghouc3lub2QubWFwLnYxLkxpc3RSZXNwb25zZTABEkkKCFRyYW5zYWN0Eh0uc3lub2QubWFwLnYxLlRyYW5zYWN0UmVxdWVzdBoeLnN5bm9kLm1hcC52MS5UcmFuc2FjdFJlc3BvbnNlEkIKBVdhdGNoEhouc3lub2QubWFwLnYxLldhdGNoUmVxdWVzdBobLnN5bm9kLm1hcC52MS5XYXRjaFJlc3BvbnNlMAFiBnByb3RvMw", [file_synod_primitive_v1_cache, file_synod_primitive_v1_reference]);
 
 /**
  * PERSISTED.
@@ -106,7 +106,7 @@ export type PutRequest = Message<"synod.map.v1.PutRequest"> & {
   value: Uint8Array;
 
   /**
-   * Time until the entry expires. Every write replaces the TTL. Not set: the default of the eviction policy, or the entry does
+   * Time until the entry expires. It replaces an earlier TTL. Not set: the default of the eviction policy, or the entry does
    * not expire.
    *
    * @generated from field: optional uint64 ttl_ms = 4;
@@ -277,6 +277,48 @@ export const UpdateResponseSchema: GenMessage<UpdateResponse> = /*@__PURE__*/
   messageDesc(file_synod_map_v1_map, 8);
 
 /**
+ * @generated from message synod.map.v1.ExpireRequest
+ */
+export type ExpireRequest = Message<"synod.map.v1.ExpireRequest"> & {
+  /**
+   * @generated from field: synod.primitive.v1.PrimitiveReference primitive = 1;
+   */
+  primitive?: PrimitiveReference;
+
+  /**
+   * @generated from field: string key = 2;
+   */
+  key: string;
+
+  /**
+   * Time until the entry expires. Not set: it does not expire.
+   *
+   * @generated from field: optional uint64 ttl_ms = 3;
+   */
+  ttlMs?: bigint;
+};
+
+/**
+ * Describes the message synod.map.v1.ExpireRequest.
+ * Use `create(ExpireRequestSchema)` to create a new message.
+ */
+export const ExpireRequestSchema: GenMessage<ExpireRequest> = /*@__PURE__*/
+  messageDesc(file_synod_map_v1_map, 9);
+
+/**
+ * @generated from message synod.map.v1.ExpireResponse
+ */
+export type ExpireResponse = Message<"synod.map.v1.ExpireResponse"> & {
+};
+
+/**
+ * Describes the message synod.map.v1.ExpireResponse.
+ * Use `create(ExpireResponseSchema)` to create a new message.
+ */
+export const ExpireResponseSchema: GenMessage<ExpireResponse> = /*@__PURE__*/
+  messageDesc(file_synod_map_v1_map, 10);
+
+/**
  * @generated from message synod.map.v1.IncrementRequest
  */
 export type IncrementRequest = Message<"synod.map.v1.IncrementRequest"> & {
@@ -303,7 +345,7 @@ export type IncrementRequest = Message<"synod.map.v1.IncrementRequest"> & {
  * Use `create(IncrementRequestSchema)` to create a new message.
  */
 export const IncrementRequestSchema: GenMessage<IncrementRequest> = /*@__PURE__*/
-  messageDesc(file_synod_map_v1_map, 9);
+  messageDesc(file_synod_map_v1_map, 11);
 
 /**
  * @generated from message synod.map.v1.IncrementResponse
@@ -325,7 +367,7 @@ export type IncrementResponse = Message<"synod.map.v1.IncrementResponse"> & {
  * Use `create(IncrementResponseSchema)` to create a new message.
  */
 export const IncrementResponseSchema: GenMessage<IncrementResponse> = /*@__PURE__*/
-  messageDesc(file_synod_map_v1_map, 10);
+  messageDesc(file_synod_map_v1_map, 12);
 
 /**
  * @generated from message synod.map.v1.GetRequest
@@ -354,7 +396,7 @@ export type GetRequest = Message<"synod.map.v1.GetRequest"> & {
  * Use `create(GetRequestSchema)` to create a new message.
  */
 export const GetRequestSchema: GenMessage<GetRequest> = /*@__PURE__*/
-  messageDesc(file_synod_map_v1_map, 11);
+  messageDesc(file_synod_map_v1_map, 13);
 
 /**
  * @generated from message synod.map.v1.GetResponse
@@ -385,7 +427,7 @@ export type GetResponse = Message<"synod.map.v1.GetResponse"> & {
  * Use `create(GetResponseSchema)` to create a new message.
  */
 export const GetResponseSchema: GenMessage<GetResponse> = /*@__PURE__*/
-  messageDesc(file_synod_map_v1_map, 12);
+  messageDesc(file_synod_map_v1_map, 14);
 
 /**
  * A change that takes effect if its transaction commits.
@@ -411,7 +453,7 @@ export type PreparedChange = Message<"synod.map.v1.PreparedChange"> & {
  * Use `create(PreparedChangeSchema)` to create a new message.
  */
 export const PreparedChangeSchema: GenMessage<PreparedChange> = /*@__PURE__*/
-  messageDesc(file_synod_map_v1_map, 13);
+  messageDesc(file_synod_map_v1_map, 15);
 
 /**
  * @generated from message synod.map.v1.RemoveRequest
@@ -440,7 +482,7 @@ export type RemoveRequest = Message<"synod.map.v1.RemoveRequest"> & {
  * Use `create(RemoveRequestSchema)` to create a new message.
  */
 export const RemoveRequestSchema: GenMessage<RemoveRequest> = /*@__PURE__*/
-  messageDesc(file_synod_map_v1_map, 14);
+  messageDesc(file_synod_map_v1_map, 16);
 
 /**
  * @generated from message synod.map.v1.RemoveResponse
@@ -457,7 +499,7 @@ export type RemoveResponse = Message<"synod.map.v1.RemoveResponse"> & {
  * Use `create(RemoveResponseSchema)` to create a new message.
  */
 export const RemoveResponseSchema: GenMessage<RemoveResponse> = /*@__PURE__*/
-  messageDesc(file_synod_map_v1_map, 15);
+  messageDesc(file_synod_map_v1_map, 17);
 
 /**
  * @generated from message synod.map.v1.LenRequest
@@ -486,7 +528,7 @@ export type LenRequest = Message<"synod.map.v1.LenRequest"> & {
  * Use `create(LenRequestSchema)` to create a new message.
  */
 export const LenRequestSchema: GenMessage<LenRequest> = /*@__PURE__*/
-  messageDesc(file_synod_map_v1_map, 16);
+  messageDesc(file_synod_map_v1_map, 18);
 
 /**
  * @generated from message synod.map.v1.LenResponse
@@ -503,7 +545,7 @@ export type LenResponse = Message<"synod.map.v1.LenResponse"> & {
  * Use `create(LenResponseSchema)` to create a new message.
  */
 export const LenResponseSchema: GenMessage<LenResponse> = /*@__PURE__*/
-  messageDesc(file_synod_map_v1_map, 17);
+  messageDesc(file_synod_map_v1_map, 19);
 
 /**
  * @generated from message synod.map.v1.ClearRequest
@@ -525,7 +567,7 @@ export type ClearRequest = Message<"synod.map.v1.ClearRequest"> & {
  * Use `create(ClearRequestSchema)` to create a new message.
  */
 export const ClearRequestSchema: GenMessage<ClearRequest> = /*@__PURE__*/
-  messageDesc(file_synod_map_v1_map, 18);
+  messageDesc(file_synod_map_v1_map, 20);
 
 /**
  * @generated from message synod.map.v1.ClearResponse
@@ -542,7 +584,7 @@ export type ClearResponse = Message<"synod.map.v1.ClearResponse"> & {
  * Use `create(ClearResponseSchema)` to create a new message.
  */
 export const ClearResponseSchema: GenMessage<ClearResponse> = /*@__PURE__*/
-  messageDesc(file_synod_map_v1_map, 19);
+  messageDesc(file_synod_map_v1_map, 21);
 
 /**
  * @generated from message synod.map.v1.ListRequest
@@ -599,7 +641,7 @@ export type ListRequest = Message<"synod.map.v1.ListRequest"> & {
  * Use `create(ListRequestSchema)` to create a new message.
  */
 export const ListRequestSchema: GenMessage<ListRequest> = /*@__PURE__*/
-  messageDesc(file_synod_map_v1_map, 20);
+  messageDesc(file_synod_map_v1_map, 22);
 
 /**
  * A chunk of the listing. The stream ends after the last chunk.
@@ -625,7 +667,7 @@ export type ListResponse = Message<"synod.map.v1.ListResponse"> & {
  * Use `create(ListResponseSchema)` to create a new message.
  */
 export const ListResponseSchema: GenMessage<ListResponse> = /*@__PURE__*/
-  messageDesc(file_synod_map_v1_map, 21);
+  messageDesc(file_synod_map_v1_map, 23);
 
 /**
  * @generated from message synod.map.v1.TransactRequest
@@ -651,7 +693,7 @@ export type TransactRequest = Message<"synod.map.v1.TransactRequest"> & {
  * Use `create(TransactRequestSchema)` to create a new message.
  */
 export const TransactRequestSchema: GenMessage<TransactRequest> = /*@__PURE__*/
-  messageDesc(file_synod_map_v1_map, 22);
+  messageDesc(file_synod_map_v1_map, 24);
 
 /**
  * @generated from message synod.map.v1.TransactRequest.Operation
@@ -715,7 +757,7 @@ export type TransactRequest_Operation = Message<"synod.map.v1.TransactRequest.Op
  * Use `create(TransactRequest_OperationSchema)` to create a new message.
  */
 export const TransactRequest_OperationSchema: GenMessage<TransactRequest_Operation> = /*@__PURE__*/
-  messageDesc(file_synod_map_v1_map, 22, 0);
+  messageDesc(file_synod_map_v1_map, 24, 0);
 
 /**
  * @generated from message synod.map.v1.ReadRequest
@@ -732,7 +774,7 @@ export type ReadRequest = Message<"synod.map.v1.ReadRequest"> & {
  * Use `create(ReadRequestSchema)` to create a new message.
  */
 export const ReadRequestSchema: GenMessage<ReadRequest> = /*@__PURE__*/
-  messageDesc(file_synod_map_v1_map, 23);
+  messageDesc(file_synod_map_v1_map, 25);
 
 /**
  * @generated from message synod.map.v1.CheckRequest
@@ -756,7 +798,7 @@ export type CheckRequest = Message<"synod.map.v1.CheckRequest"> & {
  * Use `create(CheckRequestSchema)` to create a new message.
  */
 export const CheckRequestSchema: GenMessage<CheckRequest> = /*@__PURE__*/
-  messageDesc(file_synod_map_v1_map, 24);
+  messageDesc(file_synod_map_v1_map, 26);
 
 /**
  * @generated from message synod.map.v1.TransactResponse
@@ -775,7 +817,7 @@ export type TransactResponse = Message<"synod.map.v1.TransactResponse"> & {
  * Use `create(TransactResponseSchema)` to create a new message.
  */
 export const TransactResponseSchema: GenMessage<TransactResponse> = /*@__PURE__*/
-  messageDesc(file_synod_map_v1_map, 25);
+  messageDesc(file_synod_map_v1_map, 27);
 
 /**
  * @generated from message synod.map.v1.TransactResponse.Result
@@ -799,7 +841,7 @@ export type TransactResponse_Result = Message<"synod.map.v1.TransactResponse.Res
  * Use `create(TransactResponse_ResultSchema)` to create a new message.
  */
 export const TransactResponse_ResultSchema: GenMessage<TransactResponse_Result> = /*@__PURE__*/
-  messageDesc(file_synod_map_v1_map, 25, 0);
+  messageDesc(file_synod_map_v1_map, 27, 0);
 
 /**
  * @generated from message synod.map.v1.WatchRequest
@@ -842,7 +884,7 @@ export type WatchRequest = Message<"synod.map.v1.WatchRequest"> & {
  * Use `create(WatchRequestSchema)` to create a new message.
  */
 export const WatchRequestSchema: GenMessage<WatchRequest> = /*@__PURE__*/
-  messageDesc(file_synod_map_v1_map, 26);
+  messageDesc(file_synod_map_v1_map, 28);
 
 /**
  * @generated from message synod.map.v1.WatchResponse
@@ -875,7 +917,7 @@ export type WatchResponse = Message<"synod.map.v1.WatchResponse"> & {
  * Use `create(WatchResponseSchema)` to create a new message.
  */
 export const WatchResponseSchema: GenMessage<WatchResponse> = /*@__PURE__*/
-  messageDesc(file_synod_map_v1_map, 27);
+  messageDesc(file_synod_map_v1_map, 29);
 
 /**
  * @generated from message synod.map.v1.Event
@@ -915,7 +957,7 @@ export type Event = Message<"synod.map.v1.Event"> & {
  * Use `create(EventSchema)` to create a new message.
  */
 export const EventSchema: GenMessage<Event> = /*@__PURE__*/
-  messageDesc(file_synod_map_v1_map, 28);
+  messageDesc(file_synod_map_v1_map, 30);
 
 /**
  * @generated from message synod.map.v1.Event.Inserted
@@ -932,7 +974,7 @@ export type Event_Inserted = Message<"synod.map.v1.Event.Inserted"> & {
  * Use `create(Event_InsertedSchema)` to create a new message.
  */
 export const Event_InsertedSchema: GenMessage<Event_Inserted> = /*@__PURE__*/
-  messageDesc(file_synod_map_v1_map, 28, 0);
+  messageDesc(file_synod_map_v1_map, 30, 0);
 
 /**
  * @generated from message synod.map.v1.Event.Updated
@@ -954,7 +996,7 @@ export type Event_Updated = Message<"synod.map.v1.Event.Updated"> & {
  * Use `create(Event_UpdatedSchema)` to create a new message.
  */
 export const Event_UpdatedSchema: GenMessage<Event_Updated> = /*@__PURE__*/
-  messageDesc(file_synod_map_v1_map, 28, 1);
+  messageDesc(file_synod_map_v1_map, 30, 1);
 
 /**
  * @generated from message synod.map.v1.Event.Removed
@@ -985,7 +1027,7 @@ export type Event_Removed = Message<"synod.map.v1.Event.Removed"> & {
  * Use `create(Event_RemovedSchema)` to create a new message.
  */
 export const Event_RemovedSchema: GenMessage<Event_Removed> = /*@__PURE__*/
-  messageDesc(file_synod_map_v1_map, 28, 2);
+  messageDesc(file_synod_map_v1_map, 30, 2);
 
 /**
  * Identifies a transaction over several partitions.
@@ -1013,7 +1055,7 @@ export type Transaction = Message<"synod.map.v1.Transaction"> & {
  * Use `create(TransactionSchema)` to create a new message.
  */
 export const TransactionSchema: GenMessage<Transaction> = /*@__PURE__*/
-  messageDesc(file_synod_map_v1_map, 29);
+  messageDesc(file_synod_map_v1_map, 31);
 
 /**
  * Validates operations, and locks their keys until the transaction is decided.
@@ -1046,7 +1088,7 @@ export type PrepareRequest = Message<"synod.map.v1.PrepareRequest"> & {
  * Use `create(PrepareRequestSchema)` to create a new message.
  */
 export const PrepareRequestSchema: GenMessage<PrepareRequest> = /*@__PURE__*/
-  messageDesc(file_synod_map_v1_map, 30);
+  messageDesc(file_synod_map_v1_map, 32);
 
 /**
  * @generated from message synod.map.v1.PrepareResponse
@@ -1070,7 +1112,7 @@ export type PrepareResponse = Message<"synod.map.v1.PrepareResponse"> & {
  * Use `create(PrepareResponseSchema)` to create a new message.
  */
 export const PrepareResponseSchema: GenMessage<PrepareResponse> = /*@__PURE__*/
-  messageDesc(file_synod_map_v1_map, 31);
+  messageDesc(file_synod_map_v1_map, 33);
 
 /**
  * Decides a transaction on the partition on which it began, and ends it there. The first decision is final. Returns it as an
@@ -1102,7 +1144,7 @@ export type DecideRequest = Message<"synod.map.v1.DecideRequest"> & {
  * Use `create(DecideRequestSchema)` to create a new message.
  */
 export const DecideRequestSchema: GenMessage<DecideRequest> = /*@__PURE__*/
-  messageDesc(file_synod_map_v1_map, 32);
+  messageDesc(file_synod_map_v1_map, 34);
 
 /**
  * Ends a transaction on a partition that does not decide it: applies its changes or discards them. Does nothing if it has ended.
@@ -1128,7 +1170,7 @@ export type ResolveRequest = Message<"synod.map.v1.ResolveRequest"> & {
  * Use `create(ResolveRequestSchema)` to create a new message.
  */
 export const ResolveRequestSchema: GenMessage<ResolveRequest> = /*@__PURE__*/
-  messageDesc(file_synod_map_v1_map, 33);
+  messageDesc(file_synod_map_v1_map, 35);
 
 /**
  * @generated from message synod.map.v1.ResolveResponse
@@ -1141,7 +1183,7 @@ export type ResolveResponse = Message<"synod.map.v1.ResolveResponse"> & {
  * Use `create(ResolveResponseSchema)` to create a new message.
  */
 export const ResolveResponseSchema: GenMessage<ResolveResponse> = /*@__PURE__*/
-  messageDesc(file_synod_map_v1_map, 34);
+  messageDesc(file_synod_map_v1_map, 36);
 
 /**
  * Forgets that a transaction has committed, after it has ended on all partitions.
@@ -1160,7 +1202,7 @@ export type ForgetRequest = Message<"synod.map.v1.ForgetRequest"> & {
  * Use `create(ForgetRequestSchema)` to create a new message.
  */
 export const ForgetRequestSchema: GenMessage<ForgetRequest> = /*@__PURE__*/
-  messageDesc(file_synod_map_v1_map, 35);
+  messageDesc(file_synod_map_v1_map, 37);
 
 /**
  * @generated from message synod.map.v1.ForgetResponse
@@ -1173,7 +1215,7 @@ export type ForgetResponse = Message<"synod.map.v1.ForgetResponse"> & {
  * Use `create(ForgetResponseSchema)` to create a new message.
  */
 export const ForgetResponseSchema: GenMessage<ForgetResponse> = /*@__PURE__*/
-  messageDesc(file_synod_map_v1_map, 36);
+  messageDesc(file_synod_map_v1_map, 38);
 
 /**
  * Returns the decision about a transaction. A partition that does not decide it returns OUTCOME_UNDECIDED until the transaction has
@@ -1200,7 +1242,7 @@ export type OutcomeRequest = Message<"synod.map.v1.OutcomeRequest"> & {
  * Use `create(OutcomeRequestSchema)` to create a new message.
  */
 export const OutcomeRequestSchema: GenMessage<OutcomeRequest> = /*@__PURE__*/
-  messageDesc(file_synod_map_v1_map, 37);
+  messageDesc(file_synod_map_v1_map, 39);
 
 /**
  * @generated from message synod.map.v1.OutcomeResponse
@@ -1224,7 +1266,7 @@ export type OutcomeResponse = Message<"synod.map.v1.OutcomeResponse"> & {
  * Use `create(OutcomeResponseSchema)` to create a new message.
  */
 export const OutcomeResponseSchema: GenMessage<OutcomeResponse> = /*@__PURE__*/
-  messageDesc(file_synod_map_v1_map, 38);
+  messageDesc(file_synod_map_v1_map, 40);
 
 /**
  * Returns the transactions that have locked keys on this partition, up to 101.
@@ -1250,7 +1292,7 @@ export type LocksRequest = Message<"synod.map.v1.LocksRequest"> & {
  * Use `create(LocksRequestSchema)` to create a new message.
  */
 export const LocksRequestSchema: GenMessage<LocksRequest> = /*@__PURE__*/
-  messageDesc(file_synod_map_v1_map, 39);
+  messageDesc(file_synod_map_v1_map, 41);
 
 /**
  * @generated from message synod.map.v1.LocksResponse
@@ -1267,7 +1309,7 @@ export type LocksResponse = Message<"synod.map.v1.LocksResponse"> & {
  * Use `create(LocksResponseSchema)` to create a new message.
  */
 export const LocksResponseSchema: GenMessage<LocksResponse> = /*@__PURE__*/
-  messageDesc(file_synod_map_v1_map, 40);
+  messageDesc(file_synod_map_v1_map, 42);
 
 /**
  * @generated from enum synod.map.v1.Outcome
@@ -1338,6 +1380,37 @@ export const Map: GenService<{
     methodKind: "unary";
     input: typeof UpdateRequestSchema;
     output: typeof UpdateResponseSchema;
+  },
+  /**
+   * As `Put`, but an existing entry keeps its TTL. `ttl_ms` applies only to a new entry. Needs feature level 5.
+   *
+   * @generated from rpc synod.map.v1.Map.PutKeepTtl
+   */
+  putKeepTtl: {
+    methodKind: "unary";
+    input: typeof PutRequestSchema;
+    output: typeof PutResponseSchema;
+  },
+  /**
+   * As `Update`, but the entry keeps its TTL. `ttl_ms` must not be set. Needs feature level 5.
+   *
+   * @generated from rpc synod.map.v1.Map.UpdateKeepTtl
+   */
+  updateKeepTtl: {
+    methodKind: "unary";
+    input: typeof UpdateRequestSchema;
+    output: typeof UpdateResponseSchema;
+  },
+  /**
+   * Sets or ends the TTL of an entry. Its value and version stay, and there is no event. Returns NOT_FOUND if the key does not
+   * exist. Needs feature level 5.
+   *
+   * @generated from rpc synod.map.v1.Map.Expire
+   */
+  expire: {
+    methodKind: "unary";
+    input: typeof ExpireRequestSchema;
+    output: typeof ExpireResponseSchema;
   },
   /**
    * Adds to the number in an entry: a 64-bit signed integer, stored as decimal text. A missing entry counts as 0. Wraps
