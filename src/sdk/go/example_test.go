@@ -109,6 +109,24 @@ func ExampleMap_Watch() {
 	// Output: present apple 3
 }
 
+func ExampleMap_LocalCopy() {
+	run(func(ctx context.Context, client *synod.Client) error {
+		if _, err := synod.MapOf(client, "flags", synod.Text).Put(ctx, "sale", "on"); err != nil {
+			return err
+		}
+
+		flags, err := synod.MapOf(client, "flags", synod.Text).LocalCopy(ctx)
+		if err != nil {
+			return err
+		}
+		defer flags.Close()
+		sale, err := flags.Get("sale")
+		fmt.Println(sale.Value, flags.Current())
+		return err
+	})
+	// Output: on true
+}
+
 func ExampleQueue_Consume() {
 	run(func(ctx context.Context, client *synod.Client) error {
 		jobs := synod.QueueOf(client, "jobs", synod.Text)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"iter"
+	"time"
 
 	"github.com/synod-dev/synod/src/sdk/go/internal/pb/commandpb"
 	"github.com/synod-dev/synod/src/sdk/go/internal/pb/mappb"
@@ -49,20 +50,20 @@ func (m *Map[V]) Get(ctx context.Context, key string) (Versioned[V], error) {
 	return result(o, versioned(o, m.codec, read[mappb.GetResponse](o, "Get", &mappb.GetRequest{Primitive: o.ref, Key: key})))
 }
 
-// Put sets the value of a key, and returns its version. Options: [TTL], [IfVersion], [SkipIfEqual].
+// Put sets the value of a key, and returns its version. Options: [TTL], [KeepTTL], [IfVersion], [SkipIfEqual].
 func (m *Map[V]) Put(ctx context.Context, key string, value V, options ...Option) (uint64, error) {
-	o := m.beginWrite(ctx, options, optTTL|optIfVersion|optSkipIfEqual)
+	o := m.beginWrite(ctx, options, optTTL|optKeepTTL|optIfVersion|optSkipIfEqual)
 	if o.mustBeAbsent() {
 		defer o.conflictIfExists()
 		return m.insert(o, key, value)
 	}
-	return result(o, write[mappb.PutResponse](o, "Put", m.putRequest(o, key, value)).Version)
+	return result(o, write[mappb.PutResponse](o, o.keepingTTL("Put"), m.putRequest(o, key, value)).Version)
 }
 
-// Swap sets the value of a key, and returns the previous one. Options: [TTL].
+// Swap sets the value of a key, and returns the previous one. Options: [TTL], [KeepTTL].
 func (m *Map[V]) Swap(ctx context.Context, key string, value V, options ...Option) (Versioned[V], error) {
-	o := m.beginWrite(ctx, options, optTTL)
-	return result(o, versioned(o, m.codec, write[mappb.PutResponse](o, "Put", m.putRequest(o, key, value)).Previous))
+	o := m.beginWrite(ctx, options, optTTL|optKeepTTL)
+	return result(o, versioned(o, m.codec, write[mappb.PutResponse](o, o.keepingTTL("Put"), m.putRequest(o, key, value)).Previous))
 }
 
 // Insert creates an entry and returns its version, or [ErrAlreadyExists]. Options: [TTL].
@@ -74,10 +75,35 @@ func (m *Map[V]) insert(o *operation, key string, value V) (uint64, error) {
 	return result(o, write[mappb.InsertResponse](o, "Insert", m.insertRequest(o, key, value)).Version)
 }
 
-// Update sets an existing entry and returns its version, or [ErrNotFound]. Options: [TTL], [IfVersion].
+// Update sets an existing entry and returns its version, or [ErrNotFound]. Options: [TTL] or [KeepTTL], [IfVersion].
 func (m *Map[V]) Update(ctx context.Context, key string, value V, options ...Option) (uint64, error) {
-	o := m.beginWrite(ctx, options, optTTL|optIfVersion)
-	return result(o, write[mappb.UpdateResponse](o, "Update", m.updateRequest(o, key, value)).Version)
+	o := m.beginWrite(ctx, options, optTTL|optKeepTTL|optIfVersion)
+	return result(o, write[mappb.UpdateResponse](o, o.keepingTTL("Update"), m.updateRequest(o, key, value)).Version)
+}
+
+// keepingTTL returns the method for a write. It is another one with [KeepTTL], because older nodes would ignore a field.
+func (o *operation) keepingTTL(method string) string {
+	if !o.has(optKeepTTL) {
+		return method
+	}
+	return map[string]string{"Put": "PutKeepTtl", "Update": "UpdateKeepTtl"}[method]
+}
+
+// Expire removes an entry after a time, or returns [ErrNotFound]. Its value and version stay, and there is no event. It
+// requires feature level 5.
+func (m *Map[V]) Expire(ctx context.Context, key string, ttl time.Duration, options ...Option) error {
+	o := m.beginWrite(ctx, options, 0)
+	return m.expire(o, key, pointer(o.millis("the TTL", ttl)))
+}
+
+// Persist cancels the expiry of an entry, as [Map.Expire] sets it.
+func (m *Map[V]) Persist(ctx context.Context, key string, options ...Option) error {
+	return m.expire(m.beginWrite(ctx, options, 0), key, nil)
+}
+
+func (m *Map[V]) expire(o *operation, key string, ttl *uint64) error {
+	write[mappb.ExpireResponse](o, "Expire", &mappb.ExpireRequest{Primitive: o.ref, Key: key, TtlMs: ttl})
+	return o.failure()
 }
 
 // Remove removes an entry and returns its value, or [ErrNotFound]. Options: [IfVersion].

@@ -60,6 +60,8 @@ const (
 	optToFront
 	optFromBack
 	optSkipIfEqual
+	optKeepTTL
+	optMaxBytes
 	optUploadID
 	optConcurrency
 	optPrefetch
@@ -90,6 +92,7 @@ type arguments struct {
 	revision, lease                     int64
 	wait, leaseTime, lockDelay, visible time.Duration
 	limit, count, permits, permitLimit  int
+	maxBytes                            int
 	maxDeliveries, priority             int
 	worker                              workerSettings
 	jobID                               string
@@ -125,6 +128,15 @@ func rangeOption[T int | time.Duration](name string, flag flags, value, least, m
 // TTL removes the written data after a time.
 func TTL(d time.Duration) Option {
 	return timeOption("TTL", optTTL, d, func(a *arguments) { a.ttl = pointer(millis(d)) })
+}
+
+// KeepTTL leaves the TTL of an existing entry of a map as it is. With Put, [TTL] then applies only to a new entry. It
+// requires feature level 5.
+func KeepTTL() Option { return plainOption("KeepTTL", optKeepTTL, nil) }
+
+// MaxBytes limits the size of all keys and values of a [LocalCopy], with 100 bytes more for each entry. Defaults to 64 MiB.
+func MaxBytes(n int) Option {
+	return rangeOption("MaxBytes", optMaxBytes, n, 1, math.MaxInt, func(a *arguments) { a.maxBytes = n })
 }
 
 // KeyTTL removes the key of a hash with all its fields after a time.

@@ -75,6 +75,7 @@ class Driver:
         self._client = client
         self._held: dict[int, aio.Owned] = {}
         self._watches: dict[int, aio.Watch[synod.MapEvent]] = {}
+        self._copies: dict[int, aio.LocalCopy[bytes]] = {}
         self._tasks: set[asyncio.Task[None]] = set()
         # What `cancel` does for a request, and the outcomes for which the latest functions of the loops wait.
         self._cancel: dict[int, Callable[[], object]] = {}
@@ -196,7 +197,10 @@ class Driver:
             case "counter.get":
                 return {"value": await client.counter(name).get()}
             case "map.put":
-                put = await client.map(name).put(request["key"], request["value"], if_version=request.get("ifVersion"))
+                ttl = {"keep_ttl": request.get("keepTtl", False), **times(request, ttl="ttlMs")}
+                put = await client.map(name).put(
+                    request["key"], request["value"], if_version=request.get("ifVersion"), **ttl
+                )
                 return {"version": put.version}
             case "map.get":
                 entry = await client.map(name).get(request["key"])
@@ -208,6 +212,14 @@ class Driver:
             case "map.watch":
                 watch = self._watches[number] = await client.map(name).watch(after=request.get("cursor"))
                 self._spawn(number, self._forward(number, watch))
+            case "map.expire":
+                return {"found": await client.map(name).expire(request["key"], request["ttlMs"] / 1000)}
+            case "map.copy":
+                limit = {"max_bytes": request["maxBytes"]} if "maxBytes" in request else {}
+                self._copies[number] = await client.map(name).local_copy(prefix=request.get("prefix", ""), **limit)
+            case "copy.read":
+                local = self._copies[request["of"]]
+                return {"current": local.current, "entries": {it.key: it.value.decode() for it in local.entries()}}
             case "watch.stale":
                 return {"stale": self._watches[request["of"]].stale}
             case "queue.push":

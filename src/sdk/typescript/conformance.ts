@@ -10,6 +10,7 @@ import {
   type JobInfo,
   Later,
   type Leadership,
+  type LocalCopy,
   Never,
   type RunningJob,
   SynodError,
@@ -27,6 +28,10 @@ interface Request {
   ifVersion?: number;
   inserts: Record<string, string>;
   cursor?: string;
+  prefix?: string;
+  maxBytes?: number;
+  ttlMs?: number;
+  keepTtl?: boolean;
   destination: string;
   candidate: string;
   waitMs: number;
@@ -58,6 +63,7 @@ interface Request {
 
 const holds = new Map<number, Hold>();
 const watches = new Map<number, Watch<unknown>>();
+const copies = new Map<number, LocalCopy<string>>();
 const running = new Map<number, AbortController>();
 /** Ends the latest call of a leader's function, by its ID, or of a worker's function, by its ID and the value. */
 const calls = new Map<string, (order: Request) => void>();
@@ -185,9 +191,23 @@ async function serve(client: Client, request: Request, signal: AbortSignal): Pro
     case "counter.get":
       ok({ value: await client.counter(name).get({ signal }) });
       return;
-    case "map.put":
-      ok({ version: (await client.map(name).put(key, value, { ifVersion: request.ifVersion, signal })).version });
+    case "map.put": {
+      const { ifVersion, ttlMs, keepTtl } = request;
+      ok({ version: (await client.map(name).put(key, value, { ifVersion, ttlMs, keepTtl, signal })).version });
       return;
+    }
+    case "map.expire":
+      ok({ found: await client.map(name).expire(key, request.ttlMs ?? null, { signal }) });
+      return;
+    case "map.copy":
+      copies.set(id, await client.map(name).localCopy({ prefix: request.prefix, maxBytes: request.maxBytes, signal }));
+      ok();
+      return;
+    case "copy.read": {
+      const copy = find(copies, request.of);
+      ok({ current: copy.current, entries: Object.fromEntries(copy.entries().map((it) => [it.key, it.value])) });
+      return;
+    }
     case "map.get":
       ok(await client.map(name).get(key, { signal }));
       return;

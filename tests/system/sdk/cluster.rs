@@ -13,7 +13,7 @@ use synod_controller::service::ClientCertificate;
 use synod_harness::{Contact, GROUP, Pair, ProcessGroup, check, eventually};
 use synod_proto::controller::v1 as wire;
 use synod_tests::running::binary;
-use synod_types::{SlotTable, slot_count};
+use synod_types::{Limits, SlotTable, slot_count};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
@@ -35,10 +35,15 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     pub(crate) async fn start() -> Self {
+        Self::with_limits(Limits::default()).await
+    }
+
+    pub(crate) async fn with_limits(limits: Limits) -> Self {
         // The first call builds the driver. Later, that would block the proxies, and cut off the replicas.
         synod_tests::running::rust_driver();
         let mut group = ProcessGroup::default().with_tls(&format!("synod://{GROUP}/0"));
         group.settings.partitions = PARTITIONS;
+        group.settings.limits = Some((&limits).into());
         let peer_proxies = NODES.map(|_| watch::Sender::new(Mode::Pass)).collect();
         let mut cluster =
             Self { group, proxies: watch::Sender::new(Mode::Pass), peer_proxies, grants: Arc::default() };

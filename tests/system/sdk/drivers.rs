@@ -2,7 +2,7 @@
 
 use futures::future::join_all;
 use serde_json::Value;
-use synod_tests::running::rust_driver;
+use synod_tests::running::{Dev, rust_driver};
 pub(crate) use synod_tests::workload::driver::{Driver, Lines, Running};
 use tokio::process::Command;
 
@@ -19,8 +19,17 @@ pub(crate) async fn connect(cluster: &Cluster) -> Vec<Driver> {
 
 /// As [`connect`], with other environment variables.
 pub(crate) async fn connect_with(cluster: &Cluster, variables: &[(&str, &str)]) -> Vec<Driver> {
-    let started = start(cluster, variables).await.into_iter();
+    ready(start(cluster, variables).await)
+}
+
+/// As [`connect`], to the group of `synod dev`.
+pub(crate) async fn connect_to_dev(dev: &Dev) -> Vec<Driver> {
+    ready(start_with(&[("SYNOD_CONTROLLER", &dev.controller_address())]).await)
+}
+
+fn ready(started: Vec<(Driver, Value)>) -> Vec<Driver> {
     started
+        .into_iter()
         .map(
             |(driver, first)| {
                 if first["ready"] == true { driver } else { panic!("{}: {first}", driver.name) }
@@ -31,11 +40,17 @@ pub(crate) async fn connect_with(cluster: &Cluster, variables: &[(&str, &str)]) 
 
 /// Starts all drivers, and returns each with its first line.
 pub(crate) async fn start(cluster: &Cluster, variables: &[(&str, &str)]) -> Vec<(Driver, Value)> {
+    let (controller, ca_file) = (cluster.controller(), cluster.ca_file().display().to_string());
+    let own = [("SYNOD_CONTROLLER", &*controller), ("SYNOD_CONTROLLER_CA", &ca_file), ("SYNOD_TOKEN", TOKEN)];
+    start_with(&[&own, variables].concat()).await
+}
+
+async fn start_with(variables: &[(&str, &str)]) -> Vec<(Driver, Value)> {
     let others = std::env::var(DRIVERS).unwrap_or_default();
     let others = others.lines().map(|line| line.split_once('=').unwrap());
     let rust = format!("{:?}", rust_driver());
     let all = [("rust", rust.as_str())].into_iter().chain(others);
-    join_all(all.map(|(name, command)| Driver::start(name, shell(cluster, variables, command)))).await
+    join_all(all.map(|(name, command)| Driver::start(name, shell(variables, command)))).await
 }
 
 /// A request with more fields.
@@ -44,13 +59,10 @@ pub(crate) fn with(mut request: Value, fields: &Value) -> Value {
     request
 }
 
-fn shell(cluster: &Cluster, variables: &[(&str, &str)], command: &str) -> Command {
+fn shell(variables: &[(&str, &str)], command: &str) -> Command {
     let mut shell = Command::new("bash");
     shell.args(["-c", &format!("exec {command}")]).current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/.."));
     shell
-        .env("SYNOD_CONTROLLER", cluster.controller())
-        .env("SYNOD_CONTROLLER_CA", cluster.ca_file())
-        .env("SYNOD_TOKEN", TOKEN)
         // A call that takes longer on a busy host has not failed.
         .env("SYNOD_TIMEOUT", "60s")
         .envs(variables.iter().copied());

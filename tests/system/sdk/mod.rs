@@ -4,6 +4,7 @@
 mod cancellation;
 mod cluster;
 mod controller;
+mod copies;
 mod drivers;
 mod errors;
 mod faults;

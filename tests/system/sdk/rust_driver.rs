@@ -27,6 +27,7 @@ struct Driver {
     held: Mutex<BTreeMap<u64, Held>>,
     cancellations: Mutex<BTreeMap<u64, Arc<Notify>>>,
     freshness: Mutex<BTreeMap<u64, watch::Receiver<bool>>>,
+    copies: Mutex<BTreeMap<u64, map::LocalCopy>>,
     /// The latest calls of functions, by loop and value. Each waits for the request that ends it.
     calls: Mutex<BTreeMap<(u64, String), oneshot::Sender<Value>>>,
 }
@@ -57,8 +58,8 @@ async fn main() {
         Err(error) => return print(&failure(0, &error)),
     };
     print(&json!({"ready": true}));
-    let (by_timeout, held, cancellations, freshness, calls) = Default::default();
-    let driver = Arc::new(Driver { group, by_timeout, held, cancellations, freshness, calls });
+    let (by_timeout, held, cancellations, freshness, copies, calls) = Default::default();
+    let driver = Arc::new(Driver { group, by_timeout, held, cancellations, freshness, copies, calls });
     let (input, mut lines) = mpsc::unbounded_channel();
     std::thread::spawn(move || std::io::stdin().lines().try_for_each(|line| input.send(line.unwrap())));
     while let Some(line) = lines.recv().await {
@@ -168,14 +169,23 @@ impl Driver {
             }
             "counter.get" => json!({"value": group.counter(name).get().await?}),
             "map.put" => {
-                let put = group.map(name).put(field("key"), field("value"));
-                let put = if let Some(version) = request["ifVersion"].as_u64() {
-                    put.if_version(Version(version))
-                } else {
-                    put
-                };
+                let mut put = group.map(name).put(field("key"), field("value"));
+                if let Some(version) = request["ifVersion"].as_u64() {
+                    put = put.if_version(Version(version));
+                }
+                if let Some(ttl_ms) = request["ttlMs"].as_u64() {
+                    put = put.ttl(Duration::from_millis(ttl_ms));
+                }
+                if request["keepTtl"] == true {
+                    put = put.keep_ttl();
+                }
                 json!({"version": put.await?.version.get()})
             }
+            "map.expire" => {
+                let ttl = Duration::from_millis(number("ttlMs"));
+                json!({"found": group.map(name).expire(field("key"), Some(ttl)).await?})
+            }
+            "map.copy" | "copy.read" => self.copy(id, request).await?,
             "map.get" => group.map(name).get(field("key")).await?.map_or_else(
                 || json!({}),
                 |it| json!({"value": text(&it.value), "version": it.version.get()}),
@@ -216,6 +226,23 @@ impl Driver {
             }
             op => panic!("unknown op {op}"),
         })
+    }
+
+    async fn copy(&self, id: u64, request: &Value) -> Result<Value> {
+        if let Some(of) = request["of"].as_u64() {
+            let copy = &self.copies.lock().unwrap()[&of];
+            let (current, entries) = (copy.is_current(), copy.entries()?);
+            let entries = BTreeMap::from_iter(entries.iter().map(|it| (&it.key, text(&it.value))));
+            return Ok(json!({"current": current, "entries": entries}));
+        }
+        let map = self.group.map(request["name"].as_str().unwrap());
+        let mut load = map.local_copy().prefix(request["prefix"].as_str().unwrap_or_default());
+        if let Some(max_bytes) = request["maxBytes"].as_u64() {
+            load = load.max_bytes(max_bytes as usize);
+        }
+        let copy = load.await?;
+        self.copies.lock().unwrap().insert(id, copy);
+        Ok(json!({}))
     }
 
     async fn by_id(&self, request: &Request) -> Result<Value> {

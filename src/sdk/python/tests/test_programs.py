@@ -33,6 +33,7 @@ def output(group: Group, *arguments: str) -> list[str]:
 
 def test_examples(synod_group: Group) -> None:
     assert output(synod_group, "examples/first.py") == ["alice guest", "ALREADY_EXISTS False False"]
+    assert output(synod_group, "examples/flags.py") == ["b'on'"]
     expected = ["1", "leading True", "inserted job/1 b'queued'", "working on resize"]
     assert output(synod_group, "examples/worker.py") == expected
     assert output(synod_group, "examples/loops.py") == ["leading", "working on {'image': 1}"]

@@ -38,6 +38,7 @@ export type {
   TransactionResult,
 } from "./primitives/keyspace.js";
 export type { List, ListEvent, MoveOptions } from "./primitives/list.js";
+export type { LocalCopy, LocalCopyOptions } from "./primitives/local-copy.js";
 export type {
   Acquirable,
   AcquireOptions,
@@ -52,7 +53,7 @@ export type {
   Semaphore,
   SemaphoreOptions,
 } from "./primitives/lock.js";
-export type { Entry, MapEvent, MapOperation, SynodMap } from "./primitives/map.js";
+export type { Entry, KeepTtlOption, MapEvent, MapOperation, SynodMap } from "./primitives/map.js";
 export type { MultiMap, MultiMapEvent } from "./primitives/multimap.js";
 export type { ObjectInfo, Objects, ObjectsEvent, StoredObject, UploadOptions } from "./primitives/objects.js";
 export type { PrefetchOptions } from "./primitives/prefetch.js";

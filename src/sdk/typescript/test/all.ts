@@ -1,6 +1,7 @@
 // Runs all tests in one process, so that they share one group.
 
 import "./types.js";
+import "./local-copy.js";
 import "./messaging.js";
 import "./ownership.js";
 import "./loops.js";

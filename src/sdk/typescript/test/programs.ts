@@ -23,6 +23,7 @@ function run(program: string, ...args: string[]) {
 const OUTPUTS = {
   first: "admin\n1n\nanother client was faster\n",
   locks: "v2\ntrue\n",
+  flags: "on true\n",
   watches: "apple pear\n",
   messages: "resize\norders.eu.1 book\n",
   worker: "photo.jpg\n",

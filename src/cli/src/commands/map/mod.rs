@@ -35,6 +35,14 @@ pub(super) enum Verb {
     },
     #[command(flatten)]
     Write(write::Verb),
+    /// Set or end the TTL of an entry, and keep its value and version; exit code 3 if the key does not exist.
+    Expire {
+        #[command(flatten)]
+        entry: EntryArguments,
+        /// Time to live [default: no expiry].
+        #[arg(value_parser = crate::input::duration)]
+        ttl: Option<std::time::Duration>,
+    },
     /// Add to the number in an entry and print the sum. A missing entry counts as 0.
     Increment {
         #[command(flatten)]
@@ -127,6 +135,11 @@ impl Verbs for Verb {
                 Ttls::of(call).print(show, &key, &found).await?;
             }
             Self::Write(write) => write.run(map, printing).await?,
+            Self::Expire { entry: EntryArguments { key }, ttl } => {
+                if !map.expire(key.as_str(), ttl).await? {
+                    return Err(Failure::not_found(format!("key {key:?} not found in map {name:?}")));
+                }
+            }
             Self::Increment { entry, by } => {
                 let value = map.increment(entry.key, by).await?;
                 printer.result(&Number { value }, &value.to_string())?;

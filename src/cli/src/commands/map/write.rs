@@ -18,6 +18,9 @@ pub(in crate::commands) enum Verb {
         value: ValueArgument,
         #[command(flatten)]
         ttl: TimeToLive,
+        /// Keep the TTL of an existing entry; --ttl then applies only to a new one.
+        #[arg(long)]
+        keep_ttl: bool,
         #[command(flatten)]
         condition: Condition,
     },
@@ -38,6 +41,9 @@ pub(in crate::commands) enum Verb {
         value: ValueArgument,
         #[command(flatten)]
         ttl: TimeToLive,
+        /// Keep the TTL of the entry.
+        #[arg(long, conflicts_with = "ttl")]
+        keep_ttl: bool,
         #[command(flatten)]
         condition: Condition,
     },
@@ -54,13 +60,16 @@ impl Verb {
     pub(super) async fn run(self, map: Map, printing: Printing) -> Result<(), Failure> {
         let mut printer = printing.printer();
         let result = match self {
-            Self::Put { entry, value, ttl, condition } => {
+            Self::Put { entry, value, ttl, keep_ttl, condition } => {
                 let mut put = map.put(entry.key, value.read()?);
                 if let Some(ttl) = ttl.ttl {
                     put = put.ttl(ttl);
                 }
                 if let Some(version) = condition.if_version {
                     put = put.if_version(version);
+                }
+                if keep_ttl {
+                    put = put.keep_ttl();
                 }
                 Done::new(&put.await?)
             }
@@ -71,13 +80,16 @@ impl Verb {
                 }
                 Done::created(insert.await?)
             }
-            Self::Update { entry, value, ttl, condition } => {
+            Self::Update { entry, value, ttl, keep_ttl, condition } => {
                 let mut update = map.update(entry.key, value.read()?);
                 if let Some(ttl) = ttl.ttl {
                     update = update.ttl(ttl);
                 }
                 if let Some(version) = condition.if_version {
                     update = update.if_version(version);
+                }
+                if keep_ttl {
+                    update = update.keep_ttl();
                 }
                 Done::new(&update.await?)
             }

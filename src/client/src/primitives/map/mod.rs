@@ -1,12 +1,16 @@
 //! The map: string keys with versioned byte strings.
 
+mod local_copy;
 mod transaction;
 mod write;
 
+pub use local_copy::{LoadCopy, LocalCopy};
 pub use transaction::{Transaction, TransactionResult};
 pub use write::{Insert, Put, Remove, Update};
 
 pub use super::cache::{Eviction, Options, Policy, Stats};
+
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::stream::BoxStream;
@@ -173,6 +177,20 @@ impl Map {
         Update::new(self.handle.clone(), key.into(), value.into())
     }
 
+    /// Removes an entry after this time, or never. Its value and version stay, and there is no event. Returns whether the key
+    /// exists.
+    ///
+    /// # Errors
+    /// [`ErrorCode::NotSupported`](synod_types::ErrorCode::NotSupported) below feature level 5. See also [`Error`](crate::Error).
+    pub async fn expire(&self, key: impl Into<String>, ttl: Option<Duration>) -> Result<bool> {
+        let request =
+            wire::ExpireRequest { primitive: None, key: key.into(), ttl_ms: ttl.map(crate::clock::millis) };
+        let partition = self.handle.partition_of(&request.key);
+        let response: Option<wire::ExpireResponse> =
+            self.handle.write_if_exists(partition, Write::MapExpire(request)).await?;
+        Ok(response.is_some())
+    }
+
     /// Adds to the number in an entry and returns the sum. A missing entry counts as 0, and is created. The number is
     /// stored as decimal text, so the other operations can read and write it. It wraps around at the bounds of [`i64`].
     /// The TTL of the entry continues.
@@ -264,8 +282,20 @@ impl Map {
         Events::new(&self.handle, change)
     }
 
-    /// Streams all entries, then every change, without a gap between them. Use it to keep a local copy; see
-    /// [`Watched`]. The stream ends after an error.
+    /// Loads the map into the memory of this program, and keeps that copy current. Reads of the copy send nothing.
+    ///
+    /// ```
+    /// # async fn example(group: synod_client::Group) -> synod_client::Result<()> {
+    /// let flags = group.map("flags").local_copy().await?;
+    /// let is_on_sale = flags.get("sale")?.is_some_and(|flag| flag.value == "on");
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn local_copy(&self) -> LoadCopy {
+        LoadCopy::new(self.handle.clone())
+    }
+
+    /// Streams all entries, then every change, without a gap between them: see [`Watched`]. The stream ends after an error.
     pub fn watch(&self) -> BoxStream<'static, Result<Watched<Entry, Change>>> {
         self.watch_prefix("")
     }

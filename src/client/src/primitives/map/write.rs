@@ -26,11 +26,17 @@ pub struct Put {
     handle: Handle,
     request: wire::PutRequest,
     expected: Option<Version>,
+    keeps_ttl: bool,
 }
 
 impl Put {
     pub(super) fn new(handle: Handle, key: String, value: Bytes) -> Self {
-        Self { handle, request: wire::PutRequest { key, value, ..Default::default() }, expected: None }
+        Self {
+            handle,
+            request: wire::PutRequest { key, value, ..Default::default() },
+            expected: None,
+            keeps_ttl: false,
+        }
     }
 
     /// Writes only if the entry has this version. Otherwise fails with
@@ -44,6 +50,13 @@ impl Put {
     /// and there is no event. So several such puts with the same [`Put::if_version`] can succeed.
     pub const fn skip_if_equal(mut self) -> Self {
         self.request.skip_if_equal = true;
+        self
+    }
+
+    /// Leaves the TTL of an existing entry as it is. [`Put::ttl`] then applies only to a new entry. Fails with
+    /// [`ErrorCode::NotSupported`] below feature level 5.
+    pub const fn keep_ttl(mut self) -> Self {
+        self.keeps_ttl = true;
         self
     }
 
@@ -66,6 +79,9 @@ impl IntoFuture for Put {
             let omit_previous = omits && !rejects.load(Ordering::Relaxed);
             let mut put = wire::PutRequest { expected_version, omit_previous, ..self.request };
             let response: wire::PutResponse = loop {
+                if self.keeps_ttl {
+                    break self.handle.write(partition, Write::MapPutKeepTtl(put)).await?;
+                }
                 let spare = (put.omit_previous || put.skip_if_equal).then(|| put.clone());
                 put = match (self.handle.write(partition, Write::MapPut(put)).await, spare) {
                     (Err(error), Some(spare)) if error.code() == ErrorCode::NotSupported => spare,
@@ -120,17 +136,30 @@ pub struct Update {
     handle: Handle,
     request: wire::UpdateRequest,
     expected: Option<Version>,
+    keeps_ttl: bool,
 }
 
 impl Update {
     pub(super) fn new(handle: Handle, key: String, value: Bytes) -> Self {
-        Self { handle, request: wire::UpdateRequest { key, value, ..Default::default() }, expected: None }
+        Self {
+            handle,
+            request: wire::UpdateRequest { key, value, ..Default::default() },
+            expected: None,
+            keeps_ttl: false,
+        }
     }
 
     /// Writes only if the entry has this version. Otherwise fails with
     /// [`ErrorCode::Conflict`].
     pub const fn if_version(mut self, version: Version) -> Self {
         self.expected = Some(version);
+        self
+    }
+
+    /// Leaves the TTL of the entry as it is. Fails with [`ErrorCode::Invalid`] together with [`Update::ttl`], and with
+    /// [`ErrorCode::NotSupported`] below feature level 5.
+    pub const fn keep_ttl(mut self) -> Self {
+        self.keeps_ttl = true;
         self
     }
 }
@@ -143,7 +172,9 @@ impl IntoFuture for Update {
         async move {
             let expected_version = expected(self.expected)?;
             let partition = self.handle.partition_of(&self.request.key);
-            let update = Write::MapUpdate(wire::UpdateRequest { expected_version, ..self.request });
+            let request = wire::UpdateRequest { expected_version, ..self.request };
+            let update =
+                if self.keeps_ttl { Write::MapUpdateKeepTtl(request) } else { Write::MapUpdate(request) };
             let response: wire::UpdateResponse = self.handle.write(partition, update).await?;
             Ok(written(response.version, response.previous))
         }

@@ -32,6 +32,10 @@ type request struct {
 	MessageID, Worker, Mode, Lock, How, Text               string
 	Headers                                                map[string]string
 	DelayMs, TimeLimitMs, CleanupMs                        *int64
+	MaxBytes                                               *int
+	TTLMs                                                  *int64
+	KeepTTL                                                bool
+	Prefix                                                 string
 	Wrap                                                   bool
 }
 
@@ -61,6 +65,11 @@ func (r request) options() (options []synod.Option) {
 	addTime(r.CleanupMs, synod.CleanupTime, workers+" election.lead")
 	addTime(&r.TimeoutMs, synod.LeaseTime, "election.lead")
 	addTime(r.DelayMs, synod.Delay, "queue.enqueue")
+	addTime(r.TTLMs, synod.TTL, "map.put")
+	addNumber(r.MaxBytes, synod.MaxBytes, "map.copy")
+	if r.KeepTTL {
+		options = append(options, synod.KeepTTL())
+	}
 	if r.Worker != "" {
 		options = append(options, synod.WorkerName(r.Worker))
 	}
@@ -185,6 +194,19 @@ func (d *driver) execute(ctx context.Context, r request, later *func()) (object,
 		d.watchers.Store(r.ID, watcher)
 		*later = func() { d.forward(r.ID, watcher) }
 		return object{}, err
+	case "map.expire":
+		err := m.Expire(ctx, r.Key, millis(*r.TTLMs))
+		if errors.Is(err, synod.ErrNotFound) {
+			return object{"found": false}, nil
+		}
+		return object{"found": true}, err
+	case "map.copy":
+		local, err := m.LocalCopy(ctx, append(options, synod.Prefix(r.Prefix))...)
+		d.watchers.Store(r.ID, local)
+		return object{}, err
+	case "copy.read":
+		local, _ := d.watchers.Load(r.Of)
+		return readCopy(local.(*synod.LocalCopy[string]))
 	case "watch.stale":
 		watcher, ok := d.watchers.Load(r.Of)
 		if !ok {
@@ -302,6 +324,15 @@ func (d *driver) execute(ctx context.Context, r request, later *func()) (object,
 		return object{}, nil
 	}
 	return nil, fmt.Errorf("unknown op %q", r.Op)
+}
+
+func readCopy(local *synod.LocalCopy[string]) (object, error) {
+	current, values := local.Current(), object{}
+	entries, err := local.Entries()
+	for _, entry := range entries {
+		values[entry.Key] = entry.Value
+	}
+	return object{"current": current, "entries": values}, err
 }
 
 // ended reports the end of a worker or leader loop.

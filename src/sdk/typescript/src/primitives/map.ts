@@ -5,9 +5,10 @@ import { Group } from "../gen/synod/group/v1/group_pb.js";
 import { Map as Service, type TransactRequest_Operation } from "../gen/synod/map/v1/map_pb.js";
 import { Kind } from "../gen/synod/types/v1/types_pb.js";
 import { type CallOptions, checkNames } from "../protocol/options.js";
-import { counts, type Init, type Integer, invalid } from "../protocol/messages.js";
+import { bounded, counts, type Init, type Integer, invalid } from "../protocol/messages.js";
 import type { Watch } from "../protocol/watch.js";
 import { type CacheOptions, type CacheStats, Keyed, type Snapshot } from "./keyed.js";
+import { LocalCopy, type LocalCopyOptions } from "./local-copy.js";
 import {
   type Context,
   expected,
@@ -44,6 +45,17 @@ export type MapOperation<T> = { key: string } & (
   | { op: "read" }
 );
 
+/** The option for a write that changes only the value. */
+export interface KeepTtlOption {
+  /** An existing entry keeps its TTL. With `put`, `ttlMs` then applies only to a new entry. Needs feature level 5. */
+  keepTtl?: boolean;
+}
+
+function keepsTtl({ keepTtl = false }: KeepTtlOption): boolean {
+  if (typeof keepTtl !== "boolean") throw invalid("keepTtl", keepTtl, "true or false");
+  return keepTtl;
+}
+
 /** Keys with values. With an eviction policy, it is a cache. */
 export class SynodMap<T> extends Keyed<CacheOptions> {
   protected readonly kind = Kind.MAP;
@@ -70,12 +82,13 @@ export class SynodMap<T> extends Keyed<CacheOptions> {
   async put(
     key: string,
     value: T,
-    options: VersionOptions & TtlOption & { skipIfEqual?: boolean } = {},
+    options: VersionOptions & TtlOption & KeepTtlOption & { skipIfEqual?: boolean } = {},
   ): Promise<Written<T>> {
     const { ttlMs, skipIfEqual } = options;
     const request = { key, value: this.#values.encode(value), ttlMs, skipIfEqual, expectedVersion: expected(options) };
+    const method = keepsTtl(options) ? rpc.putKeepTtl : rpc.put;
     return new Written(
-      await this.write(rpc.put, request, options, { ifVersion: true, ttlMs: true, skipIfEqual: true }),
+      await this.write(method, request, options, { ifVersion: true, ttlMs: true, keepTtl: true, skipIfEqual: true }),
       this.#values,
       key,
     );
@@ -88,18 +101,25 @@ export class SynodMap<T> extends Keyed<CacheOptions> {
   }
 
   /** Replaces an entry. Fails with `NOT_FOUND` if the key does not exist. */
-  async update(key: string, value: T, options: VersionOptions & TtlOption = {}): Promise<Written<T>> {
+  async update(key: string, value: T, options: VersionOptions & TtlOption & KeepTtlOption = {}): Promise<Written<T>> {
     const request = {
       key,
       value: this.#values.encode(value),
       ttlMs: options.ttlMs,
       expectedVersion: expected(options),
     };
+    const method = keepsTtl(options) ? rpc.updateKeepTtl : rpc.update;
     return new Written(
-      await this.write(rpc.update, request, options, { ifVersion: true, ttlMs: true }),
+      await this.write(method, request, options, { ifVersion: true, ttlMs: true, keepTtl: true }),
       this.#values,
       key,
     );
+  }
+
+  /** Sets the TTL of an entry, or ends it with `null`, without a new version or an event. Returns whether the key exists. */
+  async expire(key: string, ttlMs: number | null, options: WriteOptions = {}): Promise<boolean> {
+    const request = { key, ttlMs: ttlMs === null ? undefined : bounded("ttlMs", ttlMs, 1, Number.MAX_SAFE_INTEGER) };
+    return (await this.optional(this.write(rpc.expire, request, options))) !== undefined;
   }
 
   /** Adds to a value that is a 64-bit integer in decimal text, and returns the sum. A missing entry counts as 0. */
@@ -130,6 +150,12 @@ export class SynodMap<T> extends Keyed<CacheOptions> {
   /** Returns all entries, with the cursor for a watch of the later changes. */
   snapshot(options: ListOptions = {}): Promise<Snapshot<Entry<T>>> {
     return this.collect(options, (entry) => this.#entry(entry));
+  }
+
+  /** Loads the map, and returns a complete copy that stays current. */
+  localCopy(options: LocalCopyOptions = {}): Promise<LocalCopy<T>> {
+    const [{ core }, list] = [this.context, this.chunks.bind(this)];
+    return LocalCopy.load({ core, reference: () => this.reference, values: this.#values, list }, options);
   }
 
   /** Returns the statistics of a cache. */

@@ -6,6 +6,7 @@ from synod.aio._client import Client, connect
 from synod.aio._coordination import Candidacy, Election, Held, HeldLocks, Lock, Owned, Semaphore
 from synod.aio._data import Counter, Hash, IndexedMap, List, Map, MultiMap, Set, Value
 from synod.aio._keyspace import Keyspace, Lease
+from synod.aio._local_copy import LocalCopy
 from synod.aio._messages import Delivery, Message
 from synod.aio._objects import Objects
 from synod.aio._queues import Consumer, Queue, Stream
@@ -32,6 +33,7 @@ __all__ = [
     "Lease",
     "List",
     "Listing",
+    "LocalCopy",
     "Lock",
     "Map",
     "Message",

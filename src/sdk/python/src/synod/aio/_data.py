@@ -7,6 +7,7 @@ from typing import Any, Generic, TypeVar
 from synod._codecs import Values
 from synod._core import streams
 from synod._core.convert import Data, Duration, expected, load, millis, positive
+from synod._core.local_copy import DEFAULT_BYTES, Copier
 from synod._operations import MapOp, wire
 from synod._options import CacheOptions, CollectionOptions, TtlOptions
 from synod._records import (
@@ -39,7 +40,8 @@ from synod.aio._base import (
     event_of,
     nested,
 )
-from synod.aio._bridge import opening
+from synod.aio._bridge import opening, run
+from synod.aio._local_copy import LocalCopy
 
 T = TypeVar("T")
 
@@ -171,7 +173,7 @@ class Cacheable(Distributed[CacheOptions]):
 
 
 class Map(Cacheable, Generic[V]):
-    """Keys with values. Each entry has a version, and every write replaces its TTL."""
+    """Keys with values. Each entry has a version, and a write replaces its TTL unless it has `keep_ttl`."""
 
     _KIND = "map"
 
@@ -188,17 +190,20 @@ class Map(Cacheable, Generic[V]):
         ttl: Duration | None = None,
         if_version: int | None = None,
         skip_if_equal: bool = False,
+        keep_ttl: bool = False,
     ) -> Written[V]:
         """Sets an entry. Raises CONFLICT if its version is not `if_version`, where 0 means no entry.
 
         With `skip_if_equal`, an entry that has this value keeps its version and causes no event, unless there is a TTL.
+        With `keep_ttl`, an existing entry keeps its TTL, and `ttl` applies only to a new one.
         """
         data, ttl_ms = self._values.encode(value), millis("ttl", ttl)
         if if_version == 0:
             return _written(
                 self._values, await self._conditional(rpc.Map.Insert(key=key, value=data, ttl_ms=ttl_ms)), key
             )
-        request = rpc.Map.Put(key=key, value=data, ttl_ms=ttl_ms, expected_version=if_version)
+        put = rpc.Map.PutKeepTtl if keep_ttl else rpc.Map.Put
+        request = put(key=key, value=data, ttl_ms=ttl_ms, expected_version=if_version)
         if skip_if_equal:
             request.message.skip_if_equal = True
         return _written(self._values, await self._write(request), key)
@@ -212,12 +217,23 @@ class Map(Cacheable, Generic[V]):
         )
 
     async def update(
-        self, key: str, value: V | Data, *, ttl: Duration | None = None, if_version: int | None = None
+        self,
+        key: str,
+        value: V | Data,
+        *,
+        ttl: Duration | None = None,
+        if_version: int | None = None,
+        keep_ttl: bool = False,
     ) -> Written[V]:
         """Replaces an entry. Raises NOT_FOUND if it does not exist, and CONFLICT if it has another version."""
         data, version = self._values.encode(value), expected(if_version)
-        request = rpc.Map.Update(key=key, value=data, ttl_ms=millis("ttl", ttl), expected_version=version)
+        update = rpc.Map.UpdateKeepTtl if keep_ttl else rpc.Map.Update
+        request = update(key=key, value=data, ttl_ms=millis("ttl", ttl), expected_version=version)
         return _written(self._values, await self._write(request), key)
+
+    async def expire(self, key: str, ttl: Duration | None) -> bool:
+        """Sets or ends the TTL of an entry, without a new version or an event. Returns whether the key exists."""
+        return await self._unless_missing(self._write, rpc.Map.Expire(key=key, ttl_ms=millis("ttl", ttl))) is not None
 
     async def increment(self, key: str, delta: int = 1) -> int:
         """Adds to the number in an entry, which is stored as decimal text. Returns the new number."""
@@ -261,6 +277,18 @@ class Map(Cacheable, Generic[V]):
             return load(MapEvent, entry, kind="inserted", cursor="", initial=True)
 
         return await self._watch(event_of(MapEvent, _versions), after, key, prefix, existing if initial else None)
+
+    @opening
+    async def local_copy(self, *, prefix: str = "", max_bytes: int = DEFAULT_BYTES) -> LocalCopy[V]:
+        """Loads the entries with a prefix, and returns a complete copy that stays current.
+
+        `max_bytes` limits the size of all keys and values, with 100 bytes more for each entry.
+        """
+        listing = self._to(rpc.Group.List(kind=self._kind, prefix=prefix))
+        changes = self._to(rpc.Group.Watch(kind=self._kind, prefix=prefix))
+        copier = Copier(self._link, listing, changes, positive("max_bytes", max_bytes))
+        await run(copier.link, copier.start(), listing, undo=lambda _: copier.close())
+        return LocalCopy(self._connection, copier, self._values)
 
 
 class Set(Distributed[TtlOptions]):

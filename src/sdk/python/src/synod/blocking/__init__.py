@@ -7,6 +7,7 @@ from synod.blocking._client import Client, connect
 from synod.blocking._coordination import Candidacy, Election, Held, HeldLocks, Lock, Owned, Semaphore
 from synod.blocking._data import Counter, Hash, IndexedMap, List, Map, MultiMap, Set, Value
 from synod.blocking._keyspace import Keyspace, Lease
+from synod.blocking._local_copy import LocalCopy
 from synod.blocking._messages import Delivery, Message
 from synod.blocking._objects import Objects
 from synod.blocking._queues import Consumer, Queue, Stream
@@ -33,6 +34,7 @@ __all__ = [
     "Lease",
     "List",
     "Listing",
+    "LocalCopy",
     "Lock",
     "Map",
     "Message",
