@@ -1,5 +1,6 @@
 //! The options that select a group, and the connection to it.
 
+pub(crate) mod credentials;
 pub(crate) mod direct;
 
 use std::str::FromStr;
@@ -17,6 +18,12 @@ use crate::{input, kubectl, progress};
 #[group(skip)]
 #[command(next_help_heading = "Connection options")]
 pub struct Target {
+    #[command(flatten)]
+    typed: credentials::Typed,
+
+    #[command(flatten)]
+    credentials: credentials::Credentials,
+
     /// Address of the controller [default: https://synod-controller.synod-system:5679 in a pod, otherwise
     /// http://127.0.0.1:5679]
     ///
@@ -153,7 +160,21 @@ impl Target {
 
     /// Returns a client builder with these options.
     pub(crate) fn builder(&self) -> ClientBuilder {
-        let mut builder = Client::builder().request_timeout(self.timeout).client_name(process_name());
+        let general = Client::builder().request_timeout(self.timeout).client_name(process_name());
+        let mut builder = match self.credentials_dir() {
+            Some(dir) => self.with_credentials(general, dir),
+            None => self.with_controller_or_nodes(general),
+        };
+        if let Some(namespace) = non_empty(Some(&self.namespace_name())) {
+            builder = builder.namespace(namespace);
+        }
+        if let Some(group) = non_empty(Some(&self.group_name())) {
+            builder = builder.group(group);
+        }
+        builder
+    }
+
+    fn with_controller_or_nodes(&self, mut builder: ClientBuilder) -> ClientBuilder {
         if !self.ignores_addresses() {
             builder = self.direct.configure(builder);
         }
@@ -165,12 +186,6 @@ impl Target {
         }
         if let Some(ca) = &self.ca {
             builder = builder.ca(ca);
-        }
-        if let Some(namespace) = non_empty(Some(&self.namespace_name())) {
-            builder = builder.namespace(namespace);
-        }
-        if let Some(group) = non_empty(Some(&self.group_name())) {
-            builder = builder.group(group);
         }
         builder
     }
@@ -230,6 +245,7 @@ impl Target {
         &self,
         request: impl AsyncFnOnce(&Controller, &str) -> synod_client::Result<T>,
     ) -> Result<T, Failure> {
+        self.check_no_credentials()?;
         let client = self.client().await?;
         let Some(controller) = client.controller() else {
             return Err(Failure::usage(
@@ -296,6 +312,9 @@ impl Target {
     }
 
     fn controller_hint(&self) -> String {
+        if let Some(dir) = self.credentials_dir() {
+            return format!("check that the nodes in \"{}\" are running", dir.join("addresses").display());
+        }
         match non_empty(self.controller.as_ref()) {
             Some(address) => format!("check that the controller is running at {address}"),
             None if self.is_direct() => "check the nodes with `synod status`".to_owned(),

@@ -12,9 +12,12 @@ use synod_types::{Application, DEFAULT_NAMESPACE, ErrorCode, check_label};
 
 use crate::client::{Client, Shared};
 use crate::connection::controller_tls::POD_DIRECTORY;
+use crate::connection::credential_files::{Access, CredentialFiles, Location};
 use crate::connection::credentials::{Credentials, POD_TOKEN};
 use crate::connection::pool::Connections;
-use crate::connection::resolver::{AddressResolver, ControllerResolver, Resolver, TrustOverride};
+use crate::connection::resolver::{
+    AddressResolver, ControllerResolver, Resolver, Source, TrustOverride, parse_listed,
+};
 use crate::connection::runtime::Runtime;
 use crate::connection::trust::Trust;
 use crate::controller::{Controller, ControllerCa};
@@ -36,6 +39,7 @@ const CLIENT_NAME_BYTES_MAX: usize = 255;
 /// All settings are optional. [`Client::builder`] lists the environment variables that replace the defaults.
 #[derive(Clone, Debug)]
 pub struct ClientBuilder {
+    credentials_dir: Option<PathBuf>,
     controller: Option<String>,
     controller_ca_pem: Option<String>,
     credentials: Option<Credentials>,
@@ -58,6 +62,7 @@ pub struct ClientBuilder {
 impl ClientBuilder {
     pub(crate) const fn new() -> Self {
         Self {
+            credentials_dir: None,
             controller: None,
             controller_ca_pem: None,
             credentials: None,
@@ -76,6 +81,17 @@ impl ClientBuilder {
             #[cfg(any(test, feature = "embedded"))]
             embedded: None,
         }
+    }
+
+    /// Sets the directory with `ca.crt`, `tls.crt`, `tls.key` and `addresses`, such as a mounted Secret. The client then needs no
+    /// controller, token or group, and loads renewed files while it runs. [`ClientBuilder::addresses`] and [`ClientBuilder::ca`]
+    /// replace their files.
+    ///
+    /// Defaults to `SYNOD_CREDENTIALS`, unless the program sets addresses, a controller, a token or [`ClientBuilder::tls_dir`].
+    #[must_use]
+    pub fn credentials_dir(mut self, dir: impl Into<PathBuf>) -> Self {
+        self.credentials_dir = Some(dir.into());
+        self
     }
 
     /// Sets the address of the controller: `https://host:port` for TLS, `http://host:port` for plain text.
@@ -268,7 +284,7 @@ impl ClientBuilder {
             request_timeout,
             (Duration::from_millis(1), Duration::from_secs(86_400)),
         )?;
-        self.resolve_by_addresses()?;
+        let has_files = self.resolve_by_addresses()?;
         let client_name = self.client_name.unwrap_or_else(program_name);
         if client_name.len() > CLIENT_NAME_BYTES_MAX {
             let message =
@@ -317,8 +333,8 @@ impl ClientBuilder {
             trace_id_of: self.trace_id_of,
             propagator: self.propagator,
             connections: Arc::new(Connections::new(Runtime::current())),
-            // Locks need new grants and addresses also while the program blocks.
-            resolver_runtime: controller.is_some().then(Runtime::background).transpose()?,
+            // Locks need new grants, certificates and addresses also while the program blocks.
+            resolver_runtime: (controller.is_some() || has_files).then(Runtime::background).transpose()?,
             #[cfg(any(test, feature = "embedded"))]
             embedded: self.embedded,
         };
@@ -347,6 +363,14 @@ impl ClientBuilder {
         if self.resolver.is_some() {
             return Ok(());
         }
+        if self.credentials_dir.is_none() && self.addresses.is_none() && !self.has_other_access() {
+            self.credentials_dir = variable("SYNOD_CREDENTIALS").map(PathBuf::from);
+            self.addresses =
+                variable("SYNOD_ADDRESSES").filter(|_| self.credentials_dir.is_some()).map(split);
+        }
+        if self.credentials_dir.is_some() {
+            return Ok(());
+        }
         if let (None, Some(path)) = (&self.ca_pem, variable("SYNOD_CA")) {
             self.ca_pem = Some(read_ca(Path::new(&path), "SYNOD_CA")?);
         }
@@ -370,20 +394,47 @@ impl ClientBuilder {
         }
     }
 
-    /// Sets the resolver, if there are addresses of nodes.
-    fn resolve_by_addresses(&mut self) -> Result<()> {
-        let has_controller = self.controller.is_some() || variable("SYNOD_CONTROLLER").is_some();
-        let listed = variable("SYNOD_ADDRESSES").filter(|_| !has_controller);
-        let addresses =
-            self.addresses.take().or_else(|| Some(listed?.split(',').map(str::to_owned).collect()));
-        if let (Some(addresses), None) = (addresses, &self.resolver) {
-            let tls_dir = self.tls_dir.take().or_else(|| variable("SYNOD_TLS_DIR").map(PathBuf::from));
-            let trust = self.ca_pem.take().map(Trust::ca).transpose()?.unwrap_or_default();
-            let resolver = AddressResolver::new(&addresses, self.namespace.clone(), tls_dir, trust)?;
-            self.resolver = Some(Arc::new(resolver));
-        }
-        Ok(())
+    /// Whether the program has a setting that contradicts [`ClientBuilder::credentials_dir`].
+    const fn has_other_access(&self) -> bool {
+        self.controller.is_some()
+            || self.controller_ca_pem.is_some()
+            || self.credentials.is_some()
+            || self.tls_dir.is_some()
     }
+
+    /// Sets the resolver, if there are addresses of nodes. Returns whether it follows the files of a directory.
+    fn resolve_by_addresses(&mut self) -> Result<bool> {
+        let source = if self.resolver.is_some() { None } else { self.source_of_addresses()? };
+        let Some(source) = source else { return Ok(false) };
+        let has_files = matches!(source, Source::Directory(_));
+        self.resolver = Some(Arc::new(AddressResolver { source, namespace: self.namespace.clone() }));
+        Ok(has_files)
+    }
+
+    fn source_of_addresses(&mut self) -> Result<Option<Source>> {
+        let directory = |location| Ok(Some(Source::Directory(Arc::new(CredentialFiles::open(location)?))));
+        if let Some(dir) = self.credentials_dir.take() {
+            if self.has_other_access() {
+                let message = "credentials_dir replaces the controller, the token and tls_dir: set only one";
+                return Err(Error::new(ErrorCode::Invalid, message));
+            }
+            let addresses = self.addresses.as_deref().map(parse_listed).transpose()?;
+            return directory(Location { dir, ca_pem: self.ca_pem.take(), addresses });
+        }
+        let has_controller = self.controller.is_some() || variable("SYNOD_CONTROLLER").is_some();
+        let listed = variable("SYNOD_ADDRESSES").filter(|_| !has_controller).map(split);
+        let Some(listed) = self.addresses.take().or(listed) else { return Ok(None) };
+        let trust = self.ca_pem.take().map(Trust::ca).transpose()?.unwrap_or_default();
+        let addresses = parse_listed(&listed)?;
+        match self.tls_dir.take().or_else(|| variable("SYNOD_TLS_DIR").map(PathBuf::from)) {
+            Some(dir) => directory(Location { dir, ca_pem: None, addresses: Some(addresses) }),
+            None => Ok(Some(Source::Fixed(Access { addresses, trust }))),
+        }
+    }
+}
+
+fn split(list: impl AsRef<str>) -> Vec<String> {
+    list.as_ref().split(',').map(str::to_owned).collect()
 }
 
 fn variable(name: &'static str) -> Option<String> {
@@ -484,6 +535,8 @@ mod tests {
             (ClientBuilder::new().addresses(["a", "[::1]:1", "https://b:1"]), "\"https://b:1\": use HOST"),
             (ClientBuilder::new().addresses(["a:99999"]), "use HOST or HOST:PORT"),
             (ClientBuilder::new().addresses(["a:1"]).tls_dir("missing"), "missing/ca.crt"),
+            (ClientBuilder::new().credentials_dir("missing"), "missing/ca.crt"),
+            (ClientBuilder::new().credentials_dir("a").controller("a:1"), "set only one"),
             (ClientBuilder::new().credentials(Credentials::Token("two words".into())), "token"),
             (ClientBuilder::new().ca("rubbish"), "provide PEM-encoded certificates"),
             (
@@ -537,6 +590,22 @@ mod tests {
         assert!(warning(new(), "SYNOD_CONFIG").unwrap().contains("SYNOD_CONFIG"));
         assert_eq!(warning(new().addresses(["a"]), both), None);
         assert_eq!(warning(new(), "SYNOD_ADDRESSES SYNOD_CONFIG"), None);
+    }
+
+    #[test]
+    fn credentials_variable_overrides_other_variables_but_no_setting() {
+        let read = |mut builder: ClientBuilder, set: &str| {
+            builder.read_variables(|name| set.contains(name).then(|| "a".to_owned())).unwrap();
+            (builder.credentials_dir.map(|dir| dir.display().to_string()), builder.addresses)
+        };
+        let (new, a) = (ClientBuilder::new, || "a".to_owned());
+        assert_eq!(read(new(), "SYNOD_CREDENTIALS SYNOD_CONTROLLER SYNOD_CA"), (Some(a()), None));
+        let both = "SYNOD_CREDENTIALS SYNOD_ADDRESSES";
+        assert_eq!(read(new(), both), (Some(a()), Some(vec![a()])));
+        assert_eq!(read(new().credentials_dir("b"), both), (Some("b".to_owned()), None));
+        for builder in [new().controller("b:1"), new().addresses(["b"]), new().tls_dir("b")] {
+            assert_eq!(read(builder, both).0, None);
+        }
     }
 
     #[test]

@@ -49,6 +49,7 @@ impl Client {
     ///
     /// | variable | setting | default |
     /// |---|---|---|
+    /// | `SYNOD_CREDENTIALS` | directory with a certificate and addresses, instead of a controller | none |
     /// | `SYNOD_CONTROLLER` | address of the controller | `https://synod-controller.synod-system:5679` in a pod, else `http://127.0.0.1:5679` |
     /// | `SYNOD_CONTROLLER_CA` | PEM file of trusted CA certificates for the controller | in a pod, the CA certificate that the operator publishes |
     /// | `SYNOD_TOKEN`, `SYNOD_TOKEN_FILE` | token for the controller, or a file that contains it | in a pod, `/var/run/secrets/synod.dev/token`, if it exists |
@@ -131,7 +132,7 @@ impl Client {
         })
     }
 
-    /// The controller, or `None` if the client was built with a resolver or with addresses.
+    /// The controller, or `None` if the client was built with a resolver, a directory of credentials or addresses.
     pub fn controller(&self) -> Option<&Controller> {
         self.shared.controller.as_ref()
     }

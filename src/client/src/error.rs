@@ -27,7 +27,7 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 /// |---|---|---|
 /// | [`Invalid`](ErrorCode::Invalid) | a name, key, value or option is out of bounds, or the number of partitions has changed | no |
 /// | [`Forbidden`](ErrorCode::Forbidden) | the name belongs to another primitive type, or permission to read the group is missing | no |
-/// | [`Unauthenticated`](ErrorCode::Unauthenticated) | the controller requires a valid token | no |
+/// | [`Unauthenticated`](ErrorCode::Unauthenticated) | the token or the certificate is missing, invalid, expired or revoked | no |
 /// | [`NotFound`](ErrorCode::NotFound) | the primitive does not exist, and the handle was created with `existing()` | no |
 /// | [`Timeout`](ErrorCode::Timeout) | no response within the request timeout | possibly, if the request was sent |
 /// | [`ResourceExhausted`](ErrorCode::ResourceExhausted) | a limit was reached, or the server was overloaded until the request timeout expired | no |
@@ -64,6 +64,11 @@ impl Error {
     /// Whether a keyspace has rejected a request until a move or a freeze ends. No lease expires before that.
     pub(crate) fn is_keyspace_paused(&self) -> bool {
         matches!(self.0.reason(), Some(Reason::KeyspaceCatchingUp | Reason::KeyspaceFrozen))
+    }
+
+    /// Whether the renewal of a lease continues after this error. Renewed files can replace a rejected certificate.
+    pub(crate) fn lets_renewal_continue(&self) -> bool {
+        self.is_retryable() || self.is_keyspace_paused() || self.code() == ErrorCode::Unauthenticated
     }
 
     /// An error that guarantees that nothing was written.

@@ -111,14 +111,36 @@ pub async fn etcd_handshake(
 pub async fn top(group: &Group) -> Result<Vec<(String, Result<TopResponse>)>> {
     group.authorized(crate::clock::now() + group.request_timeout()).await?;
     let topology = group.topology();
-    let addresses =
-        BTreeSet::from_iter(group.partition_ids().flat_map(|id| topology.partition(id).endpoints));
+    let known = BTreeSet::from_iter(group.partition_ids().flat_map(|id| topology.partition(id).endpoints));
+    let is_single = known.len() == 1;
+    let first = top_of(group, known, is_single).await;
+    let named = |responses: &[(String, Result<TopResponse>)]| -> BTreeSet<_> {
+        responses.iter().flat_map(|(_, response)| response).flat_map(|it| it.nodes.clone()).collect()
+    };
+    // A single address can be a Service. Its node names the leaders, and they name their followers.
+    let asked = named(&first);
+    if !is_single || asked.len() < 2 {
+        return Ok(first);
+    }
+    let mut all = top_of(group, asked.clone(), false).await;
+    let members = named(&all);
+    // Any other address is the Service of a partition, whose node would count twice.
+    all.retain(|(address, response)| response.is_err() || members.contains(address));
+    all.extend(top_of(group, &members - &asked, false).await);
+    Ok(if all.iter().any(|(_, response)| response.is_ok()) { all } else { first })
+}
+
+async fn top_of(
+    group: &Group,
+    addresses: BTreeSet<String>,
+    finds_leaders: bool,
+) -> Vec<(String, Result<TopResponse>)> {
     let ask = async |address: &String| {
-        let request = granted(group, TopRequest { group: topology.full_name(), application: String::new() });
-        in_time(LoadClient::new(group.channel(address)?).top(request)).await
+        let request = TopRequest { group: group.name().to_owned(), finds_leaders, ..TopRequest::default() };
+        in_time(LoadClient::new(group.channel(address)?).top(granted(group, request))).await
     };
     let responses = join_all(addresses.iter().map(ask)).await;
-    Ok(addresses.into_iter().zip(responses).collect())
+    addresses.into_iter().zip(responses).collect()
 }
 
 fn granted<T>(group: &Group, message: T) -> Request<T> {

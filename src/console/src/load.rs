@@ -29,7 +29,11 @@ pub(crate) async fn get(viewer: &Viewer<'_>, mut parameters: Parameters) -> Resu
         application => application,
     };
     let (access, _) = viewer.data(&key, only.as_deref().unwrap_or(DEFAULT_APPLICATION)).await?;
-    let request = TopRequest { group: format!("{}/{}", key.0, key.1), application: only.unwrap_or_default() };
+    let request = TopRequest {
+        group: format!("{}/{}", key.0, key.1),
+        application: only.unwrap_or_default(),
+        finds_leaders: false,
+    };
     let members = access.group.partitions.iter().flat_map(|partition| &partition.members);
     let addresses = BTreeSet::from_iter(members.map(|it| it.endpoint.as_str()).filter(|it| !it.is_empty()));
     let calls =

@@ -10,13 +10,13 @@ impl TopResponse {
     #[doc(hidden)]
     pub fn sum(parts: impl IntoIterator<Item = Self>, count: usize) -> Self {
         let mut sums = [const { BTreeMap::new() }; 3];
-        for Self { applications, primitives, clients } in parts {
+        for Self { applications, primitives, clients, nodes: _ } in parts {
             for (sums, accounts) in sums.iter_mut().zip([applications, primitives, clients]) {
                 accounts.into_iter().for_each(|account| add(sums, account));
             }
         }
         let [applications, primitives, clients] = sums.map(|sums| first(sums.into_values().collect(), count));
-        Self { applications, primitives, clients }
+        Self { applications, primitives, clients, nodes: Vec::new() }
     }
 }
 

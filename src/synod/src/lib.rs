@@ -64,7 +64,10 @@ pub fn run() -> ExitCode {
         Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let (filter, output) = match command {
         // The commands report outages and lost locks themselves.
-        Command::Client(_) | Command::Bench(_) => ("warn,synod_client=error,synod_client::worker=warn", None),
+        Command::Client(_) | Command::Bench(_) => (
+            "warn,synod_client=error,synod_client::worker=warn,synod_client::connection::credential_files=warn",
+            None,
+        ),
         Command::Atomix(_) | Command::Dev(_) | Command::Node(_) | Command::Operator { .. } => {
             ("info", LogOutput::to_standard_error().ok())
         }

@@ -96,6 +96,32 @@ impl Cluster {
         self.group.dir.path().join("ca.crt")
     }
 
+    /// Starts the Service of the group, for these nodes. Returns its address.
+    pub(crate) async fn service(&self, nodes: watch::Receiver<Vec<usize>>) -> SocketAddr {
+        let (address, ports) = (SocketAddr::from((self.group.address, 6_300)), self.group.ports.clone());
+        let backends = move || nodes.borrow().iter().map(|node| ports[node].client).collect();
+        tokio::spawn(proxy::balance(
+            TcpListener::bind(address).await.unwrap(),
+            backends,
+            self.proxies.clone(),
+        ));
+        address
+    }
+
+    /// The node that leads a partition.
+    pub(crate) async fn leader_of(&self, partition: u32) -> usize {
+        eventually("the partition has a leader", async || {
+            for node in nodes_of(partition) {
+                let replica = self.group.contact(node).running_replica(partition).await;
+                if replica.is_ok_and(|it| it.leader == it.member_id) {
+                    return Ok(node);
+                }
+            }
+            Err("an election")
+        })
+        .await
+    }
+
     /// The address at which clients reach a node. The last digits of the port are the partition and the replica.
     fn proxy(&self, node: usize) -> SocketAddr {
         (self.group.address, (6_100 + node / REPLICAS * 10 + node % REPLICAS) as u16).into()

@@ -5,6 +5,7 @@ mod cancellation;
 mod cluster;
 mod controller;
 mod copies;
+mod credentials;
 mod drivers;
 mod errors;
 mod faults;

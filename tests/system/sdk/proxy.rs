@@ -49,6 +49,19 @@ pub(crate) async fn serve(listener: TcpListener, node: SocketAddr, mode: watch::
     }
 }
 
+/// Gives each connection to the next of the nodes, as a Service does.
+pub(crate) async fn balance(
+    listener: TcpListener,
+    nodes: impl Fn() -> Vec<SocketAddr>,
+    mode: watch::Sender<Mode>,
+) {
+    for turn in 0.. {
+        let (client, _) = listener.accept().await.unwrap();
+        let nodes = nodes();
+        tokio::spawn(relay(client, nodes[turn % nodes.len()], mode.clone()));
+    }
+}
+
 async fn relay(client: TcpStream, node: SocketAddr, mode: watch::Sender<Mode>) -> std::io::Result<()> {
     let node = TcpStream::connect(node).await?;
     client.set_nodelay(true)?;

@@ -324,7 +324,14 @@ async fn from_nodes(
         });
         Ok(found.collect())
     };
-    target.with_group(owner, None, list).await
+    target.with_group(owner, None, list).await.map_err(|failure| {
+        let needs_name = failure.exit == Exit::FORBIDDEN && application.is_empty();
+        if needs_name {
+            failure.hint("if the certificate is for one application, name it with --application")
+        } else {
+            failure
+        }
+    })
 }
 
 #[cfg(test)]

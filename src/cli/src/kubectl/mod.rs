@@ -33,8 +33,14 @@ const LOCAL: [&str; 4] = ["dev", "node", "operator", "completion"];
 const OWN_OPTIONS: [&str; 3] = ["--context", "--kubeconfig", "--operator-namespace"];
 
 /// Variables that describe another controller than that of the cluster.
-const OTHER_CONTROLLER: [&str; 5] =
-    ["SYNOD_CONTROLLER", "SYNOD_CONTROLLER_CA", "SYNOD_CA", "SYNOD_ADDRESSES", "SYNOD_CONFIG"];
+const OTHER_CONTROLLER: [&str; 6] = [
+    "SYNOD_CREDENTIALS",
+    "SYNOD_CONTROLLER",
+    "SYNOD_CONTROLLER_CA",
+    "SYNOD_CA",
+    "SYNOD_ADDRESSES",
+    "SYNOD_CONFIG",
+];
 
 /// Use primitives and inspect groups in a Kubernetes cluster.
 ///

@@ -57,13 +57,21 @@ impl Direct {
         self.tls_dir.clone().or_else(|| self.file()?.tls_dir())
     }
 
+    /// Makes a client use the addresses, if there are any.
+    pub(super) fn with_addresses(&self, builder: ClientBuilder) -> ClientBuilder {
+        if self.addresses.is_empty() {
+            return builder;
+        }
+        builder.addresses(self.addresses.iter().map(Address::to_string))
+    }
+
     /// Makes a client use the nodes, if there are any.
     pub(super) fn configure(&self, mut builder: ClientBuilder) -> ClientBuilder {
         if let Some(file) = self.file() {
             builder = builder.addresses(file.nodes.values().map(Address::to_string));
             builder = builder.namespace(&file.namespace).group(&file.name);
-        } else if !self.addresses.is_empty() {
-            builder = builder.addresses(self.addresses.iter().map(Address::to_string));
+        } else {
+            builder = self.with_addresses(builder);
         }
         match self.tls_dir() {
             Some(dir) => builder.tls_dir(dir),
@@ -75,7 +83,9 @@ impl Direct {
 impl Target {
     /// Returns whether the options name nodes instead of a controller.
     pub(crate) fn is_direct(&self) -> bool {
-        self.direct.config.is_some() || !self.direct.addresses.is_empty() && !self.ignores_addresses()
+        self.credentials_dir().is_some()
+            || self.direct.config.is_some()
+            || !self.direct.addresses.is_empty() && !self.ignores_addresses()
     }
 
     /// Returns whether the environment is that of a program outside a cluster: a controller, and the load balancer of its group.
@@ -84,6 +94,7 @@ impl Target {
         let Direct { addresses, config, tls_dir } = &self.direct;
         let mut options = std::env::args_os().take_while(|word| word != "--");
         !addresses.is_empty()
+            && self.credentials_dir().is_none()
             && config.is_none()
             && tls_dir.is_none()
             && self.controller.as_ref().is_some_and(|it| !it.is_empty())
@@ -93,6 +104,9 @@ impl Target {
 
     /// Rejects an invalid file, and options that might name different groups.
     pub(super) fn check_one_source(&self) -> Result<(), Failure> {
+        if self.credentials_dir().is_some() {
+            return self.check_only_credentials();
+        }
         if let Some(Err(problem)) = self.direct.config.as_deref() {
             return Err(Failure::usage(problem.clone()));
         }
@@ -112,6 +126,7 @@ impl Target {
     /// Returns the file of `--config`.
     pub(crate) fn group_file(&self) -> Result<&GroupFile, Failure> {
         self.check_one_source()?;
+        self.check_no_credentials()?;
         let file = self.direct.file().ok_or_else(|| {
             Failure::usage("this command is for a group on plain machines: set its file with --config")
         })?;
@@ -134,6 +149,7 @@ impl Target {
     /// Returns the nodes, for their administration.
     pub(crate) async fn machines(&self) -> Result<Machines, Failure> {
         self.check_one_source()?;
+        self.check_no_credentials()?;
         let tls = self.node_tls()?;
         let next = "check that the nodes are running; if they use TLS, set --tls-dir";
         match self.direct.file() {

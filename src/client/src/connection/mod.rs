@@ -2,6 +2,7 @@
 
 pub(crate) mod backoff;
 pub(crate) mod controller_tls;
+pub(crate) mod credential_files;
 pub(crate) mod credentials;
 pub(crate) mod grants;
 pub(crate) mod lanes;

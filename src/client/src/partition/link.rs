@@ -17,10 +17,12 @@ use super::pipeline::{Answer, Pipeline, Request, RequestId, Settings, WatchItem,
 use super::route::{Route, Target};
 use super::stream::{ReplicaStream, StreamIdentity};
 use crate::clock;
+use crate::connection::credential_files::RELOAD_INTERVAL;
 use crate::connection::grants::Grants;
 use crate::connection::pool::Connections;
 use crate::connection::resolver::{PartitionTopology, Topology};
 use crate::connection::runtime::Runtime;
+use crate::connection::trust::Trust;
 use crate::error::{Error, Result};
 use crate::handle::spans::TraceIdOf;
 use crate::health::{Fault, Health};
@@ -35,6 +37,9 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of undelivered items per watch. If a subscriber is slower than that, it must watch again from its
 /// position.
 const WATCH_ITEMS: usize = 64;
+
+/// Time between two attempts with a certificate that a node has rejected.
+const REJECTED_WAIT: Duration = Duration::from_millis(500);
 
 /// A command for the task.
 enum Command {
@@ -102,6 +107,8 @@ impl Link {
             closing: Vec::new(),
             closes_at: None,
             outage: None,
+            trust: Trust::plain_text(),
+            rejected_since: None,
         };
         runtime.spawn(driver.run(queue));
         Self { commands, runtime, last_id: AtomicU64::new(0), trace_id_of }
@@ -243,6 +250,10 @@ struct Driver {
     closes_at: Option<Monotonic>,
     /// Set until the leader has responded again.
     outage: Option<Fault>,
+    /// That of the last attempt to connect.
+    trust: Trust,
+    /// Set while the nodes reject the certificate of the client.
+    rejected_since: Option<Monotonic>,
 }
 
 impl Driver {
@@ -336,6 +347,7 @@ impl Driver {
             Some(address) => {
                 let LinkContext { connections, identity, topology, grants, .. } = self.context.clone();
                 let trust = topology.borrow().trust.clone();
+                self.trust = trust.clone();
                 let to = address.clone();
                 let opening =
                     async move { ReplicaStream::open(&connections, to, &trust, identity, grants).await };
@@ -352,6 +364,7 @@ impl Driver {
             Event::Opened(Ok(stream)) => {
                 tracing::debug!(address = stream.address, "connected");
                 self.connection = Connection::Connected(stream);
+                self.rejected_since = None;
                 self.pipeline.connected(clock::now());
             }
             Event::Opened(Err(error)) if error.has_other_partitions() => {
@@ -392,9 +405,14 @@ impl Driver {
             }
             Some(redirect) => {
                 let knows_leader = redirect.leader.is_some();
-                let wait = self.route.redirected(&stream.address, redirect.leader);
+                let address = stream.address.clone();
+                let wait = self.route.redirected(&address, redirect.leader);
                 if !knows_leader {
                     self.begin_outage(&"the replica has no leader");
+                }
+                // Only a new connection lets a Service choose another node than one that is cut off.
+                if !wait.is_zero() && self.partition().endpoints == [address.as_str()] {
+                    self.context.connections.forget(&address);
                 }
                 self.disconnect(wait, None);
             }
@@ -412,7 +430,21 @@ impl Driver {
         self.context.connections.forget(address);
         let wait = self.route.failed(address);
         self.begin_outage(&error);
-        self.disconnect(wait, Some(error));
+        if error.code() == ErrorCode::Unauthenticated && self.trust.certificate().is_some() {
+            self.certificate_rejected(error);
+        } else {
+            self.disconnect(wait, Some(error));
+        }
+    }
+
+    /// Requests fail after the next check for renewed files. The link keeps trying, for its session and its watches.
+    fn certificate_rejected(&mut self, error: Error) {
+        let now = clock::now();
+        let is_renewed = self.context.topology.borrow().trust != self.trust;
+        self.disconnect(if is_renewed { Duration::ZERO } else { REJECTED_WAIT }, Some(error.clone()));
+        if !is_renewed && now.since(*self.rejected_since.get_or_insert(now)) > RELOAD_INTERVAL {
+            self.pipeline.fail_awaited(&error);
+        }
     }
 
     fn begin_outage(&mut self, error: &dyn std::fmt::Display) {
@@ -431,6 +463,14 @@ impl Driver {
 
     fn on_topology(&mut self, topology: &Topology) {
         let partition = topology.partition(self.context.identity.partition);
+        // The new certificate can have another scope.
+        if topology.trust.certificate() != self.trust.certificate() {
+            if let Connection::Connected(stream) = &self.connection {
+                self.route.set_leader_hint(Some(stream.address.clone()));
+            }
+            self.rejected_since = None;
+            return self.disconnect(Duration::ZERO, None);
+        }
         match &self.connection {
             Connection::Connected(stream) if self.route.is_outdated(&partition, &stream.address) => {
                 self.disconnect(Duration::ZERO, None);

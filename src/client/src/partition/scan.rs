@@ -118,8 +118,12 @@ pub(super) async fn begin(
             Failed::Broken(error) => return Err(error.clone()),
         };
         if clock::now() + wait >= deadline {
-            let message = format!("no response in time: {}", failed.into_error());
-            return Err(Error::new(ErrorCode::Timeout, message));
+            let error = failed.into_error();
+            let has_certificate = context.topology.borrow().trust.certificate().is_some();
+            if has_certificate && error.code() == ErrorCode::Unauthenticated {
+                return Err(error);
+            }
+            return Err(Error::new(ErrorCode::Timeout, format!("no response in time: {error}")));
         }
         tokio::time::sleep(wait).await;
     }

@@ -134,8 +134,13 @@ impl GroupClient {
     /// # Errors
     /// Those of [`GroupClient::new`].
     pub(crate) fn of_node(host: &Arc<Host>, group: &str) -> Result<Self, Error> {
+        Self::of_caller(host, group, Caller::of_node())
+    }
+
+    /// A client with the permissions of a caller, for requests that are not part of its call.
+    pub(super) fn of_caller(host: &Arc<Host>, group: &str, caller: Caller) -> Result<Self, Error> {
         let mut extensions = Extensions::new();
-        extensions.insert(Caller::of_node());
+        extensions.insert(caller);
         Self::new(host, group, &MetadataMap::new(), &extensions)
     }
 

@@ -1,4 +1,4 @@
-//! Session streams for a partition that lives on another set. A client without a controller expects every partition on every node.
+//! Session streams for a partition that lives on other nodes. A client without a controller expects every partition on every node.
 //!
 //! It follows the leader that a replica names, so this node answers like a follower. But it expects every follower to serve watches
 //! and sequential reads. From the first of those on, this node passes the stream on to the leader.
@@ -21,7 +21,7 @@ use crate::service::status;
 
 type Frames<T> = BoxStream<'static, Result<T, Status>>;
 
-/// Serves a stream until the client leaves or the node stops. `finder` has the permissions of this node, and `destination` has the
+/// Serves a stream until the client leaves or the node stops. `finder` can reach the partition, and `destination` has the
 /// grant of the client, but no address yet.
 pub(super) fn relay(
     finder: GroupClient,

@@ -82,11 +82,14 @@ impl SessionService {
         }
         // Other nodes search by themselves.
         let is_direct = only_outcomes || client == FORWARDER;
+        let finds_leader = self.host.hosting().is_in_set || caller.has_scoped_certificate();
         let replica = match self.host.running(&group, partition) {
             Ok(replica) if is_direct || can_be_legacy || replica.substitute().is_none() => replica,
-            Err(error) if is_direct || !self.host.hosting().is_in_set => return Err(status(error)),
+            Err(error) if is_direct || !finds_leader => return Err(status(error)),
             here => {
-                let client = GroupClient::of_node(&self.host, &full_name).map_err(status)?;
+                // Outside a set, other partitions do not accept the certificate of this node.
+                let finder = if caller.has_scoped_certificate() { caller.clone() } else { Caller::of_node() };
+                let client = GroupClient::of_caller(&self.host, &full_name, finder).map_err(status)?;
                 if let Err(error) = here
                     && client.locate(partition).map_err(status)?.is_some()
                 {

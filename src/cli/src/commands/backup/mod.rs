@@ -15,13 +15,15 @@ use synod_backup::Progress;
 use crate::exit::{Exit, Failure};
 use crate::output::Printing;
 use crate::progress;
-use crate::target::Target;
+use crate::target::{Target, credentials};
 
 /// Create, list, verify and restore backups.
 ///
 /// A group with spec.backup uploads all its writes, so that it can be restored to any time in a window. Every group can
 /// be saved to a file.
 #[derive(clap::Args)]
+// Here, --credentials are those of the store.
+#[command(mut_arg(credentials::ID, |arg| arg.long("client-credentials")))]
 pub(crate) struct Arguments {
     #[command(flatten)]
     target: Target,

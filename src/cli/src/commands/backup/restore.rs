@@ -78,6 +78,7 @@ struct Restored {
 
 impl Arguments {
     pub(super) async fn run(mut self, target: Target, printing: Printing) -> Result<(), Failure> {
+        target.check_no_credentials()?;
         if target.is_direct() {
             let hint = "set bootstrap.fromBackup in the file of the new group, and run `synod group init`";
             return Err(Failure::usage("plain machines have no controller that creates a group").hint(hint));

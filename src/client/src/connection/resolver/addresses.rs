@@ -1,6 +1,5 @@
 //! A resolver that asks the nodes themselves, for groups without a controller.
 
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,10 +8,12 @@ use futures::{Stream, StreamExt as _, TryStreamExt as _};
 use synod_proto::group::v1::group_client::GroupClient;
 use synod_proto::group::v1::{DescribeRequest, DescribeResponse};
 use synod_types::{ErrorCode, SlotTable, shortened};
+use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 use tonic::transport::Uri;
 
 use super::{PartitionTopology, Resolver, Topology};
+use crate::connection::credential_files::{Access, CredentialFiles, RELOAD_INTERVAL};
 use crate::connection::pool::channel_to_replica;
 use crate::connection::trust::Trust;
 use crate::error::{Error, Result};
@@ -22,59 +23,51 @@ const DEFAULT_PORT: u16 = 5678;
 /// Time limit for the response of one node.
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Time between two checks for renewed certificates.
-const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
-
-/// Finds the group on nodes of which each has a replica of every partition.
+/// Finds the group on any of its nodes, or behind its Service. A node names the leader of a partition that it does not host.
 #[derive(Clone, Debug)]
 pub(crate) struct AddressResolver {
-    addresses: Arc<[String]>,
+    pub(crate) source: Source,
     /// Without it, a name matches in any namespace.
-    namespace: Option<String>,
-    /// Replaces `trust`.
-    tls_dir: Option<PathBuf>,
-    trust: Trust,
+    pub(crate) namespace: Option<String>,
+}
+
+/// Where the addresses and the certificates are from.
+#[derive(Clone, Debug)]
+pub(crate) enum Source {
+    Fixed(Access),
+    Directory(Arc<CredentialFiles>),
+}
+
+impl Source {
+    async fn current(&self) -> Result<Access> {
+        match self {
+            Self::Fixed(access) => Ok(access.clone()),
+            Self::Directory(files) => {
+                let files = files.clone();
+                // A slow volume must not delay the renewal of locks.
+                spawn_blocking(move || files.reload()).await.map_err(|_| Error::closed())
+            }
+        }
+    }
 }
 
 impl AddressResolver {
-    /// # Errors
-    /// [`ErrorCode::Invalid`] if there is no address, or if an address or a file is invalid.
-    pub(crate) fn new(
-        addresses: &[String],
-        namespace: Option<String>,
-        tls_dir: Option<PathBuf>,
-        trust: Trust,
-    ) -> Result<Self> {
-        if addresses.is_empty() {
-            return Err(Error::new(
-                ErrorCode::Invalid,
-                "the list of addresses is empty: name at least one node",
-            ));
-        }
-        let addresses = addresses.iter().map(|address| with_port(address.trim())).collect::<Result<_>>()?;
-        let resolver = Self { addresses, namespace, tls_dir, trust };
-        resolver.trust().map(|_| resolver)
-    }
-
-    fn trust(&self) -> Result<Trust> {
-        self.tls_dir.as_deref().map_or_else(|| Ok(self.trust.clone()), read_trust)
-    }
-
     /// Takes the first response of any node.
     async fn find(&self, group: &str) -> Result<Topology> {
-        let trust = self.trust()?;
+        let access = self.source.current().await?;
+        let Access { addresses, trust } = &access;
         let mut calls: FuturesUnordered<_> =
-            self.addresses.iter().map(|address| describe(address, &trust, group)).collect();
+            addresses.iter().map(|address| describe(address, trust, group)).collect();
         let mut errors = Vec::new();
         while let Some(response) = calls.next().await {
             match response {
-                Ok(response) => return self.topology(&response, trust.clone()),
+                Ok(response) => return self.topology(&response, &access),
                 Err(error) => errors.push(error),
             }
         }
-        let next = "set the directory with ca.crt, tls.crt and tls.key in SYNOD_TLS_DIR";
+        let next = "set the directory of the client in SYNOD_CREDENTIALS or SYNOD_TLS_DIR";
         Err(match errors.iter().find(|error| !error.is_retryable()) {
-            Some(error) if error.code() == ErrorCode::Unauthenticated => {
+            Some(error) if error.code() == ErrorCode::Unauthenticated && trust.certificate().is_none() => {
                 Error::new(error.code(), format!("the nodes require a client certificate: {next}"))
             }
             Some(error) => error.clone(),
@@ -89,7 +82,7 @@ impl AddressResolver {
     fn topology(
         &self,
         DescribeResponse { group, partitions, .. }: &DescribeResponse,
-        trust: Trust,
+        access: &Access,
     ) -> Result<Topology> {
         let slots = SlotTable::new(*partitions)?;
         let (namespace, name) = group.split_once('/').unwrap_or_default();
@@ -98,29 +91,30 @@ impl AddressResolver {
                 format!("the nodes serve group \"{group}\", which is not in namespace \"{expected}\"");
             return Err(Error::new(ErrorCode::NotFound, message));
         }
-        let partition =
-            PartitionTopology { endpoints: self.addresses.to_vec(), ..PartitionTopology::default() };
-        let partitions = (0..*partitions).map(|_| partition.clone()).collect();
+        let partitions = (0..*partitions).map(|_| partition(access)).collect();
+        let trust = access.trust.clone();
         Ok(Topology { namespace: namespace.to_owned(), name: name.to_owned(), slots, partitions, trust })
     }
 
-    /// The topology with each renewed certificate. Files count only after they have stopped changing, because they are not replaced
-    /// together.
+    /// The topology after each renewal of the files.
     fn renewals(self, first: Topology) -> impl Stream<Item = Result<Topology>> {
-        stream::unfold((self, first), |(resolver, mut topology)| async move {
-            let mut before = None;
+        stream::try_unfold((self.source, first), |(source, mut topology)| async move {
             loop {
                 sleep(RELOAD_INTERVAL).await;
-                match resolver.trust().ok().filter(|trust| *trust != topology.trust) {
-                    Some(trust) if before.as_ref() == Some(&trust) => {
-                        topology.trust = trust;
-                        return Some((Ok(topology.clone()), (resolver, topology)));
-                    }
-                    changed => before = changed,
+                let access = source.current().await?;
+                let renewed = partition(&access);
+                if access.trust != topology.trust || topology.partitions.first() != Some(&renewed) {
+                    topology.partitions.fill(renewed);
+                    topology.trust = access.trust;
+                    return Ok(Some((topology.clone(), (source, topology))));
                 }
             }
         })
     }
+}
+
+fn partition(access: &Access) -> PartitionTopology {
+    PartitionTopology { endpoints: access.addresses.to_vec(), ..PartitionTopology::default() }
 }
 
 impl Resolver for AddressResolver {
@@ -147,7 +141,7 @@ async fn describe(address: &str, trust: &Trust, group: &str) -> Result<DescribeR
 }
 
 /// Checks `host` or `host:port`, and returns the second form.
-fn with_port(address: &str) -> Result<String> {
+pub(crate) fn with_port(address: &str) -> Result<String> {
     let uri = format!("http://{address}").parse::<Uri>().ok();
     let complete = uri.and_then(|uri| match (uri.host().filter(|host| !host.is_empty())?, uri.port_u16()) {
         (host, None) if host == address => Some(format!("{host}:{DEFAULT_PORT}")),
@@ -162,12 +156,10 @@ fn with_port(address: &str) -> Result<String> {
     })
 }
 
-fn read_trust(dir: &Path) -> Result<Trust> {
-    let read = |name| {
-        let path = dir.join(name);
-        std::fs::read_to_string(&path).map_err(|error| {
-            Error::new(ErrorCode::Invalid, format!("cannot read \"{}\": {error}", path.display()))
-        })
-    };
-    Ok(Trust::ca(read("ca.crt")?)?.with_certificate(&read("tls.crt")?, &read("tls.key")?))
+/// Checks the addresses of a setting, and adds the default port.
+pub(crate) fn parse_listed(addresses: &[String]) -> Result<Arc<[String]>> {
+    if addresses.is_empty() {
+        return Err(Error::new(ErrorCode::Invalid, "the list of addresses is empty: name at least one node"));
+    }
+    addresses.iter().map(|address| with_port(address.trim())).collect()
 }

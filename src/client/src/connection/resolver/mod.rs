@@ -1,7 +1,7 @@
 //! How a client finds the replicas of a group.
 //!
 //! A [`Resolver`] provides the [`Topology`] of a group and its changes. By default, the client asks the controller,
-//! and with [`addresses`](crate::ClientBuilder::addresses) the nodes.
+//! and with [`credentials_dir`](crate::ClientBuilder::credentials_dir) or [`addresses`](crate::ClientBuilder::addresses) the nodes.
 //! [`FixedResolver`] works without a controller, from a fixed list of addresses.
 //!
 //! The leaders in a topology are only hints. The replicas themselves report the current leader.
@@ -11,7 +11,7 @@ mod controller;
 mod fixed;
 mod trust_override;
 
-pub(crate) use addresses::AddressResolver;
+pub(crate) use addresses::{AddressResolver, Source, parse_listed, with_port};
 pub(crate) use controller::ControllerResolver;
 pub use fixed::FixedResolver;
 pub(crate) use trust_override::TrustOverride;

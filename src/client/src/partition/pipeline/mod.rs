@@ -362,17 +362,23 @@ impl Pipeline {
 
     /// Fails all pending requests, because nothing more will be sent.
     pub(crate) fn give_up(&mut self) {
-        self.fail_requests(&Error::closed());
+        self.fail_requests(&Error::closed(), |_| true);
     }
 
     /// Fails all pending requests and all watches.
     pub(crate) fn fail_all(&mut self, error: &Error) {
-        self.fail_requests(error);
+        self.fail_requests(error, |_| true);
         self.watches.fail_all(error);
     }
 
-    fn fail_requests(&mut self, error: &Error) {
-        for id in self.pending.keys().copied().collect::<Vec<_>>() {
+    /// Fails the requests that a caller waits for. The session, the watches and the cleanups continue.
+    pub(crate) fn fail_awaited(&mut self, error: &Error) {
+        self.fail_requests(error, |pending| pending.answer.is_some());
+    }
+
+    fn fail_requests(&mut self, error: &Error, fails: fn(&Pending) -> bool) {
+        let failed: Vec<_> = self.pending.iter().filter(|(_, it)| fails(it)).map(|(id, _)| *id).collect();
+        for id in failed {
             let may_have_happened = self.pending.get(&id).is_some_and(Pending::may_have_happened);
             let error = error.clone();
             self.finish(id, Err(if may_have_happened { error.into_ambiguous() } else { error }));

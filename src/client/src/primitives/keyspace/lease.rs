@@ -117,7 +117,7 @@ impl Lease {
         loop {
             let pause = match self.renew().await {
                 Ok(()) => self.ttl / 3,
-                Err(error) if !error.code().is_retryable() && !error.is_keyspace_paused() => return error,
+                Err(error) if !error.lets_renewal_continue() => return error,
                 Err(_) => RETRY_PAUSE.min(self.ttl / 3),
             };
             tokio::time::sleep(pause).await;

@@ -214,9 +214,7 @@ async fn keep(lease: Lease, ttl: Duration, confirmed: watch::Sender<Monotonic>) 
             pause = ttl / 3;
             match renewed {
                 Ok(()) => confirmed.send_modify(|until| *until = end),
-                Err(error) if error.code().is_retryable() || error.is_keyspace_paused() => {
-                    pause = pause.min(RETRY_PAUSE)
-                }
+                Err(error) if error.lets_renewal_continue() => pause = pause.min(RETRY_PAUSE),
                 Err(_) => return,
             }
         }

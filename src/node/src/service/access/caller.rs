@@ -105,6 +105,11 @@ impl Caller {
         self.scope().map(|scope| scope.user.id)
     }
 
+    /// Whether the sender is a client whose certificate has a scope. It might know only the Service of its group.
+    pub(crate) fn has_scoped_certificate(&self) -> bool {
+        self.scope().is_some_and(|scope| scope.validity.is_none())
+    }
+
     /// Checks that the sender can access a partition. Its replicas check the permissions of users.
     ///
     /// # Errors

@@ -61,6 +61,7 @@ impl Ledger {
                 applications: list(&report.tables.applications, &report.sizes.applications),
                 primitives: list(&report.tables.primitives, &report.sizes.primitives),
                 clients: list(&report.tables.clients, &[]),
+                nodes: Vec::new(),
             }
         });
         TopResponse::sum(parts, TOP_MAX)
