@@ -33,3 +33,4 @@ data:
     }
     return result(passing[conditions.Ready.reason] and "Progressing" or "Degraded", "Ready")
   resource.customizations.health.synod.dev_Primitive: *check
+  resource.customizations.health.synod.dev_GroupClient: *check

@@ -8,7 +8,7 @@
 //! Exactly one of [`READY`], [`RECONCILING`] and [`STALLED`] is `True`. That is the verdict for tools, by the conventions of kstatus.
 
 /// Of a group: its current spec is applied, every partition has a leader, and all members are ready; or it is
-/// hibernated. Of a primitive: it exists as declared.
+/// hibernated. Of a primitive: it exists as declared. Of a client: its Secret has a valid certificate with the declared permissions.
 pub const READY: &str = "Ready";
 /// The object is not ready, and is expected to become ready without help.
 pub const RECONCILING: &str = "Reconciling";
@@ -38,6 +38,8 @@ pub const BACKED_UP: &str = "BackedUp";
 pub const ETCD_EXPOSED: &str = "EtcdExposed";
 /// The pods are stopped, as `spec.hibernated` requests. `False` on the way there and back, and absent otherwise.
 pub const HIBERNATED: &str = "Hibernated";
+/// Every replica with a pod has the current list of revoked callers. Absent while no caller is revoked.
+pub const REVOCATIONS_APPLIED: &str = "RevocationsApplied";
 /// Of a primitive with the deletion policy `Delete`: another object retains the data. `False` for a moment after that object is gone.
 /// The policy has no effect while the condition is present.
 pub const RETAINED: &str = "Retained";
@@ -170,4 +172,16 @@ pub mod reasons {
     pub const STALE_CACHE: &str = "StaleCache";
     /// `spec.storage.storageClassName` names no class that is known to exist, so no volume is replaced.
     pub const UNKNOWN_STORAGE_CLASS: &str = "UnknownStorageClass";
+    /// Some replicas run a release without certificates for single clients, and without revocations.
+    pub const EARLIER_RELEASE: &str = "EarlierRelease";
+    /// The operator is issuing the certificate of a client.
+    pub const ISSUING: &str = "Issuing";
+    /// A Secret of another owner has the name.
+    pub const SECRET_TAKEN: &str = "SecretTaken";
+    /// `spec.security.revoked` of the group names the client.
+    pub const REVOKED: &str = "Revoked";
+    /// The admission policy that limits who can declare a client is not installed.
+    pub const POLICY_MISSING: &str = "PolicyMissing";
+    /// The group has reached its limit of clients.
+    pub const TOO_MANY_CLIENTS: &str = "TooManyClients";
 }

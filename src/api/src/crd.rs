@@ -7,11 +7,11 @@ use kube::CustomResourceExt;
 use serde_json::json;
 
 use crate::Primitive;
-use crate::v1alpha1::PartitionGroup;
+use crate::v1alpha1::{GroupClient, PartitionGroup};
 
-/// The definitions of all custom resources, in alphabetical order.
+/// The definitions of all custom resources. Later versions append theirs.
 pub fn crds() -> Vec<CustomResourceDefinition> {
-    vec![definition::<PartitionGroup>(), definition::<Primitive>()]
+    vec![definition::<PartitionGroup>(), definition::<Primitive>(), definition::<GroupClient>()]
 }
 
 /// The definition of one custom resource, with a schema that Kubernetes accepts without warnings.

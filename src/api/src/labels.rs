@@ -28,6 +28,9 @@ pub const LAYOUT: &str = "synod.dev/layout";
 /// Annotation of a volume claim: its own UID. A claim that a tool has restored has that of the original.
 pub const CLAIM_UID: &str = "synod.dev/claim-uid";
 
+/// Annotation of a Secret: the name of the GroupClient whose credentials it has.
+pub const CLIENT: &str = "synod.dev/client";
+
 /// Annotation of a pod whose group sets no image: the image of the operator that created its template.
 pub const OPERATOR_IMAGE: &str = "synod.dev/operator-image";
 

@@ -1,6 +1,6 @@
 //! The custom resources of Synod in the API group `synod.dev`, their validation, and a parser for manifests.
 //!
-//! The custom resources are [`v1alpha1::PartitionGroup`] and [`Primitive`].
+//! The custom resources are [`v1alpha1::PartitionGroup`], [`Primitive`] and [`v1alpha1::GroupClient`].
 //! Each field declares its description and constraints
 //! in one place. The derives generate the schema of the custom resource definition ([`crds`]) from them. The same
 //! schema, with its CEL rules, validates objects without an API server ([`v1alpha1::manifest::read`],
@@ -14,6 +14,7 @@
 
 pub mod conditions;
 mod crd;
+mod group_client;
 #[doc(hidden)]
 pub mod internal;
 pub mod labels;

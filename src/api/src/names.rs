@@ -39,6 +39,9 @@ pub const PARTITION_GROUP_FIELD_MANAGER: &str = "synod-partition-group";
 /// The field manager of objects that the operator writes for a `Primitive`.
 pub const PRIMITIVE_FIELD_MANAGER: &str = "synod-primitive";
 
+/// The field manager of objects that the operator writes for a `GroupClient`.
+pub const GROUP_CLIENT_FIELD_MANAGER: &str = "synod-group-client";
+
 /// Name of the Service or the ServiceAccount of a group, if an object of another owner has the name of the group.
 pub fn alternative(group: &str) -> String {
     format!("{group}-synod")

@@ -63,6 +63,11 @@ impl Manifests {
                     result.groups.push((location, group));
                 }
                 Err(Object::Primitive(primitive)) => result.primitives.push((location, *primitive)),
+                Err(Object::GroupClient(_)) => {
+                    let problem =
+                        Problem::new("kind", "skipped the GroupClient: `synod dev` accepts all clients");
+                    console::warn(format_args!("warning: {}", problem.at(location)));
+                }
                 Err(other) => {
                     let problem =
                         Problem::new("kind", format!("`synod dev` does not support {}", other.kind()));

@@ -3,6 +3,7 @@
 //! A task that generates files has the option `--check`, which only fails if the files are outdated. A unit test does the
 //! same, so that `cargo test` detects outdated files.
 
+mod client_policy;
 mod crds;
 mod difference;
 mod mutants;

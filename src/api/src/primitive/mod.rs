@@ -5,7 +5,7 @@
 )]
 
 mod options;
-mod rules;
+pub(crate) mod rules;
 mod spec;
 mod status;
 

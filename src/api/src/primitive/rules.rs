@@ -5,7 +5,7 @@ use kube::core::Rule;
 use crate::names::{GROUP_NAME_PATTERN, PRIMITIVE_NAME_BYTES_MAX};
 use crate::rule::{rule, rule_with};
 
-pub(super) fn group_name_is_valid() -> Rule {
+pub(crate) fn group_name_is_valid() -> Rule {
     rule_with(
         format!("self.matches('{GROUP_NAME_PATTERN}')"),
         "\"%s\" is not a valid name of a PartitionGroup: use lowercase letters, digits and dashes, start with a \
@@ -59,7 +59,7 @@ pub(super) fn options_are_of_kind(field: &str, kind: &str) -> Rule {
     .field_path(format!(".spec.{field}"))
 }
 
-pub(super) fn length_in_bytes_is_valid() -> Rule {
+pub(crate) fn length_in_bytes_is_valid() -> Rule {
     rule_with(
         format!("size(bytes(self)) <= {PRIMITIVE_NAME_BYTES_MAX}"),
         &format!("too long: use at most {PRIMITIVE_NAME_BYTES_MAX} bytes instead of %d"),
@@ -67,6 +67,6 @@ pub(super) fn length_in_bytes_is_valid() -> Rule {
     )
 }
 
-pub(super) fn has_no_control_characters() -> Rule {
+pub(crate) fn has_no_control_characters() -> Rule {
     rule(r"self.matches(r'^\P{Cc}*$')", "control characters are not allowed: remove them")
 }

@@ -26,6 +26,8 @@ pub enum Object {
     LatestPartitionGroup(Box<latest::PartitionGroup>),
     /// A `PartitionGroup` with fields that both earlier forms lack.
     CompletePartitionGroup(Box<v1alpha1::PartitionGroup>),
+    /// A `GroupClient`.
+    GroupClient(Box<v1alpha1::GroupClient>),
 }
 
 impl Object {
@@ -43,7 +45,11 @@ impl Object {
 
     /// The kind, with the spelling of manifests.
     pub fn kind(&self) -> &'static str {
-        if matches!(self, Self::Primitive(_)) { "Primitive" } else { "PartitionGroup" }
+        match self {
+            Self::Primitive(_) => "Primitive",
+            Self::GroupClient(_) => "GroupClient",
+            _ => "PartitionGroup",
+        }
     }
 
     /// The namespace. Defaults to `default`.
@@ -62,6 +68,7 @@ impl Object {
             Self::Primitive(primitive) => &primitive.metadata,
             Self::LatestPartitionGroup(group) => &group.metadata,
             Self::CompletePartitionGroup(group) => &group.metadata,
+            Self::GroupClient(client) => &client.metadata,
         }
     }
 
@@ -69,6 +76,7 @@ impl Object {
         let group = match object {
             complete::Object::PartitionGroup(group) => group,
             complete::Object::Primitive(primitive) => return Self::Primitive(primitive),
+            complete::Object::GroupClient(client) => return Self::GroupClient(client),
         };
         let earlier = latest::PartitionGroup::from((*group).clone());
         if v1alpha1::PartitionGroup::from(earlier.clone()) != *group {

@@ -5,5 +5,6 @@
 
 pub mod manifest;
 
+pub use crate::group_client::*;
 pub use crate::partition_group::*;
 pub use crate::primitive::*;

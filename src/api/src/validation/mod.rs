@@ -36,7 +36,7 @@ use structure::Walk;
 pub(crate) use structure::described;
 pub(crate) use suggest::{nearest, one_of, quoted};
 
-use crate::v1alpha1::PartitionGroup;
+use crate::v1alpha1::{GroupClient, PartitionGroup};
 use crate::{Primitive, Problem};
 
 /// Maximum number of problems reported for one object.
@@ -93,7 +93,8 @@ macro_rules! kinds {
 }
 kinds!(
     PartitionGroup: "../../../../crds/partitiongroups.yaml",
-    Primitive: "../../../../crds/primitives.yaml"
+    Primitive: "../../../../crds/primitives.yaml",
+    GroupClient: "../../../../crds/groupclients.yaml"
 );
 
 impl Rules {

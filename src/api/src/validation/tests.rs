@@ -60,9 +60,11 @@ fn problems<K: Kind>(case: &Case) -> Vec<(String, String)> {
 
 #[test]
 fn definitions_in_crds_are_up_to_date() {
-    for (crd, kind) in
-        crate::crds().into_iter().zip([schema_of::<PartitionGroup>(), schema_of::<Primitive>()])
-    {
+    for (crd, kind) in crate::crds().into_iter().zip([
+        schema_of::<PartitionGroup>(),
+        schema_of::<Primitive>(),
+        schema_of::<GroupClient>(),
+    ]) {
         let schema = crd.spec.versions[0].schema.clone().unwrap().open_api_v3_schema.unwrap();
         assert!(schema == kind, "the schema of {} has changed: run `cargo xtask crds`", crd.spec.names.kind);
     }
@@ -164,6 +166,13 @@ fn every_primitive_rule_has_a_case() {
     every_cel_rule_has_a_case::<Primitive>(PRIMITIVE_RULES);
 }
 
+#[test]
+fn group_client_rules_accept_and_reject_all_cases_and_each_has_one() {
+    let table = include_str!("../../testdata/group_client_rules.yaml");
+    accepts_and_rejects::<GroupClient>(table);
+    every_cel_rule_has_a_case::<GroupClient>(table);
+}
+
 /// Fields with a schema from Kubernetes.
 const BORROWED: [&str; 9] = [
     ".spec.pod.affinity",
@@ -178,7 +187,7 @@ const BORROWED: [&str; 9] = [
 ];
 
 fn each_own_schema(visit: &mut dyn FnMut(&str, &JSONSchemaProps)) {
-    for schema in [schema_of::<PartitionGroup>(), schema_of::<Primitive>()] {
+    for schema in [schema_of::<PartitionGroup>(), schema_of::<Primitive>(), schema_of::<GroupClient>()] {
         each_schema(&schema, "", &mut |path, schema| {
             let borrowed =
                 |prefix: &&str| path.strip_prefix(*prefix).is_some_and(|rest| rest.starts_with('.'));
@@ -208,6 +217,8 @@ fn every_list_string_and_number_of_a_spec_is_bounded() {
             Some("integer") if in_spec => {
                 assert!(schema.minimum.is_some() && schema.maximum.is_some(), "{path} has no bounds");
             }
+            // Kubernetes knows the maximum length of a time.
+            Some("string") if schema.format.as_deref() == Some("date-time") => {}
             Some("string") if in_spec && !path.ends_with(".*") => {
                 assert!(schema.enum_.is_some() || schema.max_length.is_some(), "{path} has no maxLength");
             }
@@ -221,7 +232,7 @@ fn every_list_string_and_number_of_a_spec_is_bounded() {
 
 #[test]
 fn schemas_use_only_formats_that_kubernetes_knows() {
-    for kind in [schema_of::<PartitionGroup>(), schema_of::<Primitive>()] {
+    for kind in [schema_of::<PartitionGroup>(), schema_of::<Primitive>(), schema_of::<GroupClient>()] {
         each_schema(&kind, "", &mut |path, schema| {
             let format = schema.format.as_deref().unwrap_or("int64");
             assert!(["int32", "int64", "date-time"].contains(&format), "{path} has format {format}");

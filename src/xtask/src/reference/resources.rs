@@ -15,7 +15,7 @@ const INTRODUCTION: &str = "\
 
 # Custom resources
 
-The fields of [PartitionGroup](#partitiongroup) and [Primitive](#primitive). `[]` marks the items of a list. On a cluster,
+The fields of [PartitionGroup](#partitiongroup), [Primitive](#primitive) and [GroupClient](#groupclient). `[]` marks the items of a list. On a cluster,
 `kubectl explain partitiongroup.spec` and `kubectl explain prim.spec` show the same, and the fields of the types of Kubernetes.
 ";
 

@@ -19,6 +19,7 @@ pub fn run(bytes: &[u8]) -> bool {
         let written = match &manifest.object {
             Object::PartitionGroup(group) => serde_json::to_vec(group),
             Object::Primitive(primitive) => serde_json::to_vec(primitive),
+            Object::GroupClient(client) => serde_json::to_vec(client),
             other => unreachable!("{other:?}"),
         };
         let again = read("again", &written.unwrap()).unwrap();

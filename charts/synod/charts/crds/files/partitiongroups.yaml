@@ -1829,7 +1829,7 @@ spec:
                     type: string
                   audit:
                     default: None
-                    description: 'Accesses to primitives that the replicas log, with user, address, operation, key, index and result, but without values. `None`: none. `Writes`: all writes. `All`: all writes and reads. The log entries have the target `synod::audit`. Replicas restart when this changes. Defaults to None.'
+                    description: 'Accesses to primitives that the replicas log, with user, address, operation, key, index and result, but without values. `None`: none. `Writes`: all writes, administration, copies of all data, and denied calls. `All`: also reads. The log entries have the target `synod::audit`. Replicas restart when this changes. Defaults to None.'
                     enum:
                     - None
                     - Writes
@@ -1930,6 +1930,31 @@ spec:
                     - Enabled
                     - Disabled
                     type: string
+                  revoked:
+                    description: Callers that the replicas reject, within seconds and without a restart. Their open connections and streams end. At most 256. Has no effect on callers that the replicas do not authenticate.
+                    items:
+                      description: A caller that the replicas reject. Set either `certificate` or `user`.
+                      properties:
+                        certificate:
+                          description: Name of a client with a certificate, or the common name of another certificate.
+                          maxLength: 512
+                          minLength: 1
+                          type: string
+                        issuedBefore:
+                          description: Reject only the credentials that were issued before this time, for example `2026-03-01T12:00:00Z`. A certificate without a scope counts as issued at the start of its validity. Defaults to all credentials, also future ones.
+                          format: date-time
+                          type: string
+                        user:
+                          description: Name of a Kubernetes user, for example `system:serviceaccount:shop:cart`. Applies to its grants, and to the certificates that it gets for administration.
+                          maxLength: 512
+                          minLength: 1
+                          type: string
+                      type: object
+                      x-kubernetes-validations:
+                      - message: set either certificate or user
+                        rule: has(self.certificate) != has(self.user)
+                    maxItems: 256
+                    type: array
                   tls:
                     default:
                       type: Operator
@@ -2238,7 +2263,7 @@ spec:
                 - image
                 type: object
               conditions:
-                description: Conditions of the group. Exactly one of `Ready`, `Reconciling` and `Stalled` is true. The others are `Progressing`, `Degraded`, `QuorumLost`, `StatePressure`, `StoragePressure`, `CertificatesReady`, `AccessControlled`, `SpecRejected` and `Paused`, and with `spec.backup` also `BackedUp`. `EtcdExposed` is present only while it is true, and `Hibernated` from the request to stop until the group serves again. The message of a condition describes the problem and what to do.
+                description: Conditions of the group. Exactly one of `Ready`, `Reconciling` and `Stalled` is true. The others are `Progressing`, `Degraded`, `QuorumLost`, `StatePressure`, `StoragePressure`, `CertificatesReady`, `AccessControlled`, `SpecRejected` and `Paused`, and with `spec.backup` also `BackedUp`. `EtcdExposed` is present only while it is true, and `Hibernated` from the request to stop until the group serves again. `RevocationsApplied` is present while callers are revoked. The message of a condition describes the problem and what to do.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:

@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde_json::Value;
 
-use crate::v1alpha1::PartitionGroup;
+use crate::v1alpha1::{GroupClient, PartitionGroup};
 use crate::validation::{Finding, Kind, Path, Step, described, nearest, one_of, quoted};
 use crate::{API_VERSION, GROUP, Primitive, PrimitiveKind};
 
@@ -16,18 +16,21 @@ pub enum Object {
     PartitionGroup(Box<PartitionGroup>),
     /// A `Primitive`.
     Primitive(Box<Primitive>),
+    /// A `GroupClient`.
+    GroupClient(Box<GroupClient>),
 }
 
 /// Converts a value to an object of one kind, and adds warnings.
 type Reader = fn(Value, &mut Vec<Finding>) -> Result<Object, Vec<Finding>>;
 
 /// The kinds, with the spelling of manifests.
-const KINDS: [(&str, Reader); 2] = [
+const KINDS: [(&str, Reader); 3] = [
     ("PartitionGroup", |value, warnings| convert(value, warnings).map(Box::new).map(Object::PartitionGroup)),
     ("Primitive", |mut value, warnings| {
         respell_type(&mut value, warnings);
         convert(value, warnings).map(Box::new).map(Object::Primitive)
     }),
+    ("GroupClient", |value, warnings| convert(value, warnings).map(Box::new).map(Object::GroupClient)),
 ];
 
 impl Object {
@@ -47,6 +50,7 @@ impl Object {
         match self {
             Self::PartitionGroup(_) => "PartitionGroup",
             Self::Primitive(_) => "Primitive",
+            Self::GroupClient(_) => "GroupClient",
         }
     }
 
@@ -55,6 +59,7 @@ impl Object {
         let namespace = match self {
             Self::PartitionGroup(group) => &group.metadata.namespace,
             Self::Primitive(primitive) => &primitive.metadata.namespace,
+            Self::GroupClient(client) => &client.metadata.namespace,
         };
         namespace.as_deref().unwrap_or(synod_types::DEFAULT_NAMESPACE)
     }
@@ -64,6 +69,7 @@ impl Object {
         let name = match self {
             Self::PartitionGroup(group) => &group.metadata.name,
             Self::Primitive(primitive) => &primitive.metadata.name,
+            Self::GroupClient(client) => &client.metadata.name,
         };
         name.as_deref().unwrap_or_default()
     }
@@ -93,7 +99,8 @@ pub(super) fn items(value: &Value) -> Option<&[Value]> {
 pub(super) fn foreign(value: &Value) -> Option<String> {
     let (version, kind) = (value.get("apiVersion")?.as_str()?, value.get("kind")?.as_str()?);
     let is_own = version.split('/').next().is_some_and(|group| group.eq_ignore_ascii_case(GROUP))
-        || KINDS.iter().any(|(own, _)| is_spelling_of(own, kind));
+        // Earlier releases skipped a GroupClient of another API group.
+        || KINDS.iter().any(|(own, _)| *own != "GroupClient" && is_spelling_of(own, kind));
     let name = value.pointer("/metadata/name").and_then(Value::as_str);
     let name = name.map(|name| format!(" named {}", quoted(name))).unwrap_or_default();
     (!is_own).then(|| format!("an object of kind {}{name}", quoted(kind)))
@@ -150,7 +157,7 @@ fn dispatch(value: &Value) -> Result<(&'static str, Reader), Vec<Finding>> {
         None => {
             let kinds = KINDS.map(|(kind, _)| kind);
             let advice = match nearest(written, kinds.into_iter()) {
-                Some(meant) => format!("did you mean {meant}? Valid kinds are {}", kinds.join(" and ")),
+                Some(meant) => format!("did you mean {meant}? Use {}", one_of(kinds)),
                 None => format!("use {}", one_of(kinds)),
             };
             findings.push(at("kind", value.get("kind"), &advice));

@@ -190,15 +190,15 @@ fn rejects_unknown_and_incomplete_objects() {
         ),
         (
             "apiVersion: synod.dev/v1alpha1",
-            "line 1: kind: required, but missing: use PartitionGroup or Primitive",
+            "line 1: kind: required, but missing: use PartitionGroup, Primitive or GroupClient",
         ),
         (
             "apiVersion: synod.dev/v1alpha1\nkind: PartitonGroup",
-            r#"line 2: kind: unknown kind "PartitonGroup": did you mean PartitionGroup? Valid kinds are PartitionGroup and Primitive"#,
+            r#"line 2: kind: unknown kind "PartitonGroup": did you mean PartitionGroup? Use PartitionGroup, Primitive or GroupClient"#,
         ),
         (
             "apiVersion: synod.dev/v1alpha1\nkind: Pod",
-            r#"line 2: kind: unknown kind "Pod": use PartitionGroup or Primitive"#,
+            r#"line 2: kind: unknown kind "Pod": use PartitionGroup, Primitive or GroupClient"#,
         ),
         (&format!("{head}spec: {{partitions: 1}}"), "line 1: metadata: required, but missing"),
         (
