@@ -44,6 +44,9 @@ watchedNamespaces: []
 # those without TLS or with spec.security.access: Open.
 access:
   enabled: true
+  # Administration requires the verb update for partitiongroups/admin. By default, get is accepted too, so a role that can
+  # get all resources can remove members and delete their data.
+  adminRequiresUpdate: false
 
 # TLS for connections between clients and the operator. Clients in pods need no configuration: they read the CA
 # certificate from a ConfigMap. If disabled, clients send their tokens in plain text, and need
@@ -167,5 +170,5 @@ userRoles:
   install: true
 
 crds:
-  # Install and upgrade the custom resource definitions. They are kept when the chart is uninstalled.
+  # Install and upgrade the custom resource definitions, and the admission policy of GroupClients. They are kept when the chart is uninstalled.
   install: true

@@ -27,7 +27,7 @@ rules:
   resources: [partitiongroups/data]
   verbs: [get]
 ---
-# Permissions for inspecting groups and primitives, but not their data. The role `view` includes it.
+# Permissions for inspecting groups, primitives and clients, but not their data. The role `view` includes it.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -36,10 +36,10 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-view: "true"
 rules:
 - apiGroups: [synod.dev]
-  resources: [partitiongroups, primitives]
+  resources: [partitiongroups, primitives, groupclients]
   verbs: [get, list, watch]
 ---
-# Permissions for managing groups, primitives and data. The roles `edit` and `admin` include it.
+# Permissions for managing groups, primitives, clients and data. The roles `edit` and `admin` include it.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -48,7 +48,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
 rules:
 - apiGroups: [synod.dev]
-  resources: [partitiongroups, partitiongroups/scale, primitives]
+  resources: [partitiongroups, partitiongroups/scale, primitives, groupclients]
   verbs: [get, list, watch, create, update, patch, delete, deletecollection]
 - apiGroups: [synod.dev]
   resources: [partitiongroups/data]
@@ -64,7 +64,7 @@ metadata:
 rules:
 - apiGroups: [synod.dev]
   resources: [partitiongroups/admin]
-  verbs: [get]
+  verbs: [get, update]
 ---
 # Allows a user of `kubectl synod` to prove their identity to the operator. Bind it with a ClusterRoleBinding. It gives no
 # permission for groups, and none to approve or sign a request.

@@ -117,6 +117,10 @@ spec:
         - name: SYNOD_ACCESS
           value: none
         {{- end }}
+        {{- if .Values.access.adminRequiresUpdate }}
+        - name: SYNOD_ADMIN_REQUIRES_UPDATE
+          value: "true"
+        {{- end }}
         {{- if (.Values.atomix2019 | default dict).enabled }}
         - name: SYNOD_ATOMIX_2019_CONTROLLER_LISTEN
           value: "[::]:5677"

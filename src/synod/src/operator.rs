@@ -43,6 +43,10 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "MODE", env = "SYNOD_ACCESS", default_value = "rbac")]
     access: Access,
 
+    /// Require the verb `update` for partitiongroups/admin. Without this option, `get` also allows administration.
+    #[arg(long, env = "SYNOD_ADMIN_REQUIRES_UPDATE")]
+    admin_requires_update: bool,
+
     /// Listen address of the controller service for Atomix clients of 2019 [default: disabled].
     ///
     /// These clients use neither encryption nor authentication: every process that can connect can create and delete groups that serve
@@ -151,6 +155,7 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<()> {
         controller_listen,
         controller_tls,
         access,
+        admin_requires_update,
         atomix_2019_controller_listen,
         health_listen,
         console_listen,
@@ -159,6 +164,7 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<()> {
     let mut options = Options::default();
     options.cluster = cluster.settings();
     options.console_listen = console_listen;
+    options.admin_requires_update = admin_requires_update;
     let settings = Settings {
         identity: name,
         lease_namespace: namespace,

@@ -79,6 +79,7 @@ impl<D: Directory> internal::Directory for D {
         &self,
         namespace: &str,
         name: &str,
+        _user: &str,
     ) -> Result<GetAdminCertificateResponse, Error> {
         Directory::admin_certificate(self, namespace, name).await
     }

@@ -5,7 +5,7 @@ use synod_proto::controller::v1::GetAdminCertificateResponse;
 use synod_types::{Error, ErrorCode};
 use tokio::sync::watch;
 
-use super::catalog::Groups;
+use super::catalog::{GroupKey, Groups};
 use crate::channel::ClientCertificate;
 
 /// Manages groups. Implemented by the supervisor of `synod dev` and by the Kubernetes operator.
@@ -27,8 +27,18 @@ pub trait Directory: Send + Sync + 'static {
     /// [`NotFound`](synod_types::ErrorCode::NotFound).
     fn delete_group(&self, namespace: &str, name: &str) -> impl Future<Output = Result<(), Error>> + Send;
 
+    /// Whether a group would reject a new credential of a user.
+    fn is_revoked(&self, _group: &GroupKey, _user: &str) -> bool {
+        false
+    }
+
+    /// Whether administration requires the verb `update`. Otherwise, `get` is accepted too.
+    fn admin_requires_update(&self) -> bool {
+        false
+    }
+
     /// Issues a client certificate for the admin service of a group whose replicas use TLS. Callers of the controller
-    /// get it. So it must expire soon, give no access to data, and not sign grants.
+    /// get it. So it must expire soon, give no access to data, and not sign grants. Its common name is the user.
     ///
     /// # Errors
     /// [`NotSupported`](synod_types::ErrorCode::NotSupported) if no group uses TLS, or a retryable error.
@@ -36,6 +46,7 @@ pub trait Directory: Send + Sync + 'static {
         &self,
         _namespace: &str,
         _name: &str,
+        _user: &str,
     ) -> impl Future<Output = Result<GetAdminCertificateResponse, Error>> + Send {
         futures::future::ready(Err(without_tls()))
     }

@@ -102,6 +102,35 @@ impl<D: Directory> ControllerService<D> {
         })
     }
 
+    /// As [`Self::resolve`], for a call that signs a credential, or that uses the operator's own for the caller.
+    fn resolve_for(
+        &self,
+        caller: &Caller,
+        namespace: &str,
+        name: &str,
+    ) -> Result<(GroupKey, Arc<Group>), Error> {
+        let (key, group) = self.resolve(namespace, name)?;
+        if self.directory.is_revoked(&key, caller.name()) {
+            let message = format!(
+                "user \"{}\" is revoked in group \"{}\": ask an administrator to remove it from spec.security.revoked",
+                caller.name(),
+                key.1
+            );
+            return Err(Error::new(ErrorCode::Unauthenticated, message));
+        }
+        Ok((key, group))
+    }
+
+    /// Checks the permission to administer a group.
+    async fn check_administrator(&self, caller: &Caller, namespace: &str, name: &str) -> Result<(), Error> {
+        let namespace = or_default(namespace, DEFAULT_NAMESPACE);
+        let with = |verb| Permission::new(verb, Resource::GroupAdministration, namespace).named(name);
+        if self.directory.admin_requires_update() || caller.has(&with(Verb::Update)).await? {
+            return caller.check(&with(Verb::Update)).await;
+        }
+        caller.check(&with(Verb::Get)).await
+    }
+
     /// Lists other namespaces with groups. Empty if access control is enabled, because the caller might not be
     /// allowed to see them.
     fn elsewhere(&self, groups: &Groups) -> String {
@@ -235,12 +264,9 @@ impl<D: Directory> Controller for ControllerService<D> {
         &self,
         request: Request<GetAdminCertificateRequest>,
     ) -> Result<Response<GetAdminCertificateResponse>, Status> {
-        let administering = |it: &GetAdminCertificateRequest| {
-            let namespace = or_default(&it.namespace, DEFAULT_NAMESPACE);
-            Permission::new(Verb::Get, Resource::GroupAdministration, namespace).named(&it.name)
-        };
-        let GetAdminCertificateRequest { namespace, name } = self.permit(request, administering).await?;
-        let ((namespace, name), group) = self.resolve(&namespace, &name).map_err(status)?;
+        let (caller, GetAdminCertificateRequest { namespace, name }) = self.open(request).await?;
+        self.check_administrator(&caller, &namespace, &name).await.map_err(status)?;
+        let ((namespace, name), group) = self.resolve_for(&caller, &namespace, &name).map_err(status)?;
         if group.ca_pem.is_empty() {
             return Ok(Response::new(GetAdminCertificateResponse::default()));
         }
@@ -249,7 +275,11 @@ impl<D: Directory> Controller for ControllerService<D> {
                            with --access=rbac";
             return Err(status(Error::new(ErrorCode::Forbidden, message)));
         }
-        self.directory.admin_certificate(&namespace, &name).await.map(Response::new).map_err(status)
+        self.directory
+            .admin_certificate(&namespace, &name, caller.name())
+            .await
+            .map(Response::new)
+            .map_err(status)
     }
 
     async fn get_grant(
@@ -258,7 +288,7 @@ impl<D: Directory> Controller for ControllerService<D> {
     ) -> Result<Response<GetGrantResponse>, Status> {
         let (caller, GetGrantRequest { namespace, name, applications }) = self.open(request).await?;
         caller.check(&with_group(Verb::Get, &namespace, &name)).await.map_err(status)?;
-        let (key, group) = self.resolve(&namespace, &name).map_err(status)?;
+        let (key, group) = self.resolve_for(&caller, &namespace, &name).map_err(status)?;
         if !group.requires_grant {
             return Ok(Response::new(GetGrantResponse::default()));
         }
@@ -275,9 +305,9 @@ impl<D: Directory> Controller for ControllerService<D> {
         &self,
         request: Request<ListPrimitivesRequest>,
     ) -> Result<Response<ListPrimitivesResponse>, Status> {
-        let listing = |it: &ListPrimitivesRequest| with_primitives(Verb::List, &it.namespace);
-        let ListPrimitivesRequest { namespace, group, application } = self.permit(request, listing).await?;
-        let (key, _) = self.resolve(&namespace, &group).map_err(status)?;
+        let (caller, ListPrimitivesRequest { namespace, group, application }) = self.open(request).await?;
+        caller.check(&with_primitives(Verb::List, &namespace)).await.map_err(status)?;
+        let (key, _) = self.resolve_for(&caller, &namespace, &group).map_err(status)?;
         let primitives = self.primitives(&key, &application).await.map_err(status)?;
         Ok(Response::new(ListPrimitivesResponse { primitives }))
     }
@@ -286,12 +316,12 @@ impl<D: Directory> Controller for ControllerService<D> {
         &self,
         request: Request<GetPrimitiveRequest>,
     ) -> Result<Response<Primitive>, Status> {
-        let reading = |it: &GetPrimitiveRequest| with_primitives(Verb::Get, &it.namespace);
-        let GetPrimitiveRequest { namespace, group, application, kind, name } =
-            self.permit(request, reading).await?;
+        let (caller, GetPrimitiveRequest { namespace, group, application, kind, name }) =
+            self.open(request).await?;
+        caller.check(&with_primitives(Verb::Get, &namespace)).await.map_err(status)?;
         let kind = kind_of(&kind).map_err(status)?;
         let application = or_default(&application, DEFAULT_APPLICATION);
-        let (key, _) = self.resolve(&namespace, &group).map_err(status)?;
+        let (key, _) = self.resolve_for(&caller, &namespace, &group).map_err(status)?;
         let found = self.primitives(&key, application).await.map_err(status)?;
         let fits = |primitive: &Primitive| primitive.kind == kind.as_str() && primitive.name == name;
         found.into_iter().find(fits).map(Response::new).ok_or_else(|| {
@@ -314,7 +344,7 @@ impl<D: Directory> Controller for ControllerService<D> {
         let Object::Primitive(declared) = object else {
             return Err(status(wrong_kind(&object, "Primitive")));
         };
-        let (key, _) = self.resolve(&namespace, &declared.spec.group).map_err(status)?;
+        let (key, _) = self.resolve_for(&caller, &namespace, &declared.spec.group).map_err(status)?;
         let primitive = PrimitiveKey::from(&*declared);
         let options = options_of(&declared);
         let created = create_primitive(&*self.directory, &key, &primitive, options.clone());
@@ -338,12 +368,12 @@ impl<D: Directory> Controller for ControllerService<D> {
         &self,
         request: Request<DeletePrimitiveRequest>,
     ) -> Result<Response<DeletePrimitiveResponse>, Status> {
-        let deleting = |it: &DeletePrimitiveRequest| with_primitives(Verb::Delete, &it.namespace);
-        let DeletePrimitiveRequest { namespace, group, application, kind, name } =
-            self.permit(request, deleting).await?;
+        let (caller, DeletePrimitiveRequest { namespace, group, application, kind, name }) =
+            self.open(request).await?;
+        caller.check(&with_primitives(Verb::Delete, &namespace)).await.map_err(status)?;
         let kind = kind_of(&kind).map_err(status)?;
         let application = or_default(&application, DEFAULT_APPLICATION).to_owned();
-        let (key, _) = self.resolve(&namespace, &group).map_err(status)?;
+        let (key, _) = self.resolve_for(&caller, &namespace, &group).map_err(status)?;
         let primitive = PrimitiveKey { application, kind, name };
         delete_primitive(&*self.directory, &key, &primitive).await.map_err(status)?;
         Ok(Response::new(DeletePrimitiveResponse {}))

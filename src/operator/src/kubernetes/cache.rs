@@ -23,10 +23,11 @@ use kube::runtime::watcher::{self, Event};
 use kube::runtime::{WatchStreamExt as _, reflector as reflect};
 use kube::{Api, Client, Resource, ResourceExt as _};
 use serde::de::DeserializeOwned;
-use synod_api::v1alpha1::PartitionGroup;
+use synod_api::v1alpha1::{GroupClient, PartitionGroup};
 use synod_api::{Primitive, labels};
 use tokio::task::JoinSet;
 
+use super::client::changes::ClientChanges;
 use super::directory::ClusterDirectory;
 use super::group_changes::GroupChanges;
 use super::namespaces::watch_each;
@@ -43,11 +44,15 @@ pub(crate) const ZONE: &str = "topology.kubernetes.io/zone";
 pub(crate) type GroupQueue = Arc<WorkQueue<ObjectRef<PartitionGroup>>>;
 /// Primitives to reconcile.
 pub(crate) type PrimitiveQueue = Arc<WorkQueue<ObjectRef<Primitive>>>;
+/// Clients to reconcile.
+pub(crate) type ClientQueue = Arc<WorkQueue<ObjectRef<GroupClient>>>;
 
 /// The watched objects, by kind.
 pub(crate) struct Cache {
     pub(crate) groups: Store<PartitionGroup>,
     pub(crate) primitives: Store<Primitive>,
+    /// Empty if the cluster lacks their definition, or the operator the permission.
+    pub(crate) clients: Store<GroupClient>,
     pub(crate) accounts: Store<ServiceAccount>,
     pub(crate) services: Store<Service>,
     pub(crate) budgets: Store<PodDisruptionBudget>,
@@ -68,6 +73,7 @@ pub(crate) struct Cache {
 pub(crate) struct Listeners {
     pub(crate) groups: GroupQueue,
     pub(crate) primitives: PrimitiveQueue,
+    pub(crate) clients: ClientQueue,
     /// Custom resources that cannot be decoded.
     pub(crate) unreadable: Arc<WorkQueue<Unreadable>>,
     pub(crate) directory: Arc<ClusterDirectory>,
@@ -81,39 +87,49 @@ impl Cache {
         listeners: Listeners,
         tasks: &mut JoinSet<()>,
     ) -> Arc<Self> {
-        let Listeners { groups, primitives, unreadable, directory } = listeners;
+        let Listeners { groups, primitives, clients, unreadable, directory } = listeners;
         let mut watches = Watches { client, namespace, tasks, freshness: Freshness::default() };
         let own = Selection { label: Some(labels::GROUP), is_optional: false };
         let queue = primitives.clone();
-        let primitive_store = watches.custom_resources(&unreadable, move |event, store| {
-            for_each_changed(event, store, |primitive| queue.push(ObjectRef::from_obj(primitive)));
-            // An edit can overrule an object that was equal. An object that comes or goes can retain the data of another one.
-            if let Event::Apply(edited) | Event::Delete(edited) = event
-                && (matches!(event, Event::Delete(_))
-                    || edited.metadata.generation > edited.observed_generation())
-            {
-                let twins = store.state_filter(|other| declares_too(other, edited));
-                twins.iter().for_each(|twin| queue.push(ObjectRef::from_obj(&**twin)));
-            }
-        });
+        let primitive_store =
+            watches.custom_resources(Selection::default(), &unreadable, move |event, store| {
+                for_each_changed(event, store, |primitive| queue.push(ObjectRef::from_obj(primitive)));
+                // An edit can overrule an object that was equal. An object that comes or goes can retain the data of another one.
+                if let Event::Apply(edited) | Event::Delete(edited) = event
+                    && (matches!(event, Event::Delete(_))
+                        || edited.metadata.generation > edited.observed_generation())
+                {
+                    let twins = store.state_filter(|other| declares_too(other, edited));
+                    twins.iter().for_each(|twin| queue.push(ObjectRef::from_obj(&**twin)));
+                }
+            });
+        let client_store = watches.clients(&unreadable, clients.clone(), groups.clone());
+        let mut of_groups = ClientChanges::new(client_store.clone(), clients);
+        let of_secrets = of_groups.clone();
         let (queue, declared, mut changes) =
             (groups.clone(), primitive_store.clone(), GroupChanges::default());
-        let group_store = watches.custom_resources(&unreadable, move |event, store| {
+        let group_store = watches.custom_resources(Selection::default(), &unreadable, move |event, store| {
             directory.update(event, store);
+            of_groups.of_group(event);
             for_each_changed(event, store, |group| queue.push(ObjectRef::from_obj(group)));
             for primitive in changes.affected_primitives(event, store, &declared) {
                 primitives.push(ObjectRef::from_obj(&*primitive));
             }
         });
+        let queue_group = queue_owner(&groups, &group_store);
         Arc::new(Self {
             primitives: primitive_store,
+            clients: client_store,
             accounts: watches.owned_objects(own, &groups, &group_store),
             services: watches.owned_objects(own, &groups, &group_store),
             // A cluster can forbid them.
             budgets: watches.owned_objects(Selection { is_optional: true, ..own }, &groups, &group_store),
             policies: watches.owned_objects(own, &groups, &group_store),
             configurations: watches.owned_objects(own, &groups, &group_store),
-            secrets: watches.owned_objects(own, &groups, &group_store),
+            secrets: watches.in_namespaces(own, move |event, _| {
+                queue_group(event);
+                of_secrets.of_secret(event);
+            }),
             sets: watches.owned_objects(own, &groups, &group_store),
             pods: watches.owned_objects(own, &groups, &group_store),
             claims: watches.owned_objects(own, &groups, &group_store),
@@ -140,6 +156,7 @@ impl Cache {
         let Self {
             groups,
             primitives,
+            clients,
             accounts,
             services,
             budgets,
@@ -157,6 +174,7 @@ impl Cache {
         let _ = tokio::join!(
             groups.wait_until_ready(),
             primitives.wait_until_ready(),
+            clients.wait_until_ready(),
             accounts.wait_until_ready(),
             services.wait_until_ready(),
             budgets.wait_until_ready(),
@@ -185,6 +203,12 @@ impl CustomResource for PartitionGroup {
 }
 
 impl CustomResource for Primitive {
+    fn observed_generation(&self) -> Option<i64> {
+        self.status.as_ref().and_then(|status| status.observed_generation)
+    }
+}
+
+impl CustomResource for GroupClient {
     fn observed_generation(&self) -> Option<i64> {
         self.status.as_ref().and_then(|status| status.observed_generation)
     }
@@ -257,6 +281,7 @@ impl Watches<'_> {
     /// Watches the custom resources of one kind. One that cannot be decoded does not affect the others.
     fn custom_resources<K>(
         &mut self,
+        selection: Selection,
         unreadable: &Arc<WorkQueue<Unreadable>>,
         listen: impl FnMut(&Event<K>, &Store<K>) + Send + 'static,
     ) -> Store<K>
@@ -272,8 +297,7 @@ impl Watches<'_> {
                 Some(namespace) => Api::<DynamicObject>::namespaced_with(client, namespace, &kind),
                 None => Api::all_with(client, &kind),
             };
-            let events =
-                watch(self.client, api, subject::<K>(namespace), Selection::default(), &self.freshness);
+            let events = watch(self.client, api, subject::<K>(namespace), selection, &self.freshness);
             let events = events.filter_map(move |event| {
                 let report = |object| unreadable.push(object);
                 let event = event.map(|event| without_unreadable(event, &store, report)).transpose();
@@ -282,6 +306,27 @@ impl Watches<'_> {
             events.boxed()
         });
         self.run(reader, writer, events, listen)
+    }
+
+    /// Watches the clients. A change also enqueues the group, which has the ledger.
+    fn clients(
+        &mut self,
+        unreadable: &Arc<WorkQueue<Unreadable>>,
+        clients: ClientQueue,
+        groups: GroupQueue,
+    ) -> Store<GroupClient> {
+        let selection = Selection { label: None, is_optional: true };
+        self.custom_resources(selection, unreadable, move |event, store| {
+            let group_of =
+                |it: &GroupClient| ObjectRef::new(&it.spec.group).within(&it.namespace().unwrap_or_default());
+            for_each_changed(event, store, |client| {
+                clients.push(ObjectRef::from_obj(client));
+                groups.push(group_of(client));
+            });
+            if let Event::Delete(client) = event {
+                groups.push(group_of(client));
+            }
+        })
     }
 
     /// Watches all objects of a kind. A change takes effect at the next periodic reconciliation. Without the permission, there
@@ -322,8 +367,7 @@ impl Watches<'_> {
         reader
     }
 
-    /// Watches the objects of one kind that the operator created. A change enqueues the group of the object. A complete
-    /// list enqueues all groups, because objects of any group might have been deleted.
+    /// Watches the objects of one kind that the operator created.
     fn owned_objects<K>(
         &mut self,
         selection: Selection,
@@ -334,20 +378,28 @@ impl Watches<'_> {
         K: Resource<DynamicType = (), Scope = k8s_openapi::NamespaceResourceScope>,
         K: Clone + Debug + DeserializeOwned + Send + Sync + 'static,
     {
-        let (groups, group_store) = (groups.clone(), group_store.clone());
+        let queue_group = queue_owner(groups, group_store);
+        self.in_namespaces(selection, move |event, _| queue_group(event))
+    }
+}
 
-        self.in_namespaces(selection, move |event: &Event<K>, _| match event {
-            Event::Apply(object) | Event::Delete(object) => {
-                let group = object.labels().get(labels::GROUP).zip(object.namespace());
-                if let Some((name, namespace)) = group {
-                    groups.push(ObjectRef::new(name).within(&namespace));
-                }
+/// A change of an object enqueues its group. A complete list enqueues all groups, because objects of any group might have been deleted.
+fn queue_owner<K: Resource>(
+    groups: &GroupQueue,
+    group_store: &Store<PartitionGroup>,
+) -> impl Fn(&Event<K>) + use<K> {
+    let (groups, group_store) = (groups.clone(), group_store.clone());
+    move |event| match event {
+        Event::Apply(object) | Event::Delete(object) => {
+            let group = object.labels().get(labels::GROUP).zip(object.namespace());
+            if let Some((name, namespace)) = group {
+                groups.push(ObjectRef::new(name).within(&namespace));
             }
-            Event::InitDone => {
-                group_store.state().iter().for_each(|group| groups.push(ObjectRef::from_obj(&**group)))
-            }
-            Event::Init | Event::InitApply(_) => {}
-        })
+        }
+        Event::InitDone => {
+            group_store.state().iter().for_each(|group| groups.push(ObjectRef::from_obj(&**group)))
+        }
+        Event::Init | Event::InitApply(_) => {}
     }
 }
 
@@ -418,7 +470,7 @@ mod tests {
         let (unreadable, mut tasks) = (WorkQueue::new(), JoinSet::new());
         let mut watches =
             Watches { client: &client, namespace: None, tasks: &mut tasks, freshness: Freshness::default() };
-        let store = watches.custom_resources::<PartitionGroup>(&unreadable, |_, _| {});
+        let store = watches.custom_resources::<PartitionGroup>(Selection::default(), &unreadable, |_, _| {});
         let ready = tokio::time::timeout(std::time::Duration::from_secs(600), store.wait_until_ready());
         ready.await.expect("the list is complete").unwrap();
         let names: Vec<_> = store.state().iter().map(|group| group.name_any()).collect();

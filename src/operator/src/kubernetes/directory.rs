@@ -2,6 +2,7 @@
 //!
 //! Every operator serves them, not only the active one.
 
+use std::collections::HashMap;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Secret;
@@ -9,9 +10,11 @@ use k8s_openapi::jiff::Timestamp;
 use kube::runtime::reflector::Store;
 use kube::runtime::watcher::Event;
 use kube::{Api, Client, ResourceExt as _};
+use parking_lot::Mutex;
 use synod_api::conditions::reasons;
 use synod_api::v1alpha1::{MemberStatus, PartitionGroup, PartitionGroupStatus, PartitionStatus};
 use synod_api::{AccessType, MemberRole, TlsType, conditions, names};
+use synod_proto::access::v1::{CallerKind, Revocation};
 use synod_proto::controller::v1 as wire;
 use synod_types::{DEFAULT_NAMESPACE, Error, ErrorCode, PartitionId, slot_count};
 use tokio::sync::watch;
@@ -19,6 +22,7 @@ use tokio::sync::watch;
 use super::certificates::{CaBundle, CertificateAuthority, TlsCredentials};
 use super::group::{ADMIN_PORT, ATOMIX_2019_PORT, HIBERNATION_MESSAGE};
 use synod_controller::internal::Directory;
+use synod_controller::internal::revocations::{self, Credential};
 use synod_controller::service::{Catalog, ClientCertificate, GroupKey, Groups, TtlCache};
 
 /// How long the certificates of the operator are cached, and how many.
@@ -32,12 +36,21 @@ pub(super) struct ClusterDirectory {
     /// The certificates of the operator for groups. Each grant needs one. The key includes the CA certificates of the
     /// group, because a group that is created again has others.
     certificates: TtlCache<(GroupKey, String), ClientCertificate>,
+    /// `spec.security.revoked` of each group.
+    revoked: Mutex<HashMap<GroupKey, Vec<Revocation>>>,
+    admin_requires_update: bool,
 }
 
 impl ClusterDirectory {
-    pub(super) fn new(client: Client) -> Self {
+    pub(super) fn new(client: Client, admin_requires_update: bool) -> Self {
         let now_ms = u64::try_from(Timestamp::now().as_millisecond()).unwrap_or(0);
-        Self { catalog: Catalog::new(now_ms), client, certificates: TtlCache::new(CERTIFICATES_MAX) }
+        Self {
+            catalog: Catalog::new(now_ms),
+            client,
+            certificates: TtlCache::new(CERTIFICATES_MAX),
+            revoked: Mutex::default(),
+            admin_requires_update,
+        }
     }
 
     async fn secret(&self, namespace: &str, name: &str) -> Result<Secret, Error> {
@@ -50,22 +63,27 @@ impl ClusterDirectory {
         match event {
             Event::Init | Event::InitApply(_) => {}
             Event::Apply(group) => self.publish(group),
-            Event::Delete(group) => self.catalog.remove(&namespace_of(group), &group.name_any()),
+            Event::Delete(group) => self.remove(&(namespace_of(group), group.name_any())),
             Event::InitDone => {
                 let groups = store.state();
                 let known = self.catalog.subscribe().borrow().clone();
                 let exists = |key: &(String, String)| {
                     groups.iter().any(|group| namespace_of(group) == key.0 && group.name_any() == key.1)
                 };
-                for (namespace, name) in known.keys().filter(|key| !exists(key)) {
-                    self.catalog.remove(namespace, name);
-                }
+                known.keys().filter(|key| !exists(key)).for_each(|key| self.remove(key));
                 groups.iter().for_each(|group| self.publish(group));
             }
         }
     }
 
+    fn remove(&self, key: &GroupKey) {
+        self.catalog.remove(&key.0, &key.1);
+        self.revoked.lock().remove(key);
+    }
+
     fn publish(&self, group: &PartitionGroup) {
+        let revoked = revocations::entries(&group.spec.security.revoked);
+        self.revoked.lock().insert((namespace_of(group), group.name_any()), revoked);
         if let Some(group) = describe(group) {
             self.catalog.publish(group);
         }
@@ -89,15 +107,29 @@ impl Directory for ClusterDirectory {
         Err(Error::new(ErrorCode::Forbidden, message))
     }
 
+    fn is_revoked(&self, group: &GroupKey, user: &str) -> bool {
+        let issued_ms = Timestamp::now().as_millisecond().cast_unsigned();
+        let credential = Credential { kind: CallerKind::User, name: user, issued_ms };
+        self.revoked
+            .lock()
+            .get(group)
+            .is_some_and(|list| list.iter().any(|entry| credential.is_revoked_by(entry)))
+    }
+
+    fn admin_requires_update(&self) -> bool {
+        self.admin_requires_update
+    }
+
     async fn admin_certificate(
         &self,
         namespace: &str,
         name: &str,
+        user: &str,
     ) -> Result<wire::GetAdminCertificateResponse, Error> {
         let secret_name = names::ca_secret(name);
         let ca = CertificateAuthority::read(&self.secret(namespace, &secret_name).await?)
             .ok_or_else(|| unavailable(&secret_name, "it contains no valid CA"))?;
-        admin_certificate(&ca, namespace, name, Timestamp::now().as_second())
+        admin_certificate(&ca, namespace, name, user, Timestamp::now().as_second())
             .map_err(|error| Error::new(ErrorCode::Internal, format!("cannot issue a certificate: {error}")))
     }
 
@@ -130,10 +162,12 @@ fn admin_certificate(
     ca: &CertificateAuthority,
     namespace: &str,
     name: &str,
+    user: &str,
     now: i64,
 ) -> Result<wire::GetAdminCertificateResponse, rcgen::Error> {
-    let issued = ca.issue_for_caller(&format!("synod://{namespace}/{name}/admin"), now)?;
-    Ok(wire::GetAdminCertificateResponse { certificate_pem: issued.certificate, key_pem: issued.key })
+    let (certificate_pem, key_pem) =
+        ca.issue_for_caller(user, &format!("synod://{namespace}/{name}/admin"), now)?;
+    Ok(wire::GetAdminCertificateResponse { certificate_pem, key_pem })
 }
 
 pub(super) fn namespace_of(group: &PartitionGroup) -> String {
@@ -263,7 +297,7 @@ mod tests {
     #[test]
     fn admin_certificate_expires_after_an_hour_and_cannot_sign_grants() {
         let ca = CertificateAuthority::generate("orders", NOW).unwrap();
-        let issue = || admin_certificate(&ca, "shop", "orders", NOW).unwrap();
+        let issue = || admin_certificate(&ca, "shop", "orders", "bob", NOW).unwrap();
         let issued = issue();
         assert_ne!(issued.key_pem, issue().key_pem, "every caller gets another key");
         let trusted = CertificateDer::from_pem_slice(ca.certificate.as_bytes()).unwrap();
@@ -271,6 +305,7 @@ mod tests {
         let der = CertificateDer::from_pem_slice(issued.certificate_pem.as_bytes()).unwrap();
         let certificate = EndEntityCert::try_from(&der).unwrap();
         assert!(certificate.valid_uri_names().eq(["synod://shop/orders/admin"]));
+        assert_eq!(x509_parser::parse_x509_certificate(&der).unwrap().1.subject().to_string(), "CN=bob");
         let at = |second: i64| Duration::from_secs(second.try_into().unwrap());
         let is_valid = |second: i64| {
             let (algorithms, time) = (default_provider().signature_verification_algorithms, at(second));

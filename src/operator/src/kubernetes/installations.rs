@@ -57,7 +57,7 @@ impl Installations {
     }
 
     /// Waits until this operator holds the lease of its installation, and no other installation manages the same groups.
-    pub(super) async fn acquire(mut self, candidate: Candidate) -> HeldLease {
+    pub(super) async fn acquire(&mut self, candidate: &Candidate) -> HeldLease {
         loop {
             if self.is_alone().await {
                 let lease = candidate.acquire().await;

@@ -113,6 +113,8 @@ impl Metrics {
     /// Records whether this operator is active.
     pub(super) fn set_leader(&self, is_leader: bool) {
         self.leader.set(is_leader.into());
+        // The queues of an earlier term are gone.
+        self.waiting.clear();
     }
 
     /// Counts a request to the API server if it is a write.

@@ -1,7 +1,7 @@
-//! The Kubernetes operator: reconciles `PartitionGroup` and `Primitive` resources.
+//! The Kubernetes operator: reconciles `PartitionGroup`, `Primitive` and `GroupClient` resources.
 //!
 //! ```text
-//!   API server ──watches──► Cache ──► reconcile groups and primitives ──► API server, replicas
+//!   API server ──watches──► Cache ──► reconcile the custom resources  ──► API server, replicas
 //!                             │                    ▲
 //!                             ▼                    └── only in the operator that holds the lease
 //!                      ClusterDirectory ──► controller service for clients, over TLS
@@ -19,6 +19,7 @@ mod atomix_2019;
 mod backoff;
 mod cache;
 mod certificates;
+mod client;
 mod common_metadata;
 mod condition;
 mod console;
@@ -69,7 +70,7 @@ use tower::BoxError;
 use tower::util::{MapFutureLayer, MapRequestLayer};
 
 use self::backoff::Backoff;
-use self::cache::{Cache, GroupQueue, Listeners};
+use self::cache::{Cache, ClientQueue, GroupQueue, Listeners, PrimitiveQueue};
 use self::directory::ClusterDirectory;
 use self::health::Readiness;
 use self::installations::Installations;
@@ -102,7 +103,7 @@ pub enum OperatorError {
     /// The controller service or the health server stopped.
     #[error("server stopped unexpectedly: {0}")]
     Serve(#[source] Box<dyn std::error::Error + Send + Sync>),
-    /// The lease is lost, so another operator might be active.
+    /// Only earlier releases return this. An operator that loses its lease now waits for it again.
     #[error("lost the operator lease, stopping so that another operator can take over: {0}")]
     LeaseLost(String),
 }
@@ -111,7 +112,7 @@ pub enum OperatorError {
 /// next operator continues from the state of the cluster.
 ///
 /// # Errors
-/// [`OperatorError`]. The process must then exit: after [`OperatorError::LeaseLost`], another operator might be active.
+/// [`OperatorError`]. The process must then exit.
 pub fn run(
     settings: Settings,
     stop: LocalBoxFuture<'_, ()>,
@@ -133,19 +134,25 @@ pub fn run_with(
 
 async fn run_until(
     settings: Settings,
-    Options { cluster, console_listen }: Options,
+    Options { cluster, console_listen, admin_requires_update }: Options,
     stop: impl Future<Output = ()>,
 ) -> Result<(), OperatorError> {
     let metrics = Arc::new(Metrics::new());
     let (client, client_without_retries) = connect(&metrics).await.map_err(OperatorError::Client)?;
     let controller = listen(settings.controller_listen).await?;
     let health = listen(settings.health_listen).await?;
-    let (groups, primitives, unreadable) = (WorkQueue::new(), WorkQueue::new(), WorkQueue::new());
-    let directory = Arc::new(ClusterDirectory::new(client.clone()));
+    let queues = Queues {
+        groups: WorkQueue::new(),
+        primitives: WorkQueue::new(),
+        clients: WorkQueue::new(),
+        unreadable: WorkQueue::new(),
+    };
+    let directory = Arc::new(ClusterDirectory::new(client.clone(), admin_requires_update));
     let listeners = Listeners {
-        groups: groups.clone(),
-        primitives: primitives.clone(),
-        unreadable: unreadable.clone(),
+        groups: queues.groups.clone(),
+        primitives: queues.primitives.clone(),
+        clients: queues.clients.clone(),
+        unreadable: queues.unreadable.clone(),
         directory: directory.clone(),
     };
     let mut watches = JoinSet::new();
@@ -178,36 +185,15 @@ async fn run_until(
         readiness.caches_synced();
         tracing::info!("caches synced");
         watches.spawn(console);
-        let watched = settings.watched_namespace.as_deref();
-        let candidate =
-            Candidate::new(client.clone(), &settings.lease_namespace, &settings.identity, watched);
-        let installations = Installations::new(&client, &settings.lease_namespace, watched, &readiness);
-        let mut stop = std::pin::pin!(stop);
-        let mut lease = tokio::select! {
-            lease = installations.acquire(candidate) => lease,
-            () = &mut stop => return Ok(()),
-        };
-        tracing::info!(identity = settings.identity, "acquired the operator lease, now active");
-        is_active.store(true, Ordering::Relaxed);
-        metrics.set_leader(true);
-        tokio::select! {
-            lost = lease.renew_until_lost() => return Err(OperatorError::LeaseLost(lost.to_string())),
-            () = reconcilers.groups(groups.clone().stream()) => {}
-            () = reconcilers.primitives(primitives.stream()) => {}
-            () = reconcilers.unreadable(unreadable.stream()) => {}
-            () = &mut stop => {}
-        }
-        metrics.set_leader(false);
-        lease.release().await;
-        Ok(())
+        reconcilers.take_turns(&queues, &readiness, &is_active, stop).await;
     };
     tokio::select! {
-        done = reconcile => done,
+        () = reconcile => Ok(()),
         error = health => Err(error),
         error = controller => Err(error),
         error = atomix => Err(error),
         never = certificate => match never {},
-        never = reconcilers.registers(&groups) => match never {},
+        never = reconcilers.registers(&queues.groups) => match never {},
     }
 }
 
@@ -293,6 +279,26 @@ async fn listen(address: SocketAddr) -> Result<TcpListener, OperatorError> {
     listener.map_err(|source| OperatorError::Listen { address, source })
 }
 
+/// What the active operator must look at.
+struct Queues {
+    groups: GroupQueue,
+    primitives: PrimitiveQueue,
+    clients: ClientQueue,
+    unreadable: Arc<WorkQueue<Unreadable>>,
+}
+
+/// Queues all objects of a kind.
+fn queue_all<K>(
+    store: &Store<K>,
+    queue: &Arc<WorkQueue<ObjectRef<K>>>,
+) -> impl futures::Stream<Item = ObjectRef<K>> + Send
+where
+    K: Resource<DynamicType = ()> + Clone + Send + Sync + 'static,
+{
+    store.state().iter().for_each(|object| queue.push(ObjectRef::from_obj(&**object)));
+    queue.clone().stream()
+}
+
 /// The work of the active operator.
 struct Reconcilers<'a> {
     settings: &'a Settings,
@@ -306,6 +312,50 @@ struct Reconcilers<'a> {
 }
 
 impl Reconcilers<'_> {
+    /// Reconciles whenever this operator holds the lease, until `stop` completes. When it loses the lease, it abandons all steps
+    /// in progress at once, and waits for the lease again.
+    async fn take_turns(
+        &self,
+        queues: &Queues,
+        readiness: &Readiness,
+        is_active: &AtomicBool,
+        stop: impl Future<Output = ()>,
+    ) {
+        let Self { settings, client, cache, .. } = self;
+        let watched = settings.watched_namespace.as_deref();
+        let candidate =
+            Candidate::new((*client).clone(), &settings.lease_namespace, &settings.identity, watched);
+        let mut installations = Installations::new(client, &settings.lease_namespace, watched, readiness);
+        let set_active = |value| {
+            is_active.store(value, Ordering::Relaxed);
+            self.metrics.set_leader(value);
+        };
+        let mut stop = std::pin::pin!(stop);
+        loop {
+            let mut lease = tokio::select! {
+                lease = installations.acquire(&candidate) => lease,
+                () = &mut stop => return,
+            };
+            tracing::info!(identity = settings.identity, "acquired the operator lease, now active");
+            set_active(true);
+            let lost = tokio::select! {
+                // After a pause of the process, no reconciliation may continue before the lease is checked.
+                biased;
+                lost = lease.renew_until_lost() => Some(lost),
+                () = &mut stop => None,
+                () = self.groups(queue_all(&cache.groups, &queues.groups)) => None,
+                () = self.primitives(queue_all(&cache.primitives, &queues.primitives)) => None,
+                () = self.clients(queue_all(&cache.clients, &queues.clients)) => None,
+                () = self.unreadable(queues.unreadable.clone().stream()) => None,
+            };
+            set_active(false);
+            match lost {
+                Some(cause) => tracing::warn!(%cause, "lost the operator lease, now only serving clients"),
+                None => return lease.release().await,
+            }
+        }
+    }
+
     /// Publishes events.
     fn recorder(&self) -> Recorder {
         let instance = Some(self.settings.identity.clone());
@@ -355,6 +405,14 @@ impl Reconcilers<'_> {
             directory: self.directory.clone(),
         };
         self.run(self.cache.primitives.clone(), queue, Arc::new(context), primitive::reconcile).await;
+    }
+
+    async fn clients(
+        &self,
+        queue: impl futures::Stream<Item = ObjectRef<synod_api::v1alpha1::GroupClient>> + Send,
+    ) {
+        let context = client::Context { client: self.client.clone(), cache: self.cache.clone() };
+        self.run(self.cache.clients.clone(), queue, Arc::new(context), client::reconcile).await;
     }
 
     /// Reconciles the objects of one kind, each when it is queued or due. An object is never reconciled concurrently.

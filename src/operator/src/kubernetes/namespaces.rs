@@ -1,7 +1,7 @@
 //! The namespaces that an operator manages, and one watch over several of them.
 //!
-//! The API server lists one namespace or all of them, and the operator might have no permission for all. A namespace that is gone or
-//! forbidden does not keep the store from becoming ready for the others.
+//! The API server lists one namespace or all of them, and the operator might have no permission for all. A namespace that is gone,
+//! forbidden or unreadable does not keep the store from becoming ready for the others.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
@@ -9,8 +9,9 @@ use futures::stream::{self, StreamExt as _};
 use kube::runtime::reflector::{ObjectRef, Store};
 use kube::runtime::watcher::Event;
 use kube::{Resource, ResourceExt as _};
+use tokio::time::Instant;
 
-use super::watch::{Events, is_forbidden};
+use super::watch::{BRIEF, Events, is_forbidden};
 
 /// The names in a list with commas. Empty for all namespaces.
 pub(super) fn parse(list: Option<&str>) -> BTreeSet<&str> {
@@ -36,10 +37,12 @@ where
         let name = (*namespace).to_owned();
         watch(Some(namespace)).map(move |event| (name.clone(), event))
     });
+    let started = Instant::now();
     let merged = stream::select_all(watches).flat_map(move |(namespace, event)| {
         stream::iter(match event {
             Ok(event) => merger.translate(&namespace, event).into_iter().map(Ok).collect(),
-            Err(error) if is_forbidden(&error) => {
+            // After a brief failure, clients are better off with an operator that has all groups.
+            Err(error) if is_forbidden(&error) || started.elapsed() >= BRIEF => {
                 [Err(error)].into_iter().chain(merger.skip(&namespace).into_iter().map(Ok)).collect()
             }
             Err(error) => vec![Err(error)],
@@ -107,6 +110,21 @@ mod tests {
     use kube::api::ObjectMeta;
 
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn bug_namespace_whose_lists_keep_failing_does_not_hold_up_the_others() {
+        let (store, writer) = kube::runtime::reflector::store::<ConfigMap>();
+        let events = watch_each(Some("a,b"), &store, |namespace| match namespace {
+            Some("a") => stream::iter([Ok(Event::Init), Ok(Event::InitDone)]).boxed(),
+            _ => stream::repeat(())
+                .then(|()| tokio::time::sleep(BRIEF / 4))
+                .map(|()| Err(kube::runtime::watcher::Error::NoResourceVersion))
+                .boxed(),
+        });
+        tokio::spawn(kube::runtime::reflector(writer, events).count());
+        assert!(tokio::time::timeout(BRIEF / 2, store.wait_until_ready()).await.is_err());
+        tokio::time::timeout(BRIEF, store.wait_until_ready()).await.expect("the store is ready").unwrap();
+    }
 
     #[test]
     fn list_of_a_namespace_replaces_only_its_objects_and_the_last_one_makes_the_store_ready() {

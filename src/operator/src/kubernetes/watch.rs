@@ -30,7 +30,7 @@ const CONFIRMED_FOR: Duration = Duration::from_secs(TIMEOUT_SECONDS as u64 + 5);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 
 /// A watch that fails for less than this time is not worth a report.
-const BRIEF: Duration = Duration::from_secs(10);
+pub(super) const BRIEF: Duration = Duration::from_secs(10);
 
 pub(super) type Events<K> = BoxStream<'static, watcher::Result<Event<K>>>;
 
@@ -48,7 +48,7 @@ pub(super) struct Subject {
 pub(super) struct Selection {
     /// Only the objects with this label.
     pub(super) label: Option<&'static str>,
-    /// Whether the operator can do without the permission. The cache then has no objects.
+    /// Whether the operator can do without the permission, and without the definition of the kind. The cache then has no objects.
     pub(super) is_optional: bool,
 }
 
@@ -142,11 +142,16 @@ impl Health {
 }
 
 pub(super) fn is_forbidden(error: &watcher::Error) -> bool {
-    matches!(
-        error,
-        watcher::Error::InitialListFailed(kube::Error::Api(status)) | watcher::Error::WatchStartFailed(kube::Error::Api(status))
-            if status.code == 403
-    )
+    code(error) == Some(403)
+}
+
+/// The status with which the API server has rejected a list or a watch.
+fn code(error: &watcher::Error) -> Option<u16> {
+    match error {
+        watcher::Error::InitialListFailed(kube::Error::Api(status))
+        | watcher::Error::WatchStartFailed(kube::Error::Api(status)) => Some(status.code),
+        _ => None,
+    }
 }
 
 /// Lists and then watches the objects of the API that `api` returns for a client. The stream never ends.
@@ -168,7 +173,8 @@ where
     let freshness = freshness.clone();
     let mut has_objects = true;
     let events = with_backoff(events.boxed()).flat_map(move |event| {
-        let is_waived = selection.is_optional && event.as_ref().is_err_and(is_forbidden);
+        let is_waived = selection.is_optional
+            && event.as_ref().is_err_and(|error| matches!(code(error), Some(403 | 404)));
         freshness.update(&subject, |health| match &event {
             _ if is_waived => drop(health.confirm(PAUSE_MAX + CONFIRMED_FOR)),
             Ok(Event::InitDone) => drop(health.confirm(CONFIRMED_FOR)),

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::jiff::Timestamp;
+use synod_controller::internal::ClientIdentity;
 use tokio_rustls::rustls::crypto::ring::default_provider;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
@@ -91,13 +92,11 @@ impl TlsCredentials {
         self.certified_key()?;
         let (first, rest) = chain.split_first().ok_or("there is no certificate")?;
         let certificate = EndEntityCert::try_from(first).map_err(|error| describe(&error))?;
-        verify(&certificate, rest, &cas, now).map_err(|error| describe(&error))?;
-        let has_dns_name = |host: &str| {
-            let name = ServerName::try_from(host);
-            name.is_ok_and(|name| certificate.verify_is_valid_for_subject_name(&name).is_ok())
-        };
+        for usage in [KeyUsage::server_auth(), KeyUsage::client_auth()] {
+            verify(&certificate, rest, &cas, usage, now).map_err(|error| describe(&error))?;
+        }
         let uris: Vec<_> = certificate.valid_uri_names().collect();
-        let missing = subject.missing(&has_dns_name, &uris);
+        let missing = subject.missing(&|host| has_dns_name(&certificate, host), &uris);
         if let Some(first) = missing.first() {
             let (others, fix) = match missing.len() - 1 {
                 0 => (String::new(), "a certificate with this name"),
@@ -109,10 +108,33 @@ impl TlsCredentials {
             .ok_or_else(|| "cannot read the validity period of the certificate".to_owned())
     }
 
+    /// The client that the certificate is for, if it has a scope.
+    pub(in super::super) fn client(&self) -> Option<ClientIdentity> {
+        ClientIdentity::of_pem(&self.certificate)
+    }
+
+    /// Whether the key matches, and a server that trusts these CAs accepts the certificate from a client.
+    pub(in super::super) fn is_client_of(&self, cas: &str, now: i64) -> bool {
+        let verified = || {
+            let (leaf, cas) = (self.leaf()?, certificates(CA, cas).ok()?);
+            verify(&EndEntityCert::try_from(&leaf).ok()?, &[], &cas, KeyUsage::client_auth(), now).ok()
+        };
+        self.certified_key().is_ok() && verified().is_some()
+    }
+
+    /// Whether the certificate has a DNS name.
+    pub(in super::super) fn is_valid_for(&self, host: &str) -> bool {
+        self.leaf().is_some_and(|leaf| EndEntityCert::try_from(&leaf).is_ok_and(|it| has_dns_name(&it, host)))
+    }
+
+    fn leaf(&self) -> Option<CertificateDer<'static>> {
+        CertificateDer::from_pem_slice(self.certificate.as_bytes()).ok()
+    }
+
     /// The DNS names in the certificate. Empty if it cannot be read.
     pub(super) fn dns_names(&self) -> BTreeSet<String> {
         let read = || {
-            let der = CertificateDer::from_pem_slice(self.certificate.as_bytes()).ok()?;
+            let der = self.leaf()?;
             let (_, parsed) = X509Certificate::from_der(&der).ok()?;
             let names = &parsed.subject_alternative_name().ok()??.value.general_names;
             let dns = names.iter().filter_map(|name| match name {
@@ -146,20 +168,22 @@ fn certificates(entry: &str, pem: &str) -> Result<Vec<CertificateDer<'static>>, 
     if found.is_empty() { Err(format!("\"{entry}\" contains no certificate")) } else { Ok(found) }
 }
 
+fn has_dns_name(certificate: &EndEntityCert<'_>, host: &str) -> bool {
+    ServerName::try_from(host).is_ok_and(|name| certificate.verify_is_valid_for_subject_name(&name).is_ok())
+}
+
 fn verify(
     certificate: &EndEntityCert<'_>,
     rest: &[CertificateDer<'_>],
     cas: &[CertificateDer<'_>],
+    usage: KeyUsage,
     now: i64,
 ) -> Result<(), Error> {
     let anchors: Result<Vec<_>, _> = cas.iter().map(anchor_from_trusted_cert).collect();
     let anchors = anchors?;
     let algorithms = default_provider().signature_verification_algorithms.all;
     let now = UnixTime::since_unix_epoch(std::time::Duration::from_secs(u64::try_from(now).unwrap_or(0)));
-    for usage in [KeyUsage::server_auth(), KeyUsage::client_auth()] {
-        certificate.verify_for_usage(algorithms, &anchors, rest, now, usage, None, None)?;
-    }
-    Ok(())
+    certificate.verify_for_usage(algorithms, &anchors, rest, now, usage, None, None).map(drop)
 }
 
 /// Describes why a certificate is invalid, with the fix.

@@ -11,15 +11,17 @@
 mod ca;
 mod ca_bundle;
 mod credentials;
+mod revocation_list;
 mod source;
 
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt as _;
 use kube::api::ObjectMeta;
 
-pub(super) use self::ca::CertificateAuthority;
+pub(super) use self::ca::{CERTIFICATE_SECONDS, CertificateAuthority};
 pub(super) use self::ca_bundle::CaBundle;
 pub(super) use self::credentials::{TlsCredentials, Validity};
+pub(super) use self::revocation_list::{REVOCATION_LIST, check_revocation_list, revocation_list};
 pub(super) use self::source::PROPAGATION_SECONDS;
 pub(super) use self::source::Source;
 

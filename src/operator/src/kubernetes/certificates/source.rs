@@ -45,8 +45,8 @@ impl Source {
         now: i64,
     ) -> Result<Option<TlsCredentials>, rcgen::Error> {
         let target = match self {
-            Self::Issued(ca) => CaBundle::of(&ca.certificate),
-            Self::IssuedForClient(ca, of_servers) => CaBundle::of(&ca.certificate).with(of_servers),
+            Self::Issued(ca) => ca.trusted(),
+            Self::IssuedForClient(ca, of_servers) => ca.trusted().with(of_servers),
             Self::Provided(provided) => CaBundle::of(&provided.ca),
         };
         let trusted = current.map(|current| CaBundle::of(&current.ca)).unwrap_or_default();

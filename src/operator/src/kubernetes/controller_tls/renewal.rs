@@ -131,17 +131,17 @@ impl CertificateRenewal {
         TlsCredentials::read(&stored).map_err(|_| corrupt(TLS_SECRET))
     }
 
-    /// Reads the CA. Creates a new one if it is missing, invalid or due for renewal.
+    /// Reads the CA. Creates one if it is missing or invalid, and takes the steps of its replacement that are due.
     async fn ca(&self, now: i64) -> Result<CertificateAuthority, ApplyError> {
         let existing = get(&self.secrets, CA_SECRET).await?;
-        let ca = existing.as_ref().and_then(CertificateAuthority::read);
-        if let Some(ca) = ca.filter(|ca| !ca.needs_renewal(now)) {
+        let current = existing.as_ref().and_then(CertificateAuthority::read);
+        let ca = CertificateAuthority::at(current.as_ref(), "controller", now)?;
+        if current.as_ref() == Some(&ca) {
             return Ok(ca);
         }
-        let ca = CertificateAuthority::generate("controller", now)?;
         let secret = ca_secret(metadata(CA_SECRET, existing.as_ref()), &ca);
         let stored = create_or_replace(&self.secrets, FIELD_MANAGER, &secret).await?;
-        tracing::info!("created a new CA for the controller service");
+        tracing::info!("changed the CAs of the controller service");
         CertificateAuthority::read(&stored).ok_or_else(|| corrupt(CA_SECRET))
     }
 

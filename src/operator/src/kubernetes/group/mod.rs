@@ -55,6 +55,7 @@ use super::apply::{ApplyError, Writer, api_message};
 use super::cache::Cache;
 
 pub(crate) use self::observe::events::EventCache;
+pub(crate) use self::observe::lookup::belongs_to;
 pub(crate) use self::observe::reports::{Connections, GroupStalls};
 pub(crate) use self::plan::guard;
 pub(crate) use self::status::hibernation::HIBERNATION_MESSAGE;
@@ -63,7 +64,7 @@ pub(crate) use self::status::hibernation::HIBERNATION_MESSAGE;
 const CONTAINER: &str = "synod";
 
 /// Port of a replica for clients.
-const CLIENT_PORT: u16 = 5678;
+pub(crate) const CLIENT_PORT: u16 = 5678;
 /// Port of a replica for other replicas.
 const PEER_PORT: u16 = 5680;
 /// Port of a replica for administrators and the operator.
@@ -250,6 +251,7 @@ pub(crate) async fn reconcile(group: Arc<PartitionGroup>, context: Arc<Context>)
         return Ok(Next::requeue(AFTER_STEP));
     }
     let renewed = state.observe(&context).await;
+    let revoked = state.revoke(&context).await.map_err(GroupError::from);
 
     let bootstrapped = match adopted {
         Ok(_) => state.bootstrap(&context).await,
@@ -264,7 +266,7 @@ pub(crate) async fn reconcile(group: Arc<PartitionGroup>, context: Arc<Context>)
     let volumes = state.apply_volumes(&context).await;
 
     // No failure prevents the status. It gets the first error in this order.
-    let outcome = applied.outcome.and(renewed).and(finalizer).and(volumes);
+    let outcome = applied.outcome.and(renewed).and(revoked).and(finalizer).and(volumes);
     state.obstacles.add(ObstacleKind::WriteFailed, outcome.as_ref().err().map(ToString::to_string));
     let delay = state.publish(&context, applied.has_acted).await?;
     outcome.map(|()| Next::requeue(delay))

@@ -5,6 +5,7 @@ use synod_controller::internal::sets::Layout;
 
 use super::Scope;
 use super::apply::certificates::Certificates;
+use super::apply::revocations::Revocations;
 use super::node_set::NodeSet;
 use super::obstacle::{ObstacleKind, Obstacles};
 use super::partition::Partition;
@@ -20,6 +21,7 @@ pub(crate) struct GroupState<'a> {
     pub(crate) partitions: Vec<Partition>,
     pub(crate) obstacles: Obstacles,
     pub(crate) certificates: Certificates,
+    pub(crate) revocations: Revocations,
     /// Set if the partitions share sets.
     pub(crate) layout: Option<Layout>,
     /// The next value of `status.canary`.
@@ -47,6 +49,7 @@ impl<'a> GroupState<'a> {
             partitions,
             obstacles: Obstacles::default(),
             certificates: Certificates::default(),
+            revocations: Revocations::default(),
             layout: None,
             canary: None,
             gives_up_spares: false,

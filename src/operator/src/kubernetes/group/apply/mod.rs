@@ -9,6 +9,7 @@ pub(crate) mod destroy;
 pub(crate) mod metadata;
 pub(crate) mod objects;
 pub(crate) mod retention;
+pub(crate) mod revocations;
 pub(crate) mod verification;
 pub(crate) mod volumes;
 

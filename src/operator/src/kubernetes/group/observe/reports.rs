@@ -16,6 +16,7 @@ use synod_controller::internal::membership::{
 use synod_proto::admin::v1::StatusResponse;
 
 use crate::kubernetes::group::apply::certificates::Certificates;
+use crate::kubernetes::group::apply::revocations::Reported;
 use crate::kubernetes::group::node_set::{NodeReport, NodeSet, ReplicaObjects, SetId};
 use crate::kubernetes::group::partition::Partition;
 use crate::kubernetes::group::plan::layout;
@@ -89,7 +90,7 @@ impl GroupStalls {
 
 /// Requests the status of all pods of a group. If the partitions share sets, each of them can be on any pod.
 pub(crate) async fn request(state: &mut GroupState<'_>, context: &Context) {
-    let GroupState { scope, group, sets, partitions, certificates, .. } = state;
+    let GroupState { scope, group, sets, partitions, certificates, revocations, .. } = state;
     let is_shared = layout::of(group).is_some();
     let mut requests = Vec::new();
     for set in sets.iter() {
@@ -105,6 +106,11 @@ pub(crate) async fn request(state: &mut GroupState<'_>, context: &Context) {
             for partition in partitions.iter_mut().filter(|it| is_shared || SetId::home_of(it.id) == set.id) {
                 add_node(partition, scope, set.id, replica, &response);
             }
+            let pod = scope.pod(set.id, replica.ordinal);
+            if let Some(status) = response.status.as_ref().filter(|status| !status.tls_problem.is_empty()) {
+                certificates.unloaded.get_or_insert_with(|| format!("{pod}: {}", status.tls_problem));
+            }
+            revocations.reported.extend(replica.pod.as_ref().map(|_| (pod, response.revocations())));
             replica.report = response.status.map(|status| NodeReport {
                 is_in_set: status.is_in_set,
                 state_bytes: status.replicas.iter().map(|it| it.state_bytes).sum(),
@@ -122,6 +128,18 @@ struct Response {
     status: Option<StatusResponse>,
     /// Why the TLS handshake has failed.
     tls_error: Option<String>,
+}
+
+impl Response {
+    fn revocations(&self) -> Reported {
+        let Some((channel, status)) = self.channel.as_ref().zip(self.status.as_ref()) else {
+            return Reported::NoResponse;
+        };
+        status
+            .revocations
+            .clone()
+            .map_or(Reported::EarlierRelease, |list| Reported::List(channel.clone(), list))
+    }
 }
 
 /// Requests the status of a pod.

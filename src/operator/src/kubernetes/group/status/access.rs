@@ -46,6 +46,16 @@ pub(crate) fn access_controlled(
     NewCondition::new(conditions::ACCESS_CONTROLLED, is_true, reason, message)
 }
 
+/// Whether the replicas reject the revoked callers.
+pub(crate) fn revocations_applied((reason, message): &(&str, String)) -> NewCondition {
+    NewCondition::new(
+        conditions::REVOCATIONS_APPLIED,
+        *reason == reasons::RECONCILED,
+        reason,
+        super::truncated(message),
+    )
+}
+
 /// The warning that the client port bypasses the protection of the etcd port.
 pub(crate) fn etcd_exposed(spec: &PartitionGroupSpec) -> Option<NewCondition> {
     let (etcd, is_open) = (spec.etcd.as_ref()?, spec.security.access == AccessType::Open);

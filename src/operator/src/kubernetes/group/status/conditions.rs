@@ -261,6 +261,9 @@ impl Report<'_> {
             None if let Some(problem) = self.rejected_certificate() => {
                 condition(false, reasons::CERTIFICATE_REJECTED, &problem)
             }
+            None if let Some(problem) = &self.certificates.unloaded => {
+                condition(false, reasons::CERTIFICATE_REJECTED, problem)
+            }
             None if let Some(expiry) = &self.certificates.expiry => {
                 condition(without_certificate.is_empty(), reasons::CERTIFICATE_EXPIRING, expiry)
             }

@@ -115,6 +115,7 @@ fn event_of(condition: Condition) -> Event {
             | conditions::CERTIFICATES_READY
             | conditions::ACCESS_CONTROLLED
             | conditions::BACKED_UP
+            | conditions::REVOCATIONS_APPLIED
     );
     let is_problem = should_be_true != (condition.status == "True")
         || [reasons::EARLIER_BACKUP, reasons::FORKED, reasons::LATER_WRITES]

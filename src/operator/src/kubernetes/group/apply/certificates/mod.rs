@@ -6,7 +6,7 @@
 //!   Secret of the user ──┘
 //! ```
 //!
-//! The CA of the group always signs the certificates of the operator, administrators and etcd clients. So if the user provides the
+//! The CA of the group always signs the certificates of the operator, administrators and clients. So if the user provides the
 //! certificate of the replicas, they trust two CAs.
 //!
 //! Invariants:
@@ -26,6 +26,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::sync::Arc;
 
+use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::ObjectMeta;
@@ -40,9 +41,10 @@ use self::names::{Client, Names};
 use crate::kubernetes::apply::{ApplyError, Writer};
 use crate::kubernetes::cache::Cache;
 use crate::kubernetes::certificates::{
-    CaBundle, CertificateAuthority, PROPAGATION_SECONDS, Source, Subject, TlsCredentials, Validity,
-    ca_secret, certificate_secret, changed_at,
+    CaBundle, CertificateAuthority, PROPAGATION_SECONDS, REVOCATION_LIST, Source, Subject, TlsCredentials,
+    Validity, ca_secret, certificate_secret, changed_at, check_revocation_list, revocation_list,
 };
+use crate::kubernetes::client::ledger::LEDGER;
 use crate::kubernetes::common_metadata;
 use crate::kubernetes::create_or_replace::create_or_replace;
 use crate::kubernetes::group::observe::lookup::belongs_to;
@@ -59,6 +61,8 @@ pub(crate) struct Certificates {
     pub(crate) without_certificate: BTreeSet<PartitionId>,
     /// Why the certificate of the user is rejected, with the fix.
     pub(crate) problem: Option<String>,
+    /// Why the replicas have not loaded a changed file, and keep its last valid version.
+    pub(crate) unloaded: Option<String>,
     /// The warning that the certificate of the user expires soon.
     pub(crate) expiry: Option<String>,
     /// Why a certificate could not be read or written.
@@ -71,6 +75,13 @@ enum ProvidedError {
     Rejected(String),
     /// The operator could not read the Secret.
     Apply(ApplyError),
+}
+
+/// What happens to the revocation list in a Secret.
+enum ListChange {
+    Keep,
+    /// Replace it with that of the user, or remove it.
+    Set(Option<ByteString>),
 }
 
 /// Reads the certificates of a group. Unless `is_read_only`, it also takes the renewal steps that are due.
@@ -86,8 +97,14 @@ pub(crate) async fn reconcile(
         return Certificates::default();
     }
     let writer = context.writer(scope, group, is_read_only);
-    let mut store =
-        CertificateStore { scope, cache: &context.cache, writer, now, in_use: CaBundle::default() };
+    let mut store = CertificateStore {
+        scope,
+        cache: &context.cache,
+        writer,
+        now,
+        in_use: CaBundle::default(),
+        list: ListChange::Keep,
+    };
     let (mut certificates, shared) = (
         Certificates::default(),
         crate::kubernetes::group::plan::layout::of(group).map(|_| group.spec.partitions),
@@ -106,22 +123,8 @@ pub(crate) async fn reconcile(
         None => authority,
         Some(_) if is_read_only => None,
         Some(secret) => {
-            match store.provided(secret, &Names::of(scope, partitions.clone()).in_set(scope, shared)).await {
-                Ok((provided, validity)) => {
-                    certificates.expiry = expiry(secret, validity, now);
-                    // Replicas must accept the certificate of the operator, too.
-                    let ca = CaBundle::of(&provided.ca).with(&store.in_use).pem();
-                    Some(Source::Provided(TlsCredentials { ca, ..provided }))
-                }
-                Err(ProvidedError::Rejected(problem)) => {
-                    certificates.problem = Some(problem);
-                    None
-                }
-                Err(ProvidedError::Apply(error)) => {
-                    certificates.error.get_or_insert(error);
-                    None
-                }
-            }
+            let subject = Names::of(scope, partitions.clone()).in_set(scope, shared);
+            store.source_of_user(secret, &subject, &mut certificates).await
         }
     };
     let mut trusted = CaBundle::default();
@@ -136,6 +139,7 @@ pub(crate) async fn reconcile(
             None => drop(certificates.without_certificate.insert(id)),
         }
     }
+    store.list = ListChange::Keep;
     if group.spec.etcd.is_some() && !trusted.is_empty() {
         let (name, subject) = (objects::etcd_client_secret(&scope.name), Client::etcd(scope));
         let source = ca.map(|ca| Source::IssuedForClient(ca, trusted.clone()));
@@ -182,15 +186,49 @@ struct CertificateStore<'a> {
     now: i64,
     /// The CAs that the certificate of the operator can be from. A Secret that is created again trusts them, too.
     in_use: CaBundle,
+    list: ListChange,
 }
 
 impl CertificateStore<'_> {
-    /// Reads the certificate of the user and checks it.
+    /// The certificate of the user as a source, if it is valid. Adds its problems to `certificates`.
+    async fn source_of_user(
+        &mut self,
+        secret: &str,
+        subject: &Names,
+        certificates: &mut Certificates,
+    ) -> Option<Source> {
+        match self.provided(secret, subject).await {
+            Ok((provided, validity, list)) => {
+                match list.as_ref().map_or(Ok(()), |list| check_revocation_list(&list.0)) {
+                    Ok(()) => self.list = ListChange::Set(list),
+                    Err(problem) => {
+                        certificates.unloaded = Some(format!(
+                            "Secret \"{secret}\": {problem}; replicas keep the last valid list"
+                        ));
+                    }
+                }
+                certificates.expiry = expiry(secret, validity, self.now);
+                // Replicas must accept the certificate of the operator, too.
+                let ca = CaBundle::of(&provided.ca).with(&self.in_use).pem();
+                Some(Source::Provided(TlsCredentials { ca, ..provided }))
+            }
+            Err(ProvidedError::Rejected(problem)) => {
+                certificates.problem = Some(problem);
+                None
+            }
+            Err(ProvidedError::Apply(error)) => {
+                certificates.error.get_or_insert(error);
+                None
+            }
+        }
+    }
+
+    /// Reads the certificate of the user and checks it. Also returns the revocation list.
     async fn provided(
         &self,
         name: &str,
         subject: &Names,
-    ) -> Result<(TlsCredentials, Validity), ProvidedError> {
+    ) -> Result<(TlsCredentials, Validity, Option<ByteString>), ProvidedError> {
         let api: Api<Secret> = Api::namespaced(self.writer.client.clone(), &self.scope.namespace);
         let secret = api.get_opt(name).await.map_err(|source| {
             ProvidedError::Apply(ApplyError::ReadFailed {
@@ -207,21 +245,24 @@ impl CertificateStore<'_> {
         let rejected = |problem: String| ProvidedError::Rejected(format!("Secret \"{name}\": {problem}"));
         let credentials = TlsCredentials::read(&secret).map_err(rejected)?;
         let validity = credentials.check(subject, self.now);
-        Ok((credentials, validity.map_err(rejected)?))
+        Ok((credentials, validity.map_err(rejected)?, revocation_list(&secret).cloned()))
     }
 
-    /// Reads the CA of the group. Creates a new one if it is missing, invalid or due for renewal.
+    /// Reads the CA of the group. Creates one if it is missing or invalid, and takes the steps of its replacement that are due.
     async fn ca(&self) -> Result<CertificateAuthority, ApplyError> {
         let name = objects::ca_secret(&self.scope.name);
         let existing = self.owned(&name);
-        let ca = existing.as_deref().and_then(CertificateAuthority::read);
-        if let Some(ca) = ca.filter(|ca| !ca.needs_renewal(self.now)) {
+        let current = existing.as_deref().and_then(CertificateAuthority::read);
+        let ca = CertificateAuthority::at(current.as_ref(), &self.scope.name, self.now)?;
+        if current.as_ref() == Some(&ca) {
             return Ok(ca);
         }
-        let ca = CertificateAuthority::generate(&self.scope.name, self.now)?;
         let metadata = self.metadata(&name, labels::of_group(&self.scope.name), existing.as_deref());
-        tracing::info!(group = self.scope.label(), "creating a new CA for the group");
-        let stored = self.store(ca_secret(metadata, &ca)).await?;
+        tracing::info!(group = self.scope.label(), "changing the CAs of the group");
+        let mut secret = ca_secret(metadata, &ca);
+        let ledger = existing.as_ref().and_then(|it| it.data.as_ref()?.get(LEDGER).cloned());
+        secret.data.get_or_insert_default().extend(ledger.map(|ledger| (LEDGER.to_owned(), ledger)));
+        let stored = self.store(secret).await?;
         CertificateAuthority::read(&stored)
             .ok_or_else(|| ApplyError::Corrupt { kind: "Secret".to_owned(), name })
     }
@@ -255,10 +296,22 @@ impl CertificateStore<'_> {
         let Some(source) = source else { return Ok(current) };
         let since = changed_at(secret.as_deref());
         let next = next_content(source, (current.as_ref(), since), subject, &self.in_use, self.now)?;
-        let Some((next, changed)) = next else { return Ok(current) };
+        let stored_list = secret.as_deref().and_then(revocation_list);
+        let list = match &self.list {
+            ListChange::Keep => stored_list,
+            ListChange::Set(list) => list.as_ref(),
+        };
+        // A new list does not delay the next step of a rotation.
+        let with_new_list = current.clone().filter(|_| list != stored_list).map(|current| (current, since));
+        let Some((next, changed)) = next.or(with_new_list) else { return Ok(current) };
         let metadata = self.metadata(name, labels, secret.as_deref());
         tracing::info!(group = self.scope.label(), secret = name, "renewing certificate");
-        let stored = self.store(certificate_secret(metadata, &next, changed)).await?;
+        let mut renewed = certificate_secret(metadata, &next, changed);
+        renewed
+            .data
+            .get_or_insert_default()
+            .extend(list.map(|list| (REVOCATION_LIST.to_owned(), list.clone())));
+        let stored = self.store(renewed).await?;
         Ok(TlsCredentials::read(&stored).ok())
     }
 

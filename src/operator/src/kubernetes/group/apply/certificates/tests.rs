@@ -181,10 +181,9 @@ fn replicas_trust_each_other_during_two_years_of_renewals() {
     let (mut cas, mut certificates) = (1, std::collections::BTreeSet::new());
     let mut now = NOW;
     while now < NOW + 800 * DAY {
-        if ca.needs_renewal(now) {
-            ca = CertificateAuthority::generate("sample", now).unwrap();
-            cas += 1;
-        }
+        let next = CertificateAuthority::at(Some(&ca), "sample", now).unwrap();
+        cas += usize::from(next.certificate != ca.certificate);
+        ca = next;
         let source = Source::Issued(ca.clone());
         let (since, current) =
             history.last().map_or((0, None), |(since, credentials)| (*since, Some(credentials)));
@@ -193,6 +192,8 @@ fn replicas_trust_each_other_during_two_years_of_renewals() {
             history.push((now, credentials));
         }
         assert_mutual_trust(&history, &names, now);
+        let (_, latest) = history.last().unwrap();
+        latest.check(&names, now + 28 * DAY).expect("valid for four weeks without an operator");
         // Time advances in small steps after a change.
         let is_fresh = history.last().is_some_and(|(at, _)| now - at < 3 * PROPAGATION_SECONDS);
         now += if is_fresh { PROPAGATION_SECONDS / 3 } else { DAY / 2 };
@@ -200,7 +201,8 @@ fn replicas_trust_each_other_during_two_years_of_renewals() {
     assert!(cas >= 3, "{cas} CAs");
     assert!((12..=18).contains(&certificates.len()), "{} certificates", certificates.len());
     let last = &history.last().unwrap().1;
-    assert_eq!(CaBundle::of(&last.ca), CaBundle::of(&ca.certificate), "old CAs are no longer trusted");
+    assert_eq!(CaBundle::of(&last.ca), ca.trusted());
+    assert!(!ca.trusted().contains(&CaBundle::of(&history[0].1.ca)), "old CAs are no longer trusted");
 }
 
 #[test]
@@ -213,9 +215,7 @@ fn etcd_client_and_replicas_trust_each_other_during_two_years_of_renewals() {
         let mut histories: [Vec<(i64, TlsCredentials)>; 3] = Default::default();
         let mut now = NOW;
         while now < NOW + 800 * DAY {
-            if ca.needs_renewal(now) {
-                ca = CertificateAuthority::generate("sample", now).unwrap();
-            }
+            ca = CertificateAuthority::at(Some(&ca), "sample", now).unwrap();
             let mut step = |which: usize, source: Source, subject: &dyn Subject| {
                 let history = &mut histories[which];
                 let (since, current) = history.last().map_or((0, None), |(since, it)| (*since, Some(it)));
