@@ -8,6 +8,7 @@ mod access;
 mod advice;
 mod atomix;
 mod backup;
+mod clients;
 mod datastore;
 mod etcd_move;
 mod helm;

@@ -34,9 +34,12 @@ fn commands_of_the_page_grant_exactly_the_permissions_that_it_describes() {
         let (command, expected) = block.strip_prefix("$ ").unwrap().split_once('\n').unwrap();
         assert_eq!(plane.shell(command).as_deref(), Ok(expected), "{command}");
     }
-    for pod in blocks("yaml") {
-        plane.apply(pod);
+    // This cluster has no controller that creates it.
+    plane.kubectl(&["create", "serviceaccount", "default"]);
+    for manifest in blocks("yaml") {
+        plane.apply(manifest);
     }
+    plane.wait("secret/shipping", |secret| secret["data"]["addresses"].is_string());
     let expected = [
         ("checkout", "get", "sample", true),
         ("checkout", "update", "sample", true),

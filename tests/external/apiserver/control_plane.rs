@@ -226,7 +226,7 @@ impl ControlPlane {
         }
         self.kubectl(&["wait", "--for=condition=Established", "--timeout=60s", "crds", "--all"]);
         // The API server serves an established CRD with a short delay.
-        for kind in ["partitiongroups", "primitives"] {
+        for kind in ["partitiongroups", "primitives", "groupclients"] {
             eventually_blocking("the CRDs are served", || self.run(&["get", kind], None).status.success());
         }
     }

@@ -16,6 +16,7 @@ mod atomix;
 mod backup;
 mod certificates;
 mod chart;
+mod clients;
 mod conflicts;
 mod console;
 mod control_plane;

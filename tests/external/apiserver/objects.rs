@@ -51,7 +51,7 @@ fn path(namespace: &str, what: &str) -> String {
         "jobs" => "apis/batch/v1",
         "leases" => "apis/coordination.k8s.io/v1",
         "networkpolicies" => "apis/networking.k8s.io/v1",
-        "partitiongroups" | "primitives" => "apis/synod.dev/v1alpha1",
+        "groupclients" | "partitiongroups" | "primitives" => "apis/synod.dev/v1alpha1",
         "poddisruptionbudgets" => "apis/policy/v1",
         other => panic!("add the API group of {other} to this list"),
     };

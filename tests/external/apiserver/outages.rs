@@ -1,5 +1,5 @@
-//! Outages of the API server. The operator retries with backoff and recovers, and it stops when it cannot renew its
-//! lease.
+//! Outages of the API server. The operator retries with backoff and recovers, and it stops reconciling when it cannot renew
+//! its lease.
 //!
 //! No pods run in these tests. They observe the Services that the operator writes.
 
@@ -10,6 +10,8 @@ use k8s_openapi::api::core::v1::{Namespace, Service};
 use kube::api::{ApiResource, DeleteParams, DynamicObject, ObjectMeta, PostParams};
 use kube::{Api, Client};
 use serde_json::json;
+use synod_proto::controller::v1::ListGroupsRequest;
+use synod_proto::controller::v1::controller_client::ControllerClient;
 use tokio::time::{Instant, sleep};
 
 use crate::control_plane::{ControlPlane, Operator};
@@ -52,7 +54,7 @@ impl<'a> TestNamespace<'a> {
         let arguments = ["namespace", "watched-namespace"].map(|it| format!("--{it}={}", self.namespace));
         let mut arguments: Vec<_> = arguments.iter().map(String::as_str).collect();
         // The test counts only requests for groups.
-        arguments.push("--controller-tls=none");
+        arguments.extend(["--controller-tls=none", "--access=none"]);
         let operator = self.plane.start_operator_at(&proxy.kubeconfig, &name, &arguments);
         (proxy, operator)
     }
@@ -114,12 +116,16 @@ fn last(writes: &[RecordedRequest]) -> Instant {
     writes.iter().map(|request| request.at).max().unwrap()
 }
 
+fn is_active(operator: &Operator) -> bool {
+    operator.metrics()["synod_operator_leader"] > 0.5
+}
+
 /// Requests of the active operator for its lease hang. All its other requests succeed.
 async fn operator_without_lease_stops_before_the_next_one_is_active(plane: &ControlPlane) {
     let scope = TestNamespace::prepare(plane, "lease").await;
     let (first, mut operator) = scope.start("first").await;
     scope.eventually("all Services exist", async || scope.has_service("sample-p0").await).await;
-    let (second, _standby) = scope.start("second").await;
+    let (second, standby) = scope.start("second").await;
     let is_write = |request: &RecordedRequest| request.writes() && !request.is_about_lease();
     let renews =
         |request: &RecordedRequest| request.is_about_lease() && request.writes() && request.succeeded();
@@ -135,20 +141,18 @@ async fn operator_without_lease_stops_before_the_next_one_is_active(plane: &Cont
     };
     let succession = async {
         first.decide(|request| if request.is_about_lease() { Decision::Hang } else { Decision::Forward });
-        scope
-            .eventually("the first operator exits", async || operator.process.exit_success().is_some())
-            .await;
-        let exited = Instant::now();
+        scope.eventually("the first operator is no longer active", async || !is_active(&operator)).await;
+        let stopped = Instant::now();
         scope
             .eventually("the second operator is active", async || {
                 !second.requests_since(began, is_write).is_empty()
             })
             .await;
-        exited
+        stopped
     };
-    let exited = tokio::select! {
+    let stopped = tokio::select! {
         () = deletions => unreachable!("this loop never ends"),
-        exited = succession => exited,
+        stopped = succession => stopped,
     };
     let renewed = last(&first.traffic().into_iter().filter(renews).collect::<Vec<_>>());
     let written = first.requests_since(began, is_write);
@@ -158,20 +162,34 @@ async fn operator_without_lease_stops_before_the_next_one_is_active(plane: &Cont
         "the operator stays active until its deadline"
     );
     assert!(last(&written) < taken_over, "two operators are active at once");
-    assert!(exited < taken_over, "the second operator is active {:?} too early", exited - taken_over);
+    assert!(stopped < taken_over, "the second operator is active {:?} too early", stopped - taken_over);
     assert!(taken_over >= renewed + LEASE, "the second operator waits until the lease expires");
     let seconds = |at: Instant| (at - renewed).as_secs_f64();
     println!(
-        "seconds after the last renewal: last write {:.1}, exit {:.1}, next operator {:.1}",
+        "seconds after the last renewal: last write {:.1}, inactive {:.1}, next operator {:.1}",
         seconds(last(&written)),
-        seconds(exited),
+        seconds(stopped),
         seconds(taken_over)
     );
-    assert_eq!(operator.process.exit_success(), Some(false), "the exit code reports the failure");
+    assert_eq!(operator.process.exit_success(), None);
+    let mut controller =
+        ControllerClient::connect(operator.controller.replace("https", "http")).await.unwrap();
+    controller.list_groups(ListGroupsRequest::default()).await.expect("it still serves clients");
+
+    drop(standby);
+    scope.delete("sample").await;
+    first.decide(|_| Decision::Forward);
+    scope.eventually("the first operator is active again", async || is_active(&operator)).await;
+    scope.delete("sample-p0").await;
+    scope
+        .eventually("it reconciles", async || {
+            scope.has_service("sample").await && scope.has_service("sample-p0").await
+        })
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn operator_recovers_from_outages_and_stops_without_a_lease() {
+async fn operator_recovers_from_outages_and_only_serves_clients_without_a_lease() {
     let plane = ControlPlane::from_pool();
     plane.allow_leases_in_all_namespaces();
     tokio::join!(

@@ -89,4 +89,5 @@ fn api_server_enforces_every_rule() {
     let plane = ControlPlane::from_pool();
     check(&plane, "PartitionGroup", include_str!("../../../src/api/testdata/partition_group_rules.yaml"));
     check(&plane, "Primitive", include_str!("../../../src/api/testdata/primitive_rules.yaml"));
+    check(&plane, "GroupClient", include_str!("../../../src/api/testdata/group_client_rules.yaml"));
 }

@@ -17,7 +17,7 @@ use crate::simulation::Simulation;
 use crate::test_cluster::TestCluster;
 
 /// Number of resource kinds that the operator watches.
-const KINDS: usize = 13;
+const KINDS: usize = 14;
 
 /// Several primitives, so that lists have several pages.
 const PRIMITIVES: [&str; 4] = ["a", "b", "c", "d"];

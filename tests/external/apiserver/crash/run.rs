@@ -141,7 +141,7 @@ impl<'a> Run<'a> {
         loop {
             tokio::select! {
                 () = self.kill_switch.triggered() => {}
-                () = self.lease_lost() => {}
+                code = self.exit() => panic!("the operator has exited with {code}: {}", self.context()),
             }
             match leases.delete("synod-operator", &DeleteParams::default()).await {
                 Err(kube::Error::Api(status)) if status.code == 404 => {}
@@ -151,17 +151,14 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Waits until the operator exits by itself. On a busy host it can lose its lease and exit with an error, after
-    /// which the kubelet would restart it. It must not exit for another reason.
-    async fn lease_lost(&self) {
-        let code = loop {
+    /// Waits until the operator exits by itself, which it must never do.
+    async fn exit(&self) -> i32 {
+        loop {
             match self.kill_switch.exit_code() {
                 Some(code) => break code,
                 None => sleep(Duration::from_millis(200)).await,
             }
-        };
-        assert_eq!(code, 1, "{}", self.context());
-        println!("{}: an operator lost its lease", self.namespace);
+        }
     }
 
     /// Waits until the state matches that of the baseline at the end of this stage. In the baseline run, this waits until

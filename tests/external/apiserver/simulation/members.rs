@@ -22,7 +22,8 @@ use synod_proto::admin::v1::{
 use synod_proto::admin::v1::{
     BackupStatus, BeginEpochRequest, BeginEpochResponse, CreateBackupRequest, CreateBackupResponse,
     DiscardLostRequest, DiscardLostResponse, ExportBackupRequest, ExportBackupResponse, PlanRestoreRequest,
-    PlanRestoreResponse, RestoreCut, RestorePlan, RestoreRequest, RestoreResponse, SwapRequest, SwapResponse,
+    PlanRestoreResponse, RestoreCut, RestorePlan, RestoreRequest, RestoreResponse, RevokeRequest,
+    RevokeResponse, SwapRequest, SwapResponse,
 };
 use synod_proto::primitive::v1::{Command, Query, command};
 use synod_proto::session::v1::session_server::{Session, SessionServer};
@@ -556,6 +557,10 @@ impl Admin for Service {
             state.membership(group, partition)?.limits = limits;
             Ok(SetLimitsResponse {})
         })
+    }
+
+    async fn revoke(&self, _: Request<RevokeRequest>) -> Result<Response<RevokeResponse>, Status> {
+        Err(Status::unimplemented("not implemented by simulated replicas"))
     }
 
     async fn configure(&self, _: Request<ConfigureRequest>) -> Result<Response<ConfigureResponse>, Status> {
