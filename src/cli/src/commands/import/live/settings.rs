@@ -25,6 +25,9 @@ const OPERATIONS_MAX: u64 = 1 << 14;
 const QUOTA_BYTES: u64 = 2 << 30;
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(600);
 
+const CRL_FLAG: &str = "client-crl-file";
+const CRL_CHANGE: &str = "copy that list as ca.crl next to the ca.crt of the etcd port on each node, or the group admits the revoked certificates";
+
 /// A setting of etcd.
 #[derive(Debug, PartialEq)]
 struct Setting {
@@ -52,6 +55,12 @@ impl Mover<'_> {
         // A node of an earlier release does not report its settings.
         if let Some((flags, port)) = flags.as_ref().zip(port.filter(|port| port.progress_interval_ms > 0)) {
             settings.extend(of_port(flags, port));
+        }
+        // Only a file with the configuration shows that no variable sets it.
+        let is_crl_known = settings.iter().any(|setting| setting.flag == CRL_FLAG)
+            || self.options.from_settings.is_some() && flags.is_some_and(|it| it.get(CRL_FLAG).is_none());
+        if !is_crl_known && self.options.from.iter().any(|url| url.starts_with("https:")) {
+            note(&format!("not checked: if etcd has --{CRL_FLAG}, {CRL_CHANGE}"));
         }
         for Setting { flag, value, change } in settings {
             match change {
@@ -181,10 +190,7 @@ fn of_port(flags: &Flags, port: &EtcdPort) -> Vec<Setting> {
     }
     for (flag, change) in [
         ("listen-metrics-urls", "point its scrapers and probes at /metrics and /health of the etcd port"),
-        (
-            "client-crl-file",
-            "the group admits revoked certificates, so give its etcd port a CA that has not signed them",
-        ),
+        (CRL_FLAG, CRL_CHANGE),
         ("client-cert-allowed-hostname", "the group admits every certificate of the CA"),
     ] {
         settings.extend(flags.get(flag).map(|value| setting(flag, quoted(value), false, change)));
@@ -256,6 +262,7 @@ mod tests {
             ("listen-client-urls", "https://a:2379,http://localhost:2379", "one scheme"),
             ("listen-metrics-urls", "http://a:2381", "/metrics"),
             ("client-crl-file", "crl", "revoked"),
+            ("client-crl-file", "list.der", "as ca.crl"),
         ] {
             let found = changes(&format!("{same} --{flag} {value}"));
             assert!(
