@@ -135,14 +135,6 @@ impl GroupFile {
         self.has_tls.then(|| self.dir.join("tls"))
     }
 
-    /// The warning that the client port bypasses the users of etcd.
-    pub fn etcd_exposure(&self) -> Option<&'static str> {
-        (self.has_tls && self.is_open && self.spec.etcd.is_some()).then_some(
-            "every process that can reach the client port can read and change the keys of etcd clients without a password: \
-             replace `access: Open` with `etcd.access: Open`, and restart the nodes",
-        )
-    }
-
     pub(crate) fn parse(text: &str, dir: PathBuf) -> Result<Self, Problem> {
         let mut fields = fields(text)?;
         let group = fields.get("group").and_then(Value::as_str);

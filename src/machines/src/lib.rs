@@ -30,6 +30,7 @@ mod recover;
 mod released;
 mod restore;
 mod revocations;
+mod settings;
 mod steps;
 mod survey;
 mod zones;

@@ -237,7 +237,7 @@ impl Machines {
         Ok(channel)
     }
 
-    async fn ask<'a>(
+    pub(crate) async fn ask<'a>(
         &mut self,
         addresses: impl Iterator<Item = &'a Address>,
     ) -> Result<Vec<Result<StatusResponse, Error>>, Error> {

@@ -111,6 +111,8 @@ pub struct Hosting {
     pub shares_state_limit: bool,
     /// The node hands over leadership while it leads two more partitions than another one.
     pub balances_leaders: bool,
+    /// The options from the file of a group on plain machines. The node only reports them.
+    pub option_digests: Vec<synod_proto::admin::v1::OptionDigest>,
 }
 
 /// The node cannot listen on an address.

@@ -614,6 +614,39 @@ async fn commands_warn_if_the_client_port_exposes_the_keys_of_etcd() {
 }
 
 #[tokio::test]
+async fn commands_name_the_nodes_that_have_not_restarted_with_the_file() {
+    let mut machines = Machines::new(1).await;
+    machines.write("group.yaml", "abc", "access: Open\netcd: {}");
+    machines.start("abc").await;
+    machines.ok("group init").await;
+    machines.write("group.yaml", "abc", "etcd: {}\naudit: Writes\nlimits: {waiters: 7}");
+    let difference = "with other settings than the file has: access, audit; restart";
+    // A node that a busy host delays is missing from a warning.
+    for line in ["group apply", "status", "status --wait 60s -o json", "group status"] {
+        eventually(line, async || {
+            let output = machines.run(line).await;
+            let is_warned = output.err.contains(&format!("warning: nodes a, b, c run {difference}"))
+                && output.err.contains("client port of nodes a, b, c can read");
+            (output.code == 0 && is_warned && !output.out.contains("warning")).then_some(()).ok_or(output)
+        })
+        .await;
+    }
+
+    for node in ["a", "b"] {
+        machines.kill(node).await;
+        machines.start(node).await;
+    }
+    machines.fails("status --wait 60s", 0, &format!("warning: node c runs {difference}")).await;
+    let without_file = format!("status --wait 60s --addresses {} --tls-dir tls", machines.address("a", 0));
+    machines.fails(&without_file, 0, "client port of node c can read").await;
+
+    machines.kill("c").await;
+    machines.start("c").await;
+    let output = machines.run("status --wait 60s").await;
+    assert!(output.code == 0 && !output.err.contains("warning"), "{output:?}");
+}
+
+#[tokio::test]
 async fn node_rejects_an_etcd_port_that_could_not_open() {
     let machines = Machines::new(1).await;
     for (fields, options, message) in [

@@ -76,8 +76,8 @@ impl Arguments {
                 printer.table(&group, std::slice::from_ref(&group))?;
             }
             Verb::Status { name } => {
-                super::machines::warn(&target);
-                let group = Group::from(target.with_group_name(name).describe().await?);
+                let target = target.with_group_name(name);
+                let group = Group::from(tokio::join!(target.describe(), super::machines::warn(&target)).0?);
                 group.print_members(&mut printer, &group)?;
                 return Ok(if group.ready { Exit::SUCCESS } else { Exit::UNAVAILABLE });
             }

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use serde::Serialize;
-use synod_machines::internal::GroupFile;
 use synod_machines::{Issuing, Pace};
 
 use crate::exit::Failure;
@@ -105,16 +104,21 @@ fn print(printing: Printing, changed: Result<bool, synod_types::Error>) -> Resul
     printing.printer().result(&Changed { changed }, if changed { "done" } else { "nothing to change" })
 }
 
-/// Prints the warning about the file of `--config`, if there is one.
-pub(super) fn warn(target: &Target) {
-    if let Some(warning) = target.group_file().ok().and_then(GroupFile::etcd_exposure) {
-        progress::notice(&format!("warning: {warning}"));
+/// Prints the warnings about the settings that the nodes on plain machines run with. The command itself reports failures.
+pub(super) async fn warn(target: &Target) {
+    if target.is_direct()
+        && let Ok(mut machines) = target.machines().await
+    {
+        for warning in machines.warnings(target.group_file().ok()).await {
+            progress::notice(&format!("warning: {warning}"));
+        }
     }
 }
 
 impl GroupVerb {
     pub(super) async fn run(self, target: &Target, printing: Printing) -> Result<(), Failure> {
         let file = target.group_file()?;
+        let uses_nodes = !matches!(self, Self::Certificates { .. });
         let changed = match self {
             Self::Certificates { client, allow, etcd_client, valid_for, rotate_ca } => {
                 let done = file.issue_certificates(
@@ -123,7 +127,6 @@ impl GroupVerb {
                 done.map(|lines| lines.iter().for_each(|line| progress::notice(line))).map(|()| true)
             }
             Self::Init { waiting } => {
-                warn(target);
                 let mut machines = target.machines().await?;
                 machines.init(file, waiting.pace(target)).await.map_err(failure)?;
                 machines.revoke(file, waiting.pace(target)).await.map(|_| true)
@@ -137,6 +140,9 @@ impl GroupVerb {
                     .map(|has_acted| has_acted || has_revoked)
             }
         };
+        if uses_nodes {
+            warn(target).await;
+        }
         print(printing, changed)
     }
 }

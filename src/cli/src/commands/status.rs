@@ -35,10 +35,11 @@ pub(crate) struct Arguments {
 
 impl Arguments {
     pub(crate) async fn run(self) -> Result<Exit, Failure> {
-        super::machines::warn(&self.target);
+        let warning = super::machines::warn(&self.target);
         let groups = match self.wait {
-            Some(wait) => self.ready_within(wait).await?,
-            None => self.groups().await?,
+            // The nodes might start during the wait.
+            Some(wait) => (self.ready_within(wait).await, warning.await).0?,
+            None => tokio::join!(self.groups(), warning).0?,
         };
         let ready = groups.iter().all(|group| group.ready);
         let rows: Vec<_> = groups.iter().flat_map(PartitionRow::all).collect();

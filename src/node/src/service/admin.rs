@@ -97,6 +97,7 @@ impl Admin for AdminService {
             stored_replicas,
             certificate_expires_ms,
             is_in_set,
+            option_digests: self.host.hosting().option_digests.clone(),
             volume: volume.map(volume_status),
             room_bytes: room_bytes.unwrap_or(0),
             revocations: Some(self.revocations.follow().borrow().clone()),

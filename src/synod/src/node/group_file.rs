@@ -2,18 +2,17 @@
 
 use std::convert::Infallible;
 use std::mem::take;
-use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail};
 use clap::{Arg, Args as _, FromArgMatches as _};
 use futures::future::select_all;
-use synod_api::AccessType;
-use synod_api::internal::{Host, node_options};
 use synod_machines::internal::GroupFile;
 use synod_machines::read_tls_dir;
 use synod_node::Node;
+use synod_node::internal::Hosting;
 use synod_signals::SignalReceiver;
 use synod_types::{PartitionId, shortened};
 
@@ -94,14 +93,8 @@ impl Arguments {
             read_tls_dir(dir).map_err(|error| anyhow!("tls: {}", error.message()))?;
             synod_node::check_gateway_certificates(dir).context("tls")?;
         }
-        let ip = self.group_file.listen.unwrap_or(Ipv6Addr::UNSPECIFIED.into());
-        let listen = |port| SocketAddr::new(ip, port);
-        let mut spec = file.spec.clone();
-        spec.security.access = if file.is_open { AccessType::Open } else { AccessType::Rbac };
-        let host = Host { etcd_listen: Some(listen(address.etcd_port()).to_string()), ..Host::default() };
-        let options = node_options(&spec, host).into_iter().map(|option| option.to_string());
-        let of_file = parse(options.chain(file.backup_options()))?;
-        let is_in_set = !file.sets.is_empty();
+        // Every setting of the file belongs into these options, which the node reports. Only the addresses of partitions need no restart.
+        let of_file = parse(file.node_options(address, self.group_file.listen).into_iter())?;
         *self = Self {
             name: take(&mut self.name),
             data_dir: take(&mut self.data_dir),
@@ -114,16 +107,7 @@ impl Arguments {
             wal_segment_bytes: self.wal_segment_bytes,
             exit_with_parent: self.exit_with_parent,
             simulated_version: self.simulated_version.take(),
-            client_listen: listen(address.client_port()),
-            peer_listen: listen(address.peer_port()),
-            admin_listen: listen(address.admin_port()),
-            metrics_listen: listen(address.metrics_port()),
-            client_address: Some(address.to_string()),
-            peer_address: Some(address.with_port(address.peer_port())),
-            in_set: is_in_set,
-            shared_state_limit: is_in_set,
             partition_addresses: partition_addresses(file),
-            balance_leaders: Some(file.balances_leaders),
             ..of_file
         };
         Ok(())
@@ -143,6 +127,12 @@ fn parse(options: impl Iterator<Item = String>) -> anyhow::Result<Arguments> {
 }
 
 impl Declared {
+    /// Makes a node report the options that it has from the file.
+    pub(super) fn report_options(&self, node: &str, hosting: &mut Hosting) {
+        let digests = self.file.nodes.get(node).map(|address| self.file.option_digests(address));
+        hosting.option_digests = digests.unwrap_or_default();
+    }
+
     /// Tells a node of a set about the nodes that are added to the file. Other changes need a restart.
     pub(super) async fn follow_sets(&self, node: &Node) -> Infallible {
         while !self.file.sets.is_empty() {
@@ -197,6 +187,7 @@ impl Declared {
 
 #[cfg(test)]
 mod tests {
+    use synod_api::internal::{Host, node_options};
 
     use super::*;
 
