@@ -4,8 +4,8 @@ import synod
 from synod import Client
 
 
-def test_pause_outlasts_options_and_deliveries_are_counted(client: Client) -> None:
-    jobs = client.queue("controlled", synod.TEXT)
+def test_pause_outlasts_options_and_deliveries_are_counted(synod_client: Client) -> None:
+    jobs = synod_client.queue("controlled", synod.TEXT)
     options = synod.QueueOptions(max_rate=5, rate_period=60, dead_max_age=3600)
     assert not jobs.pause()
     jobs.configure(options)

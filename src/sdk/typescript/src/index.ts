@@ -87,7 +87,14 @@ export type {
   RecordedMessage,
 } from "./primitives/queue.js";
 export type { WaitOptions } from "./primitives/receiving.js";
-export type { DeliveryCounts, DeliveryFailure, JobInfo, JobProgress, JobRecord, JobState } from "./primitives/records.js";
+export type {
+  DeliveryCounts,
+  DeliveryFailure,
+  JobInfo,
+  JobProgress,
+  JobRecord,
+  JobState,
+} from "./primitives/records.js";
 export type { SetEvent, SynodSet } from "./primitives/set.js";
 export type {
   Bloom,

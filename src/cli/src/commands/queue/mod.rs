@@ -191,6 +191,9 @@ impl From<Settings> for synod_client::queue::Settings {
             rate_period,
             dead_max_age,
         } = settings;
+        if max_rate == 0 && rate_period.is_some() {
+            progress::notice("warning: --rate-period has no effect without --max-rate");
+        }
         let limited = Self::from(Options { max_len, default_ttl, max_deliveries })
             .max_rate(max_rate, rate_period.unwrap_or(Duration::from_secs(1)));
         dead_max_age.filter(|age| !age.is_zero()).into_iter().fold(limited, Self::dead_max_age)

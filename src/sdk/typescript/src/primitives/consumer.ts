@@ -11,7 +11,14 @@ import { throwIfAborted, waitFor } from "../protocol/waiting.js";
 import { Caller, type Context, pages, type WriteOptions } from "./primitive.js";
 import { consume, type PrefetchOptions } from "./prefetch.js";
 import { type Inbox, receive, type Received, type WaitOptions } from "./receiving.js";
-import { type DeliveryCounts, type DeliveryFailure, type JobProgress, toCounts, toFailure, toProgress } from "./records.js";
+import {
+  type DeliveryCounts,
+  type DeliveryFailure,
+  type JobProgress,
+  toCounts,
+  toFailure,
+  toProgress,
+} from "./records.js";
 import { type RunningJob, WORK, work, type WorkOptions } from "./worker.js";
 
 const rpc = wire.Stream.method;

@@ -361,6 +361,33 @@ fn bug_repeated_undo_adds_the_delayed_messages_of_an_earlier_level_once() {
 }
 
 #[test]
+fn queue_returns_with_its_pause_and_its_rate() {
+    use queue::v1::{
+        Options, PushRequest, ReceiveRequest, ReceiveResponse, SetPausedRequest, SetPausedResponse,
+    };
+    let set_paused = |paused| Operation::QueueSetPaused(SetPausedRequest { primitive: None, paused });
+    for replace in [false, true] {
+        let mut machine = Machine::new();
+        let options = Options { max_rate: 1, ..Default::default() };
+        let id = machine.configure("p", synod_proto::primitive::v1::options::OfType::Queue(options));
+        let push = PushRequest { values: vec!["job".into(); 3], ..Default::default() };
+        for command in [Operation::QueuePush(push), set_paused(true)] {
+            machine.apply::<()>(id, command).unwrap();
+        }
+        let backup = Backup::of(&machine, PrimitiveKind::Queue).unwrap();
+        delete(&mut machine, id);
+        assert_eq!(backup.undo(&mut machine, replace).unwrap().restored, 3);
+        assert_eq!(machine.apply(id, set_paused(false)), Ok(SetPausedResponse { was_paused: true }));
+        let receive =
+            ReceiveRequest { request_id: "r".into(), count: 3, visibility_ms: 100, ..Default::default() };
+        assert_eq!(
+            machine.apply::<ReceiveResponse>(id, Operation::QueueReceive(receive)).unwrap().messages.len(),
+            1
+        );
+    }
+}
+
+#[test]
 fn bug_replace_removes_the_options_of_a_keyspace_that_the_backup_lacks() {
     let (mut machine, backup) = filled(PrimitiveKind::Keyspace, 2);
     let options = keyspace::v1::Options { history: 0, max_age_ms: 1_000 };
