@@ -194,6 +194,7 @@ inTab("queue and stream show backlogs and dead letters", async (page) => {
   await dev.run("queue push jobs resize encode");
   await open(page, "queue", "jobs");
   await figure(page, "Ready", "2");
+  await figure(page, "Failed", "1");
   await shows(page, "Ready", "No worker takes messages");
   await shows(page, "Dead letters", /broken.*rejected\d{4}-.* UTC/);
 
@@ -202,7 +203,7 @@ inTab("queue and stream show backlogs and dead letters", async (page) => {
   await dev.run("stream run orders billing --until-empty -- false");
   await dev.run("stream publish orders orders.us book");
   await open(page, "stream", "orders");
-  const cells = page.getByRole("row", { name: "billing" }).getByRole("cell");
+  const cells = page.getByRole("row", { name: "billing" }).first().getByRole("cell");
   await cells.getByRole("button").click();
   await shows(page, "Dead letters", /orders.eudamaged1rejected\d{4}-.* UTC/);
   assert.match((await cells.allTextContents()).slice(1).join(), /^1,[\d.]+ m?s,0,0,2,1$/);
