@@ -35,7 +35,8 @@ const LEVEL_4: [(&str, i32); 10] = [
 ];
 
 /// The commands that feature level 5 has added.
-const LEVEL_5: [&str; 2] = [".synod.queue.v1.SetPausedRequest", ".synod.queue.v1.AddWindowsRequest"];
+const LEVEL_5: [&str; 5] =
+    ["map_expire", "map_put_keep_ttl", "map_update_keep_ttl", "queue_set_paused", "queue_add_windows"];
 
 fn needs_level_4(message: &str, field: i32) -> bool {
     LEVEL_4.iter().any(|(name, first)| *name == message && field >= *first)
@@ -109,7 +110,7 @@ impl Samples {
         // A step of a transfer needs a second partition, which ends it.
         of_kind.retain(|field| !field.name().ends_with("_transfer"));
         of_kind.retain(|field| !(self.is_level_3 && needs_level_4(field.type_name(), 0)));
-        of_kind.retain(|field| !(self.is_released && LEVEL_5.contains(&field.type_name())));
+        of_kind.retain(|field| !(self.is_released && LEVEL_5.contains(&field.name())));
         let field = of_kind.get(usize::try_from(random(of_kind.len() as u64)).ok()?)?;
         let mut encoded = Vec::new();
         self.field(field, index, random, &mut encoded);
