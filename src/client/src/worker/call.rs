@@ -13,11 +13,20 @@ use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::time::timeout;
 use tracing::{Instrument as _, Span};
 
+use super::calls::{self, Key, Running};
 use super::held::{Claim, Held};
 use super::job::{Answer, Job};
 use super::pool::{PAUSE, Phase, Pool};
 use crate::clock;
 use crate::primitives::settlement::{Settlement, Verdict};
+
+/// How long a delivery without a time limit waits for an earlier call for its job.
+const EARLIER_CALL_WAIT: Duration = Duration::from_secs(1);
+
+/// For how long the delivery is then postponed.
+const EARLIER_CALL_DELAY: Duration = Duration::from_secs(5);
+
+const EARLIER_CALL: &str = "an earlier call for this job still runs";
 
 /// How the work on a message has ended.
 enum Outcome {
@@ -28,6 +37,8 @@ enum Outcome {
     /// The grace period is over, or the client closes.
     Interrupted,
     TimeLimit,
+    /// An earlier call for the job has not ended in time.
+    Blocked,
     /// No extension has succeeded in time.
     Unconfirmed,
     /// The message was delivered again, or removed.
@@ -36,6 +47,7 @@ enum Outcome {
 
 struct Call<'a> {
     pool: &'a Pool<'a>,
+    key: Key,
     /// The number of this delivery among those that count.
     counted: u32,
     /// Time after which the message is delivered again, unless it is extended.
@@ -61,7 +73,7 @@ pub(super) async fn process<W, E>(
     let timeout = pool.timing.get().map(|timing| timing.timeout(counted)).unwrap_or_default();
     let deadline = watch::Sender::new(Some(deadline_after(message.arrived, timeout)));
     let span = pool.worker.source.handle().job_span(&record.headers);
-    let call = Call { pool, counted, timeout, deadline, cancel, span };
+    let call = Call { pool, key: calls::key_of(&record), counted, timeout, deadline, cancel, span };
     let job = Job { value, deliveries, message: of_stream, record, canceled, answer: message.answer.clone() };
     let Held { claim, arrived, settlement, .. } = &mut message;
     let function = async move {
@@ -113,19 +125,33 @@ impl Call<'_> {
         pending().await
     }
 
-    async fn execute(&self, function: impl Future<Output = Result<(), String>>) -> Outcome {
-        let turn = async {
-            let permit = self.pool.jobs.acquire().await;
+    /// Waits until the job can start. Returns `None` if an earlier call for it outlasts the wait. That wait has a time limit of its own,
+    /// so that a job whose first call never ends still becomes a dead letter.
+    async fn begin(&self) -> Option<Running<'_>> {
+        loop {
             // After the deadline, a job starts only if an extension succeeds.
             let _ = self.deadline.subscribe().wait_for(|deadline| Some(clock::now()) < *deadline).await;
-            permit
-        };
-        let _permit = tokio::select! {
+            if let Some(running) = self.pool.calls.begin(&self.key) {
+                return Some(running);
+            }
+            let wait = self.time_limit().unwrap_or(EARLIER_CALL_WAIT);
+            timeout(wait, self.pool.calls.ended(&self.key)).await.ok()?;
+        }
+    }
+
+    fn time_limit(&self) -> Option<Duration> {
+        Some(self.pool.worker.time_limit).filter(|limit| *limit != Duration::MAX)
+    }
+
+    async fn execute(&self, function: impl Future<Output = Result<(), String>>) -> Outcome {
+        let turn = async { (self.pool.jobs.acquire().await, self.begin().await) };
+        let (_permit, running) = tokio::select! {
             biased;
             () = self.lost() => return Outcome::Lost,
             () = self.pool.reached(Phase::Finishing) => return Outcome::Unstarted,
-            permit = turn => permit,
+            turn = turn => turn,
         };
+        let Some(_running) = running else { return Outcome::Blocked };
         let limit = clock::now() + self.pool.worker.time_limit;
         let mut job = pin!(AssertUnwindSafe(function.instrument(self.span.clone())).catch_unwind());
         let cause = tokio::select! {
@@ -185,6 +211,13 @@ impl Call<'_> {
             (Outcome::Unconfirmed, _) => {
                 tracing::warn!(name, id, sequence, "job canceled: its message was not extended in time");
                 return Some(excused);
+            }
+            (Outcome::Blocked, _) => {
+                let Some(limit) = self.time_limit() else {
+                    tracing::warn!(name, id, sequence, "job postponed: {EARLIER_CALL}");
+                    return Some(excused.delay(Some(EARLIER_CALL_DELAY)));
+                };
+                (Verdict::Failed, format!("time limit of {limit:?} exceeded: {EARLIER_CALL}"))
             }
             (Outcome::Ended(_), Some(Answer::Later(delay))) => return Some(excused.delay(Some(delay))),
             (Outcome::Ended(ended), Some(Answer::Never)) => (Verdict::Dead, ended.err().unwrap_or_default()),

@@ -11,6 +11,7 @@
 //! ```
 
 mod call;
+mod calls;
 mod held;
 mod job;
 mod pool;
@@ -39,7 +40,8 @@ const BACKOFF_MAX: Duration = Duration::from_secs(86_400);
 ///
 /// A worker extends each message until its job has ended. It acknowledges the message after `Ok`, and lets it be delivered again after
 /// `Err` or a panic. It continues through outages of any length, but cancels a job before its message can reach another worker. A job
-/// that is canceled by a stop, or has not started, does not use up a delivery.
+/// that is canceled by a stop, or has not started, does not use up a delivery. A redelivery never starts while the earlier call for its
+/// job cleans up.
 ///
 /// The jobs run concurrently in the task of the worker, which also extends the messages. So a job must not block: give such work to
 /// [`tokio::task::spawn_blocking`].
@@ -124,7 +126,8 @@ impl Worker {
         self
     }
 
-    /// Sets the time from [`Job::canceled`] until the worker drops the future of the job [default: 0].
+    /// Sets the time from [`Job::canceled`] until the worker drops the future of the job [default: 0]. With [`Duration::MAX`],
+    /// the worker waits for each job without a limit, as work in [`tokio::task::spawn_blocking`] requires.
     pub const fn cleanup_time(mut self, time: Duration) -> Self {
         self.cleanup_time = time;
         self

@@ -13,6 +13,7 @@ use synod_types::{ErrorCode, Monotonic};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::{sleep, timeout};
 
+use super::calls::Calls;
 use super::held::Held;
 use super::source::Timing;
 use super::{Job, Worker, call};
@@ -46,6 +47,7 @@ pub(super) struct Pool<'a> {
     messages: Arc<Semaphore>,
     /// Permits for running jobs.
     pub(super) jobs: Semaphore,
+    pub(super) calls: Calls,
     phase: watch::Sender<Phase>,
 }
 
@@ -64,6 +66,7 @@ where
         timing: OnceLock::new(),
         messages: Arc::new(Semaphore::new(worker.concurrency + worker.prefetch)),
         jobs: Semaphore::new(worker.concurrency),
+        calls: Calls::default(),
         phase: watch::Sender::new(Phase::Working),
     };
     let (sender, mut received) = mpsc::unbounded();
