@@ -95,7 +95,9 @@ async fn listing_shortens_errors_and_marks_a_message_that_expires_before_it_is_d
         "{table}"
     );
     assert_eq!(fields(&synod, "queue list jobs --all", "last_error").await, json!([[error], [error]]));
-    assert_eq!(synod.run(&words("queue list jobs")).await.err, "");
+    let ready = synod.run(&words("queue list jobs")).await;
+    assert!(ready.code == 0 && ready.err.contains("--all to list the others (2 retrying)"), "{ready:?}");
+    assert_eq!(synod.json(&words("queue list jobs")).await, json!([]));
     let redrive = synod.run(&words("queue redrive jobs short")).await;
     assert!(redrive.code == 2 && redrive.err.contains("synod queue retry"), "{redrive:?}");
 }
@@ -176,6 +178,9 @@ async fn command_of_a_worker_answers_later_or_never_and_ends_at_its_time_limit()
     assert_eq!(fields(&synod, "queue failed jobs", "message_id cause excused worker").await, expected);
     let table = synod.line("queue list jobs --state dead").await;
     assert!(table.contains("exit code 65") && table.contains("time limit"), "{table}");
+    let failed = synod.line("queue failed jobs").await;
+    let last = words(failed.lines().last().unwrap());
+    assert_eq!(last[3..].join(" "), "work b time limit of 100ms exceeded", "{failed}");
 }
 
 #[tokio::test]

@@ -79,7 +79,11 @@ async fn worker_extends_its_message_and_stops_cleanly() {
     );
 
     // The first command signals its worker and then finishes. The second one never finishes.
-    for (grace, script, ready) in [("60s", "kill $PPID; sleep 0.5", 1), ("0s", "kill $PPID; sleep 600", 2)] {
+    for (grace, script, ready) in [
+        ("60s", "kill $PPID; sleep 0.5", 1),
+        ("0s", "kill $PPID; sleep 600", 2),
+        ("unlimited", "kill $PPID; sleep 0.5", 1),
+    ] {
         synod.line("queue push stopped a b").await;
         let worker =
             synod.run(&["queue", "run", "stopped", "--grace", grace, "--", "sh", "-c", script]).await;

@@ -121,6 +121,12 @@ fn shortened(error: &str) -> String {
 }
 
 impl State {
+    /// The column ERROR.
+    pub(super) fn error_cell(&self) -> String {
+        let error = self.last_error.as_deref().unwrap_or("-");
+        if self.shows_whole_error { error.to_owned() } else { shortened(error) }
+    }
+
     /// The columns STATE, AGE, DUE, DELIVERIES, WORKER and ERROR.
     pub(super) fn cells(&self) -> Vec<String> {
         let word = |ms: u64| output::duration(Duration::from_secs(ms / 1_000)).replace(' ', "");
@@ -130,11 +136,7 @@ impl State {
             if self.expires_first { Some("never(TTL)".to_owned()) } else { self.due_in_ms.map(word) },
             Some(self.deliveries.to_string()),
             self.worker.clone(),
-            if self.shows_whole_error {
-                self.last_error.clone()
-            } else {
-                self.last_error.as_deref().map(shortened)
-            },
+            Some(self.error_cell()),
         ];
         cells.map(|cell| cell.unwrap_or_else(|| "-".to_owned())).into()
     }

@@ -70,9 +70,9 @@ pub(super) struct Worker {
     /// Name of this worker in listings, up to 128 bytes [default: HOSTNAME:PID].
     #[arg(long, value_name = "NAME")]
     worker_name: Option<String>,
-    /// Time that the commands have to finish after Ctrl-C or SIGTERM. Then, or after a second signal, they are stopped and their
-    /// messages are returned.
-    #[arg(long, value_name = "DURATION", default_value = "20s", value_parser = input::duration)]
+    /// Time that the commands have to finish after Ctrl-C or SIGTERM, or `unlimited`. Then, or after a second signal, they are
+    /// stopped and their messages are returned.
+    #[arg(long, value_name = "DURATION", default_value = "20s", value_parser = grace)]
     grace: Duration,
     /// Exit when no message is ready, delayed or in progress, instead of waiting for new ones.
     #[arg(long)]
@@ -80,6 +80,13 @@ pub(super) struct Worker {
     /// Command to run, with its arguments. It reads the message from standard input.
     #[arg(last = true, required = true, value_name = "COMMAND")]
     command: Vec<OsString>,
+}
+
+fn grace(text: &str) -> Result<Duration, String> {
+    if text == "unlimited" {
+        return Ok(Duration::MAX);
+    }
+    input::duration(text).map_err(|problem| format!("{problem}, or \"unlimited\""))
 }
 
 impl Worker {
@@ -94,10 +101,7 @@ impl Worker {
             let _ = signals.lock().await.or_closed(failed.notified().map(Ok::<_, Failure>)).await;
             stopping.send_replace(true);
             if running.get() > 0 {
-                notice(&format!(
-                    "stopping: the running commands have {} to finish",
-                    output::duration(self.grace)
-                ));
+                self.announce_stop();
             }
         };
         let abort = async { signals.lock().await.requested().await };
@@ -158,6 +162,12 @@ impl Worker {
         }
         ended?;
         failure.into_inner().map_or(Ok(()), Err)
+    }
+
+    fn announce_stop(&self) {
+        let time =
+            if self.grace == Duration::MAX { "unlimited time".into() } else { output::duration(self.grace) };
+        notice(&format!("stopping: the running commands have {time} to finish"));
     }
 
     fn configure(&self, worker: worker::Worker) -> Result<worker::Worker, Failure> {

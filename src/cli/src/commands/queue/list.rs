@@ -1,10 +1,8 @@
 //! `synod queue list` and `failed`.
 
-use std::io::{IsTerminal as _, stderr};
-
 use serde::Serialize;
 use synod_client::Queue;
-use synod_client::queue::{Counts, JobInfo, JobState};
+use synod_client::queue::{JobInfo, JobState, Summary};
 
 use crate::commands::message_state::{Cause, State, all_jobs, parse_state};
 use crate::commands::records;
@@ -41,22 +39,26 @@ impl Arguments {
             records::list(printing, jobs, Message::from).await
         } else {
             records::list(printing, jobs, |job| Brief(Message::from(job))).await?;
-            let hides_all =
-                |counts: Counts| counts.ready == 0 && counts.delayed + counts.received + counts.dead > 0;
-            if !dead {
-                hint(queue, hides_all, "note: no message is ready: use --all for those in other states")
-                    .await;
+            if !dead
+                && printing.is_text()
+                && let Some(note) = queue.summary().await.ok().and_then(|summary| note_on_others(&summary))
+            {
+                notice(&note);
             }
             Ok(())
         }
     }
 }
 
-/// Prints a text if it applies to the queue, but only on a terminal.
-async fn hint(queue: &Queue, applies: impl FnOnce(Counts) -> bool, text: &str) {
-    if stderr().is_terminal() && queue.counts().await.is_ok_and(applies) {
-        notice(text);
-    }
+/// Explains an empty list of a queue that has messages.
+fn note_on_others(summary: &Summary) -> Option<String> {
+    let &Summary { ready, delayed, running, retrying, dead, .. } = summary;
+    let states = [(delayed, "delayed"), (running, "running"), (retrying, "retrying"), (dead, "dead")];
+    let others = Vec::from_iter(
+        states.iter().filter(|(count, _)| *count > 0).map(|(count, state)| format!("{count} {state}")),
+    );
+    (ready == 0 && !others.is_empty())
+        .then(|| format!("note: no message is ready: use --all to list the others ({})", others.join(", ")))
 }
 
 /// A message, for output.
@@ -97,13 +99,18 @@ impl From<JobInfo> for Message {
     }
 }
 
+impl Message {
+    fn id_cell(&self) -> String {
+        if self.message_id.is_empty() { "-".to_owned() } else { self.message_id.clone() }
+    }
+}
+
 impl Row for Message {
     const HEADERS: &'static [&'static str] =
         &["ID", "STATE", "AGE", "DUE", "DELIVERIES", "WORKER", "ERROR", "MESSAGE"];
 
     fn cells(&self) -> Vec<String> {
-        let id = if self.message_id.is_empty() { "-" } else { self.message_id.as_str() };
-        [vec![id.to_owned()], self.state.cells(), vec![self.text.clone()]].concat()
+        [vec![self.id_cell()], self.state.cells(), vec![self.text.clone()]].concat()
     }
 }
 
@@ -136,17 +143,16 @@ impl From<JobInfo> for Dead {
 }
 
 impl Row for Dead {
-    const HEADERS: &'static [&'static str] = &["ID", "PRIORITY", "DELIVERIES", "MESSAGE"];
+    const HEADERS: &'static [&'static str] =
+        &["ID", "PRIORITY", "DELIVERIES", "MESSAGE", "MESSAGE-ID", "ERROR"];
 
     fn cells(&self) -> Vec<String> {
-        [vec![self.id.clone()], self.message.cells()].concat()
+        let Brief(message) = &self.message;
+        [vec![self.id.clone()], self.message.cells(), vec![message.id_cell(), message.state.error_cell()]]
+            .concat()
     }
 }
 
 pub(super) async fn failed(queue: &Queue, limit: Option<usize>, printing: Printing) -> Result<(), Failure> {
-    records::list(printing, records::limited(queue.jobs(JobState::Dead), limit), Dead::from).await?;
-    let text =
-        "note: `synod queue list NAME --state dead` shows the errors, and the IDs for get, retry and cancel";
-    hint(queue, |counts| counts.dead > 0, text).await;
-    Ok(())
+    records::list(printing, records::limited(queue.jobs(JobState::Dead), limit), Dead::from).await
 }
