@@ -134,7 +134,8 @@ fn spawn(
         (process.stdin.take().unwrap(), BufReader::new(process.stdout.take().unwrap()).lines());
     tokio::spawn(async move {
         while let Some(request) = requests.recv().await {
-            input.write_all(format!("{request}\n").as_bytes()).await.unwrap();
+            // A killed driver reads no more. Its callers notice the end of its output.
+            let _ = input.write_all(format!("{request}\n").as_bytes()).await;
         }
     });
     tokio::spawn(async move {

@@ -12,6 +12,9 @@ use super::controller::TOKEN;
 /// The shell commands of the drivers besides that of the Rust client, one in each line, as `name=command`.
 const DRIVERS: &str = "SYNOD_DRIVERS";
 
+/// The names of clients, each with the command of its driver.
+type Commands = Vec<(String, String)>;
+
 /// Starts all drivers, which must connect.
 pub(crate) async fn connect(cluster: &Cluster) -> Vec<Driver> {
     connect_with(cluster, &[]).await
@@ -24,7 +27,18 @@ pub(crate) async fn connect_with(cluster: &Cluster, variables: &[(&str, &str)]) 
 
 /// As [`connect`], to the group of `synod dev`.
 pub(crate) async fn connect_to_dev(dev: &Dev) -> Vec<Driver> {
-    ready(start_with(&[("SYNOD_CONTROLLER", &dev.controller_address())]).await)
+    ready(start_with(&[("SYNOD_CONTROLLER", &dev.controller_address())], commands()).await)
+}
+
+/// Starts the driver of one client.
+pub(crate) async fn connect_one(cluster: &Cluster, name: &str) -> Driver {
+    let command = commands().into_iter().filter(|(client, _)| client == name).collect();
+    ready(start_some(cluster, &[], command).await).remove(0)
+}
+
+/// The names of all clients.
+pub(crate) fn names() -> Vec<String> {
+    commands().into_iter().map(|(name, _)| name).collect()
 }
 
 fn ready(started: Vec<(Driver, Value)>) -> Vec<Driver> {
@@ -40,17 +54,29 @@ fn ready(started: Vec<(Driver, Value)>) -> Vec<Driver> {
 
 /// Starts all drivers, and returns each with its first line.
 pub(crate) async fn start(cluster: &Cluster, variables: &[(&str, &str)]) -> Vec<(Driver, Value)> {
-    let (controller, ca_file) = (cluster.controller(), cluster.ca_file().display().to_string());
-    let own = [("SYNOD_CONTROLLER", &*controller), ("SYNOD_CONTROLLER_CA", &ca_file), ("SYNOD_TOKEN", TOKEN)];
-    start_with(&[&own, variables].concat()).await
+    start_some(cluster, variables, commands()).await
 }
 
-async fn start_with(variables: &[(&str, &str)]) -> Vec<(Driver, Value)> {
+async fn start_some(
+    cluster: &Cluster,
+    variables: &[(&str, &str)],
+    commands: Commands,
+) -> Vec<(Driver, Value)> {
+    let (controller, ca_file) = (cluster.controller(), cluster.ca_file().display().to_string());
+    let own = [("SYNOD_CONTROLLER", &*controller), ("SYNOD_CONTROLLER_CA", &ca_file), ("SYNOD_TOKEN", TOKEN)];
+    start_with(&[&own, variables].concat(), commands).await
+}
+
+async fn start_with(variables: &[(&str, &str)], commands: Commands) -> Vec<(Driver, Value)> {
+    join_all(commands.iter().map(|(name, command)| Driver::start(name, shell(variables, command)))).await
+}
+
+fn commands() -> Commands {
     let others = std::env::var(DRIVERS).unwrap_or_default();
     let others = others.lines().map(|line| line.split_once('=').unwrap());
     let rust = format!("{:?}", rust_driver());
     let all = [("rust", rust.as_str())].into_iter().chain(others);
-    join_all(all.map(|(name, command)| Driver::start(name, shell(variables, command)))).await
+    all.map(|(name, command)| (name.to_owned(), command.to_owned())).collect()
 }
 
 /// A request with more fields.

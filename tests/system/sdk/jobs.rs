@@ -132,7 +132,9 @@ async fn time_limit_fails_a_job_and_frees_its_slot(
         inspector.acquire(Lock, &lock).await;
         let options = json!({"mode": mode, "lock": lock, "timeLimitMs": 200, "cleanupMs": cleanup_ms, "retryDelayMs": 1});
         let mut worker = source.work(driver, options).await;
-        for delivery in 1..=2 {
+        // Only Rust can end a deaf function. Elsewhere, it still runs, so the second delivery fails without a call.
+        let calls = if mode == "deaf" && driver.name != "rust" { 1 } else { 2 };
+        for delivery in 1..=calls {
             assert_eq!(started(&mut worker).await.1, delivery, "{name}");
             worker.next("aborted").await;
         }

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use serde_json::json;
-use synod_harness::soon;
+use synod_harness::{check, eventually, soon};
+use synod_proto::primitive::v1::MessageState::Delayed;
 use synod_types::PrimitiveKind::{Queue, Stream};
 use tokio::time::timeout;
 
@@ -95,4 +96,36 @@ async fn loops_recover_lost_responses_and_cancel_their_functions_without_a_netwo
     let (inspector, drivers) = (Inspector::new(&cluster).await, drivers::connect(&cluster).await);
     lost_response_uses_no_delivery(&cluster, &inspector, &drivers).await;
     functions_are_canceled_by_the_clock_of_their_client(&cluster, &inspector, &drivers).await;
+}
+
+/// The first call outlasts its message, which the free slot of the same worker then receives.
+#[tokio::test]
+async fn redelivery_starts_only_after_the_earlier_call_for_its_job() {
+    let cluster = Cluster::start().await;
+    let (inspector, drivers) = (Inspector::new(&cluster).await, drivers::connect(&cluster).await);
+    let timeout_ms = TIMEOUT.as_millis() as u64;
+    let all = drivers.iter().flat_map(|driver| [(driver, Queue), (driver, Stream)]);
+    let mut workers = join_all(all.map(async |(driver, kind)| {
+        let source = Source { max_deliveries: 0, timeout_ms, ..Source::of(driver, kind, "earlier") };
+        source.fill(&inspector, 1).await;
+        let mut worker = source.work(driver, json!({"mode": "deaf", "concurrency": 2})).await;
+        worker.next("started").await;
+        (source, worker)
+    }))
+    .await;
+    cluster.proxies.send_replace(Mode::Stall);
+    join_all(workers.iter_mut().map(|(_, worker)| worker.next("aborted"))).await;
+    cluster.proxies.send_replace(Mode::Pass);
+    join_all(workers.into_iter().map(async |(source, mut worker)| {
+        let is_postponed =
+            async || check(source.states(&inspector).await, |it| matches!(it[..], [(Delayed, ..)]));
+        eventually(&format!("{} postpones the job", source.name), is_postponed).await;
+        assert_eq!(worker.received(), None, "{}", source.name);
+        jobs::end(&worker, 0, json!({"how": "ok"})).await;
+        worker.next("started").await;
+        jobs::end(&worker, 0, json!({"how": "ok"})).await;
+        worker.stop().await;
+        assert_eq!(source.messages(&inspector).await, [], "{}", source.name);
+    }))
+    .await;
 }

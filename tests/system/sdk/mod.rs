@@ -5,6 +5,7 @@ mod cancellation;
 mod cluster;
 mod controller;
 mod copies;
+mod crashes;
 mod credentials;
 mod drivers;
 mod errors;
