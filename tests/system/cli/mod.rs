@@ -15,6 +15,7 @@ mod machines;
 mod manifests;
 mod message_records;
 mod messaging;
+mod nightly;
 mod primitives;
 mod removals;
 mod rules;
