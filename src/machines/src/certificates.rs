@@ -178,7 +178,7 @@ impl GroupFile {
                 [Holder::Client, Holder::ScopedClient].map(|holder| self.dir_of(holder, name));
             return Err(invalid(format!(
                 "client \"{name}\" would have all permissions in \"{}\", and a scope in \"{}\": use another name, or delete the \
-                 directory that it has now",
+                 directory that it has now. Its earlier certificates stay valid until you revoke them",
                 all.display(),
                 scoped.display()
             )));
@@ -188,6 +188,11 @@ impl GroupFile {
 
     /// Parses the values of `--allow`.
     fn scope(&self, name: &str, allowed: &[String]) -> Result<ClientIdentity, Error> {
+        if name == "admin" || self.nodes.contains_key(name) {
+            return Err(invalid(format!(
+                "client \"{name}\" could not be revoked, because a node or the administrator has that name: use another one"
+            )));
+        }
         let mut client = ClientIdentity {
             group: self.group(),
             name: name.to_owned(),
@@ -380,6 +385,7 @@ mod tests {
             (&["cart"], &[], "would have all permissions"),
             (&["cart"], &["orders=write"], "invalid --allow"),
             (&["cart"], &["write="], "application"),
+            (&["a"], &["read"], "could not be revoked"),
         ] {
             let said = issue(clients, allowed);
             assert!(said.contains(expected) && !said.contains("issuedBefore"), "{said}");

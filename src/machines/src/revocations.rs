@@ -7,6 +7,7 @@ use synod_types::{Error, shortened};
 
 use crate::file::GroupFile;
 use crate::init::now_ms;
+use crate::invalid;
 use crate::steps::Pace;
 use crate::survey::{Machines, Survey};
 
@@ -21,6 +22,14 @@ impl Machines {
     pub async fn revoke(&mut self, file: &GroupFile, pace: Pace) -> Result<bool, Error> {
         let wanted = entries(&file.spec.security.revoked);
         check(&wanted)?;
+        // Each node protects only its own certificate.
+        let mut certificates =
+            file.spec.security.revoked.iter().filter_map(|entry| entry.certificate.as_ref());
+        if let Some(node) = certificates.find(|name| file.nodes.contains_key(*name)) {
+            return Err(invalid(format!(
+                "revoked: \"{node}\" is a node of the group: replace the node first, or replace the CA"
+            )));
+        }
         let survey = self.survey().await?;
         let reported = || survey.revocations.values().flatten();
         let list = wanted_list(wanted, reported(), now_ms());

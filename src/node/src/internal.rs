@@ -8,4 +8,5 @@ pub use crate::node::dispatch::Shortcut;
 pub use crate::node::gateways::{GatewayPort, LateBind, PortTls};
 pub use crate::service::chunks::Chunks;
 pub use crate::service::{WholeRevisions, read_whole_revisions};
+pub use crate::telemetry::audit::calls::note_etcd_user;
 pub use crate::telemetry::log_output::{LogLine, LogOutput};

@@ -6,7 +6,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use futures::future::join_all;
 use synod_gateways::etcd;
-use synod_harness::{Bootstrap, Contact, GROUP, endpoint, eventually};
+use synod_harness::{Bootstrap, Certificates, Contact, GROUP, endpoint, eventually};
 use synod_node::{Config, Node};
 use synod_proto::admin::v1::TransferLeadershipRequest;
 use synod_proto::types::v1::Limits;
@@ -26,17 +26,31 @@ pub(crate) const fn leader_of(partition: u32) -> usize {
 pub(crate) struct Group {
     /// Each with its address for clients of etcd.
     pub(crate) nodes: Vec<(Node, SocketAddr)>,
+    /// Set if the nodes use TLS.
+    pub(crate) ca: Option<Certificates>,
     _dir: TempDir,
 }
 
 impl Group {
-    pub(crate) async fn start(runtimes: impl Iterator<Item = &Handle>, partitions: u32) -> Self {
+    pub(crate) async fn start(
+        runtimes: impl Iterator<Item = &Handle>,
+        partitions: u32,
+        has_tls: bool,
+    ) -> Self {
+        let ca = has_tls.then(Certificates::default);
+        let uri = format!("synod://{GROUP}");
         let (dir, mut nodes, mut contacts) = (tempfile::tempdir().unwrap(), Vec::new(), Vec::new());
         for (number, runtime) in runtimes.enumerate() {
             let name = format!("node-{number}");
-            let (node, etcd) =
-                runtime.spawn(start_node(config(&name, dir.path(), partitions))).await.unwrap();
-            let admin = endpoint(node.admin_address());
+            let mut config = config(&name, dir.path(), partitions);
+            if let Some(ca) = &ca {
+                ca.write(config.tls_dir.insert(dir.path().join(format!("{name}-tls"))), &[&uri]);
+            }
+            let (node, etcd) = runtime.spawn(start_node(config)).await.unwrap();
+            let address = node.admin_address();
+            let admin = ca
+                .as_ref()
+                .map_or_else(|| endpoint(address), |ca| ca.endpoint(address, Some(&ca.issue(&[&uri]))));
             contacts.push(Contact::new(name, node.client_address(), node.peer_address(), &admin));
             nodes.push((node, etcd));
         }
@@ -45,7 +59,7 @@ impl Group {
         let settings =
             Bootstrap { partitions, limits, bootstrapped_ms, is_first_level: true, ..Bootstrap::default() };
         join_all((0..partitions).map(|partition| bootstrap(&settings, &contacts, partition))).await;
-        Self { nodes, _dir: dir }
+        Self { nodes, ca, _dir: dir }
     }
 }
 

@@ -2,7 +2,9 @@
 
 use bytes::Bytes;
 use futures::future::{join_all, try_join_all};
-use synod_harness::endpoint;
+use synod_grants::{Signer, signer_uri};
+use synod_harness::{Certificates, GROUP, Pair, endpoint};
+use synod_proto::access::v1::{ApplicationGrant, Grant};
 use synod_proto::etcd::etcdserverpb::kv_client::KvClient;
 use synod_proto::etcd::etcdserverpb::{PutRequest, RangeRequest};
 use synod_proto::lock::v1 as lock;
@@ -13,7 +15,7 @@ use synod_proto::primitive::v1::query::Operation as Read;
 use synod_proto::primitive::v1::{Command, Create, Options, Query};
 use synod_proto::queue::v1 as queue;
 use synod_proto::stream::v1 as stream;
-use synod_types::{PrimitiveId, PrimitiveKind as Kind, partition_of_new_group};
+use synod_types::{AccessLevel, PrimitiveId, PrimitiveKind as Kind, partition_of_new_group};
 use tonic::transport::Channel;
 
 use crate::group::{Group, leader_of};
@@ -29,6 +31,8 @@ pub(crate) struct Load {
     pub(crate) name: &'static str,
     pub(crate) operation: Operation,
     pub(crate) partitions: u32,
+    /// Without one, the nodes use no TLS.
+    pub(crate) credential: Option<Credential>,
     value_bytes: usize,
     /// Number of counted batches. Together, they use each key once.
     pub(crate) batches: usize,
@@ -36,7 +40,7 @@ pub(crate) struct Load {
 
 impl Load {
     const fn new(name: &'static str, operation: Operation) -> Self {
-        Self { name, operation, partitions: 1, value_bytes: 256, batches: 32 }
+        Self { name, operation, partitions: 1, credential: None, value_bytes: 256, batches: 32 }
     }
 
     /// Copies of the value are most of the cost of this load, so one more copy exceeds its budget.
@@ -56,7 +60,31 @@ pub(crate) static LOADS: &[Load] = &[
     Load { batches: 16, ..Load::new("queue", Operation::Queue) },
     Load { batches: 16, ..Load::new("lock", Operation::Lock) },
     Load { partitions: 16, ..Load::new("put-16-partitions", Operation::Put) },
+    Load { credential: Some(Credential::Grant), ..Load::new("put-grant", Operation::Put) },
+    Load { credential: Some(Credential::Certificate), ..Load::new("put-certificate", Operation::Put) },
 ];
+
+/// How the client proves that it can write its application.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Credential {
+    Grant,
+    Certificate,
+}
+
+fn grant(ca: &Certificates) -> Vec<u8> {
+    let Pair { certificate, key } = ca.issue(&[&signer_uri(GROUP)]);
+    let grant = Grant {
+        group: GROUP.into(),
+        user: "system:serviceaccount:default:bench".into(),
+        expires_s: u64::MAX,
+        applications: vec![ApplicationGrant {
+            application: APPLICATION.into(),
+            level: AccessLevel::Write.number(),
+        }],
+        ..Grant::default()
+    };
+    Signer::from_pem(&certificate, &key).unwrap().sign(&grant).unwrap()
+}
 
 #[derive(Clone, Copy)]
 pub(crate) enum Operation {
@@ -94,12 +122,23 @@ impl Generator {
     /// Connects to the nodes, and creates the primitives.
     pub(crate) async fn connect(group: &Group, load: &'static Load) -> Self {
         let (mut nodes, mut etcd) = (Vec::new(), Vec::new());
+        let with = |credential| group.ca.as_ref().filter(|_| load.credential == Some(credential));
+        let grant = with(Credential::Grant).map(grant);
+        let own = with(Credential::Certificate).map(|ca| ca.client(NAME, &format!("write={APPLICATION}")));
         for (node, etcd_address) in &group.nodes {
-            nodes.push(endpoint(node.client_address()).connect_lazy());
+            let address = node.client_address();
+            nodes.push(
+                group
+                    .ca
+                    .as_ref()
+                    .map_or_else(|| endpoint(address), |ca| ca.endpoint(address, own.as_ref()))
+                    .connect_lazy(),
+            );
             etcd.push(KvClient::new(endpoint(etcd_address).connect_lazy()));
         }
         let open = async |partition: u32| {
-            let mut session = Session::open(nodes[leader_of(partition)].clone(), partition).await;
+            let mut session =
+                Session::open(nodes[leader_of(partition)].clone(), partition, grant.as_deref()).await;
             session.write::<()>(creation(load.operation)).await;
             session
         };

@@ -37,7 +37,10 @@ fn main() {
 
 fn measure(load: &'static Load, clock: &mut Clock) {
     let scheduler = Scheduler::new(NODES);
-    let group = scheduler.run_with_timers(clock, Group::start(scheduler.node_runtimes(), load.partitions));
+    let group = scheduler.run_with_timers(
+        clock,
+        Group::start(scheduler.node_runtimes(), load.partitions, load.credential.is_some()),
+    );
     let mut generator = scheduler.run_with_timers(clock, Generator::connect(&group, load));
     for _ in 0..load.batches {
         scheduler.run(generator.send(load.operation.preparation()));

@@ -8,6 +8,7 @@ use synod_proto::session::v1::{
     self as wire, ClientFrame, Consistency, Hello, Open, Propose, Request, ServerFrame, reply, request,
 };
 use tonic::Streaming;
+use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
 
 pub(crate) struct Session {
@@ -19,11 +20,15 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    pub(crate) async fn open(leader: Channel, partition: u32) -> Self {
+    pub(crate) async fn open(leader: Channel, partition: u32, grant: Option<&[u8]>) -> Self {
         let (requests, frames) = unbounded();
         let hello = Some(Hello { partition, ..Hello::default() });
         requests.unbounded_send(ClientFrame { hello, ..ClientFrame::default() }).unwrap();
-        let replies = SessionClient::new(leader).stream(synod_proto::session_stream(frames)).await.unwrap();
+        let mut call = synod_proto::session_stream(frames);
+        if let Some(grant) = grant {
+            call.metadata_mut().insert_bin(synod_proto::GRANT_METADATA, MetadataValue::from_bytes(grant));
+        }
+        let replies = SessionClient::new(leader).stream(call).await.unwrap();
         let mut session =
             Self { requests, replies: replies.into_inner(), id: 0, last_tag: 0, last_sequence: 0 };
         let open = request::Body::Open(Open { timeout_ms: 60_000, ..Open::default() });

@@ -76,7 +76,7 @@ const ALLOWED: [(&str, &[&str]); 32] = [
         ],
     ),
     ("harness", &["types", "proto", "node"]),
-    ("cost", &["types", "proto", "node", "gateways", "harness"]),
+    ("cost", &["types", "proto", "grants", "node", "gateways", "harness"]),
     ("cli", &[]),
     ("xtask", &["types", "api", "proto", "node", "gateways", "operator"]),
     (

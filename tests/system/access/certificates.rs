@@ -41,8 +41,12 @@ impl Program {
         Some(PrimitiveReference { name: "flags".into(), ..PrimitiveReference::default() })
     }
 
+    pub(super) fn request() -> PutRequest {
+        PutRequest { primitive: Self::map(), key: "sale".into(), ..PutRequest::default() }
+    }
+
     pub(super) async fn put(&self) -> Result<(), Status> {
-        let put = PutRequest { primitive: Self::map(), key: "sale".into(), ..PutRequest::default() };
+        let put = Self::request();
         MapClient::new(self.channel.clone()).put(with_grant(put, self.grant.as_deref())).await.map(drop)
     }
 
@@ -173,4 +177,13 @@ async fn bug_list_of_the_ca_revokes_certificates_and_a_broken_one_changes_nothin
         eventually("the problem is gone", async || check(problem().await, String::is_empty)).await;
     }
     assert!(futures::FutureExt::now_or_never(bystander).is_none());
+}
+
+#[tokio::test]
+async fn bug_node_starts_with_an_invalid_list_and_reports_it() {
+    let group = Group::default().with_tls("synod://default/sample/0");
+    fs::write(group.tls_dir(0).unwrap().join("ca.crl"), "").unwrap();
+    let group = group.started(1).await;
+    let status = group.admin(0).await.status(StatusRequest {}).await;
+    assert!(status.unwrap().into_inner().tls_problem.contains("ca.crl"));
 }

@@ -6,13 +6,16 @@ use synod_harness::{Group, Pair, check, eventually, soon};
 use synod_proto::access::v1::{CallerKind, Grant, Revocation, RevocationList};
 use synod_proto::admin::v1::admin_client::AdminClient;
 use synod_proto::admin::v1::{RevokeRequest, StatusRequest};
+use synod_proto::map::v1::PutRequest;
 use synod_proto::peer::v1::ReadPiecesRequest;
 use synod_proto::peer::v1::peer_client::PeerClient;
+use synod_proto::primitive::v1::PrimitiveReference;
 use synod_types::AccessLevel;
 use tonic::Code;
+use tonic_prost::ProstCodec;
 
 use super::certificates::Program;
-use super::data::{grant, now_s, sign, start, start_three};
+use super::data::{grant, now_s, sign, start, start_three, with_grant};
 
 fn entry(kind: CallerKind, name: &str, issued_before_ms: u64) -> Revocation {
     Revocation { kind: kind.into(), name: name.into(), issued_before_ms }
@@ -42,15 +45,14 @@ fn of_alice() -> [Revocation; 2] {
 
 #[tokio::test]
 async fn revocation_ends_the_streams_of_one_caller_and_no_others() {
-    let (group, _) = start_three().await;
+    let (group, follower) = start_three().await;
     let on_each_node = |name| Vec::from_iter((0..3).flat_map(|node| programs(&group, node, name)));
     let watch_all = async |programs: &[Program]| {
         futures::future::try_join_all(programs.iter().map(Program::watch)).await.unwrap()
     };
+    // The follower passes the list on to the leader, and the leader to the third node.
     let revoke = async |version, entries: &[Revocation]| {
-        for node in 0..3 {
-            group.admin(node).await.revoke(request(version, entries)).await.unwrap();
-        }
+        group.admin(follower).await.revoke(request(version, entries)).await.unwrap();
     };
     let [alice, bob] = ["alice", "bob"].map(on_each_node);
     let revoked = watch_all(&alice).await;
@@ -68,6 +70,66 @@ async fn revocation_ends_the_streams_of_one_caller_and_no_others() {
     for program in &alice {
         eventually("alice can write again", async || program.put().await).await;
     }
+}
+
+#[tokio::test]
+async fn bug_call_that_began_before_its_revocation_is_not_executed_after_it() {
+    let (group, ca) = start().await;
+    let [.., alice] = programs(&group, 0, "alice");
+    let (send, message) = futures::channel::oneshot::channel();
+    let signed = sign(&ca, &grant(Some(AccessLevel::Write)));
+    let call = with_grant(message.map(Result::unwrap).into_stream(), Some(&signed));
+    let mut client = tonic::client::Grpc::new(alice.channel.clone());
+    client.ready().await.unwrap();
+    let put = client.streaming(
+        call,
+        "/synod.map.v1.Map/Put".parse().unwrap(),
+        ProstCodec::<PutRequest, ()>::default(),
+    );
+    let revoke = async {
+        // On the same connection, so the node has the metadata of the first call by then.
+        alice.put().await.unwrap();
+        group.admin(0).await.revoke(request(1, &of_alice())).await.unwrap();
+        send.send(Program::request()).unwrap();
+    };
+    assert_eq!(futures::join!(put, revoke).0.unwrap_err().code(), Code::Unauthenticated);
+}
+
+#[tokio::test]
+async fn bug_node_withdraws_the_waits_of_a_revoked_client() {
+    use synod_proto::queue::v1::queue_client::QueueClient;
+    use synod_proto::queue::v1::{LenRequest, ReceiveRequest};
+
+    let (group, follower) = start_three().await;
+    let primitive = Some(PrimitiveReference { name: "jobs".into(), ..PrimitiveReference::default() });
+    let [alice, bob] = ["alice", "bob"].map(|name| {
+        let [with_scope, ..] = programs(&group, follower, name);
+        QueueClient::new(with_scope.channel)
+    });
+    let until_waiting = async |count| {
+        let len = async || {
+            bob.clone()
+                .len(LenRequest { primitive: primitive.clone() })
+                .await
+                .map(|it| it.into_inner().waiting)
+        };
+        eventually("the number of waits", async || check(len().await.ok(), |it| *it == Some(count))).await;
+    };
+    let receive = ReceiveRequest {
+        primitive: primitive.clone(),
+        request_id: "r".into(),
+        count: 1,
+        max_wait_ms: Some(3_600_000),
+        visibility_ms: 600_000,
+        ..Default::default()
+    };
+    let revoke = async {
+        until_waiting(1).await;
+        group.admin(group.leader().await).await.revoke(request(1, &of_alice())).await.unwrap();
+    };
+    let mut alice = alice;
+    futures::join!(alice.receive(receive), revoke).0.unwrap_err();
+    until_waiting(0).await;
 }
 
 #[tokio::test]

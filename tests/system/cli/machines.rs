@@ -186,6 +186,8 @@ async fn bug_audit_log_names_each_caller_and_one_of_them_can_be_revoked() {
     machines.fails(&format!("map get orders 17 {cart}"), 7, "is revoked").await;
     machines.write("group.yaml", "abc", "revoked: [{certificate: admin}]");
     machines.fails("group apply", 2, "cannot revoke \"admin\"").await;
+    machines.write("group.yaml", "abc", "revoked: [{certificate: b}]");
+    machines.fails("group apply", 2, "is a node of the group").await;
 
     for words in [
         &["MapPut", "caller=\"certificate:cart\"", "caller_address=", "forwarded_by=\"certificate:"][..],

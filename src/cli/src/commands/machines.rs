@@ -128,7 +128,9 @@ impl GroupVerb {
             }
             Self::Init { waiting } => {
                 let mut machines = target.machines().await?;
+                machines.revoke(file, waiting.pace(target)).await.map_err(failure)?;
                 machines.init(file, waiting.pace(target)).await.map_err(failure)?;
+                // For nodes that have started meanwhile.
                 machines.revoke(file, waiting.pace(target)).await.map(|_| true)
             }
             Self::Apply { remove, waiting } => {

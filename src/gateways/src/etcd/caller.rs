@@ -119,6 +119,9 @@ impl Gateway {
         let keyspace = self.keyspace()?.for_call(metadata, request.extensions()).map_err(status)?;
         let requires_leader = rare_header(metadata, "hasleader").is_some_and(|value| value == "true");
         let credentials = Credentials::of(request, self.keyspace()?, &self.token_key);
+        if matches!(credentials, Credentials::Token(_)) {
+            synod_node::internal::note_etcd_user(request.extensions(), || credentials.identity().user);
+        }
         Ok(Caller {
             keyspace,
             requires_leader,

@@ -159,6 +159,8 @@ struct Accepted {
     channel: Channel,
     frames: mpsc::Sender<Frame>,
     end: Streaming<FrameResponse>,
+    /// Has seen the list that the peer has got.
+    revoked: Revoked,
 }
 
 struct Link {
@@ -240,13 +242,17 @@ impl Link {
     async fn connect(&self) -> Result<Accepted, String> {
         let channel = self.dialer.connect(&self.address).await.map_err(|error| reason(&error))?;
         let (frames, outbound) = mpsc::channel(4);
-        let revocations = Some(self.revoked.borrow().clone()).filter(|list| list.version > 0);
-        let hello = Frame { hello: Some(Hello { revocations, ..self.hello.clone() }), messages: Vec::new() };
-        frames.send(hello).await.map_err(|error| error.to_string())?;
+        let mut revoked = self.revoked.clone();
+        frames.send(self.hello(&mut revoked)).await.map_err(|error| error.to_string())?;
         let mut client = client(channel.clone());
         let response =
             client.stream(ReceiverStream::new(outbound)).await.map_err(|status| status.to_string())?;
-        Ok(Accepted { channel, frames, end: response.into_inner() })
+        Ok(Accepted { channel, frames, end: response.into_inner(), revoked })
+    }
+
+    fn hello(&self, revoked: &mut Revoked) -> Frame {
+        let revocations = Some(revoked.borrow_and_update().clone()).filter(|list| list.version > 0);
+        Frame { hello: Some(Hello { revocations, ..self.hello.clone() }), messages: Vec::new() }
     }
 
     /// Forgets the node unless there are messages for it. Returns whether it did.
@@ -276,9 +282,14 @@ impl Link {
 
     /// Sends messages until the connection breaks. Returns `None` if there will be no more messages.
     async fn transmit(&self, accepted: Accepted, messages: &mut mpsc::Receiver<Queued>) -> Option<()> {
-        let Accepted { frames, mut end, .. } = accepted;
+        let Accepted { frames, mut end, mut revoked, .. } = accepted;
         let mut batch = Vec::new();
         loop {
+            // Heartbeats follow soon, so this costs less than a wait for the change.
+            if revoked.has_changed().unwrap_or(false) && frames.send(self.hello(&mut revoked)).await.is_err()
+            {
+                return Some(());
+            }
             tokio::select! {
                 // The peer never sends anything: any event means that the stream has ended.
                 _ = end.next() => return Some(()),

@@ -13,8 +13,9 @@
 //! - A node forwards the certificate of a client in the place of a grant. So the other node verifies the scope, too, and a node
 //!   that does not know such certificates rejects the call.
 //! - A replica of another partition of the group can only read the outcomes of map transactions, on a session stream.
-//! - Streams end when their grant expires or is revoked. The node that has admitted a call can use an expired grant a little
-//!   longer, to clean up. For certificates, the TLS layer closes the connection instead.
+//! - Streams end when their grant expires or is revoked. For certificates, the TLS layer closes the connection instead.
+//! - The node that has admitted a call must still clean up after it. So only that node applies revocations, and it can use an
+//!   expired grant a little longer.
 //!
 //! Which request needs which permission is decided by the replica.
 
@@ -292,9 +293,13 @@ impl Verifier {
                 let (mut scope, is_unsigned) =
                     self.verify(grant.to_bytes().map_err(malformed)?, is_forwarded)?;
                 Notes::caller(request.extensions(), Some(&scope.name));
-                scope.check_revocations()?;
+                let checked = scope.check_revocations();
                 let scope = Arc::new(scope);
-                self.remember(encoded.into(), Known { scope: scope.clone(), is_unsigned });
+                match checked {
+                    Ok(()) => self.remember(encoded.into(), Known { scope: scope.clone(), is_unsigned }),
+                    Err(_) if is_forwarded => {}
+                    Err(revoked) => return Err(revoked),
+                }
                 scope
             }
         };
@@ -342,7 +347,7 @@ impl Verifier {
             .verify_client(chain, now.min(certificate.expires))
             .map_err(|error| invalid(&error))?;
         self.check_group(&scope.group, "certificate")?;
-        Ok(scope.forwarded(certificate.credential(), left, self.tls.revoked()))
+        Ok(scope.forwarded(left))
     }
 
     /// Also accepts a grant that was valid `grace` ago. It has expired then.

@@ -14,6 +14,7 @@ use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use parking_lot::Mutex;
 use synod_proto::GRANT_METADATA;
+use synod_proto::access::v1::SignedGrant;
 use synod_proto::session::v1::session_client::SessionClient;
 use synod_proto::session::v1::{CancelWatch, ClientFrame, Hello, Reply, Request, ServerFrame, request};
 use synod_types::{Error, ErrorCode};
@@ -259,6 +260,10 @@ fn broken(why: &str) -> Error {
     Error::ambiguous(ErrorCode::Unavailable, format!("no response from the leader: {why}"))
 }
 
+fn is_certificate(grant: &bytes::Bytes) -> bool {
+    <SignedGrant as prost::Message>::decode(grant.clone()).is_ok_and(|signed| signed.grant.is_empty())
+}
+
 /// Opens a session stream. After an error, its first requests might still have been executed.
 async fn open(
     channel: Channel,
@@ -279,6 +284,12 @@ async fn open(
     request.metadata_mut().insert_bin(CALLER_METADATA, MetadataValue::from_bytes(name.as_bytes()));
     let accepted = client.stream(request).await;
     let answers = accepted.map_err(|status| match status.code() {
+        Code::Unauthenticated if grant.as_ref().is_some_and(is_certificate) => {
+            let message = format!(
+                "the node at {address} rejects the client certificate: check that it trusts the CA, and runs Synod 0.1.3 or later"
+            );
+            Error::new(ErrorCode::Unauthenticated, message)
+        }
         // The caller must renew its grant.
         Code::Unauthenticated if grant.is_some() => Error::new(ErrorCode::Unauthenticated, status.message()),
         _ => unreachable(address, status.message()),

@@ -104,19 +104,25 @@ impl GroupClient {
         extensions: &Extensions,
     ) -> Result<Self, Error> {
         host.drain.admit_call()?;
-        Ok(Self::of_call(host, host.resolve_for_client(group)?.into(), metadata, extensions))
+        Self::of_call(host, host.resolve_for_client(group)?.into(), metadata, extensions)
     }
 
-    fn of_call(host: &Arc<Host>, group: Arc<str>, metadata: &MetadataMap, extensions: &Extensions) -> Self {
+    fn of_call(
+        host: &Arc<Host>,
+        group: Arc<str>,
+        metadata: &MetadataMap,
+        extensions: &Extensions,
+    ) -> Result<Self, Error> {
         let timeout = extensions.get().map(|Timeout(timeout)| *timeout).or_else(|| timeout_of(metadata));
         let deadline = Instant::now() + timeout.unwrap_or(DEFAULT_TIMEOUT);
         let (caller, config) = (Caller::of(extensions), host.config());
+        caller.check_revocations()?;
         let source = caller.source(extensions, config.audit);
         // Without a grant, another partition would see the certificate of this node, which allows nearly nothing there. In
         // a set, it allows everything, and this node checks the caller.
         let is_open = config.tls_dir.is_none() || config.client_access == ClientAccess::Open;
         let leaves_node = is_open || host.hosting().is_in_set || caller.user().is_some();
-        Self {
+        Ok(Self {
             host: host.clone(),
             group,
             caller,
@@ -126,7 +132,7 @@ impl GroupClient {
             deadline,
             has_own_deadline: timeout.is_some(),
             leaves_node,
-        }
+        })
     }
 
     /// A client with the permissions of this node.
@@ -150,7 +156,7 @@ impl GroupClient {
     /// [`ErrorCode::Unavailable`] during a shutdown.
     pub(crate) fn for_call(&self, metadata: &MetadataMap, extensions: &Extensions) -> Result<Self, Error> {
         self.host.drain.admit_call()?;
-        Ok(Self::of_call(&self.host, self.group.clone(), metadata, extensions))
+        Self::of_call(&self.host, self.group.clone(), metadata, extensions)
     }
 
     /// The same client for requests that the certificate of this node allows on all partitions.

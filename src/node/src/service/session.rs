@@ -25,7 +25,7 @@ use crate::host::driver::{Mail, Summary};
 use crate::host::handle::Running;
 use crate::memory::outbox::{Outbox, OutboxReceiver, Outgoing, WeakOutbox, outbox};
 use crate::memory::streams::Requests;
-use crate::net::tls::{Peer, PeerIdentity};
+use crate::net::tls::Peer;
 use crate::service::abandoned_transactions::check_reads_outcome;
 use crate::service::access::{Authenticator, Caller};
 use crate::service::forward::{Destination, FORWARDER};
@@ -63,13 +63,11 @@ impl SessionService {
         request: Request<Requests<ClientFrame>>,
     ) -> Result<Response<ReplyStream>, Status> {
         self.host.drain.admit_stream().map_err(status)?;
-        let caller = Caller::of(request.extensions());
-        let source = caller.source(request.extensions(), self.host.config().audit);
+        let mut caller = Caller::of(request.extensions());
         let address = Peer::address_of(request.extensions()).map(|it| it.ip());
         // A client of release `cd5f0c6` cannot authenticate.
         let can_be_legacy = caller.is_unchecked() && !request.metadata().contains_key(CURRENT_IDS_METADATA);
-        let is_anonymous = matches!(PeerIdentity::of(&request), PeerIdentity::Missing);
-        let mut frames = request.into_inner();
+        let (_, extensions, mut frames) = request.into_parts();
         let mut first = frames.next().await.transpose()?.unwrap_or_default();
         let Some(Hello { group, partition, client }) = first.hello.take() else {
             let message = "the first frame of a session stream must contain a hello";
@@ -110,9 +108,13 @@ impl SessionService {
         tracing::debug!(group, partition, client, "client connected");
         let partitions = replica.slots.partitions();
         let (sender, receiver) = outbox();
-        let origin = caller.origin(address, Some(client.as_str().into()));
         // Any client can send the name, but with TLS a node also has a certificate.
-        let is_node = client == FORWARDER && !is_anonymous;
+        let is_node = client == FORWARDER && extensions.get().is_some_and(Peer::can_be_node);
+        if is_node {
+            caller.note_forwarding();
+        }
+        let source = caller.source(&extensions, self.host.config().audit);
+        let origin = caller.origin(address, Some(client.as_str().into()));
         let connection = Connection::new(self.host.clone(), replica, sender, origin, source, is_node);
         let replies = ReplyStream::new(receiver, connection.clone());
         caller.introduce(connection.client, &connection.replica);

@@ -80,6 +80,9 @@ pub(crate) struct Credentials {
     roots: Arc<RootCertStore>,
     /// Requires a valid certificate.
     verifier: Arc<dyn ClientCertVerifier>,
+    /// The revocation list in effect, and why it is not the one in the directory.
+    list: Option<Vec<u8>>,
+    pub(super) list_problem: Option<String>,
     /// Accepts clients without a certificate.
     pub(super) for_clients: Arc<ServerConfig>,
     /// As `for_clients`, also for HTTP/1.
@@ -91,7 +94,7 @@ pub(crate) struct Credentials {
 
 impl Credentials {
     pub(super) fn read(dir: &Path, is_member: bool) -> Result<Self, TlsError> {
-        Self::of(dir, contents(dir)?, is_member)
+        Self::of(dir, contents(dir)?, is_member, None)
     }
 
     /// Reads the files again. Returns `None` if they have not changed.
@@ -100,7 +103,7 @@ impl Credentials {
         if contents == self.contents {
             return Ok(None);
         }
-        Self::of(dir, contents, self.is_member).map(Some)
+        Self::of(dir, contents, self.is_member, self.list.as_deref()).map(Some)
     }
 
     /// The partitions that this node's certificate is for.
@@ -138,7 +141,8 @@ impl Credentials {
         PeerCertificate::of(&certificates(&self.contents.certificate).unwrap_or_default())
     }
 
-    fn of(dir: &Path, contents: Contents, is_member: bool) -> Result<Self, TlsError> {
+    /// An invalid revocation list gives way to the `earlier` one. It stops no node, because releases have ignored that file.
+    fn of(dir: &Path, contents: Contents, is_member: bool, earlier: Option<&[u8]>) -> Result<Self, TlsError> {
         let wrong = |file: &str, problem: String| TlsError::Content { path: dir.join(file), problem };
         let ca = certificates(&contents.ca).map_err(|problem| wrong(CA, problem))?;
         let chain = certificates(&contents.certificate).map_err(|problem| wrong(CERTIFICATE, problem))?;
@@ -155,8 +159,18 @@ impl Credentials {
             roots.add(certificate).map_err(|error| wrong(CA, error.to_string()))?;
         }
         let roots = Arc::new(roots);
-        let verifiers =
-            Verifiers::new(&roots, contents.revoked.as_deref()).map_err(|problem| wrong(REVOKED, problem))?;
+        let (list, list_problem) = match Verifiers::new(&roots, contents.revoked.as_deref()) {
+            Ok(_) => (contents.revoked.clone(), None),
+            Err(problem) => (earlier.map(<[u8]>::to_vec), Some(wrong(REVOKED, problem).to_string())),
+        };
+        let verifiers = Verifiers::new(&roots, list.as_deref()).map_err(|problem| wrong(CA, problem))?;
+        if let Some(error) = &list_problem {
+            tracing::error!(
+                error,
+                has_earlier_list = list.is_some(),
+                "invalid certificates: ignoring the revocation list"
+            );
+        }
         let verifier = verifiers.required.clone();
         let configured = configure(roots.clone(), verifiers, &chain, &key, is_member);
         let (for_clients, with_client_certificates, outbound) =
@@ -170,6 +184,8 @@ impl Credentials {
             is_member,
             roots,
             verifier,
+            list,
+            list_problem,
             for_clients,
             for_gateways,
             with_client_certificates,
@@ -185,7 +201,7 @@ fn contents(dir: &Path) -> Result<Contents, TlsError> {
     };
     let revoked = match read(REVOKED) {
         Err(TlsError::Read { source, .. }) if source.kind() == io::ErrorKind::NotFound => None,
-        read => Some(read?),
+        read => Some(read.unwrap_or_default()),
     };
     Ok(Contents { ca: read(CA)?, certificate: read(CERTIFICATE)?, key: read(KEY)?, revoked })
 }
@@ -204,7 +220,8 @@ impl Verifiers {
         let builder = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider)
             .with_crls(lists)
             .allow_unknown_revocation_status();
-        let invalid = |error| format!("{error}: use a list of version 2 with a CRL number, in PEM or DER");
+        let invalid =
+            |error| format!("{error}: use a readable list of version 2 with a CRL number, in PEM or DER");
         Ok(Self {
             required: builder.clone().build().map_err(invalid)?,
             optional: Arc::new(AlsoExpired(builder.allow_unauthenticated().build().map_err(invalid)?)),

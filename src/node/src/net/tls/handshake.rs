@@ -119,8 +119,7 @@ impl Handshaker {
         &self,
         connection: &mut ServerConnection,
     ) -> Option<(Vec<u8>, OwnedSemaphorePermit)> {
-        let reserve =
-            self.reserve.clone().filter(|_| !matches!(connection.peer.identity, PeerIdentity::Missing))?;
+        let reserve = self.reserve.clone().filter(|_| connection.peer.can_be_node())?;
         let start = timeout(REJECTION_TIMEOUT, read_marked(connection)).await.ok()?.ok()??;
         Some((start, reserve.try_acquire_owned().ok()?))
     }

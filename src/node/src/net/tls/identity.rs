@@ -177,6 +177,15 @@ pub(crate) struct Peer {
 }
 
 impl Peer {
+    /// Whether it has the certificate of a member, or the port has no TLS.
+    pub(crate) fn can_be_node(&self) -> bool {
+        match &self.identity {
+            PeerIdentity::Unchecked => true,
+            PeerIdentity::Missing | PeerIdentity::EtcdClient(_) => false,
+            PeerIdentity::Certified(memberships) => memberships.has_partition(),
+        }
+    }
+
     /// The name in its certificate.
     pub(crate) fn name(&self) -> Option<&Name> {
         self.certificate.as_ref()?.name.as_ref()

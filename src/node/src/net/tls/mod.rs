@@ -124,7 +124,7 @@ impl Tls {
 
     /// Why the node still uses earlier files.
     pub(crate) fn problem(&self) -> Option<String> {
-        self.problem.lock().clone()
+        self.problem.lock().clone().or_else(|| self.current().list_problem.clone())
     }
 
     /// The TLS configurations for the next connection.

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use tonic::Extensions;
 
 use super::name::Name;
-use super::scope::{Scope, expiry};
+use super::scope::{Scope, Validity, expiry};
 use crate::host::driver::Mail;
 use crate::host::handle::Running;
 use crate::net::tls::{Peer, PeerIdentity};
@@ -86,6 +86,13 @@ impl Caller {
     /// Gives the sender the name under which a gateway has authenticated it. Its permissions stay.
     pub(crate) fn rename(&mut self, name: Name) {
         self.name = Some(name);
+    }
+
+    /// Notes that the connection is that of a node. One of an earlier release does not name its callers.
+    pub(crate) fn note_forwarding(&mut self) {
+        if !std::mem::replace(&mut self.is_forwarded, true) {
+            self.name = None;
+        }
     }
 
     /// `None` if the sender has not authenticated.
@@ -205,8 +212,17 @@ impl Caller {
         let Some(mut scope) = self.scope().filter(|it| it.validity.is_some()).cloned() else {
             return self.clone();
         };
-        scope.validity.iter_mut().for_each(|validity| validity.expires += CLEANUP_TIME);
+        scope.validity =
+            scope.validity.map(|it| Validity { expires: it.expires + CLEANUP_TIME, revocable: None });
         Self { permissions: Permissions::Limited(Arc::new(scope)), ..self.clone() }
+    }
+
+    /// Checks the revocations since the call began. Its message can arrive long after its metadata.
+    ///
+    /// # Errors
+    /// [`ErrorCode::Unauthenticated`].
+    pub(crate) fn check_revocations(&self) -> Result<(), Error> {
+        self.scope().map_or(Ok(()), Scope::check_later_revocations)
     }
 
     /// Checks that a node can still send requests for a call of this sender.

@@ -1,6 +1,6 @@
 //! The callers that this node rejects.
 //!
-//! An administrator sends the list to each node, and each connection between nodes starts with the list of its sender. So a node
+//! An administrator sends the list to each node, and each node passes its list on to its peers. So a node
 //! that was down, or has lost its disk, gets the list without the controller. The list with the highest version applies.
 
 use std::io::ErrorKind;
@@ -16,8 +16,13 @@ use synod_types::{Error, ErrorCode};
 use tokio::sync::{Mutex, watch};
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::net::tls::unix_time;
+
 /// PERSISTED, in the data directory: the XXH3-64 hash of an encoded [`RevocationList`] in little-endian order, and then that list.
 const FILE: &str = "revocations";
+
+/// A version is a time in milliseconds. Without a bound, one list could prevent all later ones.
+const VERSION_LEAD_MAX: Duration = Duration::from_secs(24 * 3_600);
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -60,6 +65,11 @@ impl Revocations {
     /// [`ErrorCode::Conflict`] if the node has another list with this or a higher version, and [`ErrorCode::Invalid`].
     pub(crate) fn replace(&self, list: &RevocationList) -> Result<(), Error> {
         revocations::check(&list.entries)?;
+        if Duration::from_millis(list.version) > unix_time() + VERSION_LEAD_MAX {
+            let message =
+                "the version of the list is a time far in the future: synchronize the clocks of the hosts";
+            return Err(Error::new(ErrorCode::Invalid, message));
+        }
         let is_new = self.list.send_if_modified(|current| {
             let is_newer = list.version > current.version;
             if is_newer {
@@ -131,6 +141,10 @@ pub(crate) fn check(list: &RevocationList, credential: Credential<'_>) -> Result
     let name = synod_types::shortened(credential.name);
     let (what, renewal) = match credential.kind {
         CallerKind::User => (format!("the access of user \"{name}\""), "get a new grant from the controller"),
+        CallerKind::Certificate => (
+            format!("the certificate \"{name}\""),
+            "use one with another name, or one that was issued at least an hour after the revocation",
+        ),
         _ => (
             format!("the certificate \"{name}\""),
             "use a newer one, from its Secret or from `synod group certificates`",
@@ -164,6 +178,7 @@ mod tests {
             (list(5, "b"), Err(ErrorCode::Conflict)),
             (list(4, "b"), Err(ErrorCode::Conflict)),
             (list(6, ""), Err(ErrorCode::Invalid)),
+            (list(u64::MAX, "b"), Err(ErrorCode::Invalid)),
         ] {
             assert_eq!(revocations.replace(&sent).map_err(|error| error.code()), expected);
             revocations.store().await.unwrap();

@@ -36,10 +36,16 @@ pub(crate) struct Scope {
 #[derive(Clone, Debug)]
 pub(super) struct Validity {
     pub(super) expires: Instant,
-    kind: CallerKind,
-    name: Arc<str>,
+    /// `None` for a forwarded call and for a cleanup. The node of the client applies its revocation, and then withdraws its waits.
+    pub(super) revocable: Option<Revocable>,
+}
+
+/// A grant that a list can revoke.
+#[derive(Clone, Debug)]
+pub(super) struct Revocable {
+    user: Arc<str>,
     issued_ms: u64,
-    /// The list that it has not seen yet might revoke it.
+    /// The grant has passed the list that this has seen.
     revoked: Revoked,
 }
 
@@ -49,10 +55,11 @@ impl Scope {
         let left = Duration::from_secs(grant.expires_s).saturating_add(CLOCK_SKEW).saturating_sub(now);
         let validity = Validity {
             expires: Instant::now() + left.min(GRANT_LIFETIME_MAX),
-            kind: CallerKind::User,
-            name: grant.user.as_str().into(),
-            issued_ms: grant.not_before_s.saturating_mul(1_000),
-            revoked,
+            revocable: Some(Revocable {
+                user: grant.user.as_str().into(),
+                issued_ms: grant.not_before_s.saturating_mul(1_000),
+                revoked,
+            }),
         };
         let applications = grant.applications.into_iter();
         let applications =
@@ -83,51 +90,52 @@ impl Scope {
     }
 
     /// The same permissions for calls that another node forwards. That node closes the client's connection before `left` is over.
-    pub(super) fn forwarded(&self, credential: Credential<'_>, left: Duration, revoked: Revoked) -> Self {
-        let Credential { kind, name, issued_ms } = credential;
-        let validity =
-            Validity { expires: Instant::now() + left, kind, name: name.into(), issued_ms, revoked };
-        Self { validity: Some(validity), ..self.clone() }
+    pub(super) fn forwarded(&self, left: Duration) -> Self {
+        Self { validity: Some(Validity { expires: Instant::now() + left, revocable: None }), ..self.clone() }
     }
 
     /// Whether it has neither expired nor missed a change of the revocations.
     pub(super) fn is_current(&self) -> bool {
-        self.validity
-            .as_ref()
-            .is_none_or(|it| Instant::now() < it.expires && !it.revoked.has_changed().unwrap_or(false))
+        self.validity.as_ref().is_none_or(|it| Instant::now() < it.expires) && self.with_new_list().is_none()
     }
 
-    /// Checks the latest revocations.
+    fn with_new_list(&self) -> Option<&Revocable> {
+        self.validity.as_ref()?.revocable.as_ref().filter(|it| it.revoked.has_changed().unwrap_or(false))
+    }
+
+    /// Checks a new grant against the latest revocations.
     pub(super) fn check_revocations(&mut self) -> Result<(), Error> {
-        self.validity.as_mut().map_or(Ok(()), Validity::check_revocations)
+        self.validity.as_mut().and_then(|it| it.revocable.as_mut()).map_or(Ok(()), Revocable::check)
+    }
+
+    /// Checks the revocations since [`Scope::check_revocations`].
+    pub(super) fn check_later_revocations(&self) -> Result<(), Error> {
+        self.with_new_list().map_or(Ok(()), |it| it.clone().check())
+    }
+}
+
+impl Revocable {
+    fn check(&mut self) -> Result<(), Error> {
+        let credential = Credential { kind: CallerKind::User, name: &self.user, issued_ms: self.issued_ms };
+        revocations::check(&self.revoked.borrow_and_update(), credential)
     }
 }
 
 impl Validity {
-    fn check_revocations(&mut self) -> Result<(), Error> {
-        let credential = Credential { kind: self.kind, name: &self.name, issued_ms: self.issued_ms };
-        revocations::check(&self.revoked.borrow_and_update(), credential)
-    }
-
-    /// Waits until the credential has expired or is revoked, and returns the reason for ending a stream.
-    pub(super) async fn ended(mut self) -> Error {
-        let expires = self.expires;
-        let is_grant = self.kind == CallerKind::User;
+    /// Waits until the grant has expired or is revoked, and returns the reason for ending a stream.
+    pub(super) async fn ended(self) -> Error {
+        let Self { expires, mut revocable } = self;
         let revoked = async {
-            while self.revoked.changed().await.is_ok() {
-                if let Err(error) = self.check_revocations() {
+            while let Some(grant) = &mut revocable
+                && grant.revoked.changed().await.is_ok()
+            {
+                if let Err(error) = grant.check() {
                     return error;
                 }
             }
             std::future::pending().await
         };
-        let error = tokio::time::timeout_at(expires, revoked).await.unwrap_or_else(|_| expiry());
-        // A client might already have a newer certificate, and then only needs to connect again.
-        if is_grant {
-            error
-        } else {
-            Error::new(ErrorCode::Unavailable, "the certificate of this stream is no longer valid")
-        }
+        tokio::time::timeout_at(expires, revoked).await.unwrap_or_else(|_| expiry())
     }
 }
 

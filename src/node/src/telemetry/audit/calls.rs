@@ -90,6 +90,12 @@ impl Notes {
     }
 }
 
+/// Names the sender of a call in its entry. `user` is called only while the audit log is on, and returns "" if it is unknown.
+pub fn note_etcd_user(extensions: &Extensions, user: impl FnOnce() -> String) {
+    let user = extensions.get::<Notes>().map(|_| user()).filter(|user| !user.is_empty());
+    Notes::caller(extensions, user.map(|user| Name::of_etcd_user(&user)).as_ref());
+}
+
 /// The audit log of a port.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PortAudit {
