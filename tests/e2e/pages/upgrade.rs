@@ -64,7 +64,7 @@ fn run_twice(helm: &str) {
     install_release(&namespace, &terminal);
 
     under_load(&namespace, "upgrading from the release", || {
-        // From here on, kubectl is another owner of the definition of groups.
+        // From here on, kubectl is another owner of the definitions.
         terminal.run(&format!("TAG={VERSION}\n{hold}{definitions}{upgrade}"));
         let _history = History::record(&namespace, "sample");
         terminal.run(wait);
