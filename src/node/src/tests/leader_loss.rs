@@ -242,7 +242,7 @@ async fn bug_calls_that_wait_for_a_stream_share_the_failure_to_open_it() {
     let (accepted, connections) = mpsc::unbounded_channel();
     tokio::spawn(async move { while listener.accept().await.is_ok() && accepted.send(()).is_ok() {} });
     let forwarder = Forwarder::new(Dialer::new(None));
-    let destination = Destination { address, group: GROUP.into(), partition: 0, grant: None };
+    let destination = Destination { address, group: GROUP.into(), partition: 0, sender: Default::default() };
     let call =
         |_| forwarder.forward(destination.clone(), request::Body::KeepAlive(Default::default()), None, None);
     for result in soon("the calls end", futures::future::join_all((0..CALLS).map(call))).await {

@@ -73,7 +73,7 @@ impl<'a> Sender<'a> {
         body: request::Body,
     ) -> Result<R, Error> {
         let address = self.0.ports[&node].client.to_string();
-        let destination = Destination { address, group: GROUP.into(), partition, grant: None };
+        let destination = Destination { address, group: GROUP.into(), partition, sender: Default::default() };
         match self.1.forward(destination, body, None, None).await?.body {
             Some(reply::Body::Result(result)) => Ok(R::decode(result).unwrap()),
             Some(reply::Body::Error(error)) => Err(error.into()),

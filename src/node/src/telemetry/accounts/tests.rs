@@ -56,7 +56,10 @@ fn application_has_its_requests_rejections_and_waiting_time_and_its_rates_end() 
     };
     assert_eq!(rates(&mut accounts, 5_000), Some(("web".to_owned(), 0.4)));
     assert_eq!(rates(&mut accounts, 10_000), None);
-    assert_eq!(accounts.application_of(PrimitiveId(increment("a\"}").primitive)), Some("a\"}"));
+    assert_eq!(
+        accounts.names_of(PrimitiveId(increment("a\"}").primitive)).map(|it| it.application.as_str()),
+        Some("a\"}")
+    );
     let page = metrics.page();
     for (name, value) in [("requests", "2"), ("rejections", "1"), ("waiting_seconds", "0.5")] {
         let line = format!(

@@ -374,7 +374,7 @@ impl Run<'_> {
         worker
             .held
             .iter_mut()
-            .filter(|(job, _)| (tick + job.number) % 3 == 0)
+            .filter(|(job, _)| (tick + job.number).is_multiple_of(3))
             .for_each(|(job, _)| source.extend(job));
         let free = plan.concurrency + plan.prefetch - worker.held.len();
         if worker.request.is_none() && free > 0 {
