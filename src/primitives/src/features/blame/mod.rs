@@ -9,8 +9,13 @@
 //! | [`SEPARATE`] | a second one, or one at the last delivery | A worker gets one such *suspect* at a time, and other messages. |
 //! | [`ALONE`] | another one | The worker gets nothing else, so a timeout is never shared. |
 //!
-//! A suspect waits behind the messages that exist when it times out. The stage never falls, so a message gets at most two deliveries
-//! more than its maximum. The delivery of a suspect is a *trial*. All replicas must use the same numbers.
+//! Two exceptions keep a suspect from stopping the healthy messages. Without a maximum of deliveries, the last stage is [`SEPARATE`].
+//! And receivers without a name can be a whole fleet, so they get other messages also at [`ALONE`]. A timeout at that stage still
+//! counts as not shared.
+//!
+//! A suspect waits behind the messages that exist when it times out, up to [`TURN_MAX`]. Under a maximum the stage never falls, so a
+//! message gets at most three deliveries more than that. In a partition without reserve, a queue cannot separate its messages: they
+//! pass the stages together, and can die together. The delivery of a suspect is a *trial*. All replicas must use the same numbers.
 
 #[cfg(test)]
 mod tests;
@@ -26,7 +31,10 @@ const TRIALS_MAX: usize = 64;
 /// How many other deliveries a timeout examines. If there are more, it counts as shared.
 pub(crate) const COMPANIONS_MAX: usize = 1_000;
 
-/// How many waiting requests one command passes because they can get nothing.
+/// Behind how many messages a suspect waits. With a whole backlog, its retention could end first.
+pub(crate) const TURN_MAX: u64 = 1_000;
+
+/// How many workers one command passes because their waiting requests can get nothing.
 pub(crate) const PASSED_MAX: usize = 256;
 
 /// The shared timeouts of a message. The tags are persisted: they and their meaning never change.
@@ -37,6 +45,9 @@ pub(crate) struct Blame {
     /// How many of the deliveries that count have ended in a shared timeout.
     #[prost(uint32, tag = "2")]
     pub(crate) doubtful: u32,
+    /// In a queue, the order of the first message that must not be delivered before this suspect.
+    #[prost(uint64, optional, tag = "3")]
+    pub(crate) turn: Option<u64>,
 }
 
 impl Blame {
@@ -48,14 +59,26 @@ impl Blame {
         self.stage >= ALONE
     }
 
-    /// The blame after a timeout. One that is not shared confirms the earlier ones.
-    pub(crate) fn after_timeout(before: Option<Self>, is_shared: bool, was_last: bool) -> Option<Self> {
+    /// Whether this worker gets no other message together with the suspect.
+    pub(crate) const fn isolates(self, worker: &str) -> bool {
+        self.runs_alone() && !worker.is_empty()
+    }
+
+    /// The blame after a timeout, with the deliveries that count and their maximum. One that is not shared confirms the earlier ones.
+    pub(crate) fn after_timeout(
+        before: Option<Self>,
+        is_shared: bool,
+        counted: u32,
+        max_deliveries: u32,
+    ) -> Option<Self> {
+        let last_stage = if max_deliveries == 0 { SEPARATE } else { ALONE };
         if !is_shared {
-            return before.map(|blame| Self { doubtful: 0, ..blame });
+            return before.map(|blame| Self { stage: blame.stage.min(last_stage), doubtful: 0, ..blame });
         }
-        let Self { stage, doubtful } = before.unwrap_or_default();
-        let stage = stage.saturating_add(1).max(if was_last { SEPARATE } else { 0 });
-        Some(Self { stage, doubtful: doubtful.saturating_add(1) })
+        let Self { stage, doubtful, turn } = before.unwrap_or_default();
+        let was_last = (1..=counted).contains(&max_deliveries);
+        let stage = stage.saturating_add(1).clamp(if was_last { SEPARATE } else { 0 }, last_stage);
+        Some(Self { stage, doubtful: doubtful.saturating_add(1), turn })
     }
 
     /// Lets as many doubtful deliveries stop counting as another delivery needs. Returns their number.
@@ -121,7 +144,7 @@ impl Trials {
         self.running.push(Trial {
             worker: failures::request_tag(worker),
             number,
-            is_alone: blame.runs_alone(),
+            is_alone: blame.isolates(worker),
         });
     }
 

@@ -396,7 +396,13 @@ fn only_the_jobs_that_crash_their_workers_die_within_a_bound() {
     let mut harmed_before = 0;
     for (seed, kind) in (0..by_effort(20, 3_000)).flat_map(|seed| KINDS.map(|kind| (seed, kind))) {
         let plan = Plan::new(kind, &mut SeededRandom::new(seed));
-        assert_eq!(Run::finish(&plan, FeatureLevel::LATEST, seed), plan.bad, "seed {seed}: {plan:?}");
+        let dead = Run::finish(&plan, FeatureLevel::LATEST, seed);
+        // No job runs alone on workers without a name, so a healthy one can die with a bad one.
+        let can_harm = matches!(plan.naming, Naming::None) && plan.max_deliveries > 0;
+        assert!(
+            dead == plan.bad || (can_harm && dead.is_superset(&plan.bad)),
+            "seed {seed}: {dead:?}, {plan:?}"
+        );
         harmed_before += u64::from(
             seed < 5 && plan.max_deliveries > 0 && Run::finish(&plan, FeatureLevel(4), seed) != plan.bad,
         );
@@ -492,4 +498,51 @@ fn bug_job_that_ran_at_a_backup_keeps_its_deliveries_after_a_restore() {
         assert_eq!(source.crash("new", 1), [0], "{kind}");
         assert_eq!(source.dead(), [0].into(), "{kind}");
     }
+}
+
+#[test]
+fn bug_suspect_withholds_nothing_from_workers_without_a_name_or_without_a_maximum() {
+    for kind in KINDS {
+        for (worker, max_deliveries) in [("", 3), ("a", 0)] {
+            let mut source = Source::new(kind, FeatureLevel::LATEST, max_deliveries);
+            source.push(1);
+            let mut others: Vec<Job> = Vec::new();
+            // Job 0 always times out while the worker has another job.
+            for round in 1..=4 {
+                assert_eq!(numbers(&source.take(worker, 1)), [0], "{kind} {worker:?} {round}");
+                others.iter().for_each(|job| source.acknowledge(job));
+                source.machine.advance_ms(TIMEOUT_MS / 2);
+                source.push(1);
+                others = source.take(worker, 1);
+                assert_eq!(numbers(&others), [round], "{kind} {worker:?}");
+                source.machine.advance_ms(TIMEOUT_MS / 2);
+            }
+            assert_eq!(source.dead().contains(&0), max_deliveries > 0, "{kind} {worker:?}");
+        }
+    }
+}
+
+#[test]
+fn bug_suspect_waits_for_a_bounded_part_of_the_backlog() {
+    for kind in KINDS {
+        let mut source = Source::new(kind, FeatureLevel::LATEST, 3);
+        source.push(1_100);
+        assert_eq!([source.crash("a", 2), source.crash("b", 2)], [[0, 1]; 2], "{kind}");
+        let before = (0..1_100).position(|_| {
+            let job = source.take("c", 1).remove(0);
+            source.acknowledge(&job);
+            job.number < 2
+        });
+        assert_eq!(before, Some(1_000), "{kind}");
+    }
+}
+
+#[test]
+fn bug_suspect_with_a_ttl_waits_for_no_backlog() {
+    let mut source = Source::new(PrimitiveKind::Queue, FeatureLevel::LATEST, 3);
+    let options = queue::Options { max_deliveries: 3, default_ttl_ms: 60_000, ..Default::default() };
+    source.machine.configure("q", OfType::Queue(options));
+    source.push(4);
+    assert_eq!([source.crash("a", 2), source.crash("b", 2)], [[0, 1]; 2]);
+    assert_eq!(numbers(&source.take("c", 9)), [0, 2, 3]);
 }

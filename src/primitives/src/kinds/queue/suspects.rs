@@ -2,6 +2,7 @@
 //!
 //! A suspect is a ready message whose order is [`SUSPECTS`] greater than that of a message pushed at the time of its timeout. So the
 //! suspects of each priority are one range at its end, which a delivery can skip, and their orders still tell their turn.
+//! [`Blame::turn`] can name an earlier one.
 //!
 //! Record in the contents: [`TRIALS`].
 
@@ -13,7 +14,7 @@ use super::record::{self, Header, MIDDLE, Stored, TRIALS};
 use super::transition::{RECEIPTS_MAX, Transition};
 use crate::engine::context::{Context, Outcome, decode};
 use crate::engine::quota;
-use crate::features::blame::{self, Admission, Blame, COMPANIONS_MAX, Trials};
+use crate::features::blame::{self, Admission, Blame, COMPANIONS_MAX, TURN_MAX, Trials};
 use crate::features::waiting::Waiter;
 use crate::records::keys::Record;
 
@@ -54,6 +55,9 @@ struct Held {
 
 /// Lets the timeouts of all running messages not count.
 pub(crate) fn excuse_running(context: &mut Context<'_>) -> Outcome<()> {
+    if !context.environment.has(Feature::RestoredDeliveries) {
+        return Ok(());
+    }
     let mut transition = Transition::start(context)?;
     if transition.header.received == 0 {
         return Ok(());
@@ -108,14 +112,31 @@ impl Transition<'_, '_> {
             self.header.separation.get_or_insert_default().shared_before = before;
         }
         let max_deliveries = self.max_deliveries(&message, message.max_deliveries)?;
-        let was_last = (1..=message.counted()).contains(&max_deliveries);
-        message.blame =
-            Blame::after_timeout(message.blame, !ran_alone && (has_companion || had_companion), was_last);
-        if message.blame.is_some_and(Blame::is_suspect) { self.move_to_end(message) } else { Ok(message) }
+        let is_shared = !ran_alone && (has_companion || had_companion);
+        message.blame = Blame::after_timeout(message.blame, is_shared, message.counted(), max_deliveries);
+        if message.blame.is_some_and(Blame::is_suspect) { self.set_aside(message) } else { Ok(message) }
+    }
+
+    /// Lets a suspect wait for up to [`TURN_MAX`] other messages, or for none if it has a TTL.
+    fn set_aside(&mut self, suspect: Stored) -> Outcome<Stored> {
+        let mut message = self.move_to_end(suspect)?;
+        let turn = if message.deadline_ms.is_some() {
+            Some(0)
+        } else {
+            let front = record::place(u8::try_from(message.priority).unwrap_or(u8::MAX), 0);
+            self.ready_from(&front)?.map(|first| first.order().saturating_add(TURN_MAX))
+        };
+        if let Some(blame) = &mut message.blame {
+            blame.turn = turn;
+        }
+        Ok(message)
     }
 
     /// Gives a message that is not stored a place behind all others. It keeps its place if there is no space to store its ID.
-    pub(super) fn move_to_end(&mut self, message: Stored) -> Outcome<Stored> {
+    pub(super) fn move_to_end(&mut self, mut message: Stored) -> Outcome<Stored> {
+        if let Some(blame) = &mut message.blame {
+            blame.turn = None;
+        }
         if !quota::has_reserve(&self.view()) {
             return Ok(message);
         }
@@ -153,9 +174,12 @@ impl Transition<'_, '_> {
             let suspect = self.ready_from(&record::place(priority, FIRST_SUSPECT))?.filter(|suspect| {
                 can_try && suspect.priority == first.priority && suspect.order() >= FIRST_SUSPECT
             });
+            let has_turn = |it: &Stored| {
+                it.order() - SUSPECTS < first.order()
+                    || it.blame.and_then(|blame| blame.turn).is_some_and(|turn| turn <= first.order())
+            };
             // From the end, the suspects come first.
-            if let Some(suspect) = suspect.filter(|it| request.back || it.order() - SUSPECTS < first.order())
-            {
+            if let Some(suspect) = suspect.filter(|it| request.back || has_turn(it)) {
                 match self.admission(&suspect, &worker, request.visibility_ms)? {
                     Admission::Suspect => return Ok(Some(suspect)),
                     Admission::Nothing => return Ok(None),
@@ -187,7 +211,7 @@ impl Transition<'_, '_> {
     }
 
     fn admission(&self, suspect: &Stored, worker: &str, visibility_ms: u64) -> Outcome<Admission> {
-        if !suspect.blame.is_some_and(Blame::runs_alone) {
+        if !suspect.blame.is_some_and(|blame| blame.isolates(worker)) {
             return Ok(Admission::Suspect);
         }
         let waited_ms = self.context.environment.wall_ms().saturating_sub(suspect.since_ms().unwrap_or(0));

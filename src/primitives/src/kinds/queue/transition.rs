@@ -1,5 +1,7 @@
 //! State transitions of a queue: messages change their place, and waiting requests get them.
 
+use std::collections::BTreeSet;
+
 use synod_proto::primitive::v1::event::Event as AnyEvent;
 use synod_proto::primitive::v1::options::OfType;
 use synod_proto::queue::v1::event::{Cleared, DeadLettered, Delivered, Event as EventKind, Expired, GaveUp};
@@ -77,8 +79,8 @@ impl<'c, 'a> Transition<'c, 'a> {
 
     /// Delivers to the waiting requests in their order. A timer continues.
     fn serve(&mut self) -> Outcome<()> {
-        let (mut from, mut passed) = (Vec::new(), 0);
-        while self.has_work() && self.can_deliver() && passed < PASSED_MAX {
+        let (mut from, mut passed) = (Vec::new(), BTreeSet::<String>::new());
+        while self.has_work() && self.can_deliver() && passed.len() < PASSED_MAX {
             let Some((place, waiter)) = waiting::next(&self.context.view(), &from)? else { break };
             if fences::is_outdated(self.context, waiter.guard)? {
                 // This uses up a receipt, which bounds the work of the command.
@@ -86,9 +88,14 @@ impl<'c, 'a> Transition<'c, 'a> {
                 self.give_up(place, waiter)?;
                 continue;
             }
+            if passed.contains(&waiter.worker) {
+                from = [&place[..], b"\0"].concat();
+                continue;
+            }
             let (messages, payloads) = self.deliver(&waiter)?;
             if messages.is_empty() && self.header.has_suspects() {
-                (from, passed) = ([&place[..], b"\0"].concat(), passed + 1);
+                from = [&place[..], b"\0"].concat();
+                passed.insert(waiter.worker);
                 continue;
             } else if messages.is_empty() {
                 break;
@@ -101,7 +108,7 @@ impl<'c, 'a> Transition<'c, 'a> {
         }
         // A request that was passed waits for the end of a delivery, which comes here again.
         let is_repetition = self.is_continuation && self.receipts == 0;
-        if self.has_work() && (passed == 0 || !(self.can_deliver() || is_repetition)) {
+        if self.has_work() && (passed.is_empty() || !(self.can_deliver() || is_repetition)) {
             self.context.set_timer(self.context.now(), CONTINUE)?;
         }
         Ok(())

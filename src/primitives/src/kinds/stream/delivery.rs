@@ -3,6 +3,8 @@
 //! The subkey of a pending message is the number of its consumer, the time when it can be delivered again, and its sequence
 //! number. So a message needs no timer of its own. A timer delivers only while requests wait.
 
+use std::collections::BTreeSet;
+
 use prost::Message as _;
 use synod_proto::stream::v1::event::{Delivered, Event as EventKind, Failed, GaveUp};
 use synod_proto::stream::v1::{Acknowledgment, Delivery};
@@ -359,11 +361,12 @@ impl Transition<'_, '_> {
 
     /// Delivers messages to the waiting requests of a consumer, in the order of arrival.
     pub(super) fn serve(&mut self, consumer: &mut Consumer) -> Outcome<()> {
-        let (line, mut last_passed, mut passed) = (consumer.number.to_be_bytes(), None, 0);
+        let (line, mut passed) = (consumer.number.to_be_bytes(), BTreeSet::<String>::new());
+        let mut last_passed: Option<Vec<u8>> = None;
         while consumer.waiting > 0
             && self.can_serve()
             && quota::has_reserve(&self.view())
-            && passed < PASSED_MAX
+            && passed.len() < PASSED_MAX
         {
             let next = waiting::next(&self.context.view(), last_passed.as_deref().unwrap_or(&line[..]))?;
             let Some((place, waiter)) = next.filter(|(place, _)| place.starts_with(&line)) else { break };
@@ -374,12 +377,17 @@ impl Transition<'_, '_> {
                 self.give_up(&place, &waiter)?;
                 continue;
             }
+            if passed.contains(&waiter.worker) {
+                last_passed = Some([&place[..], b"\0"].concat());
+                continue;
+            }
             let Deliveries { page: Page { items: deliveries, .. }, payloads, bytes, .. } =
                 self.deliver(consumer, &waiter)?;
             if deliveries.is_empty() && consumer.has_suspects() {
                 self.stalled =
                     (progress == (consumer.next_sequence, consumer.parked)).then_some(consumer.number);
-                (last_passed, passed) = (Some([&place[..], b"\0"].concat()), passed + 1);
+                last_passed = Some([&place[..], b"\0"].concat());
+                passed.insert(waiter.worker);
                 continue;
             } else if deliveries.is_empty() {
                 break;

@@ -1,8 +1,8 @@
 //! How a consumer [blames](crate::features::blame) a crash.
 //!
-//! A suspect is *parked* until the consumer has delivered the messages that the stream has at that time, and so is a message that
-//! is postponed by 0. Its deadline is then [`PARKED`] plus a number that rises. So the parked messages are one range at the end of
-//! the pending ones, in the order of their turns.
+//! A suspect is *parked* until the consumer has delivered the messages that the stream has at that time, up to [`TURN_MAX`], and
+//! so is a message that is postponed by 0. Its deadline is then [`PARKED`] plus a number that rises. So the parked messages
+//! are one range at the end of the pending ones, in the order of their turns.
 //!
 //! If an acknowledgment includes earlier messages, it would end those that were passed. Such a consumer parks nothing.
 
@@ -14,7 +14,7 @@ use super::delivery::Deliveries;
 use super::record::{Consumer, Details, Header, Pending, Receipt};
 use super::transition::Transition;
 use crate::engine::context::{Context, Outcome};
-use crate::features::blame::{self, Admission, Blame, COMPANIONS_MAX};
+use crate::features::blame::{self, Admission, Blame, COMPANIONS_MAX, TURN_MAX};
 use crate::features::failures::{Cause, TIMED_OUT};
 use crate::features::outcomes::End;
 use crate::features::waiting::Waiter;
@@ -85,7 +85,7 @@ impl Consumer {
 }
 
 impl Transition<'_, '_> {
-    /// Puts a pending message behind all others.
+    /// Puts a pending message behind the others.
     pub(super) fn park(
         &mut self,
         consumer: &mut Consumer,
@@ -95,7 +95,8 @@ impl Transition<'_, '_> {
         consumer.parkings += 1;
         let parked = Receipt { deadline: LogTime(PARKED + consumer.parkings), ..*receipt };
         self.delete_pending(consumer, receipt)?;
-        self.put_pending(consumer, &parked, Pending { turn: self.header.last_sequence, ..pending })
+        let turn = self.header.last_sequence.min(consumer.next_sequence.saturating_add(TURN_MAX - 1));
+        self.put_pending(consumer, &parked, Pending { turn, ..pending })
     }
 
     /// Ends a delivery whose wait is over. Returns the message, which keeps its place, unless it has failed.
@@ -140,7 +141,7 @@ impl Transition<'_, '_> {
             consumer.shared_ms = self.context.now().get();
         }
         let is_shared = (has_companion || had_companion) && !pending.blame.is_some_and(Blame::runs_alone);
-        Ok(Blame::after_timeout(pending.blame, is_shared, consumer.is_at_limit(pending)))
+        Ok(Blame::after_timeout(pending.blame, is_shared, pending.counted(), consumer.options.max_deliveries))
     }
 
     /// Whether a worker has a message that matches, by its receipt and the time of its delivery. `None` if the search ends early.
@@ -196,7 +197,7 @@ impl Transition<'_, '_> {
                 && let Some(blame) = blame
             {
                 consumer.trials.get_or_insert_default().begin(&request.worker, receipt.sequence, blame);
-                found.is_withheld = blame.runs_alone();
+                found.is_withheld = blame.isolates(&request.worker);
             }
         }
         Ok(())
@@ -212,7 +213,7 @@ impl Transition<'_, '_> {
         if consumer.trials.as_ref().is_some_and(|trials| !trials.has_room_for(&request.worker)) {
             return Ok(Admission::Others);
         }
-        if !blame.runs_alone() {
+        if !blame.isolates(&request.worker) {
             return Ok(Admission::Suspect);
         }
         let (now_ms, mut busy_ms) = (self.context.now().get(), None);
