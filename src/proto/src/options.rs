@@ -1,8 +1,22 @@
-//! How users see the options of primitives in JSON.
+//! How options of primitives replace others, and how users see them in JSON.
 
 use serde::Serializer;
 
 use crate::primitive::v1::eviction::Policy;
+use crate::primitive::v1::options::OfType;
+
+impl OfType {
+    /// Turns new options into those to store. They replace the `stored` ones, except for the rate and the maximum age of dead letters
+    /// of a queue: older clients and manifests do not know these, so only an explicit 0 removes them.
+    pub fn complete(&mut self, stored: Option<&Self>) {
+        let Self::Queue(new) = self else { return };
+        let old = if let Some(Self::Queue(old)) = stored { *old } else { Default::default() };
+        let old_period_ms = if new.max_rate == Some(0) { None } else { old.rate_period_ms };
+        new.max_rate = new.max_rate.or(old.max_rate).filter(|rate| *rate > 0);
+        new.rate_period_ms = new.rate_period_ms.or(old_period_ms).filter(|ms| *ms > 0);
+        new.dead_max_age_ms = new.dead_max_age_ms.or(old.dead_max_age_ms).filter(|ms| *ms > 0);
+    }
+}
 
 impl Policy {
     /// The name that users know.

@@ -26,12 +26,6 @@ type QueueConfig struct {
 	DefaultTTL time.Duration
 	// MaxDeliveries turns a message into a dead letter after this many failed deliveries.
 	MaxDeliveries uint32
-	// MaxRate limits the deliveries in each RatePeriod, to all workers together. It requires feature level 5, like the fields below.
-	MaxRate uint32
-	// RatePeriod is up to 24 hours. 0 means 1 second.
-	RatePeriod time.Duration
-	// DeadMaxAge is the time after which a dead letter is removed.
-	DeadMaxAge time.Duration
 }
 
 // Queue returns the queue with a name, whose messages are bytes.
@@ -42,24 +36,21 @@ func QueueOf[V any](c *Client, name string, codec Codec[V]) *Queue[V] {
 	return &Queue[V]{c.handle(typespb.Kind_KIND_QUEUE, "queue.v1.Queue", name), codec}
 }
 
-// Configure creates the queue, or replaces its options.
+// Configure creates the queue, or replaces its options. It keeps the [QueueControls].
 func (q *Queue[V]) Configure(ctx context.Context, config QueueConfig) error {
 	o := q.plain(ctx)
-	return o.setOptions(&commandpb.Options{OfType: &commandpb.Options_Queue{Queue: &queuepb.Options{
-		MaxLen: config.MaxLen, DefaultTtlMs: o.millis("DefaultTTL", config.DefaultTTL), MaxDeliveries: config.MaxDeliveries,
-		MaxRate: config.MaxRate, RatePeriodMs: o.millis("RatePeriod", config.RatePeriod),
-		DeadMaxAgeMs: o.millis("DeadMaxAge", config.DeadMaxAge),
-	}}})
+	return o.setOptions(&commandpb.Options{OfType: &commandpb.Options_Queue{Queue: config.wire(o)}})
+}
+
+func (c QueueConfig) wire(o *operation) *queuepb.Options {
+	return &queuepb.Options{MaxLen: c.MaxLen, DefaultTtlMs: o.millis("DefaultTTL", c.DefaultTTL), MaxDeliveries: c.MaxDeliveries}
 }
 
 // Config returns the options of the queue.
 func (q *Queue[V]) Config(ctx context.Context) (QueueConfig, error) {
 	options, err := q.options(ctx)
 	wire := options.GetQueue()
-	return QueueConfig{
-		wire.GetMaxLen(), duration(wire.GetDefaultTtlMs()), wire.GetMaxDeliveries(),
-		wire.GetMaxRate(), duration(wire.GetRatePeriodMs()), duration(wire.GetDeadMaxAgeMs()),
-	}, err
+	return QueueConfig{wire.GetMaxLen(), duration(wire.GetDefaultTtlMs()), wire.GetMaxDeliveries()}, err
 }
 
 // Pop removes and returns ready messages, without acknowledgment. Options: [Count], [FromBack], [IfVersion].

@@ -2,11 +2,39 @@ package synod
 
 import (
 	"context"
+	"time"
 
+	"github.com/synod-dev/synod/src/sdk/go/internal/pb/commandpb"
 	"github.com/synod-dev/synod/src/sdk/go/internal/pb/primitivepb"
 	"github.com/synod-dev/synod/src/sdk/go/internal/pb/queuepb"
 	"github.com/synod-dev/synod/src/sdk/go/internal/pb/streampb"
 )
+
+// QueueControls has the options of a queue that require feature level 5. 0 means no limit.
+type QueueControls struct {
+	// MaxRate limits the deliveries in each RatePeriod, to all workers together.
+	MaxRate uint32
+	// RatePeriod is up to 24 hours. 0 means 1 second.
+	RatePeriod time.Duration
+	// DeadMaxAge is the time after which a dead letter is removed.
+	DeadMaxAge time.Duration
+}
+
+// ConfigureWith is like [Queue.Configure], and also replaces all controls.
+func (q *Queue[V]) ConfigureWith(ctx context.Context, config QueueConfig, controls QueueControls) error {
+	o := q.plain(ctx)
+	wire := config.wire(o)
+	periodMs, ageMs := o.millis("RatePeriod", controls.RatePeriod), o.millis("DeadMaxAge", controls.DeadMaxAge)
+	wire.MaxRate, wire.RatePeriodMs, wire.DeadMaxAgeMs = &controls.MaxRate, &periodMs, &ageMs
+	return o.setOptions(&commandpb.Options{OfType: &commandpb.Options_Queue{Queue: wire}})
+}
+
+// Controls returns the maximum rate of the queue, and the maximum age of its dead letters.
+func (q *Queue[V]) Controls(ctx context.Context) (QueueControls, error) {
+	options, err := q.options(ctx)
+	wire := options.GetQueue()
+	return QueueControls{wire.GetMaxRate(), duration(wire.GetRatePeriodMs()), duration(wire.GetDeadMaxAgeMs())}, err
+}
 
 // Pause stops all deliveries until [Queue.Resume], also after Configure. The queue still accepts pushes, and running jobs continue.
 // It reports whether the queue was paused before, and requires feature level 5.

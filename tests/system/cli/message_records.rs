@@ -145,11 +145,16 @@ async fn bug_export_and_import_keep_the_settings_and_the_ids_of_finished_jobs() 
     ] {
         synod.line(&format!("queue {command}")).await;
     }
-    let file = synod.line("queue export old --all").await;
+    let jobs = synod.line("queue export old --all").await;
+    assert_eq!(jobs.lines().count(), 1, "{jobs}");
+    // A script for an earlier release names none of the new options.
+    synod.line("queue configure old --max-deliveries 3").await;
+    let file = synod.line("queue export old --full").await;
     synod.run_with_input(&words("queue import new"), file.as_bytes()).await;
     synod.line("queue push new a --id done").await;
-    let status = synod.json(&words("queue status new")).await;
-    assert!(status["ready"] == 1 && status["paused"] == true, "{status}");
+    let status = synod.run(&words("queue status new")).await;
+    let row = words(status.out.lines().last().unwrap());
+    assert!(row == ["1", "0", "0", "0", "0"] && status.err.contains("is paused"), "{status:?}");
     let listed = synod.line("primitive get queue new").await;
     assert!(
         ["paused", "maxRate=100", "deadMaxAgeMs=3600000"].iter().all(|it| listed.contains(it)),
@@ -157,6 +162,11 @@ async fn bug_export_and_import_keep_the_settings_and_the_ids_of_finished_jobs() 
     );
     let none = synod.run(&words("queue receive new")).await;
     assert!(none.code == 3 && none.err.contains("is paused"), "{none:?}");
+    synod.line("queue configure new --unset max-rate").await;
+    let unlimited = synod.line("primitive get queue new").await;
+    assert!(!unlimited.contains("maxRate") && unlimited.contains("deadMaxAgeMs"), "{unlimited}");
+    let period = synod.run(&words("queue configure new --rate-period 1m")).await;
+    assert!(period.code != 0 && period.err.contains("without a maximum rate"), "{period:?}");
 }
 
 #[tokio::test]

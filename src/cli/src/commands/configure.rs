@@ -23,6 +23,13 @@ pub(super) type Flags = BTreeMap<String, Vec<String>>;
 /// Defaults of flags that have none for the parser.
 const DEFAULTS: [(&str, &str); 2] = [("policy", "least-recently-used"), ("history", "1")];
 
+/// Flags whose options the server keeps unless a request names them, with the values that remove them.
+const STICKY: [(&str, &str); 3] = [("max-rate", "0"), ("rate-period", "0s"), ("dead-max-age", "0s")];
+
+fn is_sticky(flag: &str) -> bool {
+    STICKY.iter().any(|(name, _)| *name == flag)
+}
+
 /// The flags of `T`, with `--merge` and `--unset`.
 pub(super) struct Configure<T> {
     given: Flags,
@@ -121,19 +128,24 @@ impl<T: Args> Configure<T> {
             return Err(Failure::usage(format!("cannot unset {invalid:?}: use one of {}", names.join(", "))));
         }
         let named = self.named();
-        let kept = before.iter().filter(|(name, _)| self.merge && !named.contains(*name));
+        let kept = before.iter().filter(|(name, _)| self.merge && !named.contains(*name) && !is_sticky(name));
+        let removed = STICKY
+            .into_iter()
+            .filter(|(name, _)| self.unset.iter().any(|unset| unset.as_str() == *name))
+            .map(|(name, value)| format!("--{name}={value}"));
         let words = kept.chain(&self.given).flat_map(|(name, values)| {
             let switch = values.is_empty().then(|| format!("--{name}"));
             values.iter().map(move |value| format!("--{name}={value}")).chain(switch)
         });
-        parser.try_get_matches_from(words).and_then(|matches| T::from_arg_matches(&matches)).map_err(
-            |error| {
+        parser
+            .try_get_matches_from(words.chain(removed))
+            .and_then(|matches| T::from_arg_matches(&matches))
+            .map_err(|error| {
                 let error = error.to_string();
                 let reason = error.lines().next().unwrap_or_default().trim_start_matches("error: ");
                 Failure::usage(format!("cannot keep the stored options: {reason}"))
                     .hint("name all options, without --merge")
-            },
-        )
+            })
     }
 
     /// The options that the user has set or unset, also through one that excludes them.
@@ -165,7 +177,8 @@ impl<T: Args> Configure<T> {
         let lines: Vec<_> = changes.iter().map(line).collect();
         let printed = printing.printer().result(&Changes { changes: &changes }, &lines.join("\n"));
         let named = self.named();
-        for Change { option, previous, .. } in changes.iter().filter(|change| !named.contains(change.option))
+        for Change { option, previous, .. } in
+            changes.iter().filter(|change| !named.contains(change.option) && !is_sticky(change.option))
         {
             if let Some(previous) = previous {
                 progress::notice(&format!(

@@ -23,8 +23,10 @@ impl Outcomes {
         self.failed > 0 || self.timed_out > 0 || self.expired > 0 || self.dead > 0
     }
 
-    /// The columns `SUCCEEDED`, `FAILED`, `TIMEOUTS`, `EXPIRED` and `DIED`.
-    pub(super) fn cells(&self) -> [String; 5] {
-        [self.succeeded, self.failed, self.timed_out, self.expired, self.dead].map(|count| count.to_string())
+    pub(super) fn text(&self) -> String {
+        let Self { succeeded, failed, timed_out, expired, dead } = self;
+        format!(
+            "so far {succeeded} succeeded, {failed} failed, {timed_out} timed out, {expired} expired and {dead} died"
+        )
     }
 }

@@ -43,9 +43,9 @@ pub(super) fn after_resume(create: &Create, response: &Bytes) -> Option<Operatio
         max_len: 6,
         default_ttl_ms: 2_000,
         max_deliveries: 2,
-        max_rate: 20,
-        rate_period_ms: 0,
-        dead_max_age_ms: 500,
+        max_rate: Some(20),
+        rate_period_ms: None,
+        dead_max_age_ms: Some(500),
     };
     let options = Some(Options { of_type: Some(OfType::Queue(options)) });
     was_paused.then(|| Operation::Create(Create { options, ..create.clone() }))

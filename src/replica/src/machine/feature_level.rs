@@ -435,9 +435,9 @@ mod tests {
         };
         let released = queue::Options { max_deliveries: 3, ..Default::default() };
         for new in [
-            create(queue::Options { max_rate: 1, ..released }),
-            create(queue::Options { rate_period_ms: 1, ..released }),
-            create(queue::Options { dead_max_age_ms: 1, ..released }),
+            create(queue::Options { max_rate: Some(1), ..released }),
+            create(queue::Options { rate_period_ms: Some(1), ..released }),
+            create(queue::Options { dead_max_age_ms: Some(1), ..released }),
             Operation::QueueSetPaused(Default::default()),
             Operation::QueueAddWindows(Default::default()),
         ] {

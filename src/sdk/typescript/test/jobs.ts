@@ -126,9 +126,12 @@ scenario("a pause outlasts options, and deliveries are counted", async (client) 
   const [queue, options] = [client.queue("q"), { maxRate: 5, ratePeriodMs: 60_000, deadMaxAgeMs: LONG_MS }];
   equal(await queue.pause(), false);
   await queue.configure(options);
+  await queue.configure({});
   await queue.push("a");
   equal([await queue.options(), await queue.receive(), (await queue.activity()).paused], [options, undefined, true]);
   equal([await queue.resume(), await some(await queue.receive()).ack()], [true, true]);
   const outcomes = { succeeded: 1, failed: 0, timedOut: 0, expired: 0, dead: 0 };
   equal(await queue.activity(), { paused: false, suspects: 0, outcomes });
+  await queue.configure({ maxRate: 0, deadMaxAgeMs: 0 });
+  equal(await queue.options(), {});
 });

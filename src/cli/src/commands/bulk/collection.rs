@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+use std::sync::Once;
 
 use bytes::Bytes;
 use futures::stream::{self, BoxStream};
@@ -10,12 +11,13 @@ use synod_client::internal::{DuplicateWindow, add_duplicate_windows, duplicate_w
 use synod_client::keyspace::{Keys, Step};
 use synod_client::queue::{JobInfo, JobState};
 use synod_client::stream::NewMessage;
-use synod_client::{Hash, IndexedMap, Keyspace, List, Map, MultiMap, Queue, Result, Set, Stream};
+use synod_client::{ErrorCode, Hash, IndexedMap, Keyspace, List, Map, MultiMap, Queue, Result, Set, Stream};
 
 use super::message_record::{self, Place, Scope};
 use super::queue_settings::Settings;
 use super::{Cells, Column, Optional, Record};
 use crate::commands::message_state::all_jobs;
+use crate::progress::notice;
 
 /// Maximum size of the entries in one request, unless it has only one.
 const REQUEST_BYTES_MAX: usize = 512 << 10;
@@ -209,6 +211,9 @@ fn of_queue(queue: Queue, scope: Scope) -> BoxStream<'static, Result<Cells>> {
     if scope == Scope::Ready {
         return queue.jobs(JobState::Ready).map_ok(entry).boxed();
     }
+    if scope == Scope::All {
+        return all_jobs(&queue).map_ok(entry).boxed();
+    }
     let (jobs, windows) = (all_jobs(&queue).map_ok(entry), duplicate_windows(&queue));
     let only_record = |record| [Bytes::new(), Bytes::new(), record];
     let settings = stream::once(Settings::read(queue)).try_filter_map(move |settings| {
@@ -237,10 +242,24 @@ async fn push(queue: &Queue, priority: u8, entries: &[Record]) -> Result<usize> 
                 Place::Finished(left_ms) => Some(DuplicateWindow { id: record.id, left_ms }),
                 _ => None,
             });
-            return add_duplicate_windows(queue, windows.collect()).await.map(|()| 0);
+            return add_windows(queue, windows.collect()).await.map(|()| 0);
         }
     };
     Ok(push.records(records).enqueue().await?.iter().filter(|result| result.duplicate).count())
+}
+
+/// Below feature level 5, the import continues without the windows.
+async fn add_windows(queue: &Queue, windows: Vec<DuplicateWindow>) -> Result<()> {
+    static WARNING: Once = Once::new();
+    match add_duplicate_windows(queue, windows).await {
+        Err(error) if error.code() == ErrorCode::NotSupported => {
+            WARNING.call_once(|| {
+                notice("warning: skipped the IDs of finished messages, which need feature level 5: a push can repeat them");
+            });
+            Ok(())
+        }
+        added => added,
+    }
 }
 
 /// Streams the entries of each key in turn. The first pages of the next keys are read meanwhile.

@@ -26,6 +26,8 @@ pub(in crate::commands) enum Scope {
     /// The ready ones. They have no assigned IDs, so each import adds them again.
     Ready,
     All,
+    /// Also the entries without a message.
+    Full,
 }
 
 /// Where an import adds a message.
@@ -85,7 +87,7 @@ pub(super) fn write_window(DuplicateWindow { id, left_ms }: DuplicateWindow) -> 
 pub(super) fn write(job: &JobInfo, scope: Scope) -> Bytes {
     let JobRecord { id, headers, pushed, deliveries, excused, last_error, last_failure, .. } =
         job.record.clone();
-    let keeps_id = scope == Scope::All || is_chosen(&id);
+    let keeps_id = scope != Scope::Ready || is_chosen(&id);
     if !keeps_id && headers.is_empty() && last_error.is_none() {
         return Bytes::new();
     }

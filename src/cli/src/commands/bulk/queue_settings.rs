@@ -43,15 +43,15 @@ impl Settings {
         if (Self { paused: false, ..self }) == Self::default() || queue.stored_options().await?.is_some() {
             return Ok(());
         }
-        let duration = |ms: u64| (ms > 0).then(|| Duration::from_millis(ms));
-        let (max_len, default_ttl) = (NonZeroU64::new(self.max_len), duration(self.default_ttl_ms));
-        let limited =
+        let (max_len, default_ttl) = (
+            NonZeroU64::new(self.max_len),
+            (self.default_ttl_ms > 0).then(|| Duration::from_millis(self.default_ttl_ms)),
+        );
+        let settings =
             queue::Settings::from(Options { max_len, default_ttl, max_deliveries: self.max_deliveries })
-                .max_rate(self.max_rate, duration(self.rate_period_ms).unwrap_or(Duration::from_secs(1)));
-        queue
-            .configure_with(
-                duration(self.dead_max_age_ms).into_iter().fold(limited, queue::Settings::dead_max_age),
-            )
-            .await
+                .max_rate(self.max_rate)
+                .rate_period(Duration::from_millis(self.rate_period_ms))
+                .dead_max_age(Duration::from_millis(self.dead_max_age_ms));
+        queue.configure_with(settings).await
     }
 }

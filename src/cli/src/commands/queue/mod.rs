@@ -122,14 +122,17 @@ pub(super) enum Verb {
     Export {
         #[command(flatten)]
         arguments: Export,
-        /// Write the messages in all states, with their records, the IDs of finished ones, and a pause or rate. TTLs are not exported. Stop the workers first.
+        /// Write the messages in all states, with their records. TTLs are not exported. Stop the workers first.
         #[arg(long)]
         all: bool,
+        /// As --all, and add entries without a message: for a pause or rate, and for the IDs of finished messages.
+        #[arg(long)]
+        full: bool,
     },
     /// Print the number of messages that are ready, delayed, received and dead.
     ///
-    /// If the queue is paused or has had failures, more columns show that, and how its deliveries have ended. JSON and YAML always
-    /// have these, the numbers of retrying messages and of suspects, and the age of the oldest ready message.
+    /// JSON and YAML also have whether the queue is paused, how its deliveries have ended, the numbers of retrying messages and of
+    /// suspects, and the age of the oldest ready message.
     Status,
     /// Stop all deliveries until resume. The queue still accepts pushes, and running jobs continue.
     Pause,
@@ -171,13 +174,13 @@ pub(super) struct Settings {
     /// Number of deliveries after which a message becomes a dead letter. 0: no limit.
     #[arg(long, value_name = "NUMBER", default_value_t = 0)]
     max_deliveries: u32,
-    /// Maximum number of deliveries in each --rate-period, to all workers together, up to 1000000. 0: no limit.
-    #[arg(long, value_name = "NUMBER", default_value_t = 0)]
-    max_rate: u32,
-    /// Period of --max-rate, up to 24h [default: 1s].
+    /// Maximum number of deliveries in each --rate-period, to all workers together, up to 1000000. 0: no limit [default: unchanged].
+    #[arg(long, value_name = "NUMBER")]
+    max_rate: Option<u32>,
+    /// Period of --max-rate, up to 24h [default: unchanged, initially 1s].
     #[arg(long, value_name = "DURATION", value_parser = input::duration)]
     rate_period: Option<Duration>,
-    /// Time after which a dead letter is removed [default: no limit].
+    /// Time after which a dead letter is removed. 0s: never [default: unchanged].
     #[arg(long, value_name = "DURATION", value_parser = input::duration)]
     dead_max_age: Option<Duration>,
 }
@@ -191,12 +194,10 @@ impl From<Settings> for synod_client::queue::Settings {
             rate_period,
             dead_max_age,
         } = settings;
-        if max_rate == 0 && rate_period.is_some() {
-            progress::notice("warning: --rate-period has no effect without --max-rate");
-        }
-        let limited = Self::from(Options { max_len, default_ttl, max_deliveries })
-            .max_rate(max_rate, rate_period.unwrap_or(Duration::from_secs(1)));
-        dead_max_age.filter(|age| !age.is_zero()).into_iter().fold(limited, Self::dead_max_age)
+        let plain = Self::from(Options { max_len, default_ttl, max_deliveries });
+        let limited = max_rate.into_iter().fold(plain, Self::max_rate);
+        let paced = rate_period.into_iter().fold(limited, Self::rate_period);
+        dead_max_age.into_iter().fold(paced, Self::dead_max_age)
     }
 }
 
@@ -229,6 +230,8 @@ impl Verbs for Verb {
                 | Self::Failed { .. }
                 | Self::Export { .. }
                 | Self::Status
+                | Self::Pause
+                | Self::Resume
                 | Self::Redrive { .. }
         )
     }
@@ -280,10 +283,13 @@ impl Verb {
             Self::Retry(job) => job.retry(&queue, printing).await?,
             Self::Failed { limit } => list::failed(&queue, limit, printing).await?,
             Self::Import(import) => import.run(Collection::Queue(queue, Scope::All), printing).await?,
-            Self::Export { arguments, all: true } => {
+            Self::Export { arguments, full: true, .. } => {
+                arguments.run(Collection::Queue(queue, Scope::Full)).await?
+            }
+            Self::Export { arguments, all: true, .. } => {
                 arguments.run(Collection::Queue(queue, Scope::All)).await?
             }
-            Self::Export { arguments, all: false } => export_ready(queue, arguments).await?,
+            Self::Export { arguments, .. } => export_ready(queue, arguments).await?,
             Self::Status => status::status(&queue, printing).await?,
             Self::Pause => status::set_paused(&queue, true, printing).await?,
             Self::Resume => status::set_paused(&queue, false, printing).await?,

@@ -1,5 +1,7 @@
 //! `synod queue status`, `pause` and `resume`.
 
+use std::io::{IsTerminal as _, stderr};
+
 use serde::Serialize;
 use synod_client::Queue;
 use synod_client::queue::Summary;
@@ -37,32 +39,6 @@ impl Row for Status {
     }
 }
 
-/// The table of a queue that is paused or has had failures. That of the others stays as in earlier releases.
-#[derive(Serialize)]
-#[serde(transparent)]
-struct Troubled<'a>(&'a Status);
-
-impl Row for Troubled<'_> {
-    const HEADERS: &'static [&'static str] = &[
-        "READY",
-        "DELAYED",
-        "RECEIVED",
-        "DEAD",
-        "WAITING",
-        "SUCCEEDED",
-        "FAILED",
-        "TIMEOUTS",
-        "EXPIRED",
-        "DIED",
-        "PAUSED",
-    ];
-
-    fn cells(&self) -> Vec<String> {
-        let paused = if self.0.paused { "yes" } else { "no" };
-        [self.0.cells(), self.0.outcomes.cells().into(), vec![paused.to_owned()]].concat()
-    }
-}
-
 pub(super) async fn status(queue: &Queue, printing: Printing) -> Result<(), Failure> {
     let summary = queue.summary().await?;
     let Summary { ready, running: received, retrying, dead, waiting, suspects, paused, .. } = summary;
@@ -81,11 +57,15 @@ pub(super) async fn status(queue: &Queue, printing: Printing) -> Result<(), Fail
         outcomes,
         paused,
     };
-    if paused || status.outcomes.has_failures() {
-        printing.printer().table(&status, &[Troubled(&status)])
-    } else {
-        printing.printer().table(&status, std::slice::from_ref(&status))
+    // Scripts read the table, so it always has the same columns.
+    printing.printer().table(&status, std::slice::from_ref(&status))?;
+    if paused {
+        explain_pause(queue);
     }
+    if status.outcomes.has_failures() && stderr().is_terminal() {
+        notice(&format!("note: {}", status.outcomes.text()));
+    }
+    Ok(())
 }
 
 #[derive(Serialize)]
@@ -108,9 +88,13 @@ pub(super) async fn set_paused(queue: &Queue, paused: bool, printing: Printing) 
 /// Explains why a command gets no message.
 pub(super) async fn note_pause(queue: &Queue) {
     if queue.summary().await.is_ok_and(|summary| summary.paused) {
-        notice(&format!(
-            "note: queue {:?} is paused: `synod queue resume` continues its deliveries",
-            queue.name()
-        ));
+        explain_pause(queue);
     }
+}
+
+fn explain_pause(queue: &Queue) {
+    notice(&format!(
+        "note: queue {:?} is paused: `synod queue resume` continues its deliveries",
+        queue.name()
+    ));
 }

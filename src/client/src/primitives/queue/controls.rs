@@ -11,13 +11,13 @@ use crate::clock::millis;
 use crate::error::Result;
 use crate::primitives::options;
 
-/// All options of a queue, for [`Queue::configure_with`].
+/// All options of a queue, for [`Queue::configure_with`]. Those with a method here keep their stored values unless you set them.
 ///
 /// ```
 /// # use std::time::Duration;
 /// use synod_client::queue::{Options, Settings};
 ///
-/// let settings = Settings::from(Options { max_deliveries: 5, ..Options::default() }).max_rate(10, Duration::from_secs(1));
+/// let settings = Settings::from(Options { max_deliveries: 5, ..Options::default() }).max_rate(10).rate_period(Duration::from_secs(60));
 /// ```
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[must_use]
@@ -32,17 +32,22 @@ impl From<Options> for Settings {
 }
 
 impl Settings {
-    /// Allows this many deliveries in each period, to all workers together, evenly spaced [default: no limit]. Up to 1,000,000
-    /// deliveries, and a period of up to 24 hours. 0 deliveries mean no limit.
-    pub fn max_rate(self, deliveries: u32, period: Duration) -> Self {
-        let is_default = deliveries == 0 || period == Duration::from_secs(1);
-        let rate_period_ms = if is_default { 0 } else { millis(period).max(1) };
-        Self(wire::Options { max_rate: deliveries, rate_period_ms, ..self.0 })
+    /// Allows this many deliveries in each period, to all workers together, evenly spaced. Up to 1,000,000. 0: no limit.
+    pub fn max_rate(self, deliveries: u32) -> Self {
+        Self(wire::Options { max_rate: Some(deliveries), ..self.0 })
     }
 
-    /// Removes each dead letter after this time [default: it stays].
+    /// Sets the period of the maximum rate, up to 24 hours. Zero: 1 second, as at first.
+    pub fn rate_period(self, period: Duration) -> Self {
+        Self(wire::Options {
+            rate_period_ms: Some(millis(period).max(u64::from(!period.is_zero()))),
+            ..self.0
+        })
+    }
+
+    /// Removes each dead letter after this time. Zero: it stays.
     pub fn dead_max_age(self, age: Duration) -> Self {
-        Self(wire::Options { dead_max_age_ms: millis(age).max(1), ..self.0 })
+        Self(wire::Options { dead_max_age_ms: Some(millis(age).max(u64::from(!age.is_zero()))), ..self.0 })
     }
 }
 

@@ -21,7 +21,7 @@ pub(crate) enum Lifetime {
 }
 
 /// Creates a primitive. Idempotent for the same application, type and name. The longer lifetime counts. New options
-/// replace those of an existing primitive.
+/// replace those of an existing primitive, except for those that `OfType::complete` keeps.
 ///
 /// Rejects an invalid name or type, and an ID that is not the hash of application, type and name, with `Invalid`.
 /// Rejects a name that the application already uses for another type with `Forbidden`, and so the rare case of two
@@ -30,7 +30,7 @@ pub(crate) fn create(
     store: &mut dyn StateStore,
     environment: &Environment<'_>,
     primitive: PrimitiveId,
-    command: Create,
+    mut command: Create,
     lifetime: Lifetime,
     changes: &mut Vec<Change>,
 ) -> Outcome<CreateResponse> {
@@ -55,6 +55,9 @@ pub(crate) fn create(
         None => check_name(store, application.as_str(), name.as_str(), primitive)?,
     }
     let previous = found.as_ref().and_then(|found| found.options.as_ref());
+    if let Some(new) = command.options.as_mut().and_then(|options| options.of_type.as_mut()) {
+        new.complete(previous.and_then(|previous| previous.of_type.as_ref()));
+    }
     if let Some(options) = command.options.as_ref().filter(|options| previous != Some(options)) {
         let options = options.of_type.as_ref().filter(|options| options.kind() == Some(kind));
         let invalid = || Failure::rejected(ErrorCode::Invalid, format!("these are no options of a {kind}"));

@@ -79,11 +79,11 @@ pub(super) fn configure(context: &mut Context<'_>, options: &OfType) -> Outcome<
     if !context.environment.has(Feature::QueueControls) {
         return Ok(());
     }
-    bounds::number("max_rate", options.max_rate.into(), 0, RATE_MAX)?;
-    bounds::duration("rate_period_ms", options.rate_period_ms, 0, PERIOD_MS_MAX)?;
-    bounds::duration("dead_max_age_ms", options.dead_max_age_ms, 0, bounds::LONGEST_MS)?;
-    if options.rate_period_ms > 0 && options.max_rate == 0 {
-        let message = "rate_period_ms has no effect without a maximum rate: set both, or neither";
+    bounds::number("max_rate", options.max_rate().into(), 0, RATE_MAX)?;
+    bounds::duration("rate_period_ms", options.rate_period_ms(), 0, PERIOD_MS_MAX)?;
+    bounds::duration("dead_max_age_ms", options.dead_max_age_ms(), 0, bounds::LONGEST_MS)?;
+    if options.rate_period_ms() > 0 && options.max_rate() == 0 {
+        let message = "rate_period_ms has no effect without a maximum rate: also set max_rate";
         return Err(Failure::invalid_field("rate_period_ms", message));
     }
     let mut transition = Transition::start(context)?;
@@ -104,8 +104,9 @@ impl Transition<'_, '_> {
     }
 
     pub(super) fn adopt_options(&mut self, options: &Options) {
-        let period_ms = if options.rate_period_ms == 0 { DEFAULT_PERIOD_MS } else { options.rate_period_ms };
-        let interval_ns = match options.max_rate {
+        let period_ms =
+            if options.rate_period_ms() == 0 { DEFAULT_PERIOD_MS } else { options.rate_period_ms() };
+        let interval_ns = match options.max_rate() {
             0 => 0,
             rate => period_ms.saturating_mul(NS_PER_MS).div_ceil(rate.into()),
         };
@@ -114,7 +115,7 @@ impl Transition<'_, '_> {
         let last_ns = controls.next_ns.saturating_sub(controls.interval_ns);
         controls.next_ns =
             if interval_ns == 0 || controls.next_ns == 0 { 0 } else { last_ns.saturating_add(interval_ns) };
-        (controls.interval_ns, controls.dead_max_age_ms) = (interval_ns, options.dead_max_age_ms);
+        (controls.interval_ns, controls.dead_max_age_ms) = (interval_ns, options.dead_max_age_ms());
     }
 
     /// Whether the pause and the rate allow a delivery now.

@@ -37,7 +37,8 @@ class QueueOptions:
     """Options of a queue. A message becomes a dead letter when `max_deliveries` deliveries have failed.
 
     All workers together get at most `max_rate` deliveries in each `rate_period`, by default a second. A dead letter is
-    removed after `dead_max_age`. These require feature level 5.
+    removed after `dead_max_age`. These three require feature level 5. None keeps their stored values,
+    and 0 removes them.
     """
 
     max_len: int | None = None

@@ -52,7 +52,10 @@ const rpc = Service.method;
 export interface QueueOptions extends CollectionOptions {
   /** A message becomes a dead letter when this many deliveries have failed. */
   maxDeliveries?: number;
-  /** Maximum number of deliveries in each `ratePeriodMs`, to all workers together. Requires feature level 5. */
+  /**
+   * Maximum number of deliveries in each `ratePeriodMs`, to all workers together. Requires feature level 5. Like the
+   * next two options, it keeps its stored value if it is absent, and 0 removes it.
+   */
   maxRate?: number;
   /** Up to 24 hours. Default: 1,000. */
   ratePeriodMs?: number;

@@ -368,7 +368,7 @@ fn queue_returns_with_its_pause_and_its_rate() {
     let set_paused = |paused| Operation::QueueSetPaused(SetPausedRequest { primitive: None, paused });
     for replace in [false, true] {
         let mut machine = Machine::new();
-        let options = Options { max_rate: 1, ..Default::default() };
+        let options = Options { max_rate: Some(1), ..Default::default() };
         let id = machine.configure("p", synod_proto::primitive::v1::options::OfType::Queue(options));
         let push = PushRequest { values: vec!["job".into(); 3], ..Default::default() };
         for command in [Operation::QueuePush(push), set_paused(true)] {

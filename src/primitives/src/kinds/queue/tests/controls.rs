@@ -69,7 +69,7 @@ fn resumed_or_deleted_queue_leaves_nothing() {
     queue.set_paused(true);
     queue.set_paused(false);
     assert!(queue.machine.is_empty());
-    queue.set_options(Options { max_rate: 1, ..Default::default() }).unwrap();
+    queue.set_options(Options { max_rate: Some(1), ..Default::default() }).unwrap();
     queue.add(&["a", "b"]);
     assert!([queue.wait(1), queue.wait(1)].map(|it| it.waiting) == [false, true]);
     queue.run::<()>(Operation::Delete(Delete {}));
@@ -83,7 +83,13 @@ fn rate_spaces_the_deliveries_and_each_job_needs_one() {
         [(10, 0, 9_900), (7, 100, 1_409), (10_000, 0, 0), (1_000, 0, 80)]
     {
         let mut queue = Queue::new();
-        queue.set_options(Options { max_rate, rate_period_ms, ..Default::default() }).unwrap();
+        queue
+            .set_options(Options {
+                max_rate: Some(max_rate),
+                rate_period_ms: Some(rate_period_ms),
+                ..Default::default()
+            })
+            .unwrap();
         queue.add(&["job"; 100]);
         let times = queue.drain();
         assert_eq!((times.len(), times.last()), (100, Some(&last_ms)), "{max_rate} in {rate_period_ms} ms");
@@ -94,18 +100,21 @@ fn rate_spaces_the_deliveries_and_each_job_needs_one() {
 #[test]
 fn rate_holds_while_the_queue_is_empty_and_a_new_one_applies_at_once() {
     let mut queue = Queue::new();
-    let hourly = Options { max_rate: 1, rate_period_ms: 3_600_000, ..Default::default() };
+    let hourly = Options { max_rate: Some(1), rate_period_ms: Some(3_600_000), ..Default::default() };
     queue.set_options(hourly).unwrap();
     queue.add(&["a"]);
     assert_eq!(queue.drain(), [0]);
     queue.add(&["b", "c"]);
     assert!(queue.wait(1).waiting && queue.wait(1).waiting);
-    queue.set_options(Options { rate_period_ms: 50, ..hourly }).unwrap();
+    queue.set_options(Options { rate_period_ms: Some(50), ..hourly }).unwrap();
     queue.machine.advance_ms(49);
     assert_eq!(queue.len(), [2, 0, 0, 0, 2]);
     queue.machine.advance_ms(1);
     assert_eq!(queue.len(), [1, 0, 1, 0, 1]);
-    queue.set_options(Options::default()).unwrap();
+    queue.set_options(Options { max_deliveries: 9, ..Default::default() }).unwrap();
+    queue.machine.advance_ms(0);
+    assert_eq!(queue.len(), [1, 0, 1, 0, 1], "the options of an older client keep the rate");
+    queue.set_options(Options { max_rate: Some(0), ..Default::default() }).unwrap();
     queue.machine.advance_ms(0);
     assert_eq!(queue.len(), [0, 0, 2, 0, 0]);
 }
@@ -116,7 +125,9 @@ fn dead_letters_leave_at_their_maximum_age_also_those_from_before_the_option() {
         (Queue::new(), PushRequest { dead: true, duplicate_window_ms: Some(0), ..Default::default() });
     queue.push(&["old"; 128], dead.clone());
     queue.machine.advance_ms(600);
-    queue.set_options(Options { dead_max_age_ms: 1_000, ..Default::default() }).unwrap();
+    queue.set_options(Options { dead_max_age_ms: Some(1_000), ..Default::default() }).unwrap();
+    // The options of an older client keep the age.
+    queue.set_options(Options { max_deliveries: 9, ..Default::default() }).unwrap();
     queue.enqueue("new", dead.clone());
     for (pause_ms, left) in [(399, 129), (1, 1), (599, 1), (1, 0)] {
         queue.machine.advance_ms(pause_ms);
@@ -129,10 +140,10 @@ fn dead_letters_leave_at_their_maximum_age_also_those_from_before_the_option() {
 fn invalid_controls_are_rejected_with_their_field() {
     let none = Options::default();
     for (options, field) in [
-        (Options { max_rate: 1_000_001, ..none }, "max_rate"),
-        (Options { rate_period_ms: 5, ..none }, "rate_period_ms"),
-        (Options { max_rate: 1, rate_period_ms: u64::MAX, ..none }, "rate_period_ms"),
-        (Options { dead_max_age_ms: u64::MAX, ..none }, "dead_max_age_ms"),
+        (Options { max_rate: Some(1_000_001), ..none }, "max_rate"),
+        (Options { rate_period_ms: Some(5), ..none }, "rate_period_ms"),
+        (Options { max_rate: Some(1), rate_period_ms: Some(u64::MAX), ..none }, "rate_period_ms"),
+        (Options { dead_max_age_ms: Some(u64::MAX), ..none }, "dead_max_age_ms"),
     ] {
         let mut queue = Queue::new();
         assert_eq!(queue.set_options(options), Err(ErrorCode::Invalid));
@@ -172,4 +183,15 @@ fn bug_windows_of_finished_jobs_move_to_another_queue() {
     assert!(new.enqueue("finished", push()).duplicate);
     new.machine.advance_ms(1);
     assert!(new.machine.is_empty());
+}
+
+#[test]
+fn bug_level_4_lists_no_windows_because_it_cannot_add_them() {
+    let mut queue = Queue::new();
+    queue.machine.level = synod_types::FeatureLevel(4);
+    queue.enqueue("finished", PushRequest::default());
+    queue.drain();
+    let listed: ListWindowsResponse =
+        queue.machine.query(queue.id, Query::QueueListWindows(Default::default())).unwrap();
+    assert_eq!(listed, ListWindowsResponse::default());
 }

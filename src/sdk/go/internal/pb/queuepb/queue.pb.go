@@ -28,9 +28,9 @@ type Options struct {
 	MaxLen        uint64                 `protobuf:"varint,1,opt,name=max_len,json=maxLen,proto3" json:"max_len,omitempty"`
 	DefaultTtlMs  uint64                 `protobuf:"varint,2,opt,name=default_ttl_ms,json=defaultTtlMs,proto3" json:"default_ttl_ms,omitempty"`
 	MaxDeliveries uint32                 `protobuf:"varint,3,opt,name=max_deliveries,json=maxDeliveries,proto3" json:"max_deliveries,omitempty"`
-	MaxRate       uint32                 `protobuf:"varint,4,opt,name=max_rate,json=maxRate,proto3" json:"max_rate,omitempty"`
-	RatePeriodMs  uint64                 `protobuf:"varint,5,opt,name=rate_period_ms,json=ratePeriodMs,proto3" json:"rate_period_ms,omitempty"`
-	DeadMaxAgeMs  uint64                 `protobuf:"varint,6,opt,name=dead_max_age_ms,json=deadMaxAgeMs,proto3" json:"dead_max_age_ms,omitempty"`
+	MaxRate       *uint32                `protobuf:"varint,4,opt,name=max_rate,json=maxRate,proto3,oneof" json:"max_rate,omitempty"`
+	RatePeriodMs  *uint64                `protobuf:"varint,5,opt,name=rate_period_ms,json=ratePeriodMs,proto3,oneof" json:"rate_period_ms,omitempty"`
+	DeadMaxAgeMs  *uint64                `protobuf:"varint,6,opt,name=dead_max_age_ms,json=deadMaxAgeMs,proto3,oneof" json:"dead_max_age_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -87,22 +87,22 @@ func (x *Options) GetMaxDeliveries() uint32 {
 }
 
 func (x *Options) GetMaxRate() uint32 {
-	if x != nil {
-		return x.MaxRate
+	if x != nil && x.MaxRate != nil {
+		return *x.MaxRate
 	}
 	return 0
 }
 
 func (x *Options) GetRatePeriodMs() uint64 {
-	if x != nil {
-		return x.RatePeriodMs
+	if x != nil && x.RatePeriodMs != nil {
+		return *x.RatePeriodMs
 	}
 	return 0
 }
 
 func (x *Options) GetDeadMaxAgeMs() uint64 {
-	if x != nil {
-		return x.DeadMaxAgeMs
+	if x != nil && x.DeadMaxAgeMs != nil {
+		return *x.DeadMaxAgeMs
 	}
 	return 0
 }
@@ -3421,14 +3421,17 @@ var File_synod_queue_v1_queue_proto protoreflect.FileDescriptor
 
 const file_synod_queue_v1_queue_proto_rawDesc = "" +
 	"\n" +
-	"\x1asynod/queue/v1/queue.proto\x12\x0esynod.queue.v1\x1a\"synod/primitive/v1/reference.proto\"\xd7\x01\n" +
+	"\x1asynod/queue/v1/queue.proto\x12\x0esynod.queue.v1\x1a\"synod/primitive/v1/reference.proto\"\x9a\x02\n" +
 	"\aOptions\x12\x17\n" +
 	"\amax_len\x18\x01 \x01(\x04R\x06maxLen\x12$\n" +
 	"\x0edefault_ttl_ms\x18\x02 \x01(\x04R\fdefaultTtlMs\x12%\n" +
-	"\x0emax_deliveries\x18\x03 \x01(\rR\rmaxDeliveries\x12\x19\n" +
-	"\bmax_rate\x18\x04 \x01(\rR\amaxRate\x12$\n" +
-	"\x0erate_period_ms\x18\x05 \x01(\x04R\fratePeriodMs\x12%\n" +
-	"\x0fdead_max_age_ms\x18\x06 \x01(\x04R\fdeadMaxAgeMs\"9\n" +
+	"\x0emax_deliveries\x18\x03 \x01(\rR\rmaxDeliveries\x12\x1e\n" +
+	"\bmax_rate\x18\x04 \x01(\rH\x00R\amaxRate\x88\x01\x01\x12)\n" +
+	"\x0erate_period_ms\x18\x05 \x01(\x04H\x01R\fratePeriodMs\x88\x01\x01\x12*\n" +
+	"\x0fdead_max_age_ms\x18\x06 \x01(\x04H\x02R\fdeadMaxAgeMs\x88\x01\x01B\v\n" +
+	"\t_max_rateB\x11\n" +
+	"\x0f_rate_period_msB\x12\n" +
+	"\x10_dead_max_age_ms\"9\n" +
 	"\rMessageHeader\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value\"\x96\x02\n" +
@@ -3878,6 +3881,7 @@ func file_synod_queue_v1_queue_proto_init() {
 	if File_synod_queue_v1_queue_proto != nil {
 		return
 	}
+	file_synod_queue_v1_queue_proto_msgTypes[0].OneofWrappers = []any{}
 	file_synod_queue_v1_queue_proto_msgTypes[3].OneofWrappers = []any{}
 	file_synod_queue_v1_queue_proto_msgTypes[8].OneofWrappers = []any{}
 	file_synod_queue_v1_queue_proto_msgTypes[10].OneofWrappers = []any{}

@@ -227,9 +227,12 @@ impl Contents {
         self.touched.insert(primitive);
         let (Some(operation), Some(done)) = (operation, done) else { return Ok(()) };
         match &operation {
-            Write::Create(create) => self
-                .options
-                .extend(create.options.clone().and_then(|options| Some((primitive, options.of_type?)))),
+            Write::Create(create) => {
+                if let Some(mut options) = create.options.clone().and_then(|options| options.of_type) {
+                    options.complete(self.options.get(&primitive));
+                    self.options.insert(primitive, options);
+                }
+            }
             Write::Delete(_) => drop(self.options.remove(&primitive)),
             _ => {}
         }

@@ -56,8 +56,8 @@ impl Controls {
     fn deliver(&mut self, count: usize, now_ms: u64) -> Verdict {
         self.delivered += count as u64;
         // The samples have the default period.
-        let allowed = (now_ms - self.since_ms + 20) * u64::from(self.options.max_rate) / 1_000 + 1;
-        require(self.options.max_rate == 0 || self.delivered <= allowed, "faster than the maximum rate")?;
+        let allowed = (now_ms - self.since_ms + 20) * u64::from(self.options.max_rate()) / 1_000 + 1;
+        require(self.options.max_rate() == 0 || self.delivered <= allowed, "faster than the maximum rate")?;
         require(count == 0 || !self.is_paused, "delivered during a pause")
     }
 }
@@ -283,7 +283,7 @@ impl Model for Queue {
             }
             QueueEvent::Discarded(it) if std::mem::take(&mut self.controls.discarded) == 0 => {
                 require(
-                    self.controls.options.dead_max_age_ms > 0,
+                    self.controls.options.dead_max_age_ms() > 0,
                     "dead letter removed without a maximum age",
                 )?;
                 self.remove(it.count, None)
@@ -322,7 +322,7 @@ impl Model for Queue {
         // A suspect that runs alone keeps all other messages from its worker.
         let might_isolate = len.received > 0 && len.outcomes.is_some_and(|it| it.timed_out >= 2);
         let is_withheld =
-            len.paused || self.controls.options.max_rate > 0 || len.suspects > 0 || might_isolate;
+            len.paused || self.controls.options.max_rate() > 0 || len.suspects > 0 || might_isolate;
         require(
             len.ready == 0 || len.waiting == 0 || is_withheld,
             "a request waits although a message is ready",
