@@ -165,6 +165,7 @@ impl Watches {
     }
 
     /// Adds a watch for all changes after `position`. The history must still contain those of its primitive.
+    /// If `position` is before `latest`, the watch reads from the history, and so is told when it has caught up.
     pub(crate) fn add(
         &mut self,
         watch: WatchId,
@@ -172,13 +173,14 @@ impl Watches {
         application: Application,
         filter: Filter,
         position: Position,
+        latest: Position,
     ) {
         // Two requests with the same tag can have waited together.
         self.remove(watch);
         self.weight.add(watch.0, user, filter.weight());
         *self.weight_by_application.entry(application).or_default() += filter.weight();
         self.index.entry(filter.primitive).or_default().insert(&filter.keys, watch);
-        let behind = position < self.seen;
+        let behind = position < self.seen.max(latest);
         let client = self.clients.entry(watch.0).or_default();
         if behind {
             client.behind.insert(watch.1);

@@ -527,9 +527,10 @@ impl Replica {
         if is_foreign || !history.is_complete_for(filter.primitive, position) {
             return self.reply_error(client, tag, &compacted());
         }
-        let watching = Watching { position: position.get(), latest: history.last().get() };
+        let latest = history.last();
+        let watching = Watching { position: position.get(), latest: latest.get() };
         self.reply(client, tag, reply::Body::Watching(watching));
-        self.watches.add((client, tag), self.callers.user_of(client), application, filter, position);
+        self.watches.add((client, tag), self.callers.user_of(client), application, filter, position, latest);
     }
 
     pub(super) fn reply(&mut self, client: ClientId, tag: Tag, body: reply::Body) {

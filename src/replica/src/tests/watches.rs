@@ -122,6 +122,24 @@ fn watch_that_has_missed_nothing_resumes_also_after_a_restart() {
 }
 
 #[test]
+fn watch_learns_at_once_that_it_has_caught_up_with_a_change_of_the_same_flush() {
+    let (mut partition, flags, _) = with_short_history();
+    let busy = partition.create(PrimitiveKind::Map, "busy");
+    let seen = partition.replica.machine().applied().position;
+    partition.disk_works = false;
+    let propose = Propose { command: command(busy, put("a", "x")), ..Propose::default() };
+    partition.send(request::Body::Propose(propose));
+    partition.disk_works = true;
+    for write in std::mem::take(&mut partition.writes) {
+        partition.replica.handle(partition.now, Input::Persisted(write.token));
+    }
+    let watch = partition.watch(flags, seen.get(), None);
+    let started = synod_proto::session::v1::Watching { position: seen.get(), latest: seen.next().get() };
+    assert_eq!(partition.reply(watch), Some(Ok(reply::Body::Watching(started))));
+    assert_eq!(partition.positions.get(&(CLIENT, watch)), Some(&seen.next()));
+}
+
+#[test]
 fn watch_that_has_missed_any_kind_of_change_is_rejected_also_after_a_restart() {
     use synod_proto::map::v1::{ExpireRequest, RemoveRequest};
     for missed in [
