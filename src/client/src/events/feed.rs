@@ -141,7 +141,7 @@ impl ChangeFeed {
             let receiver = match &mut self.receiver {
                 Some(receiver) => receiver,
                 None => {
-                    let receiver = self.partition.watch(self.request())?;
+                    let receiver = self.partition.watch(self.request(), self.must_catch_up)?;
                     self.receiver.insert(receiver)
                 }
             };
@@ -244,6 +244,6 @@ impl ChangeFeed {
 
 fn missed() -> Error {
     let message =
-        "changes were missed: the event history no longer contains the last position of this stream";
+        "changes were missed: the event history has lost changes after the last position of this stream";
     Error::new(ErrorCode::Compacted, message)
 }

@@ -139,10 +139,14 @@ impl Link {
     ///
     /// # Errors
     /// Fails if the client is closed.
-    pub(crate) fn watch(&self, watch: synod_proto::session::v1::Watch) -> Result<WatchReceiver> {
+    pub(crate) fn watch(
+        &self,
+        watch: synod_proto::session::v1::Watch,
+        needs_leader: bool,
+    ) -> Result<WatchReceiver> {
         let (items, received) = mpsc::channel(WATCH_ITEMS);
         let id = self.next_id();
-        self.send(Command::Watch(WatchRequest { id, watch, items }))?;
+        self.send(Command::Watch(WatchRequest { id, watch, items, needs_leader }))?;
         Ok(WatchReceiver { commands: self.commands.clone(), id, items: received })
     }
 

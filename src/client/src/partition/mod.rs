@@ -116,10 +116,10 @@ impl Partition {
         self.leader.execute(Work::Read { query, consistency: consistency.into() }, deadline).await
     }
 
-    /// Starts a watch.
-    pub(crate) fn watch(&self, watch: wire::Watch) -> Result<WatchReceiver> {
+    /// Starts a watch. With `needs_leader`, it waits while the client searches for the leader.
+    pub(crate) fn watch(&self, watch: wire::Watch, needs_leader: bool) -> Result<WatchReceiver> {
         self.context.outdated.borrow().clone().map_or(Ok(()), Err)?;
-        self.leader.watch(watch)
+        self.leader.watch(watch, needs_leader)
     }
 
     /// Starts an encoded scan. Returns after the first chunk has arrived.

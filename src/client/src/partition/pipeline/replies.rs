@@ -210,7 +210,10 @@ impl Pipeline {
             {
                 self.redirected(error.leader);
             }
-            _ => (self.is_searching, self.has_asked) = (false, false),
+            _ => {
+                (self.is_searching, self.has_asked) = (false, false);
+                self.watches.leader_found();
+            }
         }
     }
 

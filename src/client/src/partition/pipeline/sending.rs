@@ -53,7 +53,8 @@ impl Pipeline {
         let (mut bytes, mut frame) = (0, wire::ClientFrame::default());
         while bytes < FRAME_WATCH_BYTES_MAX
             && requests.len() < FRAME_REQUESTS_MAX
-            && let Some((body, watch)) = self.watches.next_request(self.seen.load(Ordering::Acquire))
+            && let Some((body, watch)) =
+                self.watches.next_request(self.seen.load(Ordering::Acquire), self.is_searching)
         {
             let what = watch.map_or(InFlight::CancelWatch, InFlight::Watch);
             let request = self.tagged(body, what);

@@ -721,7 +721,7 @@ fn watch(client: &mut Client, capacity: usize) -> (RequestId, mpsc::Receiver<Res
     let (items, received) = mpsc::channel(capacity);
     client.last_id += 1;
     let watch = wire::Watch { primitive: 3, after_position: 4, ..Default::default() };
-    client.pipeline.watch(WatchRequest { id: client.last_id, watch, items });
+    client.pipeline.watch(WatchRequest { id: client.last_id, watch, items, needs_leader: false });
     (client.last_id, received)
 }
 
@@ -749,6 +749,19 @@ fn watch_receives_events_until_its_stream_is_lost() {
 }
 
 #[test]
+fn watch_that_needs_the_leader_waits_for_the_end_of_a_search() {
+    let mut client = Client::connected();
+    client.pipeline.search();
+    let (items, _received) = mpsc::channel(8);
+    client.pipeline.watch(WatchRequest { id: 1, watch: wire::Watch::default(), items, needs_leader: true });
+    let sent = client.send();
+    assert!(matches!(sent.as_slice(), [(_, RequestBody::KeepAlive(_))]), "{sent:?}");
+    assert_eq!(client.send(), []);
+    client.succeed(sent[0].0);
+    assert!(matches!(client.send().as_slice(), [(_, RequestBody::Watch(_))]));
+}
+
+#[test]
 fn bug_many_watches_and_cancellations_are_split_into_frames() {
     let frame_lengths = |client: &mut Client| -> Vec<usize> {
         std::iter::repeat_with(|| client.send().len()).take_while(|length| *length > 0).collect()
@@ -769,7 +782,7 @@ fn bug_watches_with_long_filters_are_split_into_frames() {
     for id in 1..=6 {
         let filter = Some(wire::watch::Filter::Key(vec![b'k'; 60_000].into()));
         let watch = wire::Watch { filter, ..Default::default() };
-        client.pipeline.watch(WatchRequest { id, watch, items: items.clone() });
+        client.pipeline.watch(WatchRequest { id, watch, items: items.clone(), needs_leader: false });
     }
     assert_eq!([client.send().len(), client.send().len()], [4, 2]);
 }

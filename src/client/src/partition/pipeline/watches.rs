@@ -20,6 +20,8 @@ pub(crate) struct WatchRequest {
     pub(crate) watch: wire::Watch,
     /// Receives the items. When it is closed, the subscriber must watch again.
     pub(crate) items: mpsc::Sender<Result<WatchItem>>,
+    /// Whether the watch waits for the end of a search for the leader. Other replicas might not know the latest change.
+    pub(crate) needs_leader: bool,
 }
 
 /// An item of a watch.
@@ -35,6 +37,7 @@ pub(crate) enum WatchItem {
 struct Watch {
     watch: wire::Watch,
     items: mpsc::Sender<Result<WatchItem>>,
+    needs_leader: bool,
     tag: Option<Tag>,
 }
 
@@ -43,6 +46,8 @@ struct Watch {
 pub(super) struct Watches {
     watches: HashMap<RequestId, Watch>,
     unsent: VecDeque<RequestId>,
+    /// The watches that wait for the end of a search for the leader.
+    held: VecDeque<RequestId>,
     by_tag: HashMap<Tag, RequestId>,
     to_cancel: VecDeque<Tag>,
     /// Whether the server has sent something to a watch in `to_cancel`.
@@ -55,13 +60,14 @@ impl Watches {
     }
 
     pub(super) fn add(&mut self, request: WatchRequest) {
-        let WatchRequest { id, watch, items } = request;
+        let WatchRequest { id, watch, items, needs_leader } = request;
         self.unsent.push_back(id);
-        self.watches.insert(id, Watch { watch, items, tag: None });
+        self.watches.insert(id, Watch { watch, items, needs_leader, tag: None });
     }
 
     /// The subscriber has ended the watch.
     pub(super) fn cancel(&mut self, id: RequestId) {
+        self.held.retain(|held| *held != id);
         if let Some(Watch { tag: Some(tag), .. }) = self.watches.remove(&id) {
             self.by_tag.remove(&tag);
             self.to_cancel.push_back(tag);
@@ -75,6 +81,11 @@ impl Watches {
         self.to_cancel.clear();
     }
 
+    /// The search for the leader has ended.
+    pub(super) fn leader_found(&mut self) {
+        self.unsent.append(&mut self.held);
+    }
+
     /// Whether a request needs a frame now. With a session, the cancellation of a quiet watch waits for the next frame, at the
     /// latest for a keep-alive. Every lock that was granted from its queue ends such a watch.
     pub(super) fn has_request(&self, has_session: bool) -> bool {
@@ -82,16 +93,22 @@ impl Watches {
     }
 
     /// The next request: cancels a watch, or starts the returned one.
-    pub(super) fn next_request(&mut self, seen_index: u64) -> Option<(Body, Option<RequestId>)> {
+    pub(super) fn next_request(
+        &mut self,
+        seen_index: u64,
+        is_searching: bool,
+    ) -> Option<(Body, Option<RequestId>)> {
         if let Some(watch) = self.to_cancel.pop_front() {
             return Some((Body::CancelWatch(wire::CancelWatch { watch }), None));
         }
         self.is_cancel_urgent = false;
         loop {
             let id = self.unsent.pop_front()?;
-            if let Some(watch) = self.watches.get(&id) {
+            let Some(watch) = self.watches.get(&id) else { continue };
+            if !(is_searching && watch.needs_leader) {
                 return Some((Body::Watch(wire::Watch { seen_index, ..watch.watch.clone() }), Some(id)));
             }
+            self.held.push_back(id);
         }
     }
 
