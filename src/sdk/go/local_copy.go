@@ -2,6 +2,7 @@ package synod
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -86,6 +87,17 @@ type copyTable struct {
 	changes *feed
 	// caughtUp is false from the start of each stream until it has delivered the earlier changes.
 	caughtUp bool
+	// tooLarge is true if the listing has exceeded the limit.
+	tooLarge bool
+}
+
+// apply ignores a change of an earlier version, because a listing can be ahead of the changes.
+func (t *copyTable) apply(change *mappb.Event) {
+	key := change.GetKey()
+	written := cmp.Or(change.GetInserted().GetValue(), change.GetUpdated().GetValue())
+	if cmp.Or(written, change.GetRemoved().GetValue()).GetVersion() >= t.entries[key].version {
+		t.set(key, written)
+	}
 }
 
 // set removes the entry if there is no value.
@@ -173,7 +185,7 @@ func (c *copier) run() {
 		table := &copyTable{entries: map[string]copied{}}
 		err := c.follow(table)
 		isFirst := c.table == nil
-		if c.o.ctx.Err() != nil || c.check(table) != nil || isFirst && (loads == copyFirstLoads || !errors.Is(err, ErrCompacted)) {
+		if c.o.ctx.Err() != nil || table.tooLarge || isFirst && (loads == copyFirstLoads || !errors.Is(err, ErrCompacted)) {
 			c.end(err)
 			return
 		}
@@ -199,14 +211,20 @@ func (c *copier) end(err error) {
 	c.table, c.err = nil, err
 }
 
-func (c *copier) check(table *copyTable) error {
-	limit := copyBytesDefault
+func (c *copier) limit() int {
 	if c.o.has(optMaxBytes) {
-		limit = c.o.maxBytes
+		return c.o.maxBytes
 	}
+	return copyBytesDefault
+}
+
+// check returns the error for a listing that is too large.
+func (c *copier) check(table *copyTable) error {
+	limit := c.limit()
 	if table.bytes <= limit {
 		return nil
 	}
+	table.tooLarge = true
 	e := errorf(ErrResourceExhausted,
 		"the local copy of map %q exceeds its limit of %d bytes: raise MaxBytes, or copy only a Prefix", c.o.Name(), limit)
 	e.final = true
@@ -268,14 +286,11 @@ func (c *copier) apply(table *copyTable, response *grouppb.WatchResponse, caught
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, event := range response.Events {
-		change := event.GetMap()
-		if inserted := change.GetInserted(); inserted != nil {
-			table.set(change.Key, inserted.Value)
-		} else {
-			table.set(change.GetKey(), change.GetUpdated().GetValue())
-		}
-		if err := c.check(table); err != nil {
-			return err
+		table.apply(event.GetMap())
+		if limit := c.limit(); table.bytes > limit {
+			// The removals of a clear can follow later writes, so only a listing shows that the map is too large.
+			table.caughtUp = false
+			return errorf(ErrCompacted, "changes took the local copy of map %q above its limit of %d bytes", c.o.Name(), limit)
 		}
 	}
 	if table.caughtUp = caughtUp; caughtUp && c.table != table {

@@ -35,6 +35,20 @@ func TestLocalCopyOutlivesItsContextAndEndsWithClose(t *testing.T) {
 	expect.Is(expect.Err(prices.LocalCopy(loading)), synod.ErrCancelled)
 }
 
+func TestLocalCopySurvivesChangesThatExceedItsLimitForAMoment(t *testing.T) {
+	defer expect.Run(t)
+	ctx, client := start(t)
+	prices := synod.MapOf(client, "prices", synod.Text)
+	expect.Must(prices.Put(ctx, "old", "1"))
+	local := expect.Must(prices.LocalCopy(ctx, synod.MaxBytes(150)))
+	// Both keys are on one partition.
+	expect.Must(prices.Transaction().Put("new7", "2").Remove("old").Commit(ctx))
+	expect.Eventually(func() bool {
+		entries := expect.Must(local.Entries())
+		return len(entries) == 1 && entries[0].Key == "new7" && local.Current()
+	})
+}
+
 func TestMapChangesTTLAndValueSeparately(t *testing.T) {
 	defer expect.Run(t)
 	ctx, client := start(t)

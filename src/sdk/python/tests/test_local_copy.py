@@ -5,7 +5,9 @@ import gc
 from expect import Run, eventually, fails, take
 
 import synod
-from synod import Client, aio
+from synod import Client, MapOp, aio
+from synod._core.local_copy import _Table
+from synod._wire import map_pb2
 
 
 def test_copy_follows_its_map_until_it_is_closed(synod_client: Client) -> None:
@@ -24,6 +26,25 @@ def test_copy_follows_its_map_until_it_is_closed(synod_client: Client) -> None:
         local.get("pear")
     with fails("INVALID", "max_bytes"):
         prices.local_copy(max_bytes=0)
+
+
+def test_copy_ignores_changes_of_earlier_versions() -> None:
+    table = _Table()
+    table.set("k", map_pb2.Versioned(value=b"new", version=9))
+    for kind in ("inserted", "updated", "removed"):
+        change = map_pb2.Event(key="k")
+        getattr(change, kind).value.version = 7
+        table.apply(change)
+        assert table.entries == {"k": (b"new", 9)}
+
+
+def test_copy_survives_changes_that_exceed_its_limit_for_a_moment(synod_client: Client) -> None:
+    prices = synod_client.map("exceeded")
+    prices.put("old", "1")
+    with prices.local_copy(max_bytes=150) as local:
+        # Both keys are on one partition.
+        prices.transact(MapOp.put("new7", "2"), MapOp.remove("old"))
+        eventually(lambda: local.current and [entry.key for entry in local.entries()] == ["new7"])
 
 
 def test_dropped_copy_ends(synod_client: Client) -> None:

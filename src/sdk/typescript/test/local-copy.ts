@@ -26,6 +26,18 @@ scenario("local copy outlives its signal, and follows its map until it is closed
   await fails("CANCELLED", prices.localCopy({ signal: loading.signal }));
 });
 
+scenario("local copy survives changes that exceed its limit for a moment", async (client) => {
+  const prices = client.map("prices");
+  await prices.put("old", "1");
+  await using copy = await prices.localCopy({ maxBytes: 150 });
+  // Both keys are on one partition.
+  await prices.transact([
+    { op: "put", key: "new7", value: "2" },
+    { op: "remove", key: "old" },
+  ]);
+  await until(() => copy.current && pluck(copy.entries(), "key").join() === "new7");
+});
+
 scenario("map changes the TTL and the value separately", async (client) => {
   const sessions = client.map("sessions");
   equal(await sessions.expire("ada", 3_600_000), false);

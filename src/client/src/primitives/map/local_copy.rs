@@ -109,6 +109,19 @@ impl Drop for LocalCopy {
 }
 
 impl Table {
+    /// Ignores a change of an earlier version, because a listing can be ahead of the changes.
+    fn apply(&mut self, change: Change) {
+        let (key, version, value) = match change {
+            Change::Inserted { key, value } | Change::Updated { key, value, .. } => {
+                (key, value.version, Some(value))
+            }
+            Change::Removed { key, value, .. } => (key, value.version, None),
+        };
+        if self.entries.get(&key).is_none_or(|stored| stored.version.get() <= version.get()) {
+            self.set(key, value);
+        }
+    }
+
     fn set(&mut self, key: String, value: Option<Versioned>) {
         let key_bytes = key.len() + ENTRY_BYTES;
         let size = |it: &Versioned| key_bytes + it.value.len();
@@ -155,14 +168,16 @@ impl LoadCopy {
 
     fn apply(&self, table: &mut Table, item: FeedItem) -> Result<(), End> {
         let FeedItem::Event(event) = item else { return Ok(()) };
-        match event.event.and_then(change) {
-            Some(Change::Inserted { key, value } | Change::Updated { key, value, .. }) => {
-                table.set(key, Some(value));
-            }
-            Some(Change::Removed { key, .. }) => table.set(key, None),
-            None => {}
+        if let Some(change) = event.event.and_then(change) {
+            table.apply(change);
         }
-        self.check(table)
+        if table.bytes <= self.max_bytes {
+            return Ok(());
+        }
+        // The removals of a clear can follow later writes, so only a listing shows that the map is too large.
+        let (name, max) = (self.handle.name(), self.max_bytes);
+        let message = format!("changes took the local copy of map {name:?} above its limit of {max} bytes");
+        Err(End::Interrupted(Error::new(ErrorCode::Compacted, message)))
     }
 
     /// Lists the map, and applies the changes since the start of the listing.
@@ -248,7 +263,7 @@ impl LoadCopy {
 /// Why a load or a watch has ended.
 enum End {
     Interrupted(Error),
-    /// The copy is too large, or the client is closed.
+    /// The listing is too large, or the client is closed.
     Final(Error),
 }
 
@@ -282,5 +297,30 @@ impl IntoFuture for LoadCopy {
             Ok(LocalCopy { state, task: task.abort_handle() })
         }
         .boxed()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use synod_types::Version;
+
+    use super::*;
+
+    #[test]
+    fn changes_of_earlier_versions_are_ignored() {
+        let at = |version: u64| Versioned { value: Bytes::new(), version: Version(version) };
+        let removed = |version: u64| Change::Removed {
+            key: "k".into(),
+            value: at(version),
+            expired: false,
+            evicted: false,
+        };
+        let mut table = Table::default();
+        table.set("k".into(), Some(at(9)));
+        table.apply(Change::Inserted { key: "k".into(), value: at(7) });
+        table.apply(removed(7));
+        assert_eq!(table.entries.get("k"), Some(&at(9)));
+        table.apply(removed(9));
+        assert_eq!((table.entries.len(), table.bytes), (0, 0));
     }
 }

@@ -177,7 +177,15 @@ export class LocalCopy<T> implements AsyncDisposable {
   }
 
   #apply(table: Table, { key, event }: Event): void {
-    if (event.case) this.#set(table, key, event.case === "removed" ? undefined : event.value.value);
+    if (!event.case) return;
+    const { value } = event.value;
+    // A listing can be ahead of the changes.
+    if (present(value).version < (table.entries.get(key)?.version ?? 0n)) return;
+    table.set(key, event.case === "removed" ? undefined : value);
+    if (table.bytes <= this.#maxBytes) return;
+    // The removals of a clear can follow later writes, so only a listing shows that the map is too large.
+    table.hasCaughtUp = false;
+    throw new SynodError("COMPACTED", `changes took ${this.#what} above its limit of ${this.#maxBytes} bytes`);
   }
 
   #set(table: Table, key: string, stored: Versioned<Uint8Array> | undefined): void {

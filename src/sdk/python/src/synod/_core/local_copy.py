@@ -12,7 +12,7 @@ from synod._core.node import Node
 from synod._core.runtime import log
 from synod._core.schema import Request
 from synod._errors import Code, SynodError
-from synod._wire import group_pb2
+from synod._wire import group_pb2, map_pb2
 
 DEFAULT_BYTES = 64 << 20
 
@@ -38,9 +38,18 @@ class _Table:
         self.size = 0
         self.position = streams.Position(self._before_attempt)
         self.has_caught_up = False
+        self.is_listing_too_large = False
 
     async def _before_attempt(self, _node: Node, _limit: float) -> None:
         self.has_caught_up = False
+
+    def apply(self, change: map_pb2.Event) -> None:
+        """Ignores a change of an earlier version, because a listing can be ahead of the changes."""
+        if (kind := change.WhichOneof("event")) is None:
+            return
+        value, stored = getattr(change, kind).value, self.entries.get(change.key)
+        if stored is None or stored[1] <= value.version:
+            self.set(change.key, None if kind == "removed" else value)
 
     def set(self, key: str, stored: Any) -> None:
         """Removes the entry if `stored` is None."""
@@ -125,7 +134,7 @@ class Copier:
             except SynodError as error:
                 is_first = self._state is None
                 gives_up = is_first and (loads == _FIRST_LOADS or error.code is not Code.COMPACTED)
-                if gives_up or table.size > self._max_bytes or self.link.closed:
+                if gives_up or table.is_listing_too_large or self.link.closed:
                     if not is_first and not self.link.closed:
                         log.warning("%s", error.message)
                     self._end(error.with_traceback(None))
@@ -137,8 +146,16 @@ class Copier:
     def _set(self, table: _Table, key: str, stored: Any) -> None:
         table.set(key, stored)
         if table.size > self._max_bytes:
+            table.is_listing_too_large = True
             problem = f"{self._what} exceeds its limit of {self._max_bytes} bytes"
             raise SynodError(Code.RESOURCE_EXHAUSTED, f"{problem}: raise max_bytes, or copy only a prefix")
+
+    def _apply(self, table: _Table, change: map_pb2.Event) -> None:
+        table.apply(change)
+        if table.size > self._max_bytes:
+            # The removals of a clear can follow later writes, so only a listing shows that the map is too large.
+            table.has_caught_up = False
+            raise SynodError(Code.COMPACTED, f"changes took {self._what} above its limit of {self._max_bytes} bytes")
 
     async def _follow(self, table: _Table) -> None:
         """Loads a table, and applies changes until there is an error. Readers get the table when it has caught up."""
@@ -156,8 +173,7 @@ class Copier:
                 else:
                     positions[response.partition] = response.position
                 for event in response.events:
-                    if (kind := event.map.WhichOneof("event")) is not None:
-                        self._set(table, event.map.key, None if kind == "removed" else getattr(event.map, kind).value)
+                    self._apply(table, event.map)
                 latest = {partition: end for partition, end in latest.items() if positions[partition] < end}
                 if not latest and not isinstance(self._state, SynodError):
                     table.has_caught_up, self._state = True, table
