@@ -78,7 +78,7 @@ export class SynodMap<T> extends Keyed<CacheOptions> {
     return (await this.optional(this.read(rpc.get, { key }, options))) !== undefined;
   }
 
-  /** Sets an entry. With `skipIfEqual`, an equal value without a TTL keeps its version. */
+  /** Sets an entry. With `skipIfEqual`, an equal value keeps its version if there is no TTL, or with `keepTtl`. */
   async put(
     key: string,
     value: T,
@@ -88,7 +88,7 @@ export class SynodMap<T> extends Keyed<CacheOptions> {
     const request = { key, value: this.#values.encode(value), ttlMs, skipIfEqual, expectedVersion: expected(options) };
     const method = keepsTtl(options) ? rpc.putKeepTtl : rpc.put;
     return new Written(
-      await this.write(method, request, options, { ifVersion: true, ttlMs: true, keepTtl: true, skipIfEqual: true }),
+      await this.write(method, request, options, { ifVersion: true, ttlMs: true, skipIfEqual: true, keepTtl: true }),
       this.#values,
       key,
     );
