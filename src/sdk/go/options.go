@@ -153,7 +153,7 @@ func IfVersion(version uint64) Option {
 func IfAbsent() Option { return plainOption("IfAbsent", optIfAbsent, nil) }
 
 // SkipIfEqual changes nothing if the entry has this value, and neither the entry nor the call has a TTL. The version then
-// stays, and there is no event.
+// stays, and there is no event. With [KeepTTL], an equal value is enough.
 func SkipIfEqual() Option { return plainOption("SkipIfEqual", optSkipIfEqual, nil) }
 
 // IfFence makes a write fail with [ErrNotHeld] if the primitive has accepted a write with a greater fencing token of

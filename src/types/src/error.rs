@@ -41,7 +41,7 @@ pub enum ErrorCode {
     Timeout = 11,
     /// A queue is full or a limit is reached. The request was not executed.
     ResourceExhausted = 12,
-    /// The event history no longer contains the requested position: read the state again.
+    /// The event history has lost changes of the primitive after the requested position: read the state again.
     Compacted = 13,
     /// The session is closed or has expired. This is final.
     SessionNotFound = 14,

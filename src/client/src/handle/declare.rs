@@ -104,7 +104,7 @@ macro_rules! ttl {
     ($what:literal: $($write:ident),+) => {$(
         impl $write {
             #[doc = concat!("Removes the ", $what, " after this time: 1 millisecond to 10 years [default: as in the options, or never].")]
-            /// Each later write replaces the TTL.
+            /// Each later write replaces the TTL, unless it asks to keep it.
             pub fn ttl(mut self, ttl: std::time::Duration) -> Self {
                 self.request.ttl_ms = Some($crate::clock::millis(ttl));
                 self

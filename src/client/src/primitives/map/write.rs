@@ -47,7 +47,8 @@ impl Put {
     }
 
     /// Changes nothing if the entry has this value, and neither the entry nor the put has a TTL: the entry keeps its version,
-    /// and there is no event. So several such puts with the same [`Put::if_version`] can succeed.
+    /// and there is no event. So several such puts with the same [`Put::if_version`] can succeed. With [`Put::keep_ttl`], an equal
+    /// value is enough.
     pub const fn skip_if_equal(mut self) -> Self {
         self.request.skip_if_equal = true;
         self

@@ -195,7 +195,8 @@ class Map(Cacheable, Generic[V]):
         """Sets an entry. Raises CONFLICT if its version is not `if_version`, where 0 means no entry.
 
         With `skip_if_equal`, an entry that has this value keeps its version and causes no event, unless there is a TTL.
-        With `keep_ttl`, an existing entry keeps its TTL, and `ttl` applies only to a new one.
+        With `keep_ttl`, an existing entry keeps its TTL, and `ttl` applies only to a new one. With both, an equal
+        value is enough.
         """
         data, ttl_ms = self._values.encode(value), millis("ttl", ttl)
         if if_version == 0:

@@ -106,8 +106,8 @@ export type PutRequest = Message<"synod.map.v1.PutRequest"> & {
   value: Uint8Array;
 
   /**
-   * Time until the entry expires. It replaces an earlier TTL. Not set: the default of the eviction policy, or the entry does
-   * not expire.
+   * Time until the entry expires. It replaces an earlier TTL, except in `PutKeepTtl`. Not set: the default of the eviction
+   * policy, or the entry does not expire.
    *
    * @generated from field: optional uint64 ttl_ms = 4;
    */
@@ -122,7 +122,8 @@ export type PutRequest = Message<"synod.map.v1.PutRequest"> & {
 
   /**
    * Change nothing if the entry has this value, and neither the entry nor the request has a TTL: the version stays, and there
-   * is no event. Then several requests with the same expected version can succeed. Needs feature level 2.
+   * is no event. Then several requests with the same expected version can succeed. In `PutKeepTtl`, an equal value is
+   * enough. Needs feature level 2.
    *
    * @generated from field: bool skip_if_equal = 6;
    */

@@ -427,7 +427,7 @@ export enum ErrorCode {
   RESOURCE_EXHAUSTED = 12,
 
   /**
-   * The event history no longer contains the requested position: read the state again.
+   * The event history has lost changes of the primitive after the requested position: read the state again.
    *
    * @generated from enum value: ERROR_CODE_COMPACTED = 13;
    */
