@@ -196,13 +196,14 @@ pub struct History {
     /// The position of the latest change ever recorded.
     last: Position,
     references: OrdMap<Referrer, References>,
-    dropped: Dropped,
+    /// Boxed, because a history is part of an input of the replica, and all inputs have the size of the largest.
+    dropped: Box<Dropped>,
 }
 
 impl History {
     /// An empty history that continues after `last`.
     pub fn after(last: Position) -> Self {
-        Self { last, dropped: Dropped::unknown_through(last), ..Self::default() }
+        Self { last, dropped: Box::new(Dropped::unknown_through(last)), ..Self::default() }
     }
 
     /// The position of the last change.
@@ -362,7 +363,7 @@ impl History {
             return Err(unreadable());
         }
         if self.changes.is_empty() {
-            self.dropped = Dropped::unknown_through(position.previous());
+            *self.dropped = Dropped::unknown_through(position.previous());
         }
         // Restored changes are the newest of their time, and the first to go when there are enough new ones.
         let (time, content) = (LogTime::default(), Bytes::from([encoded, key].concat()));
@@ -390,7 +391,7 @@ impl History {
     /// What is known about the changes before those of [`History::records`], as snapshot records.
     pub fn dropped_records(&self) -> impl Iterator<Item = (Vec<u8>, [u8; 8])> + use<> {
         let first = self.recent().next().map_or(Position(u64::MAX), |first| first.position);
-        let mut dropped = self.dropped.clone();
+        let mut dropped = Dropped::clone(&self.dropped);
         for omitted in self.changes.iter().take_while(|it| it.position < first) {
             dropped.add(omitted.primitive, omitted.position);
         }

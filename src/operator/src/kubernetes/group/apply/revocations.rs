@@ -30,7 +30,7 @@ pub(crate) enum Reported {
     NoResponse,
     /// It has no list.
     EarlierRelease,
-    List(AdminChannel, RevocationList),
+    List(Box<AdminChannel>, RevocationList),
 }
 
 /// The revocations of a group.

@@ -138,7 +138,7 @@ impl Response {
         status
             .revocations
             .clone()
-            .map_or(Reported::EarlierRelease, |list| Reported::List(channel.clone(), list))
+            .map_or(Reported::EarlierRelease, |list| Reported::List(Box::new(channel.clone()), list))
     }
 }
 
