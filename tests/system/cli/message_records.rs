@@ -151,7 +151,7 @@ async fn bug_export_and_import_keep_the_settings_and_the_ids_of_finished_jobs() 
     synod.line("queue configure old --max-deliveries 3").await;
     let file = synod.line("queue export old --full").await;
     synod.run_with_input(&words("queue import new"), file.as_bytes()).await;
-    synod.line("queue push new a --id done").await;
+    assert_eq!(synod.run(&words("queue push new a --id done")).await.code, 0);
     let status = synod.run(&words("queue status new")).await;
     let row = words(status.out.lines().last().unwrap());
     assert!(row == ["1", "0", "0", "0", "0"] && status.err.contains("is paused"), "{status:?}");
