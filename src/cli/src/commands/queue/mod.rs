@@ -125,7 +125,7 @@ pub(super) enum Verb {
         /// Write the messages in all states, with their records. TTLs are not exported. Stop the workers first.
         #[arg(long)]
         all: bool,
-        /// As --all, and add entries without a message: for a pause or rate, and for the IDs of finished messages.
+        /// As --all, and add entries without a message: for the pause and the options, and for the IDs of finished messages.
         #[arg(long)]
         full: bool,
     },
@@ -242,7 +242,7 @@ impl Verbs for Verb {
         let queue = expected.apply(unconditional.clone(), Queue::if_version);
         // A command that takes one message asks only if it gets none.
         let takes = matches!(self, Self::Receive { .. } | Self::Pop { .. } | Self::Move { .. });
-        if matches!(self, Self::Run { .. } | Self::List(_)) {
+        if matches!(self, Self::Run { .. } | Self::List(_) | Self::Failed { .. } | Self::Get(_)) {
             status::note_pause(&unconditional).await;
         }
         let result = self.execute(call, queue, &unconditional).await;

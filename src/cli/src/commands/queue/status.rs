@@ -75,6 +75,9 @@ struct Pause {
 }
 
 pub(super) async fn set_paused(queue: &Queue, paused: bool, printing: Printing) -> Result<(), Failure> {
+    if paused && is_unused(queue).await? {
+        notice(&format!("note: queue {:?} has no jobs, workers or options: check its name", queue.name()));
+    }
     let was_paused = if paused { queue.pause().await? } else { queue.resume().await? };
     let text = match (was_paused, paused) {
         (false, true) => "paused",
@@ -83,6 +86,14 @@ pub(super) async fn set_paused(queue: &Queue, paused: bool, printing: Printing) 
         (false, false) => "not paused",
     };
     printing.printer().result(&Pause { paused, was_paused }, text)
+}
+
+/// Such a queue looks like one with a misspelled name.
+async fn is_unused(queue: &Queue) -> Result<bool, Failure> {
+    let Summary { ready, delayed, running, retrying, dead, waiting, paused, .. } = queue.summary().await?;
+    Ok(!paused
+        && ready + delayed + running + retrying + dead + waiting == 0
+        && queue.stored_options().await?.is_none())
 }
 
 /// Explains why a command gets no message.
