@@ -16,6 +16,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use rcgen::{CertificateParams, SanType};
+use synod_api::v1alpha1::Revocation;
 use synod_controller::internal::ClientIdentity;
 use synod_controller::internal::certificates::{Issued, Signer, generate_ca, period};
 use synod_controller::internal::decide::rotation::{self, Current, Step};
@@ -104,6 +105,8 @@ impl GroupFile {
             return Err(invalid(format!("invalid --valid-for: use 1h to {CA_DAYS}d")));
         }
         let clients = self.clients(issuing)?;
+        // The validity of one client must not apply to the nodes.
+        let only_new = !issuing.allowed.is_empty() && !issuing.rotates && tls_dir.exists();
         let mut done = Vec::from_iter(self.prepare_ca(issuing.rotates, &tls_dir)?);
         let dir = self.dir.join(CA);
         let ca = Signer::new(&read(&dir.join("ca.crt"))?, &read(&dir.join("ca.key"))?).map_err(|error| {
@@ -125,6 +128,9 @@ impl GroupFile {
         {
             let dir =
                 if holder == Holder::Administrator { tls_dir.clone() } else { self.dir_of(holder, &name) };
+            if only_new && !issuing.new.contains(&(holder, name.clone())) {
+                continue;
+            }
             let issued = match &scope {
                 Some(client) => ca.issue_client(client, period.clone()),
                 None => self.issue(&ca, holder, &name, period.clone()),
@@ -136,9 +142,21 @@ impl GroupFile {
             let files = [("ca.crt", &trusted), ("tls.key", &key), ("tls.crt", &certificate)];
             write(&dir, &Vec::from_iter(for_clients.into_iter().chain(files)))?;
             done.push(format!("{}: valid until {until}", dir.display()));
+            let is_blocked =
+                |it: &Revocation| it.certificate.as_ref() == Some(&name) && it.issued_before.is_none();
+            let is_blocked = self.spec.security.revoked.iter().any(is_blocked);
+            done.extend(
+                is_blocked.then(|| format!("the nodes reject {name} until you remove it from `revoked`")),
+            );
             done.extend(earlier.zip(scope).and_then(|(earlier, scope)| changed_scope(&earlier, &scope)));
         }
         Ok(done)
+    }
+
+    /// Whether the CA is next to the file, but no client of this name.
+    pub(crate) fn lacks_client(&self, name: &str) -> bool {
+        let holders = [Holder::Client, Holder::ScopedClient, Holder::EtcdClient];
+        self.dir.join(CA).exists() && !holders.into_iter().any(|holder| self.dir_of(holder, name).exists())
     }
 
     fn dir_of(&self, holder: Holder, name: &str) -> PathBuf {
@@ -391,7 +409,11 @@ mod tests {
             assert!(said.contains(expected) && !said.contains("issuedBefore"), "{said}");
             assert_eq!(uri(), "synod://default/main/clients/cart?issued=0&all=read&write=a%3Db");
         }
-        assert!(issue(&["cart"], &["read"]).contains("{certificate: cart, issuedBefore: 20"));
+        let narrowed = issue(&["cart"], &["read"]);
+        assert!(
+            narrowed.contains("{certificate: cart, issuedBefore: 20") && !narrowed.contains("nodes"),
+            "{narrowed}"
+        );
         assert_eq!(uri(), "synod://default/main/clients/cart?issued=0&all=read");
         fs::write(dir.join("tls.crt"), "damaged").unwrap();
         assert!(issue(&[], &[]).contains("has no scope"));

@@ -2,7 +2,7 @@
 
 use futures::future::join_all;
 use synod_controller::internal::revocations::{check, entries, send, wanted_list};
-use synod_proto::access::v1::{Revocation, RevocationList};
+use synod_proto::access::v1::{CallerKind, Revocation, RevocationList};
 use synod_types::{Error, shortened};
 
 use crate::file::GroupFile;
@@ -24,7 +24,7 @@ impl Machines {
         check(&wanted)?;
         // Each node protects only its own certificate.
         let mut certificates =
-            file.spec.security.revoked.iter().filter_map(|entry| entry.certificate.as_ref());
+            wanted.iter().filter(|it| it.kind() == CallerKind::Certificate).map(|it| &it.name);
         if let Some(node) = certificates.find(|name| file.nodes.contains_key(*name)) {
             return Err(invalid(format!(
                 "revoked: \"{node}\" is a node of the group: replace the node first, or replace the CA"
@@ -57,6 +57,14 @@ impl Machines {
             for Revocation { name, .. } in these.iter().filter(|entry| !others.contains(entry)) {
                 (pace.report)(&format!("{verb}: \"{}\"", shortened(name)));
             }
+        }
+        for Revocation { name, .. } in
+            list.entries.iter().filter(|it| !before.contains(it) && file.lacks_client(&it.name))
+        {
+            (pace.report)(&format!(
+                "note: no directory next to the file is for \"{}\": check the name",
+                shortened(name)
+            ));
         }
         Ok(!outdated.is_empty())
     }

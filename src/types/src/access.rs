@@ -76,7 +76,7 @@ pub fn advise_certificate(message: &str) -> Option<String> {
     let (denied, _) = message.split_once("\": ask an administrator to run `kubectl")?;
     Some(format!(
         "{denied}\", because the scope of its certificate is too narrow: on Kubernetes, add the permission where the client is \
-         declared. On plain machines, run `synod group certificates --client NAME` with `--allow`"
+         declared. On plain machines, run `synod group certificates --client NAME` with one `--allow` for each permission: read, write or delete"
     ))
 }
 

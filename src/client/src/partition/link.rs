@@ -445,6 +445,10 @@ impl Driver {
     fn certificate_rejected(&mut self, error: Error) {
         let now = clock::now();
         let is_renewed = self.context.topology.borrow().trust != self.trust;
+        if !is_renewed && self.rejected_since.is_none() {
+            // With the other problems of credentials, which the command line shows.
+            tracing::warn!(target: "synod_client::connection::credential_files", %error, "the certificate was rejected, will retry");
+        }
         self.disconnect(if is_renewed { Duration::ZERO } else { REJECTED_WAIT }, Some(error.clone()));
         if !is_renewed && now.since(*self.rejected_since.get_or_insert(now)) > RELOAD_INTERVAL {
             self.pipeline.fail_awaited(&error);

@@ -7,6 +7,7 @@ pub use synod_grants::internal::revocations::{Credential, check};
 use synod_proto::access::v1::{CallerKind, Revocation, RevocationList};
 use synod_proto::admin::v1::RevokeRequest;
 use synod_types::Error;
+use synod_types::internal::CERTIFICATE_PREFIX;
 
 use super::membership::{AdminChannel, within};
 
@@ -25,7 +26,14 @@ pub fn entries(revoked: &[api::Revocation]) -> Vec<Revocation> {
             revoked.issued_before.as_ref().map(|time| time.0.as_millisecond().max(1).cast_unsigned());
         Revocation { kind: kind.into(), name, issued_before_ms: before.unwrap_or(0) }
     };
-    revoked.iter().map(entry).collect()
+    // The audit log has a prefix before each name, and users copy it. A real name could have that prefix, too.
+    let with_plain_name = |entry: Revocation| {
+        let prefix = if entry.kind() == CallerKind::User { "user:" } else { CERTIFICATE_PREFIX };
+        let plain =
+            entry.name.strip_prefix(prefix).map(|name| Revocation { name: name.to_owned(), ..entry.clone() });
+        plain.into_iter().chain([entry])
+    };
+    revoked.iter().map(entry).flat_map(with_plain_name).collect()
 }
 
 /// A time of issue, as `issuedBefore` has it.
@@ -65,6 +73,14 @@ mod tests {
     fn list(version: u64, names: &[&str]) -> RevocationList {
         let entry = |name: &&str| Revocation { name: (*name).to_owned(), ..Revocation::default() };
         RevocationList { version, entries: names.iter().map(entry).collect() }
+    }
+
+    #[test]
+    fn bug_name_with_the_prefix_of_the_audit_log_revokes_its_caller() {
+        let revoked: Vec<api::Revocation> =
+            serde_json::from_str(r#"[{"certificate": "certificate:a"}, {"user": "user:b"}]"#).unwrap();
+        let names = Vec::from_iter(entries(&revoked).into_iter().map(|entry| entry.name));
+        assert_eq!(names, ["a", "certificate:a", "b", "user:b"]);
     }
 
     #[test]
