@@ -192,10 +192,10 @@ async fn bug_audit_log_names_each_caller_and_one_of_them_can_be_revoked() {
     for words in [
         &["MapPut", "caller=\"certificate:cart\"", "caller_address=", "forwarded_by=\"certificate:"][..],
         &["MapPut", "user=\"synod://default/main\"", "caller=\"certificate:shop\"", "forwarded_by="],
-        &["MapGet", "caller=\"certificate:cart\"", "result=\"forbidden\""],
+        &["MapGet", "caller=\"certificate:cart\"", "result=\"FORBIDDEN\""],
         &["Admin/ExportBackup", "caller=\"certificate:shop\"", "result=\"ok\""],
         &["Admin/Revoke", "caller=\"certificate:admin\"", "cart"],
-        &["caller=\"certificate:cart\"", "result=\"unauthenticated\"", "is revoked"],
+        &["caller=\"certificate:cart\"", "result=\"UNAUTHENTICATED\"", "is revoked"],
     ] {
         eventually(&format!("the audit log has {words:?}"), async || {
             let logs = ["a.log", "b.log", "c.log"].map(read).concat();

@@ -28,7 +28,7 @@ async fn audit_log_has_writes_with_result_but_no_values() {
     dev.stop().await;
 
     let log = std::fs::read_to_string(data.join("default/sample/node-0.log")).unwrap();
-    let entries: Vec<_> = log.lines().filter(|line| line.contains("synod::audit")).collect();
+    let entries: Vec<_> = log.lines().filter(|line| line.contains("synod::audit: ")).collect();
     assert_eq!(entries.len(), 4, "{log}");
     for (line, expected) in entries.iter().zip([
         // The client creates the map when its first write is rejected.

@@ -108,7 +108,7 @@ impl LogOutput {
 
     /// The writer for one line with this target. The line must arrive in one piece.
     pub fn line(&self, target: &str) -> LogLine<'_> {
-        LogLine { output: self, is_audit: target == audit::TARGET }
+        LogLine { output: self, is_audit: target.starts_with(audit::TARGET) }
     }
 
     /// Gives the queued lines a last chance, before the process ends.

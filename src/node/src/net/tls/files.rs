@@ -231,13 +231,13 @@ impl Verifiers {
 
 fn revocation_lists(file: &[u8]) -> Result<Vec<CertificateRevocationListDer<'static>>, String> {
     let found: Result<Vec<_>, _> = CertificateRevocationListDer::pem_slice_iter(file).collect();
-    let found = found.map_err(|error| format!("not a PEM file: {error}"))?;
+    let found = found.map_err(|_| "not a PEM file, or an incomplete one".to_owned())?;
     Ok(if found.is_empty() { vec![file.to_vec().into()] } else { found })
 }
 
 fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
-    let found = found.map_err(|error| format!("not a PEM file: {error}"))?;
+    let found = found.map_err(|_| "not a PEM file, or an incomplete one".to_owned())?;
     if found.is_empty() { Err("no certificate found".to_owned()) } else { Ok(found) }
 }
 

@@ -14,10 +14,13 @@ use synod_proto::types::v1 as wire;
 use synod_types::{Error, ErrorCode};
 use tonic::{Code, Extensions, Status};
 
-use super::{AuditLevel, TARGET};
+use super::AuditLevel;
 use crate::net::tls::Peer;
 use crate::service::access::Name;
 use crate::telemetry::log_output;
+
+/// Below that of the other entries, because programs that read those expect their fields.
+const TARGET: &str = "synod::audit::calls";
 
 /// The calls of the admin port. Of those, only `Status` is a read.
 const ADMINISTRATION: &str = "/synod.admin.v1.Admin/";

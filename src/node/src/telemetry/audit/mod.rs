@@ -63,7 +63,7 @@ pub(crate) struct Source {
 struct Access {
     operation: String,
     primitive: PrimitiveId,
-    /// The application and the name, if the primitive exists.
+    /// The application and the name, if the primitive exists or the request would create it.
     name: Option<(String, String)>,
     key: String,
     /// The user of etcd that the request names.
@@ -91,7 +91,15 @@ impl Access {
             }) => {
                 let command = decode_request::<Command>(command.clone()).ok()?.ok()?;
                 let operation = command.operation.as_ref()?;
-                access(variant(operation), command.primitive, &keys_of(operation), writer(operation))
+                let created = if let Write::Create(create) = operation {
+                    Some(create)
+                } else {
+                    command.first_use.as_ref()
+                };
+                let name = created.map(|it| (shortened(&it.application), shortened(&it.name)));
+                let access =
+                    access(variant(operation), command.primitive, &keys_of(operation), writer(operation))?;
+                Some(Self { name, ..access })
             }
             request::Body::Query(query) => {
                 let query = decode_request::<Query>(query.query.clone()).ok()?.ok()?;
@@ -228,8 +236,11 @@ impl Audit {
             let tag = request.tag;
             let access = Access::of(request);
             let caller_address = origin.callers.get(tag).map(|it| it.to_canonical());
-            let access =
-                access.map(|access| Access { name: name_of(access.primitive), caller_address, ..access });
+            let access = access.map(|access| Access {
+                name: name_of(access.primitive).or(access.name),
+                caller_address,
+                ..access
+            });
             if self.in_flight.contains_key(&(client, tag)) {
                 if let Some(access) = access {
                     self.log(replica, client, access, None, ErrorCode::Invalid.as_str());
