@@ -93,8 +93,10 @@ fn defaults(path: &str, values: &Value, interface: &mut Interface) {
     }
 }
 
+/// The first document of a file. Only the admission policy has a second one.
 fn read(path: &Path) -> Value {
-    serde_yaml::from_str(&std::fs::read_to_string(path).unwrap()).unwrap()
+    let text = std::fs::read_to_string(path).unwrap();
+    serde::Deserialize::deserialize(serde_yaml::Deserializer::from_str(&text).next().unwrap()).unwrap()
 }
 
 fn items(list: &Value) -> impl Iterator<Item = &Value> {

@@ -160,7 +160,10 @@ async fn queue_receipts(synod: &Synod) {
     check_receipt(synod, "queue extend --visibility 100ms tasks", &first, 0).await;
     let second = receipt(synod, "queue receive tasks --wait 60s", "b").await;
     check_receipt(synod, "queue nack --delay 1h tasks", &second, 0).await;
-    let status = json!({ "ready": 0, "delayed": 1, "received": 0, "dead": 0, "waiting": 0, "retrying": 1 });
+    let status = json!({
+        "ready": 0, "delayed": 1, "received": 0, "dead": 0, "waiting": 0, "retrying": 1, "suspects": 0, "paused": false,
+        "outcomes": { "succeeded": 1, "failed": 2, "timed_out": 1, "expired": 0, "dead": 0 },
+    });
     assert_eq!(record(synod, "queue status tasks").await, status);
 }
 

@@ -60,7 +60,7 @@ async fn data_needs_the_permission_for_its_application_also_in_an_open_group() {
         let names = |application| format!("primitives?{ORDERS}&application={application}");
         assert_eq!(served.get("viewer", &names("")).await["applications"], json!(["cart", "till"]));
         let numbers = json!({"bytes": "171", "length": "1"});
-        let own = json!([{"application": "cart", "kind": "map", "name": "users", "numbers": numbers, "isUpperBound": false}]);
+        let own = json!([{"application": "cart", "kind": "map", "name": "users", "numbers": numbers, "isUpperBound": false, "isPaused": false}]);
         assert_eq!(served.get("cart", &names("cart")).await["primitives"], own);
         for application in ["", "till"] {
             assert_eq!(served.error("cart", &names(application)).await.0, 403);

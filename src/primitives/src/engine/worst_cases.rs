@@ -453,22 +453,24 @@ fn bug_full_partition_delivers_messages_but_lets_no_request_wait() {
 fn bug_large_dead_letters_are_moved_in_steps() {
     let mut machine = Machine::new();
     let queue = machine.create(PrimitiveKind::Queue, "q");
-    let receive = |max_deliveries| {
+    // A timeout counts only if its worker has no other message.
+    let receive = |worker: u32, max_deliveries| {
         let request = queue::v1::ReceiveRequest {
             request_id: "r".into(),
+            worker: worker.to_string(),
             visibility_ms: 100,
             max_deliveries,
             ..Default::default()
         };
         Operation::QueueReceive(request)
     };
-    for _ in 0..120 {
+    for worker in 0..120 {
         let push = queue::v1::PushRequest { values: vec![vec![0; MIB].into()], ..Default::default() };
         machine.apply::<()>(queue, Operation::QueuePush(push)).unwrap();
-        machine.apply::<()>(queue, receive(0)).unwrap();
+        machine.apply::<()>(queue, receive(worker, 0)).unwrap();
     }
     advance_in_steps(&mut machine, 100);
-    let (work, result) = work_of(&mut machine, |machine| machine.apply::<()>(queue, receive(1)));
+    let (work, result) = work_of(&mut machine, |machine| machine.apply::<()>(queue, receive(0, 1)));
     assert!(result.is_ok() && work <= WORK_MAX, "{result:?} {work}");
     advance_in_steps(&mut machine, 0);
     let redrive =
