@@ -51,7 +51,8 @@ def module(proto: str) -> str:
 
 def messages(file: FileDescriptorProto) -> str:
     """Returns a module that defines the messages of a file in the private pool of the package."""
-    imports = "".join(f"import synod._wire.{module(name)}\n" for name in file.dependency)
+    modules = (module(name) if name in TEST_ROOTS else f"synod._wire.{module(name)}" for name in file.dependency)
+    imports = "".join(f"import {name}\n" for name in modules)
     define = f"define({file.SerializeToString()!r}, globals())\n"
     return f"{HEADER.format(file.name)}{imports}from synod._core.schema import define\n\n{define}"
 
