@@ -26,6 +26,7 @@ pub const CLIENT_APPLICATIONS_MAX: usize = 16;
     namespaced,
     status = "GroupClientStatus",
     derive = "PartialEq",
+    attr = "non_exhaustive",
     doc = "A GroupClient gives a program access to applications of a PartitionGroup. The operator keeps a Secret with its certificate and the address of the group. Deleting the object revokes its certificates.",
     printcolumn(
         name = "Group",

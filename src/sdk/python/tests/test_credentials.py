@@ -58,7 +58,7 @@ def test_variable_is_enough_in_a_pod(clients: Clients, tmp_path: Path, monkeypat
     monkeypatch.setattr(settings, "POD_TOKEN", tmp_path / "token")
     monkeypatch.setenv("SYNOD_CREDENTIALS", str(tmp_path))
     monkeypatch.setenv("SYNOD_CA", "missing")
-    with synod.connect(timeout=60, lazy=True) as client:
+    with synod.connect(timeout=60) as client:
         assert client.counter("pod").increment() == 1
         assert client.group == "shop/main"
 

@@ -21,6 +21,7 @@ use crate::primitives::options;
 /// ```
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[must_use]
+#[non_exhaustive]
 pub struct Settings(wire::Options);
 
 impl From<Options> for Settings {
