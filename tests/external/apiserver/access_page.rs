@@ -36,7 +36,8 @@ fn commands_of_the_page_grant_exactly_the_permissions_that_it_describes() {
     }
     // This cluster has no controller that creates it.
     plane.kubectl(&["create", "serviceaccount", "default"]);
-    for manifest in blocks("yaml") {
+    // The tests of the manual validate the blocks that have only a part of a group.
+    for manifest in blocks("yaml").into_iter().filter(|block| !block.starts_with("spec:")) {
         plane.apply(manifest);
     }
     plane.wait("secret/shipping", |secret| secret["data"]["addresses"].is_string());
