@@ -598,7 +598,8 @@ mod tests {
             builder.read_variables(|name| set.contains(name).then(|| "a".to_owned())).unwrap();
             (builder.credentials_dir.map(|dir| dir.display().to_string()), builder.addresses)
         };
-        let (new, a) = (ClientBuilder::new, || "a".to_owned());
+        let new = ClientBuilder::new;
+        let a = || "a".to_owned();
         assert_eq!(read(new(), "SYNOD_CREDENTIALS SYNOD_CONTROLLER SYNOD_CA"), (Some(a()), None));
         let both = "SYNOD_CREDENTIALS SYNOD_ADDRESSES";
         assert_eq!(read(new(), both), (Some(a()), Some(vec![a()])));

@@ -150,7 +150,8 @@ mod tests {
 
     #[test]
     fn broken_file_is_named_and_keeps_the_last_valid_ones() {
-        let (dir, ca) = (tempfile::tempdir().unwrap(), Certificates::default());
+        let dir = tempfile::tempdir().unwrap();
+        let ca = Certificates::default();
         let open =
             || CredentialFiles::open(Location { dir: dir.path().into(), ca_pem: None, addresses: None });
         let write = |name: &str, content: &str| fs::write(dir.path().join(name), content).unwrap();
@@ -162,7 +163,8 @@ mod tests {
             Access { addresses: [format!("a:{number}"), "[::1]:2".to_owned()].into(), trust }
         };
         renew(1);
-        let (files, other) = (open().unwrap(), ca.issue(&[]));
+        let files = open().unwrap();
+        let other = ca.issue(&[]);
         let secret = other.key.lines().nth(1).unwrap();
         let broken = [
             ("tls.crt", other.certificate.clone()),

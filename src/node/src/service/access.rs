@@ -142,7 +142,7 @@ impl Authenticator {
             },
         };
         let forwarded = is_stream.then(|| request.metadata().get_bin(CALLER_METADATA)).flatten();
-        // Without TLS, a name proves nothing, whoever sends it.
+        // Without TLS, the node cannot verify the name that a caller sends.
         if let Some(name) =
             forwarded.filter(|_| self.verifier.as_ref().is_none_or(|it| it.is_member(identity)))
         {

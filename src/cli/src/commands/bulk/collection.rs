@@ -214,7 +214,8 @@ fn of_queue(queue: Queue, scope: Scope) -> BoxStream<'static, Result<Cells>> {
     if scope == Scope::All {
         return all_jobs(&queue).map_ok(entry).boxed();
     }
-    let (jobs, windows) = (all_jobs(&queue).map_ok(entry), duplicate_windows(&queue));
+    let jobs = all_jobs(&queue).map_ok(entry);
+    let windows = duplicate_windows(&queue);
     let only_record = |record| [Bytes::new(), Bytes::new(), record];
     let settings = stream::once(Settings::read(queue)).try_filter_map(move |settings| {
         std::future::ready(Ok(settings.map(message_record::write_settings).map(only_record)))

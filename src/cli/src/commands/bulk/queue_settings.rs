@@ -50,10 +50,8 @@ impl Settings {
             notice(&format!("note: queue {:?} keeps its options, and gets none of the file", queue.name()));
             return Ok(());
         }
-        let (max_len, default_ttl) = (
-            NonZeroU64::new(self.max_len),
-            (self.default_ttl_ms > 0).then(|| Duration::from_millis(self.default_ttl_ms)),
-        );
+        let max_len = NonZeroU64::new(self.max_len);
+        let default_ttl = (self.default_ttl_ms > 0).then(|| Duration::from_millis(self.default_ttl_ms));
         let mut settings =
             queue::Settings::from(Options { max_len, default_ttl, max_deliveries: self.max_deliveries });
         // These need feature level 5, also if they are 0.

@@ -159,7 +159,8 @@ impl LoadCopy {
         if table.bytes <= self.max_bytes {
             return Ok(());
         }
-        let (name, max) = (self.handle.name(), self.max_bytes);
+        let name = self.handle.name();
+        let max = self.max_bytes;
         let message = format!(
             "the local copy of map {name:?} exceeds its limit of {max} bytes: raise max_bytes, or copy only a prefix"
         );
@@ -175,7 +176,8 @@ impl LoadCopy {
             return Ok(());
         }
         // The removals of a clear can follow later writes, so only a listing shows that the map is too large.
-        let (name, max) = (self.handle.name(), self.max_bytes);
+        let name = self.handle.name();
+        let max = self.max_bytes;
         let message = format!("changes took the local copy of map {name:?} above its limit of {max} bytes");
         Err(End::Interrupted(Error::new(ErrorCode::Compacted, message)))
     }

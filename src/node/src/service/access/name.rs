@@ -6,7 +6,7 @@ use std::sync::Arc;
 /// Maximum size of a name. A certificate or another node chooses it, and each forwarded stream carries it.
 const BYTES_MAX: usize = 600;
 
-/// How a caller has authenticated, and as whom: `user:NAME`, `certificate:NAME` or `etcd:NAME`. Cloning is cheap.
+/// The authentication method and the name of a caller: `user:NAME`, `certificate:NAME` or `etcd:NAME`. Cloning is cheap.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Name(Arc<str>);
 
