@@ -32,6 +32,8 @@ pub(crate) enum Set {
     Sdks,
     /// Protocol Log with two replicas, compared with Raft with three.
     Protocols,
+    /// Syncs that take 2 ms longer, TLS, a backup and four partitions, compared with etcd and NATS. Needs strace.
+    Production,
     /// The cost of a write depending on the number of clients, value sizes, keys, watchers and sessions. Synod only.
     Growth,
     /// Overload and disturbances: a client with large values, a watch that is never read, snapshots. Synod only.
@@ -55,6 +57,7 @@ impl Set {
             Self::Types => TYPES,
             Self::Sdks => SDKS,
             Self::Protocols => PROTOCOLS,
+            Self::Production => PRODUCTION,
             Self::Growth => GROWTH,
             Self::Bad => BAD,
             Self::Floor => &[Case::FLOOR],
@@ -78,6 +81,7 @@ impl Set {
             Self::Etcd => &[System::Synod, System::Baseline, System::Constant, System::Etcd],
             Self::Streams => &[System::Synod, System::Baseline, System::Nats, System::NatsNoSync],
             Self::Protocols => &[System::Synod, System::Baseline, System::Log],
+            Self::Production => &[System::Synod, System::Baseline, System::Etcd, System::Nats],
             Self::Partitions | Self::Types | Self::Growth | Self::Bad | Self::Floor => {
                 &[System::Synod, System::Baseline]
             }
@@ -94,6 +98,16 @@ impl Set {
             return loads
                 .map(|load| Turn { set: self, client: load.case.client(), loads: vec![load] })
                 .collect();
+        }
+        if self == Self::Production {
+            let loads: Vec<_> = loads.collect();
+            let members = |load: &Load<'_>| (load.case.partitions, load.case.client(), load.case.operation);
+            let turn = |loads: &[Load<'static>]| {
+                let mut loads = loads.to_vec();
+                loads[0].fill = loads[0].case.operation == "put";
+                Turn { set: self, client: loads[0].case.client(), loads }
+            };
+            return loads.chunk_by(|one, next| members(one) == members(next)).map(turn).collect();
         }
         let Some(client) = loads.peek().map(|load| load.case.client()) else { return Vec::new() };
         let fill = Load { fill: true, ..Load::of(&Case::FILL, 1, arguments.keys) };
@@ -157,6 +171,7 @@ pub(crate) struct Case {
     pub(crate) language: Option<&'static str>,
     /// Whether it must run long enough for snapshots, reused segments and a full history.
     is_steady: bool,
+    warmup_seconds: u32,
     /// Number of partitions, if not that of the run.
     pub(crate) partitions: Option<u32>,
     /// The signal for the leader, if this measures a failover.
@@ -179,6 +194,7 @@ const fn case(name: &'static str, operation: &'static str, clients: u32) -> Case
         etcd: &[],
         language: None,
         is_steady: false,
+        warmup_seconds: 2,
         partitions: None,
         signal: None,
     }
@@ -239,13 +255,57 @@ const ETCD: &[Case] = &[
     Case { etcd: &["--leases", "100000"], ..case("etcd API: 100000 leases", "put", 0) },
 ];
 
-/// Loads that differ only in the client for Synod. etcd runs one of each pair in a round, and the result counts for both.
-pub(crate) const SAME_ON_ETCD: [[&str; 2]; 5] = [
-    ["put, 64 clients", ETCD_PUT],
-    ["put, 256 clients", "etcd API: put, 256 clients"],
-    ["get, 64 clients", ETCD_GET],
-    ["put, 1000 watch these", "etcd API: 1000 watchers"],
-    ["put, 1000 a second", "etcd API: put, 1000 a second"],
+/// Loads that differ only for Synod. etcd runs one of each list in a round, and the result counts for all.
+pub(crate) const SAME_ON_ETCD: [&[&str]; 9] = [
+    &["put, 64 clients", ETCD_PUT],
+    &["put, 256 clients", "etcd API: put, 256 clients"],
+    &["get, 64 clients", ETCD_GET],
+    &["put, 1000 watch these", "etcd API: 1000 watchers"],
+    &["put, 1000 a second", "etcd API: put, 1000 a second"],
+    &PUTS_OF_1,
+    &PUTS_OF_8,
+    &PUTS_OF_64,
+    &PUTS_AT_RATE,
+];
+
+/// The puts of the set for production: to 4 partitions, to 1 partition, and through the etcd API.
+pub(crate) const PUTS_OF_1: [&str; 3] = [
+    "production: 4 partitions, 1 client",
+    "production: 1 partition, 1 client",
+    "production: etcd API, 1 client",
+];
+pub(crate) const PUTS_OF_8: [&str; 3] = [
+    "production: 4 partitions, 8 clients",
+    "production: 1 partition, 8 clients",
+    "production: etcd API, 8 clients",
+];
+pub(crate) const PUTS_OF_64: [&str; 3] = [
+    "production: 4 partitions, 64 clients",
+    "production: 1 partition, 64 clients",
+    "production: etcd API, 64 clients",
+];
+const PUTS_AT_RATE: [&str; 2] =
+    ["production: 4 partitions, 1000 a second", "production: etcd API, 1000 a second"];
+
+const fn production(name: &'static str, partitions: u32, clients: u32) -> Case {
+    Case { partitions: Some(partitions), warmup_seconds: 1, ..case(name, "put", clients) }
+}
+
+/// Adjacent loads with the same partitions, client and operation share their members.
+const PRODUCTION: &[Case] = &[
+    production(PUTS_OF_1[0], 4, 1),
+    production(PUTS_OF_8[0], 4, 8),
+    production(PUTS_OF_64[0], 4, 64),
+    Case { rate: 1_000, ..production(PUTS_AT_RATE[0], 4, 64) },
+    production(PUTS_OF_1[1], 1, 1),
+    production(PUTS_OF_8[1], 1, 8),
+    production(PUTS_OF_64[1], 1, 64),
+    production(PUTS_OF_1[2], 4, 1),
+    production(PUTS_OF_8[2], 4, 8),
+    production(PUTS_OF_64[2], 4, 64),
+    Case { rate: 1_000, ..production(PUTS_AT_RATE[1], 4, 64) },
+    Case { operation: "stream", ..production("production: stream, 1 client", 4, 1) },
+    Case { operation: "stream", ..production("production: stream, 64 clients", 4, 64) },
 ];
 
 /// Conditional updates of 2 KiB objects, with a watch on every member and periodic compaction.
@@ -349,7 +409,9 @@ impl Case {
     pub(crate) fn runs_on(&self, system: System) -> bool {
         match system {
             System::Constant => [ETCD_PUT, ETCD_GET].contains(&self.name),
-            _ => system.is_synod() || (self.sessions == 0 && self.name != RUST_PUT),
+            System::Synod | System::Baseline | System::Log => true,
+            System::Etcd => self.sessions == 0 && self.name != RUST_PUT && self.operation != "stream",
+            System::Nats | System::NatsNoSync => ["stream", "queue"].contains(&self.operation),
         }
     }
 
@@ -357,6 +419,7 @@ impl Case {
         match self.name.split_once(": ") {
             Some(("etcd API" | "failover", _)) => Client::Etcd,
             Some(("kubernetes", _)) => Client::EtcdTls,
+            Some(("production", load)) if load.starts_with("etcd API") => Client::EtcdTls,
             _ => Client::Own,
         }
     }
@@ -411,13 +474,12 @@ impl<'a> Load<'a> {
         if system == System::Etcd {
             command.args(["--names", &self.case.names.to_string()]).args(self.case.etcd);
         }
-        if let Some(dir) = &servers.tls_dir {
+        if let Some(dir) = servers.tls_dir.as_ref().filter(|_| system == System::Etcd) {
             command.arg("--ca-file").arg(dir.join("ca.crt"));
         }
         let most = Self::connections(system);
         let connections = if clients == 0 { most } else { most.min(clients.max(watchers / 16)) };
         for (option, value) in [
-            ("--endpoints", servers.endpoints().join(",")),
             ("--clients", clients.to_string()),
             ("--connections", connections.to_string()),
             ("--value-bytes", value_bytes.to_string()),
@@ -444,7 +506,14 @@ impl<'a> Load<'a> {
         if names > 0 {
             command.args(["--names", &names.to_string()]);
         }
-        command.args(["--partitions", &servers.partitions.to_string()]);
+        command.args(["--warmup-s", &self.case.warmup_seconds.to_string()]);
+        let endpoints = servers.endpoints().join(",");
+        match &servers.tls_dir {
+            Some(dir) => command.args(["--addresses", &endpoints, "--tls-dir"]).arg(dir),
+            None => {
+                command.args(["--endpoints", &endpoints, "--partitions", &servers.partitions.to_string()])
+            }
+        };
         command.args(["--sessions", &sessions.to_string()]);
         for pid in servers.pids() {
             command.args(["--pid", &pid.to_string()]);
@@ -454,6 +523,7 @@ impl<'a> Load<'a> {
     fn add_go_arguments(&self, command: &mut Command, servers: &Servers) {
         let pids: Vec<_> = servers.pids().iter().map(u32::to_string).collect();
         command.args(["--operation", self.case.operation, "--duration", &format!("{}s", self.seconds)]);
-        command.args(["--pids", &pids.join(",")]);
+        command.args(["--warmup", &format!("{}s", self.case.warmup_seconds)]);
+        command.args(["--endpoints", &servers.endpoints().join(","), "--pids", &pids.join(",")]);
     }
 }

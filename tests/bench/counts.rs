@@ -8,6 +8,8 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
+use crate::slow_disk;
+
 /// The names of the counts for 1,000 operations, and where they are in a result.
 pub(crate) const COUNTS: [(&str, &str); 4] = [
     ("syncs/1000", "/counts/syncs"),
@@ -16,7 +18,17 @@ pub(crate) const COUNTS: [(&str, &str); 4] = [
     ("store writes/1000", "/counts/storeWrites"),
 ];
 
+/// The syncs per second of the member that has most. The list in a result has all members.
+pub(crate) const MOST_SYNCS: (&str, &str) = ("syncs/s of a node", "/syncsPerSecond/0");
+
 const INTERVAL: Duration = Duration::from_millis(50);
+
+struct Sample {
+    at: Instant,
+    host: Option<[f64; 3]>,
+    /// The length of each trace.
+    traces: Vec<usize>,
+}
 
 /// The cache flushes of the disk, the packets on loopback, and the KiB written to the disk, since the host has started.
 fn sample(disk: &Path) -> Option<[f64; 3]> {
@@ -35,12 +47,19 @@ fn disk_of(dir: &Path) -> anyhow::Result<PathBuf> {
 }
 
 /// Runs a load generator, and adds the counts of its measured time to its result, if the host has them.
-pub(crate) fn during(dir: &Path, generate: impl FnOnce() -> anyhow::Result<Value>) -> anyhow::Result<Value> {
+/// `traces` are those of [slow disks](slow_disk).
+pub(crate) fn during(
+    dir: &Path,
+    traces: &[PathBuf],
+    generate: impl FnOnce() -> anyhow::Result<Value>,
+) -> anyhow::Result<Value> {
     let ((running, ended), disk) = (mpsc::channel::<()>(), disk_of(dir)?);
+    let files = traces.to_vec();
     let sampler = std::thread::spawn(move || {
         let mut samples = Vec::new();
         while ended.recv_timeout(INTERVAL) == Err(RecvTimeoutError::Timeout) {
-            samples.extend(sample(&disk).map(|sample| (Instant::now(), sample)));
+            let lengths = files.iter().map(|file| fs::metadata(file).map_or(0, |it| it.len() as usize));
+            samples.push(Sample { at: Instant::now(), host: sample(&disk), traces: lengths.collect() });
         }
         samples
     });
@@ -49,12 +68,23 @@ pub(crate) fn during(dir: &Path, generate: impl FnOnce() -> anyhow::Result<Value
     let samples = sampler.join().unwrap();
     let figure = |pointer| result.pointer(pointer).and_then(Value::as_f64).filter(|figure| *figure > 0.0);
     // The measured time is the end of the run.
-    if let (Some((end, last)), Some(seconds), Some(operations)) =
+    if let (Some(last), Some(seconds), Some(operations)) =
         (samples.last(), figure("/seconds"), figure("/operations/0/succeeded"))
-        && let Some((_, first)) = samples.iter().find(|(at, _)| (*end - *at).as_secs_f64() <= seconds)
+        && let Some(first) = samples.iter().find(|sample| (last.at - sample.at).as_secs_f64() <= seconds)
     {
-        let [syncs, packets, kib] = [0, 1, 2].map(|at| 1_000.0 * (last[at] - first[at]) / operations);
-        result["counts"] = json!({"syncs": syncs, "packets": packets, "diskKib": kib});
+        if let Some((first, last)) = first.host.zip(last.host) {
+            let [syncs, packets, kib] = [0, 1, 2].map(|at| 1_000.0 * (last[at] - first[at]) / operations);
+            result["counts"] = json!({"syncs": syncs, "packets": packets, "diskKib": kib});
+        }
+        let mut rates = Vec::new();
+        for (member, trace) in traces.iter().enumerate() {
+            let syncs = slow_disk::syncs(&fs::read(trace)?[first.traces[member]..last.traces[member]]);
+            rates.push((syncs as f64 / (last.at - first.at).as_secs_f64()).round() as u64);
+        }
+        if !rates.is_empty() {
+            rates.sort_by(|one, other| other.cmp(one));
+            result["syncsPerSecond"] = rates.into();
+        }
     }
     Ok(result)
 }

@@ -18,6 +18,7 @@ mod host;
 mod page;
 mod probe;
 mod servers;
+mod slow_disk;
 mod summary;
 
 use std::path::{Path, PathBuf};
@@ -207,6 +208,7 @@ fn main() -> anyhow::Result<()> {
     print!("{}", summary::relative(&results.measurements, TYPE, MAP_PUT));
     print!("{}", summary::sdks(&results.measurements));
     print!("{}", summary::baseline(&results.measurements));
+    print!("{}", summary::production(&results.measurements));
     print!("{}", summary::floor(&results.probes, &results.measurements));
     if !arguments.no_file {
         page::write(&dir)?;
@@ -226,16 +228,22 @@ fn measure(
     earlier: &[Measurement],
 ) -> anyhow::Result<Vec<Measurement>> {
     let set = turn.set;
+    let loads = || turn.loads.iter().filter(|load| load.case.runs_on(system));
+    let known = |case: &Case| {
+        let same = same_on_etcd(earlier, case, round).filter(|_| system == System::Etcd)?;
+        Some(Measurement { case: case.name.to_owned(), ..same.clone() })
+    };
+    if let Some(all) = loads().map(|load| known(load.case)).collect() {
+        return Ok(all);
+    }
     println!("round {round}: {system:?}, set {set:?}");
     let partitions = turn.loads.iter().find_map(|load| load.case.partitions).unwrap_or(arguments.partitions);
-    let servers = Servers::start(binaries, system, &arguments.dir, partitions, turn.client)?;
+    let servers = Servers::start(binaries, system, &arguments.dir, partitions, turn)?;
     let mut measurements = Vec::new();
-    for load in turn.loads.iter().filter(|load| load.case.runs_on(system)) {
+    for load in loads() {
         let case = load.case;
-        if system == System::Etcd
-            && let Some(same) = same_on_etcd(earlier, case, round)
-        {
-            measurements.push(Measurement { case: case.name.to_owned(), ..same.clone() });
+        if let Some(same) = known(case) {
+            measurements.push(same);
             continue;
         }
         let running = case.disturbance.begin(binaries, &servers)?;
@@ -244,7 +252,9 @@ fn measure(
         let incomplete_before = incomplete_polls();
         let mut result = match case.signal {
             Some(signal) => failover::measure(&servers, signal)?,
-            None => counts::during(&arguments.dir, || generate(load.command(binaries, &servers)?))?,
+            None => counts::during(&arguments.dir, &servers.traces(), || {
+                generate(load.command(binaries, &servers)?)
+            })?,
         };
         drop(running);
         if incomplete_polls() != incomplete_before {
@@ -260,7 +270,7 @@ fn measure(
         println!("  {:42} {}", case.name, summary::line(&result));
         let per_second = result.pointer("/operations/0/perSecond").and_then(Value::as_f64).unwrap_or(0.0);
         if set != Set::Bad && per_second < 0.9 * f64::from(case.rate) {
-            println!("  warning: the system did not reach the rate, so its memory is not comparable");
+            println!("  warning: the system did not reach the rate, so its figures are not comparable");
         }
         let failed = result.pointer("/operations/0/failed").and_then(Value::as_u64).unwrap_or(0);
         let can_fail = set == Set::Bad || !system.is_synod();

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::OnceLock;
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use serde::{Deserialize, Serialize};
 use synod_harness::{
     Bootstrap, Certificates, Contact, Process, endpoint, eventually, eventually_blocking, http, ports,
@@ -15,8 +15,8 @@ use synod_proto::admin::v1::RaiseFeatureLevelRequest;
 use synod_tests::running::Register;
 use synod_types::Limits;
 
-use crate::Arguments;
 use crate::cases::{Client, Set, Turn};
+use crate::{Arguments, slow_disk};
 
 /// The group in Synod.
 pub(crate) const NAMESPACE: &str = "default";
@@ -64,6 +64,9 @@ pub(crate) struct Binaries<'a> {
 impl<'a> Binaries<'a> {
     /// Builds the Go programs that the turns need, if Go is installed.
     pub(crate) fn new(arguments: &'a Arguments, turns: &[Turn]) -> anyhow::Result<Self> {
+        if turns.iter().any(|turn| turn.set == Set::Production) {
+            slow_disk::check()?;
+        }
         let mut systems = vec![
             System::Synod,
             System::Baseline,
@@ -156,7 +159,7 @@ impl<'a> Binaries<'a> {
         let member =
             MemberConfig { number: 0, client: 1, peer: 2, admin: 3, metrics: 4, etcd: 5, dir: "DIR".into() };
         let configuration = |&system: &System| {
-            let mut arguments = member.arguments(system, std::slice::from_ref(&member), None);
+            let mut arguments = member.arguments(system, std::slice::from_ref(&member), None, false);
             arguments.extend_from_slice(self.further_arguments(system));
             (system, arguments)
         };
@@ -177,7 +180,13 @@ struct MemberConfig {
 }
 
 impl MemberConfig {
-    fn arguments(&self, system: System, all: &[Self], tls_dir: Option<&Path>) -> Vec<String> {
+    fn arguments(
+        &self,
+        system: System,
+        all: &[Self],
+        tls_dir: Option<&Path>,
+        is_production: bool,
+    ) -> Vec<String> {
         let Self { number, client, peer, admin, metrics, etcd, dir } = self;
         let (name, dir) = (format!("node-{number}"), dir.display());
         let mut arguments = match system {
@@ -193,17 +202,18 @@ impl MemberConfig {
             ],
             System::Constant => vec![format!("127.0.0.1:{client}")],
             System::Etcd => {
-                let peers = all
-                    .iter()
-                    .map(|member| format!("node-{}=http://127.0.0.1:{}", member.number, member.peer));
+                let peer_scheme = if is_production { "https" } else { "http" };
+                let peers = all.iter().map(|member| {
+                    format!("node-{}={peer_scheme}://127.0.0.1:{}", member.number, member.peer)
+                });
                 let scheme = if tls_dir.is_some() { "https" } else { "http" };
                 vec![
                     format!("--name={name}"),
                     format!("--data-dir={dir}"),
                     format!("--listen-client-urls={scheme}://127.0.0.1:{client}"),
                     format!("--advertise-client-urls={scheme}://127.0.0.1:{client}"),
-                    format!("--listen-peer-urls=http://127.0.0.1:{peer}"),
-                    format!("--initial-advertise-peer-urls=http://127.0.0.1:{peer}"),
+                    format!("--listen-peer-urls={peer_scheme}://127.0.0.1:{peer}"),
+                    format!("--initial-advertise-peer-urls={peer_scheme}://127.0.0.1:{peer}"),
                     format!("--listen-metrics-urls=http://127.0.0.1:{metrics}"),
                     format!("--initial-cluster={}", peers.collect::<Vec<_>>().join(",")),
                     // Space for the history of all writes. By default, etcd rejects writes at 2 GB.
@@ -238,7 +248,30 @@ impl MemberConfig {
             ]),
             _ => {}
         }
+        match (system, tls_dir.filter(|_| is_production).map(Path::display)) {
+            (System::Synod | System::Baseline, Some(tls)) => arguments.extend([
+                format!("--tls-dir={tls}"),
+                // As for etcd, whose clients have no certificate.
+                "--etcd-access=open".to_owned(),
+                format!("--backup-url={}", self.dir.with_file_name("backup").display()),
+                format!("--backup-id={GROUP}"),
+                // Any secret file can be the key.
+                format!("--backup-keys={tls}/tls.key"),
+            ]),
+            (System::Etcd, Some(tls)) => arguments.extend([
+                format!("--peer-cert-file={tls}/tls.crt"),
+                format!("--peer-key-file={tls}/tls.key"),
+                format!("--peer-trusted-ca-file={tls}/ca.crt"),
+                "--peer-client-cert-auth".to_owned(),
+            ]),
+            _ => {}
+        }
         arguments
+    }
+
+    /// The file in which a [slow disk](slow_disk) records the syncs.
+    fn trace(&self) -> PathBuf {
+        self.dir.with_extension("syncs")
     }
 }
 
@@ -249,6 +282,7 @@ pub(crate) struct Servers {
     pub(crate) client: Client,
     /// The directory with the certificate of the members, if the client uses TLS.
     pub(crate) tls_dir: Option<PathBuf>,
+    is_production: bool,
     members: Vec<MemberConfig>,
     children: Vec<Process>,
     pub(crate) register: Option<Register>,
@@ -262,8 +296,9 @@ impl Servers {
         system: System,
         dir: &Path,
         partitions: u32,
-        client: Client,
+        turn: &Turn,
     ) -> anyhow::Result<Self> {
+        let is_production = turn.set == Set::Production;
         let dir = std::path::absolute(dir)?.join("data");
         if dir.exists() {
             fs::remove_dir_all(&dir)?;
@@ -273,20 +308,28 @@ impl Servers {
         let mut servers = Self {
             system,
             partitions,
-            client,
-            tls_dir: (client == Client::EtcdTls).then(|| dir.join("tls")),
+            client: turn.client,
+            tls_dir: (turn.client == Client::EtcdTls || is_production).then(|| dir.join("tls")),
+            is_production,
             members: Vec::new(),
             children: Vec::new(),
             register: None,
             dir,
         };
+        let certificates = Certificates::default();
         if let Some(dir) = &servers.tls_dir {
-            Certificates::default().write(dir, &[]);
+            // Synod's own client uses it too, because a baseline might not know certificates of clients.
+            certificates.write(dir, &[&format!("synod://{NAMESPACE}/{GROUP}")]);
         }
         for member in &members {
             fs::create_dir_all(&member.dir)?;
-            let mut command = Command::new(binaries.server(system));
-            command.args(member.arguments(system, &members, servers.tls_dir.as_deref()));
+            let program = binaries.server(system);
+            let mut command = if is_production {
+                slow_disk::command(&program, &member.trace())
+            } else {
+                Command::new(program)
+            };
+            command.args(member.arguments(system, &members, servers.tls_dir.as_deref(), is_production));
             command.args(binaries.further_arguments(system));
             // As the operator starts the nodes that partitions share.
             command.env("SYNOD_IN_SET", (partitions > 1).to_string());
@@ -301,7 +344,8 @@ impl Servers {
                 Some(Register::start(format!("{NAMESPACE}/{GROUP}"), partitions as usize, admins));
         }
         if system.is_synod() {
-            tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(servers.bootstrap());
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+            runtime.block_on(servers.bootstrap(&certificates));
         }
         let has = |metric, leaders| servers.sum(metric).is_some_and(|sum| sum >= f64::from(leaders));
         servers.wait_until(|member| match system {
@@ -318,6 +362,9 @@ impl Servers {
                 || system == System::Log
                 || metric(member, "synod_replica_leader{") >= Some(share)
         });
+        if is_production && system.is_synod() {
+            eventually_blocking("the backup runs", || has("synod_backup_uploaded_bytes_total{", 1));
+        }
         Ok(servers)
     }
 
@@ -326,7 +373,7 @@ impl Servers {
     }
 
     /// Bootstraps all partitions on all nodes, at the highest feature level that their program supports.
-    async fn bootstrap(&self) {
+    async fn bootstrap(&self, certificates: &Certificates) {
         let settings = Bootstrap {
             group: format!("{NAMESPACE}/{GROUP}"),
             partitions: self.partitions,
@@ -336,10 +383,16 @@ impl Servers {
             // The program can be that of an older release.
             is_first_level: true,
         };
+        let administrator = certificates.issue(&[&format!("synod://{}/admin", settings.group)]);
         let contact = |it: &MemberConfig| {
             let [client, peer, admin] =
                 [it.client, it.peer, it.admin].map(|port| format!("127.0.0.1:{port}"));
-            Contact::new(format!("node-{}", it.number), client, peer, &endpoint(admin))
+            let admin = if self.is_production {
+                certificates.endpoint(admin, Some(&administrator))
+            } else {
+                endpoint(admin)
+            };
+            Contact::new(format!("node-{}", it.number), client, peer, &admin)
         };
         let nodes: Vec<_> = self.members.iter().map(contact).collect();
         for partition in 0..self.partitions {
@@ -374,6 +427,11 @@ impl Servers {
         self.children.iter().map(Process::id).collect()
     }
 
+    /// The files with the syncs of each member, if its disk is [slow](slow_disk).
+    pub(crate) fn traces(&self) -> Vec<PathBuf> {
+        self.members.iter().filter(|_| self.is_production).map(MemberConfig::trace).collect()
+    }
+
     /// The writes to the state store of all members of Synod so far, and the commands that they have applied.
     pub(crate) fn store_writes_and_commands(&self) -> Option<[f64; 2]> {
         let sum = |name| self.system.is_synod().then(|| self.sum(name))?;
@@ -398,6 +456,10 @@ impl Servers {
 
     /// Stops the members and removes their data.
     pub(crate) fn stop(mut self) -> anyhow::Result<()> {
+        if self.is_production && self.system.is_synod() {
+            let errors = self.sum("synod_backup_errors_total{");
+            ensure!(errors == Some(0.0), "the backup has failed: see the logs in {}", self.dir.display());
+        }
         self.children.clear();
         fs::remove_dir_all(&self.dir).context("cannot remove the data")
     }

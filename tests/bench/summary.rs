@@ -4,8 +4,8 @@ use std::fmt::Write as _;
 
 use serde_json::Value;
 
-use crate::cases::{Case, PARTITIONS, RUST_PUT, TYPE};
-use crate::counts::COUNTS;
+use crate::cases::{Case, PARTITIONS, PUTS_OF_1, PUTS_OF_8, PUTS_OF_64, RUST_PUT, TYPE};
+use crate::counts::{COUNTS, MOST_SYNCS};
 use crate::failover::WAITS;
 use crate::probe::Probe;
 use crate::servers::System;
@@ -34,6 +34,9 @@ pub(crate) fn line(result: &Value) -> String {
         if let Some(value) = result.pointer(pointer).and_then(Value::as_f64) {
             let _ = write!(line, "{value:12.1} {name}");
         }
+    }
+    if let Some(syncs) = result.get("syncsPerSecond") {
+        let _ = write!(line, "  {syncs} syncs/s");
     }
     match result.pointer("/operations/0/failed").and_then(Value::as_u64) {
         Some(failed) if failed > 0 => line + &format!(", {failed} failed"),
@@ -79,7 +82,7 @@ pub(crate) fn rate_ratio(measurements: &[Measurement], case: &str, other: System
 
 /// All figures that are read from a result as they are.
 fn all_figures() -> impl Iterator<Item = (&'static str, &'static str)> {
-    FIGURES.into_iter().chain(COUNTS).chain(WAITS)
+    FIGURES.into_iter().chain(COUNTS).chain([MOST_SYNCS]).chain(WAITS)
 }
 
 fn shown(spread: Option<Spread>, digits: usize) -> String {
@@ -206,6 +209,32 @@ pub(crate) fn relative(measurements: &[Measurement], prefix: &str, first: &str) 
         let _ = writeln!(table, "{case:42}{relative:>22}{}", cells.collect::<String>());
     }
     table
+}
+
+/// The main ratios of the set for production, for Synod and the baseline.
+pub(crate) fn production(measurements: &[Measurement]) -> String {
+    let [(_, rate), (_, p50), ..] = FIGURES;
+    let mut table = String::new();
+    let mut add = |case: &str, pointer: &str, name: &str, other_case: &str, other_system: Option<System>| {
+        let of =
+            |case, system| figures(measurements, case, system, |result| result.pointer(pointer)?.as_f64());
+        let [synod, baseline] = [System::Synod, System::Baseline]
+            .map(|system| ratios(&of(case, system), &of(other_case, other_system.unwrap_or(system))));
+        if synod.is_some() {
+            let _ = writeln!(table, "{case:42}{name:44}{:>20}{:>20}", shown(synod, 2), shown(baseline, 2));
+        }
+    };
+    for case in PUTS_OF_64 {
+        add(case, rate, "rate relative to etcd", case, Some(System::Etcd));
+    }
+    for (case, lone) in PUTS_OF_8.into_iter().zip(PUTS_OF_1) {
+        add(case, p50, "p50 relative to 1 client", lone, None);
+    }
+    add(PUTS_OF_8[0], p50, "p50 relative to 1 client of 1 partition", PUTS_OF_1[1], None);
+    if table.is_empty() {
+        return table;
+    }
+    format!("\n{:42}{:44}{:>20}{:>20}\n{table}", "load", "figure", "Synod", "baseline")
 }
 
 /// The puts of each SDK, relative to those of Rust in the same round.
