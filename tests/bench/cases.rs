@@ -247,7 +247,7 @@ const ETCD: &[Case] = &[
     Case {
         watch_prefix: "0",
         etcd: &["--watch-members"],
-        ..case("etcd API: put, watchers on every member", "put", 64)
+        ..steady("etcd API: put, watchers on every member", "put", 64)
     },
     Case { watchers: 1_000, watch_prefix: "0", ..case("etcd API: 1000 watchers", "put", 64) },
     Case { etcd: &["--compact"], ..case("etcd API: compaction", "put", 64) },

@@ -124,6 +124,9 @@ pub(crate) fn comparisons(measurements: &[Measurement]) -> String {
                     result.pointer(pointer)?.as_f64()
                 });
             }
+            row(&mut tables, measurements, systems, case, "client CPU µs", |result| {
+                result.get("clientCpuUsPerOperation")?.as_f64()
+            });
             row(&mut tables, measurements, systems, case, "events/s", events_per_second);
             row(&mut tables, measurements, systems, case, "resident MiB", resident_mebi);
             if case.ends_with("sessions") || case.ends_with("leases") {

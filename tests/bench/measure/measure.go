@@ -45,6 +45,7 @@ func Run(operation string, clients []Client, onStart func() error) error {
 	}
 	time.Sleep(*warmup)
 	before, seen, begin := usages(), Events.Load(), time.Now()
+	ownBefore := ownCPU()
 	measuring.Store(true)
 	if onStart != nil {
 		if err := onStart(); err != nil {
@@ -55,9 +56,10 @@ func Run(operation string, clients []Client, onStart func() error) error {
 	measuring.Store(false)
 	over.Store(true)
 	took, after, seenAfter := time.Since(begin), usages(), Events.Load()
+	own := ownCPU() - ownBefore
 	cancel()
 	running.Wait()
-	return report(operation, slices.Concat(samples...), took, before, after, seenAfter-seen)
+	return report(operation, slices.Concat(samples...), took, before, after, seenAfter-seen, own)
 }
 
 // Fail counts a failure, unless the measurement is over.

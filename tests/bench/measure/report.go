@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 )
 
@@ -17,6 +18,8 @@ type result struct {
 	Events                  int64        `json:"events"`
 	Servers                 []cost       `json:"servers"`
 	ServerCPUUsPerOperation *float64     `json:"serverCpuUsPerOperation"`
+	// The CPU time of this program, which competes with the servers for the cores.
+	ClientCPUUsPerOperation *float64 `json:"clientCpuUsPerOperation"`
 }
 
 type operations struct {
@@ -49,7 +52,7 @@ type cost struct {
 	ResidentBytes int64   `json:"residentBytes"`
 }
 
-func report(operation string, samples []time.Duration, took time.Duration, before, after []cost, events int64) error {
+func report(operation string, samples []time.Duration, took time.Duration, before, after []cost, events int64, own time.Duration) error {
 	slices.Sort(samples)
 	done := operations{
 		Operation: operation,
@@ -72,6 +75,10 @@ func report(operation string, samples []time.Duration, took time.Duration, befor
 	if len(samples) > 0 && len(servers) > 0 {
 		each := used * 1e6 / float64(len(samples))
 		out.ServerCPUUsPerOperation = &each
+	}
+	if len(samples) > 0 {
+		each := micros(own) / float64(len(samples))
+		out.ClientCPUUsPerOperation = &each
 	}
 	encoder := json.NewEncoder(os.Stdout)
 	encoder.SetIndent("", "  ")
@@ -101,6 +108,14 @@ func summary(sorted []time.Duration) latency {
 
 func micros(span time.Duration) float64 {
 	return float64(span.Nanoseconds()) / 1000
+}
+
+// ownCPU returns the CPU time of this process so far.
+func ownCPU() time.Duration {
+	var usage syscall.Rusage
+	// It fails only for invalid arguments.
+	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &usage)
+	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 }
 
 // Returns the resource usage of the servers so far, according to the kernel. Unknown processes are left out.
