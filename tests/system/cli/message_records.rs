@@ -189,8 +189,13 @@ async fn command_of_a_worker_answers_later_or_never_and_ends_at_its_time_limit()
     let table = synod.line("queue list jobs --state dead").await;
     assert!(table.contains("exit code 65") && table.contains("time limit"), "{table}");
     let failed = synod.line("queue failed jobs").await;
-    let last = words(failed.lines().last().unwrap());
-    assert_eq!(last[3..].join(" "), "work b time limit of 100ms exceeded", "{failed}");
+    assert_eq!(
+        words(failed.lines().last().unwrap())[3..],
+        ["work"],
+        "the message must end the line: {failed}"
+    );
+    let errors = fields(&synod, "queue failed jobs", "message_id last_error").await;
+    assert_eq!(errors[1], json!(["b", "time limit of 100ms exceeded"]));
 }
 
 #[tokio::test]

@@ -122,7 +122,7 @@ fn shortened(error: &str) -> String {
 
 impl State {
     /// The column ERROR.
-    pub(super) fn error_cell(&self) -> String {
+    fn error_cell(&self) -> String {
         let error = self.last_error.as_deref().unwrap_or("-");
         if self.shows_whole_error { error.to_owned() } else { shortened(error) }
     }

@@ -1,5 +1,7 @@
 //! `synod queue list` and `failed`.
 
+use std::io::{IsTerminal as _, stderr};
+
 use serde::Serialize;
 use synod_client::Queue;
 use synod_client::queue::{JobInfo, JobState, Summary};
@@ -99,18 +101,13 @@ impl From<JobInfo> for Message {
     }
 }
 
-impl Message {
-    fn id_cell(&self) -> String {
-        if self.message_id.is_empty() { "-".to_owned() } else { self.message_id.clone() }
-    }
-}
-
 impl Row for Message {
     const HEADERS: &'static [&'static str] =
         &["ID", "STATE", "AGE", "DUE", "DELIVERIES", "WORKER", "ERROR", "MESSAGE"];
 
     fn cells(&self) -> Vec<String> {
-        [vec![self.id_cell()], self.state.cells(), vec![self.text.clone()]].concat()
+        let id = if self.message_id.is_empty() { "-" } else { self.message_id.as_str() };
+        [vec![id.to_owned()], self.state.cells(), vec![self.text.clone()]].concat()
     }
 }
 
@@ -127,7 +124,7 @@ impl Row for Brief {
     }
 }
 
-/// A dead letter, for output.
+/// A dead letter, for output. The table gets no further columns: scripts take the rest of a line as the message.
 #[derive(Serialize)]
 struct Dead {
     /// A string like a receipt, because many programs round large numbers in JSON.
@@ -143,16 +140,19 @@ impl From<JobInfo> for Dead {
 }
 
 impl Row for Dead {
-    const HEADERS: &'static [&'static str] =
-        &["ID", "PRIORITY", "DELIVERIES", "MESSAGE", "MESSAGE-ID", "ERROR"];
+    const HEADERS: &'static [&'static str] = &["ID", "PRIORITY", "DELIVERIES", "MESSAGE"];
 
     fn cells(&self) -> Vec<String> {
-        let Brief(message) = &self.message;
-        [vec![self.id.clone()], self.message.cells(), vec![message.id_cell(), message.state.error_cell()]]
-            .concat()
+        [vec![self.id.clone()], self.message.cells()].concat()
     }
 }
 
 pub(super) async fn failed(queue: &Queue, limit: Option<usize>, printing: Printing) -> Result<(), Failure> {
-    records::list(printing, records::limited(queue.jobs(JobState::Dead), limit), Dead::from).await
+    records::list(printing, records::limited(queue.jobs(JobState::Dead), limit), Dead::from).await?;
+    if stderr().is_terminal() && queue.counts().await.is_ok_and(|counts| counts.dead > 0) {
+        notice(
+            "note: `synod queue list NAME --state dead` shows the errors, and the IDs for get, retry and cancel",
+        );
+    }
+    Ok(())
 }

@@ -110,7 +110,7 @@ pub(super) enum Verb {
     Cancel(Job),
     /// Make a delayed, retrying or dead message ready now; exit code 3 if it is not in the queue, 4 if it is running.
     Retry(Job),
-    /// List the dead letters with their errors. ID is for redrive, and MESSAGE-ID for get, retry and cancel.
+    /// List the dead letters with their IDs for redrive. `list --state dead` and -o json also have their errors, and the IDs for get, retry and cancel.
     Failed {
         /// Maximum number of messages.
         #[arg(long, value_name = "NUMBER")]
