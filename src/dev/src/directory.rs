@@ -80,7 +80,11 @@ impl LocalDirectory {
             check_ports(settings.listen, group, "stop that program").await?;
         }
         set_aside(settings, &key)?;
-        self.shared.state.update(|remembered| accept(remembered, settings, Origin::Api, group))?;
+        let notes = self.shared.state.update(|remembered| {
+            accept(remembered, settings, Origin::Api, group)?;
+            remembered.move_metrics_ports(settings.listen, &key)
+        })?;
+        notes.into_iter().for_each(console::info);
         console::info(format_args!("created group {}/{}", key.0, key.1));
         self.start_locked(&mut running, &key)
     }
@@ -133,6 +137,10 @@ pub(crate) async fn check_ports(
                 let purpose = format!("{purpose} of {} of group {namespace}/{name}", node.name);
                 anyhow::bail!(ports::bind_error(listen, port, &purpose, &error, advice));
             }
+        }
+        if !group.configurations.is_empty() {
+            // The node of a killed supervisor can still have this port. If it stays in use, it moves.
+            let _ = ports::await_free(listen, node.ports.metrics).await;
         }
     }
     for (partition, port) in group.atomix_2019_ports() {

@@ -57,13 +57,12 @@ impl NodePorts {
         [self.client, self.peer, self.admin, self.metrics, self.etcd]
     }
 
-    /// Returns each port with its purpose.
-    pub(crate) const fn purposes(self) -> [(u16, &'static str); 5] {
+    /// Returns each port that cannot move, with its purpose.
+    pub(crate) const fn purposes(self) -> [(u16, &'static str); 4] {
         [
             (self.client, "clients"),
             (self.peer, "other nodes"),
             (self.admin, "administrators"),
-            (self.metrics, "metrics"),
             (self.etcd, "etcd clients"),
         ]
     }
@@ -197,6 +196,12 @@ fn reserve(port: u16) -> bool {
 
 fn try_bind(listen: IpAddr, port: u16) -> io::Result<()> {
     TcpListener::bind(SocketAddr::new(listen, port)).map(drop)
+}
+
+/// Returns a free port if another program listens on this one. `taken` contains all ports of the groups.
+pub(crate) fn replacement(listen: IpAddr, port: u16, taken: &BTreeSet<u16>) -> anyhow::Result<Option<u16>> {
+    let is_in_use = try_bind(listen, port).is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse);
+    is_in_use.then(|| free_port(listen, taken)).transpose()
 }
 
 /// Waits until a port is free, at most [`BIND_TIMEOUT`].

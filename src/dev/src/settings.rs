@@ -88,7 +88,7 @@ Ports:
   node N: clients         5678 + 10 N  B + 10 N
   node N: other nodes     5680 + 10 N  B + 10 N + 2
   node N: administrators  5681 + 10 N  B + 10 N + 3
-  node N: metrics         9090 + 10 N  B + 10 N + 4
+  node N: metrics         9090 + 10 N  B + 10 N + 4  (or a free port)
   node N: etcd clients    2379 + 10 N  B + 10 N + 5  (if the manifest has spec.etcd)
   partition N: Atomix     5677 + 10 N  B + 10 N + 6  (if the manifest has spec.atomix2019)
 

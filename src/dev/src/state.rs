@@ -1,7 +1,7 @@
 //! The persistent state of the supervisor: the file `state.yaml` in the data directory.
 //!
 //! The file contains the accepted specs of the groups, the ports of their nodes, and the bootstrap configurations of
-//! their partitions. The ports must not change, because they are in the addresses of the members. A partition is
+//! their partitions. Except for metrics, the ports must not change, because they are in the addresses of the members. A partition is
 //! bootstrapped only once. Every change replaces the whole file durably before it takes effect.
 //!
 //! PERSISTED: fields can be added, but not renamed.
@@ -22,7 +22,7 @@ use synod_controller::service::GroupKey;
 use synod_storage::disk::{RealDisk, replace_file};
 use synod_types::DEFAULT_NAMESPACE;
 
-use super::ports::{NodePorts, Scheme};
+use super::ports::{self, NodePorts, Scheme};
 
 /// Name of the state file. It contains a dot, so it is not a valid name of a namespace.
 const FILE: &str = "state.yaml";
@@ -175,6 +175,29 @@ impl State {
         let nodes = self.groups.iter().flat_map(|group| &group.nodes);
         let of_partitions = self.groups.iter().flat_map(|group| group.atomix_2019_ports.iter().copied());
         nodes.flat_map(|node| node.ports.all()).chain(of_partitions).chain([self.controller_port]).collect()
+    }
+
+    /// Moves the metrics ports of a stopped group that are in use, for example by Prometheus. No member has them in its address.
+    /// Returns a message for each.
+    pub(crate) fn move_metrics_ports(
+        &mut self,
+        listen: IpAddr,
+        key: &GroupKey,
+    ) -> anyhow::Result<Vec<String>> {
+        let mut taken = self.taken();
+        let mut notes = Vec::new();
+        for node in self.group_mut(key).into_iter().flat_map(|group| &mut group.nodes) {
+            if let Some(port) = ports::replacement(listen, node.ports.metrics, &taken)? {
+                taken.insert(port);
+                let old = std::mem::replace(&mut node.ports.metrics, port);
+                let (namespace, name) = key;
+                notes.push(format!(
+                    "port {old} is in use: {} of {namespace}/{name} serves metrics on port {port}",
+                    node.name
+                ));
+            }
+        }
+        Ok(notes)
     }
 
     /// Reads the state file of a directory, if it exists. `shown` is the path of the directory for messages.

@@ -83,7 +83,7 @@ impl Supervisor {
             StateFile::create(&settings.data_dir, state.clone())?;
             console::info(format_args!("restored group {namespace}/{name}"));
         }
-        let Merged { state, run, new, notes } = merge(&settings, &manifests, stored)?;
+        let Merged { mut state, run, new, mut notes } = merge(&settings, &manifests, stored)?;
         let listener = listen(&settings, state.controller_port).await?;
         for key in &run {
             let advice = if new.contains(key) {
@@ -94,6 +94,7 @@ impl Supervisor {
             if let Some(group) = state.group(key) {
                 check_ports(settings.listen, group, advice).await?;
             }
+            notes.extend(state.move_metrics_ports(settings.listen, key)?);
         }
         for key in &new {
             if let Some(renamed) = set_aside(&settings, key)? {

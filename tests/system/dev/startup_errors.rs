@@ -90,6 +90,26 @@ async fn port_in_use_fails_with_port_and_purpose() {
 }
 
 #[tokio::test]
+async fn metrics_port_in_use_moves_for_a_new_group_and_an_existing_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let data = dir.path().join("data");
+    let file = write(dir.path(), "group.yaml", &group("sample", 1, 1));
+    let base = synod_harness::ports::reserve_for(&data);
+    let mut port = base + 4;
+    for _ in 0..2 {
+        let _prometheus = TcpListener::bind(("127.0.0.1", port)).unwrap();
+        let dev = Dev::start_with_arguments(&data, &[&format!("--port-base={base}"), &file]);
+        dev.wait_for_stdout("Press Ctrl-C to stop").await;
+        let moved = dev.state().groups[0].nodes[0].ports.metrics;
+        let note = format!("port {port} is in use: node-0 of default/sample serves metrics on port {moved}");
+        std::net::TcpStream::connect(("127.0.0.1", moved)).unwrap();
+        let output = dev.stop().await;
+        assert!(moved != port && format!("{}{}", output.out, output.err).contains(&note), "{output:?}");
+        port = moved;
+    }
+}
+
+#[tokio::test]
 async fn data_directory_in_use_fails_with_process_id() {
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().join("data");
