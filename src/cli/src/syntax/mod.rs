@@ -2,6 +2,7 @@
 //! follows them, too.
 
 mod examples;
+mod habits;
 #[cfg(test)]
 mod tests;
 
@@ -60,10 +61,9 @@ fn help_of_data(arg: &Arg) -> String {
 }
 
 /// Parses the arguments of a process. On an error or `--help`, prints it and ends the process.
-pub fn parse(program: Command, arguments: Vec<OsString>) -> ArgMatches {
+pub fn parse(mut program: Command, arguments: Vec<OsString>) -> ArgMatches {
     let has_control = arguments.iter().any(|word| word.as_encoded_bytes().iter().any(u8::is_ascii_control));
-    let arguments = with_noun_first(&program, arguments);
-    program.try_get_matches_from(arguments).unwrap_or_else(|error| {
+    try_parse(&mut program, arguments).unwrap_or_else(|error| {
         // The message can contain an argument.
         if has_control && error.use_stderr() {
             progress::notice(error.to_string().trim_end());
@@ -71,6 +71,16 @@ pub fn parse(program: Command, arguments: Vec<OsString>) -> ArgMatches {
         }
         error.exit()
     })
+}
+
+fn try_parse(program: &mut Command, arguments: Vec<OsString>) -> Result<ArgMatches, clap::Error> {
+    let mut arguments = with_noun_first(program, arguments);
+    if let [_, word] = arguments.as_mut_slice()
+        && word == "version"
+    {
+        *word = "--version".into();
+    }
+    program.try_get_matches_from_mut(&arguments).map_err(|error| habits::with_tip(error, program, &arguments))
 }
 
 /// Moves the noun before the flags that only the nouns declare, as in `synod -n shop status`, and corrects its letter case.

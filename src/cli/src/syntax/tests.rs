@@ -147,3 +147,47 @@ fn help_of_every_data_argument_names_standard_input_once() {
         }
     });
 }
+
+fn error_of(program: &mut Command, line: &str) -> String {
+    let arguments = ["synod"].into_iter().chain(line.split(' ')).map(OsString::from).collect();
+    try_parse(program, arguments).unwrap_err().to_string()
+}
+
+#[test]
+fn every_verb_without_its_type_and_every_listing_without_a_name_get_a_tip() {
+    let mut program = program();
+    for_each_verb(|noun, verb, _| {
+        let is_equivalent = habits::EQUIVALENTS.iter().any(|(words, _)| words.contains(&verb.get_name()));
+        if program.find_subcommand(verb.get_name()).is_none() {
+            let error = error_of(&mut program, &format!("{verb} a"));
+            assert!(error.contains("run `synod ") && !error.contains("similar"), "{error}");
+            assert!(is_equivalent || error.contains(noun.get_name()), "{noun}: {error}");
+        }
+    });
+    for kind in PrimitiveKind::ALL.map(PrimitiveKind::as_str) {
+        for line in [format!("{kind} list"), format!("-n shop {kind} ls"), format!("{kind}s")] {
+            let error = error_of(&mut program, &line);
+            assert!(error.contains(&format!("`synod primitive list --kind {kind}`")), "{line}: {error}");
+        }
+    }
+}
+
+#[test]
+fn habits_from_other_programs_get_the_answer_or_the_right_command() {
+    let mut program = program().version("1.2.3");
+    for (line, expected) in [
+        ("version", "synod 1.2.3"),
+        ("put a b", "`synod map put "),
+        ("get a", "`synod map get "),
+        ("watch a", "`synod map watch "),
+        ("del a", "`synod map remove "),
+        ("set color blue", "`synod map put "),
+        ("lock nightly true", "`synod lock run "),
+        ("lock staus", "similar subcommand exists: 'status'"),
+        ("watchdo", "unrecognized subcommand"),
+    ] {
+        let error = error_of(&mut program, line);
+        assert!(error.contains(expected) && !error.contains("watchdog"), "{line}: {error}");
+    }
+    assert!(!error_of(&mut program, "queue push list").contains("tip"));
+}
