@@ -166,3 +166,44 @@ async fn only_record_of_a_jsonl_file_is_not_read_as_settings() {
     let output = synod.run(&["map", "import", "users", file.to_str().unwrap()]).await;
     assert!(output.code == 2 && output.err.contains("--columns"), "{output:?}");
 }
+
+#[tokio::test]
+async fn import_says_how_it_has_read_the_file() {
+    let synod = Synod::start(1, 1).await;
+    for (name, text, format) in [
+        ("a.csv", "key;value\na;${PATH}\n", "CSV with \"key\", \"value\", separated by ';'"),
+        ("b.json", r#"{"a": "${PATH}"}"#, "one object of settings, whose fields are the keys"),
+        ("c.env", "a=${PATH}\n", "a .env file, without expanding variables"),
+        ("d.properties", "a = ${PATH}\n", "Java properties"),
+    ] {
+        let file = synod.dir.path().join(name);
+        std::fs::write(&file, text).unwrap();
+        let output = synod.run(&["map", "import", name, file.to_str().unwrap()]).await;
+        assert_eq!(output.err, format!("note: read the file as {format}\n"));
+        assert_eq!(output.out, "imported 1 entries\n");
+        assert_eq!(synod.ok(&["map", "get", name, "a"]).await, "${PATH}\n");
+    }
+}
+
+#[tokio::test]
+async fn exports_of_consul_and_etcdctl_get_a_warning_with_the_option_that_decodes_them() {
+    let synod = Synod::start(1, 1).await;
+    let consul = "[\n\t{\n\t\t\"key\": \"color\",\n\t\t\"flags\": 0,\n\t\t\"value\": \"Ymx1ZQ==\"\n\t},\n\t{\"key\": \"dir/\", \"flags\": 7, \"value\": \"\"}\n]\n";
+    let etcdctl = r#"{"header":{"cluster_id":14841639068965178418,"revision":3,"raft_term":2},"kvs":[{"key":"Y29sb3I=","version":1,"value":"Ymx1ZQ=="},{"key":"ZGlyLw==","lease":7587}],"count":2}"#;
+    for (format, file, (key, undecoded), lost) in [
+        ("consul", consul, ("color", "Ymx1ZQ==\n"), "flags"),
+        ("etcdctl", etcdctl, ("count", "2\n"), "leases"),
+    ] {
+        let plain = synod.run_with_input(&words("keyspace import plain"), file.as_bytes()).await;
+        assert!(plain.code == 0 && plain.err.contains(&format!("use --format {format}\n")), "{plain:?}");
+        assert_eq!(synod.ok(&["keyspace", "get", "plain", key]).await, undecoded);
+        let decoded =
+            synod.run_with_input(&["keyspace", "import", format, "--format", format], file.as_bytes()).await;
+        assert!(
+            decoded.code == 0 && decoded.err.lines().count() == 1 && decoded.err.contains(lost),
+            "{decoded:?}"
+        );
+        let expected = "{\"key\":\"color\",\"value\":\"blue\"}\n{\"key\":\"dir/\",\"value\":\"\"}\n";
+        assert_eq!(synod.ok(&["keyspace", "export", format]).await, expected);
+    }
+}

@@ -102,7 +102,8 @@ impl Synod {
         let output = self.run(arguments).await;
         let deletes = ["clear", "compact", "delete", "purge", "replace", "reset", "trim", "--discard"];
         let deletes = arguments.iter().any(|it| deletes.contains(it));
-        let reports = usize::from(deletes && output.err.starts_with("removed "));
+        let imports = arguments.contains(&"import") && output.err.starts_with("note: read the file as ");
+        let reports = usize::from(imports || (deletes && output.err.starts_with("removed ")));
         assert_eq!((output.code, output.err.lines().count()), (0, reports), "{arguments:?}: {output:?}");
         output.out
     }

@@ -6,7 +6,7 @@ use serde::de::IgnoredAny;
 
 use super::json_format::{self, take_value};
 use super::lines::Lines;
-use super::{BadLine, Column, names, yaml_format};
+use super::{BadLine, Column, has_keys, names, yaml_format};
 
 pub(super) struct Document {
     /// A valid object or array.
@@ -29,8 +29,7 @@ impl Document {
             None => return Err(not_one_value(1)),
         };
         let document = Self { json, offset: 0, count: 0 };
-        let has_keys = matches!(columns, [key, value] if key.name == "key" && value.name == "value");
-        if document.is_object() && !has_keys {
+        if document.is_object() && !has_keys(columns) {
             let problem = format!("an object of settings has no columns: use a list with {}", names(columns));
             return Err(BadLine { line: 1, problem });
         }

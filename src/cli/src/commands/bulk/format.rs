@@ -8,7 +8,10 @@ use std::path::Path;
 use super::csv_format::Rows;
 use super::document::Document;
 use super::lines::Lines;
-use super::{BadLine, Column, delimiter, names, required, yaml_format};
+use super::{
+    BadLine, Column, Record, delimiter, foreign_exports, has_keys, names, required, settings_files,
+    yaml_format,
+};
 use crate::exit::Failure;
 
 /// The format of an export.
@@ -36,6 +39,21 @@ pub(super) enum Syntax {
     Lines,
     /// One JSON or YAML object of keys and values, such as a settings file, or one YAML list in brackets.
     Document,
+    /// Lines of NAME=value, as in a .env file. Variables are not expanded.
+    Env,
+    /// A properties file of Java, in UTF-8.
+    Properties,
+    /// The output of `consul kv export`.
+    Consul,
+    /// The output of `etcdctl get --write-out json`.
+    Etcdctl,
+}
+
+impl Syntax {
+    /// Whether the format has keys and values, and no names for them.
+    const fn has_only_keys(self) -> bool {
+        matches!(self, Self::Env | Self::Properties | Self::Consul | Self::Etcdctl)
+    }
 }
 
 /// The options that describe a file.
@@ -57,6 +75,9 @@ pub(super) struct Layout {
     /// The format that the name of the file suggests.
     #[arg(skip)]
     pub(super) named: Option<Syntax>,
+    /// The format of settings that the name suggests. It comes after all formats that the content can show.
+    #[arg(skip)]
+    pub(super) named_settings: Option<Syntax>,
     /// The name promises a record in each line, so a single object is not a settings file.
     #[arg(skip)]
     pub(super) has_records: bool,
@@ -66,6 +87,14 @@ impl Layout {
     /// Stores what the name of the file suggests.
     pub(super) fn set_file(&mut self, file: Option<&Path>) {
         self.named = named(file);
+        let is_env = file
+            .and_then(Path::file_name)
+            .is_some_and(|name| name == ".env" || name.as_encoded_bytes().starts_with(b".env."));
+        self.named_settings = match extension(file).as_str() {
+            "properties" => Some(Syntax::Properties),
+            "env" => Some(Syntax::Env),
+            _ => (is_env && self.named.is_none()).then_some(Syntax::Env),
+        };
         self.has_records = matches!(extension(file).as_str(), "jsonl" | "ndjson");
     }
 
@@ -81,6 +110,11 @@ impl Layout {
                 "--format lines has no columns: use JSON or CSV with {}",
                 names(&usual)
             )));
+        }
+        if self.format.is_some_and(Syntax::has_only_keys) && !(has_keys(&usual) && self.columns.is_empty()) {
+            return Err(Failure::usage(
+                "this --format has only keys and values: import it into a map or a keyspace, without --columns",
+            ));
         }
         if self.columns.is_empty() {
             return Ok(usual);
@@ -106,6 +140,43 @@ pub(super) enum State {
     Yaml(yaml_format::Items),
     Plain,
     Document(Document),
+    Consul,
+    /// The remaining entries of a file that was parsed as a whole.
+    Parsed(Syntax, std::vec::IntoIter<Record>),
+}
+
+impl State {
+    /// Describes the format for the user. `None` if the file has shown none.
+    pub(super) fn describe(&self, columns: &[Column]) -> Option<String> {
+        let with_names = |format: &str| format!("{format} with {}", names(columns));
+        Some(match self {
+            Self::Start(_) => return None,
+            Self::JsonLines => with_names("JSON lines"),
+            Self::JsonItems => with_names("JSON items"),
+            Self::Csv(rows) => {
+                format!("{}, separated by {:?}", with_names("CSV"), char::from(rows.delimiter))
+            }
+            Self::Yaml(_) => with_names("YAML items"),
+            Self::Plain => "one value in each line".into(),
+            Self::Document(document) if document.is_object() => {
+                "one object of settings, whose fields are the keys".into()
+            }
+            Self::Document(_) => with_names("one list of items"),
+            Self::Consul => "an export of Consul".into(),
+            Self::Parsed(Syntax::Env, _) => "a .env file, without expanding variables".into(),
+            Self::Parsed(Syntax::Properties, _) => "Java properties".into(),
+            Self::Parsed(..) => "the output of etcdctl".into(),
+        })
+    }
+}
+
+fn parse(syntax: Syntax, lines: &mut Lines<impl Read>) -> Result<State, BadLine> {
+    let records = match syntax {
+        Syntax::Env => settings_files::env(lines),
+        Syntax::Properties => settings_files::properties(lines),
+        _ => foreign_exports::etcdctl(lines),
+    };
+    Ok(State::Parsed(syntax, records?.into_iter()))
 }
 
 fn extension(file: Option<&Path>) -> String {
@@ -162,6 +233,8 @@ pub(super) fn first_choice(
         Some(Syntax::Lines) => State::Plain,
         Some(Syntax::Yaml) => State::Yaml(Default::default()),
         Some(Syntax::Document) => State::Document(Document::read(lines, columns, true)?),
+        Some(Syntax::Consul) => State::Consul,
+        Some(syntax @ (Syntax::Env | Syntax::Properties | Syntax::Etcdctl)) => parse(syntax, lines)?,
         // A title that is skipped can look like YAML.
         None if layout.delimiter.is_none()
             && first_line <= 1
@@ -189,7 +262,8 @@ pub(super) fn second_choice(
     lines: &mut Lines<impl Read>,
 ) -> Option<State> {
     let declared = layout.format.or(layout.named);
-    let is_fixed = matches!(declared, Some(Syntax::Csv | Syntax::Lines | Syntax::Document));
+    let is_fixed = matches!(declared, Some(Syntax::Csv | Syntax::Lines | Syntax::Document))
+        || declared.is_some_and(Syntax::has_only_keys);
     if is_fixed || layout.no_header || layout.delimiter.is_some() {
         return None;
     }
@@ -206,4 +280,14 @@ pub(super) fn second_choice(
         return Some(State::Document(document));
     }
     ((is_yaml || has_yaml_entries) && lines.rewind()).then(|| State::Yaml(Default::default()))
+}
+
+/// Reads a file without a header as the settings that its name suggests, if any.
+pub(super) fn last_choice(
+    layout: &Layout,
+    columns: &[Column],
+    lines: &mut Lines<impl Read>,
+) -> Result<Option<State>, BadLine> {
+    let is_open = layout.format.is_none() && layout.delimiter.is_none() && has_keys(columns);
+    layout.named_settings.filter(|_| is_open && lines.rewind()).map(|syntax| parse(syntax, lines)).transpose()
 }

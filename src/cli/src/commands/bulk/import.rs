@@ -68,11 +68,14 @@ impl Import {
         let (sender, mut batches) = mpsc::channel(1);
         let reading = std::thread::spawn(move || {
             let read = match Reader::new(file, layout, columns, from_line) {
-                Ok(mut reader) => read_batches(&mut reader, &sender).map_err(|bad| (reader.numbering(), bad)),
+                Ok(mut reader) => match read_batches(&mut reader, &sender) {
+                    Ok(()) => Ok(reader.detected_format()),
+                    Err(bad) => Err((reader.numbering(), bad)),
+                },
                 Err(bad) => Err((Numbering::LINES, bad)),
             };
             // An error means that the import has ended.
-            let _ = read.map_err(|(numbering, bad)| sender.blocking_send((numbering, Err(bad))));
+            read.map_err(|(numbering, bad)| sender.blocking_send((numbering, Err(bad)))).ok().flatten()
         });
         let (mut stop, progress) = (Stop::new()?, progress::entries());
         let (mut imported, mut next_line, mut numbering) = (0, from_line, Numbering::LINES);
@@ -100,8 +103,12 @@ impl Import {
             }
         };
         drop(progress);
-        if interruption.is_none() && reading.join().is_err() {
-            return Err(Failure::new(Exit::FAULT, format!("cannot read the file after {imported} entries")));
+        if interruption.is_none() {
+            let fault =
+                |_| Failure::new(Exit::FAULT, format!("cannot read the file after {imported} entries"));
+            if let Some(format) = reading.join().map_err(fault)?.filter(|_| printing.is_text()) {
+                progress::notice(&format!("note: read the file as {format}"));
+            }
         }
         let skipped = duplicates.get();
         if skipped > 0 {

@@ -110,6 +110,19 @@ impl<R: Read> Lines<R> {
         }
     }
 
+    /// The first bytes, before any were read.
+    pub(super) fn start(&self) -> &[u8] {
+        self.reader.buffer()
+    }
+
+    /// Returns the rest of the file, or `None` if that is larger than `bytes_max`.
+    pub(super) fn rest(&mut self, bytes_max: usize) -> Result<Option<Vec<u8>>, BadLine> {
+        let mut rest = Vec::new();
+        let read = self.reader.by_ref().take(bytes_max as u64 + 1).read_to_end(&mut rest);
+        read.map_err(|error| unreadable(self.line, &error))?;
+        Ok((rest.len() <= bytes_max).then_some(rest))
+    }
+
     /// The first line, before any was read. It can be incomplete.
     pub(super) fn first_line(&self) -> &[u8] {
         self.reader.buffer().split(|byte| b"\r\n".contains(byte)).next().unwrap_or_default()

@@ -4,6 +4,7 @@ mod collection;
 mod csv_format;
 mod document;
 mod export;
+mod foreign_exports;
 mod format;
 mod import;
 mod json_format;
@@ -12,6 +13,7 @@ mod message_record;
 mod queue_settings;
 mod reader;
 mod replay;
+mod settings_files;
 mod yaml_format;
 
 use bytes::Bytes;
@@ -73,12 +75,23 @@ fn required(columns: &[Column]) -> &[Column] {
     columns.split_at(columns.partition_point(|column| column.optional.is_none())).0
 }
 
+/// Whether the entries of a collection are keys with values.
+fn has_keys(columns: &[Column]) -> bool {
+    matches!(columns, [key, value] if key.name == "key" && value.name == "value")
+}
+
 /// An entry of a file.
 #[derive(Debug, PartialEq, Eq)]
 struct Record {
     /// The line on which it starts, from 1 on. In JSON with other line breaks than one after each entry, its number.
     line: u64,
     cells: Cells,
+}
+
+impl Record {
+    fn of_key(line: u64, key: impl Into<Bytes>, value: impl Into<Bytes>) -> Self {
+        Self { line, cells: [key.into(), value.into(), Bytes::new()] }
+    }
 }
 
 /// Why a line cannot be read.

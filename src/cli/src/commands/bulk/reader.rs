@@ -5,9 +5,12 @@ use std::io::Read;
 use bytes::Bytes;
 
 use super::csv_format::{Rows, has_one_cell};
-use super::format::{self, Layout, State};
+use super::format::{self, Layout, State, Syntax};
 use super::lines::Lines;
-use super::{BadLine, Cells, Column, Record, Skipped, excerpt, json_format, names, required, yaml_format};
+use super::{
+    BadLine, Cells, Column, Record, Skipped, excerpt, foreign_exports, has_keys, json_format, names,
+    required, yaml_format,
+};
 use crate::progress;
 
 /// How a message refers to an entry.
@@ -45,6 +48,11 @@ impl<R: Read> Reader<R> {
         first_line: u64,
     ) -> Result<Self, BadLine> {
         let mut lines = Lines::new(file)?;
+        if let Some(warning) =
+            foreign_exports::warning(lines.start()).filter(|_| layout.format.is_none() && has_keys(&columns))
+        {
+            progress::notice(warning);
+        }
         let state = format::first_choice(&layout, &columns, &mut lines, first_line)?;
         let is_delimiter_in_doubt =
             layout.no_header && layout.delimiter.is_none() && required(&columns).len() > 1;
@@ -63,7 +71,11 @@ impl<R: Read> Reader<R> {
 
     pub(super) fn numbering(&self) -> Numbering {
         match self.state {
-            State::JsonItems => Numbering { unit: "item", ..Numbering::LINES },
+            State::JsonItems | State::Consul | State::Parsed(Syntax::Etcdctl, _) => {
+                Numbering { unit: "item", ..Numbering::LINES }
+            }
+            State::Parsed(Syntax::Env, _) => Numbering { unit: "line", resume: "--format env --from-line" },
+            State::Parsed(..) => Numbering { unit: "line", resume: "--format properties --from-line" },
             // `--from-line` skips the start of the file, which shows these formats.
             State::Document(_) => Numbering { unit: "item", resume: "--format document --from-line" },
             State::Yaml(_) if self.layout.format.is_none() => {
@@ -73,9 +85,14 @@ impl<R: Read> Reader<R> {
         }
     }
 
+    /// Describes the format, unless an option has named it.
+    pub(super) fn detected_format(&self) -> Option<String> {
+        self.state.describe(&self.columns).filter(|_| self.layout.format.is_none())
+    }
+
     /// Whether the next entry might have to wait for the writer of a pipe.
     pub(super) fn is_drained(&self) -> bool {
-        !matches!(self.state, State::Document(_)) && self.lines.is_drained()
+        !matches!(self.state, State::Document(_) | State::Parsed(..)) && self.lines.is_drained()
     }
 
     pub(super) fn next(&mut self) -> Result<Option<Record>, BadLine> {
@@ -87,7 +104,7 @@ impl<R: Read> Reader<R> {
             }
         } else if is_first
             && next.is_err()
-            && let Some(state) = format::second_choice(&self.layout, &self.columns, &mut self.lines)
+            && let Some(state) = self.other_format()?
         {
             self.state = state;
             self.skipped.names.clear();
@@ -96,6 +113,20 @@ impl<R: Read> Reader<R> {
         self.lines.forget_start();
         self.skipped.report();
         next
+    }
+
+    /// Returns another format for a file whose first entry is invalid.
+    fn other_format(&mut self) -> Result<Option<State>, BadLine> {
+        let second = format::second_choice(&self.layout, &self.columns, &mut self.lines);
+        if second.is_none() && matches!(self.state, State::Start(_)) {
+            return format::last_choice(&self.layout, &self.columns, &mut self.lines);
+        }
+        if second.is_some() && self.layout.format.is_none() && self.layout.named_settings.is_some() {
+            progress::notice(
+                "warning: the file is read as JSON or YAML, although its name suggests --format properties or --format env",
+            );
+        }
+        Ok(second)
     }
 
     /// Only warns, because a skipped object can also be the title of a file without entries.
@@ -111,10 +142,17 @@ impl<R: Read> Reader<R> {
     fn next_in_format(&mut self) -> Result<Option<Record>, BadLine> {
         loop {
             let next = match &mut self.state {
+                State::Parsed(_, records) => {
+                    let Some(Record { line, cells }) = records.find(|it| it.line >= self.first_line) else {
+                        return Ok(None);
+                    };
+                    self.check(&cells).map_err(|problem| BadLine { line, problem })?;
+                    return Ok(Some(Record { line, cells }));
+                }
                 State::Yaml(items) => items.next(&mut self.lines, self.first_line),
                 State::Document(document) => Ok(document.next()),
                 State::Start(_) | State::JsonLines => self.lines.next(None),
-                State::JsonItems => self.lines.next_item(),
+                State::JsonItems | State::Consul => self.lines.next_item(),
                 State::Csv(rows) => self.lines.next(Some(rows.delimiter)),
                 State::Plain => self.lines.next_plain(),
             };
@@ -166,6 +204,9 @@ impl<R: Read> Reader<R> {
             State::JsonLines | State::JsonItems | State::Document(_) => {
                 Some(json_format::read(&self.columns, &mut self.skipped, text)?)
             }
+            State::Consul => Some(foreign_exports::consul(text)?),
+            // Its entries are not read line by line.
+            State::Parsed(..) => None,
             State::Yaml(_) => {
                 let json = yaml_format::to_json(text)?;
                 Some(json_format::read(&self.columns, &mut self.skipped, json.as_bytes())?)
@@ -187,13 +228,18 @@ impl<R: Read> Reader<R> {
                 "the row has commas, and also semicolons or tabs: name the delimiter with --delimiter".into(),
             );
         }
-        for (column, cell) in self.columns.iter().zip(cells.iter().flatten()) {
+        cells.iter().try_for_each(|cells| self.check(cells))?;
+        Ok(cells)
+    }
+
+    fn check(&self, cells: &Cells) -> Result<(), String> {
+        for (column, cell) in self.columns.iter().zip(cells) {
             if column.is_text && std::str::from_utf8(cell).is_err() {
                 return Err(format!("{:?} must be UTF-8 text", column.name));
             }
             column.optional.map_or(Ok(()), |optional| optional.check(cell))?;
         }
-        Ok(cells)
+        Ok(())
     }
 }
 
@@ -212,6 +258,9 @@ fn no_header(columns: &[Column], line: &[u8]) -> (String, bool) {
         ([_], _) => {
             "use --format lines for plain lines, --columns for another header, or --from-line to skip a title"
         }
+        _ if has_keys(columns) && (line.contains(&b'=') || line.starts_with(b"#")) => {
+            "use --format env or --format properties for settings, --columns for another header, --no-header, or --from-line to skip a title"
+        }
         _ => "use --columns for another header, --no-header, or --from-line to skip a title",
     });
     (
@@ -223,7 +272,7 @@ fn no_header(columns: &[Column], line: &[u8]) -> (String, bool) {
 #[cfg(test)]
 mod tests {
     use super::super::export::Encoder;
-    use super::super::format::{Format, Syntax};
+    use super::super::format::Format;
     use super::*;
 
     fn columns() -> Vec<Column> {
@@ -331,6 +380,73 @@ mod tests {
                 }
             }
         }
+    }
+
+    fn named(name: &str) -> Layout {
+        let mut layout = Layout::default();
+        layout.set_file(Some(name.as_ref()));
+        layout
+    }
+
+    fn pairs<const N: usize>(pairs: [(&'static str, &'static str); N]) -> [Cells; N] {
+        pairs.map(|(key, value)| [key.into(), value.into(), Bytes::new()])
+    }
+
+    #[test]
+    fn env_and_properties_files_keep_their_values_however_they_are_saved() {
+        let expected =
+            pairs([("A", "${PATH} $PATH"), ("b.c", "é #1\n2"), ("URL", "http://x/?a=b#c"), ("E", "")]);
+        let env = "# One, two\n# Three\n\nexport A=\"${PATH} $PATH\"\nb.c = 'é #1\n2' # note\nURL=http://x/?a=b#c\nBARE\nE=";
+        let properties =
+            "# C:\\users\n! Two\nA=${PATH} \\\n   $PATH\nb.c : \\u00e9 #1\\n2\n  URL http://x/?a=b#c\nE=\\";
+        for (name, file) in
+            [(".env", env), ("a/.env.local", env), ("prod.ENV", env), ("app.properties", properties)]
+        {
+            for (mark, end) in [("", "\n"), ("\u{feff}", "\r\n"), ("", "\r")] {
+                assert_eq!(
+                    entries(named(name), &format!("{mark}{}", file.replace('\n', end))),
+                    expected,
+                    "{name}"
+                );
+            }
+        }
+        assert_eq!(entries(named("a.properties"), "é=ü"), pairs([("é", "ü")]));
+    }
+
+    #[test]
+    fn content_of_an_earlier_format_comes_before_a_name_for_settings() {
+        for file in ["key,value\na,1\n", "{\"key\":\"a\",\"value\":1}\n", "a: '1'\n"] {
+            for name in [".env", "a.properties"] {
+                assert_eq!(entries(named(name), file), pairs([("a", "1")]));
+            }
+        }
+        assert!(read_with(named("a.properties"), b"key,value\na,1,2\n").is_err());
+    }
+
+    #[test]
+    fn bad_settings_and_exports_name_the_line_and_the_cause() {
+        let of = |format| Layout { format: Some(format), ..Layout::default() };
+        let files: [(Layout, &[u8], u64, &str); 9] = [
+            (named(".env"), b"A=1\nB=\"2\nC=3\n", 2, "no closing"),
+            (named(".env"), b"A=1\nB=caf\xe9\n", 2, "not UTF-8"),
+            (named("a.properties"), b"a=1\n\nb=C:\\users\n", 3, "escape"),
+            (named("a.txt"), b"A=1\nB=2\n", 2, "--format env"),
+            (of(Syntax::Env), &b"A=1\n".repeat(300_000), 1, "1 MiB"),
+            (
+                of(Syntax::Consul),
+                br#"[{"key":"a","flags":0,"value":""},{"key":"b","flags":0,"value":"!"}]"#,
+                2,
+                "base64",
+            ),
+            (of(Syntax::Consul), br#"[{"key":"a","value":"blue"}]"#, 1, "consul kv export"),
+            (of(Syntax::Etcdctl), br#"{"a":1}"#, 1, "--write-out json"),
+            (of(Syntax::Etcdctl), br#"{"header":{},"kvs":[{"key":"YQ=="},{"key":"!"}]}"#, 1, "item 2"),
+        ];
+        for (layout, file, line, cause) in files {
+            let bad = read_with(layout, file).unwrap_err();
+            assert!(bad.line == line && bad.problem.contains(cause), "{cause}: {bad:?}");
+        }
+        assert!(of(Syntax::Env).rename(columns().split_off(1)).is_err());
     }
 
     #[test]
