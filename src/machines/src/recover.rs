@@ -86,6 +86,8 @@ fn step(observation: &Observation, lost: &[String], leaving: &[String]) -> Resul
             problem,
             next: "repair it, or move its data directory away and start it again".to_owned(),
         },
+        // This also follows the recovery itself, which then has been needed.
+        Step::Wait(_) => Step::Wait("waiting for the election of a leader".to_owned()),
         step => step,
     })
 }

@@ -58,3 +58,28 @@ async fn address_of_a_node_as_controller_names_the_cause() {
     let output = synod.run(&["status", "--controller", &node]).await;
     assert!(output.code != 0 && output.err.contains("is not a controller"), "{output:?}");
 }
+
+#[tokio::test]
+async fn address_of_the_controller_as_a_node_names_the_cause() {
+    let synod = Synod::start(1, 1).await;
+    let mut command =
+        synod.command(&["map", "get", "a", "b", "--addresses", &synod.dev.controller_address()]);
+    let output = command.env_remove("SYNOD_CONTROLLER").output().await.unwrap();
+    assert!(String::from_utf8_lossy(&output.stderr).contains("is not a node"), "{output:?}");
+}
+
+#[tokio::test]
+async fn validate_checks_the_file_of_a_group_on_plain_machines() {
+    let synod = Synod::start(1, 1).await;
+    let file = synod.dir.path().join("machines.yaml");
+    let path = file.to_str().unwrap();
+    std::fs::write(&file, "group: main\nnodes: {a: 10.0.0.1, b: 10.0.0.2, c: 10.0.0.3}\n").unwrap();
+    assert_eq!(synod.ok(&["validate", path]).await, "1 valid object, 0 errors, 0 warnings\n");
+    assert_eq!(synod.json(&["validate", path]).await["objects"][0]["name"], "main");
+    std::fs::write(&file, "group: main\nnods: {a: 10.0.0.1}\n").unwrap();
+    let output = synod.run(&["validate", path]).await;
+    assert!(
+        output.code == 2 && output.out.starts_with(&format!("{path}: error: nods: unknown field")),
+        "{output:?}"
+    );
+}

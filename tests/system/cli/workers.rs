@@ -63,6 +63,10 @@ async fn workers_retry_until_a_message_has_failed_and_redrive_returns_one() {
     let worker = synod.run(&words("queue run mail --max-deliveries 1 --until-empty -- grep -q card")).await;
     assert!(worker.err.contains("message 'letter': the command failed with exit code 1"), "{worker:?}");
     assert!(worker.err.contains("commands: 1 succeeded, 1 failed, 0 stopped\n"), "{worker:?}");
+    synod.line("queue push private secret").await;
+    let worker =
+        synod.run(&words("queue run private --max-deliveries 1 --until-empty --hide-payload -- false")).await;
+    assert!(worker.err.contains("exit code 1") && !worker.err.contains("secret"), "{worker:?}");
 
     synod.line("queue push jobs unstarted").await;
     assert_eq!(synod.run(&words("queue run jobs -- /no/such/program")).await.code, 127);

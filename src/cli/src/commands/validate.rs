@@ -1,12 +1,13 @@
 //! `synod validate`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use serde::Serialize;
-use synod_api::v1alpha1::manifest::{self, Diagnostic, Manifest, Severity};
+use synod_api::v1alpha1::manifest::{self, DOCUMENT_BYTES_MAX, Diagnostic, Manifest, Severity};
+use synod_machines::internal::GroupFile;
 
 use crate::exit::{Exit, Failure};
-use crate::output::Printing;
+use crate::output::{Printing, printable_lines};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -19,7 +20,7 @@ Examples:
 /// Check PartitionGroup and Primitive manifests without a cluster; exit code 2 if one is invalid.
 ///
 /// Applies the rules of the API server, except those about changes to an existing object. Objects of other kinds are
-/// skipped with a note.
+/// skipped with a note. A FILE can also be the file of a group on plain machines.
 #[derive(clap::Args)]
 #[command(after_long_help = EXAMPLES)]
 pub(crate) struct Arguments {
@@ -83,24 +84,60 @@ impl<'a> From<&'a Diagnostic> for Message<'a> {
     }
 }
 
+/// Whether a file is for plain machines: it has their fields, and none of a manifest.
+fn is_group_file(path: &Path) -> bool {
+    let is_small = path.metadata().is_ok_and(|it| it.is_file() && it.len() <= DOCUMENT_BYTES_MAX as u64);
+    let text = is_small.then(|| std::fs::read_to_string(path).ok()).flatten();
+    let fields =
+        text.and_then(|text| synod_api::internal::parse_value(text.trim_start_matches('\u{feff}')).ok());
+    let has = |name: &str| fields.as_ref().is_some_and(|fields| fields.get(name).is_some());
+    (has("group") || has("nodes")) && !has("apiVersion") && !has("kind")
+}
+
 impl Arguments {
     pub(crate) fn run(self) -> Result<Exit, Failure> {
-        let report = manifest::check_paths(&self.files);
-        let count = |severity| report.diagnostics.iter().filter(|it| it.severity == severity).count();
-        let (errors, warnings) = (count(Severity::Error), count(Severity::Warning));
+        let (plain, manifests): (Vec<_>, Vec<_>) = self.files.iter().partition(|path| is_group_file(path));
+        let report = manifest::check_paths(manifests);
+        let plain =
+            Vec::from_iter(plain.iter().map(|path| (path.display().to_string(), GroupFile::read(path))));
+        let mut objects = Vec::from_iter(report.manifests.iter().map(Object::from));
+        let mut messages = Vec::from_iter(report.diagnostics.iter().map(Message::from));
+        let mut lines = Vec::from_iter(report.diagnostics.iter().map(ToString::to_string));
+        for (file, read) in &plain {
+            match read {
+                Ok(GroupFile { namespace, name, .. }) => {
+                    objects.push(Object { kind: "GroupFile", namespace, name, file, line: None });
+                }
+                Err(error) => {
+                    let text = error.message();
+                    let severity = Severity::Error.as_str();
+                    lines.push(printable_lines(&format!("{file}: {severity}: {text}")));
+                    messages.push(Message {
+                        severity,
+                        file: Some(file),
+                        line: None,
+                        column: None,
+                        field: None,
+                        text,
+                    });
+                }
+            }
+        }
+        let count =
+            |severity: Severity| messages.iter().filter(|it| it.severity == severity.as_str()).count();
+        let errors = count(Severity::Error);
+        let warnings = count(Severity::Warning);
         // Empty input, for example from a generator that has failed.
-        let is_empty = report.manifests.is_empty() && !report.has(Severity::Note);
+        let is_empty = objects.is_empty() && !report.has(Severity::Note);
         let valid = errors == 0 && !is_empty && (warnings == 0 || !self.strict);
-        let objects = report.manifests.iter().map(Object::from).collect();
-        let messages = report.diagnostics.iter().map(Message::from).collect();
         let validation = Validation { valid, objects, messages };
         let mut printer = self.printing.printer();
         if self.printing.is_text() {
-            for diagnostic in &report.diagnostics {
-                printer.result(&(), &diagnostic.to_string())?;
+            for line in &lines {
+                printer.result(&(), line)?;
             }
         }
-        let counts = [(report.manifests.len(), "valid object"), (errors, "error"), (warnings, "warning")];
+        let counts = [(validation.objects.len(), "valid object"), (errors, "error"), (warnings, "warning")];
         let summary =
             counts.map(|(count, noun)| format!("{count} {noun}{}", if count == 1 { "" } else { "s" }));
         printer.result(&validation, &summary.join(", "))?;

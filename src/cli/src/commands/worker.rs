@@ -77,6 +77,9 @@ pub(super) struct Worker {
     /// Exit when no message is ready, delayed or in progress, instead of waiting for new ones.
     #[arg(long)]
     until_empty: bool,
+    /// Leave the start of a queue's message out of the log and the stored error when its command fails.
+    #[arg(long)]
+    hide_payload: bool,
     /// Command to run, with its arguments. It reads the message from standard input.
     #[arg(last = true, required = true, value_name = "COMMAND")]
     command: Vec<OsString>,
@@ -132,7 +135,8 @@ impl Worker {
                         job.never();
                     }
                     unsuccessful.update(|count| count + 1);
-                    Err(format!("message {}: the command failed with exit code {code}", name_of(&job)))
+                    let name = self.name_of(&job).map(|name| format!("message {name}: ")).unwrap_or_default();
+                    Err(format!("{name}the command failed with exit code {code}"))
                 }
                 Ok(End::Interrupted) => {
                     job.later(Duration::ZERO);
@@ -162,6 +166,15 @@ impl Worker {
         }
         ended?;
         failure.into_inner().map_or(Ok(()), Err)
+    }
+
+    /// Returns the sequence number of a message. In a queue, it has none, so this returns its start.
+    fn name_of(&self, job: &Job) -> Option<String> {
+        match &job.message {
+            Some(message) => Some(message.sequence.to_string()),
+            None if self.hide_payload => None,
+            None => Some(format!("'{}'", output::excerpt(job.value.trim_ascii_end()))),
+        }
     }
 
     fn announce_stop(&self) {
@@ -210,14 +223,6 @@ fn variables_of(headers: &[(String, String)]) -> Vec<(&'static str, String)> {
     ];
     let is_valid = |value: &String| value.len() <= VARIABLE_BYTES_MAX && !value.contains('\0');
     variables.into_iter().filter_map(|(name, value)| Some((name, value.filter(is_valid)?))).collect()
-}
-
-/// Returns the sequence number of a message. In a queue, it has none, so this returns its start.
-fn name_of(job: &Job) -> String {
-    match &job.message {
-        Some(message) => message.sequence.to_string(),
-        None => format!("'{}'", output::excerpt(job.value.trim_ascii_end())),
-    }
 }
 
 /// How a command has ended.

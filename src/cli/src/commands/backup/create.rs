@@ -73,7 +73,14 @@ async fn upload(leaders: &Leaders<'_>) -> Result<(u64, u64), Failure> {
     bar.tick();
     let bases = leaders
         .call(async |admin, replica| admin.create_backup(replica).await.inspect(|_| bar.inc(1)))
-        .await?;
+        .await
+        .map_err(|failure| match failure.exit {
+            // A destination that cannot be written has the same code as a partition without a leader.
+            Exit::UNAVAILABLE => failure.hint(
+                "check that each node can write to the backup's destination; `synod status` shows problems of the group",
+            ),
+            _ => failure,
+        })?;
     Ok((bases.iter().map(|base| base.time_ms).min().unwrap_or(0), bases.iter().map(|base| base.bytes).sum()))
 }
 

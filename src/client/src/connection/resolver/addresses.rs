@@ -131,12 +131,17 @@ impl Resolver for AddressResolver {
 
 async fn describe(address: &str, trust: &Trust, group: &str) -> Result<DescribeResponse> {
     let mut client = GroupClient::new(channel_to_replica(address, trust)?);
-    let error =
-        match timeout(DESCRIBE_TIMEOUT, client.describe(DescribeRequest { group: group.to_owned() })).await {
-            Ok(Ok(response)) => return Ok(response.into_inner()),
-            Ok(Err(status)) => Error::from_status(&status),
-            Err(_) => Error::new(ErrorCode::Timeout, "no response"),
-        };
+    let error = match timeout(DESCRIBE_TIMEOUT, client.describe(DescribeRequest { group: group.to_owned() }))
+        .await
+    {
+        Ok(Ok(response)) => return Ok(response.into_inner()),
+        Ok(Err(status)) if status.code() == tonic::Code::Unimplemented && status.message().is_empty() => {
+            let message = "the server is not a node: use the client port of a node, by default 5678, or pass the address as that of a controller";
+            Error::new(ErrorCode::NotSupported, message)
+        }
+        Ok(Err(status)) => Error::from_status(&status),
+        Err(_) => Error::new(ErrorCode::Timeout, "no response"),
+    };
     Err(Error::new(error.code(), format!("{address}: {}", error.message())))
 }
 
