@@ -7,14 +7,19 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Arc, LazyLock};
 use std::task::Context;
+use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::channel::oneshot;
 use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
+use tokio::time::Instant;
 
 /// An address with at most this part of the places loses none.
 const SAFE_SHARE: usize = 16;
+
+/// Minimum time between two warnings about a full port.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The connections of this process that have lost their place.
 pub(crate) static DISPLACED: LazyLock<Counter> = LazyLock::new(Counter::default);
@@ -25,9 +30,22 @@ struct Taken {
     by_address: BTreeMap<IpAddr, BTreeMap<u64, oneshot::Sender<()>>>,
     count: usize,
     last_id: u64,
+    warned_at: Option<Instant>,
 }
 
 impl Taken {
+    /// Returns the address with the most connections and their number, if a warning is due.
+    fn due_warning(&mut self, now: Instant) -> Option<(IpAddr, usize)> {
+        if self.warned_at.is_some_and(|at| now < at + WARNING_INTERVAL) {
+            return None;
+        }
+        self.warned_at = Some(now);
+        self.by_address
+            .iter()
+            .map(|(address, places)| (*address, places.len()))
+            .max_by_key(|(_, count)| *count)
+    }
+
     fn remove(&mut self, address: IpAddr, id: u64) {
         let Some(places) = self.by_address.get_mut(&address) else { return };
         self.count -= usize::from(places.remove(&id).is_some());
@@ -51,6 +69,12 @@ impl Places {
     pub(super) fn take(&self, address: IpAddr) -> Option<Place> {
         let mut taken = self.taken.lock();
         if taken.count >= self.max {
+            if let Some((top_address, top_connections)) = taken.due_warning(Instant::now()) {
+                tracing::warn!(
+                    limit = self.max, %top_address, top_connections,
+                    "all connections of a port are in use: close unused clients, or raise the limit on open files"
+                );
+            }
             let own = taken.by_address.get(&address).map_or(0, BTreeMap::len);
             let (other, places) = taken.by_address.iter().max_by_key(|(_, places)| places.len())?;
             let newest =
@@ -111,6 +135,18 @@ mod tests {
         drop(all);
         assert!(places.taken.lock().by_address.is_empty());
         assert_eq!(take_all(&places, 1).len(), 60);
+    }
+
+    #[test]
+    fn full_port_names_the_address_with_the_most_connections_once_a_minute() {
+        let places = Places::new(3);
+        let _held = [1, 2, 2].map(|host| places.take([10, 0, 0, host].into()));
+        assert_eq!(places.taken.lock().warned_at, None);
+        assert!(take_all(&places, 2).is_empty());
+        let mut taken = places.taken.lock();
+        let first = taken.warned_at.unwrap();
+        assert_eq!(taken.due_warning(first + WARNING_INTERVAL / 2), None);
+        assert_eq!(taken.due_warning(first + WARNING_INTERVAL), Some(([10, 0, 0, 2].into(), 2)));
     }
 
     #[test]

@@ -1,9 +1,12 @@
 """Lost replies, broken connections and paused nodes."""
 
 import asyncio
+import contextlib
 import math
+import os
 import socket
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
 from expect import PATIENCE, connect_briefly, eventually, fails, take
@@ -119,6 +122,19 @@ def test_loss_is_noticed_by_the_clock_while_no_timer_runs(synod_client: Client) 
         current().post(checked.exception)
         checked.result()
     assert held.wait_lost(PATIENCE)
+
+
+def test_node_without_free_connections_is_not_reported_as_shutting_down(tmp_path: Path) -> None:
+    program = tmp_path / "limited"
+    program.write_text('#!/bin/sh\nulimit -n 256 && exec "$(cat "$0.path")" "$@"\n')
+    program.with_suffix(".path").write_text(os.environ.get("SYNOD", "synod"))
+    program.chmod(0o755)
+    with Group(partitions=1, program=str(program)) as group, contextlib.ExitStack() as leaked:
+        with fails("UNAVAILABLE", "all connections of this server are in use"):
+            for _ in range(256):
+                leaked.enter_context(synod.connect(group.addresses, timeout=5))
+        log = group.directory / "default/test/node-0.log"
+        eventually(lambda: "top_address=127.0.0.1" in log.read_text())
 
 
 def test_wrong_address_is_named(synod_group: Group) -> None:

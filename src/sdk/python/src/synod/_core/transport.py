@@ -55,6 +55,8 @@ class _Http2(h2.connection.H2Connection):
         """Lets the calls in progress finish, which h2 would not."""
         event = h2.events.ConnectionTerminated()
         event.last_stream_id = frame.last_stream_id
+        event.error_code = frame.error_code
+        event.additional_data = frame.additional_data
         return [], [event]
 
 
@@ -199,6 +201,11 @@ class Channel(asyncio.Protocol):
             self._refusal = message
             self._on_end(failure)
 
+    def _reason_of(self, event: h2.events.ConnectionTerminated) -> str:
+        if event.error_code and event.additional_data:
+            return f"{self.name} closed the connection: {event.additional_data[:256].decode(errors='replace')}"
+        return f"{self.name} is shutting down"
+
     def data_received(self, data: bytes) -> None:
         """Hands the frames to their calls."""
         self._silence, http = 0, self._http
@@ -209,7 +216,7 @@ class Channel(asyncio.Protocol):
             return
         for event in events:
             if isinstance(event, h2.events.ConnectionTerminated):
-                self._refuse(f"{self.name} is shutting down", None)
+                self._refuse(self._reason_of(event), None)
                 for stream in [stream for stream in self._calls if stream > (event.last_stream_id or 0)]:
                     self._calls[stream].end(Failure(Code.UNAVAILABLE, self._refusal))
             elif (call := self._calls.get(getattr(event, "stream_id", 0))) is None:
