@@ -16,6 +16,7 @@ use std::net::{IpAddr, SocketAddr};
 use synod_primitives::{key_of_query, keys_of};
 use synod_proto::decode_request;
 use synod_proto::keyspace::v1::Identity;
+use synod_proto::keyspace::v1::change_users_request::Change;
 use synod_proto::primitive::v1::command::Operation as Write;
 use synod_proto::primitive::v1::query::Operation as Read;
 use synod_proto::primitive::v1::scan::Operation as Listing;
@@ -97,8 +98,13 @@ impl Access {
                     command.first_use.as_ref()
                 };
                 let name = created.map(|it| (shortened(&it.application), shortened(&it.name)));
-                let access =
-                    access(variant(operation), command.primitive, &keys_of(operation), writer(operation))?;
+                let key = match operation {
+                    Write::KeyspaceChangeUsers(request) => {
+                        request.change.as_ref().map(of_users).unwrap_or_default().into()
+                    }
+                    _ => keys_of(operation),
+                };
+                let access = access(variant(operation), command.primitive, &key, writer(operation))?;
                 Some(Self { name, ..access })
             }
             request::Body::Query(query) => {
@@ -132,6 +138,26 @@ impl Access {
             _ => None,
         }
     }
+}
+
+/// A change of etcd's users, with its user and its role, and without passwords and keys.
+fn of_users(change: &Change) -> String {
+    let (user, role) = match change {
+        Change::Enable(_) | Change::Disable(_) => (None, None),
+        Change::AddUser(it) => (Some(&it.name), None),
+        Change::ChangePassword(it) => (Some(&it.name), None),
+        Change::DeleteUser(it) => (Some(&it.name), None),
+        Change::GrantRole(it) => (Some(&it.user), Some(&it.role)),
+        Change::RevokeRole(it) => (Some(&it.name), Some(&it.role)),
+        Change::AddRole(it) => (None, Some(&it.name)),
+        Change::DeleteRole(it) => (None, Some(&it.role)),
+        Change::GrantPermission(it) => (None, Some(&it.name)),
+        Change::RevokePermission(it) => (None, Some(&it.role)),
+    };
+    let named = |what, name: Option<&String>| {
+        name.map(|name| format!(" {what} {:?}", shortened(name))).unwrap_or_default()
+    };
+    [variant(change), named("user", user), named("role", role)].concat()
 }
 
 /// The client of etcd for which a gateway sends a write.
@@ -388,6 +414,24 @@ mod tests {
         assert!(!admits(&mut audit, put(5, "color")));
         answer(&mut audit, 6, None);
         assert!(admits(&mut audit, put(5, "color")));
+    }
+
+    #[test]
+    fn change_of_users_names_the_user_and_the_role_but_no_secret() {
+        let key = |change| {
+            let request = keyspace::ChangeUsersRequest { identity: None, change: Some(change) };
+            let operation = Some(Operation::KeyspaceChangeUsers(request));
+            let command = Command { operation, ..Command::default() }.encode_to_vec().into();
+            let body = Some(request::Body::Propose(Propose { command, ..Propose::default() }));
+            Access::of(&Request { tag: 3, body }).unwrap().key
+        };
+        let mut grant = Change::GrantRole(Default::default());
+        if let Change::GrantRole(request) = &mut grant {
+            request.user = "alice".into();
+            request.role = "root".into();
+        }
+        assert_eq!(key(grant), r#"GrantRole user "alice" role "root""#);
+        assert_eq!(key(Change::Enable("secret".into())), "Enable");
     }
 
     #[test]
