@@ -145,7 +145,9 @@ export const QUEUE = {
     }
     /** @type {Lengths} */
     const lengths = await reader.read("queue");
-    const sections = await Promise.all(STATES.map((state) => section(reader, state, lengths)));
+    // Dead letters come first, because only a person can resolve them.
+    const order = [...STATES.slice(-1), ...STATES.slice(0, -1)];
+    const sections = await Promise.all(order.map((state) => section(reader, state, lengths)));
     const outcomes = outcomesOf(reader.link({}), lengths.outcomes);
     return [
       lengths.paused && h("p", { class: "problem" }, "This queue is paused. It accepts messages, but delivers none."),
