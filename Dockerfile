@@ -6,7 +6,10 @@ ARG TARGETARCH
 ARG SYNOD_COMMIT
 WORKDIR /source
 COPY . .
-RUN program=$(.ci/program "$TARGETARCH") && cp "$program" /synod
+# The caches keep the compiled dependencies. Cargo compares times, and could take the crates of another checkout for these.
+RUN --mount=type=cache,target=/usr/local/cargo/registry,sharing=locked \
+    --mount=type=cache,target=/source/target,sharing=locked \
+    find src -type f -exec touch {} + && program=$(.ci/program "$TARGETARCH") && cp "$program" /synod
 
 FROM scratch
 COPY --from=build /synod /synod

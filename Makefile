@@ -36,7 +36,7 @@ generate: ## Generate the custom resource definitions, the reference of the prim
 dev: ## Run the sample group on this host.
 	cargo run -- dev config/samples/partitiongroup.yaml
 
-image: ## Build the container image. Needs no container engine.
+image: ## Build the container image. Needs no container engine. For another architecture: make image ARCHITECTURE=amd64
 	.ci/image
 
 release: ## Build the archives, images, chart and checksums, and verify the crates: make release ARCHITECTURES=amd64
