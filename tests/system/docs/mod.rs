@@ -14,3 +14,4 @@ mod manifests;
 mod output;
 mod recipes;
 mod releases;
+mod shells;
