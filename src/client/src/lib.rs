@@ -150,7 +150,7 @@ mod ownership;
 mod partition;
 mod primitives;
 mod released;
-#[cfg(feature = "simulation")]
+#[cfg(any(test, feature = "simulation"))]
 pub mod simulation;
 
 #[cfg(test)]

@@ -9,12 +9,13 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_proto::session::v1::{ClientFrame, Consistency, ServerFrame};
+use synod_proto::session::v1::{ClientFrame, Consistency, Reply, ServerFrame};
 use synod_types::{Monotonic, SessionId};
 use tokio::sync::oneshot;
 
 use crate::connection::resolver::PartitionTopology;
 use crate::error::Result;
+use crate::partition::leader_poll::{self, Schedule};
 use crate::partition::pipeline::{Answer, Pipeline, Request, SessionScope, Settings, Work};
 use crate::partition::route::{Route, Target};
 
@@ -40,6 +41,7 @@ pub struct SimulatedClient {
     pipeline: Pipeline,
     route: Route,
     connection: Connection,
+    poll: Option<Schedule>,
     answers: BTreeMap<u64, oneshot::Receiver<Result<Answer>>>,
     last_id: u64,
 }
@@ -56,6 +58,7 @@ impl SimulatedClient {
             pipeline: Pipeline::new(settings, Arc::new(AtomicU64::new(0)), seed),
             route: Route::new(Target::Leader, seed),
             connection: Connection::None { until: Monotonic::default() },
+            poll: None,
             answers: BTreeMap::new(),
             last_id: 0,
         }
@@ -133,6 +136,34 @@ impl SimulatedClient {
                 let wait = self.route.redirected(address, redirect.leader);
                 self.disconnect(now + wait);
             }
+        }
+    }
+
+    /// While its replica is silent, the client asks the others for the leader. Returns the address to ask now, and the frame for a
+    /// new stream to it.
+    #[doc(hidden)]
+    pub fn poll_leader(
+        &mut self,
+        now: Monotonic,
+        replicas: &PartitionTopology,
+    ) -> Option<(String, ClientFrame)> {
+        let Connection::To(silent) = &self.connection else { return None };
+        let since = self.pipeline.silent_since()?;
+        self.poll.take_if(|poll| poll.since() != since);
+        let poll = self.poll.get_or_insert_with(|| Schedule::new(silent, since, self.last_id));
+        Some((poll.next(now, &replicas.endpoints)?.address, leader_poll::question()))
+    }
+
+    /// Handles the reply of a replica to such a frame. The client can drop the connection because of it.
+    #[doc(hidden)]
+    pub fn leader_polled(&mut self, now: Monotonic, asked: &str, reply: Reply) {
+        let since = self.pipeline.silent_since();
+        let Some(poll) = self.poll.as_mut().filter(|poll| Some(poll.since()) == since) else { return };
+        poll.answered(asked);
+        if let Connection::To(silent) = &self.connection
+            && leader_poll::leader_in(reply).is_some_and(|leader| self.route.is_replaced(silent, leader))
+        {
+            self.disconnect(now);
         }
     }
 

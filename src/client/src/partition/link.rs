@@ -8,11 +8,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt as _;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, OptionFuture};
 use synod_proto::session::v1::{ClientFrame, ServerFrame};
+use synod_proto::types::v1::LeaderHint;
 use synod_types::{ErrorCode, Monotonic};
 use tokio::sync::{mpsc, oneshot, watch};
 
+use super::leader_poll::{FIRST_QUESTION, LeaderPoll};
 use super::pipeline::{Answer, Pipeline, Request, RequestId, Settings, WatchItem, WatchRequest, Work};
 use super::route::{Route, Target};
 use super::stream::{ReplicaStream, StreamIdentity};
@@ -103,6 +105,7 @@ impl Link {
             route: Route::new(target, clock::random()),
             context,
             connection: Connection::Idle { until: Monotonic::default() },
+            poll: None,
             new_grant: None,
             closing: Vec::new(),
             closes_at: None,
@@ -211,6 +214,7 @@ enum Connection {
     },
     Connecting {
         address: String,
+        since: Monotonic,
         opening: BoxFuture<'static, Result<ReplicaStream>>,
     },
     Connected(ReplicaStream),
@@ -247,6 +251,8 @@ struct Driver {
     route: Route,
     context: LinkContext,
     connection: Connection,
+    /// Set while the replica has been silent for a while.
+    poll: Option<LeaderPoll>,
     /// A grant to send on the open stream.
     new_grant: Option<Bytes>,
     /// Callers that wait until the link is closed.
@@ -274,6 +280,7 @@ impl Driver {
                 break;
             }
             self.maintain_connection(now);
+            self.maintain_poll(now);
             timer.set(self.deadline(now));
             let wants_to_send = self.pipeline.wants_to_send(now) || self.new_grant.is_some();
             let is_open = self.closes_at.is_none();
@@ -285,6 +292,7 @@ impl Driver {
                     inbox.drain(..).for_each(|command| self.take(command));
                 }
                 event = self.connection.next(wants_to_send) => self.on_connection_event(event),
+                Some(leader) = OptionFuture::from(self.poll.as_mut().map(LeaderPoll::next)) => self.on_leader(leader),
                 Ok(()) = topology.changed() => self.on_topology(&topology.borrow_and_update().clone()),
                 Ok(()) = outdated.changed() => outdated.borrow().iter().for_each(|error| self.pipeline.fail_all(error)),
                 Some(grant) = grants.next() => self.new_grant = Some(grant),
@@ -325,7 +333,36 @@ impl Driver {
             Connection::Idle { until } if self.pipeline.needs_connection() => Some(*until),
             _ => None,
         };
-        [self.pipeline.deadline(now), retry, self.closes_at].into_iter().flatten().min()
+        let poll = self.silence().filter(|_| self.poll.is_none()).map(|(_, since)| since + FIRST_QUESTION);
+        [self.pipeline.deadline(now), retry, poll, self.closes_at].into_iter().flatten().min()
+    }
+
+    /// The supposed leader that owes a response, and since when.
+    fn silence(&self) -> Option<(&str, Monotonic)> {
+        match &self.connection {
+            _ if self.route.target() != Target::Leader => None,
+            Connection::Idle { .. } => None,
+            Connection::Connecting { address, since, .. } => Some((address, *since)),
+            Connection::Connected(stream) => Some((&stream.address, self.pipeline.silent_since()?)),
+        }
+    }
+
+    fn maintain_poll(&mut self, now: Monotonic) {
+        let silence = self.silence().filter(|(_, since)| *since + FIRST_QUESTION <= now);
+        if silence.map(|(_, since)| since) != self.poll.as_ref().map(LeaderPoll::since) {
+            self.poll = silence.map(|(silent, since)| LeaderPoll::new(&self.context, silent, since));
+        }
+    }
+
+    /// Leaves a silent replica if another one leads.
+    fn on_leader(&mut self, leader: LeaderHint) {
+        let Some(silent) = self.silence().map(|(address, _)| address.to_owned()) else { return };
+        if self.route.is_replaced(&silent, leader) {
+            let StreamIdentity { group, partition, .. } = &self.context.identity;
+            tracing::info!(group, %partition, silent, "no response from the replica, moving to the leader");
+            self.context.connections.forget(&silent);
+            self.disconnect(Duration::ZERO, None);
+        }
     }
 
     /// Connects if needed, and disconnects from a server that has stopped responding.
@@ -356,7 +393,7 @@ impl Driver {
                 let opening =
                     async move { ReplicaStream::open(&connections, to, &trust, identity, grants).await };
                 let opening = opening.boxed();
-                Connection::Connecting { address, opening }
+                Connection::Connecting { address, since: now, opening }
             }
             // No replica is known yet.
             None => Connection::Idle { until: now + self.route.failed("") },

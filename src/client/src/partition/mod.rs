@@ -4,6 +4,7 @@
 //! the other replicas, over one stream to each, without a session. Each listing has its own stream, so a slow reader
 //! does not block anything else.
 
+pub(crate) mod leader_poll;
 pub(crate) mod pipeline;
 pub(crate) mod timer;
 

@@ -118,6 +118,22 @@ impl Route {
         self.backoff.next()
     }
 
+    /// Another replica has named a leader while the one at `silent` does not respond. Returns whether to leave for that leader.
+    pub(crate) fn is_replaced(&mut self, silent: &str, leader: LeaderHint) -> bool {
+        let term = Term(leader.term);
+        // A node without a fit replica names the leader without a term.
+        let is_current = term >= self.term || term == Term(0);
+        let has_failed = self.failed.as_ref() == Some(&leader.client_address) && term <= self.term;
+        self.term = self.term.max(term);
+        let is_other = !leader.client_address.is_empty() && leader.client_address != silent;
+        let is_replaced = is_current && is_other && !has_failed;
+        if is_replaced {
+            self.failed = Some(silent.to_owned());
+            self.hint = Some(leader.client_address);
+        }
+        is_replaced
+    }
+
     /// A replica has served a request.
     pub(crate) fn succeeded(&mut self) {
         self.backoff.reset();

@@ -11,6 +11,7 @@ use synod_proto::types::v1::LeaderHint;
 use synod_types::{ErrorCode, Monotonic};
 
 use super::Consistency;
+use super::leader_poll::LeaderPoll;
 use super::link::LinkContext;
 use super::route::{Route, Target};
 use super::stream::ReplicaStream;
@@ -105,10 +106,14 @@ pub(super) async fn begin(
         let address = route.next(&partition).unwrap_or_default();
         let attempt = attempt(context, address.clone(), scan.clone(), consistency);
         let left = deadline.since(clock::now());
-        let failed = match tokio::time::timeout(left, attempt).await {
-            Ok(Ok(chunks)) => return Ok(chunks),
-            Ok(Err(failed)) => failed,
-            Err(_) => return Err(Error::new(ErrorCode::Timeout, "no response in time")),
+        let failed = tokio::select! {
+            biased;
+            attempt = tokio::time::timeout(left, attempt) => match attempt {
+                Ok(Ok(chunks)) => return Ok(chunks),
+                Ok(Err(failed)) => failed,
+                Err(_) => return Err(Error::new(ErrorCode::Timeout, "no response in time")),
+            },
+            () = until_replaced(context, &mut route, &address), if target == Target::Leader => continue,
         };
         let wait = match &failed {
             Failed::Redirected(leader) => route.redirected(&address, leader.clone()),
@@ -127,6 +132,13 @@ pub(super) async fn begin(
         }
         tokio::time::sleep(wait).await;
     }
+}
+
+/// Waits until the route leads to another leader than the replica at an address, which does not respond.
+async fn until_replaced(context: &LinkContext, route: &mut Route, address: &str) {
+    let mut poll = LeaderPoll::new(context, address, clock::now());
+    while !route.is_replaced(address, poll.next().await) {}
+    context.connections.forget(address);
 }
 
 async fn attempt(

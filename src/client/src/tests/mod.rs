@@ -21,6 +21,7 @@ mod proxy;
 mod ranges;
 pub(crate) mod resolver;
 mod runtimes;
+mod silent_leader;
 mod sketches;
 mod streams;
 mod tls;

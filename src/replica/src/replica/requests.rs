@@ -546,6 +546,8 @@ impl Replica {
         {
             let user = self.callers.user_of(client).unwrap_or_default();
             wire.min_session_time_ms = self.machine.min_session_time_ms(user).unwrap_or_default();
+            // A client asks for the leader with a keep-alive without a session.
+            wire.leader = self.leader_hint();
         }
         self.reply(client, tag, body);
     }

@@ -39,6 +39,8 @@ pub(super) struct LibraryClient {
     library: SimulatedClient,
     workload: Workload,
     stream: Option<ClientId>,
+    /// The stream of the latest question for the leader, by node.
+    questions: BTreeMap<usize, ClientId>,
     pending: BTreeMap<u64, Pending>,
     pub(super) paused_until: Monotonic,
     /// Messages in the socket of a paused client.
@@ -60,6 +62,7 @@ impl LibraryClient {
             workload: Workload::new(number, limits),
             random,
             stream: None,
+            questions: BTreeMap::new(),
             pending: BTreeMap::new(),
             paused_until: Monotonic::default(),
             unread: Vec::new(),
@@ -107,8 +110,22 @@ impl World {
         {
             self.send_requests(stream, frame.requests);
         }
+        self.poll_leader(client, &replicas);
         self.take_library_answers(client)?;
         self.check_library_session(client)
+    }
+
+    /// Sends the question for the leader that the library has while its replica is silent.
+    fn poll_leader(&mut self, client: usize, replicas: &PartitionTopology) {
+        let question = self.library_clients[client].library.poll_leader(self.now, replicas);
+        let Some((node, frame)) = question.and_then(|(to, frame)| Some((node_at(&to)?, frame))) else {
+            return;
+        };
+        let stream = self.connect(self.clients.len() + client, node);
+        if let Some(earlier) = self.library_clients[client].questions.insert(node, stream) {
+            self.break_stream(earlier);
+        }
+        self.send_requests(stream, frame.requests);
     }
 
     /// Starts a random request.
@@ -150,6 +167,12 @@ impl World {
             Incoming::Reply { stream, tag, index, body, .. } if state.stream == Some(stream) => {
                 let reply = Reply { tag, index: index.get(), body: Some(body) };
                 state.library.receive(now, ServerFrame { replies: vec![reply], deliveries: Vec::new() });
+            }
+            Incoming::Reply { stream, tag, index, body, .. } => {
+                if let Some((node, _)) = state.questions.iter().find(|(_, asked_on)| **asked_on == stream) {
+                    let reply = Reply { tag, index: index.get(), body: Some(body) };
+                    state.library.leader_polled(now, &address(*node), reply);
+                }
             }
             Incoming::Broken { stream } if state.stream == Some(stream) => {
                 state.stream = None;

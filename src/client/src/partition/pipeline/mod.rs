@@ -55,6 +55,7 @@ use self::watches::Watches;
 use crate::connection::backoff::Backoff;
 use crate::error::{Error, Result};
 use crate::ownership::session_liveness::SessionLiveness;
+use crate::partition::leader_poll::FIRST_QUESTION;
 
 /// Maximum number of pending requests, queued or in flight. More are rejected.
 const PENDING_MAX: usize = 100_000;
@@ -316,15 +317,20 @@ impl Pipeline {
         self.stalls_at().is_some_and(|at| at <= now)
     }
 
+    /// Since when the server has been silent while requests are in flight.
+    pub(crate) const fn silent_since(&self) -> Option<Monotonic> {
+        self.silent_since
+    }
+
     fn stalls_at(&self) -> Option<Monotonic> {
         self.silent_since.map(|since| since + self.settings.stall_timeout)
     }
 
-    /// When a keep-alive tests a silent server. Its reply shows that a write only takes long.
+    /// When a keep-alive tests a silent server. Its reply shows that a write only takes long, before the client asks other replicas.
     fn probes_at(&self) -> Option<Monotonic> {
         self.silent_since
             .filter(|_| self.session.can_probe())
-            .map(|since| since + self.settings.stall_timeout / 2)
+            .map(|since| since + self.settings.stall_timeout.min(FIRST_QUESTION) / 2)
     }
 
     /// Looks for a leader until one has confirmed its leadership.
@@ -345,7 +351,7 @@ impl Pipeline {
     }
 
     /// The liveness of the open session.
-    #[cfg(feature = "simulation")]
+    #[cfg(any(test, feature = "simulation"))]
     pub(crate) fn live_session(&self) -> Option<&SessionLiveness> {
         self.session.open().map(|open| &*open.liveness)
     }
