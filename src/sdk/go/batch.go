@@ -37,6 +37,9 @@ type batch struct {
 	sentTag  uint64 // No later call has left the client.
 	retired  bool
 	failure  *Error
+
+	responses uint64
+	watched   bool // A goroutine looks for silence.
 }
 
 type outcome struct {
@@ -47,9 +50,11 @@ type outcome struct {
 type waiter struct {
 	done  chan outcome
 	timer *time.Timer
+	// movable is false after an attempt of the call has timed out, so that a large call on a slow network completes.
+	movable bool
 }
 
-var waiters = sync.Pool{New: func() any { return &waiter{make(chan outcome, 1), time.NewTimer(time.Hour)} }}
+var waiters = sync.Pool{New: func() any { return &waiter{done: make(chan outcome, 1), timer: time.NewTimer(time.Hour)} }}
 
 func newBatch(n *node, g *grant) *batch {
 	b := &batch{node: n, grant: g, wake: make(chan struct{}, 1), pending: map[uint64]*waiter{}}
@@ -82,7 +87,12 @@ func (b *batch) call(ctx context.Context, call *grouppb.Call, limit time.Duratio
 	b.lastTag++
 	tag := b.lastTag
 	call.Tag = tag
+	w.movable = limit <= patience
 	b.pending[tag] = w
+	if !b.watched {
+		b.watched = true
+		go b.watch()
+	}
 	b.queue = append(b.queue, call)
 	isFirst := len(b.queue) == 1
 	b.mu.Unlock()
@@ -107,13 +117,19 @@ func (b *batch) call(ctx context.Context, call *grouppb.Call, limit time.Duratio
 	return outcome{err: e}
 }
 
-// abandon withdraws a call and records in e whether it was sent. It reports false if the call has an outcome.
+// abandon withdraws a call. It reports false if the call has an outcome.
 func (b *batch) abandon(tag uint64, e *Error) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.pending[tag] == nil {
 		return false
 	}
+	b.withdraw(tag, e)
+	return true
+}
+
+// withdraw records in e whether the call was sent. It needs the lock.
+func (b *batch) withdraw(tag uint64, e *Error) {
 	b.remove(tag)
 	if e.MayHaveHappened = tag <= b.sentTag; e.MayHaveHappened {
 		b.canceled = append(b.canceled, tag)
@@ -121,7 +137,6 @@ func (b *batch) abandon(tag uint64, e *Error) bool {
 	} else {
 		b.queue = slices.DeleteFunc(b.queue, func(call *grouppb.Call) bool { return call.Tag == tag })
 	}
-	return true
 }
 
 // remove needs the lock.
@@ -186,6 +201,7 @@ func (b *batch) receive() *Error {
 func (b *batch) deliver(results []*grouppb.CallResult) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	b.responses++
 	for _, result := range results {
 		w := b.pending[result.Tag]
 		if w == nil {

@@ -110,16 +110,22 @@ func (c *Client) findGroup(ctx context.Context, s *settings) *Error {
 			return e
 		}
 	}
-	request, response := &grouppb.DescribeRequest{Group: s.group}, &grouppb.DescribeResponse{}
-	if s.namespace != "" && s.group != "" {
-		request.Group = s.namespace + "/" + s.group
-	}
+	request := &grouppb.DescribeRequest{Group: s.fullGroup()}
+	response := &grouppb.DescribeResponse{}
 	e := c.invoke(ctx, &call{method: groupService + "Describe", request: request, response: response, alone: true})
 	if e != nil && e.Code == ErrNotSupported {
 		e.Message += "; use the client port of a node of a current version, or WithController for a controller"
 	}
 	c.group = response.Group
 	return e
+}
+
+// fullGroup returns the name of the group, with its namespace if that is known.
+func (s *settings) fullGroup() string {
+	if s.namespace != "" && s.group != "" {
+		return s.namespace + "/" + s.group
+	}
+	return s.group
 }
 
 // Group returns the group as "namespace/name". It is empty until a client of [New] has connected.

@@ -312,3 +312,28 @@ func TestReceiveOnFailedNodeTakesNoMessage(t *testing.T) {
 	expect.OK(queue.Push(ctx, nil))
 	expect.Equal(expect.Receive(received)[0].Deliveries, 1)
 }
+
+// TestWriteLeavesSilentNodeBeforeItsAttemptEnds has a silent second node, too. On a busy host, the attempt can end first.
+func TestWriteLeavesSilentNodeBeforeItsAttemptEnds(t *testing.T) {
+	defer expect.Run(t)
+	ctx, _ := start(t)
+	writes := int64(0)
+	expect.Eventually(func() bool {
+		first, second, third := newProxy(t), newProxy(t), newProxy(t)
+		addresses := synod.WithAddresses(first.address, second.address, third.address)
+		client := expect.Must(synod.Connect(ctx, addresses, synod.WithApplication(t.Name())))
+		defer client.Close()
+		changed := client.ConnectionChanged()
+		first.muted.Store(true)
+		second.muted.Store(true)
+		writes++
+		expect.Equal(expect.Must(client.Counter("c").Increment(ctx, 1)), writes)
+		first.cut()
+		select {
+		case <-changed:
+			return false
+		default:
+			return true
+		}
+	})
+}

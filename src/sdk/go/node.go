@@ -14,8 +14,6 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
-
-	"github.com/synod-dev/synod/src/sdk/go/internal/pb/grouppb"
 )
 
 const (
@@ -102,13 +100,13 @@ func newNode(r *router, address string) (*node, *Error) {
 	}
 	n := &node{router: r, address: address, conn: conn, suspect: make(chan struct{}, 1), credentials: r.credentials, openedAt: time.Now()}
 	n.ctx, n.close = context.WithCancel(r.ctx)
-	go n.supervise(r.grants)
+	go n.supervise()
 	return n, nil
 }
 
 // supervise closes the connection when the node stops responding. A paused process keeps its connections open, and
 // gRPC sends its own pings at most every 10 seconds. It also closes a retired connection after its last call.
-func (n *node) supervise(grants *grants) {
+func (n *node) supervise() {
 	defer n.conn.Close()
 	defer n.close()
 	ticker := time.NewTicker(probeInterval)
@@ -130,8 +128,8 @@ func (n *node) supervise(grants *grants) {
 				continue
 			}
 		}
-		ctx, cancel := context.WithTimeout(grants.current.Load().attach(n.ctx), patience)
-		err := n.conn.Invoke(ctx, groupService+"Describe", &grouppb.DescribeRequest{}, &grouppb.DescribeResponse{})
+		ctx, cancel := context.WithTimeout(n.ctx, patience)
+		err := n.describe(ctx)
 		cancel()
 		if status.Code(err) == codes.DeadlineExceeded && !n.heard.Load() {
 			return

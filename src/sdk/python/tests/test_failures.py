@@ -83,6 +83,23 @@ def test_calls_and_streams_leave_a_paused_node(proxy: Proxy, synod_group: Group,
         assert users.next(0.05) is None
 
 
+def test_write_leaves_a_silent_node_before_its_attempt_ends(
+    synod_group: Group, synod_client: Client, caplog: pytest.LogCaptureFixture
+) -> None:
+    node, hits = synod_group.addresses[0], synod_client.counter("hits")
+
+    def moves() -> bool:
+        """On a busy host, the attempt can end first."""
+        with Proxy(node) as a, Proxy(node) as b, through([a.address, b.address, node], synod_client) as client:
+            before = hits.get()
+            a.replies = b.replies = False
+            assert client.counter("hits").increment() == before + 1 == hits.get()
+        return f"moving to the node at {node}" in caplog.text
+
+    with caplog.at_level("INFO", "synod"):
+        eventually(moves)
+
+
 def test_waits_and_listings_continue_after_a_broken_connection(proxy: Proxy, synod_client: Client) -> None:
     first, lock = synod_client.lock("deploy").acquire(lease=60), synod_client.lock("deploy")
     for key in range(12):

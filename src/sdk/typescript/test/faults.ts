@@ -34,6 +34,21 @@ scenario("a node that stalls is replaced by the next", async (_, connect, contex
   await until(() => first.calls.size === 0);
 });
 
+scenario("a write leaves a silent node before its attempt ends", async (direct, connect, context) => {
+  // On a busy host, the attempt can end first.
+  await until(async () => {
+    const proxies = [await Proxy.start(context), await Proxy.start(context), await Proxy.start(context)];
+    const moves: string[] = [];
+    const logger = { debug: () => undefined, info: (it: string) => void moves.push(it), warn: () => undefined };
+    const client = await connect({ addresses: pluck(proxies, "address"), logger });
+    const before = await direct.counter("hits").get();
+    for (const proxy of proxies.slice(0, 2)) proxy.onReply = () => "drop";
+    equal([await client.counter("hits").increment(), await direct.counter("hits").get()], [before + 1n, before + 1n]);
+    await until(() => proxies.slice(0, 2).every((proxy) => proxy.calls.size === 0));
+    return moves.some((message) => message.endsWith(`moving to node ${proxies[2]?.address}`));
+  });
+});
+
 scenario("a write without a reply might have happened, and a read has not", async (_, connect, context) => {
   const proxy = await Proxy.start(context);
   const counter = (await connect({ addresses: proxy.address })).counter("hits");

@@ -1,10 +1,11 @@
 // Unary calls on one stream of `Group/Batch`.
 
 import { create, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
-import { messageOf } from "../errors.js";
+import { ignore, messageOf } from "../errors.js";
 import * as wire from "../gen/synod/group/v1/group_pb.js";
 import type { Call, Connection } from "./connection.js";
-import { Failure, fromWire } from "./failure.js";
+import { SILENCE_MS } from "./failover.js";
+import { Failure, fromWire, noResponse } from "./failure.js";
 import type { Metadata } from "./grpc.js";
 import { clearTimeout, setImmediate, setTimeout } from "./timers.js";
 import type { Pending } from "./waiting.js";
@@ -20,6 +21,8 @@ type Request = Exclude<MessageInitShape<typeof wire.CallSchema>, wire.Call> & { 
 interface Waiter {
   resolve: (response: Uint8Array) => void;
   reject: (failure: Failure) => void;
+  /** Ends the attempt as if its time was over. */
+  interrupt: (() => void) | undefined;
 }
 
 export class Batch {
@@ -33,11 +36,14 @@ export class Batch {
   #scheduled = false;
   #tag = 0n;
   #responses = 0;
+  #watched = false;
 
   constructor(
     private readonly connection: Connection,
     metadata: Metadata,
     readonly grant: Buffer | undefined,
+    /** Called when the node is silent. Returns whether another one has taken its place. */
+    private readonly replace: (lasts: () => boolean) => Promise<boolean>,
   ) {
     try {
       this.#call = connection.start(wire.Group.method.batch, metadata);
@@ -48,7 +54,8 @@ export class Batch {
     void this.#receive();
   }
 
-  send(request: Request): Pending<Uint8Array> {
+  /** An attempt that has got more time after a timeout is not `movable`, so that a large call on a slow network completes. */
+  send(request: Request, movable: boolean): Pending<Uint8Array> {
     const tag = (request.tag = ++this.#tag);
     const responses = this.#responses;
     this.#unsent.set(tag, request);
@@ -59,7 +66,34 @@ export class Batch {
       this.#waiters.delete(tag);
       this.#schedule();
     };
-    return { result: new Promise((resolve, reject) => this.#waiters.set(tag, { resolve, reject })), cancel };
+    const result = new Promise<Uint8Array>((resolve, reject) => {
+      const interrupt = (): void => {
+        reject(noResponse(this.connection.peer));
+        cancel(true);
+      };
+      this.#waiters.set(tag, { resolve, reject, interrupt: movable ? interrupt : undefined });
+    });
+    if (!this.#watched) this.#watch();
+    return { result, cancel };
+  }
+
+  /** Ends attempts early if the node is lost. Continues while there are any. */
+  #watch(): void {
+    this.#watched = this.#waiters.size > 0;
+    if (!this.#watched) return;
+    const responses = this.#responses;
+    const lasts = (): boolean =>
+      responses === this.#responses && [...this.#waiters.values()].some((it) => it.interrupt);
+    const check = async (): Promise<void> => {
+      if (lasts() && (await this.replace(lasts))) for (const waiter of this.#waiters.values()) waiter.interrupt?.();
+    };
+    setTimeout(
+      () =>
+        void check()
+          .catch(ignore)
+          .finally(() => this.#watch()),
+      SILENCE_MS,
+    ).unref();
   }
 
   /** Takes no more calls, and ends after the last result. */

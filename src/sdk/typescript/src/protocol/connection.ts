@@ -82,6 +82,7 @@ export class Call<O extends DescMessage> {
 
 export class Connection {
   readonly openedAt = now();
+  readonly target: string;
   readonly #client: grpc.Client;
   readonly #calls = new Set<Call<DescMessage>>();
   #retired = false;
@@ -95,6 +96,7 @@ export class Connection {
     private readonly onClose?: () => void,
     readonly identity?: Credentials,
   ) {
+    this.target = target;
     const secure = tls || ca !== undefined;
     const key = identity ? Buffer.from(identity.key.export({ type: "pkcs8", format: "pem" })) : null;
     const own = identity ? Buffer.from(identity.certificate) : null;

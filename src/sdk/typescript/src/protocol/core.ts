@@ -7,6 +7,7 @@ import { Kind } from "../gen/synod/types/v1/types_pb.js";
 import { BATCH_BYTES } from "./batch.js";
 import { Cleanups } from "./cleanups.js";
 import { type Call, type Method, pathOf } from "./connection.js";
+import { STALL_MS } from "./failover.js";
 import { Failure } from "./failure.js";
 import { type Logger, safeLogger } from "./logging.js";
 import { encode, type Init } from "./messages.js";
@@ -74,7 +75,6 @@ export interface Deferred {
 
 export type Request<I extends DescMessage> = Init<MessageShape<I>> & object;
 
-const STALL_MS = 3000;
 const DELAY_MS = { first: 10, max: 500 };
 /** Overload and rejected grants are reported after this many attempts. */
 const REJECTIONS_MAX = 5;
@@ -306,17 +306,20 @@ export class Core {
         }
         return route.connection.unary(method, metadata, bytes);
       }
-      const { result, cancel } = this.#nodes.batch(route).send({
-        method: pathOf(method),
-        request: bytes,
-        // The node gives up first, because its error names the cause.
-        timeoutMs: BigInt(Math.ceil(limitMs * 0.9)),
-        session: ticket?.session.id,
-        sequence: ticket?.sequence,
-        acknowledged: ticket?.session.acknowledged,
-        sessionTimeoutMs: ticket && BigInt(ticket.session.timeoutMs),
-        traceId: trace?.id,
-      });
+      const { result, cancel } = this.#nodes.batch(route).send(
+        {
+          method: pathOf(method),
+          request: bytes,
+          // The node gives up first, because its error names the cause.
+          timeoutMs: BigInt(Math.ceil(limitMs * 0.9)),
+          session: ticket?.session.id,
+          sequence: ticket?.sequence,
+          acknowledged: ticket?.session.acknowledged,
+          sessionTimeoutMs: ticket && BigInt(ticket.session.timeoutMs),
+          traceId: trace?.id,
+        },
+        limitMs <= STALL_MS,
+      );
       return { result: result.then((response) => fromBinary(method.output, response)), cancel };
     });
   }

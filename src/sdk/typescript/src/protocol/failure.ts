@@ -93,3 +93,7 @@ export function fromStatus({ code, details, metadata }: StatusObject, peer: stri
     refused,
   });
 }
+
+export function noResponse(peer: string): Failure {
+  return new Failure("TIMEOUT", `no response from ${peer} in time`, { ambiguous: true, stalled: true });
+}

@@ -2,11 +2,12 @@
 
 import { ignore } from "../errors.js";
 import * as controller from "../gen/synod/controller/v1/controller_pb.js";
-import { Group } from "../gen/synod/group/v1/group_pb.js";
+import { type DescribeResponse, Group } from "../gen/synod/group/v1/group_pb.js";
 import { Batch } from "./batch.js";
 import { Connection } from "./connection.js";
 import { Controller } from "./controller.js";
 import { CredentialDirectory, type Credentials, RELOAD_MS } from "./credentials.js";
+import { replacement } from "./failover.js";
 import { Failure } from "./failure.js";
 import { Metadata } from "./grpc.js";
 import type { Logger } from "./logging.js";
@@ -14,7 +15,7 @@ import { encode } from "./messages.js";
 import { endpoint, isHostOf, type Endpoint, type Settings } from "./settings.js";
 import { clearInterval, setInterval } from "./timers.js";
 import type { Trace } from "./tracing.js";
-import { now, within } from "./waiting.js";
+import { now, type Pending, within } from "./waiting.js";
 
 /** A node that responds with errors is used at least this long, so that they cause no flood of connections. */
 const STAY_MS = 500;
@@ -89,7 +90,7 @@ export class Nodes {
   constructor(
     private readonly settings: Settings,
     private readonly closed: AbortSignal,
-    log: Logger,
+    private readonly log: Logger,
   ) {
     const { namespace, group } = settings;
     this.group = namespace && group ? `${namespace}/${group}` : group;
@@ -132,7 +133,9 @@ export class Nodes {
   batch(route: Route): Batch {
     const batch = this.#batches.get(route.connection);
     if (batch?.usable && batch.grant === route.grant?.bytes) return batch;
-    const next = new Batch(route.connection, metadataOf(route), route.grant?.bytes);
+    const next = new Batch(route.connection, metadataOf(route), route.grant?.bytes, (lasts) =>
+      this.#replace(route, lasts),
+    );
     this.#batches.set(route.connection, next);
     batch?.drain();
     return next;
@@ -197,17 +200,9 @@ export class Nodes {
       );
     this.#last = node.target;
     const grant = await this.#anyGrant();
-    const request = encode(Group.method.describe.input, { group: this.group });
-    const connection: Connection = new Connection(
-      node,
-      credentials?.ca ?? this.#ca,
-      `node ${node.target}`,
-      () => this.#connections.delete(connection),
-      credentials,
-    );
-    this.#connections.add(connection);
+    const connection = this.#newConnection(node, credentials);
     try {
-      const describe = connection.unary(Group.method.describe, metadataOf({ grant }), request);
+      const describe = this.#describe({ connection, grant });
       this.group = (await within(describe, stallMs, this.closed, connection.peer)).group;
       return (this.#current = connection);
     } catch (error) {
@@ -217,6 +212,48 @@ export class Nodes {
       const passing = this.failed({ connection, grant }, error) || (error.code === "NOT_FOUND" && this.#discovered);
       throw passing ? new Failure("UNAVAILABLE", error.message) : error;
     }
+  }
+
+  #newConnection(node: Endpoint, credentials: Credentials | undefined): Connection {
+    const connection: Connection = new Connection(
+      node,
+      credentials?.ca ?? this.#ca,
+      `node ${node.target}`,
+      () => this.#connections.delete(connection),
+      credentials,
+    );
+    this.#connections.add(connection);
+    return connection;
+  }
+
+  #describe(route: Route): Pending<DescribeResponse> {
+    const request = encode(Group.method.describe.input, { group: this.group });
+    return route.connection.unary(Group.method.describe, metadataOf(route), request);
+  }
+
+  /** Leaves a silent node if another one responds. */
+  async #replace({ connection, grant }: Route, lasts: () => boolean): Promise<boolean> {
+    const other = await replacement({
+      connection,
+      lasts,
+      endpoints: this.#endpoints,
+      closed: this.closed,
+      current: () => this.#current,
+      connect: (node) => this.#newConnection(node, this.#applied),
+      describe: (to) => this.#describe({ connection: to, grant: this.#validGrant() ?? grant }),
+    });
+    if (!other || other === this.#current) return other !== undefined;
+    // Another call has left the node meanwhile, and chooses the next one.
+    if (this.#current !== connection) {
+      other.close();
+      return true;
+    }
+    this.log.info(`no response from ${connection.peer}, moving to ${other.peer}`);
+    this.#leave(connection);
+    this.#current = other;
+    this.#last = other.target;
+    this.#untried = this.#untried.slice(this.#untried.findIndex(({ target }) => target === other.target) + 1);
+    return true;
   }
 
   async #discover(stallMs: number): Promise<void> {

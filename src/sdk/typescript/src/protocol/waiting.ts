@@ -1,7 +1,7 @@
 // Clocks, timers and abort signals.
 
 import os from "node:os";
-import { Failure } from "./failure.js";
+import { Failure, noResponse } from "./failure.js";
 import { clearTimeout, Date, hrtime, setTimeout } from "./timers.js";
 
 /** A smaller step of the wall clock is its rounding. */
@@ -101,7 +101,7 @@ export function within<T>(work: Pending<T>, ms: number, signal: AbortSignal | un
       // Timers run before sockets are read. After a blocked event loop, the response can be there already.
       timer = setTimeout(
         () => {
-          reject(new Failure("TIMEOUT", `no response from ${peer} in time`, { ambiguous: true, stalled: true }));
+          reject(noResponse(peer));
           forget();
           work.cancel?.(true);
         },

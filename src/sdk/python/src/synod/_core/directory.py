@@ -165,6 +165,17 @@ class Directory:
         self._last = self._untried.popleft()
         return self._last
 
+    def candidates(self, address: str, count: int) -> list[str]:
+        """Returns the addresses after this one. The only address can be a Service, which has other nodes."""
+        if len(self._addresses) == 1:
+            return self._addresses * count
+        index = self._addresses.index(address) if address in self._addresses else -1
+        return (self._addresses[index + 1 :] + self._addresses[: max(index, 0)])[:count]
+
+    def moved_to(self, address: str) -> None:
+        """Continues the turns after this address."""
+        self._last, self._untried = address, deque(self.candidates(address, len(self._addresses)))
+
     async def _ask(self) -> None:
         try:
             await self._ask_controller()

@@ -6,7 +6,8 @@ from collections.abc import Callable
 from typing import Any
 
 from synod._core import streams
-from synod._core.link import NEXT_NODE, PATIENCE, Link, Writer
+from synod._core.link import NEXT_NODE, Link, Writer
+from synod._core.node import PATIENCE
 from synod._core.ownership import Ownership
 from synod._core.runtime import left, log, now, within
 from synod._core.schema import Request

@@ -10,11 +10,11 @@ from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from synod._core import runtime
+from synod._core import failover, runtime
 from synod._core.directory import Directory
 from synod._core.failure import Failure
 from synod._core.health import Health
-from synod._core.node import Node, Ticket
+from synod._core.node import PATIENCE, Node, Ticket
 from synod._core.runtime import Shared, Tasks, left, log, now
 from synod._core.schema import R, Request
 from synod._core.settings import Settings
@@ -26,9 +26,6 @@ if TYPE_CHECKING:
     from opentelemetry.trace import Tracer
 
 T = TypeVar("T")
-
-PATIENCE = 3.0
-"""Seconds without a response after which a call moves to the next node."""
 
 NEXT_NODE = frozenset({Code.UNAVAILABLE, Code.NOT_LEADER, Code.TIMEOUT})
 """The errors after which a call moves to the next node."""
@@ -272,7 +269,7 @@ class Link:
                     self._node.retire()
                 if self._node is None or self._node.retired:
                     self.runtime.links.add(self)
-                    self._node = Node(self.directory, self.background, self._nodes, self._failed)
+                    self._node = self._new_node()
                 node, retry.grant = self._node, self.directory.grant
                 with node:
                     if node.description is None:
@@ -286,6 +283,19 @@ class Link:
                     self.health.responded(node.name)
                 return result
         raise retry.report(Failure(Code.CANCELLED, "the client is closed"))
+
+    def _new_node(self, address: str = "") -> Node:
+        return Node(self.directory, self.background, self._nodes, self._failed, self._replace, address)
+
+    async def _replace(self, node: Node, is_silent: Callable[[], bool]) -> bool:
+        """Leaves a silent node if another one responds."""
+        other = await failover.replacement(node, is_silent, lambda: self._node, self._new_node)
+        if other is not None and other is not self._node:
+            log.info("no response from %s, moving to %s", node.name, other.name)
+            self.directory.moved_to(other.address)
+            self._node = other
+            node.retire()
+        return other is not None
 
     async def _verify(self, node: Node, limit: float) -> None:
         try:

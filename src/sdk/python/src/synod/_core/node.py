@@ -1,9 +1,10 @@
 """The connection to one node, and the stream that carries its unary calls in batches."""
 
 import asyncio
+import functools
 import uuid
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import Any
 
 from synod._core import transport
@@ -14,6 +15,12 @@ from synod._core.schema import R, Request
 from synod._core.transport import Call, Channel, Metadata
 from synod._errors import Code
 from synod._wire import group_pb2, rpc
+
+PATIENCE = 3.0
+"""Seconds without a response after which a call moves to the next node."""
+
+SILENCE_SECONDS = 0.25
+"""How long a batch gets no result before the client asks for a sign of life. Also the time between two other nodes."""
 
 _BATCH_BYTES = 1 << 20
 _DESCRIBE_SECONDS = 10
@@ -34,7 +41,11 @@ class _Batch:
         self._canceled: list[int] = []
         self._last_tag = self._last_sent = 0
         self._work = asyncio.Event()
-        self._tasks = node.tasks.spawn(self._send()), node.tasks.spawn(self._receive())
+        self._responses = 0
+        # Not the attempts that have got more time after a timeout, so that a large call on a slow network completes.
+        self._movable: set[int] = set()
+        self._waits = asyncio.Event()
+        self._tasks = [node.tasks.spawn(work) for work in (self._send(), self._receive(), self._watch(node))]
 
     async def call(self, request: Request[Any], encoded: bytes, seconds: float, ticket: Ticket) -> bytes:
         loop = asyncio.get_running_loop()
@@ -44,10 +55,14 @@ class _Batch:
         self._unsent.append((tag, request, encoded, seconds, ticket))
         self._work.set()
         timer = loop.call_later(seconds, self._expire, tag)
+        if seconds <= PATIENCE:
+            self._movable.add(tag)
+            self._waits.set()
         try:
             return await result
         finally:
             timer.cancel()
+            self._movable.discard(tag)
             if self._results.pop(tag, None) is not None and tag <= self._last_sent:
                 self._canceled.append(tag)
                 self._work.set()
@@ -65,6 +80,20 @@ class _Batch:
     def _expire(self, tag: int) -> None:
         if (result := self._results.get(tag)) is not None and not result.done():
             result.set_exception(Failure.silence(self._server, sent=tag <= self._last_sent))
+
+    async def _watch(self, node: "Node") -> None:
+        """Ends attempts early if the node is lost."""
+        while await self._waits.wait():
+            is_silent = functools.partial(self._is_silent_since, self._responses)
+            await asyncio.sleep(SILENCE_SECONDS)
+            if is_silent() and await node.replace(node, is_silent):
+                for tag in self._movable:
+                    self._expire(tag)
+            if not self._movable:
+                self._waits.clear()
+
+    def _is_silent_since(self, responses: int) -> bool:
+        return self._responses == responses and bool(self._movable)
 
     async def _send(self) -> None:
         while await self._work.wait():
@@ -97,6 +126,7 @@ class _Batch:
         code, message = Code.UNAVAILABLE, f"{self._server} ended the stream"
         try:
             while (response := await self.stream.read()) is not None:
+                self._responses += 1
                 for done in group_pb2.BatchResponse.FromString(response).results:
                     if (result := self._results.pop(done.tag, None)) is None or result.done():
                         continue
@@ -121,12 +151,19 @@ class Node:
     channel: Channel
 
     def __init__(
-        self, directory: Directory, tasks: Tasks, open_nodes: set["Node"], broken: Callable[["Node", Failure], object]
+        self,
+        directory: Directory,
+        tasks: Tasks,
+        open_nodes: set["Node"],
+        broken: Callable[["Node", Failure], object],
+        replace: Callable[["Node", Callable[[], bool]], Awaitable[bool]],
+        address: str = "",
     ) -> None:
-        """`broken` is called when the connection fails."""
+        """`broken` is called when the connection fails, and `replace` when it is silent."""
         self.credentials = directory.reload()
-        self._address = directory.next_address()
-        self.name = f"the node at {self._address}"
+        self.address = address or directory.next_address()
+        self.name = f"the node at {self.address}"
+        self.replace = replace
         self.directory, self.tasks, self._broken = directory, tasks, broken
         self.description: group_pb2.DescribeResponse | None = None
         self.retired = False
@@ -176,7 +213,7 @@ class Node:
 
     async def _open(self) -> None:
         ca = self.directory.ca if self.credentials is None else self.credentials.tls
-        self.channel = await transport.open_channel(self._address, self.name, ca, self._ended)
+        self.channel = await transport.open_channel(self.address, self.name, ca, self._ended)
 
     def _ended(self, failure: Failure | None) -> None:
         if failure is not None:

@@ -9,8 +9,8 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from synod._core.failure import Failure
-from synod._core.link import PATIENCE, Link, Retry
-from synod._core.node import Node
+from synod._core.link import Link, Retry
+from synod._core.node import PATIENCE, Node
 from synod._core.runtime import log, now
 from synod._core.schema import Method, Request
 from synod._errors import Code, SynodError
