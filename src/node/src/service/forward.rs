@@ -27,6 +27,7 @@ use tonic::{Code, Streaming};
 
 use crate::net::dialer::{Dialer, Reader, reason};
 use crate::service::access::{CALLER_METADATA, Forwarded, Name};
+use crate::service::leader_poll::LeaderPolls;
 use crate::telemetry::accounts::Callers;
 use crate::telemetry::trace_id::TraceId;
 
@@ -68,6 +69,7 @@ pub(crate) struct Forwarder {
     channels: Mutex<BTreeMap<(Destination, Reader), Channel>>,
     /// The last known leaders of the partitions that this node does not host.
     leaders: Mutex<BTreeMap<(Arc<str>, u32), String>>,
+    pub(super) polls: LeaderPolls,
 }
 
 /// An open session stream. It ends when this is dropped.
@@ -98,7 +100,13 @@ struct PendingRequest {
 impl Forwarder {
     pub(crate) fn new(dialer: Dialer) -> Self {
         let (channels, leaders) = (Mutex::new(BTreeMap::new()), Mutex::new(BTreeMap::new()));
-        Self { dialer, streams: Mutex::new(BTreeMap::new()), channels, leaders }
+        Self {
+            dialer,
+            streams: Mutex::new(BTreeMap::new()),
+            channels,
+            leaders,
+            polls: LeaderPolls::default(),
+        }
     }
 
     /// The address of the leader of a partition that this node does not host, if it has answered last time.

@@ -10,9 +10,10 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use axum::http::{HeaderMap, HeaderName};
+use futures::future::OptionFuture;
 use synod_proto::session::v1::in_chosen_session::Request as InSession;
 use synod_proto::session::v1::{InChosenSession, KeepAlive, Propose, Reply, Request, reply, request};
-use synod_proto::types::v1::Error as WireError;
+use synod_proto::types::v1::{Error as WireError, LeaderHint};
 use synod_protocol::Role;
 use synod_types::internal::Reason;
 use synod_types::{Error, ErrorCode, Random as _};
@@ -29,6 +30,7 @@ use crate::memory::outbox::{OutboxReceiver, Outgoing, outbox};
 use crate::net::tls::Peer;
 use crate::service::access::{Caller, ClientAccess, Name};
 use crate::service::forward::{Destination, Opened};
+use crate::service::leader_poll::Replicas;
 use crate::service::patience::{request_patience, silence_of_lost_leader};
 use crate::service::unfit::until_moved;
 use crate::telemetry::audit::Source;
@@ -377,10 +379,7 @@ impl GroupClient {
             let addresses = self.host.partition_addresses();
             let index =
                 if attempt < 2 { 0 } else { SystemRandom.next_u64() as usize % addresses.len().max(1) };
-            addresses
-                .get(index)
-                .map(|it| it.replace("{partition}", &partition.to_string()))
-                .unwrap_or_default()
+            addresses.get(index).map(|it| address_in(it, partition)).unwrap_or_default()
         })
     }
 
@@ -388,7 +387,7 @@ impl GroupClient {
         Destination { address, group: self.group.clone(), partition, sender: self.caller.forwarded() }
     }
 
-    /// Sends the request once. Stops waiting for another node when `summary` shows a new leader.
+    /// Sends the request once. Stops waiting for another node when `summary`, or without it a poll, shows a new leader.
     async fn try_once(
         &self,
         route: Route,
@@ -402,15 +401,23 @@ impl GroupClient {
             match route {
                 Route::Local(running) => self.ask(running, body).await,
                 Route::Remote(address) => {
+                    let polled = summary
+                        .is_none()
+                        .then(|| Box::pin(self.until_polled(address.clone(), partition, retry)));
                     let replaced = until_replaced(summary, retry, silence_of_lost_leader(self.host.config()));
                     let is_read = matches!(body, request::Body::Query(_));
                     let destination = self.destination(address, partition);
+                    let no_response = || {
+                        let message = "no response from the previous leader";
+                        Error::new(ErrorCode::Unavailable, message).with_ambiguity(!is_read)
+                    };
                     tokio::select! {
                         biased;
                         answer = self.host.forwarder.forward(destination, body.clone(), self.trace_id, self.address) => answer,
-                        () = replaced => {
-                            let message = "no response from the previous leader";
-                            Err(Error::new(ErrorCode::Unavailable, message).with_ambiguity(!is_read))
+                        () = replaced => Err(no_response()),
+                        Some(leader) = OptionFuture::from(polled) => {
+                            let error = WireError { leader: Some(leader), ..no_response().into() };
+                            Ok(Reply { body: Some(reply::Body::Error(error)), ..Reply::default() })
                         }
                     }
                 }
@@ -420,6 +427,18 @@ impl GroupClient {
             }
         });
         timeout_at(self.deadline, answer).await.unwrap_or_else(|_| Err(no_answer()))
+    }
+
+    /// Waits until the node at an address does not lead a partition that this node does not host, and returns the leader.
+    async fn until_polled(&self, address: String, partition: u32, retry: Retry) -> LeaderHint {
+        let silent = || self.destination(address.clone(), partition);
+        let replicas = || RemotePartition { client: self.clone(), partition };
+        let client_address = self.host.forwarder.polls.successor(silent, replicas).await;
+        if retry == Retry::IfNotExecuted {
+            // Only the silent node can still report the outcome. Later requests go to the leader.
+            std::future::pending::<()>().await;
+        }
+        LeaderHint { client_address, ..LeaderHint::default() }
     }
 
     /// Sends a sequential read to the replica on this node, or to its substitute, and returns the response.
@@ -522,6 +541,46 @@ impl GroupClient {
         }
         Ok(local)
     }
+}
+
+/// A partition that this node does not host, as a caller can reach it.
+struct RemotePartition {
+    client: GroupClient,
+    partition: u32,
+}
+
+impl RemotePartition {
+    fn at(&self, address: &str) -> Destination {
+        self.client.destination(address.to_owned(), self.partition)
+    }
+}
+
+impl Replicas for RemotePartition {
+    fn addresses(&self) -> Vec<String> {
+        let addresses = self.client.host.partition_addresses();
+        addresses.iter().map(|it| address_in(it, self.partition)).collect()
+    }
+
+    async fn ask(&self, address: &str) -> Option<WireError> {
+        let body = request::Body::KeepAlive(KeepAlive { session_id: 0 });
+        match self.client.host.forwarder.forward(self.at(address), body, None, None).await.ok()?.body? {
+            reply::Body::Error(error) => Some(error),
+            _ => None,
+        }
+    }
+
+    fn disconnect(&self, address: &str) {
+        self.client.host.forwarder.disconnect(&self.at(address));
+    }
+
+    fn note_leader(&self, address: &str) {
+        self.client.host.forwarder.note_leader(self.at(address));
+    }
+}
+
+/// One of the [`partition_addresses`](crate::Config::partition_addresses), for a partition.
+fn address_in(template: &str, partition: u32) -> String {
+    template.replace("{partition}", &partition.to_string())
 }
 
 fn route(running: &Arc<Running>) -> Route {

@@ -11,6 +11,7 @@ mod forward;
 mod gateway;
 pub(crate) mod group_client;
 mod health;
+mod leader_poll;
 pub(crate) mod load;
 mod patience;
 mod peer;

@@ -73,8 +73,18 @@ impl Session for Port {
 /// Three nodes. Node 0 is the leader, and the requests that others forward to it arrive at the test.
 async fn with_scripted_leader()
 -> (Cluster, mpsc::UnboundedReceiver<session::Request>, mpsc::UnboundedSender<Reply>) {
-    let ((requests, forwarded), (answer, replies)) = (mpsc::unbounded_channel(), mpsc::unbounded_channel());
-    let (cluster, listener) = (Cluster::new(3).await, TcpListener::bind("127.0.0.1:0").await.unwrap());
+    with_scripted_leader_of(1).await
+}
+
+/// The same for the first of several partitions. The others are not bootstrapped.
+async fn with_scripted_leader_of(
+    partitions: u32,
+) -> (Cluster, mpsc::UnboundedReceiver<session::Request>, mpsc::UnboundedSender<Reply>) {
+    let (requests, forwarded) = mpsc::unbounded_channel();
+    let (answer, replies) = mpsc::unbounded_channel();
+    let mut cluster = Cluster::new(3).await;
+    cluster.settings.partitions = partitions;
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mut contacts = cluster.contacts();
     contacts[0].member.client_address = listener.local_addr().unwrap().to_string();
     let port = SessionServer::new(Port { requests, replies: Mutex::new(Some(replies)) });
@@ -116,6 +126,25 @@ async fn forwarded_calls_stop_waiting_for_a_leader_that_was_replaced() {
     let unknown = soon("the write", write).await.unwrap().unwrap_err();
     assert!(unknown.code() == Code::Unavailable && WireError::from_status(&unknown).may_have_happened);
     assert_eq!(count(&mut cluster.counter(1).await, "c").await, 0, "a write without a session is sent once");
+}
+
+#[tokio::test]
+async fn node_of_another_partition_stops_waiting_for_a_leader_that_was_replaced() {
+    let (mut cluster, mut forwarded, _answer) = with_scripted_leader_of(2).await;
+    cluster.start(3).await;
+    cluster.settings.run(&[cluster.contact(3)], 1).await;
+    let members = cluster.nodes[&1].host.running(GROUP, 0).unwrap().summary().borrow().members.clone();
+    let mut addresses = Vec::from_iter(members.into_iter().map(|it| (it.node, it.client_address)));
+    addresses.sort();
+    cluster.nodes[&3].set_partition_addresses(addresses.into_iter().map(|it| it.1).collect());
+    let slots = synod_types::SlotTable::new(2).unwrap();
+    let mut names = (0..).map(|number| format!("c{number}"));
+    let name = names.find(|name| slots.partition_of(name.as_bytes()).get() == 0).unwrap();
+    let mut reader = cluster.counter(3).await;
+    let read = tokio::spawn(async move { reader.get(patient(GetRequest { primitive: named(&name) })).await });
+    soon("a forwarded request", forwarded.recv()).await;
+    cluster.stop(0).await;
+    assert_eq!(soon("the read", read).await.unwrap().unwrap().into_inner().value, 0);
 }
 
 #[tokio::test]

@@ -1,0 +1,235 @@
+//! Finds the successor of a silent leader, for a partition of which this node has no replica that would learn of it.
+//!
+//! All requests that wait for a leader share one poll. It ends their wait only if another replica confirms that it leads, so a
+//! slow leader gets no retries.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use parking_lot::Mutex;
+use synod_proto::types::v1::Error as WireError;
+use synod_types::ErrorCode;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+use crate::service::access::Forwarded;
+use crate::service::forward::Destination;
+
+/// How long a request waits before it starts a poll: half of the default election timeout.
+const FIRST_QUESTION: Duration = Duration::from_millis(500);
+
+/// The delay between an answer and the next question to the same address.
+const INTERVAL: Duration = Duration::from_millis(50);
+
+/// The time for an answer from the only address. If that is a Service, the question can have reached the silent node.
+const ONLY_ADDRESS_LIMIT: Duration = Duration::from_millis(300);
+
+/// How long a poll lasts. The requests that still wait then start another one.
+const POLL_TIME: Duration = Duration::from_secs(2);
+
+/// The other nodes of a partition.
+pub(super) trait Replicas: Send + Sync + 'static {
+    /// The addresses at which they can be.
+    fn addresses(&self) -> Vec<String>;
+
+    /// The answer to a keep-alive without a session, or `None` if there is no replica at the address.
+    fn ask(&self, address: &str) -> impl Future<Output = Option<WireError>> + Send;
+
+    /// Lets the next question to an address use a new connection.
+    fn disconnect(&self, address: &str);
+
+    /// Sends later requests to this address.
+    fn note_leader(&self, address: &str);
+}
+
+/// The polls in progress, by the silent replica.
+#[derive(Default)]
+pub(super) struct LeaderPolls(Mutex<BTreeMap<Destination, watch::Receiver<Option<String>>>>);
+
+impl LeaderPolls {
+    /// Waits until another replica than `silent` leads, and returns its address.
+    pub(super) async fn successor<R: Replicas>(
+        &self,
+        silent: impl Fn() -> Destination,
+        replicas: impl Fn() -> R,
+    ) -> String {
+        sleep(FIRST_QUESTION).await;
+        loop {
+            let mut poll = self.join(silent(), &replicas);
+            if let Some(leader) = poll.wait_for(Option::is_some).await.ok().and_then(|it| it.clone()) {
+                return leader;
+            }
+        }
+    }
+
+    fn join<R: Replicas>(
+        &self,
+        silent: Destination,
+        replicas: impl Fn() -> R,
+    ) -> watch::Receiver<Option<String>> {
+        let mut polls = self.0.lock();
+        polls.retain(|_, poll| poll.has_changed().is_ok());
+        let poll = polls.entry(Destination { sender: Forwarded::default(), ..silent });
+        let start = |silent: &Destination| {
+            let (found, poll) = watch::channel(None);
+            let silent = silent.address.clone();
+            let replicas = replicas();
+            tokio::spawn(async move {
+                if let Ok(leader) = timeout(POLL_TIME, find(&replicas, &silent)).await {
+                    tracing::info!(silent, leader, "forwarding to a new leader");
+                    replicas.note_leader(&leader);
+                    found.send_replace(Some(leader));
+                }
+            });
+            poll
+        };
+        poll.or_insert_with_key(start).clone()
+    }
+}
+
+/// Asks all addresses at once, so that a silent one delays no other.
+async fn find(replicas: &impl Replicas, silent: &str) -> String {
+    let addresses = replicas.addresses();
+    let is_only = addresses.len() == 1;
+    let mut polls = FuturesUnordered::new();
+    for address in addresses.iter().filter(|it| is_only || *it != silent) {
+        polls.push(poll(replicas, silent, address, is_only));
+    }
+    while let Some(found) = polls.next().await {
+        if let Some(leader) = found {
+            return leader;
+        }
+    }
+    std::future::pending().await
+}
+
+async fn poll(replicas: &impl Replicas, silent: &str, address: &str, is_only: bool) -> Option<String> {
+    loop {
+        let answer = if is_only {
+            timeout(ONLY_ADDRESS_LIMIT, replicas.ask(address)).await.ok().flatten()
+        } else {
+            Some(replicas.ask(address).await?)
+        };
+        let Some(answer) = answer else {
+            replicas.disconnect(address);
+            sleep(INTERVAL).await;
+            continue;
+        };
+        // A replica that is cut off can name an earlier leader. Only a leader knows that there is no session 0.
+        if let Some(named) = answer.leader.map(|it| it.client_address)
+            && named != silent
+            && replicas.ask(&named).await.is_some_and(|it| it.code == ErrorCode::SessionNotFound.number())
+        {
+            return Some(named);
+        }
+        sleep(INTERVAL).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use futures::future::join_all;
+    use synod_proto::types::v1::LeaderHint;
+    use synod_types::Error;
+    use tokio::time::Instant;
+
+    use super::*;
+
+    /// The leader that a node knows at a time in milliseconds, or `None` if the node is silent.
+    type View = fn(&str, u128) -> Option<&'static str>;
+
+    /// Nodes `a`, `b` and `c`, and a Service that gives each connection to the next of them.
+    #[derive(Clone)]
+    struct Script {
+        addresses: &'static [&'static str],
+        view: View,
+        start: Instant,
+        events: Arc<Mutex<Vec<String>>>,
+    }
+
+    impl Script {
+        fn count(&self, event: &str) -> usize {
+            self.events.lock().iter().filter(|it| it.starts_with(event)).count()
+        }
+    }
+
+    impl Replicas for Script {
+        fn addresses(&self) -> Vec<String> {
+            self.addresses.iter().map(ToString::to_string).collect()
+        }
+
+        async fn ask(&self, address: &str) -> Option<WireError> {
+            self.events.lock().push(format!("ask {address}"));
+            let node =
+                if address == "service" { ["a", "b", "c"][self.count("disconnect") % 3] } else { address };
+            let Some(leader) = (self.view)(node, self.start.elapsed().as_millis()) else {
+                return std::future::pending().await;
+            };
+            let code = if leader == node { ErrorCode::SessionNotFound } else { ErrorCode::NotLeader };
+            let leader = Some(LeaderHint { client_address: leader.into(), ..LeaderHint::default() });
+            Some(WireError { leader, ..Error::new(code, "").into() })
+        }
+
+        fn disconnect(&self, address: &str) {
+            self.events.lock().push(format!("disconnect {address}"));
+        }
+
+        fn note_leader(&self, address: &str) {
+            self.events.lock().push(format!("note {address}"));
+        }
+    }
+
+    /// 100 requests wait for `a` for up to 5 seconds. Returns the leader that all of them get.
+    async fn run(addresses: &'static [&'static str], view: View) -> (Option<String>, Script) {
+        let script = Script { addresses, view, start: Instant::now(), events: Arc::default() };
+        let polls = LeaderPolls::default();
+        let silent = || Destination {
+            address: "a".into(),
+            group: "group".into(),
+            partition: 0,
+            sender: Forwarded::default(),
+        };
+        let requests = join_all((0..100).map(|_| polls.successor(silent, || script.clone())));
+        let mut leaders = timeout(Duration::from_secs(5), requests).await.unwrap_or_default();
+        leaders.dedup();
+        assert!(leaders.len() <= 1, "{leaders:?}");
+        (leaders.pop(), script)
+    }
+
+    fn election(node: &str, ms: u128) -> Option<&'static str> {
+        (node != "a").then_some(if ms < 1_200 { "a" } else { "c" })
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn requests_follow_the_election_despite_a_silent_follower_or_a_service() {
+        let without_b: View = |node, ms| election(node, ms).filter(|_| node != "b");
+        for (addresses, view) in [
+            (&["a", "b", "c"][..], election as View),
+            (&["a", "b", "c"], without_b),
+            (&["service"], election),
+        ] {
+            let (leader, script) = run(addresses, view).await;
+            assert_eq!(leader.as_deref(), Some("c"));
+            assert!(script.start.elapsed() <= Duration::from_millis(1_260), "{:?}", script.start.elapsed());
+            assert_eq!(script.count("note c"), 1);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn slow_leader_keeps_its_requests_and_they_share_the_questions() {
+        let (leader, script) = run(&["a", "b", "c"], |node, _| (node != "a").then_some("a")).await;
+        assert_eq!((leader, script.count("ask a"), script.count("disconnect")), (None, 0, 0));
+        assert!(script.count("ask b") <= 100, "{}", script.count("ask b"));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn outdated_hint_of_a_follower_moves_no_request() {
+        let (leader, script) =
+            run(&["a", "b", "c"], |node, _| Some(if node == "b" { "c" } else { "a" })).await;
+        assert_eq!((leader, script.count("note")), (None, 0));
+    }
+}
