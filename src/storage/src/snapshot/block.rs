@@ -151,6 +151,13 @@ impl BlockWriter {
     }
 }
 
+/// The start of a block, and the checksum of the one before.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Position {
+    offset: u64,
+    chain: u32,
+}
+
 /// Reads blocks sequentially.
 pub(super) struct BlockReader<'a> {
     file: &'a dyn DiskFile,
@@ -207,7 +214,6 @@ impl<'a> BlockReader<'a> {
         if u64::from(payload_bytes) > self.size.saturating_sub(start) {
             return Err(self.damaged("a block is longer than the rest of the file"));
         }
-        self.payload.clear();
         self.payload.resize(payload_bytes as usize, 0);
         let read = self.file.read_at(start, &mut self.payload)?;
         let chain = crc32c::crc32c_append(crc32c::crc32c_append(self.chain, checked), &self.payload);
@@ -224,6 +230,17 @@ impl<'a> BlockReader<'a> {
         self.chain = chain;
         self.offset = start + u64::from(payload_bytes);
         Ok((kind, &self.payload))
+    }
+
+    /// The position of the next block.
+    pub(super) const fn position(&self) -> Position {
+        Position { offset: self.offset, chain: self.chain }
+    }
+
+    /// Continues at a position that an earlier reader has reached.
+    pub(super) const fn seek(&mut self, position: Position) {
+        self.offset = position.offset;
+        self.chain = position.chain;
     }
 
     /// Whether the whole file was read.

@@ -18,6 +18,7 @@
 mod block;
 mod error;
 mod files;
+pub(crate) mod preload;
 pub(crate) mod reader;
 pub(crate) mod receiver;
 pub(crate) mod store;

@@ -1,13 +1,15 @@
 //! Reads snapshots to verify, load or send them.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use synod_types::{LogIndex, Term};
 
-use super::block::{BlockKind, BlockReader, Footer};
+use super::block::{BlockKind, BlockReader, Footer, Position};
 use super::error::{Result, SnapshotError};
+use super::preload::DamagedFiles;
 use super::{SECTION_FIRST, SnapshotFile, SnapshotId, SnapshotMeta};
 use crate::disk::{Disk, DiskFile};
 use crate::fields::Fields;
@@ -22,6 +24,10 @@ pub type SectionSink<'a> = dyn FnMut(u8, &[u8], &[u8]) -> Result<(), String> + '
 
 /// Receives the pairs of the state.
 type PairSink<'a> = dyn FnMut(Table, &[u8], &[u8]) -> Result<()> + 'a;
+
+/// The blocks that were read and contain only pairs of tables in memory: the position of each, that of the next one, and its
+/// number of pairs.
+pub(super) type Loaded = BTreeMap<Position, (Position, u64)>;
 
 /// An open snapshot. It stays readable after the file is removed.
 pub struct SnapshotReader {
@@ -125,8 +131,13 @@ impl SnapshotReader {
     /// As [`SnapshotReader::open`].
     pub fn verify_paced(&self, pause: &mut dyn FnMut(u64)) -> Result<()> {
         verify_content(self, pause)?;
+        self.check_files(DamagedFiles::Rejected)
+    }
+
+    /// Notes the files that are missing.
+    pub(super) fn check_files(&self, damaged: DamagedFiles) -> Result<()> {
         for file in self.handles() {
-            if !file.is_intact()? {
+            if !file.is_intact()? && damaged == DamagedFiles::Rejected {
                 let reason = format!("its file {} is missing or damaged", file.id());
                 return Err(SnapshotError::Damaged { path: self.path.clone(), offset: 0, reason });
             }
@@ -145,8 +156,21 @@ impl SnapshotReader {
         if !store.is_empty() {
             return Err(SnapshotError::NotEmpty { keys: store.len() });
         }
-        let put = &mut |table, key: &[u8], value: &[u8]| {
-            store.put(table, key, value)?;
+        self.load_rest(store, section, None)
+    }
+
+    /// As [`SnapshotReader::load`]. With `loaded`, the store already has the tables in memory.
+    pub(super) fn load_rest(
+        &self,
+        store: &mut dyn StateStore,
+        section: &mut SectionSink<'_>,
+        loaded: Option<Loaded>,
+    ) -> Result<()> {
+        let is_empty = loaded.is_none();
+        let put = &mut |table: Table, key: &[u8], value: &[u8]| {
+            if is_empty || table.is_in_files() {
+                store.put(table, key, value)?;
+            }
             Ok(())
         };
         let tables = self.files.as_ref().map(|(dir, _)| FileTables::new(Some(dir.clone())));
@@ -154,7 +178,7 @@ impl SnapshotReader {
             return Err(Fault("the snapshot refers to files: open it with their directory".into()).into());
         }
         let mut loader = Loader::new(self.handles(), tables);
-        let footer = self.visit(put, &mut loader, section, &mut |_| {})?;
+        let footer = self.visit(put, &mut loader, section, &mut |_| {}, &mut loaded.unwrap_or_default())?;
         if let Some(tables) = loader.tables {
             store.set_file_tables(tables)?;
         }
@@ -178,27 +202,38 @@ impl SnapshotReader {
         Ok(chunk.into())
     }
 
-    /// Reads and checks the whole snapshot except the hash.
-    fn visit(
+    /// Reads and checks the whole snapshot except the hash. Skips the blocks in `loaded`, and adds those that a later visit can skip.
+    pub(super) fn visit(
         &self,
         pair: &mut PairSink<'_>,
         loader: &mut Loader<'_>,
         section: &mut SectionSink<'_>,
         pause: &mut dyn FnMut(u64),
+        loaded: &mut Loaded,
     ) -> Result<Footer> {
         let mut blocks = BlockReader::start(&*self.file, &self.path)?;
         read_meta(&mut blocks)?;
         let mut seen = Footer::default();
         loop {
+            let start = blocks.position();
+            if let Some((next, pairs)) = loaded.get(&start) {
+                blocks.seek(*next);
+                seen.pairs += pairs;
+                continue;
+            }
             let (kind, payload) = blocks.next()?;
             let mut fields = Fields(payload);
             match kind {
                 BlockKind::Records => {
+                    let pairs_before = seen.pairs;
+                    let mut is_in_memory = true;
                     while !fields.is_empty() {
                         let record = read_record(&mut fields);
                         let Some(Record { number, key, value }) = record else {
                             return Err(blocks.damaged("a record is longer than the rest of its block"));
                         };
+                        let table = Table::from_number(number);
+                        is_in_memory &= table.is_some_and(|table| !table.is_in_files());
                         if number >= SECTION_FIRST {
                             seen.section_records += 1;
                             let taken = section(number, key, value);
@@ -207,7 +242,7 @@ impl SnapshotReader {
                         }
                         seen.pairs += 1;
                         pause((key.len() + value.len()) as u64);
-                        if let Some(table) = Table::from_number(number) {
+                        if let Some(table) = table {
                             pair(table, key, value)?;
                         } else if self.ids.is_empty() || !Loader::knows(number) {
                             return Err(blocks.newer(format!("table {number}")));
@@ -215,6 +250,9 @@ impl SnapshotReader {
                             return Err(blocks.damaged("a segment or a page of an index is invalid"));
                         }
                     }
+                    loaded.extend(
+                        is_in_memory.then(|| (start, (blocks.position(), seen.pairs - pairs_before))),
+                    );
                 }
                 BlockKind::Footer => {
                     let footer = Footer::decode(payload);
@@ -232,7 +270,7 @@ impl SnapshotReader {
         }
     }
 
-    fn check_hash(&self, footer: &Footer, found: StateHash) -> Result<()> {
+    pub(super) fn check_hash(&self, footer: &Footer, found: StateHash) -> Result<()> {
         if footer.hash == found {
             return Ok(());
         }
@@ -256,7 +294,7 @@ pub fn verify_content(reader: &SnapshotReader, pause: &mut dyn FnMut(u64)) -> Re
         Ok(())
     };
     let mut loader = Loader::new(&[], None);
-    let footer = reader.visit(put, &mut loader, &mut |_, _, _| Ok(()), pause)?;
+    let footer = reader.visit(put, &mut loader, &mut |_, _, _| Ok(()), pause, &mut Loaded::default())?;
     hash.add_hash(loader.hash.as_u128());
     reader.check_hash(&footer, hash)
 }

@@ -8,7 +8,7 @@ use super::files::Files;
 use super::temporary;
 use super::{SnapshotId, SnapshotMeta, SnapshotReader, SnapshotReceiver, SnapshotWriter};
 use crate::disk::{Disk, remove_if_exists};
-use crate::internal::verify_content;
+use crate::internal::{DamagedFiles, verify_content};
 use crate::state::{ChunkDir, StateSnapshot};
 
 /// Size in bytes at which a block of records is written.
@@ -112,7 +112,10 @@ impl SnapshotStore {
         self.newest_with(SnapshotReader::verify)
     }
 
-    fn newest_with(&self, verify: impl Fn(&SnapshotReader) -> Result<()>) -> Result<Newest> {
+    pub(super) fn newest_with(
+        &self,
+        mut verify: impl FnMut(&SnapshotReader) -> Result<()>,
+    ) -> Result<Newest> {
         let mut damaged = Vec::new();
         for id in self.list()? {
             let checked = self.reader(id).and_then(|reader| verify(&reader).map(|()| reader));
@@ -196,7 +199,6 @@ impl SnapshotStore {
 pub fn newest_despite_files(store: &SnapshotStore) -> Result<Newest> {
     store.newest_with(|reader| {
         verify_content(reader, &mut |_| {})?;
-        // This notes the missing ones.
-        reader.handles().iter().try_for_each(|file| Ok(file.is_intact().map(drop)?))
+        reader.check_files(DamagedFiles::Accepted)
     })
 }

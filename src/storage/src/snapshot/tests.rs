@@ -9,6 +9,7 @@ use synod_effort::by_effort;
 
 use super::*;
 use crate::disk::{Disk, DiskErrorKind, Operation, RealDisk, SimDisk};
+use crate::internal::{DamagedFiles, Preloaded, preload_newest};
 use crate::state::{KeyRange, MemoryStore, StateRead, StateStore, Table};
 
 const DIR: &str = "/snapshots";
@@ -59,6 +60,10 @@ fn load(reader: &SnapshotReader) -> Result<(MemoryStore, Vec<Section>)> {
     Ok((state, sections))
 }
 
+fn preload(store: &SnapshotStore) -> Result<(Newest, Option<Preloaded>)> {
+    preload_newest(store, &MemoryStore::default(), DamagedFiles::Rejected)
+}
+
 fn pairs(state: &MemoryStore) -> Vec<(Table, Vec<u8>, Vec<u8>)> {
     let of = |table| {
         let pairs = state.scan(table, KeyRange::all()).map(Result::unwrap);
@@ -73,6 +78,10 @@ fn assert_rejected(bytes: &[u8], what: &str) {
     let store = store(&disk);
     let path = id(1).path(Path::new(DIR));
     disk.write_file(&path, bytes).unwrap();
+    assert!(
+        !preload(&store).is_ok_and(|(newest, loaded)| newest.reader.is_some() || loaded.is_some()),
+        "{what}"
+    );
     if let Ok(reader) = SnapshotReader::open(&disk, &path) {
         assert!(reader.verify().is_err(), "{what}");
         assert!(load(&reader).is_err(), "{what}");
@@ -237,6 +246,31 @@ fn newest_reports_a_damaged_snapshot_and_returns_the_previous_one() {
     store.remove(id(300)).unwrap();
     disk.crash();
     assert_eq!(store.list().unwrap(), [id(20)]);
+}
+
+#[test]
+fn preloaded_snapshot_equals_a_loaded_one_and_is_read_about_once() {
+    let mut state = state();
+    for number in 0..200_u8 {
+        state.put(Table::Data, &[number], &[number; 100]).unwrap();
+    }
+    // With small steps, most blocks also have records of a section.
+    for step_bytes in [1, 300, 1 << 20] {
+        let disk = SimDisk::new(1);
+        let store = store(&disk);
+        let file = write(&store, 1, &state, step_bytes).unwrap();
+        let (newest, preloaded) = preload(&store).unwrap();
+        let reader = newest.reader.unwrap();
+        let mut sections = Vec::new();
+        let section = &mut |number, key: &[u8], value: &[u8]| {
+            sections.push((number, key.to_vec(), value.to_vec()));
+            Ok(())
+        };
+        let loaded = preloaded.unwrap().finish(&reader, section).unwrap();
+        assert!(step_bytes < file.bytes || disk.read_bytes() < file.bytes * 11 / 10, "{}", disk.read_bytes());
+        assert_eq!(pairs(&loaded), pairs(&state));
+        assert_eq!(sections, load(&reader).unwrap().1);
+    }
 }
 
 #[test]

@@ -8,11 +8,9 @@ use synod_types::MemberId;
 
 use super::error::{Result, WalError};
 use super::segment::{self, Header};
+use super::window::READ_BYTES;
 use super::{Lsn, record};
 use crate::disk::{Disk, DiskFile};
-
-/// Number of bytes that are read at once, unless a record is larger.
-const READ_BYTES: usize = if cfg!(test) { 256 } else { 256 << 10 };
 
 /// The durable part of a log.
 #[derive(Clone, Copy, Debug, Default)]

@@ -32,12 +32,11 @@ pub(super) struct Group {
 }
 
 impl Group {
-    /// Creates a group that continues after `written`, the bytes of a segment. The bytes after `from` are written
-    /// again.
-    pub(super) fn continuing(sequence: u64, written: &[u8], from: usize) -> Self {
-        let from = from - from % BLOCK_BYTES;
+    /// Creates a group that continues after `tail`, the last bytes of a segment. They start at the block at `from`, and are
+    /// written again.
+    pub(super) fn continuing(sequence: u64, tail: Vec<u8>, from: usize) -> Self {
         Self {
-            buffer: written.get(from..).unwrap_or_default().to_vec(),
+            buffer: tail,
             ended: Vec::new(),
             last: Chunk { sequence, offset: from as u64, start: 0 },
             has_unwritten: false,

@@ -460,13 +460,13 @@ fn read_log(disk: &dyn Disk, log: &Path, member: MemberId) -> Result<recovery::F
 
 /// Returns false if the log has a hole before the end of a copy.
 fn make_durable_up_to(disk: &dyn Disk, log: &Path, member: MemberId, last: &Copied<'_>) -> Result<bool> {
-    let recovery::Found { header, written, unproven_from, .. } = read_log(disk, log, member)?;
+    let recovery::Found { header, tail, tail_from, .. } = read_log(disk, log, member)?;
     // After a failed sync, records can be readable without being on the disk.
     let file = disk.open(&segment::path(log, header.sequence))?;
-    file.write_at(unproven_from as u64, written.get(unproven_from..).unwrap_or_default())?;
+    file.write_at(tail_from as u64, &tail)?;
     file.sync_data()?;
     let end = last.offset.saturating_add(last.bytes.len() as u64);
-    Ok((header.sequence, written.len() as u64) >= (last.sequence, end))
+    Ok((header.sequence, (tail_from + tail.len()) as u64) >= (last.sequence, end))
 }
 
 fn marker(log: &Path, journal: u64) -> PathBuf {

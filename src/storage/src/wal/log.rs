@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use synod_types::LogIndex;
 
+use super::backlog::Backlog;
 use super::check::{Durable, LogChecker};
 use super::error::{Result, WalError};
 use super::extent::Extent;
@@ -77,15 +78,7 @@ impl Wal {
         options: WalOptions,
         accept: impl FnOnce(&Recovered) -> Result<(), E>,
     ) -> Result<(Self, Recovered), E> {
-        check_segment_bytes(options.segment_bytes)?;
-        if !disk.exists(dir).map_err(WalError::from)? {
-            return Err(WalError::NoLog { dir: dir.to_owned() }.into());
-        }
-        let lock = disk.lock_dir(dir).map_err(WalError::from)?;
-        let found = recovery::read(&*disk, dir, &options)?;
-        journal::check_replayed(&*disk, dir)?;
-        accept(&found.recovered)?;
-        Ok(Self::resume(disk, dir, options, lock, found)?)
+        Self::open_with_backlog(disk, dir, options, accept).map(|(wal, recovered, _)| (wal, recovered))
     }
 
     /// Starts a new epoch in a log that was read.
@@ -112,7 +105,7 @@ impl Wal {
         let file = disk.open(&segment::path(dir, sequence))?;
         let mut wal = Self {
             files: files(&disk, dir, &options, Spare { sequence, file }, spares),
-            group: Group::continuing(sequence, &found.written, found.unproven_from),
+            group: Group::continuing(sequence, found.tail, found.tail_from),
             options,
             salt: found.header.salt,
             journal: None,
@@ -380,6 +373,29 @@ impl Wal {
 /// Internal methods.
 #[doc(hidden)]
 impl Wal {
+    /// As [`Wal::open_if`]. Also returns a reader for the payloads that exceed [`WalOptions::payload_bytes_max`].
+    ///
+    /// # Errors
+    /// As [`Wal::open_if`].
+    pub fn open_with_backlog<E: From<WalError>>(
+        disk: Arc<dyn Disk>,
+        dir: &Path,
+        options: WalOptions,
+        accept: impl FnOnce(&Recovered) -> Result<(), E>,
+    ) -> Result<(Self, Recovered, Backlog), E> {
+        check_segment_bytes(options.segment_bytes)?;
+        if !disk.exists(dir).map_err(WalError::from)? {
+            return Err(WalError::NoLog { dir: dir.to_owned() }.into());
+        }
+        let lock = disk.lock_dir(dir).map_err(WalError::from)?;
+        let mut found = recovery::read(&*disk, dir, &options)?;
+        journal::check_replayed(&*disk, dir)?;
+        accept(&found.recovered)?;
+        let backlog = Backlog::new(disk.clone(), dir, found.header.seed(), std::mem::take(&mut found.unread));
+        let (wal, recovered) = Self::resume(disk, dir, options, lock, found)?;
+        Ok((wal, recovered, backlog))
+    }
+
     /// As [`Wal::create`], with a first segment of `first_bytes`. If that is smaller than the others, the next one is
     /// prepared only when half of it is used. So a log that is hardly used stays small.
     ///
@@ -412,7 +428,7 @@ impl Wal {
         let file = disk.create(&temporary)?;
         zero_fill(&*file, &mut 0, first_bytes, first_bytes)?;
         let files = files(&disk, dir, &options, Spare { sequence: 1, file }, VecDeque::new());
-        let mut group = Group::continuing(1, &[], 0);
+        let mut group = Group::continuing(1, Vec::new(), 0);
         group.buffer().extend_from_slice(&header.encode());
         let current = Segment {
             sequence: 1,

@@ -23,6 +23,7 @@
 //!
 //! What must not go here: the meaning of entries, and when to sync.
 
+pub(crate) mod backlog;
 mod check;
 mod error;
 mod extent;
@@ -38,6 +39,7 @@ pub(crate) mod segment;
 pub(crate) mod space;
 #[cfg(test)]
 mod tests;
+mod window;
 
 pub use check::{LogChecker, owner};
 pub use error::{Result, WalError};

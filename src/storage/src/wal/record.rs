@@ -93,6 +93,16 @@ impl<'a> Body<'a> {
 
     /// Decodes the content. Returns `None` if this version does not support it.
     pub(super) fn decode(&self) -> Option<Decoded> {
+        Some(match self.decode_without_payload()? {
+            Decoded::Entry(entry) => {
+                Decoded::Entry(Entry { payload: Bytes::copy_from_slice(self.payload), ..entry })
+            }
+            other => other,
+        })
+    }
+
+    /// As [`Body::decode`], but an entry has an empty payload.
+    pub(super) fn decode_without_payload(&self) -> Option<Decoded> {
         const ENTRY: u8 = Kind::Entry as u8;
         const HARD_STATE: u8 = Kind::HardState as u8;
         const SNAPSHOT_MARK: u8 = Kind::SnapshotMark as u8;
@@ -104,7 +114,7 @@ impl<'a> Body<'a> {
                 term,
                 index,
                 kind: EntryKind::from_number(kind)?,
-                payload: Bytes::copy_from_slice(self.payload),
+                payload: Bytes::new(),
             }),
             (HARD_STATE, 0) => Decoded::HardState(HardState {
                 term,

@@ -41,14 +41,17 @@
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 
-use synod_types::LogIndex;
+use synod_types::{LogIndex, MemberId};
 
+use super::backlog::{Location, Unread};
 use super::error::{Result, WalError};
+use super::group::BLOCK_BYTES;
 use super::record::{self, ALIGNMENT_BYTES};
 use super::replay::Replay;
 use super::segment::{self, Header, Segment, Start};
+use super::window::Window;
 use super::{Lsn, Recovered, WalOptions};
-use crate::disk::{Disk, read_all};
+use crate::disk::Disk;
 
 /// A run of zeros that a search skips at once.
 const ZEROS: [u8; 128 * ALIGNMENT_BYTES] = [0; _];
@@ -59,10 +62,10 @@ pub(super) struct Found {
     pub(super) segments: VecDeque<Segment>,
     /// The header of the last segment.
     pub(super) header: Header,
-    /// The bytes of the last segment, up to the end of its last record.
-    pub(super) written: Vec<u8>,
-    /// The offset in `written` after which data is not known to be durable.
-    pub(super) unproven_from: usize,
+    /// The bytes of the last segment from `tail_from` to the end of its last record, as they were checked.
+    pub(super) tail: Vec<u8>,
+    /// The offset of the first block that is not known to be durable.
+    pub(super) tail_from: usize,
     /// The files after the last segment.
     pub(super) spares: Vec<(u64, PathBuf)>,
     pub(super) next_lsn: Lsn,
@@ -71,6 +74,7 @@ pub(super) struct Found {
     /// The greatest epoch in any valid record.
     pub(super) epoch_max: u64,
     pub(super) recovered: Recovered,
+    pub(super) unread: VecDeque<Unread>,
 }
 
 /// The state while the log is being read.
@@ -85,11 +89,10 @@ struct LogReader {
     replay: Replay,
 }
 
-/// A segment in use, with its content.
+/// A segment in use.
 struct LiveSegment {
     path: PathBuf,
     header: Header,
-    bytes: Vec<u8>,
     /// The end of its last record.
     end: usize,
 }
@@ -101,8 +104,7 @@ pub(super) fn read(disk: &dyn Disk, dir: &Path, options: &WalOptions) -> Result<
     let mut files = names.iter().filter_map(|name| segment::sequence_of(name));
     let first = files.next().ok_or_else(|| WalError::NoLog { dir: dir.to_owned() })?;
     let path = segment::path(dir, first);
-    let bytes = read_all(&*disk.open(&path)?)?;
-    let Start::Segment(header) = segment::read_start(&bytes, &path, first, member)? else {
+    let (Start::Segment(header), window) = open_segment(disk, &path, first, member)? else {
         return Err(WalError::Corrupt {
             segment: path,
             offset: 0,
@@ -112,32 +114,36 @@ pub(super) fn read(disk: &dyn Disk, dir: &Path, options: &WalOptions) -> Result<
     };
     let mut reading = LogReader::new(&header, Replay::new(options));
     let mut segments = VecDeque::new();
-    let mut live = reading.walk(path, header, bytes, &mut segments)?;
+    let mut last = reading.walk(path, header, window, &mut segments)?;
     let mut spares = Vec::new();
     for sequence in files {
         let path = segment::path(dir, sequence);
-        let bytes = read_all(&*disk.open(&path)?)?;
-        match segment::read_start(&bytes, &path, sequence, member)? {
-            Start::Segment(header) => {
+        match open_segment(disk, &path, sequence, member)? {
+            (Start::Segment(header), window) => {
+                let (live, _) = &last;
                 let follows = header.first_lsn == reading.next_lsn
                     && header.salt == live.header.salt
                     && header.epoch >= reading.epoch
                     && spares.is_empty();
                 if !follows {
                     let evidence = format!("segment {sequence:016x} starts with record {}", header.first_lsn);
-                    return Err(reading.corrupt(&live, evidence));
+                    return Err(reading.corrupt(live, evidence));
                 }
-                live = reading.walk(path, header, bytes, &mut segments)?;
+                last = reading.walk(path, header, window, &mut segments)?;
             }
-            Start::Spare => spares.push((sequence, path)),
+            (Start::Spare, _) => spares.push((sequence, path)),
         }
     }
-    let discarded_bytes = reading.search(&live, &live.path, &live.bytes, live.end)?;
-    for (_, path) in &spares {
-        let bytes = read_all(&*disk.open(path)?)?;
-        reading.search(&live, path, &bytes, segment::HEADER_BYTES)?;
-    }
-    reading.finish(live, segments, spares, discarded_bytes as u64)
+    reading.finish(disk, last, segments, spares)
+}
+
+/// Opens a file and reads its header.
+fn open_segment(disk: &dyn Disk, path: &Path, sequence: u64, member: MemberId) -> Result<(Start, Window)> {
+    let mut window = Window::open(disk, path)?;
+    let file_bytes = window.size;
+    let start =
+        segment::read_start(window.read(0, 0, segment::HEADER_BYTES)?, file_bytes, path, sequence, member)?;
+    Ok((start, window))
 }
 
 impl LogReader {
@@ -158,27 +164,28 @@ impl LogReader {
         &mut self,
         path: PathBuf,
         header: Header,
-        bytes: Vec<u8>,
+        mut window: Window,
         segments: &mut VecDeque<Segment>,
-    ) -> Result<LiveSegment> {
+    ) -> Result<(LiveSegment, Window)> {
         self.epoch = header.epoch;
         self.proven = header.first_lsn.previous();
         self.unproven.clear();
-        let mut live = LiveSegment { path, header, bytes, end: segment::HEADER_BYTES };
+        let mut live = LiveSegment { path, header, end: segment::HEADER_BYTES };
         let mut index_max = LogIndex(0);
-        while let Some(rest) = live.bytes.get(live.end..)
-            && let Some(record) = record::decode_header(rest, self.seed)
+        while let Some(record) =
+            record::decode_header(window.record(self.tail_from(&header), live.end, self.seed)?, self.seed)
             && let Some(body) = record.body(self.seed)
             && record.place.lsn == self.next_lsn
             && record.place.epoch >= self.epoch
         {
-            let decoded = body.decode().filter(|_| !record.is_unknown());
+            let decoded = body.decode_without_payload().filter(|_| !record.is_unknown());
             let decoded = decoded.ok_or_else(|| WalError::NewerVersion {
                 segment: live.path.clone(),
                 offset: live.end as u64,
                 found: format!("record of kind {} and variant {}", body.kind, body.variant),
             })?;
-            let entry = self.replay.apply(decoded);
+            let location = Location { lsn: self.next_lsn, sequence: header.sequence, offset: live.end };
+            let entry = self.replay.apply(decoded, body.payload, location);
             index_max = index_max.max(entry.map_err(|evidence| self.corrupt(&live, evidence))?);
             self.epoch = record.place.epoch;
             self.prove(record.place.synced);
@@ -190,11 +197,18 @@ impl LogReader {
         segments.push_back(Segment {
             sequence: header.sequence,
             size: u64::from(header.size),
-            file_bytes: live.bytes.len() as u64,
+            file_bytes: window.size as u64,
             index_max,
             preamble: header.first_lsn,
         });
-        Ok(live)
+        Ok((live, window))
+    }
+
+    /// The first block of the current segment that is not known to be durable. Each record leaves at least itself unproven.
+    fn tail_from(&self, header: &Header) -> usize {
+        // The header is proven to be durable only when a record in the segment is.
+        let unproven = self.unproven.front().filter(|_| self.proven >= header.first_lsn);
+        unproven.map_or(0, |(_, start)| start - start % BLOCK_BYTES)
     }
 
     fn prove(&mut self, synced: Lsn) {
@@ -206,10 +220,11 @@ impl LogReader {
 
     /// Searches for leftover records after the end of the log, at any aligned offset. Returns the distance from `from`
     /// to the end of the last discarded record.
-    fn search(&mut self, live: &LiveSegment, path: &Path, bytes: &[u8], from: usize) -> Result<usize> {
+    fn search(&mut self, live: &LiveSegment, path: &Path, mut window: Window, from: usize) -> Result<usize> {
         let mut cut_end = from;
         let mut at = from;
-        while let Some(rest) = bytes.get(at..)
+        let file_bytes = window.size;
+        while let rest = window.read(at, at, ZEROS.len())?
             && rest.len() >= record::HEADER_BYTES
         {
             let Some(record) = record::decode_header(rest, self.seed) else {
@@ -230,10 +245,11 @@ impl LogReader {
             self.epoch_max = self.epoch_max.max(epoch);
             let end = at + record.encoded_bytes();
             if epoch >= self.epoch && lsn >= self.next_lsn {
-                cut_end = end.min(bytes.len());
+                cut_end = end.min(file_bytes);
             }
             // Skip the payload of a valid record, because it can contain anything.
-            at = match record.body(self.seed) {
+            let whole = record::decode_header(window.read(at, at, end - at)?, self.seed);
+            at = match whole.and_then(|record| record.body(self.seed)) {
                 Some(_) => end,
                 None => at + ALIGNMENT_BYTES,
             };
@@ -250,33 +266,36 @@ impl LogReader {
         }
     }
 
+    /// Checks what follows the last record.
     fn finish(
         mut self,
-        mut live: LiveSegment,
+        disk: &dyn Disk,
+        (live, mut window): (LiveSegment, Window),
         segments: VecDeque<Segment>,
         spares: Vec<(u64, PathBuf)>,
-        torn_tail_bytes: u64,
     ) -> Result<Found> {
+        let tail_from = self.tail_from(&live.header);
+        let tail_bytes = live.end - tail_from;
+        let tail = window.read(tail_from, tail_from, tail_bytes)?;
+        let tail = tail.get(..tail_bytes).unwrap_or(tail).to_vec();
+        let torn_tail_bytes = self.search(&live, &live.path, window, live.end)?;
+        for (_, path) in &spares {
+            self.search(&live, path, Window::open(disk, path)?, segment::HEADER_BYTES)?;
+        }
         let replay = std::mem::take(&mut self.replay);
-        let recovered = replay.finish(torn_tail_bytes);
-        let recovered = recovered.map_err(|evidence| self.corrupt(&live, evidence))?;
-        let unproven_from = match self.unproven.front() {
-            // The header is proven to be durable only when a record in the segment is.
-            _ if self.proven < live.header.first_lsn => 0,
-            Some((_, start)) => *start,
-            None => live.end,
-        };
-        live.bytes.truncate(live.end);
+        let recovered = replay.finish(torn_tail_bytes as u64);
+        let (recovered, unread) = recovered.map_err(|evidence| self.corrupt(&live, evidence))?;
         Ok(Found {
             segments,
             header: live.header,
-            written: live.bytes,
-            unproven_from,
+            tail,
+            tail_from,
             spares,
             next_lsn: self.next_lsn,
             proven: self.proven,
             epoch_max: self.epoch_max,
             recovered,
+            unread,
         })
     }
 }

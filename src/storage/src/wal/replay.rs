@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use synod_types::LogIndex;
 
+use super::backlog::{Location, Unread};
 use super::record::Decoded;
 use super::{Entry, HardState, Recovered, SnapshotMark, WalOptions};
 
@@ -21,7 +22,8 @@ pub(super) struct Replay {
     payload_bytes_max: u64,
     /// The total size of the payloads in `entries`.
     payload_bytes: u64,
-    incomplete_from: Option<LogIndex>,
+    /// The last entries, whose payloads did not fit.
+    unread: VecDeque<Unread>,
 }
 
 impl Replay {
@@ -30,11 +32,16 @@ impl Replay {
         Self { payloads_after, payload_bytes_max, ..Self::default() }
     }
 
-    /// Applies a record. Returns the index of its entry, or 0 if it is not an entry. An error describes the
+    /// Applies a record that was decoded without its payload. Returns the index of its entry, or 0 if it is not an entry. An error describes the
     /// contradiction in the log.
-    pub(super) fn apply(&mut self, decoded: Decoded) -> Result<LogIndex, String> {
+    pub(super) fn apply(
+        &mut self,
+        decoded: Decoded,
+        payload: &[u8],
+        location: Location,
+    ) -> Result<LogIndex, String> {
         match decoded {
-            Decoded::Entry(entry) => return self.entry(entry),
+            Decoded::Entry(entry) => return self.entry(entry, payload, location),
             Decoded::HardState(state) => self.hard_state = state,
             Decoded::SnapshotMark { mark, keep_suffix } => self.restart(mark, keep_suffix),
             Decoded::Control => {}
@@ -42,12 +49,12 @@ impl Replay {
         Ok(LogIndex(0))
     }
 
-    fn entry(&mut self, mut entry: Entry) -> Result<LogIndex, String> {
+    fn entry(&mut self, mut entry: Entry, payload: &[u8], location: Location) -> Result<LogIndex, String> {
         let index = entry.index;
         while let Some(replaced) = self.entries.pop_back_if(|last| last.index >= index) {
             self.payload_bytes -= replaced.payload.len() as u64;
         }
-        self.incomplete_from = self.incomplete_from.filter(|first| *first < index);
+        while self.unread.pop_back_if(|last| last.index >= index).is_some() {}
         let last = self.entries.back().map(|last| last.index);
         if last.is_some_and(|last| last.next() != index) || index <= self.mark.index {
             let last = last.unwrap_or(self.mark.index);
@@ -55,23 +62,23 @@ impl Replay {
                 "a valid record there contains entry {index}, which does not follow entry {last}"
             ));
         }
-        self.limit_payload(&mut entry);
+        if index > self.payloads_after {
+            entry.payload = self.keep(index, payload, location);
+        }
         self.entries.push_back(entry);
         Ok(index)
     }
 
-    /// Removes the payload of an entry if it is not needed or does not fit.
-    fn limit_payload(&mut self, entry: &mut Entry) {
-        let bytes = self.payload_bytes + entry.payload.len() as u64;
-        let is_needed = entry.index > self.payloads_after;
-        if is_needed && self.payload_bytes > 0 && bytes > self.payload_bytes_max {
-            self.incomplete_from.get_or_insert(entry.index);
+    /// Copies a payload if it fits. Otherwise, notes where it is.
+    fn keep(&mut self, index: LogIndex, payload: &[u8], location: Location) -> Bytes {
+        let payload_bytes = payload.len() as u64;
+        let fits = self.payload_bytes == 0 || self.payload_bytes + payload_bytes <= self.payload_bytes_max;
+        if fits && self.unread.is_empty() {
+            self.payload_bytes += payload_bytes;
+            return Bytes::copy_from_slice(payload);
         }
-        if is_needed && self.incomplete_from.is_none() {
-            self.payload_bytes = bytes;
-        } else {
-            entry.payload = Bytes::new();
-        }
+        self.unread.push_back(Unread { index, payload_bytes, location });
+        Bytes::new()
     }
 
     fn restart(&mut self, mark: SnapshotMark, keep_suffix: bool) {
@@ -80,11 +87,11 @@ impl Replay {
         {
             self.payload_bytes -= removed.payload.len() as u64;
         }
-        self.incomplete_from = self.incomplete_from.filter(|_| !self.entries.is_empty());
+        while self.unread.pop_front_if(|entry| !keep_suffix || entry.index <= mark.index).is_some() {}
     }
 
     /// Returns the final content. An error describes the contradiction in the log.
-    pub(super) fn finish(mut self, torn_tail_bytes: u64) -> Result<Recovered, String> {
+    pub(super) fn finish(mut self, torn_tail_bytes: u64) -> Result<(Recovered, VecDeque<Unread>), String> {
         let first = self.entries.front().map(|entry| entry.index);
         if let Some(first) = first.filter(|first| *first != self.mark.index.next()) {
             return Err(format!("the entries start at {first} and the snapshot mark is {}", self.mark));
@@ -92,12 +99,13 @@ impl Replay {
         // Entries that a snapshot covers are committed. The hard state with that commit index comes after the mark and
         // can be lost.
         self.hard_state.commit = self.hard_state.commit.max(self.mark.index);
-        Ok(Recovered {
+        let recovered = Recovered {
             hard_state: self.hard_state,
             snapshot_mark: Some(self.mark).filter(|mark| *mark != SnapshotMark::default()),
             entries: self.entries.into(),
-            incomplete_from: self.incomplete_from,
+            incomplete_from: self.unread.front().map(|entry| entry.index),
             torn_tail_bytes,
-        })
+        };
+        Ok((recovered, self.unread))
     }
 }

@@ -36,7 +36,7 @@ pub(super) fn read(disk: &dyn Disk, dir: &Path, salt: u64) -> Result<Remains> {
     for sequence in disk.list(dir)?.iter().filter_map(|name| segment::sequence_of(name)) {
         let path = segment::path(dir, sequence);
         let bytes = read_all(&*disk.open(&path)?)?;
-        match segment::read_start(&bytes, &path, sequence, MemberId(0)) {
+        match segment::read_start(&bytes, bytes.len(), &path, sequence, MemberId(0)) {
             Ok(Start::Segment(header)) if header.salt == salt => {
                 has_live_segment = true;
                 search.end = search.end.max((header.first_lsn, false));

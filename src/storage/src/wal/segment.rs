@@ -128,8 +128,15 @@ fn check_version(bytes: &[u8], path: &Path) -> Result<()> {
     })
 }
 
-/// Reads the header of the file that is named as segment `sequence` of the log of `member`.
-pub(super) fn read_start(bytes: &[u8], path: &Path, sequence: u64, member: MemberId) -> Result<Start> {
+/// Reads the header of the file that is named as segment `sequence` of the log of `member`. `bytes` are the first
+/// of its `file_bytes`.
+pub(super) fn read_start(
+    bytes: &[u8],
+    file_bytes: usize,
+    path: &Path,
+    sequence: u64,
+    member: MemberId,
+) -> Result<Start> {
     check_version(bytes, path)?;
     if bytes.len() < HEADER_BYTES {
         // This could have been the last segment in use, and sealed. Then nothing else shows what it contained.
@@ -159,8 +166,8 @@ pub(super) fn read_start(bytes: &[u8], path: &Path, sequence: u64, member: Membe
     if header.sequence < sequence {
         return Ok(Start::Spare);
     }
-    if (bytes.len() as u64) < u64::from(header.size) {
-        let evidence = format!("the file had {} bytes and now has {}", header.size, bytes.len());
+    if (file_bytes as u64) < u64::from(header.size) {
+        let evidence = format!("the file had {} bytes and now has {file_bytes}", header.size);
         return Err(corrupt(evidence));
     }
     Ok(Start::Segment(header))

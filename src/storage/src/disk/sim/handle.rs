@@ -62,13 +62,14 @@ impl SimFile {
 
 impl DiskFile for SimFile {
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> Result<usize> {
-        let state = self.begin(Operation::Read, |_, _| {})?;
+        let mut state = self.begin(Operation::Read, |_, _| {})?;
         let bytes = state.files.get(&self.id).map_or(&[][..], Content::bytes);
         let bytes = bytes.get(to_usize(offset)..).unwrap_or_default();
         let count = bytes.len().min(buffer.len());
-        for (to, from) in buffer.iter_mut().zip(bytes) {
-            *to = *from;
+        if let Some((to, from)) = buffer.get_mut(..count).zip(bytes.get(..count)) {
+            to.copy_from_slice(from);
         }
+        state.read_bytes += count as u64;
         Ok(count)
     }
 
@@ -90,6 +91,7 @@ impl DiskFile for SimFile {
         if let Some(content) = state.files.get_mut(&self.id) {
             content.write(offset, bytes);
         }
+        state.written_bytes += bytes.len() as u64;
         Ok(())
     }
 

@@ -49,6 +49,8 @@ struct State {
     locks: BTreeSet<PathBuf>,
     faults: Faults,
     capacity_bytes: Option<u64>,
+    read_bytes: u64,
+    written_bytes: u64,
 }
 
 fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
@@ -70,6 +72,8 @@ impl SimDisk {
             locks: BTreeSet::new(),
             faults: Faults::default(),
             capacity_bytes: None,
+            read_bytes: 0,
+            written_bytes: 0,
         };
         Self { state: Arc::new(Mutex::new(state)) }
     }
@@ -110,6 +114,8 @@ impl SimDisk {
             locks: BTreeSet::new(),
             faults: Faults::default(),
             capacity_bytes: state.capacity_bytes,
+            read_bytes: 0,
+            written_bytes: 0,
         };
         Self { state: Arc::new(Mutex::new(state)) }
     }
@@ -238,6 +244,16 @@ impl SimDisk {
     /// The part of the capacity that files take.
     pub fn used_bytes(&self) -> u64 {
         lock(&self.state).used_bytes() as u64
+    }
+
+    /// The total size of all successful reads from open files.
+    pub fn read_bytes(&self) -> u64 {
+        lock(&self.state).read_bytes
+    }
+
+    /// The total size of all successful writes to open files.
+    pub fn written_bytes(&self) -> u64 {
+        lock(&self.state).written_bytes
     }
 }
 

@@ -97,6 +97,51 @@ fn payloads_are_returned_only_after_the_snapshot_and_up_to_their_limit() {
     assert_eq!(read(12, 1), (13..=13, Some(14)), "the first one always fits");
 }
 
+/// Opens a log with one payload in memory.
+fn open_with_backlog(disk: &SimDisk) -> (Wal, Recovered, backlog::Backlog) {
+    let options = WalOptions { payloads_after: LogIndex(3), payload_bytes_max: 1, ..options() };
+    Wal::open_with_backlog(arc(disk), Path::new(DIR), options, |_| Ok::<_, WalError>(())).unwrap()
+}
+
+#[test]
+fn backlog_has_the_other_payloads_after_entries_were_replaced() {
+    for replaced_from in [2, 4, 5, 6, 25, 41] {
+        let disk = SimDisk::new(1);
+        let mut wal = create(&disk);
+        append_groups(&mut wal, 1, 40, 1000);
+        let later: Vec<_> = (replaced_from..replaced_from + 10).map(|index| entry(index, 2, 700)).collect();
+        append(&mut wal, &later).unwrap();
+        wal.sync().unwrap();
+        drop(wal);
+        let expected = open(&disk).1.entries.split_off(3);
+        let (_wal, mut recovered, mut backlog) = open_with_backlog(&disk);
+        assert_eq!(
+            backlog.bytes(),
+            expected[1..].iter().map(|entry| entry.payload.len() as u64).sum::<u64>()
+        );
+        for entry in &mut recovered.entries {
+            if let Some(payload) = backlog.take(entry.index).unwrap() {
+                entry.payload = payload;
+            }
+        }
+        assert_eq!(recovered.entries[3..], expected, "replaced from {replaced_from}");
+        assert_eq!(backlog.bytes(), 0);
+    }
+}
+
+#[test]
+fn backlog_rejects_a_payload_that_was_damaged_after_the_log_was_opened() {
+    let disk = SimDisk::new(1);
+    let mut wal = create(&disk);
+    append_groups(&mut wal, 1, 5, 1000);
+    let (sequence, end) = wal.place();
+    drop(wal);
+    let (_wal, _, mut backlog) = open_with_backlog(&disk);
+    disk.flip_bit(&segment_path(sequence), end - 500, 0).unwrap();
+    let error = backlog.take(LogIndex(5)).unwrap_err();
+    assert!(matches!(error, WalError::Corrupt { .. }), "{error}");
+}
+
 #[test]
 fn truncate_keeps_hard_state_and_snapshot_mark() {
     let disk = SimDisk::new(1);
