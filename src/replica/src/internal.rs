@@ -7,3 +7,4 @@ pub use crate::machine::restore::number_by_clock;
 pub use crate::neighbors::{Neighbors, memory_share};
 pub use crate::repair::{Copies, Damage, PIECES_BYTES_MAX, RepairHost, RepairReport, take_batch};
 pub use crate::replica::Replica;
+pub use crate::snapshots::replayed::Replayed;

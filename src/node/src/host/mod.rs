@@ -48,7 +48,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::clock::{SystemClock, SystemRandom};
 use crate::config::{Config, Hosting};
-use crate::disk::replica_dir::{ReplicaDir, ReplicaDirError};
+use crate::disk::replica_dir::{LOG_BYTES_MAX, ReplicaDir, ReplicaDirError, restart};
 use crate::disk::rounds::Rounds;
 use crate::disk::writer::Writer;
 use crate::drain::Drain;
@@ -250,7 +250,7 @@ impl Host {
         handle: &Arc<ReplicaHandle>,
         identity: &Identity,
     ) -> Result<(), Error> {
-        let opened = handle.dir().open(identity).map_err(Error::from)?;
+        let (opened, replayed) = restart(handle.dir(), identity, LOG_BYTES_MAX)?;
         self.check_limits(&opened.machine.configuration().limits)?;
         let slots = opened.machine.configuration().placement.slots.clone();
         let now = SystemClock.now();
@@ -264,6 +264,7 @@ impl Host {
             opened.snapshot,
             opened.snapshot_bytes,
         );
+        replica.continue_after(replayed);
         let metrics = Arc::new(self.metrics.replica(handle.group(), handle.partition()));
         metrics.started();
         let inbox = Arc::new(Inbox::default());

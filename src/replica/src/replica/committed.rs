@@ -7,11 +7,12 @@ use synod_proto::session::v1::{Opened, reply};
 use synod_proto::types::v1::Error as WireError;
 use synod_protocol::{EntryKind, Role, SnapshotMetadata};
 use synod_storage::state::{Fault, StateStore};
-use synod_types::{Error, ErrorCode, Monotonic};
+use synod_types::{Error, ErrorCode, LogIndex, Monotonic};
 
 use crate::event::Effect;
 use crate::machine::{History, Machine, Outcome, Step, Wait};
 use crate::replica::Replica;
+use crate::snapshots::replayed::Replayed;
 use crate::writes::answers::Unread;
 use crate::writes::proposals::Waiter;
 
@@ -24,6 +25,15 @@ pub(super) struct ReceivedSnapshot {
 }
 
 impl Replica {
+    /// Completes [`Replica::new`] if its state and its protocol start after entries that its snapshot does not include. They are
+    /// then like any entries that have left the memory: a member that needs one gets a new snapshot.
+    pub fn continue_after(&mut self, replayed: Replayed) {
+        if !replayed.is_empty() {
+            self.snapshots.replayed(replayed);
+            self.protocol.snapshot_saved(self.snapshots.newest().clone(), LogIndex(0));
+        }
+    }
+
     /// Returns the disk writes and messages of a follower before it applies entries. An append also commits earlier entries:
     /// this way, the disk works while they are applied. Optional; the next call must be [`Replica::flush`].
     pub fn flush_writes(&mut self, now: Monotonic) -> Vec<Effect> {

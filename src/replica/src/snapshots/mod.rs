@@ -1,6 +1,7 @@
 //! When to take a snapshot, and which part of the log to drop after it.
 
 pub(crate) mod recovery;
+pub(crate) mod replayed;
 pub(crate) mod volume;
 
 use std::collections::VecDeque;
@@ -29,6 +30,9 @@ const PATIENCE: u64 = 4;
 
 /// That log takes at most one of this many parts of the room. The log before the newest snapshot stays, too.
 const ROOM_PARTS: u64 = 16;
+
+/// The size of a record of the log without its payload.
+const FRAMING_BYTES: u64 = 64;
 
 /// The size of the objects and messages.
 fn bytes_on_disk(machine: &Machine) -> u64 {
@@ -214,8 +218,7 @@ impl Snapshots {
     }
 
     pub(crate) fn applied(&mut self, index: LogIndex, bytes: usize) {
-        // 64 bytes for the framing of a record.
-        let bytes = bytes as u64 + 64;
+        let bytes = bytes as u64 + FRAMING_BYTES;
         self.sizes.push_back((index, bytes));
         self.bytes_in_memory += bytes;
         self.bytes_since += bytes;

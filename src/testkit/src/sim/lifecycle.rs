@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use synod_node::LogWriter;
+use synod_node::internal::restart;
 use synod_replica::internal::Replica;
 use synod_storage::identity::{Identity, Stage as IdentityStage};
 use synod_types::{Error, ErrorCode};
@@ -66,8 +67,9 @@ impl World {
 
     /// Starts a replica with existing data.
     pub(super) fn open(&mut self, node: usize, identity: &Identity) -> Check {
-        let opened = match self.nodes[node].replica_dir.open(identity) {
-            Ok(opened) => opened,
+        let log_bytes_max = self.plan.start_log_bytes(self.nodes[node].incarnation);
+        let (opened, replayed) = match restart(&self.nodes[node].replica_dir, identity, log_bytes_max) {
+            Ok(restarted) => restarted,
             Err(error) => return self.cannot_start(node, &error.into()),
         };
         if self.cut_power_if_off(node) {
@@ -77,9 +79,12 @@ impl World {
         let local = self.nodes[node].clock.read(self.now);
         let (last, snapshot) = (opened.start.entries.last().map(|entry| entry.index), opened.snapshot.index);
         let member = identity.member;
+        let applied = opened.start.snapshot.index;
         self.note(
             node,
-            format_args!("starts as member {member}: snapshot at {snapshot}, log up to {last:?}"),
+            format_args!(
+                "starts as member {member}: snapshot at {snapshot}, state at {applied}, log up to {last:?}"
+            ),
         );
         let options = self.random.pick(&self.plan.raft).unwrap_or_default();
         let protocol = match self.plan.protocol.start(local, member, options, opened.start) {
@@ -90,7 +95,7 @@ impl World {
         };
         let options =
             synod_replica::Options { features: self.nodes[node].features, ..self.plan.replica.clone() };
-        let replica = Replica::new(
+        let mut replica = Replica::new(
             local,
             member,
             options,
@@ -99,6 +104,7 @@ impl World {
             opened.snapshot,
             opened.snapshot_bytes,
         );
+        replica.continue_after(replayed);
         self.checker.fresh_reads.started(member, replica.commit());
         let process = Process::new(member, replica, LogWriter::new(opened.wal));
         self.nodes[node].data_of = Some(member);

@@ -236,6 +236,15 @@ impl Plan {
         thresholds
     }
 
+    /// The size of the log that a process gets in memory. In two of three runs, most starts apply a part of it first.
+    pub(super) const fn start_log_bytes(&self, incarnation: u64) -> u64 {
+        match ((self.segment_bytes / 4_096) % 3, incarnation % 3) {
+            (1, _) | (_, 1) => u64::MAX,
+            (_, 2) => 500,
+            _ => 1,
+        }
+    }
+
     pub(super) const fn refers_to_files(&self) -> bool {
         (self.segment_bytes / 4_096) % 2 == 1
     }

@@ -25,13 +25,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use synod_protocol::{HardState, SnapshotMetadata, Start};
+use synod_replica::internal::Replayed;
 use synod_replica::machine::{Machine, feature_level_of, migration};
 use synod_replica::{BootstrapConfiguration, Features, History, PersistedState, SnapshotJob, recover};
 use synod_storage::disk::{Disk, DiskError, DiskErrorKind, Operation};
 use synod_storage::identity::{Identity, IdentityError, Stage};
-use synod_storage::internal::newest_despite_files;
+use synod_storage::internal::{DamagedFiles, newest_despite_files, preload_newest};
 use synod_storage::snapshot::{
-    Newest, Progress, SnapshotError, SnapshotFile, SnapshotId, SnapshotMeta, SnapshotReader, SnapshotStore,
+    Newest, Progress, SectionSink, SnapshotError, SnapshotFile, SnapshotId, SnapshotMeta, SnapshotReader,
+    SnapshotStore,
 };
 use synod_storage::state::{
     ChunkDir, Fault, FileTables, FileThresholds, MemoryStore, StateSnapshot, StateStore as _,
@@ -42,6 +44,7 @@ use synod_types::{Error, ErrorCode, LogIndex, MemberId, Random};
 
 pub use self::catch_up::{CatchUp, accept_snapshot};
 use self::damage::Findings;
+pub(crate) use self::long_log::BYTES_MAX as LOG_BYTES_MAX;
 use crate::disk::log::from_record;
 use crate::disk::offer_delays::OfferDelays;
 
@@ -370,45 +373,39 @@ impl ReplicaDir {
     /// If durable data is damaged or missing. The replica must not take part then, and must be replaced. If the
     /// data has an unknown version, no file is changed.
     pub fn open(&self, identity: &Identity) -> Result<Opened, ReplicaDirError> {
-        self.forget_replica();
-        // An older snapshot and the log can rebuild damaged files. If not, the other members can repair them.
-        let opened = match self.read(identity, SnapshotStore::newest) {
-            Err(_) if !self.findings.lock().snapshots.is_empty() => {
-                self.forget_replica();
-                self.read(identity, newest_despite_files)?
-            }
-            opened => opened?,
-        };
-        self.findings.lock().log = Some(opened.wal.checker());
-        self.findings.lock().unrebuilt = self.chunks.damaged_files();
-        Ok(opened)
+        self.save_replayed(restart(self, identity, self.log_bytes_max)?)
     }
 
     fn read(
         &self,
         identity: &Identity,
-        select: fn(&SnapshotStore) -> Result<Newest, SnapshotError>,
-    ) -> Result<Opened, ReplicaDirError> {
+        log_bytes_max: u64,
+        files: DamagedFiles,
+    ) -> Result<(Opened, Replayed), ReplicaDirError> {
         self.check_versions()?;
-        let snapshots = self.inspect_snapshots()?;
-        let newest = snapshots.map_or(Ok(Newest { reader: None, damaged: Vec::new() }), |it| select(&it))?;
+        let empty = MemoryStore::with_chunks_in(self.chunks.clone());
+        let (newest, preloaded) = match self.inspect_snapshots()? {
+            Some(snapshots) => preload_newest(&snapshots, &empty, files)?,
+            None => (Newest { reader: None, damaged: Vec::new() }, None),
+        };
         newest.damaged.iter().for_each(|(id, error)| drop(self.note_snapshot(*id, error)));
         let is_unmigrated = newest.reader.as_ref().map(|reader| self.check_snapshot(reader)).transpose()?;
         let after = newest.reader.as_ref().map_or(LogIndex(0), |reader| reader.meta().id.index);
-        let options = self.replay_options(identity, after, self.log_bytes_max);
-        let (mut wal, recovered) = Wal::open_if(self.disk.clone(), &self.log_dir(), options, |log| {
-            if is_unmigrated == Some(false) { self.check_entries(log, after) } else { Ok(()) }
-        })?;
+        let options = self.replay_options(identity, after, log_bytes_max);
+        let (mut wal, recovered, backlog) =
+            Wal::open_with_backlog(self.disk.clone(), &self.log_dir(), options, |log| {
+                if is_unmigrated == Some(false) { self.check_entries(log, after) } else { Ok(()) }
+            })?;
         // This version knows the files, so it can remove the unfinished ones.
         self.snapshots()?;
-        let Some(reader) = newest.reader else {
+        let Some((reader, preloaded)) = newest.reader.zip(preloaded) else {
             let why = newest
                 .damaged
                 .first()
                 .map_or("there is no snapshot".to_owned(), |(_, error)| error.to_string());
             return Err(Error::new(ErrorCode::Corrupt, why).into());
         };
-        let (store, history) = self.load_state(&reader)?;
+        let (store, history) = self.load_with(&reader, |section| preloaded.finish(&reader, section))?;
         let machine = Machine::load(Box::new(store), history, self.features)?;
         let snapshot_bytes = reader.file().bytes;
         let snapshot = metadata_of(&machine);
@@ -425,11 +422,16 @@ impl ReplicaDir {
             wal.append(&Batch { snapshot_mark: Some(mark), ..Batch::default() })?;
             wal.sync()?;
         }
-        let opened = Opened { wal, machine, start: recovered.start, snapshot, snapshot_bytes };
-        match incomplete_from.filter(|_| !recovered.reset_log) {
-            Some(incomplete_from) => self.shorten_log(identity, opened, incomplete_from),
-            None => Ok(opened),
+        let mut opened = Opened { wal, machine, start: recovered.start, snapshot, snapshot_bytes };
+        if recovered.reset_log || incomplete_from.is_none() {
+            return Ok((opened, Replayed::default()));
         }
+        let replayed = long_log::replay(identity.member, &mut opened, backlog, log_bytes_max)?;
+        if is_unmigrated == Some(true) || !newest.damaged.is_empty() {
+            // These snapshots must be replaced, however short the log is.
+            return Ok((self.save_replayed((opened, replayed))?, Replayed::default()));
+        }
+        Ok((opened, replayed))
     }
 
     /// Writes a snapshot, makes it durable, and returns its size in bytes. Calls `pause` between steps.
@@ -540,8 +542,17 @@ impl ReplicaDir {
 
     /// Loads the state and the history of a snapshot.
     fn load_state(&self, reader: &SnapshotReader) -> Result<(MemoryStore, History), ReplicaDirError> {
-        let (mut store, mut history) = (self.new_store()?, History::default());
-        let loaded = reader.load(&mut store, &mut |section, key, value| match section {
+        let mut store = self.new_store()?;
+        self.load_with(reader, |section| reader.load(&mut store, section).map(|()| store))
+    }
+
+    fn load_with(
+        &self,
+        reader: &SnapshotReader,
+        load: impl FnOnce(&mut SectionSink<'_>) -> Result<MemoryStore, SnapshotError>,
+    ) -> Result<(MemoryStore, History), ReplicaDirError> {
+        let mut history = History::default();
+        let loaded = load(&mut |section, key, value| match section {
             HISTORY_SECTION if reader.is_first_version() => Ok(()),
             HISTORY_SECTION => history.restore(value).map_err(|fault| fault.to_string()),
             PAYLOADS_SECTION => history.restore_payloads(key, value).map_err(|fault| fault.to_string()),
@@ -553,12 +564,12 @@ impl ReplicaDir {
         {
             return Err(error.into());
         }
-        match loaded {
+        let mut store = match loaded {
             Err(SnapshotError::Section { number, .. }) if number > DROPPED_SECTION => {
                 return Err(versions::newer_section(reader, number));
             }
             loaded => loaded?,
-        }
+        };
         if reader.is_first_version() {
             migration::adopt(&mut store)?;
         }
@@ -576,6 +587,31 @@ impl ReplicaDir {
     fn snapshot_dir(&self) -> PathBuf {
         self.path.join("snapshots")
     }
+}
+
+/// As [`ReplicaDir::open`], but saves no snapshot if the log has more than `log_bytes_max`. The state and the start of the protocol
+/// are then ahead of the snapshot, and the replica must [continue after](synod_replica::internal::Replica::continue_after) the
+/// replayed entries.
+///
+/// # Errors
+/// As [`ReplicaDir::open`].
+pub fn restart(
+    dir: &ReplicaDir,
+    identity: &Identity,
+    log_bytes_max: u64,
+) -> Result<(Opened, Replayed), ReplicaDirError> {
+    dir.forget_replica();
+    // An older snapshot and the log can rebuild damaged files. If not, the other members can repair them.
+    let (opened, replayed) = match dir.read(identity, log_bytes_max, DamagedFiles::Rejected) {
+        Err(_) if !dir.findings.lock().snapshots.is_empty() => {
+            dir.forget_replica();
+            dir.read(identity, log_bytes_max, DamagedFiles::Accepted)?
+        }
+        read => read?,
+    };
+    dir.findings.lock().log = Some(opened.wal.checker());
+    dir.findings.lock().unrebuilt = dir.chunks.damaged_files();
+    Ok((opened, replayed))
 }
 
 /// Sets whether the next snapshots [save space](synod_replica::internal::Effect::SaveSnapshot).

@@ -9,19 +9,25 @@ use synod_primitives::Placement;
 use synod_proto::counter::v1::IncrementRequest;
 use synod_proto::log::v1::proposal::Body;
 use synod_proto::log::v1::{Batch as LogBatch, Proposal};
+use synod_proto::map::v1::PutRequest;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::{Command, Create};
 use synod_proto::types::v1::Member;
-use synod_replica::{BootstrapConfiguration, Configuration, FIRST_LEVEL, Features};
-use synod_storage::disk::SimDisk;
-use synod_storage::state::{StateStore as _, Table};
-use synod_storage::wal::{self, Batch, HardState};
-use synod_types::{Limits, LogTime, PartitionId, PrimitiveId, PrimitiveKind, Random, SlotTable, Term};
+use synod_replica::internal::{Effect, Input, Replica};
+use synod_replica::{BootstrapConfiguration, Configuration, FIRST_LEVEL, Features, Options};
+use synod_storage::disk::{self, DiskErrorKind, SimDisk};
+use synod_storage::state::{StateHash, StateStore as _, Table};
+use synod_storage::wal::{self, Batch, HardState, Wal};
+use synod_types::{
+    Limits, LogTime, Monotonic, PartitionId, PrimitiveId, PrimitiveKind, Random, SlotTable, Term,
+};
 
 use super::*;
+use crate::disk::replica_dir::restart;
 
 const COMMITTED: u64 = 30;
 const ENTRIES: u64 = 40;
+const VALUE_BYTES: usize = 50_000;
 
 /// Gives every replica the same member ID, so that their states are equal.
 struct SameId;
@@ -40,18 +46,33 @@ fn replica_dir(disk: &SimDisk, log_bytes_max: u64) -> ReplicaDir {
 
 /// An entry that increments a counter.
 fn entry(index: u64) -> wal::Entry {
-    let kind = PrimitiveKind::Counter;
-    let create = Create { application: "a".into(), kind: kind.number(), name: "c".into(), options: None };
+    let increment = IncrementRequest { delta: 1, ..Default::default() };
+    entry_with(index, PrimitiveKind::Counter, Operation::CounterIncrement(increment))
+}
+
+/// An entry that adds a key to a map.
+fn put(index: u64) -> wal::Entry {
+    let put = PutRequest { key: index.to_string(), value: vec![1; VALUE_BYTES].into(), ..Default::default() };
+    entry_with(index, PrimitiveKind::Map, Operation::MapPut(put))
+}
+
+fn entry_with(index: u64, kind: PrimitiveKind, operation: Operation) -> wal::Entry {
+    let create = Create {
+        application: "a".into(),
+        kind: kind.number(),
+        name: kind.number().to_string(),
+        options: None,
+    };
     let command = Command {
-        primitive: PrimitiveId::of("a", kind, "c").get(),
+        primitive: PrimitiveId::of("a", kind, &create.name).get(),
         first_use: Some(create),
         guard: None,
         expected_version: None,
-        operation: Some(Operation::CounterIncrement(IncrementRequest { delta: 1, ..Default::default() })),
+        operation: Some(operation),
     };
     let body = Some(Body::Command(Bytes::from(command.encode_to_vec())));
     let proposals = vec![Proposal { body, ..Proposal::default() }];
-    let batch = LogBatch { time_ms: index, proposals, ..LogBatch::default() };
+    let batch = LogBatch { time_ms: 60_000 * index, proposals, ..LogBatch::default() };
     let (term, index) = (Term(1), LogIndex(index));
     wal::Entry { term, index, kind: wal::EntryKind::Normal, payload: batch.encode_to_vec().into() }
 }
@@ -63,7 +84,7 @@ fn replica(disk: &SimDisk) -> Identity {
     let slots = SlotTable::with_moves(1, 32_768, []).unwrap();
     let configuration = Configuration {
         group: "default/sample".to_owned(),
-        limits: Limits::default(),
+        limits: Limits { history_bytes: 64 << 10, ..Limits::default() },
         placement: Placement { partition: PartitionId(0), slots },
         bootstrapped_at: LogTime(1),
         feature_level: FIRST_LEVEL,
@@ -107,6 +128,107 @@ fn replica_starts_with_a_log_that_does_not_fit_into_memory() {
         assert!((LogIndex(20)..=LogIndex(1 + COMMITTED)).contains(&snapshot), "{snapshot}");
         assert_eq!(hash, expected);
     }
+}
+
+/// Appends committed puts to the log, and kills the process.
+fn append_puts(disk: &SimDisk, identity: &Identity, indexes: std::ops::Range<u64>) {
+    let dir = replica_dir(disk, BYTES_MAX);
+    let (mut wal, _) = Wal::open(dir.disk.clone(), &dir.log_dir(), dir.wal_options(identity.member)).unwrap();
+    let hard_state = HardState { term: Term(1), vote: identity.member, commit: LogIndex(indexes.end - 1) };
+    let entries: Vec<_> = indexes.map(put).collect();
+    wal.append(&Batch { entries: &entries, hard_state: Some(hard_state), ..Batch::default() }).unwrap();
+    wal.seal().unwrap();
+    disk.kill();
+}
+
+/// A killed replica with a snapshot of so many values, and half as many in the log after it.
+fn killed_replica(values: u64) -> (SimDisk, Identity) {
+    let disk = SimDisk::new(7);
+    let identity = replica(&disk);
+    let saved = 2 + ENTRIES + values;
+    append_puts(&disk, &identity, 2 + ENTRIES..saved);
+    assert_eq!(replica_dir(&disk, 1).open(&identity).unwrap().snapshot.index.next(), LogIndex(saved));
+    append_puts(&disk, &identity, saved..saved + values / 2);
+    (disk, identity)
+}
+
+/// The hash of the state after the whole log.
+fn restarted_hash(
+    disk: &SimDisk,
+    identity: &Identity,
+    log_bytes_max: u64,
+) -> Result<StateHash, ReplicaDirError> {
+    let (Opened { mut machine, start, .. }, _) =
+        restart(&replica_dir(disk, BYTES_MAX), identity, log_bytes_max)?;
+    assert!(start.entries.iter().map(|entry| entry.data.len() as u64).sum::<u64>() <= log_bytes_max);
+    start.entries.iter().for_each(|entry| drop(machine.apply(entry).unwrap()));
+    Ok(machine.state_hash())
+}
+
+#[test]
+fn restart_writes_no_snapshot_and_reads_each_file_about_once() {
+    let (killed, identity) = killed_replica(100);
+    let disk = killed.fork();
+    let (opened, _) = restart(&replica_dir(&disk, BYTES_MAX), &identity, 200_000).unwrap();
+    assert!(opened.snapshot_bytes > 100 * VALUE_BYTES as u64);
+    assert_eq!(opened.start.entries.len(), 3);
+    assert!(disk.written_bytes() <= 8_192, "{} bytes written", disk.written_bytes());
+    // The log after the snapshot is read again, and so are a few blocks of the snapshot.
+    let read_max = disk.used_bytes() + 50 * VALUE_BYTES as u64 + (1 << 20);
+    assert!(disk.read_bytes() <= read_max, "{} bytes read instead of {read_max}", disk.read_bytes());
+}
+
+#[test]
+fn second_crash_or_read_error_during_a_restart_loses_nothing() {
+    let (killed, identity) = killed_replica(12);
+    let expected = restarted_hash(&killed.fork(), &identity, BYTES_MAX).unwrap();
+    let trial = killed.fork();
+    assert_eq!(restarted_hash(&trial, &identity, 60_000).unwrap(), expected);
+    for changes in 0..=trial.changes() {
+        for end in [SimDisk::kill, SimDisk::crash] {
+            let disk = killed.fork();
+            disk.power_off_after(changes);
+            let _ = restarted_hash(&disk, &identity, 60_000);
+            end(&disk);
+            assert_eq!(
+                restarted_hash(&disk, &identity, 60_000).unwrap(),
+                expected,
+                "after {changes} changes"
+            );
+        }
+    }
+    for read in 1..=trial.count(disk::Operation::Read) {
+        let disk = killed.fork();
+        disk.fail_nth(disk::Operation::Read, read, DiskErrorKind::Io);
+        if let Ok(hash) = restarted_hash(&disk, &identity, 60_000) {
+            assert_eq!(hash, expected, "read {read} fails");
+        }
+        disk.kill();
+        assert_eq!(restarted_hash(&disk, &identity, 60_000).unwrap(), expected, "after read {read}");
+    }
+}
+
+#[test]
+fn replayed_entries_count_toward_the_next_snapshot_and_stay_in_the_log() {
+    let (disk, identity) = killed_replica(12);
+    let (opened, replayed) = restart(&replica_dir(&disk, BYTES_MAX), &identity, 1).unwrap();
+    let Opened { machine, start, snapshot, snapshot_bytes, .. } = opened;
+    let on_disk = snapshot.index;
+    assert_eq!(start.snapshot.index.get(), on_disk.get() + 6);
+    let now = Monotonic::default();
+    let protocol = Box::new(raft::Raft::new(now, identity.member, raft::Options::default(), start).unwrap());
+    let options = Options { snapshot_log_bytes: 5 * VALUE_BYTES as u64, ..Options::default() };
+    let mut replica =
+        Replica::new(now, identity.member, options, protocol, machine, snapshot, snapshot_bytes / 2);
+    replica.continue_after(replayed);
+    assert_eq!(replica.status().snapshot, on_disk);
+    let job = replica.flush(now).into_iter().find_map(|effect| match effect {
+        Effect::SaveSnapshot { job, .. } => Some(job),
+        _ => None,
+    });
+    replica.handle(now, Input::SnapshotSaved(job.unwrap().metadata, Ok(snapshot_bytes)));
+    let truncates = |effect: &Effect| matches!(effect, Effect::TruncateLog(index, _) if *index == on_disk);
+    assert!(replica.flush(now).iter().any(truncates), "the older snapshot needs the log after it");
 }
 
 #[test]

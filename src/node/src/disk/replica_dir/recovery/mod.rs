@@ -11,7 +11,7 @@ use synod_storage::identity::{Identity, Stage};
 use synod_storage::internal::newest_despite_files;
 use synod_types::{Error, ErrorCode, Random};
 
-use super::{Opened, ReplicaDir, ReplicaDirError, metadata_of, new_member_id};
+use super::{Opened, ReplicaDir, ReplicaDirError, metadata_of, new_member_id, restart};
 
 impl ReplicaDir {
     /// Makes this replica, which must be stopped, the only member of its partition under a new member ID. It keeps
@@ -37,7 +37,7 @@ impl ReplicaDir {
         now_ms: u64,
         random: &mut dyn Random,
     ) -> Result<Identity, ReplicaDirError> {
-        let Opened { wal, mut machine, start, .. } = self.open(identity)?;
+        let (Opened { wal, mut machine, start, .. }, _) = restart(self, identity, self.log_bytes_max)?;
         drop(wal);
         for entry in &start.entries {
             machine.apply_ignoring_membership(entry)?;
