@@ -9,14 +9,14 @@ import { some } from "./group.js";
 
 const sent = new Set<string>();
 const { start } = Connection.prototype as unknown as { start: (this: Connection, ...all: unknown[]) => never };
-const { send } = Batch.prototype as unknown as { send: (this: Batch, request: unknown) => never };
+const { send } = Batch.prototype as unknown as { send: (this: Batch, ...all: unknown[]) => never };
 Connection.prototype.start = function (method, ...rest) {
   sent.add(`${method.parent.name}/${method.name}`);
   return start.call(this, method, ...rest);
 };
-Batch.prototype.send = function (request) {
+Batch.prototype.send = function (request, ...rest) {
   sent.add(some(request.method).replace(/.*\./, ""));
-  return send.call(this, request);
+  return send.call(this, request, ...rest);
 };
 
 test("the client has every method that omitted.txt does not list", () => {
