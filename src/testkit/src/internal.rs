@@ -2,4 +2,5 @@
 
 pub use crate::sim::cluster::{Subject, run_cluster};
 pub use crate::sim::inputs::Inputs;
+pub use crate::sim::latency::{Arrivals, Latency, measure_latency};
 pub use crate::sim::progress::run_progress;

@@ -14,6 +14,7 @@
 mod cluster;
 mod focused;
 mod inputs;
+mod latency;
 mod progress;
 mod runner;
 

@@ -3,6 +3,8 @@
 //! A round starts after all replicas that are ready have taken their steps, and they learn of its end together. So their
 //! messages and replies share packets, and the next requests arrive together again.
 //!
+//! If syncs are long, a round can [linger](crate::disk::linger) before it starts. A single log then uses rounds, too.
+//!
 //! The [thread of each log](crate::disk::writer) does all that is slow or large, and takes over whenever a round cannot.
 
 use std::collections::BTreeMap;
@@ -15,12 +17,13 @@ use parking_lot::Mutex;
 use synod_storage::disk::Disk;
 use synod_storage::internal::{Journal, JournalSizes, needs_replay};
 use synod_storage::wal::WalError;
-use synod_types::Random as _;
+use synod_types::{Clock as _, Monotonic, Random as _};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
-use crate::clock::SystemRandom;
+use crate::clock::{SystemClock, SystemRandom};
 use crate::disk::gauge::Gauge;
+use crate::disk::linger::Linger;
 use crate::disk::writer::{IDLE, Log, State, Wake};
 
 /// The directory of the journal in the data directory.
@@ -32,6 +35,15 @@ const FREE_BYTES_MIN: u64 = 256 << 20;
 /// Number of bytes of the journal's next segment that are prepared after a round.
 const SPARE_STEP_BYTES: u64 = 128 << 10;
 
+/// An addition to the queue of a log.
+struct Request {
+    /// Set if the queue was empty.
+    log: Option<Arc<Log>>,
+    /// The writes of clients in it, if a round can linger for them.
+    writes: usize,
+    at: Monotonic,
+}
+
 /// The rounds of a node.
 pub(crate) struct Rounds {
     disk: Arc<dyn Disk>,
@@ -40,7 +52,7 @@ pub(crate) struct Rounds {
     runtime: Handle,
     journal: Mutex<Journal>,
     /// Set by the first request. `None` if there is no thread.
-    requests: OnceLock<Option<UnboundedSender<Arc<Log>>>>,
+    requests: OnceLock<Option<UnboundedSender<Request>>>,
     logs: AtomicUsize,
     has_failed: AtomicBool,
     held_bytes: AtomicU64,
@@ -93,27 +105,25 @@ impl Rounds {
         self.held_bytes.store(journal.held_bytes(), Ordering::Relaxed);
     }
 
-    /// Lets the next round write the queue of a log. Returns false if there are no rounds.
-    pub(super) fn request(self: &Arc<Self>, log: &Arc<Log>) -> bool {
-        self.logs.load(Ordering::Relaxed) > 1
+    /// Reports an addition to the queue of a log, with the fields of a [`Request`]. Returns false if no round learns of it.
+    pub(super) fn request(self: &Arc<Self>, log: Option<&Arc<Log>>, writes: usize) -> bool {
+        (writes > 0 || (log.is_some() && self.logs.load(Ordering::Relaxed) > 1))
             && !self.has_failed.load(Ordering::Relaxed)
             && self.gauge.last().is_none_or(|it| it.free_bytes >= FREE_BYTES_MIN)
-            && self
-                .requests
-                .get_or_init(|| self.start())
-                .as_ref()
-                .is_some_and(|it| it.send(log.clone()).is_ok())
+            && self.requests.get_or_init(|| self.start()).as_ref().is_some_and(|it| {
+                it.send(Request { log: log.cloned(), writes, at: SystemClock.now() }).is_ok()
+            })
     }
 
     /// Starts the thread, and the task that collects its requests. Both end with `self`.
-    fn start(self: &Arc<Self>) -> Option<UnboundedSender<Arc<Log>>> {
+    fn start(self: &Arc<Self>) -> Option<UnboundedSender<Request>> {
         let ((sender, mut requests), (collected, queue)) = (unbounded_channel(), mpsc::channel());
         let rounds = Arc::downgrade(self);
         std::thread::Builder::new().name("journal".to_owned()).spawn(move || run(&rounds, &queue)).ok()?;
         self.runtime.spawn(async move {
-            let mut logs = Vec::new();
-            while requests.recv_many(&mut logs, usize::MAX).await > 0 {
-                let _ = collected.send(std::mem::take(&mut logs));
+            let mut ready = Vec::new();
+            while requests.recv_many(&mut ready, usize::MAX).await > 0 {
+                let _ = collected.send(std::mem::take(&mut ready));
             }
         });
         Some(sender)
@@ -174,26 +184,54 @@ impl Rounds {
 }
 
 /// The thread.
-fn run(rounds: &Weak<Rounds>, queue: &mpsc::Receiver<Vec<Arc<Log>>>) {
-    // The logs that are not idle yet, and their last round.
+fn run(rounds: &Weak<Rounds>, queue: &mpsc::Receiver<Vec<Request>>) {
+    // The logs that are not idle yet, and the time from which on they are.
     let mut busy = BTreeMap::new();
+    let mut linger = Linger::default();
     loop {
         let first = if busy.is_empty() { queue.recv().map_err(Into::into) } else { queue.recv_timeout(IDLE) };
         let (Ok(_) | Err(mpsc::RecvTimeoutError::Timeout), Some(rounds)) = (&first, rounds.upgrade()) else {
             return;
         };
-        let logs: Vec<_> = first.into_iter().chain(queue.try_iter()).flatten().collect();
+        let logs = gather(first.ok(), queue, &mut linger);
         if !logs.is_empty() {
+            linger.begin();
+            let begin = SystemClock.now();
             rounds.write(&logs);
+            let end = SystemClock.now();
+            linger.end(end, end.since(begin));
             rounds.gauge.measure();
-            let now = Instant::now();
             for log in logs {
-                busy.insert(Arc::as_ptr(&log), (log, now));
+                let idle_at = end + log.idle();
+                busy.insert(Arc::as_ptr(&log), (log, idle_at));
             }
         }
-        let now = Instant::now();
-        for (_, (log, _)) in busy.extract_if(.., |_, (_, at)| now - *at >= IDLE) {
+        let now = SystemClock.now();
+        for (_, (log, _)) in busy.extract_if(.., |_, (_, idle_at)| now >= *idle_at) {
             log.wake(Wake::Write);
         }
     }
+}
+
+/// Returns the logs of the next round, when it is time to start it.
+fn gather(
+    mut next: Option<Vec<Request>>,
+    queue: &mpsc::Receiver<Vec<Request>>,
+    linger: &mut Linger,
+) -> Vec<Arc<Log>> {
+    let mut logs = Vec::new();
+    let mut has_lingered = false;
+    while let Some(requests) = next {
+        for request in requests.into_iter().chain(queue.try_iter().flatten()) {
+            linger.queued(request.writes, request.at);
+            logs.extend(request.log);
+        }
+        let wait = linger.remaining(SystemClock.now());
+        has_lingered |= wait.is_some();
+        next = wait.and_then(|wait| queue.recv_timeout(wait).ok());
+    }
+    if has_lingered {
+        logs.iter().for_each(|log| log.metrics.lingered());
+    }
+    logs
 }

@@ -13,6 +13,7 @@ use synod_replica::internal::Input;
 use synod_storage::internal::{Invitation, LogSpace};
 use synod_storage::wal::{Wal, WalError};
 
+use crate::disk::linger::writes_in;
 use crate::disk::log::{LogWriter, Write};
 use crate::disk::replica_dir::ReplicaDirError;
 use crate::disk::rounds::Rounds;
@@ -21,8 +22,12 @@ use crate::host::driver::Mail;
 use crate::host::inbox::Inbox;
 use crate::telemetry::metrics::ReplicaMetrics;
 
-/// After this time without writes, the thread seals the log.
+/// After this time without writes, the thread seals the log, if its syncs are short.
 pub(super) const IDLE: Duration = Duration::from_millis(20);
+
+/// A write can have to wait for the two syncs of a seal. So if syncs are long, the time is that of this many, up to a limit.
+const IDLE_SYNCS: u32 = 50;
+const IDLE_MAX: Duration = Duration::from_millis(200);
 
 /// After this time without writes, the log leaves the journal. So damage of old copies cannot fail it after a crash.
 const LEAVE_AFTER: Duration = Duration::from_secs(5);
@@ -90,17 +95,23 @@ impl Writer {
     }
 
     /// Queues a write. Drops the write if the writer is closed. It `can_share` a sync if no earlier version will open the log.
-    pub(crate) fn push(&self, write: Write, can_share: bool) {
+    /// Its round [lingers](crate::disk::linger) if the disk `has_long_syncs`.
+    pub(crate) fn push(&self, write: Write, can_share: bool, has_long_syncs: bool) {
         if self.is_closed {
             return;
         }
+        let writes = match &write {
+            Write::Persist(persist) if has_long_syncs => writes_in(persist),
+            _ => 0,
+        };
         let mut queue = self.log.queue.lock();
         queue.push(write);
         // Otherwise, a thread is about to take the queue.
         let is_first = queue.len() == 1;
         drop(queue);
         let can_share = can_share && !self.log.is_space_short.load(Ordering::Relaxed);
-        if is_first && !(can_share && self.rounds.request(&self.log)) {
+        let is_requested = can_share && self.rounds.request(is_first.then_some(&self.log), writes);
+        if is_first && !is_requested {
             self.log.wake(Wake::Write);
         }
     }
@@ -138,7 +149,7 @@ pub(super) struct Log {
     wakes: Sender<Wake>,
     reported: Mutex<Token>,
     driver: Arc<Inbox<Mail>>,
-    metrics: Arc<ReplicaMetrics>,
+    pub(super) metrics: Arc<ReplicaMetrics>,
     space: Mutex<LogSpace>,
     is_space_short: AtomicBool,
 }
@@ -158,6 +169,11 @@ impl Log {
     pub(super) fn wake(&self, why: Wake) {
         // The thread ends early only after it has reported a failure.
         let _ = self.wakes.send(why);
+    }
+
+    /// The time without writes after which the log is sealed.
+    pub(super) fn idle(&self) -> Duration {
+        self.metrics.last_sync().saturating_mul(IDLE_SYNCS).clamp(IDLE, IDLE_MAX)
     }
 
     /// Appends the queued writes for a round, without I/O. If that is not possible now, it wakes the thread instead.
@@ -259,7 +275,7 @@ impl Worker {
                     }
                 }
             }
-            let is_idle = !has_written && state.written_at.elapsed() >= IDLE;
+            let is_idle = !has_written && state.written_at.elapsed() >= self.log.idle();
             if is_idle {
                 state.writer.seal()?;
             }

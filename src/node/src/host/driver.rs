@@ -616,7 +616,8 @@ impl Worker {
     }
 
     fn write(&self, write: Write) {
-        self.writer.push(write, self.replica.machine().configuration().feature_level.has(Feature::Journal));
+        let can_share = self.replica.machine().configuration().feature_level.has(Feature::Journal);
+        self.writer.push(write, can_share, self.replica.has_long_syncs());
     }
 
     fn send(&self, to: MemberId, message: Message) {

@@ -23,6 +23,12 @@ const SAMPLE_AGE_MAX: Duration = Duration::from_secs(60);
 const SLOW_SYNC_MIN: Duration = Duration::from_millis(50);
 const SLOW_FACTOR: u32 = 4;
 
+/// From this duration on, a write loses more by waiting for a sync than an entry of its own costs.
+const LONG_SYNC: Duration = Duration::from_micros(750);
+
+/// A write that is pending for this many of the shortest syncs is overdue.
+const OVERDUE_SYNCS: u32 = 8;
+
 #[derive(Debug, Default)]
 pub(crate) struct Disk {
     /// The last write that was handed out and is not durable yet.
@@ -36,12 +42,25 @@ pub(crate) struct Disk {
     /// The end and the duration of recent syncs, oldest first.
     samples: VecDeque<(Monotonic, Duration)>,
     quartiles: Option<[Duration; 3]>,
+    /// The shortest recent sync. It rises slowly, because a busy host makes single syncs seem long.
+    shortest: Duration,
 }
 
 impl Disk {
     /// Whether a write is pending.
     pub(crate) const fn is_busy(&self) -> bool {
         self.last.is_some()
+    }
+
+    /// Whether even the shortest recent sync was long, as on a volume in a network.
+    pub(crate) fn has_long_syncs(&self) -> bool {
+        self.shortest >= LONG_SYNC
+    }
+
+    /// The duration of a sync, if syncs are long and the pending write is not overdue.
+    pub(crate) fn long_sync(&self, now: Monotonic) -> Option<Duration> {
+        let is_overdue = now.since(self.since) > self.shortest * OVERDUE_SYNCS;
+        (self.has_long_syncs() && !is_overdue).then_some(self.shortest)
     }
 
     /// Records that a write was handed out.
@@ -59,6 +78,7 @@ impl Disk {
 
     /// Records the duration of a sync.
     pub(crate) fn synced(&mut self, took: Duration, now: Monotonic) {
+        self.shortest = took.min(self.shortest + LONG_SYNC / 32);
         if self.samples.back().is_some_and(|(at, _)| now.since(*at) < SAMPLE_INTERVAL) {
             return;
         }

@@ -415,6 +415,11 @@ impl Replica {
         self.protocol.known_commit().get().saturating_sub(self.machine.applied().log_index.get())
     }
 
+    /// Whether the syncs of the log take so long that a round should wait for further writes.
+    pub fn has_long_syncs(&self) -> bool {
+        self.fitness.disk.has_long_syncs()
+    }
+
     /// The state machine, for inspection.
     pub const fn machine(&self) -> &Machine {
         &self.machine
@@ -448,12 +453,16 @@ impl Replica {
 
     /// Whether queued writes can be proposed now.
     ///
-    /// An entry is applied here only when it is durable here. While earlier entries wait for the disk, a separate entry
-    /// for new writes would not make their replies any faster. They wait instead, and share one entry, one disk write
-    /// and one message to each member. They also wait while committed entries do, or while more bytes wait for their commit
-    /// than the members store in time.
+    /// While earlier entries wait for a short sync, new writes wait too, and then share one entry and one message to each member.
+    /// During a long sync they do not: the followers can store them meanwhile, and they reach the next round of every node. That
+    /// ends if the disk stalls, because after a transfer the outcome of a proposed write is unknown.
+    ///
+    /// Writes also wait while committed entries do, or while more bytes wait for their commit than the members store in time.
     fn can_propose(&self) -> bool {
-        (!self.fitness.disk.is_busy() || !self.proposals.has_proposed())
+        let disk = &self.fitness.disk;
+        let can_overlap =
+            || disk.long_sync(self.now).is_some_and(|sync| self.proposals.is_paced(self.now, sync));
+        (!disk.is_busy() || !self.proposals.has_proposed() || can_overlap())
             && self.deferred.is_empty()
             && !self.requests.holds_writes()
             && !self.proposals.is_window_full()

@@ -37,6 +37,45 @@ fn writes_during_disk_write_share_one_entry() {
     assert_eq!(partition.count(counter), Ok(100));
 }
 
+/// A partition whose syncs have taken 2 ms, and whose next one does not end.
+fn with_long_syncs() -> (Partition, PrimitiveId) {
+    let mut partition = Partition::new();
+    let counter = partition.create(PrimitiveKind::Counter, "hits");
+    (0..100).for_each(|_| partition.report(Input::Synced(ms(2))));
+    partition.disk_works = false;
+    (partition, counter)
+}
+
+#[test]
+fn writes_during_long_sync_get_a_bounded_number_of_entries() {
+    let (mut partition, counter) = with_long_syncs();
+    partition.send_increments(counter, 100);
+    assert_eq!(partition.writes.len(), 16);
+    partition.run(ms(1));
+    assert_eq!(partition.writes.len(), 17, "the others share an entry, without waiting for the sync");
+    partition.disk_works = true;
+    partition.flush();
+    assert_eq!(partition.count(counter), Ok(100));
+}
+
+#[test]
+fn writes_wait_again_if_long_sync_is_overdue() {
+    let (mut partition, counter) = with_long_syncs();
+    partition.send_increments(counter, 1);
+    partition.run(ms(20));
+    partition.send_increments(counter, 5);
+    assert_eq!(partition.writes.len(), 1);
+}
+
+#[test]
+fn few_long_syncs_of_a_busy_host_change_nothing() {
+    let (mut partition, counter) = with_long_syncs();
+    partition.report(Input::Synced(Duration::from_micros(100)));
+    (0..10).for_each(|_| partition.report(Input::Synced(ms(50))));
+    partition.send_increments(counter, 5);
+    assert_eq!(partition.writes.len(), 1);
+}
+
 #[test]
 fn write_is_proposed_immediately_when_idle() {
     let mut partition = Partition::new();

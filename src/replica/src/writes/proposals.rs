@@ -21,6 +21,9 @@ const OVERLOAD_LINGER: Duration = Duration::from_secs(5);
 /// How many earlier entries of its flush count a new entry. This bounds the work if entries are tiny.
 const SHARED_MAX: usize = 64;
 
+/// Each entry has a fixed cost on every member. So if this many wait for their commit, at most as many follow during each sync.
+const ENTRIES_PER_SYNC: u32 = 16;
+
 /// The requester that waits for the outcome of a proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Waiter {
@@ -118,6 +121,13 @@ impl Proposals {
     /// Whether a proposed entry has not been applied yet.
     pub(crate) fn has_proposed(&self) -> bool {
         !self.proposed.is_empty()
+    }
+
+    /// Whether a further entry would keep to [`ENTRIES_PER_SYNC`], if a sync takes this long.
+    pub(crate) fn is_paced(&self, now: Monotonic, sync: Duration) -> bool {
+        let last = self.proposed.values().next_back();
+        self.proposed.len() < ENTRIES_PER_SYNC as usize
+            || last.is_none_or(|last| now.since(last.at) >= sync / ENTRIES_PER_SYNC)
     }
 
     /// The application that writes most, if more writes arrive than the partition can store.

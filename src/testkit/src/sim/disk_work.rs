@@ -69,6 +69,7 @@ impl World {
             return Ok(());
         }
         let pace = self.nodes[node].pace;
+        let delay = self.plan.sync_delay;
         let Some((process, random)) = self.running_process(node, incarnation) else { return Ok(()) };
         let Some(log) = &mut process.log else { return Ok(()) };
         let writes = std::mem::take(&mut process.writes);
@@ -76,7 +77,7 @@ impl World {
         process.appended = if is_plain { Appended::Plain } else { Appended::ForLog };
         let transfer = pace.time_for(&writes);
         let written = writes.into_iter().try_for_each(|write| log.append(write));
-        let took = Duration::from_micros(random.between(pace.sync_us.0, pace.sync_us.1)) + transfer;
+        let took = Duration::from_micros(random.between(pace.sync_us.0, pace.sync_us.1)) + delay + transfer;
         match written {
             Ok(()) => self.schedule.at(self.now + took, Event::Sync { node, incarnation, took }),
             Err(error) => self.disk_failed(node, &error.to_string())?,

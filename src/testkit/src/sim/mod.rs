@@ -50,6 +50,7 @@ pub(crate) mod inputs;
 mod invariant_checker;
 mod invariants;
 pub mod kinds;
+pub(crate) mod latency;
 mod library_client;
 mod lifecycle;
 mod lost_majority;

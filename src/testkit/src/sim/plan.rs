@@ -159,6 +159,8 @@ pub(super) struct Plan {
     pub(super) segment_bytes: u64,
     /// Whether values are damaged on all nodes at once. No fault of such a run may take the data of a whole node.
     pub(super) damages_values: bool,
+    /// The time that each sync takes in addition, as on a volume in a network. Leaders then propose during their syncs.
+    pub(super) sync_delay: Duration,
 }
 
 impl Plan {
@@ -195,6 +197,7 @@ impl Plan {
             limits: limits(random, request_bytes, rejects_writes),
             segment_bytes: 2 * request_bytes + 4_096 * random.between(2, 14),
             damages_values: false,
+            sync_delay: Duration::from_millis(random.clone().one_in(3).into()),
             faults,
         }
     }

@@ -334,5 +334,6 @@ pub(super) fn plan(scenario: Scenario) -> Plan {
         limits: Limits { request_bytes: 4_096, ..Limits::default() },
         segment_bytes: 4_096 * 16,
         damages_values: false,
+        sync_delay: Duration::ZERO,
     }
 }
