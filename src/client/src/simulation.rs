@@ -159,8 +159,8 @@ impl SimulatedClient {
     pub fn leader_polled(&mut self, now: Monotonic, asked: &str, reply: Reply) {
         let since = self.pipeline.silent_since();
         let Some(poll) = self.poll.as_mut().filter(|poll| Some(poll.since()) == since) else { return };
-        poll.answered(asked);
-        if let Connection::To(silent) = &self.connection
+        if poll.responded(now, asked)
+            && let Connection::To(silent) = &self.connection
             && leader_poll::leader_in(reply).is_some_and(|leader| self.route.is_replaced(silent, leader))
         {
             self.disconnect(now);

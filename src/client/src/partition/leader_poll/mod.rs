@@ -51,8 +51,9 @@ impl LeaderPoll {
             }
             tokio::select! {
                 Some(Some((address, reply))) = self.questions.next() => {
-                    self.schedule.answered(&address);
-                    if let Some(leader) = leader_in(reply) {
+                    if self.schedule.responded(clock::now(), &address)
+                        && let Some(leader) = leader_in(reply)
+                    {
                         return leader;
                     }
                 }

@@ -18,6 +18,9 @@ const LIMIT: Duration = Duration::from_secs(3);
 /// reached the silent node, and only a new connection leads to another.
 const ONLY_ADDRESS_LIMIT: Duration = Duration::from_millis(300);
 
+/// How long the question to the silent replica precedes those to the others.
+const PROBE_LEAD: Duration = Duration::from_millis(300);
+
 /// A question for the leader.
 #[derive(Debug)]
 pub(crate) struct Question {
@@ -26,15 +29,26 @@ pub(crate) struct Question {
     pub(crate) limit: Duration,
 }
 
-/// The questions during one silence. The replicas take turns, and each has at most one question.
+/// What is known about the silent address. It can be another name for the address that the replicas report as their leader's. So
+/// their responses count only while this address does not respond either.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Probe {
+    Due,
+    InFlight,
+    /// A later question has used a new connection to the address.
+    Abandoned,
+}
+
+/// The questions during one silence. The first is for the silent replica. The others take turns, and each has at most one question.
 #[derive(Debug)]
 pub(crate) struct Schedule {
     silent: String,
     since: Monotonic,
     due: Monotonic,
     turn: usize,
+    probe: Probe,
     /// When the questions without an answer end, by address.
-    unanswered: BTreeMap<String, Monotonic>,
+    in_flight: BTreeMap<String, Monotonic>,
 }
 
 impl Schedule {
@@ -45,7 +59,8 @@ impl Schedule {
             since,
             due: since + FIRST_QUESTION,
             turn: usize::from(seed as u16),
-            unanswered: BTreeMap::new(),
+            probe: Probe::Due,
+            in_flight: BTreeMap::new(),
         }
     }
 
@@ -66,19 +81,35 @@ impl Schedule {
         }
         let silence = now.since(self.since);
         self.due = now + INTERVAL.max(silence / 16);
-        self.unanswered.retain(|_, until| *until > now);
+        self.in_flight.retain(|_, until| *until > now);
         let is_only = endpoints.len() == 1;
-        let can_ask = |it: &&String| (is_only || **it != self.silent) && !self.unanswered.contains_key(*it);
-        let candidates = Vec::from_iter(endpoints.iter().filter(can_ask));
-        self.turn += 1;
-        let address = (*candidates.get(self.turn.checked_rem(candidates.len())?)?).clone();
+        let address = if self.probe == Probe::Due {
+            self.probe = Probe::InFlight;
+            self.due = now + PROBE_LEAD;
+            self.silent.clone()
+        } else {
+            let can_ask =
+                |it: &&String| (is_only || **it != self.silent) && !self.in_flight.contains_key(*it);
+            let candidates = Vec::from_iter(endpoints.iter().filter(can_ask));
+            self.turn += 1;
+            let address = *candidates.get(self.turn.checked_rem(candidates.len())?)?;
+            if *address == self.silent {
+                self.probe = Probe::Abandoned;
+            }
+            address.clone()
+        };
         let limit = if is_only { ONLY_ADDRESS_LIMIT.max(silence / 2) } else { LIMIT };
-        self.unanswered.insert(address.clone(), now + limit);
+        self.in_flight.insert(address.clone(), now + limit);
         Some(Question { address, limit })
     }
 
-    /// A replica has answered, with or without a leader.
-    pub(crate) fn answered(&mut self, address: &str) {
-        self.unanswered.remove(address);
+    /// A replica has responded. Returns whether the leader that it names is a reason to leave the silent one.
+    pub(crate) fn responded(&mut self, now: Monotonic, address: &str) -> bool {
+        self.in_flight.remove(address);
+        if self.probe == Probe::InFlight && address == self.silent {
+            self.probe = Probe::Due;
+            self.due = now + FIRST_QUESTION;
+        }
+        self.probe != Probe::Due
     }
 }

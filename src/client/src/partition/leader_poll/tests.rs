@@ -116,7 +116,7 @@ fn leader_that_returns_before_an_election_gets_no_retry() {
         let outcome = run(0, 10, view);
         assert_eq!((outcome.done_ms, outcome.attempts.len()), (2_900, 1));
         assert_eq!(outcome.connections, ["b", "a"]);
-        assert!(outcome.questions.len() <= if other.is_some() { 30 } else { 2 }, "{outcome:?}");
+        assert!(outcome.questions.len() <= if other.is_some() { 30 } else { 3 }, "{outcome:?}");
     }
 }
 
@@ -149,4 +149,21 @@ fn only_address_is_asked_again_at_growing_intervals_if_it_is_silent() {
     let asked = (0..3_000).filter(|ms| schedule.next(at(*ms), &["service".to_owned()]).is_some());
     let asked = Vec::from_iter(asked);
     assert_eq!((&asked[..2], asked.len()), (&[500, 800][..], 5), "{asked:?}");
+}
+
+#[test]
+fn busy_leader_is_not_left_for_another_name_of_itself() {
+    for endpoints in [&["alias"][..], &["alias", "b", "c"]] {
+        let endpoints = Vec::from_iter(endpoints.iter().map(ToString::to_string));
+        let mut schedule = Schedule::new("alias", at(0), 0);
+        let mut questions = 0;
+        for now in (0..3_000).map(at) {
+            if let Some(question) = schedule.next(now, &endpoints) {
+                assert_eq!(question.address, "alias");
+                assert!(!schedule.responded(now, &question.address));
+                questions += 1;
+            }
+        }
+        assert_eq!(questions, 5);
+    }
 }
