@@ -1,8 +1,8 @@
 //! When a round starts on a disk whose syncs are long.
 //!
-//! A round answers clients, and some of them write again at once. If the next round has begun by then, they wait for its sync and
-//! for their own. So a round lingers for them, as a group commit does in a database. It starts when it has as many writes as were
-//! under way at the end of the previous round, or after three quarters of a sync. A lone client therefore never waits.
+//! When a round has acknowledged their writes, some clients write again at once. If the next round has begun by then, they wait for
+//! its sync and for their own. So a round lingers for them, as a group commit does in a database. It starts when it has
+//! as many writes as were in flight at the end of the previous round, or after three quarters of a sync. A lone client therefore never waits.
 //!
 //! A round lingers only if the clients of recent rounds have returned in that time. Otherwise it would merely delay all writes, as
 //! it does if they arrive at a fixed rate, or if a round trip takes as long as a sync.
@@ -22,7 +22,7 @@ const LINGER_MAX: Duration = Duration::from_millis(5);
 /// The weight of the last round in the share of rounds whose clients have returned.
 const WEIGHT: f32 = 0.1;
 
-/// Writes that do not depend on the answers arrive in time by chance, but less often than this.
+/// Writes that do not depend on earlier ones arrive in time by chance, but less often than this.
 const RETURN_SHARE_MIN: f32 = 0.7;
 
 /// The field of a `Batch` that has its writes.
@@ -35,14 +35,14 @@ pub struct Linger {
     queued: usize,
     /// The writes of the last round that has begun, and of the last one that has ended.
     taken: usize,
-    answered: usize,
+    acknowledged: usize,
     /// The end of the last round, and the time up to which the next one can wait.
     ended: Monotonic,
     until: Monotonic,
     /// The writes that had arrived at `ended`, and those that have arrived between the two times.
     waiting: usize,
     returned: usize,
-    /// The moving average of how often `returned` has reached `answered`. It is also measured while no round lingers.
+    /// The moving average of how often `returned` has reached `acknowledged`. It is also measured while no round lingers.
     return_share: f32,
 }
 
@@ -59,7 +59,7 @@ impl Linger {
 
     /// How much longer the next round waits, unless further writes let it start earlier.
     pub fn remaining(&self, now: Monotonic) -> Option<Duration> {
-        let is_incomplete = self.queued < self.answered + self.waiting;
+        let is_incomplete = self.queued < self.acknowledged + self.waiting;
         let pays = self.return_share > RETURN_SHARE_MIN;
         (pays && is_incomplete && now < self.until).then(|| self.until.since(now))
     }
@@ -72,9 +72,9 @@ impl Linger {
 
     /// Records the end of the round, and the duration of its sync.
     pub fn end(&mut self, now: Monotonic, sync: Duration) {
-        let has_returned = if self.returned >= self.answered.max(1) { 1.0 } else { 0.0 };
+        let has_returned = if self.returned >= self.acknowledged.max(1) { 1.0 } else { 0.0 };
         self.return_share += WEIGHT * (has_returned - self.return_share);
-        self.answered = self.taken;
+        self.acknowledged = self.taken;
         self.ended = now;
         self.until = now + (sync * 3 / 4).min(LINGER_MAX);
         self.waiting = self.queued;
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn round_waits_until_the_answered_clients_have_returned() {
+    fn round_waits_until_the_last_clients_have_returned() {
         let mut linger = Linger::default();
         let end = run(&mut linger, Monotonic::default(), Duration::from_millis(2), SOON);
         linger.queued(3, end - SOON);

@@ -105,7 +105,7 @@ impl Rounds {
         self.held_bytes.store(journal.held_bytes(), Ordering::Relaxed);
     }
 
-    /// Reports an addition to the queue of a log, with the fields of a [`Request`]. Returns false if no round learns of it.
+    /// Lets the next round write the queue of `log`, and counts `writes` for lingering. Returns false if no round learns of either.
     pub(super) fn request(self: &Arc<Self>, log: Option<&Arc<Log>>, writes: usize) -> bool {
         (writes > 0 || (log.is_some() && self.logs.load(Ordering::Relaxed) > 1))
             && !self.has_failed.load(Ordering::Relaxed)
@@ -129,8 +129,8 @@ impl Rounds {
         Some(sender)
     }
 
-    /// Makes the queued writes of these logs durable, or leaves them to their threads.
-    fn write(&self, logs: &[Arc<Log>]) {
+    /// Makes the queued writes of these logs durable, or leaves them to their threads. Calls `synced` before any maintenance.
+    fn write(&self, logs: &[Arc<Log>], synced: &mut dyn FnMut()) {
         let mut journal = self.journal.lock();
         let mut appended: Vec<_> = logs.iter().filter_map(|log| Some((log, log.try_append()?))).collect();
         if let [(log, held)] = appended.as_mut_slice() {
@@ -139,7 +139,7 @@ impl Rounds {
                 Some(state) => log.sync(state),
                 None => log.wake(Wake::Write),
             }
-            return;
+            return synced();
         }
         let mut new = Vec::new();
         appended.retain_mut(|(log, held)| {
@@ -157,6 +157,7 @@ impl Rounds {
             return logs.iter().for_each(|log| log.wake(Wake::Write));
         }
         let took = begin.elapsed();
+        synced();
         let durable = appended
             .into_iter()
             .filter_map(|(log, mut held)| Some((log.clone(), log.synced(held.as_mut()?, took)?)));
@@ -197,12 +198,12 @@ fn run(rounds: &Weak<Rounds>, queue: &mpsc::Receiver<Vec<Request>>) {
         if !logs.is_empty() {
             linger.begin();
             let begin = SystemClock.now();
-            rounds.write(&logs);
-            let end = SystemClock.now();
+            let mut end = begin;
+            rounds.write(&logs, &mut || end = SystemClock.now());
             linger.end(end, end.since(begin));
             rounds.gauge.measure();
             for log in logs {
-                let idle_at = end + log.idle();
+                let idle_at = SystemClock.now() + log.idle();
                 busy.insert(Arc::as_ptr(&log), (log, idle_at));
             }
         }

@@ -25,7 +25,7 @@ use crate::telemetry::metrics::ReplicaMetrics;
 /// After this time without writes, the thread seals the log, if its syncs are short.
 pub(super) const IDLE: Duration = Duration::from_millis(20);
 
-/// A write can have to wait for the two syncs of a seal. So if syncs are long, the time is that of this many, up to a limit.
+/// A write can have to wait for the two syncs of a seal. So with long syncs, a log is idle only after the time of this many syncs.
 const IDLE_SYNCS: u32 = 50;
 const IDLE_MAX: Duration = Duration::from_millis(200);
 
@@ -74,6 +74,7 @@ impl Writer {
             metrics,
             space,
             is_space_short: AtomicBool::new(false),
+            has_long_syncs: AtomicBool::new(false),
         });
         rounds.gauge.measure();
         let worker = Worker { log: log.clone(), woken, rounds: rounds.clone() };
@@ -100,6 +101,7 @@ impl Writer {
         if self.is_closed {
             return;
         }
+        self.log.has_long_syncs.store(has_long_syncs, Ordering::Relaxed);
         let writes = match &write {
             Write::Persist(persist) if has_long_syncs => writes_in(persist),
             _ => 0,
@@ -152,6 +154,7 @@ pub(super) struct Log {
     pub(super) metrics: Arc<ReplicaMetrics>,
     space: Mutex<LogSpace>,
     is_space_short: AtomicBool,
+    has_long_syncs: AtomicBool,
 }
 
 pub(super) struct State {
@@ -173,7 +176,11 @@ impl Log {
 
     /// The time without writes after which the log is sealed.
     pub(super) fn idle(&self) -> Duration {
-        self.metrics.last_sync().saturating_mul(IDLE_SYNCS).clamp(IDLE, IDLE_MAX)
+        if self.has_long_syncs.load(Ordering::Relaxed) {
+            self.metrics.last_sync().saturating_mul(IDLE_SYNCS).clamp(IDLE, IDLE_MAX)
+        } else {
+            IDLE
+        }
     }
 
     /// Appends the queued writes for a round, without I/O. If that is not possible now, it wakes the thread instead.

@@ -99,12 +99,11 @@ struct PendingRequest {
 
 impl Forwarder {
     pub(crate) fn new(dialer: Dialer) -> Self {
-        let (channels, leaders) = (Mutex::new(BTreeMap::new()), Mutex::new(BTreeMap::new()));
         Self {
             dialer,
             streams: Mutex::new(BTreeMap::new()),
-            channels,
-            leaders,
+            channels: Mutex::new(BTreeMap::new()),
+            leaders: Mutex::new(BTreeMap::new()),
             polls: LeaderPolls::default(),
         }
     }

@@ -373,7 +373,8 @@ impl ReplicaDir {
     /// If durable data is damaged or missing. The replica must not take part then, and must be replaced. If the
     /// data has an unknown version, no file is changed.
     pub fn open(&self, identity: &Identity) -> Result<Opened, ReplicaDirError> {
-        self.save_replayed(restart(self, identity, self.log_bytes_max)?)
+        let (opened, replayed) = restart(self, identity, self.log_bytes_max)?;
+        self.save_replayed(opened, replayed)
     }
 
     fn read(
@@ -429,7 +430,7 @@ impl ReplicaDir {
         let replayed = long_log::replay(identity.member, &mut opened, backlog, log_bytes_max)?;
         if is_unmigrated == Some(true) || !newest.damaged.is_empty() {
             // These snapshots must be replaced, however short the log is.
-            return Ok((self.save_replayed((opened, replayed))?, Replayed::default()));
+            return Ok((self.save_replayed(opened, replayed)?, Replayed::default()));
         }
         Ok((opened, replayed))
     }

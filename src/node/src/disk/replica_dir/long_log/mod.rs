@@ -32,7 +32,8 @@ impl ReplicaDir {
     /// Saves a snapshot that includes the replayed entries, if there are any.
     pub(super) fn save_replayed(
         &self,
-        (mut opened, replayed): (Opened, Replayed),
+        mut opened: Opened,
+        replayed: Replayed,
     ) -> Result<Opened, ReplicaDirError> {
         if !replayed.is_empty() {
             opened.snapshot = opened.start.snapshot.clone();
