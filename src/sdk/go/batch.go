@@ -76,7 +76,7 @@ func (b *batch) idle() bool {
 }
 
 // call sends a call and waits up to a limit for its result.
-func (b *batch) call(ctx context.Context, call *grouppb.Call, limit time.Duration) outcome {
+func (b *batch) call(ctx context.Context, call *grouppb.Call, limit time.Duration, movable bool) outcome {
 	w := waiters.Get().(*waiter)
 	defer waiters.Put(w)
 	b.mu.Lock()
@@ -87,7 +87,7 @@ func (b *batch) call(ctx context.Context, call *grouppb.Call, limit time.Duratio
 	b.lastTag++
 	tag := b.lastTag
 	call.Tag = tag
-	w.movable = limit <= patience
+	w.movable = movable
 	b.pending[tag] = w
 	if !b.watched {
 		b.watched = true

@@ -65,7 +65,7 @@ func (c *Client) invoke(ctx context.Context, call *call) *Error {
 			if call.undo != nil {
 				e, withdrawn = c.attemptOrUndo(retry, used, *call, t)
 			} else {
-				e = attempt(ctx, used, call, t, retry.limit(call.wait()))
+				e = attempt(ctx, used, call, t, retry.limit(call.wait()), !retry.timedOut)
 			}
 			if e == nil || e.fromGroup() {
 				c.router.connection.responded(used.node)
@@ -98,7 +98,7 @@ func (c *Client) invoke(ctx context.Context, call *call) *Error {
 	}
 }
 
-func attempt(ctx context.Context, used route, call *call, t ticket, limit time.Duration) *Error {
+func attempt(ctx context.Context, used route, call *call, t ticket, limit time.Duration, movable bool) *Error {
 	request, err := proto.Marshal(call.request)
 	if err != nil {
 		return errorf(ErrInvalid, "cannot encode the request: %w", err)
@@ -112,7 +112,7 @@ func attempt(ctx context.Context, used route, call *call, t ticket, limit time.D
 		batched.Session, batched.Sequence, batched.Acknowledged = t.session.id, t.sequence, t.acknowledged
 		batched.SessionTimeoutMs = millis(call.sessions.timeout)
 	}
-	result := used.batchFor(used.grant).call(ctx, batched, limit)
+	result := used.batchFor(used.grant).call(ctx, batched, limit, movable)
 	if result.err != nil {
 		return result.err
 	}

@@ -143,7 +143,7 @@ func (c *Client) attemptOrUndo(retry retry, used route, call call, t ticket) (*E
 	var result *Error
 	done := c.spawn(func() {
 		defer cancel()
-		result = attempt(ctx, used, &call, t, retry.patience+call.wait())
+		result = attempt(ctx, used, &call, t, retry.patience+call.wait(), !retry.timedOut)
 	})
 	call.undo.failed = func() bool {
 		<-done

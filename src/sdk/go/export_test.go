@@ -2,6 +2,7 @@ package synod
 
 import (
 	"context"
+	"net"
 	"time"
 
 	"github.com/synod-dev/synod/src/sdk/go/internal/pb/typespb"
@@ -33,4 +34,39 @@ func SpreadDelayAfter(deliveries int) time.Duration {
 // NodeError returns the error for a response of a node.
 func NodeError(code Code, message string) *Error {
 	return wireError(&typespb.Error{Code: uint32(code), Message: message})
+}
+
+// Unconnected returns a client that knows one node and a controller.
+func Unconnected(address, controllerAddress string, dial func(context.Context, string) (net.Conn, error)) *Client {
+	s := &settings{addresses: []string{address}, timeout: time.Minute, dialer: dial}
+	c := newClient(s)
+	c.router.controller = &controller{settings: s, address: controllerAddress}
+	return c
+}
+
+// Search opens a connection that stays silent, and looks for a replacement.
+func (c *Client) Search() {
+	n, _ := c.router.advance()
+	defer n.close()
+	c.router.replace(n.ctx, n, func() bool { return true })
+}
+
+// Move continues as if a candidate had responded.
+func (c *Client) Move() {
+	n, _ := c.router.advance()
+	c.router.mu.Lock()
+	other, _ := newNode(c.router, n.address)
+	c.router.mu.Unlock()
+	c.router.move(n, other)
+}
+
+// Attempts returns for each attempt in the current batch whether it is movable.
+func (c *Client) Attempts() (movable []bool) {
+	b := c.router.current.Load().batch.Load()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, w := range b.pending {
+		movable = append(movable, w.movable)
+	}
+	return movable
 }

@@ -16,7 +16,32 @@ const (
 	signTime = 500 * time.Millisecond
 	// candidatesMax limits the connections to other nodes for one silence.
 	candidatesMax = 4
+	// searchPauseFirst and searchPauseMax limit the pause between two searches among other nodes, before its jitter.
+	searchPauseFirst = 8 * time.Second
+	searchPauseMax   = 64 * time.Second
+	// quietTime without a search, after the end of a pause, resets the backoff.
+	quietTime = time.Minute
 )
+
+// searchBackoff spaces the searches of a client, because their connections add to the load of a node that is only slow.
+type searchBackoff struct {
+	pause time.Duration
+	until time.Time
+}
+
+// admit reports whether a search can start now. If so, it starts the next pause.
+func (b *searchBackoff) admit() bool {
+	overdue := time.Since(b.until)
+	if overdue < 0 {
+		return false
+	}
+	if overdue > quietTime {
+		b.pause = 0
+	}
+	b.pause = min(max(2*b.pause, searchPauseFirst), searchPauseMax)
+	b.until = time.Now().Add(jitter(b.pause))
+	return true
+}
 
 // watch ends the attempts of a batch early if its node is lost. It runs while the batch has any.
 func (b *batch) watch() {
@@ -78,7 +103,8 @@ func (r *router) replace(ctx context.Context, n *node, silent func() bool) bool 
 	}()
 	responded := make(chan *node)
 	next := time.After(signTime)
-	for addresses := r.candidates(n); ; {
+	var addresses []string
+	for first := true; ; first = false {
 		select {
 		case <-ctx.Done():
 			return false
@@ -93,17 +119,25 @@ func (r *router) replace(ctx context.Context, n *node, silent func() bool) bool 
 		if current := r.current.Load(); current != nil && current != n && current.ctx.Err() == nil {
 			return true
 		}
+		if first {
+			addresses = r.candidates(n)
+		}
 		if len(addresses) > 0 {
 			go r.ask(ctx, addresses[0], responded)
-			addresses, next = addresses[1:], time.After(silenceTime)
+			addresses = addresses[1:]
 		}
+		next = time.After(silenceTime)
 	}
 }
 
-// candidates returns the addresses after that of a node. The only address can be a Service, which has other nodes.
+// candidates starts a search, and returns the addresses after that of a node, or none during the backoff. The only
+// address can be a Service, which has other nodes.
 func (r *router) candidates(n *node) []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if !r.searches.admit() {
+		return nil
+	}
 	if len(r.addresses) == 1 {
 		return slices.Repeat(r.addresses, candidatesMax)
 	}
@@ -147,6 +181,7 @@ func (r *router) move(n, other *node) {
 		r.retire(other)
 		r.current.CompareAndSwap(n, nil)
 	}
+	r.rediscover()
 }
 
 // describe asks for a sign of life.

@@ -15,6 +15,7 @@ type retry struct {
 	ctx      context.Context
 	deadline time.Time
 	patience time.Duration // For the next attempt. It grows, so that slow calls can complete.
+	timedOut bool          // An attempt has had too little time.
 	delay    time.Duration
 	rejected int    // Attempts that a node has rejected although their grant was fresh.
 	last     *Error // The most telling failure so far.
@@ -65,6 +66,7 @@ func (r *retry) after(used route, e *Error) *Error {
 	case e.transient() && !e.final:
 		if e.Code == ErrTimeout {
 			r.patience = min(2*r.patience, time.Minute)
+			r.timedOut = true
 		}
 		if used.node != nil {
 			router.leave(used.node, e)

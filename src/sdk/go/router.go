@@ -33,6 +33,7 @@ type router struct {
 	nodes        map[string]*node
 	discovering  bool
 	discoveredAt time.Time
+	searches     searchBackoff
 }
 
 // route is what one attempt uses.
@@ -95,7 +96,14 @@ func (r *router) leave(n *node, e *Error) {
 	if len(r.addresses) == 1 && r.current.Load() != n && time.Since(n.openedAt) > stayTime {
 		r.retire(n)
 	}
-	if r.controller != nil && e.transport && !r.discovering && time.Since(r.discoveredAt) > time.Second {
+	if e.transport {
+		r.rediscover()
+	}
+}
+
+// rediscover asks the controller for the nodes in the background, at most once a second. It needs the lock.
+func (r *router) rediscover() {
+	if r.controller != nil && !r.discovering && time.Since(r.discoveredAt) > time.Second {
 		r.discovering = true
 		// If the controller does not respond, the known nodes stay in use.
 		go r.discover(r.ctx)

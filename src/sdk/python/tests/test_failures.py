@@ -7,6 +7,7 @@ import os
 import socket
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from unittest import mock
 
 import pytest
 from expect import PATIENCE, connect_briefly, eventually, fails, take
@@ -14,6 +15,8 @@ from proxy import Proxy
 
 import synod
 from synod import Client
+from synod._core import failover
+from synod._core.node import Node, _Batch
 from synod._core.runtime import current
 from synod._wire import rpc
 from synod.testing import Group
@@ -98,6 +101,54 @@ def test_write_leaves_a_silent_node_before_its_attempt_ends(
 
     with caplog.at_level("INFO", "synod"):
         eventually(moves)
+
+
+def test_slow_node_gets_a_bounded_number_of_connections(
+    proxy: Proxy, synod_client: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    clock = 0.0
+
+    async def connections(client: Client, seconds: float) -> int:
+        """Simulates a silence every 3 seconds, which is long enough for all candidates."""
+        nonlocal clock
+        link, end = client._link, clock + seconds
+        assert link._node is not None
+        with mock.patch.object(link, "_new_node", wraps=link._new_node) as connect:
+            while (clock := clock + 3) <= end:
+                assert not await link._replace(link._node, iter([True] * 8 + [False]).__next__)
+        return connect.call_count
+
+    with through(proxy.address, synod_client) as client:
+        proxy.pause()
+        monkeypatch.setattr(failover, "now", lambda: clock)
+        monkeypatch.setattr(failover, "_SIGN_SECONDS", 0)
+        monkeypatch.setattr(failover, "SILENCE_SECONDS", 0)
+        loop = current().mailbox.loop
+        # The shortest pauses are 4, 8, 16 and then 32 seconds.
+        assert 4 * 7 <= asyncio.run_coroutine_threadsafe(connections(client, 300), loop).result(PATIENCE) <= 4 * 12
+        clock += 180
+        assert asyncio.run_coroutine_threadsafe(connections(client, 12), loop).result(PATIENCE) >= 4 * 2
+
+
+def test_slow_call_is_interrupted_once(synod_client: Client, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The deadline cuts every attempt to less than 3 seconds."""
+
+    async def replacement(node: Node, *_: object) -> Node:
+        silent.append(node)
+        return node
+
+    def is_interrupted() -> bool:
+        """On a busy host, the time can be over first."""
+        with fails("TIMEOUT"):
+            synod_client.counter("hits").with_timeout(1).get()
+        return bool(silent)
+
+    silent: list[Node] = []
+    monkeypatch.setattr(_Batch, "_send", lambda _: asyncio.sleep(0))
+    monkeypatch.setattr(synod_client._link, "probe", lambda: None)  # It makes calls of its own.
+    monkeypatch.setattr(failover, "replacement", replacement)
+    eventually(is_interrupted)
+    assert len(silent) == 1
 
 
 def test_waits_and_listings_continue_after_a_broken_connection(proxy: Proxy, synod_client: Client) -> None:

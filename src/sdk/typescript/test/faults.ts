@@ -4,11 +4,15 @@ import assert from "node:assert/strict";
 import { getEventListeners } from "node:events";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
-import { block, equal, fails, Log, pluck, scenario, take, unavailable, until } from "./group.js";
+import { block, equal, fails, Log, PATIENCE_MS, pluck, scenario, take, unavailable, until } from "./group.js";
 import { Proxy } from "./proxy.js";
+import { Batch } from "#internal/protocol/batch.js";
 import { Core } from "#internal/protocol/core.js";
 import { Counter } from "#internal/gen/synod/counter/v1/counter_pb.js";
 import { Group } from "#internal/gen/synod/group/v1/group_pb.js";
+import { Backoff } from "#internal/protocol/failover.js";
+import { Failure, noResponse } from "#internal/protocol/failure.js";
+import { Nodes } from "#internal/protocol/nodes.js";
 import { limitsOf } from "#internal/protocol/options.js";
 import { Sessions } from "#internal/protocol/session.js";
 import { resolveSettings } from "#internal/protocol/settings.js";
@@ -47,6 +51,45 @@ scenario("a write leaves a silent node before its attempt ends", async (direct, 
     await until(() => proxies.slice(0, 2).every((proxy) => proxy.calls.size === 0));
     return moves.some((message) => message.endsWith(`moving to node ${proxies[2]?.address}`));
   });
+});
+
+test("a slow node gets a bounded number of connections", async (context) => {
+  const proxy = await Proxy.start(context);
+  const nodes = new Nodes(resolveSettings({ addresses: proxy.address }, {}), new AbortController().signal, new Log());
+  context.after(() => nodes.close(new Failure("CANCELLED", "the test has ended")));
+  const route = await nodes.open(PATIENCE_MS);
+  const batch = nodes.batch(route) as unknown as { replace: (lasts: () => boolean) => Promise<boolean> };
+  proxy.onReply = () => "drop";
+  const startedAt = performance.now();
+  await Promise.all(Array.from({ length: 5 }, () => batch.replace(() => true)));
+  // Only a very busy host takes longer than the shortest pause.
+  const searches = Math.ceil((performance.now() - startedAt) / 4000);
+  assert.ok(proxy.connections <= 1 + 4 * searches, `${proxy.connections} connections`);
+});
+
+test("the pause between searches doubles, and resets after a quiet minute", (context) => {
+  context.mock.method(Math, "random", () => 0);
+  const searches = new Backoff();
+  const admitted = (from: number, length: number): number[] =>
+    Array.from({ length }, (_, index) => from + index).filter((second) => searches.admit(second * 1000));
+  equal(admitted(0, 100), [0, 4, 12, 28, 60, 92]);
+  equal(admitted(185, 15), [185, 189, 197]);
+});
+
+scenario("an attempt after a timeout stays when the deadline is near", async (_, connect, context) => {
+  const counter = (await connect()).counter("hits");
+  let movable: boolean[] = [];
+  context.mock.method(Batch.prototype, "send", (_: unknown, isMovable: boolean) => {
+    movable.push(isMovable);
+    return { result: Promise.reject(movable.length === 1 ? noResponse("the node") : new Failure("INVALID", "enough")) };
+  });
+  // On a busy host, the time can be over first.
+  await until(async () => {
+    movable = [];
+    await assert.rejects(counter.get({ timeoutMs: 2000 }));
+    return movable.length === 2;
+  });
+  equal(movable, [true, false]);
 });
 
 scenario("a write without a reply might have happened, and a read has not", async (_, connect, context) => {

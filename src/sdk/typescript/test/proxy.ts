@@ -8,6 +8,8 @@ import { group, some } from "./group.js";
 
 export class Proxy {
   address = "";
+  /** How many connections it has accepted. */
+  connections = 0;
   /** The calls in progress, with their paths. */
   readonly calls = new Map<http2.ServerHttp2Stream, string>();
   /** Decides about each reply. `cut` breaks all connections instead of sending it. */
@@ -61,6 +63,7 @@ export class Proxy {
   #serve(session: http2.ServerHttp2Session): void {
     const node = http2.connect(`http://${some(group.addresses[0])}`);
     this.#sessions.add(session);
+    this.connections++;
     node.on("error", () => session.destroy());
     session.on("error", () => node.destroy());
     session.on("close", () => {

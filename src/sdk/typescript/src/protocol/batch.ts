@@ -54,7 +54,7 @@ export class Batch {
     void this.#receive();
   }
 
-  /** An attempt that has got more time after a timeout is not `movable`, so that a large call on a slow network completes. */
+  /** An attempt after a timeout is not `movable`, so that a large call on a slow network completes. */
   send(request: Request, movable: boolean): Pending<Uint8Array> {
     const tag = (request.tag = ++this.#tag);
     const responses = this.#responses;

@@ -294,7 +294,7 @@ export class Core {
       fixed &&= encoded();
       return true;
     };
-    return this.#retry(limits, extra ? { ...plan, dropExtra } : plan, (route, limitMs, ticket) => {
+    return this.#retry(limits, extra ? { ...plan, dropExtra } : plan, (route, limitMs, movable, ticket) => {
       const bytes = fixed ?? encode(method.input, { ...request, ...extra, ...plan.attempt?.() });
       if (plan.alone || plan.waitUntil !== undefined || bytes.length > BATCH_BYTES) {
         const metadata = metadataOf(route, trace);
@@ -318,7 +318,7 @@ export class Core {
           sessionTimeoutMs: ticket && BigInt(ticket.session.timeoutMs),
           traceId: trace?.id,
         },
-        limitMs <= STALL_MS,
+        movable,
       );
       return { result: result.then((response) => fromBinary(method.output, response)), cancel };
     });
@@ -338,7 +338,7 @@ export class Core {
   async #retry<T>(
     { signal, timeoutMs = this.settings.timeoutMs }: Limits,
     plan: Plan & { dropExtra?: () => boolean },
-    send: (route: Route, limitMs: number, ticket?: Ticket) => Pending<T>,
+    send: (route: Route, limitMs: number, movable: boolean, ticket?: Ticket) => Pending<T>,
     forever = false,
   ): Promise<T> {
     const { write, waitUntil = 0 } = plan;
@@ -347,6 +347,7 @@ export class Core {
     let deadline = forever ? Infinity : Math.max(startedAt, waitUntil) + timeoutMs;
     let stallMs = plan.stallMs ?? STALL_MS;
     let [delayMs, rejections, ambiguous, prolonged] = [DELAY_MS.first, 0, false, false];
+    let timedOut = false;
     let ticket: Ticket | undefined;
     let cause: Failure | undefined;
     try {
@@ -364,7 +365,8 @@ export class Core {
           }
           ticket ??= sessions?.begin(sentAt);
           const limitMs = Math.max(1, Math.min(Math.max(0, waitUntil - sentAt) + stallMs, deadline - sentAt));
-          const response = await within(send(route, limitMs, ticket), limitMs, signal, route.connection.peer);
+          const attempt = send(route, limitMs, !timedOut, ticket);
+          const response = await within(attempt, limitMs, signal, route.connection.peer);
           this.state.responded();
           return response;
         } catch (error) {
@@ -402,7 +404,10 @@ export class Core {
         if (code === "NOT_SUPPORTED" && route && !facts.ambiguous && plan.dropExtra?.()) continue;
         if (!again) throw failure.toError(ambiguous, signal);
 
-        if (facts.stalled || code === "TIMEOUT") stallMs = Math.min(stallMs * 1.5, Math.max(stallMs, timeoutMs));
+        if (facts.stalled || code === "TIMEOUT") {
+          stallMs = Math.min(stallMs * 1.5, Math.max(stallMs, timeoutMs));
+          timedOut = true;
+        }
         // A grant that the client replaces does not explain why the time is over.
         if (newGrant) cause ??= new Failure("TIMEOUT", "no response from the group in time");
         else if (!cause || !facts.stalled) cause = failure;

@@ -2,7 +2,7 @@
 
 import type { Connection } from "./connection.js";
 import type { Endpoint } from "./settings.js";
-import { Linked, pause, type Pending } from "./waiting.js";
+import { Linked, now, pause, type Pending } from "./waiting.js";
 
 /** The time without a response after which an attempt ends, unless an earlier one has had none. */
 export const STALL_MS = 3000;
@@ -12,12 +12,31 @@ export const SILENCE_MS = 250;
 const SIGN_MS = 500;
 /** The most connections to other nodes for one silence. */
 const CANDIDATES_MAX = 4;
+/** The pause between two searches among other nodes, before its jitter. */
+const PAUSE_MS = { first: 8000, max: 64_000 };
+/** This long without a search, after the end of a pause, resets the backoff. */
+const QUIET_MS = 60_000;
+
+/** Spaces the searches of a client, because their connections add to the load of a node that is only slow. */
+export class Backoff {
+  #pauseMs = 0;
+  #until = -Infinity;
+
+  /** Returns whether a search can start. If so, it starts the next pause. */
+  admit(time: number): boolean {
+    if (time < this.#until) return false;
+    this.#pauseMs = time > this.#until + QUIET_MS ? PAUSE_MS.first : Math.min(2 * this.#pauseMs, PAUSE_MS.max);
+    this.#until = time + this.#pauseMs * (0.5 + Math.random() / 2);
+    return true;
+  }
+}
 
 export interface Silence {
   connection: Connection;
   /** Whether calls still wait, and none has got a result. */
   lasts: () => boolean;
   endpoints: Endpoint[];
+  searches: Backoff;
   closed: AbortSignal;
   current: () => Connection | undefined;
   connect: (endpoint: Endpoint) => Connection;
@@ -44,12 +63,13 @@ export async function replacement(silence: Silence): Promise<Connection | undefi
     decide();
   };
   sign.result.then(decide, decide);
-  const untried = candidates(silence);
+  let untried: Endpoint[] | undefined;
   try {
     await pause(SIGN_MS, decided.signal);
     for (let ms = SIGN_MS; ms < STALL_MS && !decided.signal.aborted && silence.lasts(); ms += SILENCE_MS) {
       const current = silence.current();
       if (current && current !== silence.connection) return current;
+      untried ??= silence.searches.admit(now()) ? candidates(silence) : [];
       const endpoint = untried.shift();
       if (endpoint) {
         const other = silence.connect(endpoint);

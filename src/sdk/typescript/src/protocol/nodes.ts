@@ -7,7 +7,7 @@ import { Batch } from "./batch.js";
 import { Connection } from "./connection.js";
 import { Controller } from "./controller.js";
 import { CredentialDirectory, type Credentials, RELOAD_MS } from "./credentials.js";
-import { replacement } from "./failover.js";
+import { Backoff, replacement } from "./failover.js";
 import { Failure } from "./failure.js";
 import { Metadata } from "./grpc.js";
 import type { Logger } from "./logging.js";
@@ -68,6 +68,7 @@ export class Nodes {
   #controller: Controller | undefined;
   readonly #connections = new Set<Connection>();
   readonly #batches = new WeakMap<Connection, Batch>();
+  readonly #searches = new Backoff();
   #endpoints: Endpoint[];
   /** The nodes to try before the client asks the controller again. */
   #untried: Endpoint[] = [];
@@ -237,6 +238,7 @@ export class Nodes {
       connection,
       lasts,
       endpoints: this.#endpoints,
+      searches: this.#searches,
       closed: this.closed,
       current: () => this.#current,
       connect: (node) => this.#newConnection(node, this.#applied),

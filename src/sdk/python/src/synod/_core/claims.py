@@ -121,7 +121,8 @@ class Origin:
         """Withdraws the attempt that has failed, whose request would still take a message, and chooses a new ID."""
         if self.request.message.request_id:
             try:
-                await _withdraw(self._withdrawal(ended=True), lambda request: node.batched(request, limit))
+                withdrawal = self._withdrawal(ended=True)
+                await _withdraw(withdrawal, lambda request: node.batched(request, limit, movable=False))
             except SynodError as error:
                 if error.code in NEXT_NODE or error.code is Code.UNAUTHENTICATED:
                     raise

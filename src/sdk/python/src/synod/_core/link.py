@@ -55,6 +55,11 @@ class Retry:
         """Returns the time for the next attempt. It grows, so that a slow operation completes."""
         return max(min(self._patience * min(1 + self._timeouts // 2, 10), self.deadline - now()), 0.001)
 
+    @property
+    def movable(self) -> bool:
+        """Whether no attempt has timed out. Later ones stay, so that a large call on a slow network completes."""
+        return not self._timeouts
+
     def restart(self) -> None:
         """Forgets the failures before a success."""
         self.delay = self._timeouts = 0
@@ -139,7 +144,7 @@ class Writer:
         session.in_flight[sequence] = None
         try:
             return await self._link.attempt(
-                retry, lambda node, limit: node.batched(request, limit, session.ticket(sequence))
+                retry, lambda node, limit: node.batched(request, limit, session.ticket(sequence), movable=retry.movable)
             )
         finally:
             del session.in_flight[sequence]
@@ -177,6 +182,7 @@ class Link:
         self._probe = Shared(self.background, self._find_leader)
         self._node: Node | None = None
         self._nodes: set[Node] = set()
+        self._searches = failover.Backoff()
 
     def for_child(self) -> "Link":
         """Returns a link to the same group for a forked child. It connects when it is used."""
@@ -217,7 +223,7 @@ class Link:
         retry = Retry(now() + self.timeout(request))
         await (self.admit(retry) if self.admission.locked() else self.admission.acquire())
         try:
-            return await self.attempt(retry, lambda node, limit: node.batched(request, limit))
+            return await self._batched(retry, request)
         finally:
             self.admission.release()
 
@@ -225,7 +231,10 @@ class Link:
         """Executes a write that can be repeated without a session, and retries it for at least this time."""
         retry = Retry(now() + max(seconds, self.settings.timeout), write=True)
         retry.outlasts_limits = True
-        return await self.attempt(retry, lambda node, limit: node.batched(request, limit))
+        return await self._batched(retry, request)
+
+    def _batched(self, retry: Retry, request: Request[R]) -> Awaitable[R]:
+        return self.attempt(retry, lambda node, limit: node.batched(request, limit, movable=retry.movable))
 
     def clean_up(self, what: str, coroutine: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         """Starts a cleanup, which the program cannot cancel. Its failure is a warning."""
@@ -289,7 +298,7 @@ class Link:
 
     async def _replace(self, node: Node, is_silent: Callable[[], bool]) -> bool:
         """Leaves a silent node if another one responds."""
-        other = await failover.replacement(node, is_silent, lambda: self._node, self._new_node)
+        other = await failover.replacement(node, is_silent, lambda: self._node, self._new_node, self._searches)
         if other is not None and other is not self._node:
             log.info("no response from %s, moving to %s", node.name, other.name)
             self.directory.moved_to(other.address)
@@ -367,7 +376,7 @@ class Link:
             if self.health.connected:
                 return
             with contextlib.suppress(SynodError):  # NOT_FOUND is a response, too.
-                await self.attempt(Retry(now() + PATIENCE), lambda node, limit: node.batched(read, limit))
+                await self._batched(Retry(now() + PATIENCE), read)
 
     def close(self) -> asyncio.Task[None]:
         """Starts to close the client."""

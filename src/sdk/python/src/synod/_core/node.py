@@ -42,12 +42,11 @@ class _Batch:
         self._last_tag = self._last_sent = 0
         self._work = asyncio.Event()
         self._responses = 0
-        # Not the attempts that have got more time after a timeout, so that a large call on a slow network completes.
         self._movable: set[int] = set()
         self._waits = asyncio.Event()
         self._tasks = [node.tasks.spawn(work) for work in (self._send(), self._receive(), self._watch(node))]
 
-    async def call(self, request: Request[Any], encoded: bytes, seconds: float, ticket: Ticket) -> bytes:
+    async def call(self, request: Request[Any], encoded: bytes, seconds: float, ticket: Ticket, movable: bool) -> bytes:
         loop = asyncio.get_running_loop()
         tag = self._last_tag = self._last_tag + 1
         result: asyncio.Future[bytes] = loop.create_future()
@@ -55,7 +54,7 @@ class _Batch:
         self._unsent.append((tag, request, encoded, seconds, ticket))
         self._work.set()
         timer = loop.call_later(seconds, self._expire, tag)
-        if seconds <= PATIENCE:
+        if movable:
             self._movable.add(tag)
             self._waits.set()
         try:
@@ -235,8 +234,8 @@ class Node:
         """Makes one attempt, as a call of its own."""
         return await self.channel.unary(request, self._metadata(request) + metadata, seconds, waits=waits)
 
-    async def batched(self, request: Request[R], seconds: float, ticket: Ticket = NO_TICKET) -> R:
-        """Makes one attempt on the stream of batches."""
+    async def batched(self, request: Request[R], seconds: float, ticket: Ticket = NO_TICKET, *, movable: bool) -> R:
+        """Makes one attempt on the stream of batches. A `movable` one ends early if another node replaces this one."""
         encoded = request.message.SerializeToString()
         if len(encoded) > _BATCH_BYTES:
             # A request that is too large for the node would end the stream for all calls.
@@ -246,7 +245,7 @@ class Node:
             if batch is not None:
                 batch.drain()
             batch = self._batch = _Batch(self)
-        return request.response.FromString(await batch.call(request, encoded, seconds, ticket))
+        return request.response.FromString(await batch.call(request, encoded, seconds, ticket, movable))
 
 
 def _session_metadata(ticket: Ticket) -> Metadata:
