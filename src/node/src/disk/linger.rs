@@ -47,7 +47,7 @@ pub struct Linger {
 }
 
 impl Linger {
-    /// Counts writes that were queued at a time. They can be reported after the end of the round during which they arrived.
+    /// Counts writes that were queued at a time. Report those that have arrived during a round before its end.
     pub fn queued(&mut self, writes: usize, at: Monotonic) {
         self.queued += writes;
         if at < self.ended {

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock, Weak, mpsc};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use synod_storage::disk::Disk;
@@ -44,6 +44,13 @@ struct Request {
     at: Monotonic,
 }
 
+/// The two ways to the thread.
+struct Senders {
+    /// Through a task that runs after all replicas that are ready.
+    collected: UnboundedSender<Request>,
+    direct: mpsc::Sender<Vec<Request>>,
+}
+
 /// The rounds of a node.
 pub(crate) struct Rounds {
     disk: Arc<dyn Disk>,
@@ -52,7 +59,7 @@ pub(crate) struct Rounds {
     runtime: Handle,
     journal: Mutex<Journal>,
     /// Set by the first request. `None` if there is no thread.
-    requests: OnceLock<Option<UnboundedSender<Request>>>,
+    requests: OnceLock<Option<Senders>>,
     logs: AtomicUsize,
     has_failed: AtomicBool,
     held_bytes: AtomicU64,
@@ -107,26 +114,36 @@ impl Rounds {
 
     /// Lets the next round write the queue of `log`, and counts `writes` for lingering. Returns false if no round learns of either.
     pub(super) fn request(self: &Arc<Self>, log: Option<&Arc<Log>>, writes: usize) -> bool {
-        (writes > 0 || (log.is_some() && self.logs.load(Ordering::Relaxed) > 1))
+        let is_shared = self.logs.load(Ordering::Relaxed) > 1;
+        let send = |senders: &Senders| {
+            let request = Request { log: log.cloned(), writes, at: SystemClock.now() };
+            if is_shared {
+                senders.collected.send(request).is_ok()
+            } else {
+                senders.direct.send(vec![request]).is_ok()
+            }
+        };
+        (writes > 0 || (log.is_some() && is_shared))
             && !self.has_failed.load(Ordering::Relaxed)
             && self.gauge.last().is_none_or(|it| it.free_bytes >= FREE_BYTES_MIN)
-            && self.requests.get_or_init(|| self.start()).as_ref().is_some_and(|it| {
-                it.send(Request { log: log.cloned(), writes, at: SystemClock.now() }).is_ok()
-            })
+            && self.requests.get_or_init(|| self.start()).as_ref().is_some_and(send)
     }
 
     /// Starts the thread, and the task that collects its requests. Both end with `self`.
-    fn start(self: &Arc<Self>) -> Option<UnboundedSender<Request>> {
-        let ((sender, mut requests), (collected, queue)) = (unbounded_channel(), mpsc::channel());
+    fn start(self: &Arc<Self>) -> Option<Senders> {
+        let (collected, mut requests) = unbounded_channel();
+        let (direct, queue) = mpsc::channel();
+        let senders = Senders { collected, direct: direct.clone() };
+        let next = NextRound { queue, logs: Vec::new(), linger: Linger::default() };
         let rounds = Arc::downgrade(self);
-        std::thread::Builder::new().name("journal".to_owned()).spawn(move || run(&rounds, &queue)).ok()?;
+        std::thread::Builder::new().name("journal".to_owned()).spawn(move || run(&rounds, next)).ok()?;
         self.runtime.spawn(async move {
             let mut ready = Vec::new();
             while requests.recv_many(&mut ready, usize::MAX).await > 0 {
-                let _ = collected.send(std::mem::take(&mut ready));
+                let _ = direct.send(std::mem::take(&mut ready));
             }
         });
-        Some(sender)
+        Some(senders)
     }
 
     /// Makes the queued writes of these logs durable, or leaves them to their threads. Calls `synced` before any maintenance.
@@ -185,22 +202,15 @@ impl Rounds {
 }
 
 /// The thread.
-fn run(rounds: &Weak<Rounds>, queue: &mpsc::Receiver<Vec<Request>>) {
+fn run(rounds: &Weak<Rounds>, mut next: NextRound) {
     // The logs that are not idle yet, and the time from which on they are.
     let mut busy = BTreeMap::new();
-    let mut linger = Linger::default();
-    loop {
-        let first = if busy.is_empty() { queue.recv().map_err(Into::into) } else { queue.recv_timeout(IDLE) };
-        let (Ok(_) | Err(mpsc::RecvTimeoutError::Timeout), Some(rounds)) = (&first, rounds.upgrade()) else {
-            return;
-        };
-        let logs = gather(first.ok(), queue, &mut linger);
+    while let Some(logs) = next.gather(if busy.is_empty() { Duration::MAX } else { IDLE })
+        && let Some(rounds) = rounds.upgrade()
+    {
         if !logs.is_empty() {
-            linger.begin();
             let begin = SystemClock.now();
-            let mut end = begin;
-            rounds.write(&logs, &mut || end = SystemClock.now());
-            linger.end(end, end.since(begin));
+            rounds.write(&logs, &mut || next.synced(begin, SystemClock.now()));
             rounds.gauge.measure();
             for log in logs {
                 let idle_at = SystemClock.now() + log.idle();
@@ -214,25 +224,68 @@ fn run(rounds: &Weak<Rounds>, queue: &mpsc::Receiver<Vec<Request>>) {
     }
 }
 
-/// Returns the logs of the next round, when it is time to start it.
-fn gather(
-    mut next: Option<Vec<Request>>,
-    queue: &mpsc::Receiver<Vec<Request>>,
-    linger: &mut Linger,
-) -> Vec<Arc<Log>> {
-    let mut logs = Vec::new();
-    let mut has_lingered = false;
-    while let Some(requests) = next {
-        for request in requests.into_iter().chain(queue.try_iter().flatten()) {
-            linger.queued(request.writes, request.at);
-            logs.extend(request.log);
+/// The requests for the next round.
+struct NextRound {
+    queue: mpsc::Receiver<Vec<Request>>,
+    logs: Vec<Arc<Log>>,
+    linger: Linger,
+}
+
+impl NextRound {
+    /// Takes these requests, and all that have arrived.
+    fn receive(&mut self, first: Vec<Request>) {
+        for request in first.into_iter().chain(self.queue.try_iter().flatten()) {
+            self.linger.queued(request.writes, request.at);
+            self.logs.extend(request.log);
         }
-        let wait = linger.remaining(SystemClock.now());
-        has_lingered |= wait.is_some();
-        next = wait.and_then(|wait| queue.recv_timeout(wait).ok());
     }
-    if has_lingered {
-        logs.iter().for_each(|log| log.metrics.lingered());
+
+    /// Returns the logs when it is time to start their round, and none after the timeout. `None` if no request can follow.
+    fn gather(&mut self, timeout: Duration) -> Option<Vec<Arc<Log>>> {
+        match self.queue.recv_timeout(if self.logs.is_empty() { timeout } else { Duration::ZERO }) {
+            Err(mpsc::RecvTimeoutError::Disconnected) => return None,
+            first => self.receive(first.unwrap_or_default()),
+        }
+        if self.logs.is_empty() {
+            return Some(Vec::new());
+        }
+        let mut has_lingered = false;
+        while let Some(wait) = self.linger.remaining(SystemClock.now()) {
+            has_lingered = true;
+            let Ok(more) = self.queue.recv_timeout(wait) else { break };
+            self.receive(more);
+        }
+        if has_lingered {
+            self.logs.iter().for_each(|log| log.metrics.lingered());
+        }
+        self.linger.begin();
+        Some(std::mem::take(&mut self.logs))
     }
-    logs
+
+    /// The requests that have arrived during a sync are counted before its end, because they can be reactions to the previous one.
+    fn synced(&mut self, begin: Monotonic, end: Monotonic) {
+        self.receive(Vec::new());
+        self.linger.end(end, end.since(begin));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn clients_that_return_during_the_next_sync_make_rounds_linger() {
+        let (requests, queue) = mpsc::channel();
+        let mut next = NextRound { queue, logs: Vec::new(), linger: Linger::default() };
+        let mut now = Monotonic::default();
+        for _ in 0..20 {
+            let begin = now;
+            next.linger.begin();
+            let at = begin + Duration::from_micros(300);
+            requests.send(vec![Request { log: None, writes: 4, at }]).unwrap();
+            now = begin + Duration::from_millis(2);
+            next.synced(begin, now);
+        }
+        assert_eq!(next.linger.remaining(now), Some(Duration::from_micros(1_500)));
+    }
 }
