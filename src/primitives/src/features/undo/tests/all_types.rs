@@ -37,6 +37,14 @@ fn use_randomly(machine: &mut Machine, kind: PrimitiveKind, random: &mut SeededR
                 if let Some(OfType::Hash(hash::v1::Options { eviction: Some(eviction), .. })) = &mut options {
                     eviction.max_bytes = 0;
                 }
+                // At level 4, a replica rejects these options before the queue could check them.
+                if let Some(OfType::Queue(queue)) = &mut options
+                    && machine.level == FeatureLevel(4)
+                {
+                    queue.max_rate = None;
+                    queue.rate_period_ms = None;
+                    queue.dead_max_age_ms = None;
+                }
                 let options = options.map(|options| Options { of_type: Some(options) });
                 Some(Operation::Create(Create { options, ..described(kind, "p").1 }))
             }
