@@ -48,7 +48,7 @@ fn figures_of_the_readme_are_those_of_the_performance_page() {
     let (readme, page) = (Page::read("README.md"), Page::read("docs/performance.md"));
     let table = readme.text.lines().skip_while(|line| !line.starts_with("| measure |"));
     let rows: Vec<_> = table.skip(2).take_while(|line| line.starts_with('|')).collect();
-    assert_eq!(rows.len(), 6);
+    assert_eq!(rows.len(), 7);
     for row in rows {
         // On the page, a heading names the client.
         let row = row.replace(", both with the etcd client", "");
