@@ -45,9 +45,11 @@ pub fn accept_snapshot(
 ) -> Result<(MemoryStore, History, u64), ReplicaDirError> {
     let reader = open_foreign(&receiver)?;
     let Some(catch_up) = catch_up.filter(|_| !reader.file_ids().is_empty()) else {
+        // An offer can arrive twice. The log then already depends on this snapshot.
+        let was_stored = dir.snapshots()?.list()?.contains(&reader.meta().id);
         let file = receiver.finish()?;
         let loaded = dir.load(&file, offered, of);
-        if loaded.is_err() {
+        if loaded.is_err() && !was_stored {
             dir.snapshots()?.remove(file.id)?;
         }
         return loaded.map(|(store, history)| (store, history, file.bytes));

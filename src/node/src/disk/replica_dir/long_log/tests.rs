@@ -16,6 +16,7 @@ use synod_proto::types::v1::Member;
 use synod_replica::internal::{Effect, Input, Replica};
 use synod_replica::{BootstrapConfiguration, Configuration, FIRST_LEVEL, Features, Options};
 use synod_storage::disk::{self, DiskErrorKind, SimDisk};
+use synod_storage::snapshot::SnapshotId;
 use synod_storage::state::{StateHash, StateStore as _, Table};
 use synod_storage::wal::{self, Batch, HardState, Wal};
 use synod_types::{
@@ -23,7 +24,7 @@ use synod_types::{
 };
 
 use super::*;
-use crate::disk::replica_dir::restart;
+use crate::disk::replica_dir::{accept_snapshot, restart};
 
 const COMMITTED: u64 = 30;
 const ENTRIES: u64 = 40;
@@ -247,4 +248,25 @@ fn full_disk_ends_the_loading_of_objects_instead_of_filling_the_memory() {
     disk.set_capacity_bytes(Some(0));
     let error = Error::from(dir.load_state(&newest()).map(drop).unwrap_err());
     assert_eq!(error.code(), ErrorCode::ResourceExhausted, "{error}");
+}
+
+#[test]
+fn read_error_in_a_repeated_offer_keeps_the_snapshot_that_the_log_follows() {
+    let original = SimDisk::new(1);
+    let identity = replica(&original);
+    let offered = replica_dir(&original, BYTES_MAX).open(&identity).unwrap().snapshot;
+    let id = SnapshotId { index: offered.index, term: offered.term };
+    for read in 1.. {
+        let disk = original.fork();
+        let dir = replica_dir(&disk, BYTES_MAX);
+        let file = dir.snapshot_to_send(id).unwrap().read_chunk(0, 1 << 20).unwrap();
+        let mut receiver = dir.snapshots().unwrap().receiver(id, file.len() as u64).unwrap();
+        receiver.append(0, &file).unwrap();
+        disk.fail_nth(disk::Operation::Read, read, DiskErrorKind::Io);
+        let accepted = accept_snapshot(&dir, receiver, &offered, ("default/sample", 0), None);
+        assert_eq!(dir.snapshots().unwrap().list().unwrap(), [id], "read {read} fails");
+        if accepted.is_ok() {
+            return assert!(read > 1);
+        }
+    }
 }
