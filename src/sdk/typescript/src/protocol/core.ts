@@ -76,7 +76,7 @@ export interface Deferred {
 export type Request<I extends DescMessage> = Init<MessageShape<I>> & object;
 
 const DELAY_MS = { first: 10, max: 500 };
-/** Overload and rejected grants are reported after this many attempts. */
+/** Overload and the rejection of fresh grants are reported after this many attempts. */
 const REJECTIONS_MAX = 5;
 /** After an attempt this long, earlier failures no longer count: a long wait can outlast many grants. */
 const HEALTHY_MS = 1000;
@@ -391,7 +391,8 @@ export class Core {
           ticket = undefined;
         } else if (route) {
           ambiguous ||= write !== undefined && (facts.ambiguous ?? false);
-          if (forever && code === "RESOURCE_EXHAUSTED") again = true;
+          const hasAged = newGrant && route.grant !== undefined && now() >= route.grant.freshUntil;
+          if (hasAged || (forever && code === "RESOURCE_EXHAUSTED")) again = true;
           else if (newGrant || (code === "RESOURCE_EXHAUSTED" && !facts.final)) again = ++rejections < REJECTIONS_MAX;
         }
         // A stream waits for renewed credentials.

@@ -27,6 +27,8 @@ const DENIED_RENEW_MS = 10_000;
 interface Grant {
   bytes: Buffer;
   askedAt: number;
+  /** The end of the first half of its lifetime. */
+  readonly freshUntil: number;
   renewAt: number;
   expiresAt: number;
 }
@@ -331,7 +333,8 @@ export class Nodes {
       const response = await this.#controller?.call(controller.Controller.method.getGrant, request);
       const lifetime = Number(response?.lifetimeMs) || Infinity;
       const bytes = Buffer.from(response?.grant ?? []);
-      return (this.#grant = { bytes, askedAt, renewAt: askedAt + lifetime / 2, expiresAt: askedAt + lifetime });
+      const freshUntil = askedAt + lifetime / 2;
+      return (this.#grant = { bytes, askedAt, freshUntil, renewAt: freshUntil, expiresAt: askedAt + lifetime });
     };
     return (this.#renewing ??= ask().finally(() => (this.#renewing = undefined)));
   }
