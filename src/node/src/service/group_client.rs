@@ -13,7 +13,7 @@ use axum::http::{HeaderMap, HeaderName};
 use futures::future::OptionFuture;
 use synod_proto::session::v1::in_chosen_session::Request as InSession;
 use synod_proto::session::v1::{InChosenSession, KeepAlive, Propose, Reply, Request, reply, request};
-use synod_proto::types::v1::{Error as WireError, LeaderHint};
+use synod_proto::types::v1::Error as WireError;
 use synod_protocol::Role;
 use synod_types::internal::Reason;
 use synod_types::{Error, ErrorCode, Random as _};
@@ -30,7 +30,7 @@ use crate::memory::outbox::{OutboxReceiver, Outgoing, outbox};
 use crate::net::tls::Peer;
 use crate::service::access::{Caller, ClientAccess, Name};
 use crate::service::forward::{Destination, Opened};
-use crate::service::leader_poll::Replicas;
+use crate::service::leader_poll::until_polled;
 use crate::service::patience::{request_patience, silence_of_lost_leader};
 use crate::service::unfit::until_moved;
 use crate::telemetry::audit::Source;
@@ -383,7 +383,7 @@ impl GroupClient {
         })
     }
 
-    fn destination(&self, address: String, partition: u32) -> Destination {
+    pub(super) fn destination(&self, address: String, partition: u32) -> Destination {
         Destination { address, group: self.group.clone(), partition, sender: self.caller.forwarded() }
     }
 
@@ -403,7 +403,7 @@ impl GroupClient {
                 Route::Remote(address) => {
                     let polled = summary
                         .is_none()
-                        .then(|| Box::pin(self.until_polled(address.clone(), partition, retry)));
+                        .then(|| Box::pin(until_polled(self, address.clone(), partition, retry)));
                     let replaced = until_replaced(summary, retry, silence_of_lost_leader(self.host.config()));
                     let is_read = matches!(body, request::Body::Query(_));
                     let destination = self.destination(address, partition);
@@ -427,18 +427,6 @@ impl GroupClient {
             }
         });
         timeout_at(self.deadline, answer).await.unwrap_or_else(|_| Err(no_answer()))
-    }
-
-    /// Waits until the node at an address does not lead a partition that this node does not host, and returns the leader.
-    async fn until_polled(&self, address: String, partition: u32, retry: Retry) -> LeaderHint {
-        let silent = || self.destination(address.clone(), partition);
-        let replicas = || RemotePartition { client: self.clone(), partition };
-        let client_address = self.host.forwarder.polls.successor(silent, replicas).await;
-        if retry == Retry::IfNotExecuted {
-            // Only the silent node can still report the outcome. Later requests go to the leader.
-            std::future::pending::<()>().await;
-        }
-        LeaderHint { client_address, ..LeaderHint::default() }
     }
 
     /// Sends a sequential read to the replica on this node, or to its substitute, and returns the response.
@@ -543,43 +531,8 @@ impl GroupClient {
     }
 }
 
-/// A partition that this node does not host, as a caller can reach it.
-struct RemotePartition {
-    client: GroupClient,
-    partition: u32,
-}
-
-impl RemotePartition {
-    fn at(&self, address: &str) -> Destination {
-        self.client.destination(address.to_owned(), self.partition)
-    }
-}
-
-impl Replicas for RemotePartition {
-    fn addresses(&self) -> Vec<String> {
-        let addresses = self.client.host.partition_addresses();
-        addresses.iter().map(|it| address_in(it, self.partition)).collect()
-    }
-
-    async fn ask(&self, address: &str) -> Option<WireError> {
-        let body = request::Body::KeepAlive(KeepAlive { session_id: 0 });
-        match self.client.host.forwarder.forward(self.at(address), body, None, None).await.ok()?.body? {
-            reply::Body::Error(error) => Some(error),
-            _ => None,
-        }
-    }
-
-    fn disconnect(&self, address: &str) {
-        self.client.host.forwarder.disconnect(&self.at(address));
-    }
-
-    fn note_leader(&self, address: &str) {
-        self.client.host.forwarder.note_leader(self.at(address));
-    }
-}
-
 /// One of the [`partition_addresses`](crate::Config::partition_addresses), for a partition.
-fn address_in(template: &str, partition: u32) -> String {
+pub(super) fn address_in(template: &str, partition: u32) -> String {
     template.replace("{partition}", &partition.to_string())
 }
 

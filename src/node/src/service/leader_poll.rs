@@ -9,13 +9,15 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
-use synod_proto::types::v1::Error as WireError;
+use synod_proto::session::v1::{KeepAlive, reply, request};
+use synod_proto::types::v1::{Error as WireError, LeaderHint};
 use synod_types::ErrorCode;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use crate::service::access::Forwarded;
 use crate::service::forward::Destination;
+use crate::service::group_client::{GroupClient, Retry, address_in};
 
 /// How long a request waits before it starts a poll: half of the default election timeout.
 const FIRST_QUESTION: Duration = Duration::from_millis(500);
@@ -29,8 +31,25 @@ const ONLY_ADDRESS_LIMIT: Duration = Duration::from_millis(300);
 /// How long a poll lasts. The requests that still wait then start another one.
 const POLL_TIME: Duration = Duration::from_secs(2);
 
+/// Waits until the node at an address does not lead a partition that this node does not host, and returns the leader.
+pub(super) async fn until_polled(
+    client: &GroupClient,
+    address: String,
+    partition: u32,
+    retry: Retry,
+) -> LeaderHint {
+    let silent = || client.destination(address.clone(), partition);
+    let replicas = || RemotePartition { client: client.clone(), partition };
+    let client_address = client.host().forwarder.polls.successor(silent, replicas).await;
+    if retry == Retry::IfNotExecuted {
+        // Only the silent node can still report the outcome. Later requests go to the leader.
+        std::future::pending::<()>().await;
+    }
+    LeaderHint { client_address, ..LeaderHint::default() }
+}
+
 /// The other nodes of a partition.
-pub(super) trait Replicas: Send + Sync + 'static {
+trait Replicas: Send + Sync + 'static {
     /// The addresses at which they can be.
     fn addresses(&self) -> Vec<String>;
 
@@ -44,13 +63,48 @@ pub(super) trait Replicas: Send + Sync + 'static {
     fn note_leader(&self, address: &str);
 }
 
+/// A partition that this node does not host, as a caller can reach it.
+struct RemotePartition {
+    client: GroupClient,
+    partition: u32,
+}
+
+impl RemotePartition {
+    fn at(&self, address: &str) -> Destination {
+        self.client.destination(address.to_owned(), self.partition)
+    }
+}
+
+impl Replicas for RemotePartition {
+    fn addresses(&self) -> Vec<String> {
+        let addresses = self.client.host().partition_addresses();
+        addresses.iter().map(|it| address_in(it, self.partition)).collect()
+    }
+
+    async fn ask(&self, address: &str) -> Option<WireError> {
+        let body = request::Body::KeepAlive(KeepAlive { session_id: 0 });
+        match self.client.host().forwarder.forward(self.at(address), body, None, None).await.ok()?.body? {
+            reply::Body::Error(error) => Some(error),
+            _ => None,
+        }
+    }
+
+    fn disconnect(&self, address: &str) {
+        self.client.host().forwarder.disconnect(&self.at(address));
+    }
+
+    fn note_leader(&self, address: &str) {
+        self.client.host().forwarder.note_leader(self.at(address));
+    }
+}
+
 /// The polls in progress, by the silent replica.
 #[derive(Default)]
 pub(super) struct LeaderPolls(Mutex<BTreeMap<Destination, watch::Receiver<Option<String>>>>);
 
 impl LeaderPolls {
     /// Waits until another replica than `silent` leads, and returns its address.
-    pub(super) async fn successor<R: Replicas>(
+    async fn successor<R: Replicas>(
         &self,
         silent: impl Fn() -> Destination,
         replicas: impl Fn() -> R,
@@ -133,7 +187,6 @@ mod tests {
     use std::sync::Arc;
 
     use futures::future::join_all;
-    use synod_proto::types::v1::LeaderHint;
     use synod_types::Error;
     use tokio::time::Instant;
 
