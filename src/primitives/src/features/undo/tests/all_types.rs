@@ -5,9 +5,9 @@ use synod_effort::by_effort;
 use synod_proto::etcd::etcdserverpb::RangeRequest;
 use synod_proto::primitive::v1::options::OfType;
 use synod_proto::primitive::v1::query::Operation as Query;
-use synod_proto::primitive::v1::{DescribeResponse, Options, TtlRequest, TtlResponse};
+use synod_proto::primitive::v1::{DescribeResponse, MessageState, Options, TtlRequest, TtlResponse};
 use synod_proto::samples::{Samples, SeededRandom, make_plausible, typical};
-use synod_proto::{hash, indexed_map, keyspace, list, map, multimap, objects, queue, value};
+use synod_proto::{hash, indexed_map, keyspace, list, map, multimap, objects, queue, stream, value};
 use synod_storage::state::{KeyRange, StateRead as _, Table};
 use synod_types::FeatureLevel;
 
@@ -155,8 +155,7 @@ fn read_key(machine: &mut Machine, kind: PrimitiveKind, key: &str) -> String {
         }
         Kind::Stream => {
             let consumers = Query::StreamListConsumers(Default::default());
-            let pending =
-                request!(StreamListPending, synod_proto::stream::v1::ListPendingRequest, consumer: key);
+            let pending = request!(StreamListPending, stream::v1::ListPendingRequest, consumer: key);
             [Query::StreamList(Default::default()), consumers, pending]
                 .map(|it| raw(machine, kind, it))
                 .concat()
@@ -222,6 +221,20 @@ fn assert_reads_alike(one: &mut Machine, other: &mut Machine, kind: PrimitiveKin
     }
 }
 
+/// Whether the primitive is a stream with a message that a consumer works on.
+fn has_running_messages(machine: &mut Machine, kind: PrimitiveKind) -> bool {
+    let pending = |consumer: &str| {
+        let query =
+            request!(StreamListPending, stream::v1::ListPendingRequest, consumer: consumer.to_owned());
+        machine
+            .query::<stream::v1::ListPendingResponse>(described(kind, "p").0, query)
+            .unwrap_or_default()
+            .messages
+    };
+    kind == PrimitiveKind::Stream
+        && KEYS.into_iter().flat_map(pending).any(|it| it.state() == MessageState::Running)
+}
+
 fn assert_nothing_stays(mut machine: Machine, case: &str) {
     let all: DescribeResponse = machine.query(PrimitiveId(0), Query::Describe(Default::default())).unwrap();
     for session in [SessionId(1), SessionId(2), SESSION] {
@@ -259,8 +272,8 @@ fn deleted_primitive_of_every_type_reads_as_before_and_expires_as_before() {
         );
         assert_eq!(options(&machine, kind), options(&original, kind), "{kind} {seed}");
         assert_reads_alike(&mut machine, &mut original, kind, seed);
-        // The order of a queue then depends on when its messages have returned.
-        if kind != PrimitiveKind::Queue {
+        // The order of a queue then depends on when its messages have returned. An undo excuses the timeouts of running messages.
+        if kind != PrimitiveKind::Queue && !has_running_messages(&mut original, kind) {
             for each in [&mut machine, &mut original] {
                 each.advance_ms(150);
             }
