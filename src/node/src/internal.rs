@@ -1,7 +1,6 @@
 //! Items for the other crates of Synod. They can change in any release.
 
 pub use crate::config::Hosting;
-pub use crate::disk::linger::{Linger, writes_in};
 pub use crate::disk::replica_dir::{CatchUp, accept_snapshot, restart, set_space_short};
 pub use crate::host::notice::{describe_etcd_port, set_gateway_notice};
 pub use crate::net::gateway_server::Finite;

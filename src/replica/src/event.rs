@@ -179,8 +179,13 @@ pub enum Input {
     Neighbors(Neighbors),
     /// The fitness of another member, according to its latest message.
     PeerFitness(MemberId, FitnessReport),
-    /// The duration of a sync of the log. It excludes the time in queues, so that a busy replica does not seem to have a slow disk.
-    Synced(Duration),
+    /// A sync of the log has ended.
+    Synced {
+        /// Excludes the time in queues, so that a busy replica does not seem to have a slow disk.
+        took: Duration,
+        /// Whether the log shares its syncs with other logs of the node.
+        is_shared: bool,
+    },
     /// A client can name primitives by the IDs of release `cd5f0c6`. Must precede its requests. These IDs can collide, so admit
     /// only a client that is not authenticated and can access everything.
     LegacyClient(ClientId),

@@ -5,12 +5,11 @@ use synod_testkit::internal::Arrivals::{self, Clients, PerSecond};
 use synod_testkit::internal::measure_latency;
 
 /// The partitions, the load, and the budgets: the mean latency of a put in syncs, and the syncs of a node for each put. The
-/// messages and steps of a lone put take a fifth of a sync. With four partitions, the nodes get into step only by chance, so a put
-/// usually also waits for the rest of a running round.
+/// messages and steps of a lone put take a fifth of a sync. Among other puts, it usually also waits for the rest of a running sync.
 const BUDGETS: [(usize, Arrivals, f64, f64); 10] = [
     (1, Clients(1), 1.25, 1.01),
-    (1, Clients(8), 1.35, 0.15),
-    (1, Clients(64), 1.35, 0.02),
+    (1, Clients(8), 2.1, 0.26),
+    (1, Clients(64), 2.1, 0.035),
     (1, PerSecond(400), 1.65, 0.95),
     (1, PerSecond(4_000), 1.85, 0.14),
     (4, Clients(1), 1.25, 1.01),

@@ -1,7 +1,6 @@
 //! The files of a replica, and the threads that write them.
 
 pub(crate) mod gauge;
-pub(crate) mod linger;
 pub(crate) mod log;
 mod offer_delays;
 pub(crate) mod pieces;

@@ -3,27 +3,24 @@
 //! A round starts after all replicas that are ready have taken their steps, and they learn of its end together. So their
 //! messages and replies share packets, and the next requests arrive together again.
 //!
-//! If syncs are long, a round can [linger](crate::disk::linger) before it starts. A single log then uses rounds, too.
-//!
 //! The [thread of each log](crate::disk::writer) does all that is slow or large, and takes over whenever a round cannot.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock, Weak, mpsc};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use parking_lot::Mutex;
 use synod_storage::disk::Disk;
 use synod_storage::internal::{Journal, JournalSizes, needs_replay};
 use synod_storage::wal::WalError;
-use synod_types::{Clock as _, Monotonic, Random as _};
+use synod_types::Random as _;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
-use crate::clock::{SystemClock, SystemRandom};
+use crate::clock::SystemRandom;
 use crate::disk::gauge::Gauge;
-use crate::disk::linger::Linger;
 use crate::disk::writer::{IDLE, Log, State, Wake};
 
 /// The directory of the journal in the data directory.
@@ -35,22 +32,6 @@ const FREE_BYTES_MIN: u64 = 256 << 20;
 /// Number of bytes of the journal's next segment that are prepared after a round.
 const SPARE_STEP_BYTES: u64 = 128 << 10;
 
-/// An addition to the queue of a log.
-struct Request {
-    /// Set if the queue was empty.
-    log: Option<Arc<Log>>,
-    /// The writes of clients in it, if a round can linger for them.
-    writes: usize,
-    at: Monotonic,
-}
-
-/// The two ways to the thread.
-struct Senders {
-    /// Through a task that runs after all replicas that are ready.
-    collected: UnboundedSender<Request>,
-    direct: mpsc::Sender<Vec<Request>>,
-}
-
 /// The rounds of a node.
 pub(crate) struct Rounds {
     disk: Arc<dyn Disk>,
@@ -59,7 +40,7 @@ pub(crate) struct Rounds {
     runtime: Handle,
     journal: Mutex<Journal>,
     /// Set by the first request. `None` if there is no thread.
-    requests: OnceLock<Option<Senders>>,
+    requests: OnceLock<Option<UnboundedSender<Arc<Log>>>>,
     logs: AtomicUsize,
     has_failed: AtomicBool,
     held_bytes: AtomicU64,
@@ -112,42 +93,38 @@ impl Rounds {
         self.held_bytes.store(journal.held_bytes(), Ordering::Relaxed);
     }
 
-    /// Lets the next round write the queue of `log`, and counts `writes` for lingering. Returns false if no round learns of either.
-    pub(super) fn request(self: &Arc<Self>, log: Option<&Arc<Log>>, writes: usize) -> bool {
-        let is_shared = self.logs.load(Ordering::Relaxed) > 1;
-        let send = |senders: &Senders| {
-            let request = Request { log: log.cloned(), writes, at: SystemClock.now() };
-            if is_shared {
-                senders.collected.send(request).is_ok()
-            } else {
-                senders.direct.send(vec![request]).is_ok()
-            }
-        };
-        (writes > 0 || (log.is_some() && is_shared))
-            && !self.has_failed.load(Ordering::Relaxed)
+    /// Whether the node has several logs, and its journal works.
+    pub(super) fn are_needed(&self) -> bool {
+        self.logs.load(Ordering::Relaxed) > 1 && !self.has_failed.load(Ordering::Relaxed)
+    }
+
+    /// Lets the next round write the queue of a log. Returns false if there are no rounds.
+    pub(super) fn request(self: &Arc<Self>, log: &Arc<Log>) -> bool {
+        self.are_needed()
             && self.gauge.last().is_none_or(|it| it.free_bytes >= FREE_BYTES_MIN)
-            && self.requests.get_or_init(|| self.start()).as_ref().is_some_and(send)
+            && self
+                .requests
+                .get_or_init(|| self.start())
+                .as_ref()
+                .is_some_and(|it| it.send(log.clone()).is_ok())
     }
 
     /// Starts the thread, and the task that collects its requests. Both end with `self`.
-    fn start(self: &Arc<Self>) -> Option<Senders> {
-        let (collected, mut requests) = unbounded_channel();
-        let (direct, queue) = mpsc::channel();
-        let senders = Senders { collected, direct: direct.clone() };
-        let next = NextRound { queue, logs: Vec::new(), linger: Linger::default() };
+    fn start(self: &Arc<Self>) -> Option<UnboundedSender<Arc<Log>>> {
+        let ((sender, mut requests), (collected, queue)) = (unbounded_channel(), mpsc::channel());
         let rounds = Arc::downgrade(self);
-        std::thread::Builder::new().name("journal".to_owned()).spawn(move || run(&rounds, next)).ok()?;
+        std::thread::Builder::new().name("journal".to_owned()).spawn(move || run(&rounds, &queue)).ok()?;
         self.runtime.spawn(async move {
-            let mut ready = Vec::new();
-            while requests.recv_many(&mut ready, usize::MAX).await > 0 {
-                let _ = direct.send(std::mem::take(&mut ready));
+            let mut logs = Vec::new();
+            while requests.recv_many(&mut logs, usize::MAX).await > 0 {
+                let _ = collected.send(std::mem::take(&mut logs));
             }
         });
-        Some(senders)
+        Some(sender)
     }
 
-    /// Makes the queued writes of these logs durable, or leaves them to their threads. Calls `synced` before any maintenance.
-    fn write(&self, logs: &[Arc<Log>], synced: &mut dyn FnMut()) {
+    /// Makes the queued writes of these logs durable, or leaves them to their threads.
+    fn write(&self, logs: &[Arc<Log>]) {
         let mut journal = self.journal.lock();
         let mut appended: Vec<_> = logs.iter().filter_map(|log| Some((log, log.try_append()?))).collect();
         if let [(log, held)] = appended.as_mut_slice() {
@@ -156,7 +133,7 @@ impl Rounds {
                 Some(state) => log.sync(state),
                 None => log.wake(Wake::Write),
             }
-            return synced();
+            return;
         }
         let mut new = Vec::new();
         appended.retain_mut(|(log, held)| {
@@ -174,7 +151,6 @@ impl Rounds {
             return logs.iter().for_each(|log| log.wake(Wake::Write));
         }
         let took = begin.elapsed();
-        synced();
         let durable = appended
             .into_iter()
             .filter_map(|(log, mut held)| Some((log.clone(), log.synced(held.as_mut()?, took)?)));
@@ -202,90 +178,27 @@ impl Rounds {
 }
 
 /// The thread.
-fn run(rounds: &Weak<Rounds>, mut next: NextRound) {
+fn run(rounds: &Weak<Rounds>, queue: &mpsc::Receiver<Vec<Arc<Log>>>) {
     // The logs that are not idle yet, and the time from which on they are.
     let mut busy = BTreeMap::new();
-    while let Some(logs) = next.gather(if busy.is_empty() { Duration::MAX } else { IDLE })
-        && let Some(rounds) = rounds.upgrade()
-    {
+    loop {
+        let first = if busy.is_empty() { queue.recv().map_err(Into::into) } else { queue.recv_timeout(IDLE) };
+        let (Ok(_) | Err(mpsc::RecvTimeoutError::Timeout), Some(rounds)) = (&first, rounds.upgrade()) else {
+            return;
+        };
+        let logs: Vec<_> = first.into_iter().chain(queue.try_iter()).flatten().collect();
         if !logs.is_empty() {
-            let begin = SystemClock.now();
-            rounds.write(&logs, &mut || next.synced(begin, SystemClock.now()));
+            rounds.write(&logs);
             rounds.gauge.measure();
+            let now = Instant::now();
             for log in logs {
-                let idle_at = SystemClock.now() + log.idle();
+                let idle_at = now + log.idle();
                 busy.insert(Arc::as_ptr(&log), (log, idle_at));
             }
         }
-        let now = SystemClock.now();
+        let now = Instant::now();
         for (_, (log, _)) in busy.extract_if(.., |_, (_, idle_at)| now >= *idle_at) {
             log.wake(Wake::Write);
         }
-    }
-}
-
-/// The requests for the next round.
-struct NextRound {
-    queue: mpsc::Receiver<Vec<Request>>,
-    logs: Vec<Arc<Log>>,
-    linger: Linger,
-}
-
-impl NextRound {
-    /// Takes these requests, and all that have arrived.
-    fn receive(&mut self, first: Vec<Request>) {
-        for request in first.into_iter().chain(self.queue.try_iter().flatten()) {
-            self.linger.queued(request.writes, request.at);
-            self.logs.extend(request.log);
-        }
-    }
-
-    /// Returns the logs when it is time to start their round, and none after the timeout. `None` if no request can follow.
-    fn gather(&mut self, timeout: Duration) -> Option<Vec<Arc<Log>>> {
-        match self.queue.recv_timeout(if self.logs.is_empty() { timeout } else { Duration::ZERO }) {
-            Err(mpsc::RecvTimeoutError::Disconnected) => return None,
-            first => self.receive(first.unwrap_or_default()),
-        }
-        if self.logs.is_empty() {
-            return Some(Vec::new());
-        }
-        let mut has_lingered = false;
-        while let Some(wait) = self.linger.remaining(SystemClock.now()) {
-            has_lingered = true;
-            let Ok(more) = self.queue.recv_timeout(wait) else { break };
-            self.receive(more);
-        }
-        if has_lingered {
-            self.logs.iter().for_each(|log| log.metrics.lingered());
-        }
-        self.linger.begin();
-        Some(std::mem::take(&mut self.logs))
-    }
-
-    /// The requests that have arrived during a sync are counted before its end, because they can be reactions to the previous one.
-    fn synced(&mut self, begin: Monotonic, end: Monotonic) {
-        self.receive(Vec::new());
-        self.linger.end(end, end.since(begin));
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn clients_that_return_during_the_next_sync_make_rounds_linger() {
-        let (requests, queue) = mpsc::channel();
-        let mut next = NextRound { queue, logs: Vec::new(), linger: Linger::default() };
-        let mut now = Monotonic::default();
-        for _ in 0..20 {
-            let begin = now;
-            next.linger.begin();
-            let at = begin + Duration::from_micros(300);
-            requests.send(vec![Request { log: None, writes: 4, at }]).unwrap();
-            now = begin + Duration::from_millis(2);
-            next.synced(begin, now);
-        }
-        assert_eq!(next.linger.remaining(now), Some(Duration::from_micros(1_500)));
     }
 }

@@ -13,7 +13,6 @@ use synod_replica::internal::Input;
 use synod_storage::internal::{Invitation, LogSpace};
 use synod_storage::wal::{Wal, WalError};
 
-use crate::disk::linger::writes_in;
 use crate::disk::log::{LogWriter, Write};
 use crate::disk::replica_dir::ReplicaDirError;
 use crate::disk::rounds::Rounds;
@@ -96,26 +95,26 @@ impl Writer {
     }
 
     /// Queues a write. Drops the write if the writer is closed. It `can_share` a sync if no earlier version will open the log.
-    /// Its round [lingers](crate::disk::linger) if the disk `has_long_syncs`.
+    /// If the disk `has_long_syncs`, the log is sealed later.
     pub(crate) fn push(&self, write: Write, can_share: bool, has_long_syncs: bool) {
         if self.is_closed {
             return;
         }
         self.log.has_long_syncs.store(has_long_syncs, Ordering::Relaxed);
-        let writes = match &write {
-            Write::Persist(persist) if has_long_syncs => writes_in(persist),
-            _ => 0,
-        };
         let mut queue = self.log.queue.lock();
         queue.push(write);
         // Otherwise, a thread is about to take the queue.
         let is_first = queue.len() == 1;
         drop(queue);
         let can_share = can_share && !self.log.is_space_short.load(Ordering::Relaxed);
-        let is_requested = can_share && self.rounds.request(is_first.then_some(&self.log), writes);
-        if is_first && !is_requested {
+        if is_first && !(can_share && self.rounds.request(&self.log)) {
             self.log.wake(Wake::Write);
         }
+    }
+
+    /// Whether rounds sync this log together with others, if its writes can share a sync.
+    pub(crate) fn has_rounds(&self) -> bool {
+        self.rounds.are_needed()
     }
 
     /// Rejects further writes. The thread finishes the queued writes and ends.
@@ -151,7 +150,7 @@ pub(super) struct Log {
     wakes: Sender<Wake>,
     reported: Mutex<Token>,
     driver: Arc<Inbox<Mail>>,
-    pub(super) metrics: Arc<ReplicaMetrics>,
+    metrics: Arc<ReplicaMetrics>,
     space: Mutex<LogSpace>,
     is_space_short: AtomicBool,
     has_long_syncs: AtomicBool,

@@ -358,7 +358,8 @@ impl Worker {
             }
             Mail::Input(input @ Input::Persisted(token)) => {
                 self.slow.write_finished(token);
-                self.replica.handle(now, Input::Synced(self.context.metrics.last_sync()));
+                let is_shared = self.can_share_syncs() && self.writer.has_rounds();
+                self.replica.handle(now, Input::Synced { took: self.context.metrics.last_sync(), is_shared });
                 self.replica.handle(now, input);
             }
             Mail::Input(input) => self.replica.handle(now, input),
@@ -615,9 +616,12 @@ impl Worker {
         });
     }
 
+    fn can_share_syncs(&self) -> bool {
+        self.replica.machine().configuration().feature_level.has(Feature::Journal)
+    }
+
     fn write(&self, write: Write) {
-        let can_share = self.replica.machine().configuration().feature_level.has(Feature::Journal);
-        self.writer.push(write, can_share, self.replica.has_long_syncs());
+        self.writer.push(write, self.can_share_syncs(), self.replica.has_long_syncs());
     }
 
     fn send(&self, to: MemberId, message: Message) {

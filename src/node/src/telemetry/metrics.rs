@@ -173,7 +173,6 @@ of_each_replica! {
     request_bytes: Counter = Counter::default, "replica_request" (Bytes), "Total size of the requests received from clients";
     events: Counter = Counter::default, "replica_events", "Events sent to watches";
     event_bytes: Counter = Counter::default, "replica_event" (Bytes), "Total size of the events sent to watches";
-    lingered_syncs: Counter = Counter::default, "replica_log_lingered_syncs", "Syncs of the write-ahead log that have first waited for clients to write again, because the disk is slow";
     step_seconds: Histogram = short_times, "replica_step" (Seconds),
         "Duration of one step of the replica: processing its queue, applying committed entries and sending responses";
     commit_seconds: Histogram = short_times, "replica_commit" (Seconds),
@@ -492,11 +491,6 @@ impl ReplicaMetrics {
     pub(crate) fn synced(&self, took: Duration) {
         self.sync_seconds.observe(took.as_secs_f64());
         self.last_sync_us.store(u64::try_from(took.as_micros()).unwrap_or(u64::MAX), Ordering::Relaxed);
-    }
-
-    /// Counts a round that has lingered.
-    pub(crate) fn lingered(&self) {
-        self.lingered_syncs.inc();
     }
 
     /// The duration of the last sync of the log.

@@ -10,7 +10,7 @@ use synod_proto::admin::v1::{AddLearnerRequest, DiscardRequest, Role};
 use super::*;
 
 /// Documented metric families. On the page, counters and histograms have suffixes.
-const NAMES: [&str; 87] = [
+const NAMES: [&str; 86] = [
     "synod_application_rejections",
     "synod_application_request_bytes",
     "synod_application_requests",
@@ -62,7 +62,6 @@ const NAMES: [&str; 87] = [
     "synod_replica_keys",
     "synod_replica_leader",
     "synod_replica_log_bytes",
-    "synod_replica_log_lingered_syncs",
     "synod_replica_log_sync_seconds",
     "synod_replica_lost_pieces",
     "synod_replica_mailbox_items",

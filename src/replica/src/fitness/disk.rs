@@ -44,6 +44,8 @@ pub(crate) struct Disk {
     quartiles: Option<[Duration; 3]>,
     /// The shortest recent sync. It rises slowly, because a busy host makes single syncs seem long.
     shortest: Duration,
+    /// Whether the last sync was also that of other logs.
+    is_shared: bool,
 }
 
 impl Disk {
@@ -57,10 +59,10 @@ impl Disk {
         self.shortest >= LONG_SYNC
     }
 
-    /// The duration of a sync, if syncs are long and the pending write is not overdue.
-    pub(crate) fn long_sync(&self, now: Monotonic) -> Option<Duration> {
+    /// The duration of a sync, if syncs are long and shared, and the pending write is not overdue.
+    pub(crate) fn long_shared_sync(&self, now: Monotonic) -> Option<Duration> {
         let is_overdue = now.since(self.since) > self.shortest * OVERDUE_SYNCS;
-        (self.has_long_syncs() && !is_overdue).then_some(self.shortest)
+        (self.has_long_syncs() && self.is_shared && !is_overdue).then_some(self.shortest)
     }
 
     /// Records that a write was handed out.
@@ -77,7 +79,8 @@ impl Disk {
     }
 
     /// Records the duration of a sync.
-    pub(crate) fn synced(&mut self, took: Duration, now: Monotonic) {
+    pub(crate) fn synced(&mut self, took: Duration, is_shared: bool, now: Monotonic) {
+        self.is_shared = is_shared;
         self.shortest = took.min(self.shortest + LONG_SYNC / 32);
         if self.samples.back().is_some_and(|(at, _)| now.since(*at) < SAMPLE_INTERVAL) {
             return;

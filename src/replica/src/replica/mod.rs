@@ -240,7 +240,7 @@ impl Replica {
                 self.set_volume_full(member, report.is_volume_full);
                 self.fitness.heard(member, report, self.leadership.leader, &self.machine);
             }
-            Input::Synced(took) => self.fitness.disk.synced(took, self.now),
+            Input::Synced { took, is_shared } => self.fitness.disk.synced(took, is_shared, self.now),
             Input::LegacyClient(client) => self.legacy.admit(client),
             Input::RecordEntries(is_on) => self.recorded = is_on.then(Vec::new),
             Input::Propose(request, body) => self.propose_for_admin(request, body),
@@ -415,7 +415,7 @@ impl Replica {
         self.protocol.known_commit().get().saturating_sub(self.machine.applied().log_index.get())
     }
 
-    /// Whether the syncs of the log take so long that a round should wait for further writes.
+    /// Whether the syncs of the log are long, as on a volume in a network.
     pub fn has_long_syncs(&self) -> bool {
         self.fitness.disk.has_long_syncs()
     }
@@ -454,14 +454,14 @@ impl Replica {
     /// Whether queued writes can be proposed now.
     ///
     /// While earlier entries wait for a short sync, new writes wait too, and then share one entry and one message to each member.
-    /// During a long sync they do not: the followers can store them meanwhile, and they reach the next round of every node. That
-    /// ends if the disk stalls, because after a transfer the outcome of a proposed write is unknown.
+    /// During a long sync that other logs share, they do not: by its end, those logs would have begun the next one without them.
+    /// That ends if the disk stalls, because after a transfer the outcome of a proposed write is unknown.
     ///
     /// Writes also wait while committed entries do, or while more bytes wait for their commit than the members store in time.
     fn can_propose(&self) -> bool {
         let disk = &self.fitness.disk;
         let can_overlap =
-            || disk.long_sync(self.now).is_some_and(|sync| self.proposals.is_paced(self.now, sync));
+            || disk.long_shared_sync(self.now).is_some_and(|sync| self.proposals.is_paced(self.now, sync));
         (!disk.is_busy() || !self.proposals.has_proposed() || can_overlap())
             && self.deferred.is_empty()
             && !self.requests.holds_writes()

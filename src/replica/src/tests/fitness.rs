@@ -38,7 +38,7 @@ impl Node {
 
     fn run_disk(&mut self, now: Monotonic) {
         if let Some((_, writes)) = self.syncing.take_if(|(began, _)| now.since(*began) >= self.sync) {
-            self.replica.handle(now, Input::Synced(self.sync));
+            self.replica.handle(now, Input::Synced { took: self.sync, is_shared: false });
             for write in writes {
                 for entry in write.entries {
                     while self.durable.entries.pop_if(|last| last.index >= entry.index).is_some() {}

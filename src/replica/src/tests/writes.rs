@@ -37,11 +37,15 @@ fn writes_during_disk_write_share_one_entry() {
     assert_eq!(partition.count(counter), Ok(100));
 }
 
+const fn shared_sync(took: Duration) -> Input {
+    Input::Synced { took, is_shared: true }
+}
+
 /// A partition whose syncs have taken 2 ms, and whose next one does not end.
 fn with_long_syncs() -> (Partition, PrimitiveId) {
     let mut partition = Partition::new();
     let counter = partition.create(PrimitiveKind::Counter, "hits");
-    (0..100).for_each(|_| partition.report(Input::Synced(ms(2))));
+    (0..100).for_each(|_| partition.report(shared_sync(ms(2))));
     partition.disk_works = false;
     (partition, counter)
 }
@@ -68,10 +72,18 @@ fn writes_wait_again_if_long_sync_is_overdue() {
 }
 
 #[test]
+fn writes_during_long_sync_of_a_single_log_share_one_entry() {
+    let (mut partition, counter) = with_long_syncs();
+    partition.report(Input::Synced { took: ms(2), is_shared: false });
+    partition.send_increments(counter, 5);
+    assert_eq!(partition.writes.len(), 1);
+}
+
+#[test]
 fn few_long_syncs_of_a_busy_host_change_nothing() {
     let (mut partition, counter) = with_long_syncs();
-    partition.report(Input::Synced(Duration::from_micros(100)));
-    (0..10).for_each(|_| partition.report(Input::Synced(ms(50))));
+    partition.report(shared_sync(Duration::from_micros(100)));
+    (0..10).for_each(|_| partition.report(shared_sync(ms(50))));
     partition.send_increments(counter, 5);
     assert_eq!(partition.writes.len(), 1);
 }

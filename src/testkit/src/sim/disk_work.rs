@@ -110,7 +110,7 @@ impl World {
         }
         if let Some(token) = token {
             if let Some(process) = self.nodes[node].process_mut() {
-                process.inbox.push(Mail::Input(Input::Synced(took)));
+                process.inbox.push(Mail::Input(Input::Synced { took, is_shared: true }));
             }
             self.arrive(node, Some(incarnation), Mail::Input(Input::Persisted(token)));
         }

@@ -1,4 +1,4 @@
-//! Counts the syncs that a put waits for. Three nodes run the product's replicas and its [`Linger`], without faults.
+//! Counts the syncs that a put waits for. Three nodes run the product's replicas, without faults.
 //!
 //! A node has one round at a time, as the server has. A sync takes about ten times as long as a round trip, and computing takes no time.
 
@@ -6,14 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_node::internal::{Linger, writes_in};
 use synod_primitives::Placement;
 use synod_proto::map::v1::PutRequest;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::session::v1::{Request, reply};
 use synod_proto::types::v1::Member;
 use synod_protocol::raft::{self, Raft};
-use synod_protocol::{Persist, Role, Start, Token};
+use synod_protocol::{Role, Start, Token};
 use synod_replica::internal::{Effect, Input, Replica};
 use synod_replica::machine::Machine;
 use synod_replica::{Admin, BootstrapConfiguration, ClientId, Configuration, Features, History, Options};
@@ -107,7 +106,6 @@ enum Event {
 
 #[derive(Default)]
 struct Disk {
-    linger: Linger,
     /// The last write of each replica that waits for a round.
     queued: BTreeMap<usize, Token>,
     is_syncing: bool,
@@ -254,7 +252,7 @@ impl Group {
         let node = number % NODES;
         for effect in self.replicas[number].flush(self.now) {
             match effect {
-                Effect::Persist(persist) => self.queue(number, &persist),
+                Effect::Persist(persist) => self.queue(number, persist.token),
                 Effect::Send(to, message) => {
                     let to = to.get() as usize - 1;
                     self.links[node][to] = self.after(HOP).max(self.links[node][to]);
@@ -277,12 +275,8 @@ impl Group {
         Ok(())
     }
 
-    fn queue(&mut self, number: usize, persist: &Persist) {
-        let disk = &mut self.disks[number % NODES];
-        disk.queued.insert(number, persist.token);
-        if self.replicas[number].has_long_syncs() {
-            disk.linger.queued(writes_in(persist), self.now);
-        }
+    fn queue(&mut self, number: usize, token: Token) {
+        self.disks[number % NODES].queued.insert(number, token);
         self.schedule.at(self.now, Event::Round(number % NODES));
     }
 
@@ -291,11 +285,7 @@ impl Group {
         if disk.is_syncing || disk.queued.is_empty() {
             return;
         }
-        if let Some(wait) = disk.linger.remaining(self.now) {
-            return self.schedule.at(self.now + wait, Event::Round(node));
-        }
         disk.is_syncing = true;
-        disk.linger.begin();
         self.totals.syncs += 1;
         let took = self.random.duration(SYNC * 19 / 20, SYNC * 21 / 20);
         self.schedule.at(self.now + took, Event::Synced(node, took, std::mem::take(&mut disk.queued)));
@@ -303,9 +293,9 @@ impl Group {
 
     fn synced(&mut self, node: usize, took: Duration, written: BTreeMap<usize, Token>) {
         self.disks[node].is_syncing = false;
-        self.disks[node].linger.end(self.now, took);
+        let is_shared = self.replicas.len() > NODES;
         for (number, token) in written {
-            self.arrive(number, Input::Synced(took));
+            self.arrive(number, Input::Synced { took, is_shared });
             self.arrive(number, Input::Persisted(token));
         }
         self.round(node);
