@@ -150,7 +150,7 @@ fn is_disk_full(error: &DiskError) -> bool {
 pub struct Opened {
     /// The log, open for writing.
     pub wal: Wal,
-    /// The state as of `snapshot`.
+    /// The state as of `start.snapshot`. That is `snapshot`, unless [`restart`] has replayed entries.
     pub machine: Machine,
     /// The initial state of the Raft protocol.
     pub start: Start,
@@ -427,9 +427,10 @@ impl ReplicaDir {
         if recovered.reset_log || incomplete_from.is_none() {
             return Ok((opened, Replayed::default()));
         }
-        let replayed = long_log::replay(identity.member, &mut opened, backlog, log_bytes_max)?;
+        let replayed = long_log::replay(identity.member, &mut opened, backlog, log_bytes_max)
+            .map_err(|error| self.chunks.take_load_error().map_or(error, Into::into))?;
         if is_unmigrated == Some(true) || !newest.damaged.is_empty() {
-            // These snapshots must be replaced, however short the log is.
+            // The running replica would not know that a replayed entry has migrated the state or rebuilt a file.
             return Ok((self.save_replayed(opened, replayed)?, Replayed::default()));
         }
         Ok((opened, replayed))

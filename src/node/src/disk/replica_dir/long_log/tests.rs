@@ -10,6 +10,7 @@ use synod_proto::counter::v1::IncrementRequest;
 use synod_proto::log::v1::proposal::Body;
 use synod_proto::log::v1::{Batch as LogBatch, Proposal};
 use synod_proto::map::v1::PutRequest;
+use synod_proto::objects::v1::AppendRequest;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::{Command, Create};
 use synod_proto::types::v1::Member;
@@ -20,7 +21,8 @@ use synod_storage::snapshot::SnapshotId;
 use synod_storage::state::{StateHash, StateStore as _, Table};
 use synod_storage::wal::{self, Batch, HardState, Wal};
 use synod_types::{
-    Limits, LogTime, Monotonic, PartitionId, PrimitiveId, PrimitiveKind, Random, SlotTable, Term,
+    FeatureLevel, Limits, LogTime, Monotonic, PartitionId, PrimitiveId, PrimitiveKind, Random, SlotTable,
+    Term,
 };
 
 use super::*;
@@ -80,6 +82,10 @@ fn entry_with(index: u64, kind: PrimitiveKind, operation: Operation) -> wal::Ent
 
 /// A replica with a log after its bootstrap configuration.
 fn replica(disk: &SimDisk) -> Identity {
+    replica_at(FIRST_LEVEL, disk)
+}
+
+fn replica_at(feature_level: FeatureLevel, disk: &SimDisk) -> Identity {
     let dir = replica_dir(disk, BYTES_MAX);
     let identity = dir.prepare("node-1", "default/sample", 0, &mut SameId).unwrap();
     let slots = SlotTable::with_moves(1, 32_768, []).unwrap();
@@ -88,7 +94,7 @@ fn replica(disk: &SimDisk) -> Identity {
         limits: Limits { history_bytes: 64 << 10, ..Limits::default() },
         placement: Placement { partition: PartitionId(0), slots },
         bootstrapped_at: LogTime(1),
-        feature_level: FIRST_LEVEL,
+        feature_level,
     };
     let members = vec![Member { id: identity.member.get(), node: "node-1".into(), ..Member::default() }];
     let bootstrap = BootstrapConfiguration { accept_quorum: 0, configuration, members };
@@ -131,12 +137,12 @@ fn replica_starts_with_a_log_that_does_not_fit_into_memory() {
     }
 }
 
-/// Appends committed puts to the log, and kills the process.
-fn append_puts(disk: &SimDisk, identity: &Identity, indexes: std::ops::Range<u64>) {
+/// Appends committed entries to the log, and kills the process.
+fn append(disk: &SimDisk, identity: &Identity, indexes: std::ops::Range<u64>, entry: fn(u64) -> wal::Entry) {
     let dir = replica_dir(disk, BYTES_MAX);
     let (mut wal, _) = Wal::open(dir.disk.clone(), &dir.log_dir(), dir.wal_options(identity.member)).unwrap();
     let hard_state = HardState { term: Term(1), vote: identity.member, commit: LogIndex(indexes.end - 1) };
-    let entries: Vec<_> = indexes.map(put).collect();
+    let entries: Vec<_> = indexes.map(entry).collect();
     wal.append(&Batch { entries: &entries, hard_state: Some(hard_state), ..Batch::default() }).unwrap();
     wal.seal().unwrap();
     disk.kill();
@@ -147,9 +153,9 @@ fn killed_replica(values: u64) -> (SimDisk, Identity) {
     let disk = SimDisk::new(7);
     let identity = replica(&disk);
     let saved = 2 + ENTRIES + values;
-    append_puts(&disk, &identity, 2 + ENTRIES..saved);
+    append(&disk, &identity, 2 + ENTRIES..saved, put);
     assert_eq!(replica_dir(&disk, 1).open(&identity).unwrap().snapshot.index.next(), LogIndex(saved));
-    append_puts(&disk, &identity, saved..saved + values / 2);
+    append(&disk, &identity, saved..saved + values / 2, put);
     (disk, identity)
 }
 
@@ -248,6 +254,27 @@ fn full_disk_ends_the_loading_of_objects_instead_of_filling_the_memory() {
     disk.set_capacity_bytes(Some(0));
     let error = Error::from(dir.load_state(&newest()).map(drop).unwrap_err());
     assert_eq!(error.code(), ErrorCode::ResourceExhausted, "{error}");
+}
+
+#[test]
+fn full_disk_during_a_replay_is_not_reported_as_damage() {
+    let disk = SimDisk::new(7);
+    let identity = replica_at(FeatureLevel::LATEST, &disk);
+    let chunk = |index: u64| {
+        let data = vec![1; 256 << 10].into();
+        let append = AppendRequest { upload_id: index.to_string(), data, ..Default::default() };
+        entry_with(index, PrimitiveKind::Objects, Operation::ObjectsAppend(append))
+    };
+    for first in (2 + ENTRIES..).step_by(2).take(80) {
+        append(&disk, &identity, first..first + 2, chunk);
+    }
+    let dir = replica_dir(&disk, BYTES_MAX).with_chunks_on_disk();
+    disk.set_capacity_bytes(Some(disk.used_bytes() + (2 << 20)));
+    let error = Error::from(restart(&dir, &identity, 1).map(drop).unwrap_err());
+    assert_eq!(error.code(), ErrorCode::ResourceExhausted, "{error}");
+    disk.set_capacity_bytes(None);
+    let (opened, _) = restart(&dir, &identity, 1).unwrap();
+    assert_eq!(opened.start.snapshot.index, LogIndex(1 + ENTRIES + 160));
 }
 
 #[test]
