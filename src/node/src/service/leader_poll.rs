@@ -1,9 +1,10 @@
 //! Finds the successor of a silent leader, for a partition of which this node has no replica that would learn of it.
 //!
 //! All requests that wait for a leader share one poll. It ends their wait only if another replica confirms that it leads, so a
-//! slow leader gets no retries.
+//! slow leader gets no retries, except once if the requests have reached it through a Service.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::StreamExt as _;
@@ -25,8 +26,8 @@ const FIRST_QUESTION: Duration = Duration::from_millis(500);
 /// The delay between an answer and the next question to the same address.
 const INTERVAL: Duration = Duration::from_millis(50);
 
-/// The time for an answer from the only address. If that is a Service, the question can have reached the silent node.
-const ONLY_ADDRESS_LIMIT: Duration = Duration::from_millis(300);
+/// The time for a response. If the address is a Service, the question can have reached the silent node.
+const RESPONSE_LIMIT: Duration = Duration::from_millis(300);
 
 /// How long a poll lasts. The requests that still wait then start another one.
 const POLL_TIME: Duration = Duration::from_secs(2);
@@ -146,10 +147,11 @@ impl LeaderPolls {
 /// Asks all addresses at once, so that a silent one delays no other.
 async fn find(replicas: &impl Replicas, silent: &str) -> String {
     let addresses = replicas.addresses();
-    let is_only = addresses.len() == 1;
+    let search =
+        Search { replicas, silent, is_only: addresses.len() == 1, has_response: AtomicBool::new(false) };
     let mut polls = FuturesUnordered::new();
-    for address in addresses.iter().filter(|it| is_only || *it != silent) {
-        polls.push(poll(replicas, silent, address, is_only));
+    for address in &addresses {
+        polls.push(search.poll(address));
     }
     while let Some(found) = polls.next().await {
         if let Some(leader) = found {
@@ -159,26 +161,48 @@ async fn find(replicas: &impl Replicas, silent: &str) -> String {
     std::future::pending().await
 }
 
-async fn poll(replicas: &impl Replicas, silent: &str, address: &str, is_only: bool) -> Option<String> {
-    loop {
-        let answer = if is_only {
-            timeout(ONLY_ADDRESS_LIMIT, replicas.ask(address)).await.ok().flatten()
-        } else {
-            Some(replicas.ask(address).await?)
-        };
-        let Some(answer) = answer else {
-            replicas.disconnect(address);
-            sleep(INTERVAL).await;
-            continue;
-        };
-        // A replica that is cut off can name an earlier leader. Only a leader knows that there is no session 0.
-        if let Some(named) = answer.leader.map(|it| it.client_address)
-            && named != silent
-            && replicas.ask(&named).await.is_some_and(|it| it.code == ErrorCode::SessionNotFound.number())
-        {
-            return Some(named);
+/// What the questions to all addresses share.
+struct Search<'a, R> {
+    replicas: &'a R,
+    silent: &'a str,
+    /// Whether there is only one address. It then leads to nodes with and without a replica.
+    is_only: bool,
+    has_response: AtomicBool,
+}
+
+impl<R: Replicas> Search<'_, R> {
+    /// Returns `None` if the address cannot help.
+    async fn poll(&self, address: &str) -> Option<String> {
+        // The silent address can be a Service, and so the only way to the other replicas.
+        if address == self.silent && !self.is_only {
+            sleep(RESPONSE_LIMIT).await;
+            if self.has_response.load(Ordering::Relaxed) {
+                return None;
+            }
         }
-        sleep(INTERVAL).await;
+        loop {
+            match timeout(RESPONSE_LIMIT, self.replicas.ask(address)).await {
+                Ok(Some(response)) => {
+                    self.has_response.store(true, Ordering::Relaxed);
+                    if let Some(named) = response.leader.map(|it| it.client_address)
+                        && self.is_successor(&named).await
+                    {
+                        return Some(named);
+                    }
+                }
+                Ok(None) if !self.is_only => return None,
+                _ => self.replicas.disconnect(address),
+            }
+            sleep(INTERVAL).await;
+        }
+    }
+
+    /// A replica that is cut off can name an earlier leader. Only a leader knows that there is no session 0.
+    async fn is_successor(&self, address: &str) -> bool {
+        address != self.silent
+            && timeout(RESPONSE_LIMIT, self.replicas.ask(address))
+                .await
+                .is_ok_and(|it| it.is_some_and(|it| it.code == ErrorCode::SessionNotFound.number()))
     }
 }
 
@@ -217,8 +241,11 @@ mod tests {
 
         async fn ask(&self, address: &str) -> Option<WireError> {
             self.events.lock().push(format!("ask {address}"));
-            let node =
-                if address == "service" { ["a", "b", "c"][self.count("disconnect") % 3] } else { address };
+            let node = if address == "service" {
+                ["a", "b", "c"][self.count("disconnect service") % 3]
+            } else {
+                address
+            };
             let Some(leader) = (self.view)(node, self.start.elapsed().as_millis()) else {
                 return std::future::pending().await;
             };
@@ -238,10 +265,19 @@ mod tests {
 
     /// 100 requests wait for `a` for up to 5 seconds. Returns the leader that all of them get.
     async fn run(addresses: &'static [&'static str], view: View) -> (Option<String>, Script) {
+        run_through("a", addresses, view).await
+    }
+
+    /// As [`run`], for requests that have reached `a` through this address.
+    async fn run_through(
+        silent: &str,
+        addresses: &'static [&'static str],
+        view: View,
+    ) -> (Option<String>, Script) {
         let script = Script { addresses, view, start: Instant::now(), events: Arc::default() };
         let polls = LeaderPolls::default();
         let silent = || Destination {
-            address: "a".into(),
+            address: silent.into(),
             group: "group".into(),
             partition: 0,
             sender: Forwarded::default(),
@@ -269,6 +305,16 @@ mod tests {
             assert_eq!(leader.as_deref(), Some("c"));
             assert!(script.start.elapsed() <= Duration::from_millis(1_260), "{:?}", script.start.elapsed());
             assert_eq!(script.count("note c"), 1);
+        }
+    }
+
+    /// A group without node sets has these two addresses.
+    #[tokio::test(start_paused = true)]
+    async fn requests_follow_the_election_if_the_service_and_the_first_pod_lead_to_the_silent_node() {
+        for silent in ["a", "service"] {
+            let (leader, script) = run_through(silent, &["service", "a"], election).await;
+            assert_eq!(leader.as_deref(), Some("c"), "{silent}");
+            assert!(script.start.elapsed() <= Duration::from_millis(1_600), "{:?}", script.start.elapsed());
         }
     }
 
