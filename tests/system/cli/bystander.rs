@@ -204,7 +204,9 @@ impl Shared {
 
         let watches = Flood::start(&path, WATCHES, |path, _| async move { path.watch().await });
         for _ in 0..20 {
-            path.put("0".to_owned(), value()).await.unwrap();
+            // The events of its own watches can delay a put of the flood beyond its short timeout.
+            let put = async { while path.put("0".to_owned(), value()).await.is_err() {} };
+            timeout(DEADLINE, put).await.expect("the flood gets an event");
             round().await;
         }
         drop(watches);
