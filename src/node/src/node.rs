@@ -267,9 +267,7 @@ impl Node {
         let (shutdown, stopping) = watch::channel(false);
         let mut servers = JoinSet::new();
         let limit = connection_limit();
-        let accept = |listener, port, max: usize| {
-            Acceptor::new(listener, max.min(limit / PORTS), host.metrics.connections(port))
-        };
+        let accept = |listener, port, max: usize| host.acceptor(port, listener, max.min(limit / PORTS));
         // The kubelet restarts a container that does not answer. So this server runs before the data is loaded.
         let http = metrics
             .map(|listener| serve_http(&host, listener, |it| accept(it, "metrics", SCRAPERS_MAX)))

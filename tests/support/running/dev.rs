@@ -108,6 +108,14 @@ impl Dev {
         Self::spawn(command, dir, arguments)
     }
 
+    /// As [`Dev::start`], with a limit on the open files of each process.
+    pub fn start_with_open_files(max: u32, dir: &Path, arguments: &[&str]) -> Self {
+        let mut command = command("sh");
+        command.args(["-c", r#"ulimit -n "$0" && exec "$@""#, &max.to_string()]).arg(binary());
+        let base = format!("--port-base={}", ports::reserve_for(dir));
+        Self::spawn(command, dir, &[arguments, &[&base]].concat())
+    }
+
     /// As [`Dev::start_with_arguments`], with a variable for all processes, as `NAME=VALUE`.
     pub fn start_with_variable(variable: &str, dir: &Path, arguments: &[&str]) -> Self {
         let mut command = command("env");

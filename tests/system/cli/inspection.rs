@@ -1,6 +1,8 @@
 //! `status`, `group`, `primitive`, `member` and `completion`.
 
 use serde_json::json;
+use synod_tests::running::Dev;
+use tokio::net::TcpStream;
 
 use super::synod::{Synod, words};
 
@@ -141,4 +143,22 @@ async fn completion_scripts_contain_all_commands() {
         assert!(script.contains("transfer-leadership") && script.contains("increment"), "{shell}");
     }
     assert_eq!(synod.run(&["completion", "abacus"]).await.code, 2);
+}
+
+#[tokio::test]
+async fn status_names_a_full_port_and_who_has_its_connections() {
+    let dir = tempfile::tempdir().unwrap();
+    let dev = Dev::start_with_open_files(256, dir.path(), &[]);
+    dev.wait_for_stdout("Press Ctrl-C to stop").await;
+    let port = dev.state().groups[0].nodes[0].ports.client;
+    let synod = Synod::of(dir, dev);
+    // The port admits 25.
+    let mut leaked = Vec::new();
+    for _ in 0..32 {
+        leaked.push(TcpStream::connect(("127.0.0.1", port)).await.unwrap());
+    }
+    let parts = [r#"port \"clients\" of node node-0 is full"#, "by 127.0.0.1: close unused clients"];
+    synod.wait_until("status", |it| parts.iter().all(|part| it.to_string().contains(part))).await;
+    drop(leaked);
+    synod.wait_until("status", |it| !it.to_string().contains("is full")).await;
 }

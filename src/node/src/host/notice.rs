@@ -1,4 +1,4 @@
-//! What a gateway adds to the status of a replica, and to the description of the group.
+//! What a port or a gateway adds to the status of a replica, and to the description of the group.
 
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -7,9 +7,12 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use synod_proto::admin::v1::{Replica, Role};
 use synod_proto::group::v1::EtcdPort;
+use tokio::net::TcpListener;
 use tokio::time::timeout;
 
 use super::Host;
+use crate::net::accept::Acceptor;
+use crate::net::places::Places;
 use crate::node::gateways::{GatewayPort, PortTls};
 use crate::service::Primitives;
 use crate::service::access::ClientAccess;
@@ -20,18 +23,29 @@ const TIMEOUT: Duration = Duration::from_millis(200);
 
 type Source = Box<dyn Fn(u32) -> Option<BoxFuture<'static, String>> + Send + Sync>;
 
-/// Why a gateway rejects calls, although its replica is ready.
+/// Why a port or a gateway rejects calls, although its replica is ready.
 #[derive(Default)]
 pub(crate) struct GatewayNotice {
     source: OnceLock<Source>,
     last: Mutex<String>,
+    ports: Mutex<Vec<(&'static str, Places)>>,
     pub(crate) etcd_port: OnceLock<EtcdPort>,
     pub(crate) etcd_admission: OnceLock<Admission>,
 }
 
 impl GatewayNotice {
-    /// Only a leader reports the state of the gateway, because a follower can be behind.
     pub(crate) async fn of(&self, replica: &Replica, host: &Host) -> String {
+        let of_gateway = Some(self.of_gateway(replica, host).await).filter(|it| !it.is_empty());
+        let node = &host.config().name;
+        let ports = self.ports.lock();
+        let full = ports.iter().filter_map(|(port, places)| {
+            Some(format!("port \"{port}\" of node {node} is full: {}", places.shortage()?))
+        });
+        Vec::from_iter(of_gateway.into_iter().chain(full)).join("; ")
+    }
+
+    /// Only a leader reports the state of the gateway, because a follower can be behind.
+    async fn of_gateway(&self, replica: &Replica, host: &Host) -> String {
         let Some(notice) = self.source.get().and_then(|source| source(replica.partition)) else {
             return String::new();
         };
@@ -48,6 +62,15 @@ impl GatewayNotice {
             *self.last.lock() = notice;
         }
         self.last.lock().clone()
+    }
+}
+
+impl Host {
+    /// Accepts at most `max` connections at a time. The metrics count them, and the status reports if all are in use.
+    pub(crate) fn acceptor(&self, port: &'static str, listener: TcpListener, max: usize) -> Acceptor {
+        let acceptor = Acceptor::new(listener, max, self.metrics.connections(port));
+        self.gateway_notice.ports.lock().push((port, acceptor.places.clone()));
+        acceptor
     }
 }
 

@@ -71,7 +71,7 @@ pub fn connections(
 /// Accepts connections on one port.
 pub(crate) struct Acceptor {
     listener: TcpListener,
-    places: Places,
+    pub(crate) places: Places,
     rejections: Arc<Semaphore>,
     /// The further connections of other nodes.
     pub(super) reserve: Option<Arc<Semaphore>>,

@@ -21,6 +21,8 @@ const SAFE_SHARE: usize = 16;
 /// Minimum time between two warnings about a full port.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
+const REMEDY: &str = "close unused clients, or raise the limit on open files";
+
 /// The connections of this process that have lost their place.
 pub(crate) static DISPLACED: LazyLock<Counter> = LazyLock::new(Counter::default);
 
@@ -40,6 +42,10 @@ impl Taken {
             return None;
         }
         self.warned_at = Some(now);
+        self.top()
+    }
+
+    fn top(&self) -> Option<(IpAddr, usize)> {
         self.by_address
             .iter()
             .map(|(address, places)| (*address, places.len()))
@@ -55,7 +61,8 @@ impl Taken {
     }
 }
 
-pub(super) struct Places {
+#[derive(Clone)]
+pub(crate) struct Places {
     taken: Arc<Mutex<Taken>>,
     max: usize,
 }
@@ -65,6 +72,13 @@ impl Places {
         Self { taken: Arc::default(), max }
     }
 
+    /// If no place is free: who has the most, and what to do.
+    pub(crate) fn shortage(&self) -> Option<String> {
+        let taken = self.taken.lock();
+        let (address, count) = taken.top().filter(|_| taken.count >= self.max)?;
+        Some(format!("all {} connections are in use, {count} of them by {address}: {REMEDY}", self.max))
+    }
+
     /// A free place, or else the newest one of the address with the most, if that has more than its share.
     pub(super) fn take(&self, address: IpAddr) -> Option<Place> {
         let mut taken = self.taken.lock();
@@ -72,7 +86,7 @@ impl Places {
             if let Some((top_address, top_connections)) = taken.due_warning(Instant::now()) {
                 tracing::warn!(
                     limit = self.max, %top_address, top_connections,
-                    "all connections of a port are in use: close unused clients, or raise the limit on open files"
+                    "all connections of a port are in use: {REMEDY}"
                 );
             }
             let own = taken.by_address.get(&address).map_or(0, BTreeMap::len);

@@ -22,7 +22,7 @@ use super::http2::{serve, server};
 use super::{CLIENTS_MAX, Node, PORTS, StartError, bound, listen, listen_on, until_shutdown, within};
 use crate::config::ListenError;
 use crate::memory::requests;
-use crate::net::accept::{Acceptor, connection_limit};
+use crate::net::accept::connection_limit;
 use crate::net::gateway_server;
 use crate::net::tls::{self, ETCD, Port, Tls};
 use crate::service::access::{Authenticator, ClientAccess};
@@ -165,13 +165,15 @@ impl Node {
         shortcut: Option<(Guard, Box<dyn Shortcut>)>,
     ) {
         let connections = CLIENTS_MAX.min(connection_limit() / PORTS);
-        let (open, failures) =
-            (self.host.metrics.connections(name), self.host.metrics.handshake_failures(name));
+        // The metrics have the port before it is open.
+        self.host.metrics.connections(name);
+        let failures = self.host.metrics.handshake_failures(name);
+        let host = self.host.clone();
         let incoming = listener.map(move |listener| {
             // Connections inherit these options. After a failure, those of the system apply.
             let _ = set_tcp_keepidle(&listener, TCP_PROBE_INTERVAL);
             let _ = set_tcp_keepintvl(&listener, TCP_PROBE_INTERVAL);
-            tls::serve(Acceptor::new(listener, connections, open), tls, Port::Gateway, failures)
+            tls::serve(host.acceptor(name, listener, connections), tls, Port::Gateway, failures)
         });
         let incoming = incoming.flatten_stream().boxed();
         let (mut server, mut keeps_idle) = (server(), None);

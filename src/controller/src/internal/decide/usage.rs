@@ -120,7 +120,7 @@ impl Usage {
         })
     }
 
-    /// The first reason why a gateway does not serve its clients.
+    /// The first reason why a port or a gateway does not serve its clients.
     pub fn gateway_notice(&self) -> Option<String> {
         self.replicas.values().find_map(gateway_notice)
     }

@@ -1,5 +1,7 @@
 //! Conditions of a group. Pure.
 
+use std::collections::BTreeSet;
+
 use synod_api::conditions::{self, reasons};
 use synod_api::v1alpha1::PartitionStatus;
 use synod_api::{PartitionPhase, TlsType};
@@ -76,7 +78,9 @@ impl Report<'_> {
         let full = [(pressure, &advice), (storage, &warning)].into_iter().filter(|it| it.0 == reasons::FULL);
         let mut if_ready = "all members are ready".to_owned();
         status::append(&mut if_ready, full.map(|(_, text)| text.clone()));
-        status::append(&mut if_ready, self.partitions.iter().filter_map(|it| it.usage.gateway_notice()));
+        // The partitions of a node have the same notice about its ports.
+        let notices = self.partitions.iter().filter_map(|it| it.usage.gateway_notice());
+        status::append(&mut if_ready, BTreeSet::from_iter(notices));
         status::append(&mut if_ready, self.partitions.iter().find_map(|it| it.usage.overload()));
         let ready = self.ready(is_ready, reason, if is_ready { truncated(&if_ready) } else { message });
         let progressing = self.progressing(partitions);
