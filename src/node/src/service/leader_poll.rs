@@ -26,7 +26,8 @@ const FIRST_QUESTION: Duration = Duration::from_millis(500);
 /// The delay between an answer and the next question to the same address.
 const INTERVAL: Duration = Duration::from_millis(50);
 
-/// The time for a response. If the address is a Service, the question can have reached the silent node.
+/// The time for a response. If the address is a Service, the question can have reached the silent node. The time doubles
+/// with each new connection, because connecting can also take longer.
 const RESPONSE_LIMIT: Duration = Duration::from_millis(300);
 
 /// How long a poll lasts. The requests that still wait then start another one.
@@ -180,8 +181,9 @@ impl<R: Replicas> Search<'_, R> {
                 return None;
             }
         }
+        let mut limit = RESPONSE_LIMIT;
         loop {
-            match timeout(RESPONSE_LIMIT, self.replicas.ask(address)).await {
+            match timeout(limit, self.replicas.ask(address)).await {
                 Ok(Some(response)) => {
                     self.has_response.store(true, Ordering::Relaxed);
                     if let Some(named) = response.leader.map(|it| it.client_address)
@@ -191,7 +193,11 @@ impl<R: Replicas> Search<'_, R> {
                     }
                 }
                 Ok(None) if !self.is_only => return None,
-                _ => self.replicas.disconnect(address),
+                Ok(None) => self.replicas.disconnect(address),
+                Err(_) => {
+                    self.replicas.disconnect(address);
+                    limit *= 2;
+                }
             }
             sleep(INTERVAL).await;
         }
@@ -212,7 +218,7 @@ mod tests {
 
     use futures::future::join_all;
     use synod_types::Error;
-    use tokio::time::Instant;
+    use tokio::time::{Instant, sleep_until};
 
     use super::*;
 
@@ -224,11 +230,25 @@ mod tests {
     struct Script {
         addresses: &'static [&'static str],
         view: View,
+        /// The time that a new connection takes.
+        connecting: Duration,
+        connected: Arc<Mutex<BTreeMap<String, Instant>>>,
         start: Instant,
         events: Arc<Mutex<Vec<String>>>,
     }
 
     impl Script {
+        fn new(addresses: &'static [&'static str], view: View) -> Self {
+            Self {
+                addresses,
+                view,
+                connecting: Duration::ZERO,
+                connected: Arc::default(),
+                start: Instant::now(),
+                events: Arc::default(),
+            }
+        }
+
         fn count(&self, event: &str) -> usize {
             self.events.lock().iter().filter(|it| it.starts_with(event)).count()
         }
@@ -241,6 +261,9 @@ mod tests {
 
         async fn ask(&self, address: &str) -> Option<WireError> {
             self.events.lock().push(format!("ask {address}"));
+            let connected =
+                *self.connected.lock().entry(address.into()).or_insert(Instant::now() + self.connecting);
+            sleep_until(connected).await;
             let node = if address == "service" {
                 ["a", "b", "c"][self.count("disconnect service") % 3]
             } else {
@@ -256,6 +279,7 @@ mod tests {
 
         fn disconnect(&self, address: &str) {
             self.events.lock().push(format!("disconnect {address}"));
+            self.connected.lock().remove(address);
         }
 
         fn note_leader(&self, address: &str) {
@@ -265,16 +289,11 @@ mod tests {
 
     /// 100 requests wait for `a` for up to 5 seconds. Returns the leader that all of them get.
     async fn run(addresses: &'static [&'static str], view: View) -> (Option<String>, Script) {
-        run_through("a", addresses, view).await
+        run_through("a", Script::new(addresses, view)).await
     }
 
     /// As [`run`], for requests that have reached `a` through this address.
-    async fn run_through(
-        silent: &str,
-        addresses: &'static [&'static str],
-        view: View,
-    ) -> (Option<String>, Script) {
-        let script = Script { addresses, view, start: Instant::now(), events: Arc::default() };
+    async fn run_through(silent: &str, script: Script) -> (Option<String>, Script) {
         let polls = LeaderPolls::default();
         let silent = || Destination {
             address: silent.into(),
@@ -312,9 +331,19 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn requests_follow_the_election_if_the_service_and_the_first_pod_lead_to_the_silent_node() {
         for silent in ["a", "service"] {
-            let (leader, script) = run_through(silent, &["service", "a"], election).await;
+            let (leader, script) = run_through(silent, Script::new(&["service", "a"], election)).await;
             assert_eq!(leader.as_deref(), Some("c"), "{silent}");
             assert!(script.start.elapsed() <= Duration::from_millis(1_600), "{:?}", script.start.elapsed());
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn requests_follow_the_election_if_new_connections_are_slow() {
+        for ms in [400, 700, 1_200] {
+            let connecting = Duration::from_millis(ms);
+            let (leader, _) =
+                run_through("a", Script { connecting, ..Script::new(&["a", "b", "c"], election) }).await;
+            assert_eq!(leader.as_deref(), Some("c"), "{ms} ms");
         }
     }
 
