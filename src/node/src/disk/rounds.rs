@@ -93,20 +93,16 @@ impl Rounds {
         self.held_bytes.store(journal.held_bytes(), Ordering::Relaxed);
     }
 
-    /// Whether the node has several logs, and its journal works.
-    pub(super) fn are_needed(&self) -> bool {
-        self.logs.load(Ordering::Relaxed) > 1 && !self.has_failed.load(Ordering::Relaxed)
+    /// Whether the node has several logs, and its journal works and has space.
+    pub(super) fn are_enabled(&self) -> bool {
+        self.logs.load(Ordering::Relaxed) > 1
+            && !self.has_failed.load(Ordering::Relaxed)
+            && self.gauge.last().is_none_or(|it| it.free_bytes >= FREE_BYTES_MIN)
     }
 
-    /// Lets the next round write the queue of a log. Returns false if there are no rounds.
+    /// Lets the next round write the queue of a log. Returns false if the rounds have no thread.
     pub(super) fn request(self: &Arc<Self>, log: &Arc<Log>) -> bool {
-        self.are_needed()
-            && self.gauge.last().is_none_or(|it| it.free_bytes >= FREE_BYTES_MIN)
-            && self
-                .requests
-                .get_or_init(|| self.start())
-                .as_ref()
-                .is_some_and(|it| it.send(log.clone()).is_ok())
+        self.requests.get_or_init(|| self.start()).as_ref().is_some_and(|it| it.send(log.clone()).is_ok())
     }
 
     /// Starts the thread, and the task that collects its requests. Both end with `self`.

@@ -106,15 +106,14 @@ impl Writer {
         // Otherwise, a thread is about to take the queue.
         let is_first = queue.len() == 1;
         drop(queue);
-        let can_share = can_share && !self.log.is_space_short.load(Ordering::Relaxed);
-        if is_first && !(can_share && self.rounds.request(&self.log)) {
+        if is_first && !(can_share && self.has_rounds() && self.rounds.request(&self.log)) {
             self.log.wake(Wake::Write);
         }
     }
 
     /// Whether rounds sync this log together with others, if its writes can share a sync.
     pub(crate) fn has_rounds(&self) -> bool {
-        self.rounds.are_needed()
+        !self.log.is_space_short.load(Ordering::Relaxed) && self.rounds.are_enabled()
     }
 
     /// Rejects further writes. The thread finishes the queued writes and ends.
