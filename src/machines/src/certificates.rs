@@ -20,6 +20,7 @@ use synod_api::v1alpha1::Revocation;
 use synod_controller::internal::ClientIdentity;
 use synod_controller::internal::certificates::{Issued, Signer, generate_ca, period};
 use synod_controller::internal::decide::rotation::{self, Current, Step};
+use synod_controller::internal::revocations::time_text;
 use synod_types::{Error, ErrorCode, check_label, shortened};
 use time::OffsetDateTime;
 
@@ -145,9 +146,7 @@ impl GroupFile {
             let is_blocked =
                 |it: &Revocation| it.certificate.as_ref() == Some(&name) && it.issued_before.is_none();
             let is_blocked = self.spec.security.revoked.iter().any(is_blocked);
-            done.extend(
-                is_blocked.then(|| format!("the nodes reject {name} until you remove it from `revoked`")),
-            );
+            done.extend(is_blocked.then(|| admission(&name, scope.as_ref())));
             done.extend(earlier.zip(scope).and_then(|(earlier, scope)| changed_scope(&earlier, &scope)));
         }
         Ok(done)
@@ -302,6 +301,17 @@ impl GroupFile {
     }
 }
 
+/// Whether the first certificate in PEM lists its purposes, and a server is not among them.
+pub fn is_only_for_clients(certificate: &str) -> bool {
+    let is_for_servers = || {
+        let (_, pem) = x509_parser::pem::parse_x509_pem(certificate.as_bytes()).ok()?;
+        let certificate = pem.parse_x509().ok()?;
+        let usage = certificate.extended_key_usage().ok()??.value;
+        Some(usage.any || usage.server_auth)
+    };
+    is_for_servers() == Some(false)
+}
+
 /// The scope in the certificate of a directory.
 fn scope_in(dir: &Path) -> Result<ClientIdentity, Error> {
     let path = dir.join("tls.crt");
@@ -313,9 +323,21 @@ fn scope_in(dir: &Path) -> Result<ClientIdentity, Error> {
     })
 }
 
+/// The advice for a new certificate with a revoked name. Without its entry, the earlier certificates would work again.
+fn admission(name: &str, scope: Option<&ClientIdentity>) -> String {
+    let next = match scope {
+        Some(client) => format!(
+            "to admit only the new one, add `issuedBefore: {}` to the entry, and run `synod group apply`",
+            time_text(client.issued_ms)
+        ),
+        None => "if one has leaked, keep the entry, and issue a certificate with another name".to_owned(),
+    };
+    format!("the nodes reject all certificates of {name}, because it is in `revoked`: {next}")
+}
+
 /// The advice for a client that gets other permissions.
 fn changed_scope(earlier: &ClientIdentity, client: &ClientIdentity) -> Option<String> {
-    let time = synod_controller::internal::revocations::time_text(client.issued_ms);
+    let time = time_text(client.issued_ms);
     ((earlier.level, &earlier.applications) != (client.level, &client.applications)).then(|| {
         format!(
             "the earlier certificates of {0} keep their scope: after you have copied the new files, add `{{certificate: {0}, \

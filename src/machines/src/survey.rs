@@ -197,7 +197,9 @@ impl Machines {
         let Some(newest) = newest else {
             let problems = addresses.iter().zip(&statuses).map(|(address, status)| match status {
                 Ok(_) => format!("{address} has no data"),
-                Err(error) => format!("{address}: {}", error.message()),
+                Err(error) => {
+                    format!("{address}, at its admin port {}: {}", address.admin_port(), error.message())
+                }
             });
             let message = format!("cannot find the group: {}", problems.collect::<Vec<_>>().join("; "));
             return Err(Error::new(ErrorCode::Unavailable, message));

@@ -184,6 +184,18 @@ async fn bug_audit_log_names_each_caller_and_one_of_them_can_be_revoked() {
     assert_eq!(machines.ok("group apply").await, "nothing to change\n");
     assert!(!machines.ok("status --wait 60s").await.contains("revocations"));
     machines.fails(&format!("map get orders 17 {cart}"), 7, "is revoked").await;
+    fs::rename(machines.dir.path().join("credentials/cart"), machines.dir.path().join("leaked")).unwrap();
+    let issued = machines.run("group certificates --client cart --allow write=default").await.err;
+    let advice = issued.split('`').find(|it| it.starts_with("issuedBefore")).expect(&issued);
+    machines.write(
+        "group.yaml",
+        "abc",
+        &format!("audit: Writes\nrevoked: [{{certificate: cart, {advice}}}]"),
+    );
+    machines.ok("group apply").await;
+    machines.ok(&format!("map get orders 17 {cart}")).await;
+    let leaked = format!("map get orders 17 --addresses {} --tls-dir leaked", machines.address("a", 0));
+    machines.fails(&leaked, 7, "is revoked").await;
     machines.write("group.yaml", "abc", "revoked: [{certificate: admin}]");
     machines.fails("group apply", 2, "cannot revoke \"admin\"").await;
     machines.write("group.yaml", "abc", "revoked: [{certificate: b}]");
@@ -595,6 +607,21 @@ async fn wrong_file_names_its_field_and_changes_nothing() {
 
     fs::remove_dir_all(machines.dir.path().join("ca")).unwrap();
     machines.fails("group certificates", 2, "has no CA").await;
+}
+
+#[tokio::test]
+async fn node_with_the_certificate_of_the_administrator_does_not_start() {
+    let machines = Machines::new(1).await;
+    machines.write("group.yaml", "a", "");
+    let node = format!("node --name a --data-dir data/a --listen {}", machines.host);
+    machines.fails(&node, 1, "set --tls-dir to a copy of the directory nodes/a").await;
+}
+
+#[tokio::test]
+async fn status_names_the_port_that_it_cannot_reach() {
+    let machines = Machines::new(1).await;
+    let status = machines.run(&format!("status --addresses {}", machines.address("a", 0))).await;
+    assert!(status.err.contains("at its admin port "), "{status:?}");
 }
 
 #[tokio::test]

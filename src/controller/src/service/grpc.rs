@@ -112,7 +112,7 @@ impl<D: Directory> ControllerService<D> {
         let (key, group) = self.resolve(namespace, name)?;
         if self.directory.is_revoked(&key, caller.name()) {
             let message = format!(
-                "user \"{}\" is revoked in group \"{}\": ask an administrator to remove it from spec.security.revoked",
+                "user \"{}\" is revoked in group \"{}\": ask an administrator to change its entry in spec.security.revoked",
                 caller.name(),
                 key.1
             );

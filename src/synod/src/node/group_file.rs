@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context as _, anyhow, bail};
 use clap::{Arg, Args as _, FromArgMatches as _};
 use futures::future::select_all;
-use synod_machines::internal::GroupFile;
+use synod_machines::internal::{GroupFile, is_only_for_clients};
 use synod_machines::read_tls_dir;
 use synod_node::Node;
 use synod_node::internal::Hosting;
@@ -90,7 +90,14 @@ impl Arguments {
         }
         self.tls_dir = self.tls_dir.take().or_else(|| file.tls_dir());
         if let Some(dir) = &self.tls_dir {
-            read_tls_dir(dir).map_err(|error| anyhow!("tls: {}", error.message()))?;
+            let tls = read_tls_dir(dir).map_err(|error| anyhow!("tls: {}", error.message()))?;
+            if tls.client.is_some_and(|it| is_only_for_clients(&it.certificate)) {
+                bail!(
+                    "tls: \"{}\" has the certificate of a client: set --tls-dir to a copy of the directory nodes/{}",
+                    dir.display(),
+                    self.name
+                );
+            }
             synod_node::check_gateway_certificates(dir).context("tls")?;
         }
         // Every setting of the file belongs into these options, which the node reports. Only the addresses of partitions need no restart.

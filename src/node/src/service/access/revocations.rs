@@ -151,7 +151,9 @@ pub(crate) fn check(list: &RevocationList, credential: Credential<'_>) -> Result
         ),
     };
     let remedy = match entry.issued_before_ms {
-        0 => "ask an administrator to remove it from `revoked` in the settings of the group",
+        0 => {
+            "ask an administrator to admit new credentials with `issuedBefore`, in the list `revoked` of the group"
+        }
         _ => renewal,
     };
     Err(Error::new(ErrorCode::Unauthenticated, format!("{what} is revoked: {remedy}")))
