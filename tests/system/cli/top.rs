@@ -1,5 +1,7 @@
 //! `synod top`.
 
+use serde_json::Value;
+
 use super::synod::{Synod, words};
 
 #[tokio::test]
@@ -26,6 +28,16 @@ async fn top_names_the_busiest_and_the_largest_of_all_nodes_as_text() {
     assert_eq!(text.lines().filter(|line| line.starts_with("APPLICATION ")).count(), 3, "{text}");
     assert!(text.contains("pages") && !text.contains('\u{202e}'), "{text}");
     assert_eq!(synod.run(&words("top --rows 0")).await.code, 2);
+}
+
+#[tokio::test]
+async fn top_omits_the_polls_of_an_unused_etcd_port() {
+    let synod = Synod::with_spec("partitions: 1, replicas: 3, etcd: {}").await;
+    synod.line("map put pages a 1 -a blog").await;
+    let is_published = |row: &Value| row["application"] == "blog" && row["stored_bytes"].as_u64() > Some(0);
+    synod.wait_until("top", |top| top["applications"].as_array().unwrap().iter().any(is_published)).await;
+    let top = synod.json(&["top"]).await;
+    assert!(top["clients"].as_array().unwrap().iter().all(|row| row["address"] == "127.0.0.1"), "{top}");
 }
 
 #[tokio::test]

@@ -109,13 +109,17 @@ impl Accounts {
                 },
             ),
         };
+        let origin = origin.of_request(request.tag);
+        // The etcd gateway polls its keyspace, also before that exists.
+        if row.is_none() && origin.is_this_node() {
+            return;
+        }
         let application = row.as_ref().map_or(UNKNOWN, |row| row.application);
         let name = || row.as_ref().map(|row| row.name.application.clone()).unwrap_or_default();
         let count = |row: &mut Row| {
             row.total.requests += 1;
             row.total.bytes += subject.bytes() as u64;
         };
-        let origin = origin.of_request(request.tag);
         let of_client = origin.key ^ application;
         count(
             applications

@@ -40,6 +40,10 @@ impl Origin {
         }
     }
 
+    pub(super) const fn is_this_node(&self) -> bool {
+        self.address.is_none() && self.program.is_none()
+    }
+
     pub(super) fn name(&self, application: String) -> Account {
         Account {
             application,
