@@ -73,6 +73,9 @@ async fn map_returns_from_a_time_of_a_store_with_ttls_and_options_and_is_overwri
     let fill = "synod map configure m --max-entries 1000; synod map put m alice old --ttl 1h; synod map put m bob old";
     ok(&synod, &format!("{fill}; synod backup create")).await;
     let time = jiff::Timestamp::now();
+    let cleared = format!("synod map clear m; synod backup create; synod backup undo map m {from} 2>&1");
+    let cleared = ok(&synod, &cleared).await;
+    assert!(cleared.contains("was empty at that time"), "{cleared}");
     ok(&synod, "synod primitive delete map m; synod backup create").await;
     fails(&synod, &format!("synod backup undo map m {from}"), 3, "use an earlier --time").await;
     ok(&synod, "synod map put m bob new; synod map put m carol new").await;

@@ -96,7 +96,12 @@ impl Report {
         progress::notice(&format!("{outcome}read the backup of {} as of {}", self.group, self.time));
         printing.printer().table(self, &self.primitives)?;
         let mut problems = Vec::new();
-        for Primitive { kind, name, action, problem, .. } in &self.primitives {
+        for Primitive { kind, name, action, length, problem, .. } in &self.primitives {
+            if *length == Some(0) && !is_application {
+                progress::notice(&format!(
+                    "warning: {kind} \"{name}\" was empty at that time: for its earlier data, use an earlier --time"
+                ));
+            }
             problems.extend(
                 problem
                     .as_ref()
