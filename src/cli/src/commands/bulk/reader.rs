@@ -411,6 +411,10 @@ mod tests {
             }
         }
         assert_eq!(entries(named("a.properties"), "é=ü"), pairs([("é", "ü")]));
+        assert_eq!(
+            entries(named("a.properties"), r"\u00e9\uD83D\ude00=\\uD83D\\uDE00\\\uD83D\uDE00"),
+            pairs([("é😀", r"\uD83D\uDE00\😀")])
+        );
     }
 
     #[test]

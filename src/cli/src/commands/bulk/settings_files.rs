@@ -43,8 +43,32 @@ pub(super) fn env(lines: &mut Lines<impl Read>) -> Result<Vec<Record>, BadLine> 
     Ok(records.collect())
 }
 
+/// Decodes the pairs of escapes that Java writes for characters such as emoji. The parser rejects them.
+fn without_surrogate_pairs(text: &str) -> String {
+    let unit = |text: &str, at| u16::from_str_radix(text.get(at..at + 6)?.strip_prefix(r"\u")?, 16).ok();
+    let pair = |text: &str| {
+        char::decode_utf16([unit(text, 0)?, unit(text, 6)?]).next()?.ok().filter(|it| it.len_utf16() == 2)
+    };
+    let mut decoded = String::with_capacity(text.len());
+    let mut rest = text;
+    while let Some(first) = rest.chars().next() {
+        let length = if let Some(character) = pair(rest) {
+            decoded.push(character);
+            12
+        } else if rest.starts_with(r"\\") {
+            decoded.push_str(r"\\");
+            2
+        } else {
+            decoded.push(first);
+            first.len_utf8()
+        };
+        rest = rest.get(length..).unwrap_or_default();
+    }
+    decoded
+}
+
 pub(super) fn properties(lines: &mut Lines<impl Read>) -> Result<Vec<Record>, BadLine> {
-    let text = text(lines)?;
+    let text = without_surrogate_pairs(&text(lines)?);
     let is_comment = Vec::from_iter(text.lines().map(|line| line.trim_ascii_start().starts_with(['#', '!'])));
     let mut records = Vec::new();
     for parsed in PropertiesIter::new_with_encoding(text.as_bytes(), encoding_rs::UTF_8) {
