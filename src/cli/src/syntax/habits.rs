@@ -21,6 +21,9 @@ pub(super) const EQUIVALENTS: [(&[&str], &str); 8] = [
     (&["version"], "--version"),
 ];
 
+/// `synod import` copies from a running system.
+const FILE_IMPORT: &str = "for a file, run `synod map import NAME FILE`, with `--format consul` or `--format etcdctl` for their exports";
+
 /// Adds the right command to an error, instead of those that are only spelled similarly. The noun is the first argument.
 pub(super) fn with_tip(mut error: clap::Error, program: &Command, arguments: &[OsString]) -> clap::Error {
     let words = Vec::from_iter(arguments.iter().skip(1).map(|word| word.to_str().unwrap_or_default()));
@@ -36,12 +39,16 @@ pub(super) fn with_tip(mut error: clap::Error, program: &Command, arguments: &[O
         (Some(kind), None) if lacks_name && words.iter().skip(1).any(|word| *word == "list") => {
             Some(listing(kind))
         }
+        (Some(kind), Some("delete" | "drop")) => Some(deletion(kind)),
+        (None, Some(_)) if noun.is_some_and(|noun| noun.get_name() == "import") => {
+            Some(FILE_IMPORT.to_owned())
+        }
         (Some(kind), Some(_)) => noun.and_then(|noun| for_name_as_verb(noun, kind)),
         (None, Some(word)) if noun.is_none() => for_first_word(program, word),
         _ => None,
     };
     if let Some(tip) = tip {
-        let can_be_misspelled = kind.is_some() && !matches!(unknown.as_deref(), Some("list" | "ls"));
+        let can_be_misspelled = noun.is_some() && !matches!(unknown.as_deref(), Some("list" | "ls"));
         if !can_be_misspelled {
             error.remove(ContextKind::SuggestedSubcommand);
         }
@@ -60,6 +67,10 @@ pub(super) fn with_tip(mut error: clap::Error, program: &Command, arguments: &[O
 
 fn listing(kind: PrimitiveKind) -> String {
     format!("to list the primitives of this type, run `synod primitive list --kind {}`", kind.as_str())
+}
+
+fn deletion(kind: PrimitiveKind) -> String {
+    format!("to delete a whole {kind} with all its data, run `synod primitive delete {kind} NAME`")
 }
 
 fn for_first_word(program: &Command, word: &str) -> Option<String> {

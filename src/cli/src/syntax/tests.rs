@@ -183,6 +183,9 @@ fn habits_from_other_programs_get_the_answer_or_the_right_command() {
         ("del a", "`synod map remove "),
         ("set color blue", "`synod map put "),
         ("lock nightly true", "`synod lock run "),
+        ("queue delete jobs", "`synod primitive delete queue NAME`"),
+        ("import consul kv.json", "`synod map import NAME FILE`"),
+        ("import ectd", "similar subcommand exists: 'etcd'"),
         ("lock staus", "similar subcommand exists: 'status'"),
         ("watchdo", "unrecognized subcommand"),
     ] {
