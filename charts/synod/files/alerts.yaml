@@ -172,6 +172,18 @@ groups:
       summary: The partitions of a node set of {{ $labels.group }} together use more than 85 % of its memory.
       description: Delete data, raise spec.sets, or give the nodes more memory.
       runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodsetnearlimit
+  - alert: SynodApplicationNearLimit
+    expr: |
+      max by (group, application) (
+        synod_application_stored_bytes
+        / on (group, partition) group_left max by (group, partition) (synod_replica_application_limit_bytes > 0)
+      ) > 0.85
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: Application {{ $labels.application }} in {{ $labels.group }} uses {{ $value | humanizePercentage }} of its limit.
+      description: Delete its data, or raise spec.limits.applicationBytes.
+      runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodapplicationnearlimit
   # The first part is the share that `synod status` warns of. On a large volume, the others warn earlier. Earlier versions report no reserve.
   - alert: SynodDiskNearLimit
     expr: |

@@ -673,6 +673,27 @@ tests:
     exp_samples:
     - {value: 1, labels: 'ALERTS{alertname="SynodMoveStuck", alertstate="firing", severity="warning", group="shop/a", partition="4"}'}
 
+# One of two applications is near its limit on one partition. Another group has no such limit.
+- interval: 1m
+  input_series:
+  - series: 'synod_application_stored_bytes{group="shop/a", partition="0", application="blog", job="synod", instance="n0"}'
+    values: 90x10
+  - series: 'synod_application_stored_bytes{group="shop/a", partition="0", application="cart", job="synod", instance="n0"}'
+    values: 80x10
+  - series: 'synod_replica_application_limit_bytes{group="shop/a", partition="0", job="synod", instance="n0"}'
+    values: 100x10
+  - series: 'synod_replica_application_limit_bytes{group="shop/a", partition="0", job="synod", instance="n1"}'
+    values: 100x10
+  - series: 'synod_application_stored_bytes{group="shop/b", partition="0", application="blog", job="synod", instance="n2"}'
+    values: 90x10
+  - series: 'synod_replica_application_limit_bytes{group="shop/b", partition="0", job="synod", instance="n2"}'
+    values: 0x10
+  promql_expr_test:
+  - expr: 'ALERTS{alertstate="firing"}'
+    eval_time: 5m
+    exp_samples:
+    - {value: 1, labels: 'ALERTS{alertname="SynodApplicationNearLimit", alertstate="firing", severity="warning", group="shop/a", application="blog"}'}
+
 # A set is nearly full, but none of its partitions alone.
 - interval: 1m
   input_series:
