@@ -257,6 +257,7 @@ async fn import_of_bad_files_changes_nothing() {
     damaged[20_000] ^= 1;
     for (bytes, cause) in [
         (&b"key,value\n"[..], "is not a snapshot of etcd"),
+        (br#"{"header":{"revision":2},"kvs":[{"key":"YQ==","value":"Yg=="}],"count":1}"#, "--format etcdctl"),
         (&good[..50_000], "is truncated"),
         (&good[..good.len() - 32], "--skip-hash-check"),
         (&damaged, "SHA-256"),

@@ -137,6 +137,9 @@ impl Source {
             Error::Io(_) => Failure::new(Exit::FAULT, message),
             Error::NoChecksum => Failure::usage(message)
                 .hint("for the database of a stopped etcd, add --skip-hash-check; otherwise, save the snapshot again"),
+            Error::NotASnapshot(_) => Failure::usage(message).hint(
+                "write one with `etcdctl snapshot save FILE`; for the JSON of `etcdctl get`, run `synod map import NAME FILE --format etcdctl`",
+            ),
             Error::Unsupported(_) => Failure::usage(message).hint("update Synod"),
             _ => Failure::usage(message).hint("write a new file with `etcdctl snapshot save FILE`"),
         }
