@@ -42,6 +42,24 @@ fn of_class(class: &str) -> String {
     SMALL.replace("{whenDeleted: Retain}", &format!("{{storageClassName: {class}}}"))
 }
 
+/// Applies the group `small` under the quota `few`. Returns `None` if Kubernetes admits more than the quota: its
+/// controller can overwrite the usage with a count from an outdated cache.
+fn group_above_quota(name: &str, limit: &str) -> Option<Namespace> {
+    let namespace = Namespace::new(name);
+    namespace.kubectl(&["create", "quota", "few", &format!("--hard={limit}")]);
+    namespace.wait("resourcequota/few", |quota| !quota["status"]["used"].is_null());
+    namespace.apply(SMALL);
+    let (resource, hard) = limit.split_once('=').unwrap();
+    let is_overrun = || {
+        let kind = resource.trim_start_matches("count/");
+        namespace.kubectl(&["get", kind, "--output=name"]).lines().count() > hard.parse().unwrap()
+    };
+    namespace.wait("partitiongroup/small", |group| {
+        group["status"].to_string().contains("exceeded quota") || is_overrun()
+    });
+    (!is_overrun()).then_some(namespace)
+}
+
 #[test]
 fn exceeded_quota_is_reported_and_the_group_recovers_without_it() {
     for (name, limit, type_, status, text) in [
@@ -61,10 +79,9 @@ fn exceeded_quota_is_reported_and_the_group_recovers_without_it() {
             "exceeded quota: few, requested: count/services=1",
         ),
     ] {
-        let namespace = Namespace::new(&format!("quota-{name}"));
-        namespace.kubectl(&["create", "quota", "few", &format!("--hard={limit}")]);
-        namespace.wait("resourcequota/few", |quota| !quota["status"]["used"].is_null());
-        namespace.apply(SMALL);
+        let namespace = (1..=3)
+            .find_map(|attempt| group_above_quota(&format!("quota-{name}-{attempt}"), limit))
+            .expect("Kubernetes enforces the quota");
         namespace.wait_for_message("small", type_, status, text);
         namespace.kubectl(&["delete", "quota", "few"]);
         let recovered = namespace.wait_ready("small");
