@@ -253,11 +253,10 @@ async fn release_rejects_raised_level(cluster: &mut HostCluster, node: usize) {
     });
     for (phase, problem) in problems.await {
         println!("{phase:?}: {problem}");
-        assert!(
-            problem.contains(&format!("feature level {}", FeatureLevel::LATEST.get()))
-                && problem.contains("update Synod on this node"),
-            "{problem}"
-        );
+        let names_level = problem.contains(&format!("feature level {}", FeatureLevel::LATEST.get()));
+        // A release meets an unknown section of a snapshot before it checks the level.
+        let names_section = problem.contains("data of a newer version (section ");
+        assert!((names_level || names_section) && problem.contains("update Synod on this node"), "{problem}");
         assert_ne!(phase, Phase::Failed, "a controller would replace the replica");
     }
     cluster.kill(node).await;
