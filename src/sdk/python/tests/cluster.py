@@ -36,10 +36,10 @@ WRITE = 2
 class Identity:
     """A certificate and its key. Without an issuer, it is a CA."""
 
-    def __init__(self, issuer: "Identity | None" = None, *names: x509.GeneralName) -> None:
+    def __init__(self, issuer: Identity | None = None, *names: x509.GeneralName) -> None:
         self.key = ec.generate_private_key(ec.SECP256R1())
         self.name = x509.Name.from_rfc4514_string(f"CN={x509.random_serial_number()}")
-        now, day, signer = datetime.datetime.now(datetime.timezone.utc), datetime.timedelta(1), issuer or self
+        now, day, signer = datetime.datetime.now(datetime.UTC), datetime.timedelta(1), issuer or self
         builder = x509.CertificateBuilder(
             signer.name, self.name, self.key.public_key(), x509.random_serial_number(), now - day, now + day
         ).add_extension(x509.BasicConstraints(issuer is None, None), critical=True)

@@ -3,13 +3,12 @@
 import contextlib
 import time
 from collections.abc import Awaitable, Callable, Iterator
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 
 import synod
 
-T = TypeVar("T")
 Scenario = Callable[[synod.aio.Client], Awaitable[None]]
 Run = Callable[[Scenario], None]
 
@@ -25,7 +24,7 @@ def fails(code: str, text: str = "", *, may_have_happened: bool = False) -> Iter
     assert text in raised.value.message
 
 
-def take(feed: synod.Feed[T]) -> T:
+def take[T](feed: synod.Feed[T]) -> T:
     item = feed.next(PATIENCE)
     assert item is not None
     return item

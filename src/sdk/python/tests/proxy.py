@@ -52,7 +52,7 @@ class Proxy:
                 end.shutdown(socket.SHUT_RDWR)
         self.requests = self.replies = True
 
-    def __enter__(self) -> "Proxy":
+    def __enter__(self) -> Proxy:
         return self
 
     def __exit__(self, *_: object) -> None:

@@ -1,10 +1,14 @@
-"""The SDK has every method of the protocol, except those in src/sdk/omitted.txt."""
+"""The SDK has every method of the protocol, except those in src/sdk/omitted.txt, and programs can inspect them."""
 
 import functools
 import inspect
 import re
 from pathlib import Path
+from types import ModuleType
 
+import pytest
+
+import synod
 from synod import aio
 
 SDK = Path(__file__).parent.parent
@@ -29,3 +33,16 @@ def test_every_method_is_called_or_has_a_reason() -> None:
     omitted = set(re.findall(r"(?m)^([\w*]+/\w+) +\S", (SDK / "../omitted.txt").read_text()))
     for_all_types = {name for name in declared if re.sub(r"^(?!Group/)\w+", "*", name) in omitted}
     assert sorted(declared - called - omitted - for_all_types) == []
+
+
+@pytest.mark.parametrize("package", [synod, aio])
+def test_frameworks_can_inspect_every_signature(package: ModuleType) -> None:
+    """Mocks and dependency injection evaluate the annotations, also those that only a type checker imports."""
+    public = [getattr(package, name) for name in package.__all__]
+    methods = [method for kind in public if isinstance(kind, type) for method in vars(kind).values()]
+    functions = list(filter(inspect.isfunction, public + methods))
+    assert package.connect in functions
+    for function in functions:
+        inspect.signature(function)
+    for kind in filter(inspect.isclass, public):
+        inspect.get_annotations(kind)

@@ -4,15 +4,13 @@ import dataclasses
 import functools
 import json
 from collections.abc import Sequence
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from synod._core.convert import encode
 from synod._errors import Code, DecodeError, SynodError
 
-T = TypeVar("T")
 
-
-class Codec(Protocol[T]):
+class Codec[T](Protocol):
     """Converts values. Both methods run on the program's thread, and can raise any exception."""
 
     def encode(self, value: T, /) -> bytes:
@@ -102,7 +100,7 @@ class Values:
         """Returns one value, as `decode` does."""
         return self.decode([data], removed=removed)[0]
 
-    def record(self, record: T, key: str = "") -> T:
+    def record[T](self, record: T, key: str = "") -> T:
         """Decodes the values in a record. An invalid one raises its error only when the program reads its field."""
         if self._codec is BYTES or not dataclasses.is_dataclass(record):
             return record

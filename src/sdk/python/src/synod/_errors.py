@@ -4,7 +4,7 @@ import enum
 from typing import Any
 
 
-class Code(str, enum.Enum):
+class Code(str, enum.Enum):  # noqa: UP042 (a StrEnum would change the result of `str`)
     """The category of an error."""
 
     INVALID = "INVALID"

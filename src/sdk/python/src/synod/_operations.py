@@ -20,33 +20,33 @@ class MapOp:
     _wire: dict[str, Any]
 
     @classmethod
-    def put(cls, key: str, value: Any, *, ttl: Duration | None = None, if_version: int | None = None) -> "MapOp":
+    def put(cls, key: str, value: Any, *, ttl: Duration | None = None, if_version: int | None = None) -> MapOp:
         """Sets an entry. With `if_version` 0, it is `insert`."""
         entry = {"key": key, "value": value, "ttl_ms": millis("ttl", ttl)}
         return cls({"insert": entry} if if_version == 0 else {"put": {**entry, "expected_version": if_version}})
 
     @classmethod
-    def insert(cls, key: str, value: Any, *, ttl: Duration | None = None) -> "MapOp":
+    def insert(cls, key: str, value: Any, *, ttl: Duration | None = None) -> MapOp:
         """Creates an entry. Fails with ALREADY_EXISTS if the key exists."""
         return cls.put(key, value, ttl=ttl, if_version=0)
 
     @classmethod
-    def update(cls, key: str, value: Any, *, ttl: Duration | None = None, if_version: int | None = None) -> "MapOp":
+    def update(cls, key: str, value: Any, *, ttl: Duration | None = None, if_version: int | None = None) -> MapOp:
         """Sets an existing entry. Fails with NOT_FOUND otherwise."""
         return cls({"update": cls.put(key, value, ttl=ttl, if_version=expected(if_version) or None)._wire["put"]})
 
     @classmethod
-    def remove(cls, key: str, *, if_version: int | None = None) -> "MapOp":
+    def remove(cls, key: str, *, if_version: int | None = None) -> MapOp:
         """Removes an existing entry. Fails with NOT_FOUND otherwise."""
         return cls({"remove": {"key": key, "expected_version": expected(if_version)}})
 
     @classmethod
-    def check(cls, key: str, version: int) -> "MapOp":
+    def check(cls, key: str, version: int) -> MapOp:
         """Fails with CONFLICT unless the entry has this version. 0: it must not exist."""
         return cls({"check": {"key": key, "expected_version": version}})
 
     @classmethod
-    def get(cls, key: str) -> "MapOp":
+    def get(cls, key: str) -> MapOp:
         """Returns the entry as `previous` of its result."""
         return cls({"read": {"key": key}})
 
@@ -74,33 +74,33 @@ class Compare:
     _wire: dict[str, Any]
 
     @classmethod
-    def _of(cls, target: str, key: Data, operator: Operator, **operand: int | bytes) -> "Compare":
+    def _of(cls, target: str, key: Data, operator: Operator, **operand: int | bytes) -> Compare:
         if operator not in _OPERATORS:
             raise SynodError(Code.INVALID, f"invalid operator {operator!r}: use one of {', '.join(_OPERATORS)}")
         return cls({"target": target, "key": encode(key), "result": _OPERATORS[operator], **operand})
 
     @classmethod
-    def value(cls, key: Data, operator: Operator, value: Data) -> "Compare":
+    def value(cls, key: Data, operator: Operator, value: Data) -> Compare:
         """Compares the value. Never holds if the key does not exist."""
         return cls._of("VALUE", key, operator, value=encode(value))
 
     @classmethod
-    def version(cls, key: Data, operator: Operator, version: int) -> "Compare":
+    def version(cls, key: Data, operator: Operator, version: int) -> Compare:
         """Compares the number of writes since the key was created."""
         return cls._of("VERSION", key, operator, version=version)
 
     @classmethod
-    def create_revision(cls, key: Data, operator: Operator, revision: int) -> "Compare":
+    def create_revision(cls, key: Data, operator: Operator, revision: int) -> Compare:
         """Compares the revision that created the key."""
         return cls._of("CREATE", key, operator, create_revision=revision)
 
     @classmethod
-    def mod_revision(cls, key: Data, operator: Operator, revision: int) -> "Compare":
+    def mod_revision(cls, key: Data, operator: Operator, revision: int) -> Compare:
         """Compares the revision of the last write."""
         return cls._of("MOD", key, operator, mod_revision=revision)
 
     @classmethod
-    def lease(cls, key: Data, operator: Operator, lease: int) -> "Compare":
+    def lease(cls, key: Data, operator: Operator, lease: int) -> Compare:
         """Compares the ID of the lease."""
         return cls._of("LEASE", key, operator, lease=lease)
 
@@ -112,17 +112,17 @@ class KeyspaceOp:
     _wire: dict[str, Any]
 
     @classmethod
-    def put(cls, key: Data, value: Data, *, lease: int | None = None) -> "KeyspaceOp":
+    def put(cls, key: Data, value: Data, *, lease: int | None = None) -> KeyspaceOp:
         """Sets a key."""
         return cls({"request_put": {"key": encode(key), "value": encode(value), "lease": lease, "prev_kv": True}})
 
     @classmethod
-    def get(cls, key: Data | None = None, *, end: Data | None = None, prefix: Data | None = None) -> "KeyspaceOp":
+    def get(cls, key: Data | None = None, *, end: Data | None = None, prefix: Data | None = None) -> KeyspaceOp:
         """Reads a key, the keys from `key` to before `end`, or those with a prefix."""
         return cls({"request_range": key_range(key, end, prefix)})
 
     @classmethod
-    def remove(cls, key: Data | None = None, *, end: Data | None = None, prefix: Data | None = None) -> "KeyspaceOp":
+    def remove(cls, key: Data | None = None, *, end: Data | None = None, prefix: Data | None = None) -> KeyspaceOp:
         """Removes a key, the keys from `key` to before `end`, or those with a prefix."""
         if key is None and end is None and prefix is None:
             raise SynodError(Code.INVALID, 'no key to remove: pass a key, or prefix="" for all keys')

@@ -2,13 +2,10 @@
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Generic, Literal
-
-from typing_extensions import TypeVar
+from typing import Literal
 
 from synod._options import ConsumerOptions
 
-V = TypeVar("V", default=bytes)
 """The type of the values of a primitive: bytes, or that of its codec."""
 
 JobState = Literal["ready", "delayed", "running", "retrying", "dead"]
@@ -32,7 +29,7 @@ class PrimitiveInfo:
 
 
 @dataclass(frozen=True, slots=True)
-class Versioned(Generic[V]):
+class Versioned[V = bytes]:
     """A value and its version."""
 
     value: V
@@ -40,7 +37,7 @@ class Versioned(Generic[V]):
 
 
 @dataclass(frozen=True, slots=True)
-class Entry(Generic[V]):
+class Entry[V = bytes]:
     """An entry of a map."""
 
     key: str
@@ -49,7 +46,7 @@ class Entry(Generic[V]):
 
 
 @dataclass(frozen=True, slots=True)
-class Written(Generic[V]):
+class Written[V = bytes]:
     """The version of an entry after an operation, 0 if it does not exist, and the entry before."""
 
     version: int
@@ -57,7 +54,7 @@ class Written(Generic[V]):
 
 
 @dataclass(frozen=True, slots=True)
-class Field(Generic[V]):
+class Field[V = bytes]:
     """A field of a hash."""
 
     name: str
@@ -66,7 +63,7 @@ class Field(Generic[V]):
 
 
 @dataclass(frozen=True, slots=True)
-class IndexedEntry(Generic[V]):
+class IndexedEntry[V = bytes]:
     """An entry of an indexed map."""
 
     index: int
@@ -130,7 +127,7 @@ class QueueInfo:
 
 
 @dataclass(frozen=True, slots=True)
-class QueuedMessage(Generic[V]):
+class QueuedMessage[V = bytes]:
     """A message in a queue. A dead letter has an ID for `redrive_one`."""
 
     value: V
@@ -202,7 +199,7 @@ class JobRecord:
 
 
 @dataclass(frozen=True, slots=True)
-class JobInfo(Generic[V]):
+class JobInfo[V = bytes]:
     """A message in a queue. It has been in its state for `age`, and its delay or visibility ends in `due_in`."""
 
     value: V
@@ -232,7 +229,7 @@ class PendingMessage:
 
 
 @dataclass(frozen=True, slots=True)
-class StreamMessage(Generic[V]):
+class StreamMessage[V = bytes]:
     """A message in a stream."""
 
     subject: str
@@ -243,7 +240,7 @@ class StreamMessage(Generic[V]):
 
 
 @dataclass(frozen=True, slots=True)
-class FailedMessage(Generic[V]):
+class FailedMessage[V = bytes]:
     """A message that a consumer has given up."""
 
     message: StreamMessage[V]
@@ -362,7 +359,7 @@ class CounterEvent(Event):
 
 
 @dataclass(frozen=True, kw_only=True)
-class ValueEvent(Event, Generic[V]):
+class ValueEvent[V = bytes](Event):
     """A change of a value. A deletion has the deleted value."""
 
     kind: Literal["created", "updated", "deleted"]
@@ -373,7 +370,7 @@ class ValueEvent(Event, Generic[V]):
 
 
 @dataclass(frozen=True, kw_only=True)
-class MapEvent(Event, Generic[V]):
+class MapEvent[V = bytes](Event):
     """A change of an entry of a map. A removal has the removed value. `initial`: it existed before the watch."""
 
     kind: Literal["inserted", "updated", "removed"]
@@ -406,7 +403,7 @@ class MultiMapEvent(Event):
 
 
 @dataclass(frozen=True, kw_only=True)
-class HashEvent(Event, Generic[V]):
+class HashEvent[V = bytes](Event):
     """A change of a hash: "updated" has `fields`, and "removed" has `names`. Each partition reports "cleared"."""
 
     kind: Literal["updated", "removed", "deleted", "cleared"]
@@ -418,7 +415,7 @@ class HashEvent(Event, Generic[V]):
 
 
 @dataclass(frozen=True, kw_only=True)
-class ListEvent(Event, Generic[V]):
+class ListEvent[V = bytes](Event):
     """A change of a list at a position. After "trimmed", only the values from `start` to before `end` remain."""
 
     kind: Literal["inserted", "updated", "removed", "cleared", "trimmed"]
@@ -430,7 +427,7 @@ class ListEvent(Event, Generic[V]):
 
 
 @dataclass(frozen=True, kw_only=True)
-class IndexedMapEvent(Event, Generic[V]):
+class IndexedMapEvent[V = bytes](Event):
     """A change of an indexed map."""
 
     kind: Literal["appended", "updated", "removed", "cleared"]

@@ -4,17 +4,17 @@ import asyncio
 import math
 import uuid
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
-from typing import Any, TypeVar
+from typing import Any
+
+from google.protobuf.message import Message
 
 from synod._core.convert import millis
 from synod._core.link import NEXT_NODE, Link
 from synod._core.node import Node
 from synod._core.runtime import log, now
-from synod._core.schema import R, Request
+from synod._core.schema import Request
 from synod._errors import Code, SynodError
 from synod._wire import rpc, stream_pb2
-
-T = TypeVar("T")
 
 _WAIT_SECONDS_MAX = 60
 _ACKNOWLEDGMENT_WAIT = 30
@@ -49,7 +49,7 @@ class Origin:
         self._reference.CopyFrom(message.primitive)
         self._reference.ClearField("if_fence")
 
-    def clean_up(self, what: str, coroutine: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+    def clean_up[T](self, what: str, coroutine: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         """Starts a cleanup, for which a worker waits at its end."""
         task = self.link.clean_up(what, coroutine)
         self.cleanups.add(task)
@@ -76,7 +76,7 @@ class Origin:
                 return None
             request.message.after = page.consumers[-1].name
 
-    def claims(self, response: Any) -> list["Claim"]:
+    def claims(self, response: Any) -> list[Claim]:
         """Returns the messages of a response."""
         messages = response.messages if self.is_queue else response.deliveries
         self._seen = max([self._seen, *(message.receipt if self.is_queue else message.index for message in messages)])
@@ -226,7 +226,7 @@ class Claim:
         self.drop()
         ended()
 
-    def keep(self, changed: Callable[["Claim"], object]) -> None:
+    def keep(self, changed: Callable[[Claim], object]) -> None:
         """Extends the message after each third of its timeout, and calls `changed` after each extension."""
         if self.receipt:
             self._changed = changed
@@ -266,7 +266,7 @@ class Claim:
                 self._schedule(pause)
             changed(self)
 
-    async def _send(self, request: Request[R], seconds: float = _SETTLE_SECONDS) -> R:
+    async def _send[R: Message](self, request: Request[R], seconds: float = _SETTLE_SECONDS) -> R:
         """Sends a request with the current receipt, and retries it for at least this time."""
         if hasattr(request.message, "receipt"):
             request.message.receipt = self.receipt
@@ -294,7 +294,7 @@ class Claim:
 
         await self._link.outcome(self._link.cleanup.spawn(in_turn()), self._link.timeout(request))
 
-    async def settle(self, request: Request[R]) -> R:
+    async def settle[R: Message](self, request: Request[R]) -> R:
         """Acknowledges or rejects the message for the program."""
 
         async def in_turn() -> R:
@@ -312,7 +312,7 @@ class Claim:
         origin = self.origin
         return origin.clean_up(f"return a message to {origin.name}", self.insist(origin.rejection(unstarted=True)))
 
-    async def insist(self, request: Request[R]) -> R:
+    async def insist[R: Message](self, request: Request[R]) -> R:
         """Settles the message as well as the group can, also after an outage that has ended the session."""
         deadline = now() + _SETTLE_SECONDS
         async with self._turn:

@@ -10,7 +10,7 @@ from synod._core.link import Link
 from synod._core.settings import Settings
 from synod._wire import reference_pb2
 
-_CONNECTIONS: "weakref.WeakSet[Connection]" = weakref.WeakSet()
+_CONNECTIONS: weakref.WeakSet[Connection] = weakref.WeakSet()
 _REDIRECTIONS: list[Settings] = []
 
 

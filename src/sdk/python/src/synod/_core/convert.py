@@ -9,12 +9,9 @@ import math
 import reprlib
 from collections.abc import Callable, Iterable
 from datetime import timedelta
-from typing import Any, TypeVar, overload
+from typing import Any, overload
 
 from synod._errors import Code, SynodError
-
-T = TypeVar("T")
-F = TypeVar("F", bound=Callable[..., Any])
 
 Duration = float | timedelta
 """A time in seconds, or a `timedelta`."""
@@ -27,7 +24,7 @@ class Default(int):
     """The value of an argument that the program has not passed."""
 
 
-def marks_defaults(*names: str) -> Callable[[F], F]:
+def marks_defaults[F: Callable[..., Any]](*names: str) -> Callable[[F], F]:
     """Turns the defaults of keyword arguments into `Default`. The signature still shows their numbers."""
 
     def mark(function: F) -> F:
@@ -61,7 +58,7 @@ def encode(value: Data) -> bytes:
         return bytes(value)
     try:
         return str.encode(value)
-    except (TypeError, UnicodeError):
+    except TypeError, UnicodeError:
         raise SynodError(Code.INVALID, f"invalid value {reprlib.repr(value)}: use bytes or Unicode text") from None
 
 
@@ -102,7 +99,7 @@ def _value(field: Any, value: Any) -> Any:
     return value / 1000 if field.name.endswith("_ms") else value
 
 
-def load(record: type[T], /, *messages: Any, **given: Any) -> T:
+def load[T](record: type[T], /, *messages: Any, **given: Any) -> T:
     """Creates a dataclass from messages. A field that is not set keeps its default, if it has one."""
     for wanted in dataclasses.fields(record):  # type: ignore[arg-type]
         for message in messages:

@@ -44,7 +44,7 @@ def _certificates(name: str, pem: str) -> ssl.SSLContext:
         # This also detects a bundle that ends within its second certificate.
         if pem.count("-----BEGIN") == pem.count("-----END"):
             return tls_context(pem)
-    except (ssl.SSLError, ValueError):
+    except ssl.SSLError, ValueError:
         pass
     raise _InvalidFileError(f"{name} is incomplete or invalid: provide PEM-encoded certificates")
 

@@ -11,11 +11,13 @@ import random
 import ssl
 from collections import deque
 
+from google.protobuf.message import Message
+
 from synod._core import settings, transport
 from synod._core.credentials import RELOAD_SECONDS, CredentialSet
 from synod._core.failure import Failure
 from synod._core.runtime import Shared, Tasks, log, now, within
-from synod._core.schema import R, Request
+from synod._core.schema import Request
 from synod._core.settings import ControllerSettings, Settings, is_address_of
 from synod._core.transport import Metadata
 from synod._errors import Code, SynodError
@@ -67,7 +69,7 @@ class _Controller:
         self._ca_read, self._ca_doubted = -math.inf, True
         self.name = f"the controller at {options.address.target}"
 
-    async def call(self, request: Request[R]) -> R:
+    async def call[R: Message](self, request: Request[R]) -> R:
         if self._published and self._ca_doubted and now() >= self._ca_read + _REFRESH_SECONDS:
             try:
                 self._ca = await asyncio.to_thread(_published_ca, self._options.address.operator_namespace() or "")

@@ -3,7 +3,6 @@
 import signal
 import threading
 import traceback
-from typing import Any
 
 from synod._core.runtime import log
 from synod._errors import InvalidError
@@ -26,9 +25,8 @@ def _is_from_codec(error: BaseException) -> bool:
     return isinstance(error, InvalidError) and error.__cause__ is not None
 
 
-def _members(error: Any) -> list[BaseException]:
-    # Python 3.10 has groups of exceptions only in a library.
-    return list(error.exceptions) if any(base.__name__ == "BaseExceptionGroup" for base in type(error).__mro__) else []
+def _members(error: BaseException) -> tuple[BaseException, ...]:
+    return error.exceptions if isinstance(error, BaseExceptionGroup) else ()
 
 
 def causes(error: BaseException) -> list[BaseException]:

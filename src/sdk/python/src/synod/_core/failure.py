@@ -30,7 +30,7 @@ class Failure(SynodError):
     min_session_time_ms = 0
 
     @classmethod
-    def of(cls, error: types_pb2.Error) -> "Failure":
+    def of(cls, error: types_pb2.Error) -> Failure:
         """Converts an error that a server has returned."""
         name = _NAMES.get(error.code, "")
         no_primitive = name == "UNKNOWN_PRIMITIVE"
@@ -45,7 +45,7 @@ class Failure(SynodError):
         return failure
 
     @classmethod
-    def of_headers(cls, headers: dict[bytes, bytes], server: str) -> "Failure | None":
+    def of_headers(cls, headers: dict[bytes, bytes], server: str) -> Failure | None:
         """Converts the headers and trailers of a call. Returns None if it has succeeded."""
         http = headers.get(b":status", b"")
         if (status := headers.get(b"grpc-status", _HTTP_STATUSES.get(http))) == b"0":
@@ -63,6 +63,6 @@ class Failure(SynodError):
         return cls(Code.UNAVAILABLE, f"connection to {server} failed: {cause}", True)
 
     @classmethod
-    def silence(cls, server: str, sent: bool = True) -> "Failure":
+    def silence(cls, server: str, sent: bool = True) -> Failure:
         """Returns the error for a server that does not respond."""
         return cls(Code.TIMEOUT, f"no response from {server}", sent)

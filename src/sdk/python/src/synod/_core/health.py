@@ -45,7 +45,7 @@ class Health:
             states.append(connected)
             changed.set()
 
-    async def states(self) -> AsyncGenerator[tuple[list[bool], None], None]:
+    async def states(self) -> AsyncGenerator[tuple[list[bool], None]]:
         """Yields the current state, and then its changes."""
         changed = asyncio.Event()
         states = self._observers[changed] = deque([self.connected], _CHANGES_MAX)

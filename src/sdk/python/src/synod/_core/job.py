@@ -4,15 +4,13 @@ import asyncio
 import enum
 import weakref
 from collections.abc import Callable, Coroutine
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from synod._core.link import Link
 from synod._core.schema import Request
 from synod._core.tracing import Span
 from synod._errors import Code, NotFoundError, SynodError
 from synod._stop import Stop
-
-T = TypeVar("T")
 
 
 def when_collected(owner: object, link: Link, end: Callable[[], object]) -> None:
@@ -26,7 +24,7 @@ async def finished(close: Callable[[], asyncio.Task[None]]) -> None:
     await asyncio.wait([close()])
 
 
-async def stoppable(link: Link, stop: Stop, operation: Callable[[], Coroutine[Any, Any, T]]) -> T:
+async def stoppable[T](link: Link, stop: Stop, operation: Callable[[], Coroutine[Any, Any, T]]) -> T:
     """Runs an operation, whose job ends with CANCELLED when `stop` is set."""
     task = asyncio.current_task()
     assert task is not None
@@ -50,7 +48,7 @@ class Mode(enum.Enum):
 _NEED_CLIENT = (Mode.CALL, Mode.SETTLE)
 
 
-class Job(Generic[T]):
+class Job[T]:
     """A coroutine that runs on the thread of the clients."""
 
     def __init__(

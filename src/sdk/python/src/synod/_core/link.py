@@ -8,7 +8,9 @@ import random
 import time
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Coroutine
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
+
+from google.protobuf.message import Message
 
 from synod._core import failover, runtime
 from synod._core.directory import Directory
@@ -16,7 +18,7 @@ from synod._core.failure import Failure
 from synod._core.health import Health
 from synod._core.node import PATIENCE, Node, Ticket
 from synod._core.runtime import Shared, Tasks, left, log, now
-from synod._core.schema import R, Request
+from synod._core.schema import Request
 from synod._core.settings import Settings
 from synod._core.transport import Metadata
 from synod._errors import Code, SynodError
@@ -25,7 +27,6 @@ from synod._wire import rpc
 if TYPE_CHECKING:
     from opentelemetry.trace import Tracer
 
-T = TypeVar("T")
 
 NEXT_NODE = frozenset({Code.UNAVAILABLE, Code.NOT_LEADER, Code.TIMEOUT})
 """The errors after which a call moves to the next node."""
@@ -108,11 +109,11 @@ class _Session:
 class Writer:
     """Numbers writes in a session, and replaces the session when it has ended."""
 
-    def __init__(self, link: "Link", session_timeout_ms: int) -> None:
+    def __init__(self, link: Link, session_timeout_ms: int) -> None:
         self._link = link
         self.session = _Session(session_timeout_ms)
 
-    async def write(self, request: Request[R], *, urgent: bool = False) -> R:
+    async def write[R: Message](self, request: Request[R], *, urgent: bool = False) -> R:
         """Executes a write once. An urgent one does not queue behind the calls of the program."""
         link = self._link
         retry = Retry(now() + (request.timeout or link.settings.timeout), write=True, session=True)
@@ -139,7 +140,7 @@ class Writer:
             if not urgent:
                 link.admission.release()
 
-    async def _numbered(self, request: Request[R], session: _Session, retry: Retry) -> R:
+    async def _numbered[R: Message](self, request: Request[R], session: _Session, retry: Retry) -> R:
         sequence = session.last = session.last + 1
         session.in_flight[sequence] = None
         try:
@@ -164,7 +165,7 @@ class Link:
     """
 
     def __init__(
-        self, settings: Settings, tracer: "Tracer | None" = None, directory: type[Directory] = Directory
+        self, settings: Settings, tracer: Tracer | None = None, directory: type[Directory] = Directory
     ) -> None:
         self.settings, self.tracer = settings, tracer
         self.runtime = runtime.current()
@@ -184,7 +185,7 @@ class Link:
         self._nodes: set[Node] = set()
         self._searches = failover.Backoff()
 
-    def for_child(self) -> "Link":
+    def for_child(self) -> Link:
         """Returns a link to the same group for a forked child. It connects when it is used."""
         child = Link(self.directory.options, self.tracer, type(self.directory))
         child.closed, child._has_connected = self.closed, self._has_connected
@@ -218,7 +219,7 @@ class Link:
                 self.admission.release()
             raise
 
-    async def call(self, request: Request[R]) -> R:
+    async def call[R: Message](self, request: Request[R]) -> R:
         """Executes a read."""
         retry = Retry(now() + self.timeout(request))
         await (self.admit(retry) if self.admission.locked() else self.admission.acquire())
@@ -227,16 +228,16 @@ class Link:
         finally:
             self.admission.release()
 
-    async def insist(self, request: Request[R], seconds: float = 0) -> R:
+    async def insist[R: Message](self, request: Request[R], seconds: float = 0) -> R:
         """Executes a write that can be repeated without a session, and retries it for at least this time."""
         retry = Retry(now() + max(seconds, self.settings.timeout), write=True)
         retry.outlasts_limits = True
         return await self._batched(retry, request)
 
-    def _batched(self, retry: Retry, request: Request[R]) -> Awaitable[R]:
+    def _batched[R: Message](self, retry: Retry, request: Request[R]) -> Awaitable[R]:
         return self.attempt(retry, lambda node, limit: node.batched(request, limit, movable=retry.movable))
 
-    def clean_up(self, what: str, coroutine: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+    def clean_up[T](self, what: str, coroutine: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         """Starts a cleanup, which the program cannot cancel. Its failure is a warning."""
 
         def report(task: asyncio.Task[T]) -> None:
@@ -247,7 +248,7 @@ class Link:
         task.add_done_callback(report)
         return task
 
-    async def outcome(self, task: asyncio.Task[T], seconds: float) -> T:
+    async def outcome[T](self, task: asyncio.Task[T], seconds: float) -> T:
         """Waits for a cleanup, which continues after this time."""
         await asyncio.wait([task], timeout=seconds)
         if task.done() and not task.cancelled():
@@ -255,7 +256,7 @@ class Link:
         cause = self.health.cause or Failure.silence("the group")
         raise Failure(cause.code, cause.message, True)
 
-    async def undoable(self, write: Callable[[], Coroutine[Any, Any, T]], undo: Callable[[T], object]) -> T:
+    async def undoable[T](self, write: Callable[[], Coroutine[Any, Any, T]], undo: Callable[[T], object]) -> T:
         """Waits for a write. After a cancellation, it continues and `undo` gets its result: so undoing comes last."""
         task = self.cleanup.spawn(write())
         try:
@@ -265,7 +266,7 @@ class Link:
             raise
         return task.result()
 
-    async def attempt(self, retry: Retry, action: Callable[[Node, float], Awaitable[T]]) -> T:
+    async def attempt[T](self, retry: Retry, action: Callable[[Node, float], Awaitable[T]]) -> T:
         """Calls `action` with a node and a time limit, until it succeeds or fails for good."""
         if now() >= retry.deadline:
             raise retry.report(Failure(Code.TIMEOUT, "the time was over before the request could be sent"))

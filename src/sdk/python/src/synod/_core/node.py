@@ -7,11 +7,13 @@ from collections import deque
 from collections.abc import Awaitable, Callable
 from typing import Any
 
+from google.protobuf.message import Message
+
 from synod._core import transport
 from synod._core.directory import Directory
 from synod._core.failure import Failure
 from synod._core.runtime import Shared, Tasks, within
-from synod._core.schema import R, Request
+from synod._core.schema import Request
 from synod._core.transport import Call, Channel, Metadata
 from synod._errors import Code
 from synod._wire import group_pb2, rpc
@@ -31,7 +33,7 @@ NO_TICKET: Ticket = (b"", 0, 0, 0)
 
 
 class _Batch:
-    def __init__(self, node: "Node") -> None:
+    def __init__(self, node: Node) -> None:
         self.grant: Metadata = node.directory.grant
         self.accepting = True
         self._server = node.name
@@ -80,7 +82,7 @@ class _Batch:
         if (result := self._results.get(tag)) is not None and not result.done():
             result.set_exception(Failure.silence(self._server, sent=tag <= self._last_sent))
 
-    async def _watch(self, node: "Node") -> None:
+    async def _watch(self, node: Node) -> None:
         """Ends attempts early if the node is lost."""
         while await self._waits.wait():
             is_silent = functools.partial(self._is_silent_since, self._responses)
@@ -153,9 +155,9 @@ class Node:
         self,
         directory: Directory,
         tasks: Tasks,
-        open_nodes: set["Node"],
-        broken: Callable[["Node", Failure], object],
-        replace: Callable[["Node", Callable[[], bool]], Awaitable[bool]],
+        open_nodes: set[Node],
+        broken: Callable[[Node, Failure], object],
+        replace: Callable[[Node, Callable[[], bool]], Awaitable[bool]],
         address: str = "",
     ) -> None:
         """`broken` is called when the connection fails, and `replace` when it is silent."""
@@ -228,13 +230,15 @@ class Node:
         call.write(request.message, last=last)
         return call
 
-    async def unary(
+    async def unary[R: Message](
         self, request: Request[R], seconds: float | None, metadata: Metadata = (), *, waits: bool = False
     ) -> R:
         """Makes one attempt, as a call of its own."""
         return await self.channel.unary(request, self._metadata(request) + metadata, seconds, waits=waits)
 
-    async def batched(self, request: Request[R], seconds: float, ticket: Ticket = NO_TICKET, *, movable: bool) -> R:
+    async def batched[R: Message](
+        self, request: Request[R], seconds: float, ticket: Ticket = NO_TICKET, *, movable: bool
+    ) -> R:
         """Makes one attempt on the stream of batches. A `movable` one ends early if another node replaces this one."""
         encoded = request.message.SerializeToString()
         if len(encoded) > _BATCH_BYTES:

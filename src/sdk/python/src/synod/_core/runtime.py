@@ -13,11 +13,9 @@ import threading
 import time
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from synod._errors import Code, SynodError
-
-T = TypeVar("T")
 
 THREAD = "synod"
 log = logging.getLogger("synod")
@@ -155,7 +153,7 @@ class Tasks:
     def __init__(self) -> None:
         self._running: set[asyncio.Task[Any]] = set()
 
-    def spawn(self, coroutine: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+    def spawn[T](self, coroutine: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         """Starts a task."""
         task = asyncio.create_task(coroutine)
         self._running.add(task)
@@ -204,8 +202,8 @@ def left(deadline: float) -> float | None:
     return None if deadline == math.inf else max(deadline - now(), 0)
 
 
-async def within(seconds: float | None, awaitable: Awaitable[T], late: Callable[[], SynodError]) -> T:
-    """Waits for a result, or raises the error of `late`. `asyncio.wait_for` can swallow a cancellation."""
+async def within[T](seconds: float | None, awaitable: Awaitable[T], late: Callable[[], SynodError]) -> T:
+    """Waits for a result, or raises the error of `late`."""
     future = asyncio.ensure_future(awaitable)
     try:
         await asyncio.wait([future], timeout=seconds)
@@ -217,7 +215,7 @@ async def within(seconds: float | None, awaitable: Awaitable[T], late: Callable[
             future.exception()
 
 
-class Shared(Generic[T]):
+class Shared[T]:
     """An operation that runs once for all callers that need it at the same time."""
 
     def __init__(self, tasks: Tasks, operation: Callable[[], Coroutine[Any, Any, T]]) -> None:

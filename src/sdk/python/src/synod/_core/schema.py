@@ -7,16 +7,12 @@ nor with code that the program generates from the same files.
 import reprlib
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any, Generic, ParamSpec, TypeVar
+from typing import Any
 
 from google.protobuf import descriptor_pool, message_factory
 from google.protobuf.message import Message
 
 from synod._errors import Code, SynodError
-
-P = ParamSpec("P")
-M = TypeVar("M", bound=Message)
-R = TypeVar("R", bound=Message)
 
 _POOL: Any = descriptor_pool.DescriptorPool()
 _REJECTIONS = (TypeError, ValueError, OverflowError)
@@ -28,7 +24,7 @@ def define(descriptor: bytes, module: dict[str, Any]) -> None:
         module[name] = message_factory.GetMessageClass(message)
 
 
-def build(message: Callable[P, M], /, *args: P.args, **fields: P.kwargs) -> M:
+def build[**P, M: Message](message: Callable[P, M], /, *args: P.args, **fields: P.kwargs) -> M:
     """Creates a message. Raises INVALID with the name of a field whose value has the wrong type or range."""
     try:
         return message(*args, **fields)
@@ -43,7 +39,7 @@ def build(message: Callable[P, M], /, *args: P.args, **fields: P.kwargs) -> M:
 
 
 @dataclass(slots=True)
-class Request(Generic[R]):
+class Request[R: Message]:
     """A request for a method that returns `R`. Without `timeout`, it has that of the client."""
 
     path: str
@@ -61,7 +57,7 @@ class Request(Generic[R]):
         return str(message.primitive.name) if hasattr(message, "primitive") else ""
 
 
-class Method(Generic[P, R]):
+class Method[**P, R: Message]:
     """A method of a service. Calling it with the fields of the request creates a `Request`."""
 
     def __init__(self, path: str, request: Callable[P, Message], response: type[R]) -> None:

@@ -35,7 +35,7 @@ class Limits:
         return self.time is not None or not isinstance(self.cleanup, Default)
 
     @classmethod
-    def of(cls, time_limit: Duration | None, cleanup_time: Duration | None) -> "Limits":
+    def of(cls, time_limit: Duration | None, cleanup_time: Duration | None) -> Limits:
         """Checks the arguments of a loop."""
         if (time := None if time_limit is None else seconds("time_limit", time_limit)) == 0:
             raise SynodError(Code.INVALID, "invalid time_limit 0: use a longer time, or None")

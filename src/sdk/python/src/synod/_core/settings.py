@@ -35,7 +35,7 @@ class Address:
     target: str
 
     @classmethod
-    def parse(cls, text: str, default_port: int = 0) -> "Address":
+    def parse(cls, text: str, default_port: int = 0) -> Address:
         """Parses `host:port`, optionally after `http://` or `https://`."""
         pattern = r"(?:(https?)://)?([\w.-]+|\[[0-9a-fA-F:.]+\])(?::(\d{1,5}))?/?"
         match = re.fullmatch(pattern, text, re.ASCII) if isinstance(text, str) else None
@@ -62,7 +62,7 @@ def certificates(source: Certificates, what: str, code: Code = Code.INVALID) -> 
     pem = source if isinstance(source, str) and "-----BEGIN" in source else read_file(source, what, code)
     try:
         ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(cadata=pem.encode("ascii", "ignore").decode())
-    except (ssl.SSLError, ValueError):
+    except ssl.SSLError, ValueError:
         raise SynodError(code, f"invalid {what}: provide PEM-encoded certificates") from None
     return pem
 
@@ -107,7 +107,7 @@ class ControllerSettings:
     @classmethod
     def read(
         cls, address: str | None, ca: Certificates | None, token: str | None, token_file: os.PathLike[str] | str | None
-    ) -> "ControllerSettings":
+    ) -> ControllerSettings:
         """Checks the arguments, and adds the defaults."""
         address = address if address is not None else _variable("SYNOD_CONTROLLER")
         in_pod = (SERVICE_ACCOUNT / "namespace").exists()
@@ -161,7 +161,7 @@ class Settings:
     application: str
     timeout: float
     files: CredentialDirectory | None = None
-    fallback: "Settings | None" = None
+    fallback: Settings | None = None
 
     @classmethod
     def read(
@@ -174,7 +174,7 @@ class Settings:
         application: str | None,
         timeout: Duration,
         tls_dir: os.PathLike[str] | str | None = None,
-    ) -> "Settings":
+    ) -> Settings:
         """Checks the arguments, and adds the defaults. Without addresses and controller, `tls_dir` names the nodes."""
         directory = None
         if tls_dir is not None:
@@ -208,7 +208,7 @@ class Settings:
             pem = ""  # TLS is required, and the controller provides the CA.
         return cls(targets, controller, pem, namespace or "", group, application, limit, directory)
 
-    def through(self, addresses: Sequence[str]) -> "Settings":
+    def through(self, addresses: Sequence[str]) -> Settings:
         """Replaces the nodes that the controller names. Requires TLS, which shows that they are those of its group."""
         return dataclasses.replace(self, addresses=tuple(node.target for node in _nodes(addresses)), ca=self.ca or "")
 

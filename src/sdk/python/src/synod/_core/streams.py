@@ -8,21 +8,21 @@ import math
 import re
 from collections import deque
 from collections.abc import AsyncGenerator, Awaitable, Callable
-from typing import Any, Generic, TypeVar
+from typing import Any
+
+from google.protobuf.message import Message
 
 from synod._core.failure import Failure
 from synod._core.link import NEXT_NODE, Link, Retry
 from synod._core.node import Node
 from synod._core.runtime import Shared, left, log, now, within
-from synod._core.schema import R, Request
+from synod._core.schema import Request
 from synod._core.transport import Call
 from synod._errors import Code, SynodError
 from synod._wire import group_pb2, keyspace_pb2, rpc, stream_pb2
 
-T = TypeVar("T")
-
 # Yields items in chunks, each with the cursor after it if there is one. The first chunk acknowledges the call.
-Chunks = AsyncGenerator[tuple[list[T], str | None], None]
+type Chunks[T] = AsyncGenerator[tuple[list[T], str | None]]
 
 
 class Position:
@@ -46,7 +46,7 @@ class Position:
         return not self.is_live or call is None or call.ended
 
 
-class Source(Generic[T]):
+class Source[T]:
     """Reads chunks when the program needs them. The program takes `items` on its own thread.
 
     Attributes:
@@ -147,9 +147,9 @@ class _Turns(Retry):
             await self.enter()
 
 
-async def responses(
+async def responses[R: Message](
     link: Link, request: Request[R], position: Position | None = None, *, writes: bool = False
-) -> AsyncGenerator[R, None]:
+) -> AsyncGenerator[R]:
     """Yields the responses of a call, and sends it again after a failure. The caller keeps `request` at its position.
 
     With `position`, the call has no end, and is retried without a time limit after it has started. With `writes`, the
@@ -221,7 +221,7 @@ def parse_cursor(text: str) -> dict[int, int]:
     return {int(partition): int(position) for partition, position in re.findall(r"(\d+):(\d+)", text)}
 
 
-async def _events(
+async def _events[T](
     link: Link, request: Request[group_pb2.WatchResponse], position: Position, convert: Callable[[Any, str], T]
 ) -> Chunks[T]:
     cursor = request.message.after
@@ -240,13 +240,13 @@ async def _events(
             yield events, _text(cursor)
 
 
-def watch(link: Link, request: Request[group_pb2.WatchResponse], convert: Callable[[Any, str], T]) -> Source[T]:
+def watch[T](link: Link, request: Request[group_pb2.WatchResponse], convert: Callable[[Any, str], T]) -> Source[T]:
     """Returns the events of a primitive without a gap. `convert` gets the event of the type, and its cursor."""
     position = Position()
     return Source(link, _events(link, request, position, convert), position)
 
 
-def watch_listed(
+def watch_listed[T](
     link: Link,
     entries: Request[group_pb2.ListResponse],
     existing: Callable[[Any], T],
@@ -270,7 +270,7 @@ def watch_listed(
     return Source(link, chunks(), position)
 
 
-def follow(
+def follow[T](
     link: Link, request: Request[keyspace_pb2.ChangesResponse], convert: Callable[[keyspace_pb2.Revision, str], T]
 ) -> Source[T]:
     """Returns the revisions of a keyspace without a gap. A cursor is the first write index and a revision."""
@@ -338,7 +338,7 @@ def tail(link: Link, request: Request[stream_pb2.ListResponse], only_new: bool) 
     return Source(link, chunks(), position)
 
 
-async def listing(link: Link, request: Request[group_pb2.ListResponse], convert: Callable[[Any], T]) -> Chunks[T]:
+async def listing[T](link: Link, request: Request[group_pb2.ListResponse], convert: Callable[[Any], T]) -> Chunks[T]:
     """Yields the entries of a primitive in the order of their keys."""
     position, started = request.message, False
     async with contextlib.aclosing(responses(link, request)) as answers:
@@ -363,7 +363,7 @@ async def combine(link: Link, request: Request[group_pb2.CombineResponse]) -> Ch
                 yield list(response.values), None
 
 
-async def primitives(
+async def primitives[T](
     link: Link, request: Request[group_pb2.ListPrimitivesResponse], convert: Callable[[Any], T]
 ) -> Chunks[T]:
     """Yields each primitive once."""

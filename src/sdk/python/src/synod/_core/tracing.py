@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 class Span:
     """The span of one operation."""
 
-    def __init__(self, tracer: "Tracer", request: Request[Any]) -> None:
+    def __init__(self, tracer: Tracer, request: Request[Any]) -> None:
         """Starts a child of the current span, and adds its ID to the request."""
         from opentelemetry import trace
 
@@ -39,7 +39,7 @@ class Span:
 
 
 @contextlib.contextmanager
-def processing(tracer: "Tracer", name: str, traceparent: str, scope: Scope) -> Iterator[None]:
+def processing(tracer: Tracer, name: str, traceparent: str, scope: Scope) -> Iterator[None]:
     """Makes a child of the producer's span the current one, while the function of a worker runs."""
     from opentelemetry import trace
     from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator

@@ -18,12 +18,13 @@ import h2.connection
 import h2.errors
 import h2.events
 import h2.exceptions
+from google.protobuf.message import Message
 from h2.settings import SettingCodes, Settings
 
 from synod._core.credentials import tls_context
 from synod._core.failure import Failure
 from synod._core.runtime import THREAD
-from synod._core.schema import R, Request
+from synod._core.schema import Request
 from synod._errors import Code
 
 Metadata = tuple[tuple[str, str | bytes], ...]
@@ -67,7 +68,7 @@ class Call:
         ended: Nothing more arrives.
     """
 
-    def __init__(self, channel: "Channel", stream: int) -> None:
+    def __init__(self, channel: Channel, stream: int) -> None:
         self._channel, self.stream = channel, stream
         self.ended = self.closes = False
         self.unsent: deque[memoryview] = deque()
@@ -255,7 +256,9 @@ class Channel(asyncio.Protocol):
         call = self._calls[stream] = Call(self, stream)
         return call
 
-    async def unary(self, request: Request[R], metadata: Metadata, seconds: float | None, *, waits: bool = False) -> R:
+    async def unary[R: Message](
+        self, request: Request[R], metadata: Metadata, seconds: float | None, *, waits: bool = False
+    ) -> R:
         """Makes one attempt of a unary call."""
         call = self.call(request.path, metadata, seconds, waits=waits)
         later = asyncio.get_running_loop().call_later

@@ -3,7 +3,9 @@
 import copy
 import math
 from collections.abc import AsyncIterator, Callable
-from typing import Any, ClassVar, Generic, Protocol, TypeVar
+from typing import Any, ClassVar, Protocol, Self
+
+from google.protobuf.message import Message
 
 from synod._codecs import BYTES, Codec, Values
 from synod._core import streams
@@ -13,7 +15,7 @@ from synod._core.inbox import Inbox
 from synod._core.job import Mode, NoPrimitiveError, finished, when_collected
 from synod._core.link import Link
 from synod._core.runtime import now
-from synod._core.schema import R, Request, build
+from synod._core.schema import Request, build
 from synod._core.settings import timeout_seconds
 from synod._errors import Code, SynodError
 from synod._options import CacheOptions
@@ -21,12 +23,6 @@ from synod._records import Event
 from synod._stop import Stop
 from synod._wire import command_pb2, reference_pb2, rpc
 from synod.aio._bridge import check_scope, run
-
-T = TypeVar("T")
-E = TypeVar("E", bound=Event)
-Options = TypeVar("Options")
-F = TypeVar("F", bound="Feed[Any]")
-H = TypeVar("H", bound="Primitive")
 
 
 def deadline_after(timeout: Duration | None) -> float:
@@ -41,7 +37,7 @@ def checked_stop(stop: Stop | None) -> Stop:
     return stop or Stop()
 
 
-class Feed(Generic[T]):
+class Feed[T]:
     """An iterator over what a server streams. It continues on another node after a failure.
 
     Close it, use it as a context manager, or drop it. A canceled wait for the next item loses nothing. If several
@@ -64,7 +60,7 @@ class Feed(Generic[T]):
         self._closed = False
         when_collected(self, source.link, source.close)
 
-    async def _start(self: F) -> F:
+    async def _start(self) -> Self:
         source, request, self._request = self._source, self._request, None
         await run(self._link, source.start(), request, undo=lambda _: source.close())
         return self
@@ -96,7 +92,7 @@ class Feed(Generic[T]):
         if not self._link.runtime.inherited:
             await run(self._link, finished(self._source.close), mode=Mode.RELEASE)
 
-    def __aiter__(self: F) -> F:
+    def __aiter__(self) -> Self:
         return self
 
     async def __anext__(self) -> T:
@@ -104,14 +100,14 @@ class Feed(Generic[T]):
             raise StopAsyncIteration
         return item
 
-    async def __aenter__(self: F) -> F:
+    async def __aenter__(self) -> Self:
         return self
 
     async def __aexit__(self, *_: object) -> None:
         await self.close()
 
 
-class Listing(Feed[T]):
+class Listing[T](Feed[T]):
     """The entries of a primitive, in the order of their keys."""
 
     @property
@@ -122,7 +118,7 @@ class Listing(Feed[T]):
         return str(self._source.cursor)
 
 
-class Subscription(Feed[T]):
+class Subscription[T](Feed[T]):
     """A feed without an end. It resumes after failures for as long as it is open."""
 
     _endless = True
@@ -133,7 +129,7 @@ class Subscription(Feed[T]):
         return bool(self._link.runtime.inherited or self._source.position.is_stale())
 
 
-class Watch(Subscription[E], Feed[E]):
+class Watch[E: Event](Subscription[E], Feed[E]):
     """The changes of a primitive. Those of one key are in order. If it would miss changes, it raises COMPACTED."""
 
     @property
@@ -186,20 +182,20 @@ class Primitive:
     def __repr__(self) -> str:
         return f"{type(self).__name__}({self.name!r})"
 
-    def fenced(self: H, holder: Fenced) -> H:
+    def fenced(self, holder: Fenced) -> Self:
         """Returns a handle whose writes raise NOT_HELD after a later holder has written to the same partition."""
         handle = copy.copy(self)
         handle._fence = build(reference_pb2.Fence, lock=holder.name, fence=holder.fence)
         return handle
 
-    def existing(self: H) -> H:
+    def existing(self) -> Self:
         """Returns a handle whose operations raise NOT_FOUND if the primitive does not exist."""
         handle = copy.copy(self)
         handle._reference = copy.copy(self._reference)
         handle._reference.existing = True
         return handle
 
-    def with_timeout(self: H, timeout: Duration) -> H:
+    def with_timeout(self, timeout: Duration) -> Self:
         """Returns a handle whose operations retry for this time. Waiting for a lock or a message does not count."""
         handle = copy.copy(self)
         handle._timeout = timeout_seconds(timeout)
@@ -217,12 +213,12 @@ class Primitive:
     def _kind(self) -> str:
         return f"KIND_{self._KIND.upper()}"
 
-    def _to(self, request: Request[R]) -> Request[R]:
+    def _to[R: Message](self, request: Request[R]) -> Request[R]:
         self._connection.locate(request.message.primitive).MergeFrom(self._reference)
         request.timeout = self._timeout
         return request
 
-    def _guarded(self, request: Request[R], if_version: int | None = None) -> Request[R]:
+    def _guarded[R: Message](self, request: Request[R], if_version: int | None = None) -> Request[R]:
         reference = self._to(request).message.primitive
         if self._fence is not None:
             reference.if_fence.CopyFrom(self._fence)
@@ -230,15 +226,15 @@ class Primitive:
             reference.MergeFrom(build(reference_pb2.PrimitiveReference, if_version=if_version))
         return request
 
-    async def _read(self, request: Request[R]) -> R:
+    async def _read[R: Message](self, request: Request[R]) -> R:
         link = self._connection.link
         return await run(link, link.call(self._to(request)), request)
 
-    async def _write(self, request: Request[R], if_version: int | None = None) -> R:
+    async def _write[R: Message](self, request: Request[R], if_version: int | None = None) -> R:
         link = self._connection.link
         return await run(link, link.writer.write(self._guarded(request, if_version)), request, write=True)
 
-    async def _unless_missing(self, call: Callable[[Request[R]], Any], request: Request[R]) -> R | None:
+    async def _unless_missing[R: Message](self, call: Callable[[Request[R]], Any], request: Request[R]) -> R | None:
         """Calls `_read` or `_write`, and returns None if the key does not exist."""
         try:
             response: R = await call(request)
@@ -248,7 +244,7 @@ class Primitive:
             return None
         return response
 
-    async def _conditional(self, request: Request[R]) -> R:
+    async def _conditional[R: Message](self, request: Request[R]) -> R:
         """Executes a write with `if_version`. Data that exists or is missing against the condition is a CONFLICT."""
         try:
             return await self._write(request)
@@ -257,10 +253,10 @@ class Primitive:
                 raise
             raise SynodError(Code.CONFLICT, error.message, error.may_have_happened) from None
 
-    async def _remove(self, request: Request[R], if_version: int | None) -> R | None:
+    async def _remove[R: Message](self, request: Request[R], if_version: int | None) -> R | None:
         return await (self._unless_missing(self._write, request) if if_version is None else self._conditional(request))
 
-    async def _pages(self, request: Request[R], advance: Callable[[Any, R], object]) -> AsyncIterator[R]:
+    async def _pages[R: Message](self, request: Request[R], advance: Callable[[Any, R], object]) -> AsyncIterator[R]:
         """Yields pages. `advance` moves the request past a page, and returns whether there are more."""
         while True:
             page = await self._read(request)
@@ -268,7 +264,7 @@ class Primitive:
             if not advance(request.message, page):
                 return
 
-    async def _watch(
+    async def _watch[E: Event](
         self,
         convert: Callable[[Any, str], E],
         after: str | None,
@@ -289,7 +285,7 @@ class Primitive:
         return await Watch[E](self._connection, source, request, self._values.record)._start()
 
 
-class Configurable(Primitive, Generic[Options]):
+class Configurable[Options](Primitive):
     """A primitive with options."""
 
     _OPTIONS: type[Options]
@@ -312,7 +308,7 @@ class Configurable(Primitive, Generic[Options]):
         return load(self._OPTIONS, getattr(stored, "eviction", stored))
 
 
-class Expiring(Configurable[Options]):
+class Expiring[Options](Configurable[Options]):
     """A primitive whose data can expire as a whole."""
 
     _SERVICE: ClassVar[Any]
@@ -322,7 +318,9 @@ class Expiring(Configurable[Options]):
         await self._write(self._SERVICE.Expire(ttl_ms=millis("ttl", ttl)))
 
 
-def event_of(record: type[E], details: Callable[[Any], dict[str, Any]] | None = None) -> Callable[[Any, str], E]:
+def event_of[E: Event](
+    record: type[E], details: Callable[[Any], dict[str, Any]] | None = None
+) -> Callable[[Any, str], E]:
     """Returns the conversion of events whose `oneof` is their kind. `details` returns further fields."""
 
     def convert(event: Any, cursor: str) -> E:
@@ -335,7 +333,7 @@ def event_of(record: type[E], details: Callable[[Any], dict[str, Any]] | None = 
     return convert
 
 
-def nested(record: type[T], message: Any, name: str) -> T | None:
+def nested[T](record: type[T], message: Any, name: str) -> T | None:
     """Returns a field of a message as a dataclass, or None if the message does not have it."""
     present = name in message.DESCRIPTOR.fields_by_name and message.HasField(name)
     return load(record, getattr(message, name)) if present else None

@@ -6,7 +6,7 @@ import functools
 import inspect
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Coroutine, Generator, Iterable
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
-from typing import IO, Any, ParamSpec, Protocol, TypeVar
+from typing import IO, Any, Protocol
 
 from synod._core.convert import Data, takes
 from synod._core.exceptions import is_interrupt
@@ -18,12 +18,7 @@ from synod._core.scope import Scope
 from synod._errors import Code, SynodError
 from synod._stop import Stop
 
-P = ParamSpec("P")
-A = TypeVar("A")
-T = TypeVar("T")
-C = TypeVar("C", bound=AbstractAsyncContextManager[Any, None])
-
-Function = Callable[[A], Awaitable[T]]
+type Function[A, T] = Callable[[A], Awaitable[T]]
 """A function of the program. It runs as a task, which is canceled when the function must end."""
 
 _TASKS: set[asyncio.Task[None]] = set()
@@ -65,7 +60,7 @@ def on_cancellation(callback: Callable[[], object]) -> AbstractContextManager[No
     return contextlib.nullcontext()
 
 
-async def run(
+async def run[T](
     link: Link,
     coroutine: Coroutine[Any, Any, T],
     request: Request[Any] | None = None,
@@ -92,7 +87,7 @@ async def run(
     return job.result()
 
 
-def spawn(function: Callable[[A], Coroutine[Any, Any, None]], argument: A) -> None:
+def spawn[A](function: Callable[[A], Coroutine[Any, Any, None]], argument: A) -> None:
     """Runs a function concurrently."""
     task = asyncio.create_task(function(argument))
     _TASKS.add(task)
@@ -111,14 +106,14 @@ async def wait(stop: Stop, seconds: float | None) -> None:
         await asyncio.wait([flag], timeout=seconds)
 
 
-def checked(function: Function[A, T]) -> Function[A, T]:
+def checked[A, T](function: Function[A, T]) -> Function[A, T]:
     """Raises INVALID unless `call` can call a function."""
     if not takes(function, 1):
         raise SynodError(Code.INVALID, f"invalid function {function!r}: use an `async def` with one argument")
     return function
 
 
-async def call(function: Function[A, T], argument: A, scope: Scope) -> None:
+async def call[A, T](function: Function[A, T], argument: A, scope: Scope) -> None:
     """Runs a function of the program, and gives its outcome to the scope. Always waits for its end.
 
     The function is canceled with the scope or the caller. Only an interruption of the caller is raised.
@@ -156,7 +151,7 @@ async def call(function: Function[A, T], argument: A, scope: Scope) -> None:
         raise interrupt
 
 
-class Opening(Coroutine[Any, Any, C]):
+class Opening[C: AbstractAsyncContextManager[Any, None]](Coroutine[Any, Any, C]):
     """A resource that is being opened. Await it, or use it in `async with`."""
 
     def __init__(self, coroutine: Coroutine[Any, Any, C]) -> None:
@@ -185,7 +180,9 @@ class Opening(Coroutine[Any, Any, C]):
         await self._resource.__aexit__(*error)
 
 
-def opening(function: Callable[P, Coroutine[Any, Any, C]]) -> Callable[P, Opening[C]]:
+def opening[**P, C: AbstractAsyncContextManager[Any, None]](
+    function: Callable[P, Coroutine[Any, Any, C]],
+) -> Callable[P, Opening[C]]:
     """Lets the program write `async with function()` instead of `async with await function()`."""
 
     @functools.wraps(function)

@@ -3,7 +3,7 @@
 import functools
 import time
 from collections.abc import Callable
-from typing import Any, ClassVar, TypeVar
+from typing import Any, ClassVar, Self
 
 from synod._core import election, ownership
 from synod._core.connection import Connection
@@ -20,9 +20,6 @@ from synod._wire import lock_pb2, rpc
 from synod.aio._base import Configurable, Primitive, Watch, event_of
 from synod.aio._bridge import Function, call, check_scope, checked, on_caller, opening, run
 from synod.aio._leader import Leader
-
-T = TypeVar("T")
-Self = TypeVar("Self", bound="Owned")
 
 _MODE_READ = 2
 
@@ -79,7 +76,7 @@ class Owned:
                 raise
             return self.lost
 
-    async def run(self: Self, function: Function[Self, T]) -> T:
+    async def run[T](self, function: Function[Self, T]) -> T:
         """Runs a function while it is held. At a loss, cancels the function, waits for its end, and raises NOT_HELD.
 
         The function gets this object. In the blocking API, it also gets a `Stop` that is set to cancel it.
@@ -111,7 +108,7 @@ class Owned:
             await run(self._link, self._owned.release(self._timeout, request), request, mode=Mode.RELEASE)
         return not self.lost
 
-    async def __aenter__(self: Self) -> Self:
+    async def __aenter__(self) -> Self:
         return self
 
     async def __aexit__(self, failure: object, *_: object) -> None:
@@ -286,7 +283,7 @@ class Candidacy:
     As a context manager, it is withdrawn at the end of the block.
     """
 
-    def __init__(self, handle: "Election", entry: election.Entry) -> None:
+    def __init__(self, handle: Election, entry: election.Entry) -> None:
         self._election, self._link, self._entry = handle, handle._link, entry
 
     async def leadership(self, *, wait: Duration | None = None) -> Held:
@@ -299,7 +296,7 @@ class Candidacy:
         if not self._link.runtime.inherited:
             await run(self._link, finished(self._entry.end), mode=Mode.RELEASE)
 
-    async def __aenter__(self) -> "Candidacy":
+    async def __aenter__(self) -> Candidacy:
         return self
 
     async def __aexit__(self, *_: object) -> None:

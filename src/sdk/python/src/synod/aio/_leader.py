@@ -27,13 +27,13 @@ class Leader:
     """Campaigns, runs the function for one term, resigns, and campaigns again."""
 
     def __init__(
-        self, function: "Function[Held, object]", time_limit: Duration | None, cleanup_time: Duration | None
+        self, function: Function[Held, object], time_limit: Duration | None, cleanup_time: Duration | None
     ) -> None:
         self._function, self._abandons = checked(function), cleanup_time is not None
         self._limits = Limits.of(time_limit, _WARNING_SECONDS if cleanup_time is None else cleanup_time)
         self._stop = Stop()
 
-    async def run(self, election: "Election", candidate: str, timeout: Duration, stop: Stop | None) -> None:
+    async def run(self, election: Election, candidate: str, timeout: Duration, stop: Stop | None) -> None:
         """Continues until the function ends by itself, or the loop is stopped."""
         stop = checked_stop(stop)
         with stop._calling(self._stop.set), on_cancellation(self._stop.set):
@@ -49,7 +49,7 @@ class Leader:
         if not stop.is_set():
             check_scope()
 
-    async def _campaign(self, election: "Election", candidate: str, timeout: Duration) -> "Held | None":
+    async def _campaign(self, election: Election, candidate: str, timeout: Duration) -> Held | None:
         pause = _PAUSE
         while not self._stop.is_set():
             try:
@@ -63,7 +63,7 @@ class Leader:
                     raise
         return None
 
-    async def _lead(self, leadership: "Held") -> bool:
+    async def _lead(self, leadership: Held) -> bool:
         """Runs the function for one term. Returns whether it has ended by itself."""
         what, over = leadership._what, Stop()
 
@@ -95,7 +95,7 @@ class Leader:
                 await call(self._function, leadership, scope)
         return self._has_finished(leadership, scope)
 
-    def _has_finished(self, leadership: "Held", scope: Scope) -> bool:
+    def _has_finished(self, leadership: Held, scope: Scope) -> bool:
         what, error, by_itself = leadership._what, scope.error, scope.cause is Cause.FINISHED and leadership.held
         if scope.cause is Cause.TIME_LIMIT:
             log.warning("giving up the %s, and campaigning again: time limit of %gs exceeded", what, self._limits.time)

@@ -1,18 +1,16 @@
 """The local copy of a map."""
 
-from typing import Any, Generic, TypeVar
+from typing import Any, Self
 
 from synod._codecs import Values
 from synod._core.connection import Connection
 from synod._core.job import Mode, finished, when_collected
 from synod._core.local_copy import Copier
-from synod._records import Entry, V
+from synod._records import Entry
 from synod.aio._bridge import run
 
-C = TypeVar("C", bound="LocalCopy[Any]")
 
-
-class LocalCopy(Generic[V]):
+class LocalCopy[V = bytes]:
     """The entries of a map in the memory of this program. Any task or thread can read them, without a request.
 
     It stays current until it is closed or dropped. If it has missed changes, or the group was restored, it loads the
@@ -49,7 +47,7 @@ class LocalCopy(Generic[V]):
         if not self._copier.link.runtime.inherited:
             await run(self._copier.link, finished(self._copier.close), mode=Mode.RELEASE)
 
-    async def __aenter__(self: C) -> C:
+    async def __aenter__(self) -> Self:
         return self
 
     async def __aexit__(self, *_: object) -> None:

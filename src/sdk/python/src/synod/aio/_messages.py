@@ -3,24 +3,24 @@
 import contextlib
 import functools
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Self
+
+from google.protobuf.message import Message as ProtoMessage
 
 from synod._core import records
 from synod._core.claims import Claim
 from synod._core.convert import Duration, load, millis
 from synod._core.job import Mode
 from synod._core.runtime import now
-from synod._core.schema import R, Request
+from synod._core.schema import Request
 from synod._errors import SynodError
-from synod._records import JobRecord, StreamMessage, V
+from synod._records import JobRecord, StreamMessage
 from synod._wire import rpc, stream_pb2
 from synod.aio._base import Primitive, Subscription, deadline_after
 from synod.aio._bridge import run
 
 if TYPE_CHECKING:
     from synod.aio._queues import Consumer
-
-Self = TypeVar("Self", bound="Receipt")
 
 
 class Receipt:
@@ -66,7 +66,7 @@ class Receipt:
     def _decode(self) -> object:
         raise NotImplementedError
 
-    async def _settle(self, request: Request[R]) -> R:
+    async def _settle[R: ProtoMessage](self, request: Request[R]) -> R:
         self._settled = True
         call = self._claim.settle(self._primitive._guarded(request))
         return await run(self._link, call, request, write=True, mode=Mode.SETTLE)
@@ -74,7 +74,7 @@ class Receipt:
     async def _extend(self, request: Request[Any]) -> None:
         await run(self._link, self._claim.extend(self._primitive._guarded(request)), request, write=True)
 
-    async def __aenter__(self: Self) -> Self:
+    async def __aenter__(self) -> Self:
         return self
 
     async def __aexit__(self, failure: object, *_: object) -> None:
@@ -87,7 +87,7 @@ class Receipt:
             self._claim.origin.warn_late()
 
 
-class Message(Receipt, Generic[V]):
+class Message[V = bytes](Receipt):
     """A message that was received from a queue.
 
     Attributes:
@@ -134,14 +134,14 @@ def stored(stream: Primitive, message: stream_pb2.Message) -> StreamMessage[Any]
     return stream._values.record(load(StreamMessage, message, headers=headers), message.subject)
 
 
-class Delivery(Receipt, Generic[V]):
+class Delivery[V = bytes](Receipt):
     """A message that a consumer of a stream has delivered.
 
     Attributes:
         message: The message.
     """
 
-    def __init__(self, consumer: "Consumer[V]", delivery: Claim) -> None:
+    def __init__(self, consumer: "Consumer[V]", delivery: Claim) -> None:  # noqa: UP037
         super().__init__(consumer._stream, delivery)
         self._consumer = consumer.name
         self.message: StreamMessage[V] = stored(consumer._stream, delivery.message.message)
@@ -178,12 +178,12 @@ class Delivery(Receipt, Generic[V]):
             await self._extend(rpc.Stream.Extend(consumer=self._consumer))
 
 
-class Deliveries(Subscription[Self]):
+class Deliveries[M: Receipt](Subscription[M]):
     """The messages that a server pushes."""
 
-    _convert: Callable[[Claim], Self]
+    _convert: Callable[[Claim], M]
 
-    async def next(self, timeout: Duration | None = None) -> Self | None:
+    async def next(self, timeout: Duration | None = None) -> M | None:
         """Returns the next message, or None at the end or after the timeout."""
         inbox, deadline = self._source, deadline_after(timeout)
         if self._closed:

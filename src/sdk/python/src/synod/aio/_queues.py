@@ -3,14 +3,16 @@
 import functools
 from collections.abc import AsyncIterator, Mapping, Sequence
 from datetime import datetime
-from typing import Any, Generic
+from typing import Any
+
+from google.protobuf.message import Message as ProtoMessage
 
 from synod._core import claims, records, streams
 from synod._core.claims import Claim, Origin
 from synod._core.convert import Data, Duration, dump, load, marks_defaults, millis, positive, seconds
 from synod._core.inbox import Inbox
 from synod._core.job import Mode
-from synod._core.schema import R, Request
+from synod._core.schema import Request
 from synod._errors import Code, SynodError
 from synod._operations import NewMessage
 from synod._options import ConsumerOptions, QueueOptions, StreamOptions
@@ -31,7 +33,6 @@ from synod._records import (
     StreamEvent,
     StreamInfo,
     StreamMessage,
-    V,
 )
 from synod._stop import Stop
 from synod._wire import queue_pb2, rpc, stream_pb2
@@ -53,7 +54,7 @@ async def _receive(origin: Origin, wait: Duration) -> list[Claim]:
     return await run(origin.link, call, origin.request, write=True, waits=limit > 0, undo=claims.give_back)
 
 
-async def _settle(primitive: Primitive, request: Request[R]) -> R:
+async def _settle[R: ProtoMessage](primitive: Primitive, request: Request[R]) -> R:
     link = primitive._link
     return await run(link, link.writer.write(primitive._guarded(request)), request, write=True, mode=Mode.SETTLE)
 
@@ -68,7 +69,7 @@ def _next_page(request: Any, page: Any) -> bytes:
     return bytes(page.next)
 
 
-class Queue(Configurable[QueueOptions], Generic[V]):
+class Queue[V = bytes](Configurable[QueueOptions]):
     """Messages that each go to one receiver, at least once. Higher priorities are delivered first."""
 
     _KIND, _OPTIONS = "queue", QueueOptions
@@ -344,10 +345,10 @@ def _new(stream: Primitive, message: NewMessage) -> dict[str, Any]:
     }
 
 
-class Consumer(Generic[V]):
+class Consumer[V = bytes]:
     """A named position in a stream. Each of its messages goes to one client, at least once."""
 
-    def __init__(self, stream: "Stream[V]", name: str) -> None:
+    def __init__(self, stream: Stream[V], name: str) -> None:
         self._stream, self.name = stream, name
 
     def _origin(self, count: int) -> Origin:
@@ -449,7 +450,7 @@ class Consumer(Generic[V]):
         return (await self._stream._write(rpc.Stream.DeleteConsumer(name=self.name))).deleted
 
 
-class Stream(Configurable[StreamOptions], Generic[V]):
+class Stream[V = bytes](Configurable[StreamOptions]):
     """A log of messages with subjects. In a filter, `*` matches one token of a subject, and `>` all the rest."""
 
     _KIND, _OPTIONS = "stream", StreamOptions

@@ -6,13 +6,13 @@ from synod._core.convert import Data, encode, load
 from synod._options import BloomOptions, CountMinOptions, HyperLogLogOptions, TDigestOptions, TopKOptions
 from synod._records import BloomInfo, SketchEvent, TDigestInfo
 from synod._wire import rpc
-from synod.aio._base import Expiring, Options, Watch, event_of
+from synod.aio._base import Expiring, Watch, event_of
 from synod.aio._bridge import opening
 
 _ITEMS_MAX = 1000
 
 
-class Sketch(Expiring[Options]):
+class Sketch[Options](Expiring[Options]):
     """What all sketches share. With `if_version`, a write raises CONFLICT if the sketch has changed."""
 
     async def version(self) -> int:
@@ -46,7 +46,7 @@ class Bloom(Sketch[BloomOptions]):
         """Returns the size."""
         return load(BloomInfo, await self._read(rpc.Bloom.Info()))
 
-    async def merge(self, other: "Bloom") -> None:
+    async def merge(self, other: Bloom) -> None:
         """Adds the items of a filter with the same options, in several steps. Repeat it after a failure."""
         export = await other._read(rpc.Bloom.Export())
         while export.HasField("page"):
@@ -67,7 +67,7 @@ class HyperLogLog(Sketch[HyperLogLogOptions]):
         """Returns the estimate."""
         return (await self._read(rpc.HyperLogLog.Count())).count
 
-    async def merge(self, other: "HyperLogLog") -> None:
+    async def merge(self, other: HyperLogLog) -> None:
         """Adds the items of a HyperLogLog with the same precision."""
         if any(registers := (await other._read(rpc.HyperLogLog.Export())).registers):
             await self._write(rpc.HyperLogLog.Merge(registers=registers))
@@ -95,7 +95,7 @@ class CountMin(Sketch[CountMinOptions]):
         """Returns the sum of the counts of all items."""
         return (await self._read(rpc.CountMin.Query(items=[b"-"]))).total
 
-    async def merge(self, other: "CountMin") -> None:
+    async def merge(self, other: CountMin) -> None:
         """Adds the counts of a sketch with the same width and depth."""
         if (export := await other._read(rpc.CountMin.Export())).HasField("sketch"):
             await self._write(rpc.CountMin.Merge(sketch=export.sketch))
@@ -119,7 +119,7 @@ class TopK(Sketch[TopKOptions]):
         """Returns the count of each item. That of an item outside the list is 0, or with `unlisted` an estimate."""
         return list((await self._read(rpc.TopK.Query(items=[*map(encode, items)], unlisted=unlisted))).counts)
 
-    async def merge(self, other: "TopK") -> None:
+    async def merge(self, other: TopK) -> None:
         """Adds the counts of another list."""
         listed = await other.items()
         own = [item for item in await self.items() if item not in listed][: _ITEMS_MAX - len(listed)]
@@ -167,7 +167,7 @@ class TDigest(Sketch[TDigestOptions]):
         """Returns the number of values, the smallest and the largest one."""
         return load(TDigestInfo, await self._read(rpc.TDigest.Info()))
 
-    async def merge(self, other: "TDigest") -> None:
+    async def merge(self, other: TDigest) -> None:
         """Adds the values of another digest."""
         if (digest := (await other._read(rpc.TDigest.Export())).digest).means:
             await self._write(rpc.TDigest.Merge(digest=digest))

@@ -5,7 +5,6 @@ import contextvars
 import os
 import socket
 from collections.abc import Callable
-from typing import Generic, TypeVar
 
 from synod._core import tracing
 from synod._core.claims import Claim, Origin
@@ -21,8 +20,6 @@ from synod._stop import Stop
 from synod.aio._base import checked_stop
 from synod.aio._bridge import Function, call, check_scope, checked, on_caller, on_cancellation, run, spawn, wait
 from synod.aio._messages import Receipt
-
-M = TypeVar("M", bound=Receipt)
 
 _MESSAGES_MAX = 1000
 _DAY = 86_400
@@ -49,7 +46,7 @@ def _name(name: str | None) -> str:
     return name
 
 
-class Worker(Generic[M]):
+class Worker[M: Receipt]:
     """Runs a function for each message. Each of its slots takes a message, runs the function, and settles it."""
 
     def __init__(

@@ -5,7 +5,7 @@ import contextvars
 import inspect
 import threading
 from collections.abc import Callable, Coroutine, Iterable, Iterator
-from typing import IO, Any, TypeVar
+from typing import IO, Any
 
 from synod._core.convert import Data, takes
 from synod._core.exceptions import is_interrupt
@@ -16,10 +16,7 @@ from synod._core.scope import Scope
 from synod._errors import Code, SynodError
 from synod._stop import Stop
 
-A = TypeVar("A")
-T = TypeVar("T")
-
-Function = Callable[[A, Stop], T]
+type Function[A, T] = Callable[[A, Stop], T]
 """A function of the program. Its second argument is set when it must end."""
 
 Content = Data | IO[bytes] | Iterable[bytes]
@@ -46,7 +43,7 @@ def on_cancellation(callback: Callable[[], object]) -> contextlib.AbstractContex
     return contextlib.nullcontext() if canceled is None else canceled._calling(callback)
 
 
-def run(
+def run[T](
     link: Link,
     coroutine: Coroutine[Any, Any, T],
     request: Request[Any] | None = None,
@@ -81,7 +78,7 @@ def run(
         raise
 
 
-def spawn(function: Callable[[A], None], argument: A) -> None:
+def spawn[A](function: Callable[[A], None], argument: A) -> None:
     """Runs a function concurrently. The cancellation of the caller does not reach it."""
     context = contextvars.copy_context()
     context.run(_CANCELED.set, None)
@@ -93,7 +90,7 @@ def wait(stop: Stop, seconds: float | None) -> None:
     stop.wait(seconds)
 
 
-def checked(function: Function[A, T]) -> Function[A, T]:
+def checked[A, T](function: Function[A, T]) -> Function[A, T]:
     """Raises INVALID unless `call` can call a function."""
     if inspect.iscoroutinefunction(function) or not takes(function, 2):
         message = f"invalid function {function!r}: use a `def` with a second argument for its cancellation"
@@ -101,7 +98,7 @@ def checked(function: Function[A, T]) -> Function[A, T]:
     return function
 
 
-def call(function: Function[A, T], argument: A, scope: Scope) -> None:
+def call[A, T](function: Function[A, T], argument: A, scope: Scope) -> None:
     """Runs a function of the program on this thread, and gives its outcome to the scope. Raises only an interrupt."""
     with on_cancellation(scope.cancel):
         outer = _CANCELED.set(scope.canceled)

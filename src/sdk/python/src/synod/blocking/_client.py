@@ -4,9 +4,7 @@
 import copy
 import os
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any, Literal, overload
-
-from typing_extensions import TypedDict, Unpack
+from typing import TYPE_CHECKING, Any, Literal, TypedDict, Unpack, overload
 
 from synod._codecs import BYTES, Codec
 from synod._core import settings, streams
@@ -17,7 +15,7 @@ from synod._core.link import Link
 from synod._core.outside import LateChoice, connect_either
 from synod._core.settings import Certificates, Settings
 from synod._errors import Code, SynodError
-from synod._records import PrimitiveInfo, V
+from synod._records import PrimitiveInfo
 from synod._wire import group_pb2, reference_pb2, rpc
 from synod.blocking._base import Feed
 from synod.blocking._bridge import run
@@ -67,7 +65,7 @@ class Client:
         link.runtime.post(link.probe)
         return feed
 
-    def with_timeout(self, timeout: Duration) -> "Client":
+    def with_timeout(self, timeout: Duration) -> Client:
         """Returns the same client with another timeout for its handles. Closing one closes both."""
         client = copy.copy(self)
         client._timeout = settings.timeout_seconds(timeout)
@@ -87,7 +85,7 @@ class Client:
         """Releases all locks, ends all streams, and lets calls in progress raise CANCELLED."""
         run(self._link, finished(self._link.close), mode=Mode.RELEASE)
 
-    def __enter__(self) -> "Client":
+    def __enter__(self) -> Client:
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -132,11 +130,11 @@ class Client:
         """Returns the handle of a counter."""
         return Counter(self._connection, name, self._timeout)
 
-    def value(self, name: str, codec: Codec[V] = BYTES) -> Value[V]:
+    def value[V = bytes](self, name: str, codec: Codec[V] = BYTES) -> Value[V]:
         """Returns the handle of a value."""
         return Value(self._connection, name, self._timeout, codec)
 
-    def map(self, name: str, codec: Codec[V] = BYTES) -> Map[V]:
+    def map[V = bytes](self, name: str, codec: Codec[V] = BYTES) -> Map[V]:
         """Returns the handle of a map, which can be a cache."""
         return Map(self._connection, name, self._timeout, codec)
 
@@ -148,15 +146,15 @@ class Client:
         """Returns the handle of a multimap."""
         return MultiMap(self._connection, name, self._timeout)
 
-    def hash(self, name: str, codec: Codec[V] = BYTES) -> Hash[V]:
+    def hash[V = bytes](self, name: str, codec: Codec[V] = BYTES) -> Hash[V]:
         """Returns the handle of a hash, which can be a cache."""
         return Hash(self._connection, name, self._timeout, codec)
 
-    def list(self, name: str, codec: Codec[V] = BYTES) -> List[V]:
+    def list[V = bytes](self, name: str, codec: Codec[V] = BYTES) -> List[V]:
         """Returns the handle of a list."""
         return List(self._connection, name, self._timeout, codec)
 
-    def indexed_map(self, name: str, codec: Codec[V] = BYTES) -> IndexedMap[V]:
+    def indexed_map[V = bytes](self, name: str, codec: Codec[V] = BYTES) -> IndexedMap[V]:
         """Returns the handle of an indexed map."""
         return IndexedMap(self._connection, name, self._timeout, codec)
 
@@ -180,11 +178,11 @@ class Client:
         """Returns the handle of an election."""
         return Election(self._connection, name, self._timeout)
 
-    def queue(self, name: str, codec: Codec[V] = BYTES) -> Queue[V]:
+    def queue[V = bytes](self, name: str, codec: Codec[V] = BYTES) -> Queue[V]:
         """Returns the handle of a queue."""
         return Queue(self._connection, name, self._timeout, codec)
 
-    def stream(self, name: str, codec: Codec[V] = BYTES) -> Stream[V]:
+    def stream[V = bytes](self, name: str, codec: Codec[V] = BYTES) -> Stream[V]:
         """Returns the handle of a stream."""
         return Stream(self._connection, name, self._timeout, codec)
 
@@ -221,7 +219,7 @@ class _Arguments(TypedDict, total=False):
     group: str | None
     application: str | None
     timeout: Duration
-    tracer: "Tracer | None"
+    tracer: "Tracer | None"  # noqa: UP037 (the optional package is not imported when a program inspects this)
 
 
 @overload
@@ -247,7 +245,7 @@ def connect(
     group: str | None = None,
     application: str | None = None,
     timeout: Duration = 10,
-    tracer: "Tracer | None" = None,
+    tracer: "Tracer | None" = None,  # noqa: UP037
     lazy: bool = False,
 ) -> Any:
     """Connects to a group. Without arguments: in a pod to the only group of its namespace, elsewhere to `synod dev`.

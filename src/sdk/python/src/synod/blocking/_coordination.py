@@ -4,7 +4,7 @@
 import functools
 import time
 from collections.abc import Callable
-from typing import Any, ClassVar, TypeVar
+from typing import Any, ClassVar, Self
 
 from synod._core import election, ownership
 from synod._core.connection import Connection
@@ -21,9 +21,6 @@ from synod._wire import lock_pb2, rpc
 from synod.blocking._base import Configurable, Primitive, Watch, event_of
 from synod.blocking._bridge import Function, call, check_scope, checked, on_caller, run
 from synod.blocking._leader import Leader
-
-T = TypeVar("T")
-Self = TypeVar("Self", bound="Owned")
 
 _MODE_READ = 2
 
@@ -80,7 +77,7 @@ class Owned:
                 raise
             return self.lost
 
-    def run(self: Self, function: Function[Self, T]) -> T:
+    def run[T](self, function: Function[Self, T]) -> T:
         """Runs a function while it is held. At a loss, cancels the function, waits for its end, and raises NOT_HELD.
 
         The function gets this object. In the blocking API, it also gets a `Stop` that is set to cancel it.
@@ -112,7 +109,7 @@ class Owned:
             run(self._link, self._owned.release(self._timeout, request), request, mode=Mode.RELEASE)
         return not self.lost
 
-    def __enter__(self: Self) -> Self:
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(self, failure: object, *_: object) -> None:
@@ -282,7 +279,7 @@ class Candidacy:
     As a context manager, it is withdrawn at the end of the block.
     """
 
-    def __init__(self, handle: "Election", entry: election.Entry) -> None:
+    def __init__(self, handle: Election, entry: election.Entry) -> None:
         self._election, self._link, self._entry = handle, handle._link, entry
 
     def leadership(self, *, wait: Duration | None = None) -> Held:
@@ -295,7 +292,7 @@ class Candidacy:
         if not self._link.runtime.inherited:
             run(self._link, finished(self._entry.end), mode=Mode.RELEASE)
 
-    def __enter__(self) -> "Candidacy":
+    def __enter__(self) -> Candidacy:
         return self
 
     def __exit__(self, *_: object) -> None:

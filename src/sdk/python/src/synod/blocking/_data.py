@@ -3,7 +3,7 @@
 
 import random
 from collections.abc import Callable, Iterator, Mapping
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from synod._codecs import Values
 from synod._core import streams
@@ -23,7 +23,6 @@ from synod._records import (
     MapEvent,
     MultiMapEvent,
     SetEvent,
-    V,
     ValueEvent,
     Versioned,
     Written,
@@ -34,7 +33,6 @@ from synod.blocking._base import (
     Expiring,
     Feed,
     Listing,
-    Options,
     Primitive,
     Watch,
     after_last,
@@ -43,8 +41,6 @@ from synod.blocking._base import (
 )
 from synod.blocking._bridge import run
 from synod.blocking._local_copy import LocalCopy
-
-T = TypeVar("T")
 
 
 def _written(values: Values, response: Any, key: str = "") -> Written[Any]:
@@ -88,7 +84,7 @@ class Counter(Expiring[TtlOptions]):
         return self._watch(event_of(CounterEvent), after)
 
 
-class Value(Primitive, Generic[V]):
+class Value[V = bytes](Primitive):
     """One byte string with a version. Every write replaces its TTL."""
 
     _KIND = "value"
@@ -139,7 +135,7 @@ class Value(Primitive, Generic[V]):
         return self._watch(event_of(ValueEvent, _versions), after)
 
 
-class Distributed(Configurable[Options]):
+class Distributed[Options](Configurable[Options]):
     """A primitive whose keys are on all partitions. `len`, `clear` and listings see each partition at its own time."""
 
     def len(self) -> int:
@@ -154,7 +150,7 @@ class Distributed(Configurable[Options]):
         """Lists the keys with a prefix, from `start` to before `end`. A `limit` of 0 means all."""
         return self._list(lambda entry: entry.key, prefix, start, end, limit)
 
-    def _list(self, convert: Callable[[Any], T], prefix: str, start: str, end: str | None, limit: int) -> Listing[T]:
+    def _list[T](self, convert: Callable[[Any], T], prefix: str, start: str, end: str | None, limit: int) -> Listing[T]:
         request = self._to(rpc.Group.List(kind=self._kind, prefix=prefix, start=start, end=end, limit=limit))
         return Listing(self._connection, streams.listing(self._link, request, lambda entry: entry), request, convert)
 
@@ -169,7 +165,7 @@ class Cacheable(Distributed[CacheOptions]):
         return load(CacheStats, self._read(rpc.Group.Stats(kind=self._kind)))
 
 
-class Map(Cacheable, Generic[V]):
+class Map[V = bytes](Cacheable):
     """Keys with values. Each entry has a version, and a write replaces its TTL unless it has `keep_ttl`."""
 
     _KIND = "map"
@@ -384,7 +380,7 @@ class MultiMap(Distributed[CollectionOptions]):
         return self._watch(event_of(MultiMapEvent), after, key, prefix)
 
 
-class Hash(Cacheable, Generic[V]):
+class Hash[V = bytes](Cacheable):
     """A small map under each key. All fields of a key change atomically, and a key without fields does not exist."""
 
     _KIND = "hash"
@@ -466,7 +462,7 @@ class Hash(Cacheable, Generic[V]):
         return self._watch(event_of(HashEvent, fields), after, key, prefix)
 
 
-class List(Expiring[CollectionOptions], Generic[V]):
+class List[V = bytes](Expiring[CollectionOptions]):
     """Values in order. Positions start at 0. With `if_version`, a write raises CONFLICT if the list has changed."""
 
     _KIND, _OPTIONS, _SERVICE = "list", CollectionOptions, rpc.List
@@ -545,7 +541,7 @@ def _key_or_index(entry: str | int) -> dict[str, Any]:
     return {"index": entry} if isinstance(entry, int) else {"key": entry}
 
 
-class IndexedMap(Configurable[CollectionOptions], Generic[V]):
+class IndexedMap[V = bytes](Configurable[CollectionOptions]):
     """A map that keeps the order of its entries. Address an entry by its key, or by its index, which starts at 1."""
 
     _KIND, _OPTIONS = "indexed_map", CollectionOptions

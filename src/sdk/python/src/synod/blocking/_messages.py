@@ -4,24 +4,24 @@
 import contextlib
 import functools
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Self
+
+from google.protobuf.message import Message as ProtoMessage
 
 from synod._core import records
 from synod._core.claims import Claim
 from synod._core.convert import Duration, load, millis
 from synod._core.job import Mode
 from synod._core.runtime import now
-from synod._core.schema import R, Request
+from synod._core.schema import Request
 from synod._errors import SynodError
-from synod._records import JobRecord, StreamMessage, V
+from synod._records import JobRecord, StreamMessage
 from synod._wire import rpc, stream_pb2
 from synod.blocking._base import Primitive, Subscription, deadline_after
 from synod.blocking._bridge import run
 
 if TYPE_CHECKING:
     from synod.blocking._queues import Consumer
-
-Self = TypeVar("Self", bound="Receipt")
 
 
 class Receipt:
@@ -67,7 +67,7 @@ class Receipt:
     def _decode(self) -> object:
         raise NotImplementedError
 
-    def _settle(self, request: Request[R]) -> R:
+    def _settle[R: ProtoMessage](self, request: Request[R]) -> R:
         self._settled = True
         call = self._claim.settle(self._primitive._guarded(request))
         return run(self._link, call, request, write=True, mode=Mode.SETTLE)
@@ -75,7 +75,7 @@ class Receipt:
     def _extend(self, request: Request[Any]) -> None:
         run(self._link, self._claim.extend(self._primitive._guarded(request)), request, write=True)
 
-    def __enter__(self: Self) -> Self:
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(self, failure: object, *_: object) -> None:
@@ -88,7 +88,7 @@ class Receipt:
             self._claim.origin.warn_late()
 
 
-class Message(Receipt, Generic[V]):
+class Message[V = bytes](Receipt):
     """A message that was received from a queue.
 
     Attributes:
@@ -135,14 +135,14 @@ def stored(stream: Primitive, message: stream_pb2.Message) -> StreamMessage[Any]
     return stream._values.record(load(StreamMessage, message, headers=headers), message.subject)
 
 
-class Delivery(Receipt, Generic[V]):
+class Delivery[V = bytes](Receipt):
     """A message that a consumer of a stream has delivered.
 
     Attributes:
         message: The message.
     """
 
-    def __init__(self, consumer: "Consumer[V]", delivery: Claim) -> None:
+    def __init__(self, consumer: "Consumer[V]", delivery: Claim) -> None:  # noqa: UP037
         super().__init__(consumer._stream, delivery)
         self._consumer = consumer.name
         self.message: StreamMessage[V] = stored(consumer._stream, delivery.message.message)
@@ -179,12 +179,12 @@ class Delivery(Receipt, Generic[V]):
             self._extend(rpc.Stream.Extend(consumer=self._consumer))
 
 
-class Deliveries(Subscription[Self]):
+class Deliveries[M: Receipt](Subscription[M]):
     """The messages that a server pushes."""
 
-    _convert: Callable[[Claim], Self]
+    _convert: Callable[[Claim], M]
 
-    def next(self, timeout: Duration | None = None) -> Self | None:
+    def next(self, timeout: Duration | None = None) -> M | None:
         """Returns the next message, or None at the end or after the timeout."""
         inbox, deadline = self._source, deadline_after(timeout)
         if self._closed:

@@ -7,12 +7,12 @@ from synod._core.convert import Data, encode, load
 from synod._options import BloomOptions, CountMinOptions, HyperLogLogOptions, TDigestOptions, TopKOptions
 from synod._records import BloomInfo, SketchEvent, TDigestInfo
 from synod._wire import rpc
-from synod.blocking._base import Expiring, Options, Watch, event_of
+from synod.blocking._base import Expiring, Watch, event_of
 
 _ITEMS_MAX = 1000
 
 
-class Sketch(Expiring[Options]):
+class Sketch[Options](Expiring[Options]):
     """What all sketches share. With `if_version`, a write raises CONFLICT if the sketch has changed."""
 
     def version(self) -> int:
@@ -45,7 +45,7 @@ class Bloom(Sketch[BloomOptions]):
         """Returns the size."""
         return load(BloomInfo, self._read(rpc.Bloom.Info()))
 
-    def merge(self, other: "Bloom") -> None:
+    def merge(self, other: Bloom) -> None:
         """Adds the items of a filter with the same options, in several steps. Repeat it after a failure."""
         export = other._read(rpc.Bloom.Export())
         while export.HasField("page"):
@@ -66,7 +66,7 @@ class HyperLogLog(Sketch[HyperLogLogOptions]):
         """Returns the estimate."""
         return (self._read(rpc.HyperLogLog.Count())).count
 
-    def merge(self, other: "HyperLogLog") -> None:
+    def merge(self, other: HyperLogLog) -> None:
         """Adds the items of a HyperLogLog with the same precision."""
         if any(registers := (other._read(rpc.HyperLogLog.Export())).registers):
             self._write(rpc.HyperLogLog.Merge(registers=registers))
@@ -94,7 +94,7 @@ class CountMin(Sketch[CountMinOptions]):
         """Returns the sum of the counts of all items."""
         return (self._read(rpc.CountMin.Query(items=[b"-"]))).total
 
-    def merge(self, other: "CountMin") -> None:
+    def merge(self, other: CountMin) -> None:
         """Adds the counts of a sketch with the same width and depth."""
         if (export := other._read(rpc.CountMin.Export())).HasField("sketch"):
             self._write(rpc.CountMin.Merge(sketch=export.sketch))
@@ -118,7 +118,7 @@ class TopK(Sketch[TopKOptions]):
         """Returns the count of each item. That of an item outside the list is 0, or with `unlisted` an estimate."""
         return list((self._read(rpc.TopK.Query(items=[*map(encode, items)], unlisted=unlisted))).counts)
 
-    def merge(self, other: "TopK") -> None:
+    def merge(self, other: TopK) -> None:
         """Adds the counts of another list."""
         listed = other.items()
         own = [item for item in self.items() if item not in listed][: _ITEMS_MAX - len(listed)]
@@ -166,7 +166,7 @@ class TDigest(Sketch[TDigestOptions]):
         """Returns the number of values, the smallest and the largest one."""
         return load(TDigestInfo, self._read(rpc.TDigest.Info()))
 
-    def merge(self, other: "TDigest") -> None:
+    def merge(self, other: TDigest) -> None:
         """Adds the values of another digest."""
         if (digest := (other._read(rpc.TDigest.Export())).digest).means:
             self._write(rpc.TDigest.Merge(digest=digest))

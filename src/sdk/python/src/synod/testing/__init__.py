@@ -117,7 +117,7 @@ class Group:
             self._process.stdin.close()
         self._temporary.cleanup()
 
-    def __enter__(self) -> "Group":
+    def __enter__(self) -> Group:
         return self
 
     def __exit__(self, *_: object) -> None:
