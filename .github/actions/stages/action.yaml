@@ -23,7 +23,7 @@ runs:
         ${{ runner.temp }}/synod/tools
         ${{ runner.temp }}/synod/python
         ${{ runner.temp }}/synod/releases
-      key: tools-${{ inputs.stages }}-${{ hashFiles('.ci/tools', 'tests/**/go.mod', 'tests/bench/etcd/server/*.go', 'tests/e2e/kstatus/*.go', 'src/sdk/python/**/requirements.txt', 'tests/compat/releases.txt') }}
+      key: tools-${{ inputs.stages }}-${{ hashFiles('.ci/tools', '.ci/staticcheck/go.mod', 'tests/**/go.mod', 'tests/bench/etcd/server/*.go', 'tests/e2e/kstatus/*.go', 'src/sdk/python/**/requirements.txt', 'tests/compat/releases.txt') }}
   - name: Let the nodes of the local cluster reach each other, which the rules of Docker prevent
     shell: bash
     run: sudo iptables --policy FORWARD ACCEPT

@@ -1,6 +1,6 @@
 module synod.dev/atomix
 
-go 1.26
+go 1.27.0
 
 tool (
 	google.golang.org/grpc/cmd/protoc-gen-go-grpc

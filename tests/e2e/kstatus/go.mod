@@ -1,6 +1,6 @@
 module synod.dev/kstatus
 
-go 1.26
+go 1.27.0
 
 require (
 	k8s.io/apimachinery v0.30.1

@@ -1,7 +1,7 @@
 // Pins the server of etcd 3.5 for `.ci/tools etcd35`.
 module synod.dev/tests/etcd35
 
-go 1.26.0
+go 1.27.0
 
 require (
 	github.com/beorn7/perks v1.0.1 // indirect

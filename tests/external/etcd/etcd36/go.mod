@@ -1,7 +1,7 @@
 // Pins the server of etcd 3.6 for `.ci/tools etcd36`.
 module synod.dev/tests/etcd36
 
-go 1.26.0
+go 1.27.0
 
 tool go.etcd.io/etcd/server/v3
 

@@ -1,7 +1,7 @@
 // Kubernetes' tests of its storage, unchanged. Where they embed a server of etcd, they get Synod.
 module synod.dev/tests/storage
 
-go 1.26.0
+go 1.27.0
 
 require k8s.io/apiserver v0.37.4
 
