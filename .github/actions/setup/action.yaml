@@ -6,6 +6,12 @@ runs:
   - uses: mamba-org/setup-micromamba@v2
     with:
       init-shell: none
+  - uses: actions/setup-python@v6
+    with:
+      python-version-file: src/sdk/python/pyproject.toml
+  - uses: actions/setup-node@v6
+    with:
+      node-version-file: src/sdk/typescript/package.json
   - name: Install the Rust version of Cargo.toml
     shell: bash
     run: |

@@ -22,7 +22,7 @@ function bundle(file, options = {}) {
     entryPoints: [file],
     bundle: true,
     platform: "node",
-    target: "node20",
+    target: "node26",
     legalComments: "eof",
     metafile: true,
     write: false,

@@ -46,9 +46,13 @@ export default defineConfig(
         { allowForKnownSafeCalls: [{ from: "package", package: "node:test", name: "test" }] },
       ],
       "@typescript-eslint/no-unnecessary-condition": ["error", { allowConstantLoopConditions: true }],
+      // It contradicts the first rule.
+      "@typescript-eslint/no-unnecessary-type-annotations": "off",
       "@typescript-eslint/restrict-template-expressions": ["error", { allowNumber: true }],
     },
   },
+  // These tests pass arguments that only JavaScript allows.
+  { files: ["test/input.ts"], rules: { "@typescript-eslint/no-unsafe-never": "off" } },
   // A test of the program can replace these.
   {
     files: ["src/**/*.ts"],

@@ -249,12 +249,8 @@ export class Candidate {
   }
 
   #follow(terms: Watch<Term>, tenure: Tenure, entered: Term): Entry {
-    let elect: (term: bigint | undefined) => void = () => undefined;
-    const entry = {
-      tenure,
-      elected: new Promise<bigint | undefined>((resolve) => (elect = resolve)),
-      wasEvicted: false,
-    };
+    const { promise: elected, resolve: elect } = Promise.withResolvers<bigint | undefined>();
+    const entry = { tenure, elected, wasEvicted: false };
     onAbort(tenure.ended.signal, () => {
       elect(undefined);
       void terms.close();
