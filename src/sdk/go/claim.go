@@ -153,7 +153,7 @@ func (s source) keeper(a arrival) *keeper {
 		k.lasts = s.backoff.entry(k.counted())
 	}
 	k.ctx, k.cancel = context.WithCancelCause(background)
-	k.expiry.Store(pointer(safeUntil(leaseNow(), k.lasts)))
+	k.expiry.Store(new(safeUntil(leaseNow(), k.lasts)))
 	return k
 }
 
@@ -170,7 +170,7 @@ func (k *keeper) run() {
 		case err != nil:
 			pause = k.timeout / 10
 		default:
-			k.expiry.Store(pointer(safeUntil(sent, k.lasts)))
+			k.expiry.Store(new(safeUntil(sent, k.lasts)))
 			pause = k.timeout/3 - leaseNow().Sub(sent)
 		}
 	}

@@ -50,7 +50,7 @@ func (s source) receive(o *operation, c call, id *string, maxWait **uint64, rece
 		*id, c.sessions = rand.Text(), o.client.sessions
 	} else {
 		c.alone, c.waitUntil = true, time.Now().Add(o.wait)
-		c.prepare = func() { *id, *maxWait = rand.Text(), pointer(millis(time.Until(c.waitUntil))) }
+		c.prepare = func() { *id, *maxWait = rand.Text(), new(millis(time.Until(c.waitUntil))) }
 		c.undo.withdraw, c.undo.reclaim = s.withdrawal(id, nil), reclaim
 	}
 	if o.execute(c); o.err == nil {

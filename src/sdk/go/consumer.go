@@ -65,7 +65,7 @@ func (c ConsumerConfig) wire(o *operation) *streampb.ConsumerOptions {
 		BackoffMs: convert(c.Backoff, func(d time.Duration) uint64 { return o.millis("Backoff", d) }),
 	}
 	if c.ExpiresAfter != 0 {
-		w.InactiveMs = pointer(o.millis("ExpiresAfter", c.ExpiresAfter))
+		w.InactiveMs = new(o.millis("ExpiresAfter", c.ExpiresAfter))
 	}
 	starts := 0
 	if c.Start != StartFirst {

@@ -9,7 +9,7 @@ import (
 // extra is a field that the client adds by itself, and that older groups do not support.
 type extra struct{ rejected atomic.Pointer[time.Time] }
 
-func (e *extra) omit() { e.rejected.Store(pointer(time.Now())) }
+func (e *extra) omit() { e.rejected.Store(new(time.Now())) }
 
 func (e *extra) wanted() bool {
 	rejected := e.rejected.Load()

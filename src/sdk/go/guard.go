@@ -67,7 +67,7 @@ func (g *Guard) renewAll(ctx context.Context) (time.Time, error) {
 	sent := make([]time.Time, len(g.locks))
 	err := g.each(ctx, func(o *operation, i int) {
 		request := &lockpb.RenewRequest{
-			Primitive: o.ref, RequestId: g.requestID, Fence: g.fences[i], LeaseMs: pointer(millis(g.lease)),
+			Primitive: o.ref, RequestId: g.requestID, Fence: g.fences[i], LeaseMs: new(millis(g.lease)),
 		}
 		send[lockpb.RenewResponse](o, g.renewal(call{method: "Renew", request: request}, &sent[i]))
 	})
@@ -105,7 +105,7 @@ func (a *acquisition) call(c call, maxWait **uint64) call {
 	c.writes, c.alone, c.waitUntil = true, true, a.waitUntil
 	c.prepare = func() {
 		if a.sent = leaseNow(); a.has(optWait) {
-			*maxWait = pointer(millis(time.Until(a.waitUntil)))
+			*maxWait = new(millis(time.Until(a.waitUntil)))
 		}
 	}
 	return c

@@ -34,7 +34,7 @@ func Existing[H any, P interface {
 	*H
 	base() *handle
 }](primitive P) P {
-	existing := P(pointer(*primitive))
+	existing := P(new(*primitive))
 	h := existing.base()
 	h.reference = proto.CloneOf(h.reference)
 	h.reference.Existing = true
@@ -98,7 +98,7 @@ type expiring struct{ handle }
 // Expire removes all data after a time, or with 0 at once. The options stay.
 func (e *expiring) Expire(ctx context.Context, ttl time.Duration, options ...Option) error {
 	o := e.beginWrite(ctx, options, 0)
-	request := &primitivepb.ExpireRequest{Primitive: o.ref, TtlMs: pointer(o.millis("the TTL", ttl))}
+	request := &primitivepb.ExpireRequest{Primitive: o.ref, TtlMs: new(o.millis("the TTL", ttl))}
 	write[primitivepb.ExpireResponse](o, "Expire", request)
 	return o.failure()
 }

@@ -125,7 +125,7 @@ func (h *Hash[V]) Increment(ctx context.Context, key, field string, delta int64,
 // Expire removes a key after a time. It returns [ErrNotFound] if the key does not exist.
 func (h *Hash[V]) Expire(ctx context.Context, key string, ttl time.Duration, options ...Option) error {
 	o := h.beginWrite(ctx, options, 0)
-	return o.expireKey(key, pointer(o.millis("the TTL", ttl)))
+	return o.expireKey(key, new(o.millis("the TTL", ttl)))
 }
 
 // Persist cancels the expiry of a key.

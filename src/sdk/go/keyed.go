@@ -47,7 +47,7 @@ func (o *operation) listFeed() (f *feed, advance func(*grouppb.ListResponse) []*
 		Primitive: o.ref, Kind: o.kind, Prefix: orZero(o.prefix), Start: o.from, End: o.before, Limit: uint32(o.limit),
 	}
 	if o.key != nil {
-		request.Start, request.End = *o.key, pointer(*o.key+"\x00")
+		request.Start, request.End = *o.key, new(*o.key+"\x00")
 	}
 	f = o.feed("List", func() proto.Message { return request })
 	return f, func(chunk *grouppb.ListResponse) []*mappb.Entry {

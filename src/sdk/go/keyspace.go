@@ -289,7 +289,7 @@ func (o *operation) followRequest() *grouppb.FollowRequest {
 	case o.has(optAfter) && o.has(optAfterRevision):
 		o.invalid("the options After and AfterRevision exclude each other")
 	case o.has(optAfterRevision):
-		request.AfterRevision = pointer(o.revision)
+		request.AfterRevision = new(o.revision)
 	case o.has(optAfter):
 		left, right, _ := strings.Cut(string(o.after), "@")
 		index, badIndex := strconv.ParseUint(left, 10, 64)
@@ -297,7 +297,7 @@ func (o *operation) followRequest() *grouppb.FollowRequest {
 		if badIndex != nil || badRevision != nil {
 			o.invalid("invalid cursor %q: use the cursor of an earlier watch, such as \"12@345\"", o.after)
 		}
-		request.FirstWriteIndex, request.AfterRevision = index, pointer(int64(revision))
+		request.FirstWriteIndex, request.AfterRevision = index, new(int64(revision))
 	}
 	return request
 }

@@ -67,7 +67,7 @@ func (c *Client) connected(ctx context.Context) (*Client, *Error) {
 		}
 		if e := attempt.err; e != nil {
 			if _, patient := ctx.Deadline(); !patient || !e.transient() {
-				return c, pointer(*e)
+				return c, new(*e)
 			}
 			c.log().Warn("synod: cannot connect, will retry", "error", e.Message)
 			await(ctx.Done(), jitter(time.Second))

@@ -46,7 +46,7 @@ func (l *List[V]) Append(ctx context.Context, values []V, options ...Option) (in
 // Insert adds values before a position, and returns the new length.
 func (l *List[V]) Insert(ctx context.Context, position int, values []V, options ...Option) (int, error) {
 	o := l.beginVersioned(ctx, options, 0)
-	return l.insert(o, pointer(o.unsigned("the position", position)), values)
+	return l.insert(o, new(o.unsigned("the position", position)), values)
 }
 
 func (l *List[V]) insert(o *operation, position *uint64, values []V) (int, error) {
@@ -109,7 +109,7 @@ func (l *List[V]) Version(ctx context.Context) (uint64, error) {
 // Trim keeps only the values from position start to before end, and returns how many it has removed.
 func (l *List[V]) Trim(ctx context.Context, start, end int, options ...Option) (int, error) {
 	o := l.beginVersioned(ctx, options, 0)
-	request := &listpb.TrimRequest{Primitive: o.ref, Start: o.unsigned("start", start), End: pointer(o.unsigned("end", end))}
+	request := &listpb.TrimRequest{Primitive: o.ref, Start: o.unsigned("start", start), End: new(o.unsigned("end", end))}
 	return result(o, int(write[listpb.TrimResponse](o, "Trim", request).Removed))
 }
 

@@ -47,7 +47,7 @@ func listing[W, T any](
 	template *operation, source func(*operation) iter.Seq2[W, error], element func(*operation, W) T,
 ) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
-		o := pointer(*template)
+		o := new(*template)
 		if o.err != nil {
 			yield(*new(T), o.err)
 			return

@@ -108,7 +108,7 @@ type grantor struct{ handle }
 func (g *grantor) acquire(o *operation, mode lockpb.Mode) (*Guard, error) {
 	return acquire(o, []handle{g.handle}, func(a *acquisition) time.Duration {
 		request := &lockpb.AcquireRequest{
-			Primitive: o.ref, RequestId: a.guard.requestID, Mode: mode, LeaseMs: pointer(millis(a.guard.lease)),
+			Primitive: o.ref, RequestId: a.guard.requestID, Mode: mode, LeaseMs: new(millis(a.guard.lease)),
 			Metadata: o.metadata, LockDelayMs: millis(o.lockDelay), Permits: uint64(o.permits), Limit: uint64(o.permitLimit),
 		}
 		c := a.call(call{method: "Acquire", request: request}, &request.MaxWaitMs)

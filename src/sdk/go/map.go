@@ -93,7 +93,7 @@ func (o *operation) keepingTTL(method string) string {
 // requires feature level 5.
 func (m *Map[V]) Expire(ctx context.Context, key string, ttl time.Duration, options ...Option) error {
 	o := m.beginWrite(ctx, options, 0)
-	return m.expire(o, key, pointer(o.millis("the TTL", ttl)))
+	return m.expire(o, key, new(o.millis("the TTL", ttl)))
 }
 
 // Persist cancels the expiry of an entry, as [Map.Expire] sets it.

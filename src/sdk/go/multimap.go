@@ -92,7 +92,7 @@ func (m *MultiMap) Sample(ctx context.Context, key string) (string, error) {
 // Expire removes a key after a time. It returns [ErrNotFound] if the key does not exist. Options: [IfVersion].
 func (m *MultiMap) Expire(ctx context.Context, key string, ttl time.Duration, options ...Option) error {
 	o := m.beginVersioned(ctx, options, 0)
-	return o.expireKey(key, pointer(o.millis("the TTL", ttl)))
+	return o.expireKey(key, new(o.millis("the TTL", ttl)))
 }
 
 // Persist cancels the expiry of a key. Options: [IfVersion].

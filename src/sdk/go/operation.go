@@ -175,8 +175,7 @@ func decodeAll[V any](o *operation, codec Codec[V], all [][]byte) []V {
 // decodeEach converts elements, and leaves out those with a value that the codec rejects.
 func decodeEach[W, T any](o *operation, elements []W, f func(W) T) (accepted []T) {
 	rejections := func() int {
-		var rejected *DecodeError
-		if errors.As(o.failure(), &rejected) {
+		if rejected, ok := errors.AsType[*DecodeError](o.failure()); ok {
 			return len(rejected.Data)
 		}
 		return 0

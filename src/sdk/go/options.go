@@ -103,8 +103,6 @@ type arguments struct {
 
 func (a *arguments) has(flag flags) bool { return a.given&flag != 0 }
 
-func pointer[T any](value T) *T { return &value }
-
 func plainOption(name string, flag flags, apply func(*arguments)) Option {
 	return Option{name: name, flag: flag, apply: apply}
 }
@@ -127,7 +125,7 @@ func rangeOption[T int | time.Duration](name string, flag flags, value, least, m
 
 // TTL removes the written data after a time.
 func TTL(d time.Duration) Option {
-	return timeOption("TTL", optTTL, d, func(a *arguments) { a.ttl = pointer(millis(d)) })
+	return timeOption("TTL", optTTL, d, func(a *arguments) { a.ttl = new(millis(d)) })
 }
 
 // KeepTTL leaves the TTL of an existing entry of a map as it is. With Put, [TTL] then applies only to a new entry. It
@@ -141,7 +139,7 @@ func MaxBytes(n int) Option {
 
 // KeyTTL removes the key of a hash with all its fields after a time.
 func KeyTTL(d time.Duration) Option {
-	return timeOption("KeyTTL", optKeyTTL, d, func(a *arguments) { a.keyTTL = pointer(millis(d)) })
+	return timeOption("KeyTTL", optKeyTTL, d, func(a *arguments) { a.keyTTL = new(millis(d)) })
 }
 
 // IfVersion makes a write fail with [ErrConflict] unless the data has this version. With 0, there must be no data.
@@ -276,7 +274,7 @@ func Priority(n int) Option {
 
 // Delay holds a message back for a time.
 func Delay(d time.Duration) Option {
-	return timeOption("Delay", optDelay, d, func(a *arguments) { a.delay = pointer(millis(d)) })
+	return timeOption("Delay", optDelay, d, func(a *arguments) { a.delay = new(millis(d)) })
 }
 
 // ToFront adds values at the front instead of the end.
@@ -373,7 +371,7 @@ func JobHeader(name, value string) Option {
 // DeduplicateFor sets how long from now a [JobID] prevents duplicates, even after its message has left the queue. Defaults
 // to 2 minutes.
 func DeduplicateFor(d time.Duration) Option {
-	return timeOption("DeduplicateFor", optDeduplicateFor, d, func(a *arguments) { a.duplicateWindow = pointer(millis(d)) })
+	return timeOption("DeduplicateFor", optDeduplicateFor, d, func(a *arguments) { a.duplicateWindow = new(millis(d)) })
 }
 
 // NewestFirst lists the messages of a stream in descending order. The sequence number 0 then means the last message.

@@ -44,7 +44,7 @@ func (j *activeJob) deliver(receiving, jobs context.Context, process func(contex
 				return j.fail(&answer{error: err}, "error", err)
 			}
 			j.warn("synod: job postponed, an earlier call for it still runs")
-			return k.rejecting(rejection{excused: true, delay: pointer(millis(earlierCallDelay))})
+			return k.rejecting(rejection{excused: true, delay: new(millis(earlierCallDelay))})
 		}
 		if receiving.Err() != nil || k.lost() {
 			return unlessGone(k.rejecting(rejection{unstarted: true}))
@@ -93,7 +93,7 @@ func (j *activeJob) run(jobs context.Context, process func(context.Context) erro
 	case j.err == nil:
 		return func(ctx context.Context) error { return k.acknowledge(ctx, nil) }
 	case result.later:
-		return k.rejecting(rejection{excused: true, delay: pointer(millis(result.delay))})
+		return k.rejecting(rejection{excused: true, delay: new(millis(result.delay))})
 	}
 	return j.fail(result, j.details(result.error)...)
 }
@@ -192,7 +192,7 @@ func (j *activeJob) fail(result *answer, details ...any) settlement {
 	j.warn("synod: job failed", append(next, details...)...)
 	// Sprint survives an Error method that panics.
 	text := cut(fmt.Sprint(result.error), errorBytesMax)
-	return j.keeper.rejecting(rejection{delay: pointer(millis(delay)), dead: result.never, text: text})
+	return j.keeper.rejecting(rejection{delay: new(millis(delay)), dead: result.never, text: text})
 }
 
 // report sends the result of the job.
