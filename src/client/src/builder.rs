@@ -501,7 +501,7 @@ impl EnvironmentDefaults {
     ) -> Self {
         let default = match pod_namespace {
             Some(_) => Some(POD_CONTROLLER),
-            None => Some(LOCAL_CONTROLLER).filter(|_| !has_pod_token),
+            None => (!has_pod_token).then_some(LOCAL_CONTROLLER),
         };
         Self {
             controller: variable("SYNOD_CONTROLLER").or_else(|| default.map(str::to_owned)),

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use prost::Message as _;
 use synod_proto::access::v1::{Grant, SignedGrant};
-use tokio_rustls::rustls::crypto::ring::{default_provider, sign::any_supported_type};
+use synod_proto::crypto;
+use tokio_rustls::rustls::crypto::ring::sign::any_supported_type;
 use tokio_rustls::rustls::pki_types::pem::{self, PemObject as _};
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::{self, sign::SigningKey};
@@ -52,7 +53,7 @@ impl Signer {
     /// [`SignError`] if the type of the key is not supported.
     pub fn sign(&self, grant: &Grant) -> Result<Vec<u8>, SignError> {
         let grant = grant.encode_to_vec();
-        let schemes = default_provider().signature_verification_algorithms.supported_schemes();
+        let schemes = crypto::provider().signature_verification_algorithms.supported_schemes();
         let signer = self.key.choose_scheme(&schemes);
         let signer = signer.ok_or_else(|| SignError("unsupported type of private key".to_owned()))?;
         let signature = signer.sign(&signed_message(&grant))?.into();

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use prost::Message as _;
 use synod_proto::access::v1::{Grant, SignedGrant};
+use synod_proto::crypto;
 use synod_types::{Error, ErrorCode};
-use tokio_rustls::rustls::crypto::ring::default_provider;
 use tokio_rustls::rustls::pki_types::{CertificateDer, TrustAnchor, UnixTime};
 use webpki::{EndEntityCert, KeyUsage};
 
@@ -26,7 +26,7 @@ pub fn verify(signed: &[u8], anchors: &[TrustAnchor<'_>], now: Duration) -> Resu
     let (first, intermediates) = chain.split_first().ok_or_else(|| invalid("it has no certificate"))?;
     let untrusted = |error: webpki::Error| invalid(&format!("its certificate is not trusted: {error}"));
     let signer = EndEntityCert::try_from(first).map_err(untrusted)?;
-    let algorithms = default_provider().signature_verification_algorithms;
+    let algorithms = crypto::provider().signature_verification_algorithms;
     let (time, usage) = (UnixTime::since_unix_epoch(now), KeyUsage::client_auth());
     signer
         .verify_for_usage(algorithms.all, anchors, intermediates, time, usage, None, None)

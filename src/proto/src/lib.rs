@@ -22,6 +22,9 @@ mod codec;
 mod convert;
 #[cfg(feature = "grpc")]
 mod corked;
+#[cfg(feature = "crypto")]
+#[doc(hidden)]
+pub mod crypto;
 mod envelopes;
 #[cfg(feature = "grpc")]
 #[doc(hidden)]

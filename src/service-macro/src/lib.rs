@@ -19,7 +19,7 @@ pub fn service(_: TokenStream, item: TokenStream) -> TokenStream {
 }
 
 fn expand(mut block: ItemImpl) -> syn::Result<ItemImpl> {
-    let Some((_, service, _)) = &block.trait_ else {
+    let Some((service, _)) = &block.trait_ else {
         return Err(Error::new_spanned(&block.self_ty, "expected `impl Service for Type`"));
     };
     for item in &mut block.items {

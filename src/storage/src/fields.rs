@@ -56,7 +56,7 @@ impl<'a> Fields<'a> {
 
 /// Appends a number for [`Fields::varint`].
 #[inline]
-pub(crate) fn write_varint<const N: usize>(mut number: u64, encoded: &mut SmallVec<[u8; N]>) {
+pub(crate) fn write_varint<const N: usize>(mut number: u64, encoded: &mut SmallVec<u8, N>) {
     while number >= 0x80 {
         encoded.push(number as u8 | 0x80);
         number >>= 7;

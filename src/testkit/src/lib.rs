@@ -5,3 +5,7 @@ pub mod internal;
 pub mod linearizability;
 pub mod oracle;
 pub mod sim;
+
+// Only the benchmark uses it, but a dev-dependency cannot be optional.
+#[cfg(feature = "bench")]
+use criterion as _;

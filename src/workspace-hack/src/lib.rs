@@ -3,3 +3,8 @@
 //!
 //! No crate depends on this one. So it has no effect on `cargo install`, or on a build with `--package synod`.
 #![doc(hidden)]
+
+#[cfg(feature = "semver")]
+use semver as _;
+#[cfg(feature = "synod-client")]
+use synod_client as _;

@@ -44,7 +44,7 @@ impl Interference {
                 let left = if request.path.contains(GROUPS) { &shared.groups } else { &shared.primitives };
                 let take = |left: usize| left.checked_sub(1);
                 if is_status(&request)
-                    && let Ok(left) = left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take)
+                    && let Ok(left) = left.try_update(Ordering::Relaxed, Ordering::Relaxed, take)
                 {
                     annotate(client, &request, left).await;
                 }

@@ -28,7 +28,7 @@ pub fn binary() -> &'static Path {
 /// If the build fails.
 pub fn example(name: &str) -> PathBuf {
     let (binary, source) = (format!("examples/{name}"), format!("client/examples/{name}.rs"));
-    built(&binary, "synod_client", &source, &["build", "--workspace", "--example", name])
+    built(&binary, "synod-client", &source, &["build", "--workspace", "--example", name])
 }
 
 /// The conformance driver of the Rust client, built in the same way.
@@ -39,19 +39,18 @@ pub fn rust_driver() -> &'static Path {
     static DRIVER: OnceLock<PathBuf> = OnceLock::new();
     let command = ["build", "--workspace", "--example", "rust_driver"];
     DRIVER.get_or_init(|| {
-        built("examples/rust_driver", "synod_client", "../tests/system/sdk/rust_driver.rs", &command)
+        built("examples/rust_driver", "synod-client", "../tests/system/sdk/rust_driver.rs", &command)
     })
 }
 
 /// A binary that consists of a library and one source file. The tests depend on the library, so Cargo has compiled it after the
 /// last change of any of its inputs. The binary is current if it was linked later.
-fn built(name: &str, library: &str, source: &str, command: &[&str]) -> PathBuf {
-    let (profile, prefix) = (profile(), format!("lib{library}-"));
+fn built(name: &str, package: &str, source: &str, command: &[&str]) -> PathBuf {
+    let profile = profile();
     let binary = profile.join(name);
-    let files = std::fs::read_dir(profile.join("deps")).into_iter().flatten().flatten();
-    let is_library = |name: &str| name.starts_with(&prefix) && name.ends_with(".rlib");
-    let libraries = files.filter(|file| file.file_name().to_str().is_some_and(is_library));
-    let compiled = libraries.filter_map(|file| modified(&file.path())).max();
+    let outputs = entries(profile.join("build").join(package)).flat_map(|unit| entries(unit.join("out")));
+    let libraries = outputs.filter(|file| file.extension().is_some_and(|extension| extension == "rlib"));
+    let compiled = libraries.filter_map(|file| modified(&file)).max();
     let edited = modified(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../src").join(source));
     if compiled.is_none() || modified(&binary) < compiled.max(edited) {
         build(&profile, command);
@@ -60,10 +59,18 @@ fn built(name: &str, library: &str, source: &str, command: &[&str]) -> PathBuf {
     binary
 }
 
-/// The directory of the profile that the calling test was built with.
+/// The directory of the profile that the calling test was built with. Cargo puts a test into `build/PACKAGE/HASH/out` there.
 fn profile() -> PathBuf {
     let test = std::env::current_exe().unwrap();
-    test.ancestors().nth(2).unwrap().to_owned()
+    let build = test.ancestors().find(|directory| directory.ends_with("build"));
+    build
+        .and_then(Path::parent)
+        .expect("the test must run from the directory in which Cargo has built it")
+        .to_owned()
+}
+
+fn entries(directory: PathBuf) -> impl Iterator<Item = PathBuf> {
+    std::fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path())
 }
 
 fn build(profile: &Path, arguments: &[&str]) {

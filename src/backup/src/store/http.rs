@@ -17,6 +17,7 @@ use object_store::client::{
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::{ClientConfig, RootCertStore};
+use synod_proto::crypto;
 use synod_types::{Error, ErrorCode, Result};
 
 use super::objects::time_for;
@@ -68,7 +69,7 @@ impl Http {
             }
         }
         roots.add_parsable_certificates(webpki_root_certs::TLS_SERVER_ROOT_CERTS.iter().cloned());
-        let tls = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+        let tls = ClientConfig::builder_with_provider(Arc::new(crypto::provider()))
             .with_safe_default_protocol_versions()
             .map_err(|error| Error::new(ErrorCode::Internal, error.to_string()))?
             .with_root_certificates(roots)

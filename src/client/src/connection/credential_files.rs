@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use synod_proto::crypto;
 use synod_types::ErrorCode;
 use tokio_rustls::rustls::RootCertStore;
-use tokio_rustls::rustls::crypto::ring::default_provider;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::sign::CertifiedKey;
@@ -96,7 +96,7 @@ impl Location {
         let chain = certificates("tls.crt", &certificate)?;
         PrivateKeyDer::from_pem_slice(key.as_bytes())
             .ok()
-            .and_then(|key| CertifiedKey::from_der(chain, key, &default_provider()).ok())
+            .and_then(|key| CertifiedKey::from_der(chain, key, &crypto::provider()).ok())
             .ok_or("tls.key is not the key of tls.crt: provide both from the same renewal, in PEM")?;
         let trust = Trust::ca(ca).map_err(|error| error.message().to_owned())?;
         let addresses = self.addresses.clone().map_or_else(|| parse_addresses(&addresses), Ok)?;

@@ -90,7 +90,7 @@ fn bearer(token: &str, what: &str) -> Result<MetadataValue<Ascii>> {
     // Editors on Windows start a file with a byte order mark.
     let token = token.trim_start_matches('\u{feff}').trim();
     let is_word = !token.is_empty() && token.bytes().all(|byte| byte.is_ascii_graphic());
-    let value = Some(token).filter(|_| is_word);
+    let value = is_word.then_some(token);
     let value = value.and_then(|token| format!("Bearer {token}").parse::<MetadataValue<Ascii>>().ok());
     let mut value = value.ok_or_else(|| {
         let message =

@@ -114,7 +114,7 @@ impl Nodes {
             return Ok(channel);
         }
         let tls = NodeTls { ca_pem: ca_pem.to_owned(), server_name: None, client: None };
-        let channel = endpoint(address, Some(&tls).filter(|_| !ca_pem.is_empty()))?
+        let channel = endpoint(address, (!ca_pem.is_empty()).then_some(&tls))?
             .initial_stream_window_size(WINDOW_BYTES)
             .http2_keep_alive_interval(Duration::from_secs(20))
             .connect_lazy();

@@ -358,9 +358,9 @@ impl Connection {
         self.flow.waits.answered(&outgoing.replies);
         let answered = outgoing.replies.iter().filter(|reply| is_last(&reply.body)).count();
         // A watch gets two replies, at its start and at its end, so the count must not drop below zero.
-        let _ = self.flow.unanswered.fetch_update(Ordering::AcqRel, Ordering::Acquire, |unanswered| {
-            Some(unanswered.saturating_sub(answered))
-        });
+        self.flow
+            .unanswered
+            .update(Ordering::AcqRel, Ordering::Acquire, |count| count.saturating_sub(answered));
         self.flow.answered.notify_waiters();
         let bytes: usize =
             outgoing.deliveries.iter().flat_map(|delivery| &delivery.events).map(|event| event.len()).sum();

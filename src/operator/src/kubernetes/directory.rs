@@ -285,7 +285,6 @@ fn id(text: &str) -> u64 {
 mod tests {
     use synod_grants::{Signer, verify};
     use synod_proto::access::v1::Grant;
-    use tokio_rustls::rustls::crypto::ring::default_provider;
     use tokio_rustls::rustls::pki_types::pem::PemObject as _;
     use tokio_rustls::rustls::pki_types::{CertificateDer, UnixTime};
     use webpki::{EndEntityCert, KeyUsage, anchor_from_trusted_cert};
@@ -308,7 +307,8 @@ mod tests {
         assert_eq!(x509_parser::parse_x509_certificate(&der).unwrap().1.subject().to_string(), "CN=bob");
         let at = |second: i64| Duration::from_secs(second.try_into().unwrap());
         let is_valid = |second: i64| {
-            let (algorithms, time) = (default_provider().signature_verification_algorithms, at(second));
+            let (algorithms, time) =
+                (synod_proto::crypto::provider().signature_verification_algorithms, at(second));
             let (time, usage) = (UnixTime::since_unix_epoch(time), KeyUsage::client_auth());
             certificate.verify_for_usage(algorithms.all, &anchors, &[], time, usage, None, None).is_ok()
         };

@@ -84,7 +84,7 @@ fn command(samples: &Samples, index: u64, input: &Input) -> Command {
     };
     Command {
         primitive: primitive.get(),
-        first_use: Some(create).filter(|_| action % 2 == 0),
+        first_use: (action % 2 == 0).then_some(create),
         guard: None,
         expected_version: (*action >= 38).then_some(0),
         operation,

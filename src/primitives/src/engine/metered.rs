@@ -72,9 +72,9 @@ pub(crate) struct Metered<'a, S> {
 }
 
 /// Most commands have so few writes that they need no allocation.
-type Journal = SmallVec<[(Table, Key, Previous); 8]>;
+type Journal = SmallVec<(Table, Key, Previous), 8>;
 
-type Key = SmallVec<[u8; 48]>;
+type Key = SmallVec<u8, 48>;
 
 enum Previous {
     Value(Option<Blob>),
@@ -166,7 +166,7 @@ impl<'a, S: DerefMut<Target = dyn StateStore + 'a>> Metered<'_, S> {
         // The hash of the state needs the previous value, unless the index of the files has its hash.
         let hashed = previous.value_bytes().filter(|_| value.is_some() || !table.is_in_files()).unwrap_or(0);
         if let Some(journal) = &mut self.journal {
-            journal.push((table, Key::from_slice(key), previous));
+            journal.push((table, Key::from(key), previous));
         }
         let work = WRITE + file + copying(key.len() + value.map_or(0, <[u8]>::len)) + comparing(hashed);
         self.meter.earn(work + COPIES * copying(hashed));

@@ -208,7 +208,7 @@ fn step(
 
 #[cfg(test)]
 mod tests {
-    use synod_storage::state::{StateRead as _, StateStore as _};
+    use synod_storage::state::StateRead as _;
 
     use super::*;
     use crate::testing::Machine;

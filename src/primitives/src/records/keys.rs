@@ -270,14 +270,14 @@ pub(crate) fn registry_purge(primitive: PrimitiveId) -> [u8; 9] {
 const INLINE_BYTES: usize = 96;
 
 /// A key that usually needs no allocation.
-pub(crate) type InlineKey = SmallVec<[u8; INLINE_BYTES]>;
+pub(crate) type InlineKey = SmallVec<u8, INLINE_BYTES>;
 
 /// Concatenates the parts of a key. Inlining turns the copy of a part with a fixed length into one instruction.
 #[inline(always)]
 pub(crate) fn join<const N: usize>(parts: [&[u8]; N]) -> InlineKey {
     let length: usize = parts.iter().map(|part| part.len()).sum();
     let mut key = if length <= INLINE_BYTES {
-        InlineKey::from_buf_and_len([0; INLINE_BYTES], length)
+        InlineKey::inline_with_length([0; INLINE_BYTES], length)
     } else {
         InlineKey::from_vec(vec![0; length])
     };

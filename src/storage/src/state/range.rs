@@ -5,7 +5,7 @@ use std::ops::Bound;
 use smallvec::SmallVec;
 
 /// Most bounds consist of a few numbers, and need no allocation.
-type Key = SmallVec<[u8; 32]>;
+type Key = SmallVec<u8, 32>;
 
 /// A lower and an upper bound.
 pub(super) type Bounds<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
@@ -25,13 +25,13 @@ impl KeyRange {
 
     /// The keys from `start`, inclusive, to `end`, exclusive. Empty if `end` is not greater than `start`.
     pub fn between(start: impl AsRef<[u8]>, end: impl AsRef<[u8]>) -> Self {
-        Self { start: Key::from_slice(start.as_ref()), end: Some(Key::from_slice(end.as_ref())) }
+        Self { start: Key::from(start.as_ref()), end: Some(Key::from(end.as_ref())) }
     }
 
     /// The keys that start with `prefix`.
     pub fn prefix(prefix: impl AsRef<[u8]>) -> Self {
-        let start = Key::from_slice(prefix.as_ref());
-        let mut end = Key::from_slice(&start);
+        let start = Key::from(prefix.as_ref());
+        let mut end = start.clone();
         while let Some(last) = end.pop() {
             if last < u8::MAX {
                 end.push(last + 1);
@@ -44,7 +44,7 @@ impl KeyRange {
     /// Limits the range to keys from `start` on.
     #[must_use]
     pub fn starting_at(mut self, start: impl AsRef<[u8]>) -> Self {
-        self.start = self.start.max(Key::from_slice(start.as_ref()));
+        self.start = self.start.max(Key::from(start.as_ref()));
         self
     }
 
@@ -52,7 +52,7 @@ impl KeyRange {
     #[must_use]
     pub fn ending_before(mut self, end: &[u8]) -> Self {
         if self.ends_after(end) {
-            self.end = Some(Key::from_slice(end));
+            self.end = Some(Key::from(end));
         }
         self
     }

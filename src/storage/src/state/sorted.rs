@@ -24,7 +24,7 @@ const _: () = assert!(PAIRS_MAX + PAIRS_MIN < HEADS);
 #[derive(Clone)]
 pub(super) struct Sorted {
     /// All keys start with these bytes.
-    prefix: SmallVec<[u8; 32]>,
+    prefix: SmallVec<u8, 32>,
     /// The unused ones are `u32::MAX`.
     heads: [u32; HEADS],
     pairs: Vec<Pair>,
@@ -44,7 +44,7 @@ impl Sorted {
         for (own, pair) in heads.iter_mut().zip(&pairs) {
             *own = head(pair.key_slice(), prefix.len());
         }
-        Self { prefix: SmallVec::from_slice(prefix), heads, pairs }
+        Self { prefix: SmallVec::from(prefix), heads, pairs }
     }
 
     pub(super) fn pairs(&self) -> &[Pair] {

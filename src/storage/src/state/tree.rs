@@ -28,10 +28,10 @@ struct Node {
 }
 
 /// The children that an iteration has not visited yet, for each branch from the root down.
-type Path<'a> = SmallVec<[Iter<'a, Arc<Node>>; 4]>;
+type Path<'a> = SmallVec<Iter<'a, Arc<Node>>, 4>;
 
 /// The position of a pair in each node from the root down, until the tree changes.
-pub(super) type Position = SmallVec<[u8; 16]>;
+pub(super) type Position = SmallVec<u8, 16>;
 
 impl Tree {
     pub(super) const fn len(&self) -> usize {

@@ -62,5 +62,5 @@ pub(super) fn files_in(directory: &Path) -> Result<(Vec<PathBuf>, Option<String>
         "skipped {}: only .yaml, .yml and .json files are read, and no subdirectories",
         names.join(", ")
     );
-    Ok((files, Some(note).filter(|_| !others.is_empty())))
+    Ok((files, (!others.is_empty()).then_some(note)))
 }

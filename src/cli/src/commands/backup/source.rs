@@ -18,7 +18,7 @@ pub(super) const FROM: &str = "Store of backups: a directory, a file that ends i
 pub(super) struct Secrets {
     /// Directory with a file for each credential, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or the word
     /// workload-identity. Required for a bucket.
-    #[arg(long, value_name = "DIR", env = "SYNOD_BACKUP_CREDENTIALS", value_parser = credentials)]
+    #[arg(long, value_name = "DIR", env = "SYNOD_BACKUP_CREDENTIALS")]
     pub(super) credentials: Option<Credentials>,
 
     /// Directory with the keys of an encrypted backup, or one such file.
@@ -78,8 +78,4 @@ fn time(text: &str) -> Result<Time, String> {
     let ms =
         time.duration_since(SystemTime::UNIX_EPOCH).ok().and_then(|it| u64::try_from(it.as_millis()).ok());
     ms.map(|ms| Time(Some(ms))).ok_or_else(|| "use a time after 1970".to_owned())
-}
-
-fn credentials(text: &str) -> Result<Credentials, String> {
-    text.parse::<Credentials>().map_err(|error| error.to_string())
 }

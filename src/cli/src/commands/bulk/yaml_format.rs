@@ -70,7 +70,7 @@ impl Items {
                 (start, indentation) = (Some(line), item_at(&next));
             }
             if text.len() <= DOCUMENT_BYTES_MAX {
-                text.extend(next.into_iter().chain([b'\n']));
+                text.extend(next.into_iter().chain(*b"\n"));
             }
             if let Some(line) = start.filter(|start| *start >= first_line && text.len() > DOCUMENT_BYTES_MAX)
             {

@@ -22,8 +22,8 @@ mod tests;
 use std::fmt;
 use std::sync::Arc;
 
+use synod_proto::crypto;
 use synod_types::{CONTROLLER_SERVICE, ErrorCode};
-use tokio_rustls::rustls::crypto::ring::default_provider;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
@@ -97,7 +97,7 @@ fn tls_config(trust: &Trust, protocol: &[u8]) -> Result<Arc<ClientConfig>> {
     for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
         roots.add(certificate.map_err(|error| invalid(&error))?).map_err(|error| invalid(&error))?;
     }
-    let mut config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+    let mut config = ClientConfig::builder_with_provider(Arc::new(crypto::provider()))
         .with_safe_default_protocol_versions()
         .map_err(|error| invalid(&error))?
         .with_root_certificates(roots)

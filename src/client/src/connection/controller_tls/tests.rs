@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use synod_harness::{Certificates, Pair, eventually};
 use synod_proto::controller::v1 as wire;
 use synod_proto::controller::v1::controller_server::ControllerServer;
+use synod_proto::crypto;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
@@ -51,7 +52,7 @@ impl Cluster {
         std::fs::write(pod.path().join("ca.crt"), ca.pem()).unwrap();
         let Pair { certificate, key } = ca.issue(&[]);
         let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).unwrap();
-        let config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
+        let config = ServerConfig::builder_with_provider(Arc::new(crypto::provider()))
             .with_safe_default_protocol_versions()
             .unwrap()
             .with_no_client_auth()

@@ -6,13 +6,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use synod_proto::crypto;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{
     CertificateDer, CertificateRevocationListDer, PrivateKeyDer, TrustAnchor, UnixTime,
 };
 use tokio_rustls::rustls::server::danger::ClientCertVerifier;
 use tokio_rustls::rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
-use tokio_rustls::rustls::{self, ClientConfig, RootCertStore, ServerConfig, crypto, version};
+use tokio_rustls::rustls::{self, ClientConfig, RootCertStore, ServerConfig, version};
 
 use super::PeerCertificate;
 use super::expired::AlsoExpired;
@@ -215,7 +216,7 @@ struct Verifiers {
 impl Verifiers {
     fn new(roots: &Arc<RootCertStore>, revoked: Option<&[u8]>) -> Result<Self, String> {
         let lists = revoked.map(revocation_lists).transpose()?.unwrap_or_default();
-        let provider = Arc::new(crypto::ring::default_provider());
+        let provider = Arc::new(crypto::provider());
         // Not every trusted CA has a list. As in etcd, a list also applies after its time for the next update.
         let builder = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider)
             .with_crls(lists)
@@ -251,7 +252,7 @@ fn configure(
     is_member: bool,
 ) -> Result<Configurations, String> {
     let failed = |error: rustls::Error| error.to_string();
-    let provider = Arc::new(crypto::ring::default_provider());
+    let provider = Arc::new(crypto::provider());
     let own = || (chain.to_vec(), key.clone_key());
     let server = |verifier| {
         let (certificates, secret) = own();
@@ -294,7 +295,7 @@ mod tests {
         Certificates::default().write(dir.path(), &["synod://default/sample/0"]);
         for is_member in [false, true] {
             let credentials = Credentials::read(dir.path(), is_member).unwrap();
-            let config = ClientConfig::builder_with_provider(Arc::new(crypto::ring::default_provider()))
+            let config = ClientConfig::builder_with_provider(Arc::new(crypto::provider()))
                 .with_protocol_versions(&[&version::TLS12])
                 .unwrap()
                 .with_root_certificates(credentials.roots)

@@ -6,7 +6,7 @@ use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::jiff::Timestamp;
 use synod_controller::internal::ClientIdentity;
-use tokio_rustls::rustls::crypto::ring::default_provider;
+use synod_proto::crypto;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use tokio_rustls::rustls::sign::CertifiedKey;
@@ -154,7 +154,7 @@ impl TlsCredentials {
         let chain = certificates(CERTIFICATE, &self.certificate)?;
         let key = PrivateKeyDer::from_pem_slice(self.key.as_bytes())
             .map_err(|error| format!("\"{KEY}\" contains no valid private key: {error}"))?;
-        CertifiedKey::from_der(chain, key, &default_provider()).map_err(|error| {
+        CertifiedKey::from_der(chain, key, &crypto::provider()).map_err(|error| {
             format!(
                 "\"{KEY}\" does not match the certificate: use the private key of the certificate ({error})"
             )
@@ -181,7 +181,7 @@ fn verify(
 ) -> Result<(), Error> {
     let anchors: Result<Vec<_>, _> = cas.iter().map(anchor_from_trusted_cert).collect();
     let anchors = anchors?;
-    let algorithms = default_provider().signature_verification_algorithms.all;
+    let algorithms = crypto::provider().signature_verification_algorithms.all;
     let now = UnixTime::since_unix_epoch(std::time::Duration::from_secs(u64::try_from(now).unwrap_or(0)));
     certificate.verify_for_usage(algorithms, &anchors, rest, now, usage, None, None).map(drop)
 }

@@ -327,7 +327,7 @@ fn delete(
             }
             writer.delete(&previous)?;
             response.deleted += 1;
-            response.prev_kvs.extend(Some(previous).filter(|_| request.prev_kv));
+            response.prev_kvs.extend(request.prev_kv.then_some(previous));
         }
         if is_last {
             response.header = header(writer.revision());

@@ -93,7 +93,7 @@ pub(super) fn configure(context: &mut Context<'_>, options: &OfType) -> Outcome<
         return Ok(());
     }
     // The new limit of deliveries is not stored yet, so the wake serves the waiting requests.
-    transition.wake_at(Some(transition.context.now()).filter(|_| transition.header.messages() > 0))?;
+    transition.wake_at((transition.header.messages() > 0).then_some(transition.context.now()))?;
     transition.header.controls.take_if(|controls| *controls == Controls::default());
     transition.header.write(transition.context)
 }

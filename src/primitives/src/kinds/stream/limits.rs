@@ -156,7 +156,7 @@ impl Transition<'_, '_> {
             self.check_next()?;
         }
         let now = self.context.now();
-        let mut next = Some(now).filter(|_| self.header.unchecked > 0);
+        let mut next = (self.header.unchecked > 0).then_some(now);
         while let Some(first) = envelope::next(&self.log_view(), 0)? {
             let end = self.end_of(first.published);
             if !self.is_too_large() && end.is_none_or(|end| end > now) {

@@ -183,9 +183,9 @@ impl Group {
 
     /// Removes data that can no longer have an effect, so that equivalent states are equal.
     pub(super) fn tidy(&self, state: &mut State) {
-        for number in 0..3 {
-            let over = !self.reads(&state.members[number]);
-            if let Role::Leader { lease, .. } = &mut state.members[number].role {
+        for member in &mut state.members {
+            let over = !self.reads(member);
+            if let Role::Leader { lease, .. } = &mut member.role {
                 *lease = lease.filter(|_| !over);
             }
         }

@@ -36,7 +36,7 @@ impl Index {
         let around = self.pages.first_from(key, &mut position);
         let stored = around.or_else(|| self.pages.descending(None).next());
         let cursor = stored.map(|stored| Cursor::seek(stored, key));
-        let old = cursor.as_ref().and_then(Cursor::place).map(Encoded::from_slice);
+        let old = cursor.as_ref().and_then(Cursor::place).map(Encoded::from);
         let has_space = |(entries, bytes)| entries < SPLIT_ENTRIES && bytes + key.len() <= SPLIT_KEY_BYTES;
         let changed = match (cursor, place) {
             (_, None) if old.is_none() => return Ok(None),

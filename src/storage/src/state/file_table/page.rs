@@ -83,7 +83,7 @@ impl<'a> Entry<'a> {
         if (shared | rest | place) < 0x80 {
             into.extend_from_slice(&[shared as u8, rest as u8, place as u8]);
         } else {
-            let mut lengths = SmallVec::<[u8; 16]>::new();
+            let mut lengths = SmallVec::<u8, 16>::new();
             for length in [shared, rest, place] {
                 write_varint(length as u64, &mut lengths);
             }

@@ -6,7 +6,7 @@ use crate::fields::{Fields, write_varint};
 use crate::state::{PieceId, Table, hash};
 
 /// An encoded place.
-pub(super) type Encoded = SmallVec<[u8; 40]>;
+pub(super) type Encoded = SmallVec<u8, 40>;
 
 const INLINE: u8 = 0;
 const SHORT_HASH: u8 = 1;
@@ -56,7 +56,7 @@ impl<'a> Place<'a> {
         match self {
             Self::Inline(value) => {
                 encoded.push(INLINE);
-                encoded.extend_from_slice(value);
+                encoded.extend_from_slice_copy(value);
             }
             Self::Record(Record { position, value_bytes, hash }) => {
                 let short = u64::try_from(hash).ok();
@@ -64,8 +64,8 @@ impl<'a> Place<'a> {
                 write_varint(position, &mut encoded);
                 write_varint(value_bytes.into(), &mut encoded);
                 match short {
-                    Some(short) => encoded.extend_from_slice(&short.to_le_bytes()),
-                    None => encoded.extend_from_slice(&hash.to_le_bytes()),
+                    Some(short) => encoded.extend_from_slice_copy(&short.to_le_bytes()),
+                    None => encoded.extend_from_slice_copy(&hash.to_le_bytes()),
                 }
             }
         }

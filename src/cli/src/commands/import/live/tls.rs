@@ -6,8 +6,8 @@ use futures::StreamExt as _;
 use synod_client::internal::etcd_handshake;
 use synod_client::keyspace::Keyspace;
 use synod_proto::admin::v1::HandshakeRequest;
+use synod_proto::crypto;
 use tokio::sync::mpsc;
-use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
@@ -18,7 +18,7 @@ use super::source::{ATTEMPT, within};
 
 /// A client that trusts these CA certificates, with a certificate and its key. All are in PEM.
 pub(super) fn client(ca: &str, identity: Option<(&str, &str)>) -> Result<Arc<ClientConfig>, String> {
-    let provider = Arc::new(ring::default_provider());
+    let provider = Arc::new(crypto::provider());
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(certificates(ca)?);
     let builder = ClientConfig::builder_with_provider(provider.clone()).with_safe_default_protocol_versions();

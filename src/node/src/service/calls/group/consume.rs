@@ -106,7 +106,7 @@ impl Consumer {
         let mut answer = pin!(answer);
         let answer = loop {
             let Some(requests) = &mut self.requests else {
-                let _stop = Some(stop).filter(|_| !self.is_stopped);
+                let _stop = (!self.is_stopped).then_some(stop);
                 break answer.await?;
             };
             tokio::select! {

@@ -96,7 +96,7 @@ impl Window {
     fn fits(&mut self) -> bool {
         while self.bytes > (1 + self.units) * UNIT_BYTES {
             if self.units == UNITS_MAX
-                || SPARE_UNITS.fetch_update(Relaxed, Relaxed, |spare| spare.checked_sub(1)).is_err()
+                || SPARE_UNITS.try_update(Relaxed, Relaxed, |spare| spare.checked_sub(1)).is_err()
             {
                 return false;
             }

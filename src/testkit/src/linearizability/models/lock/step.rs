@@ -35,7 +35,7 @@ pub(super) fn step(
         }
         Action::Release { request, session, sequence, fence, lost } => {
             let is_late = *session != 0 && state.is_superseded(*session, request, *sequence);
-            let sender = Some(*session).filter(|_| !is_late);
+            let sender = (!is_late).then_some(*session);
             let released = state.release(request, sender, *fence, *lost, since);
             if released.is_ok() {
                 state.name(*session, request, *sequence);

@@ -151,7 +151,7 @@ pub(crate) async fn reconcile(
     }
     certificates.operator =
         operator.map(|TlsCredentials { certificate, key, .. }| ClientCertificate { certificate, key });
-    certificates.ca_pem = Some(trusted.pem()).filter(|_| !trusted.is_empty());
+    certificates.ca_pem = (!trusted.is_empty()).then(|| trusted.pem());
     certificates
 }
 
