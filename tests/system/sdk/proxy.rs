@@ -55,7 +55,7 @@ pub(crate) async fn balance(
     nodes: impl Fn() -> Vec<SocketAddr>,
     mode: watch::Sender<Mode>,
 ) {
-    for turn in 0.. {
+    for turn in 0..=usize::MAX {
         let (client, _) = listener.accept().await.unwrap();
         let nodes = nodes();
         tokio::spawn(relay(client, nodes[turn % nodes.len()], mode.clone()));
