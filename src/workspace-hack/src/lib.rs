@@ -4,6 +4,8 @@
 //! No crate depends on this one. So it has no effect on `cargo install`, or on a build with `--package synod`.
 #![doc(hidden)]
 
+#[cfg(feature = "rand_core")]
+use rand_core as _;
 #[cfg(feature = "semver")]
 use semver as _;
 #[cfg(feature = "synod-client")]

@@ -2,7 +2,9 @@
 
 use std::collections::HashMap;
 use std::convert::Infallible;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 use std::time::Instant;
 
 use axum::body::{Body, HttpBody};
@@ -15,6 +17,7 @@ use bytes::Bytes;
 use futures::TryFutureExt as _;
 use futures::future::BoxFuture;
 use http_body_util::BodyExt as _;
+use hyper::body::Frame;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::histogram::Histogram;
@@ -174,7 +177,7 @@ pub(super) fn count<S, B>(
 where
     S: Service<Request, Response = Response<B>, Error = Infallible> + 'static,
     S::Future: Send + 'static,
-    B: HttpBody<Data = Bytes> + Send + 'static,
+    B: HttpBody<Data = Bytes> + Send + Unpin + 'static,
     B::Error: Into<BoxError>,
 {
     let Some(method) = calls.methods.get(request.uri().path()).cloned() else {
@@ -205,16 +208,11 @@ impl Call {
     /// Continues the call until the body of its response is dropped.
     fn follow<B>(mut self, response: Response<B>) -> Response
     where
-        B: HttpBody<Data = Bytes> + Send + 'static,
+        B: HttpBody<Data = Bytes> + Send + Unpin + 'static,
         B::Error: Into<BoxError>,
     {
         self.note(None, Some(response.headers()));
-        response.map(|body| {
-            Body::new(body.map_frame(move |frame| {
-                self.note(frame.data_ref(), frame.trailers_ref());
-                frame
-            }))
-        })
+        response.map(|body| Body::new(Followed { body, call: self }))
     }
 
     /// Takes a part of the response.
@@ -223,6 +221,35 @@ impl Call {
         if let Some(code) = headers.and_then(|headers| headers.get(&STATUS)) {
             self.code = Code::from_bytes(code.as_bytes());
         }
+    }
+}
+
+/// The body of a response, and its call.
+struct Followed<B> {
+    body: B,
+    call: Call,
+}
+
+impl<B: HttpBody<Data = Bytes> + Unpin> HttpBody for Followed<B> {
+    type Data = Bytes;
+    type Error = B::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, B::Error>>> {
+        let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
+        match &frame {
+            Some(Ok(frame)) => self.call.note(frame.data_ref(), frame.trailers_ref()),
+            // The stream is reset.
+            Some(Err(_)) => self.call.code = Code::Unavailable,
+            None => {}
+        }
+        Poll::Ready(frame)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
     }
 }
 

@@ -284,7 +284,11 @@ impl Responses {
                 return Ok(Some(text));
             }
             let Some(frame) = self.body.frame().await else { return Ok(None) };
-            match frame.map_err(|error| Status::unavailable(error.to_string()))?.into_data() {
+            let status = |error: axum::Error| {
+                Status::try_from_error(error.into())
+                    .unwrap_or_else(|error| Status::unavailable(error.to_string()))
+            };
+            match frame.map_err(status)?.into_data() {
                 Ok(data) => self.received.extend_from_slice(&data),
                 Err(frame) => {
                     let status = frame.trailers_ref().and_then(Status::from_header_map);

@@ -2,8 +2,10 @@
 //!
 //! The transport keeps its data until the client reads it, even after the stream has ended. So it gets only small parts, and
 //! the task of the stream keeps the rest. The task can then free the rest by ending, also in the middle of a response.
+//! After a part of a response, gRPC clients ignore the status and report `Internal`. So such a stream is reset instead.
 
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -45,17 +47,21 @@ pub(super) struct Outbox {
     /// The next part.
     buffer: BytesMut,
     parts: mpsc::Sender<Bytes>,
-    trailers: oneshot::Sender<HeaderMap>,
+    /// Whether the rest of the last response has not been added.
+    is_incomplete: bool,
+    /// Takes the trailers, or the error that resets the stream.
+    ending: oneshot::Sender<Result<HeaderMap, axum::Error>>,
     memory: WatchMemory,
 }
 
 impl Outbox {
     pub(super) fn new(memory: WatchMemory) -> (Self, Body) {
         let (parts, receiver) = mpsc::channel::<Bytes>(1);
-        let (trailers, ended) = oneshot::channel::<HeaderMap>();
+        let (ending, ended) = oneshot::channel();
         let body = Body::from_stream(ReceiverStream::new(receiver).map(Ok::<Bytes, Infallible>));
-        let body = body.with_trailers(async move { ended.await.ok().map(Ok::<HeaderMap, axum::Error>) });
-        (Self { buffer: BytesMut::with_capacity(8 << 10), parts, trailers, memory }, Body::new(body))
+        let body = body.with_trailers(async move { ended.await.ok() });
+        let buffer = BytesMut::with_capacity(8 << 10);
+        (Self { buffer, parts, is_incomplete: false, ending, memory }, Body::new(body))
     }
 
     /// Adds a response without events.
@@ -85,6 +91,7 @@ impl Outbox {
         let length = response.encoded_len() + events.iter().map(field_bytes).sum::<usize>();
         let too_large = |_| Some(Status::out_of_range("the response is too large: request fragments"));
         let length = u32::try_from(length).map_err(too_large)?;
+        self.is_incomplete = true;
         // Not compressed.
         self.buffer.put_u8(0);
         self.buffer.put_u32(length);
@@ -103,6 +110,7 @@ impl Outbox {
             }
             self.buffer.put_slice(rest);
         }
+        self.is_incomplete = false;
         if self.buffer.len() >= PART_BYTES { self.flush().await } else { Ok(()) }
     }
 
@@ -134,24 +142,35 @@ impl Outbox {
     }
 
     /// Ends the stream after everything that was added. Waits for the client up to [`END_TIMEOUT`], so free all else first.
-    pub(super) async fn end(self, mut status: Status) {
-        if !self.buffer.is_empty()
-            && timeout(END_TIMEOUT, self.parts.send(self.buffer.freeze())).await.is_err()
+    pub(super) async fn end(self, status: Status) {
+        let ending = if self.is_incomplete {
+            Err(reset(status.message()))
+        } else if self.buffer.is_empty()
+            || timeout(END_TIMEOUT, self.parts.send(self.buffer.freeze())).await.is_ok()
         {
-            status =
-                Status::unavailable("the client did not read the last events in time: resume the watches");
-        }
-        let mut trailers = HeaderMap::new();
-        // Fails only for invalid metadata. Clients treat trailers without a status as an error.
-        let _ = status.add_header(&mut trailers);
+            let mut trailers = HeaderMap::new();
+            // Fails only for invalid metadata. Clients treat trailers without a status as an error.
+            let _ = status.add_header(&mut trailers);
+            Ok(trailers)
+        } else {
+            Err(reset("the client did not read the last events in time: resume the watches"))
+        };
         // The client might be gone.
-        let _ = self.trailers.send(trailers);
+        let _ = self.ending.send(ending);
     }
+}
+
+/// The error that resets a stream with the one reason that gRPC clients report as `Unavailable`. Only JSON clients get the message.
+fn reset(message: &str) -> axum::Error {
+    let mut status = Status::unavailable(message);
+    status.set_source(Arc::new(h2::Error::from(h2::Reason::REFUSED_STREAM)));
+    axum::Error::new(status)
 }
 
 #[cfg(test)]
 mod tests {
     use futures::FutureExt as _;
+    use hyper::body::Frame;
     use tonic::Code;
 
     use super::*;
@@ -179,9 +198,30 @@ mod tests {
             let ending = tokio::spawn(outbox.end(Status::ok("")));
             let wait = if reads { END_TIMEOUT / 2 } else { END_TIMEOUT * 2 };
             assert_eq!(timeout(wait, ending).await.is_err(), reads);
-            let received = body.collect().await.unwrap();
-            assert_eq!(Status::from_header_map(received.trailers().unwrap()).unwrap().code(), code);
-            assert_eq!(received.to_bytes().len(), bytes);
+            assert_eq!(receive(body).await, (bytes, code));
+        }
+    }
+
+    #[tokio::test]
+    async fn stream_that_ends_inside_a_response_gets_no_trailers() {
+        let (mut outbox, body) = Outbox::new(WatchMemory::new(Default::default()));
+        let event = vec![0_u8; 3 * PART_BYTES];
+        assert!(outbox.send_events(WatchResponse::default(), vec![&event], false).now_or_never().is_none());
+        outbox.end(Status::ok("")).await;
+        assert_eq!(receive(body).await, (PART_BYTES, Code::Unavailable));
+    }
+
+    /// The size of a body, and the code of its trailers or of its error.
+    async fn receive(mut body: Body) -> (usize, Code) {
+        let mut bytes = 0;
+        loop {
+            match body.frame().await.unwrap().map(Frame::into_data) {
+                Ok(Ok(data)) => bytes += data.len(),
+                Ok(Err(last)) => {
+                    return (bytes, Status::from_header_map(last.trailers_ref().unwrap()).unwrap().code());
+                }
+                Err(error) => return (bytes, Status::from_error(error.into()).code()),
+            }
         }
     }
 }
