@@ -5,6 +5,12 @@
 
 use super::tidy::{assert_none, rust_files};
 
+/// These use a deprecated function of rustls, which is no adapter.
+const FOREIGN: [&str; 2] = [
+    "src/paxos/src/rpc/security.rs: let provider = Arc::new(rustls::crypto::ring::default_provider());",
+    "src/proto/src/crypto.rs: pub fn provider() -> CryptoProvider {",
+];
+
 /// Each line of code, with the attributes that precede it.
 fn attributed_lines(text: &str) -> Vec<(String, &str)> {
     let (mut lines, mut attributes) = (Vec::new(), String::new());
@@ -73,8 +79,9 @@ fn parent_of_adapter(path: &str) -> Option<&str> {
 fn only_adapters_exports_and_tests_use_deprecated_items() {
     let mut found = Vec::new();
     for (path, text) in sources().iter().filter(|(path, _)| parent_of_adapter(path).is_none()) {
-        found.extend(silenced(text).iter().map(|line| format!("{path}: {line}")));
+        found.extend(silenced(text).iter().map(|line| format!("{path}: {}", line.trim_start())));
     }
+    found.retain(|line| !FOREIGN.contains(&line.as_str()));
     assert_none("product code that allows deprecated items: use the working types", &found);
 }
 
