@@ -95,6 +95,7 @@ def test_invalid_file_is_named_and_not_quoted(clients: Clients, tmp_path: Path) 
         assert secret not in raised.value.message
 
 
+@pytest.mark.filterwarnings("ignore:This process .* is multi-threaded:DeprecationWarning")
 def test_broken_files_keep_the_last_valid_ones(
     clients: Clients, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
