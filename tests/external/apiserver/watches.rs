@@ -159,7 +159,6 @@ fn bug_operator_with_a_stale_cache_says_so_and_destroys_nothing() {
     assert_eq!(cluster.operator.metrics()[STALE] as u8, 1);
 
     cluster.patch_group(json!({"spec": {"replicas": 3, "pod": {"logLevel": "Warn"}}}));
-    // The message changes once more, when the client gives up its retries.
     cluster.wait_for("Degraded", "StaleCache", "failed to start watching");
     // The last write that follows from the new pod template.
     cluster.plane.wait("poddisruptionbudget/sample-p0", |budget| {

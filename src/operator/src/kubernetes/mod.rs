@@ -156,7 +156,9 @@ async fn run_until(
         directory: directory.clone(),
     };
     let mut watches = JoinSet::new();
-    let cache = Cache::start(&client, settings.watched_namespace.as_deref(), listeners, &mut watches);
+    // A watch has its own backoff. During the retries of a client, it would time out without an error to report.
+    let cache =
+        Cache::start(&client_without_retries, settings.watched_namespace.as_deref(), listeners, &mut watches);
     let readiness = Readiness::default();
     let health = health::serve(health, readiness.clone(), metrics.clone(), cache.clone())
         .map(|ended| OperatorError::Serve(ended.err().map_or_else(|| "health".into(), Into::into)));
