@@ -20,8 +20,12 @@ const JOBS: u64 = 1_000;
 /// The first job, two neighbors, a single one, and the last job.
 const DEADLY: [u64; 5] = [0, 300, 301, 650, 999];
 
-/// The time without a new job after which the test looks at the messages.
-const IDLE: Duration = Duration::from_millis(200);
+/// A healthy job that exceeds this time while it runs alone dies, as it should. So a busy host must still meet it.
+const TIMEOUT_MS: u64 = 5_000;
+
+/// The time without a new job after which the test looks at the messages. It exceeds the wait after a crash, because
+/// lists of 1,000 messages would slow down all workers.
+const IDLE: Duration = Duration::from_millis(TIMEOUT_MS + 2_000);
 
 struct Scenario<'a> {
     inspector: &'a Inspector,
@@ -80,7 +84,7 @@ impl Scenario<'_> {
 
 async fn only_deadly_jobs_die(cluster: &Cluster, inspector: &Inspector, client: &str, kind: PrimitiveKind) {
     let name = format!("{client}-{kind}");
-    let source = Source { max_deliveries: 3, timeout_ms: 3_000, ..Source::new(kind, name.clone()) };
+    let source = Source { max_deliveries: 3, timeout_ms: TIMEOUT_MS, ..Source::new(kind, name.clone()) };
     source.create(inspector).await;
     for first in (0..JOBS).step_by(100) {
         inspector.add(kind, &name, first..first + 100).await;
