@@ -254,9 +254,14 @@ async fn release_rejects_raised_level(cluster: &mut HostCluster, node: usize) {
     for (phase, problem) in problems.await {
         println!("{phase:?}: {problem}");
         let names_level = problem.contains(&format!("feature level {}", FeatureLevel::LATEST.get()));
-        // A release meets an unknown section of a snapshot before it checks the level.
-        let names_section = problem.contains("data of a newer version (section ");
-        assert!((names_level || names_section) && problem.contains("update Synod on this node"), "{problem}");
+        // A release meets an unknown format or section of a snapshot before it checks the level.
+        let names_snapshot = ["unsupported format version 5", "data of a newer version (section "]
+            .iter()
+            .any(|it| problem.contains(it));
+        assert!(
+            (names_level || names_snapshot) && problem.contains("update Synod on this node"),
+            "{problem}"
+        );
         assert_ne!(phase, Phase::Failed, "a controller would replace the replica");
     }
     cluster.kill(node).await;

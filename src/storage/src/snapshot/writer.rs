@@ -8,7 +8,7 @@ use super::error::{Result, SnapshotError};
 use super::temporary::TemporaryFile;
 use super::{SECTION_FIRST, SnapshotFile, SnapshotId, SnapshotMeta, files};
 use crate::disk::Disk;
-use crate::formats::{SNAPSHOT_VERSION, SNAPSHOT_WITH_FILES_VERSION};
+use crate::formats::SNAPSHOT_WITH_FILES_VERSION;
 use crate::state::{ChunkDir, ChunkFile, ChunkId, Records, StatePairs, StateSnapshot};
 
 /// The result of a step.
@@ -33,20 +33,21 @@ pub struct SnapshotWriter {
 }
 
 impl SnapshotWriter {
-    /// The snapshot can refer to the files of the state that are in `chunks`.
+    /// The snapshot can refer to the files of the state that are in `chunks`. Its format is at least `version_min`.
     pub(super) fn create(
         disk: &Arc<dyn Disk>,
         dir: &Path,
         meta: &SnapshotMeta,
         state: Box<dyn StateSnapshot>,
         chunks: Option<&Arc<ChunkDir>>,
+        version_min: u32,
         block_bytes: usize,
     ) -> Result<Self> {
         let bytes = meta.header.len() as u64;
         u32::try_from(bytes + 16).map_err(|_| SnapshotError::TooLarge { bytes })?;
         let with_files = chunks.and_then(|dir| Some((dir.clone(), state.file_tables()?.into_records(dir)?)));
         let (temporary, file) = TemporaryFile::create(disk, dir, meta.id, "writing")?;
-        let version = if with_files.is_some() { SNAPSHOT_WITH_FILES_VERSION } else { SNAPSHOT_VERSION };
+        let version = if with_files.is_some() { SNAPSHOT_WITH_FILES_VERSION } else { version_min };
         let mut blocks = BlockWriter::start(file, version, block_bytes)?;
         let id = meta.id;
         let start = [id.index.get().to_le_bytes(), id.term.get().to_le_bytes()].concat();
@@ -54,14 +55,17 @@ impl SnapshotWriter {
         let footer = Footer { hash: state.hash(), ..Footer::default() };
         let numbered =
             |pairs: StatePairs| pairs.map(|pair| pair.map(|(table, key, value)| (table as u8, key, value)));
-        let (records, files): (Records, _) = match with_files {
+        let (records, files): (Records, Option<(_, Vec<ChunkFile>)>) = match with_files {
             Some((dir, (mut files, records))) => {
                 files.sort_unstable_by_key(ChunkFile::id);
-                blocks.write(BlockKind::Files, &ChunkId::encode_all(files.iter().map(ChunkFile::id)))?;
                 (Box::new(numbered(StatePairs::without_files(state)).chain(records)), Some((dir, files)))
             }
             None => (Box::new(numbered(StatePairs::new(state))), None),
         };
+        if version == SNAPSHOT_WITH_FILES_VERSION {
+            let ids = files.iter().flat_map(|(_, files)| files).map(ChunkFile::id);
+            blocks.write(BlockKind::Files, &ChunkId::encode_all(ids))?;
+        }
         Ok(Self { id, records: Some(records), files, blocks, temporary, footer })
     }
 
