@@ -109,7 +109,7 @@
 //!
 //! # Snapshot, version 5
 //!
-//! A snapshot that refers to files has this version, and so has every one from feature level 5 on. Without files, it is as
+//! From feature level 2 on, every new snapshot has this version. Without files, it is as
 //! version 4 with an empty list after the header. With files, it has these differences:
 //! - After the header comes a block of kind 4. It lists the files in ascending order: number (8), size (8), checksum (8).
 //! - The [tables with files](crate::state::Table::is_in_files) have the records below instead of their pairs: first all

@@ -90,13 +90,13 @@ fn layout_of_a_snapshot_with_files_is_stable() {
 }
 
 #[test]
-fn snapshot_for_new_sections_has_version_5_without_files() {
+fn snapshot_that_could_refer_to_files_has_version_5_without_any() {
     let disk = SimDisk::new(1);
     let store = SnapshotStore::open(Arc::new(disk.clone()), Path::new("/s")).unwrap();
     let mut state = MemoryStore::default();
     state.put(Table::Data, b"key", b"value").unwrap();
     let meta = SnapshotMeta { id: SnapshotId { index: LogIndex(0x1f), term: Term(2) }, header: Bytes::new() };
-    let mut writer = store.writer_for_new_sections(&meta, state.snapshot()).unwrap();
+    let mut writer = store.writer_with_files(&meta, state.snapshot()).unwrap();
     assert_eq!(writer.step(1000).unwrap(), Progress::Done);
     let bytes = disk.contents(&writer.finish().unwrap().path).unwrap();
     assert_eq!(&bytes[..12], b"SYNODSNP\x05\0\0\0");

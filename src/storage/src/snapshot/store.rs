@@ -144,7 +144,7 @@ impl SnapshotStore {
     }
 
     /// As [`SnapshotStore::writer`], but the snapshot of a large state refers to its files. Releases before feature level 2
-    /// cannot read that.
+    /// reject its format, also without files. They would take an unknown section of their own format for damage.
     ///
     /// # Errors
     /// As [`SnapshotStore::writer`].
@@ -153,31 +153,16 @@ impl SnapshotStore {
         meta: &SnapshotMeta,
         state: Box<dyn StateSnapshot>,
     ) -> Result<SnapshotWriter> {
-        self.writer_from_version(SNAPSHOT_VERSION, meta, state)
-    }
-
-    /// As [`SnapshotStore::writer_with_files`], but a snapshot without files has the same version of the format. Releases before
-    /// feature level 2 reject that version, whereas they would take an unknown section for damage.
-    ///
-    /// # Errors
-    /// As [`SnapshotStore::writer`].
-    #[doc(hidden)]
-    pub fn writer_for_new_sections(
-        &self,
-        meta: &SnapshotMeta,
-        state: Box<dyn StateSnapshot>,
-    ) -> Result<SnapshotWriter> {
-        self.writer_from_version(SNAPSHOT_WITH_FILES_VERSION, meta, state)
-    }
-
-    fn writer_from_version(
-        &self,
-        version_min: u32,
-        meta: &SnapshotMeta,
-        state: Box<dyn StateSnapshot>,
-    ) -> Result<SnapshotWriter> {
         let chunks = self.files.as_ref().map(|files| &files.dir);
-        SnapshotWriter::create(&self.disk, &self.dir, meta, state, chunks, version_min, self.block_bytes)
+        SnapshotWriter::create(
+            &self.disk,
+            &self.dir,
+            meta,
+            state,
+            chunks,
+            SNAPSHOT_WITH_FILES_VERSION,
+            self.block_bytes,
+        )
     }
 
     /// Starts to receive a snapshot of `total_bytes` from a peer.

@@ -33,21 +33,20 @@ pub struct SnapshotWriter {
 }
 
 impl SnapshotWriter {
-    /// The snapshot can refer to the files of the state that are in `chunks`. Its format is at least `version_min`.
+    /// The snapshot can refer to the files of the state that are in `chunks`. That needs a `version` with files.
     pub(super) fn create(
         disk: &Arc<dyn Disk>,
         dir: &Path,
         meta: &SnapshotMeta,
         state: Box<dyn StateSnapshot>,
         chunks: Option<&Arc<ChunkDir>>,
-        version_min: u32,
+        version: u32,
         block_bytes: usize,
     ) -> Result<Self> {
         let bytes = meta.header.len() as u64;
         u32::try_from(bytes + 16).map_err(|_| SnapshotError::TooLarge { bytes })?;
         let with_files = chunks.and_then(|dir| Some((dir.clone(), state.file_tables()?.into_records(dir)?)));
         let (temporary, file) = TemporaryFile::create(disk, dir, meta.id, "writing")?;
-        let version = if with_files.is_some() { SNAPSHOT_WITH_FILES_VERSION } else { version_min };
         let mut blocks = BlockWriter::start(file, version, block_bytes)?;
         let id = meta.id;
         let start = [id.index.get().to_le_bytes(), id.term.get().to_le_bytes()].concat();

@@ -476,9 +476,6 @@ impl ReplicaDir {
         // Until the level is raised, the previous release must be able to read the snapshot.
         let level = feature_level_of(&*state)?;
         let mut writer = match level {
-            Some(level) if level.has(Feature::DroppedChanges) => {
-                store.writer_for_new_sections(&meta, state)?
-            }
             Some(level) if level.has(Feature::SnapshotsWithFiles) => store.writer_with_files(&meta, state)?,
             _ => store.writer(&meta, state)?,
         };
