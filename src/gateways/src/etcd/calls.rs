@@ -264,3 +264,24 @@ impl Drop for Call {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use futures::stream;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn call_whose_stream_is_reset_counts_as_unavailable() {
+        const PATH: &str = "/etcdserverpb.Watch/Watch";
+        let calls = Arc::new(Calls::default());
+        let mut service = service_fn(|_| async {
+            Ok(Response::new(Body::from_stream(stream::iter([Err::<Bytes, _>("reset")]))))
+        });
+        let request = Request::post(PATH).body(Body::empty()).unwrap();
+        let response = count(&calls, &mut service, request).await.unwrap();
+        response.into_body().collect().await.unwrap_err();
+        let handled = |code| calls.handled(&calls.methods[PATH].labels, code).get();
+        assert_eq!([Code::Unavailable, Code::Cancelled].map(handled), [1, 0]);
+    }
+}

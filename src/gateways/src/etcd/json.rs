@@ -395,6 +395,17 @@ mod tests {
         assert_eq!(response.extensions().get::<u8>(), Some(&7));
     }
 
+    #[tokio::test]
+    async fn stream_that_is_reset_ends_with_its_status() {
+        let pool = DescriptorPool::decode(ETCD_DESCRIPTORS).unwrap();
+        let method = pool.get_service_by_name("etcdserverpb.Watch").unwrap().methods().next().unwrap();
+        let reset = Err::<Bytes, _>(axum::Error::new(Status::unavailable("resume the watches")));
+        let body = Body::from_stream(futures::stream::iter([reset]));
+        let mut responses = Responses { method, body, received: BytesMut::new(), converter: None };
+        let status = responses.next().await.err().unwrap();
+        assert_eq!((status.code(), status.message()), (Code::Unavailable, "resume the watches"));
+    }
+
     #[test]
     fn body_with_too_many_fields_is_rejected() {
         let pool = DescriptorPool::decode(ETCD_DESCRIPTORS).unwrap();
