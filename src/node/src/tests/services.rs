@@ -35,7 +35,9 @@ async fn health_is_serving_only_if_every_replica_has_a_leader() {
     cluster.bootstrap(0).await;
     becomes(ServingStatus::Serving, "the partition has a leader").await;
     for service in ["", "synod.session.v1.Session", "synod.map.v1.Map", "synod.election.v1.Election"] {
-        assert_eq!(health(&mut client, service).await, ServingStatus::Serving, "{service}");
+        // The node updates its services one after another.
+        let serves = async || health(&mut client, service).await == ServingStatus::Serving;
+        eventually(&format!("the service \"{service}\" serves"), serves).await;
     }
     for number in [1, 2] {
         drop(cluster.nodes.remove(&number));
