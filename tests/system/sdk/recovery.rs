@@ -18,8 +18,8 @@ use super::proxy::Mode;
 use super::seed::Choices;
 use super::workers;
 
-/// The lease of a leadership that a fault ends. It must not end early on a busy host.
-const LEASE_MS: u64 = 10_000;
+/// The lease of a leadership that a fault ends. It must outlast the elections of a busy host.
+const LEASE_MS: u64 = 30_000;
 
 /// The timeout of a session that only counts writes.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(60);
