@@ -320,13 +320,10 @@ impl ClientBuilder {
             Some(trust) => Arc::new(TrustOverride::new(resolver, trust)),
             None => resolver,
         };
-        let settings = Settings {
-            session_timeout: self.session_timeout,
-            // Short enough to find another leader before the session becomes unconfirmed.
-            stall_timeout: (self.session_timeout / 4)
-                .clamp(Duration::from_millis(500), Duration::from_secs(3)),
-            client_name,
-        };
+        // Short enough to find another leader before the session becomes unconfirmed.
+        let stall_timeout =
+            (self.session_timeout / 4).clamp(Duration::from_millis(500), Duration::from_secs(3));
+        let settings = Settings::new(self.session_timeout, stall_timeout, client_name);
         let environment = Environment {
             settings,
             request_timeout,

@@ -352,7 +352,12 @@ impl Group {
                 connectivity: self.shared.connectivity.clone(),
                 trace_id_of: self.shared.trace_id_of,
             };
-            Arc::new(Partition::new(settings.clone(), context))
+            let settings = match self.lane {
+                Lane::Data => settings.clone(),
+                // Its frames are small, and a lease cannot wait.
+                Lane::Ownership => settings.with_fixed_stall_timeout(settings.stall_timeout),
+            };
+            Arc::new(Partition::new(settings, context))
         });
         Ok(partition.clone())
     }

@@ -49,11 +49,7 @@ pub struct SimulatedClient {
 impl SimulatedClient {
     /// A client without a session. `seed` determines its random delays.
     pub fn new(session_timeout: Duration, seed: u64) -> Self {
-        let settings = Settings {
-            session_timeout,
-            stall_timeout: session_timeout / 4,
-            client_name: "simulated".to_owned(),
-        };
+        let settings = Settings::new(session_timeout, session_timeout / 4, "simulated".to_owned());
         Self {
             pipeline: Pipeline::new(settings, Arc::new(AtomicU64::new(0)), seed),
             route: Route::new(Target::Leader, seed),

@@ -153,7 +153,7 @@ impl Partition {
         if readers.is_empty() {
             let topology = self.context.topology.borrow().partition(self.id);
             let followers = topology.endpoints.len().saturating_sub(1).max(1);
-            let settings = Settings { stall_timeout: REPLICA_TIMEOUT / 2, ..self.settings.clone() };
+            let settings = self.settings.with_fixed_stall_timeout(REPLICA_TIMEOUT / 2);
             readers.extend((0..followers).map(|index| {
                 let context = self.context.clone();
                 Arc::new(Link::start(Target::Replica(index), settings.clone(), context))

@@ -19,6 +19,8 @@
 //! - After the server had no capacity for a write, the client sends fewer writes at a time. It sends the rejected write
 //!   again when it can acknowledge more writes, which frees space for results, or else after an increasing delay.
 //!   A write that waits for this until it can no longer succeed fails early, so that the next one can.
+//! - A server also seems silent while a large frame crosses a slow link. After a long silence, the client therefore waits
+//!   longer for a while, and gives keep-alives frames of their own.
 //! - Queues are bounded. So are the unanswered requests on the stream, and the distance between the latest and the
 //!   acknowledged sequence number.
 //!
@@ -69,8 +71,22 @@ pub(crate) struct Settings {
     pub(crate) session_timeout: Duration,
     /// How long a server can be silent while requests are in flight before the client tries another one.
     pub(crate) stall_timeout: Duration,
+    /// The same while the link seems slow.
+    pub(crate) slow_stall_timeout: Duration,
     /// The name of the client in server logs.
     pub(crate) client_name: String,
+}
+
+impl Settings {
+    pub(crate) fn new(session_timeout: Duration, stall_timeout: Duration, client_name: String) -> Self {
+        // A stall timeout is about a quarter of the session timeout, so the session outlasts the longer one, too.
+        Self { session_timeout, stall_timeout, slow_stall_timeout: 3 * stall_timeout, client_name }
+    }
+
+    /// The settings with a stall timeout that never grows.
+    pub(crate) fn with_fixed_stall_timeout(&self, stall_timeout: Duration) -> Self {
+        Self { stall_timeout, slow_stall_timeout: stall_timeout, ..self.clone() }
+    }
 }
 
 /// A request without a response.
@@ -165,6 +181,8 @@ pub(crate) struct Pipeline {
     connected: bool,
     /// Since when the server has been silent while requests are in flight.
     silent_since: Option<Monotonic>,
+    /// Until when the link seems slow.
+    slow_until: Monotonic,
     redirect: Option<Redirect>,
     /// The last problem of the connection or the session.
     problem: Option<Error>,
@@ -201,6 +219,7 @@ impl Pipeline {
             last_tick: Monotonic::default(),
             connected: false,
             silent_since: None,
+            slow_until: Monotonic::default(),
             redirect: None,
             problem: None,
             is_closing: false,
@@ -279,7 +298,7 @@ impl Pipeline {
     pub(crate) fn disconnected(&mut self, problem: Option<Error>) {
         self.connected = false;
         self.has_asked = false;
-        self.silent_since = None;
+        self.end_silence(self.last_tick);
         self.problem = problem.or(self.problem.take());
         self.backlog = Backlog::default();
         self.watches.disconnected();
@@ -323,7 +342,15 @@ impl Pipeline {
     }
 
     fn stalls_at(&self) -> Option<Monotonic> {
-        self.silent_since.map(|since| since + self.settings.stall_timeout)
+        let Settings { stall_timeout, slow_stall_timeout, .. } = self.settings;
+        self.silent_since
+            .map(|since| since + if since < self.slow_until { slow_stall_timeout } else { stall_timeout })
+    }
+
+    fn end_silence(&mut self, now: Monotonic) {
+        if self.silent_since.take().is_some_and(|since| since + self.settings.stall_timeout <= now) {
+            self.slow_until = now + self.settings.slow_stall_timeout;
+        }
     }
 
     /// When a keep-alive tests a silent server. Its reply shows that a write only takes long, before the client asks other replicas.

@@ -20,6 +20,7 @@ impl Pipeline {
         for delivery in frame.deliveries {
             self.watches.delivered(delivery);
         }
+        self.end_silence(now);
         self.silent_since = (!self.in_flight.is_empty()).then_some(now);
     }
 

@@ -50,6 +50,11 @@ impl Pipeline {
             // Without a session, a keep-alive only confirms the leadership.
             requests.push(self.tagged(Body::KeepAlive(wire::KeepAlive::default()), InFlight::Search));
         }
+        if now < self.slow_until && !requests.is_empty() {
+            // A server reads no request of a frame before the whole frame has arrived.
+            self.silent_since.get_or_insert(now);
+            return Some(wire::ClientFrame { requests, ..Default::default() });
+        }
         let (mut bytes, mut frame) = (0, wire::ClientFrame::default());
         while bytes < FRAME_WATCH_BYTES_MAX
             && requests.len() < FRAME_REQUESTS_MAX

@@ -31,11 +31,7 @@ type Sent = (u64, RequestBody);
 
 impl Client {
     fn new() -> Self {
-        let settings = Settings {
-            session_timeout: SECOND * 20,
-            stall_timeout: SECOND * 3,
-            client_name: "test".to_owned(),
-        };
+        let settings = Settings::new(SECOND * 20, SECOND * 3, "test".to_owned());
         Self { pipeline: Pipeline::new(settings, Arc::default(), 1), now: START, last_id: 0 }
     }
 
@@ -128,6 +124,32 @@ impl Client {
     fn pass(&mut self, time: Duration) {
         self.now = self.now + time;
         self.pipeline.tick(self.now);
+    }
+
+    /// Runs until no request is pending, on a link that needs `transfer` for each frame with a read or a write. Returns the
+    /// times at which keep-alives have arrived.
+    fn finish_on_slow_link(&mut self, transfer: Duration) -> Vec<Monotonic> {
+        let is_keep_alive = |(_, body): &Sent| matches!(body, RequestBody::KeepAlive(_));
+        let mut frames = VecDeque::<(Monotonic, Vec<Sent>)>::new();
+        let mut keep_alives = Vec::new();
+        while !self.pipeline.pending.is_empty() {
+            self.pass(SECOND / 10);
+            if self.pipeline.is_stalled(self.now) {
+                self.reconnect();
+                frames.clear();
+            }
+            let sent = self.send();
+            if !sent.is_empty() {
+                let start = frames.back().map_or(self.now, |(arrival, _)| *arrival);
+                let arrival = if sent.iter().all(is_keep_alive) { start } else { start + transfer };
+                frames.push_back((arrival, sent));
+            }
+            while let Some((_, arrived)) = frames.pop_front_if(|(arrival, _)| *arrival <= self.now) {
+                keep_alives.extend(arrived.iter().any(is_keep_alive).then_some(self.now));
+                arrived.iter().for_each(|(tag, _)| self.succeed(*tag));
+            }
+        }
+        keep_alives
     }
 }
 
@@ -575,6 +597,55 @@ fn server_that_answers_keep_alives_is_not_stalled_by_a_long_write() {
     }
     client.succeed(long);
     assert!(write.try_recv().unwrap().is_ok());
+}
+
+#[test]
+fn bug_request_succeeds_if_its_transfer_takes_longer_than_the_stall_timeout() {
+    for submit in [Client::read, |client: &mut Client| client.write("large")] {
+        let mut client = Client::in_session();
+        let mut answered = submit(&mut client);
+        client.finish_on_slow_link(SECOND * 5);
+        answered.try_recv().unwrap().unwrap();
+
+        let start = client.now;
+        let mut next = submit(&mut client);
+        client.finish_on_slow_link(SECOND * 5);
+        next.try_recv().unwrap().unwrap();
+        assert!(client.now < start + SECOND * 6, "the next one needs only one attempt");
+    }
+}
+
+#[test]
+fn bug_writes_that_never_arrive_do_not_end_the_session() {
+    let mut client = Client::in_session();
+    let mut times = vec![client.now];
+    for _ in 0..10 {
+        let mut write = client.write("too large for the link");
+        times.extend(client.finish_on_slow_link(SECOND * 3_600));
+        assert_eq!(write.try_recv().unwrap().unwrap_err().code(), ErrorCode::Timeout);
+    }
+    times.push(client.now);
+    let longest = times.array_windows().map(|[before, after]| after.since(*before)).max().unwrap();
+    assert!(longest < client.pipeline.settings.session_timeout, "no keep-alive for {longest:?}");
+}
+
+#[test]
+fn stall_timeout_grows_only_shortly_after_a_stall_and_unless_it_is_fixed() {
+    for (pause, is_fixed, expected) in [(8, false, 9), (9, false, 3), (0, true, 3)] {
+        let mut client = Client::connected();
+        if is_fixed {
+            client.pipeline.settings = client.pipeline.settings.with_fixed_stall_timeout(SECOND * 3);
+        }
+        let _first = client.read();
+        client.send();
+        client.pass(SECOND * 3);
+        client.reconnect();
+        client.finish_on_slow_link(Duration::ZERO);
+        client.now = START + SECOND * (3 + pause);
+        let _second = client.read();
+        client.send();
+        assert_eq!(client.pipeline.stalls_at(), Some(client.now + SECOND * expected), "after {pause} s");
+    }
 }
 
 #[test]

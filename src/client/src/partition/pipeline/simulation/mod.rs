@@ -46,11 +46,7 @@ struct Simulation {
 impl Simulation {
     fn new(seed: u64) -> Self {
         let mut schedule = Schedule::new(seed);
-        let settings = Settings {
-            session_timeout: SESSION_TIMEOUT,
-            stall_timeout: MILLISECOND * 1_500,
-            client_name: String::new(),
-        };
+        let settings = Settings::new(SESSION_TIMEOUT, MILLISECOND * 1_500, String::new());
         let keep_alive_ms = if schedule.one_in(2) { 400 } else { 2 };
         Self {
             server: Server::new(keep_alive_ms),
