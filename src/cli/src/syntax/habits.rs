@@ -35,6 +35,9 @@ pub(super) fn with_tip(mut error: clap::Error, program: &Command, arguments: &[O
     let noun = words.first().and_then(|word| program.find_subcommand(word));
     let kind = noun.and_then(|noun| input::kind(noun.get_name()).ok());
     let tip = match (kind, unknown.as_deref()) {
+        (Some(kind), Some("ls")) if noun.is_some_and(|noun| noun.find_subcommand("list").is_some()) => {
+            Some(format!("to list the content, run `synod {} list NAME`; {}", kind.as_str(), listing(kind)))
+        }
         (Some(kind), Some("list" | "ls")) => Some(listing(kind)),
         (Some(kind), None) if lacks_name && words.iter().skip(1).any(|word| *word == "list") => {
             Some(listing(kind))

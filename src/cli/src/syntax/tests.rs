@@ -181,6 +181,7 @@ fn habits_from_other_programs_get_the_answer_or_the_right_command() {
         ("get a", "`synod map get "),
         ("watch a", "`synod map watch "),
         ("del a", "`synod map remove "),
+        ("map ls users", "`synod map list NAME`"),
         ("set color blue", "`synod map put "),
         ("lock nightly true", "`synod lock run "),
         ("queue delete jobs", "`synod primitive delete queue NAME`"),
