@@ -19,8 +19,8 @@
 //! - After the server had no capacity for a write, the client sends fewer writes at a time. It sends the rejected write
 //!   again when it can acknowledge more writes, which frees space for results, or else after an increasing delay.
 //!   A write that waits for this until it can no longer succeed fails early, so that the next one can.
-//! - A server also seems silent while a large frame crosses a slow link. After a long silence, the client therefore waits
-//!   longer for a while, and gives keep-alives frames of their own.
+//! - A server also seems silent while a large frame crosses a slow network. For a while after a long silence, the client
+//!   therefore waits longer, sends small frames, and gives keep-alives frames of their own.
 //! - Queues are bounded. So are the unanswered requests on the stream, and the distance between the latest and the
 //!   acknowledged sequence number.
 //!
@@ -71,7 +71,7 @@ pub(crate) struct Settings {
     pub(crate) session_timeout: Duration,
     /// How long a server can be silent while requests are in flight before the client tries another one.
     pub(crate) stall_timeout: Duration,
-    /// The same while the link seems slow.
+    /// The stall timeout while the network seems slow.
     pub(crate) slow_stall_timeout: Duration,
     /// The name of the client in server logs.
     pub(crate) client_name: String,
@@ -79,8 +79,9 @@ pub(crate) struct Settings {
 
 impl Settings {
     pub(crate) fn new(session_timeout: Duration, stall_timeout: Duration, client_name: String) -> Self {
-        // A stall timeout is about a quarter of the session timeout, so the session outlasts the longer one, too.
-        Self { session_timeout, stall_timeout, slow_stall_timeout: 3 * stall_timeout, client_name }
+        // When a silence begins, the last keep-alive can be a quarter of the session timeout old.
+        let slow_stall_timeout = (3 * stall_timeout).min(session_timeout * 3 / 5);
+        Self { session_timeout, stall_timeout, slow_stall_timeout, client_name }
     }
 
     /// The settings with a stall timeout that never grows.
@@ -181,7 +182,7 @@ pub(crate) struct Pipeline {
     connected: bool,
     /// Since when the server has been silent while requests are in flight.
     silent_since: Option<Monotonic>,
-    /// Until when the link seems slow.
+    /// Until when the network seems slow.
     slow_until: Monotonic,
     redirect: Option<Redirect>,
     /// The last problem of the connection or the session.

@@ -16,6 +16,8 @@ pub(super) const IN_FLIGHT_MAX: usize = 4_096;
 /// A frame is complete when it has this many requests or this many bytes.
 pub(super) const FRAME_REQUESTS_MAX: usize = 1_024;
 const FRAME_BYTES_MAX: usize = 1 << 20;
+/// While the network seems slow, a frame is complete at this size. The replies to each frame then show progress.
+const SLOW_FRAME_BYTES_MAX: usize = 64 << 10;
 /// A frame takes no more watches at this size. A server limits the parts of a frame, and a watch can have as many parts as
 /// bytes. All other requests have only a few parts, because commands and queries are already encoded.
 const FRAME_WATCH_BYTES_MAX: usize = REQUEST_PARTS_MAX / 2;
@@ -50,7 +52,8 @@ impl Pipeline {
             // Without a session, a keep-alive only confirms the leadership.
             requests.push(self.tagged(Body::KeepAlive(wire::KeepAlive::default()), InFlight::Search));
         }
-        if now < self.slow_until && !requests.is_empty() {
+        let is_slow = now < self.slow_until;
+        if is_slow && !requests.is_empty() {
             // A server reads no request of a frame before the whole frame has arrived.
             self.silent_since.get_or_insert(now);
             return Some(wire::ClientFrame { requests, ..Default::default() });
@@ -69,9 +72,8 @@ impl Pipeline {
                 self.watches.sent(watch, self.last_tag);
             }
         }
-        while bytes < FRAME_BYTES_MAX
-            && requests.len() < FRAME_REQUESTS_MAX
-            && self.in_flight.len() < IN_FLIGHT_MAX
+        let bytes_max = if is_slow { SLOW_FRAME_BYTES_MAX } else { FRAME_BYTES_MAX };
+        while bytes < bytes_max && requests.len() < FRAME_REQUESTS_MAX && self.in_flight.len() < IN_FLIGHT_MAX
         {
             // Alternate between reads and writes, so that neither blocks the other.
             let next = [self.next_read(), self.next_write(now)];

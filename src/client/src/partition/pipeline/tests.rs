@@ -126,9 +126,9 @@ impl Client {
         self.pipeline.tick(self.now);
     }
 
-    /// Runs until no request is pending, on a link that needs `transfer` for each frame with a read or a write. Returns the
+    /// Runs until no request is pending, on a network that needs `transfer` for each read or write of a frame. Returns the
     /// times at which keep-alives have arrived.
-    fn finish_on_slow_link(&mut self, transfer: Duration) -> Vec<Monotonic> {
+    fn finish_on_slow_network(&mut self, transfer: Duration) -> Vec<Monotonic> {
         let is_keep_alive = |(_, body): &Sent| matches!(body, RequestBody::KeepAlive(_));
         let mut frames = VecDeque::<(Monotonic, Vec<Sent>)>::new();
         let mut keep_alives = Vec::new();
@@ -141,7 +141,7 @@ impl Client {
             let sent = self.send();
             if !sent.is_empty() {
                 let start = frames.back().map_or(self.now, |(arrival, _)| *arrival);
-                let arrival = if sent.iter().all(is_keep_alive) { start } else { start + transfer };
+                let arrival = sent.iter().filter(|it| !is_keep_alive(it)).fold(start, |at, _| at + transfer);
                 frames.push_back((arrival, sent));
             }
             while let Some((_, arrived)) = frames.pop_front_if(|(arrival, _)| *arrival <= self.now) {
@@ -604,29 +604,48 @@ fn bug_request_succeeds_if_its_transfer_takes_longer_than_the_stall_timeout() {
     for submit in [Client::read, |client: &mut Client| client.write("large")] {
         let mut client = Client::in_session();
         let mut answered = submit(&mut client);
-        client.finish_on_slow_link(SECOND * 5);
+        client.finish_on_slow_network(SECOND * 5);
         answered.try_recv().unwrap().unwrap();
 
-        let start = client.now;
-        let mut next = submit(&mut client);
-        client.finish_on_slow_link(SECOND * 5);
-        next.try_recv().unwrap().unwrap();
-        assert!(client.now < start + SECOND * 6, "the next one needs only one attempt");
+        for _ in 0..3 {
+            let start = client.now;
+            let mut next = submit(&mut client);
+            client.finish_on_slow_network(SECOND * 5);
+            next.try_recv().unwrap().unwrap();
+            assert!(client.now < start + SECOND * 6, "later requests need only one attempt");
+        }
+    }
+}
+
+#[test]
+fn bug_writes_succeed_if_only_their_common_frame_is_too_large_for_the_network() {
+    let mut client = Client::in_session();
+    let chunk = Bytes::from(vec![0; 256 << 10]);
+    let write = |_| client.submit(Work::Write { command: chunk.clone(), scope: SessionScope::Any });
+    let mut writes = Vec::from_iter((0..4).map(write));
+    client.finish_on_slow_network(SECOND * 5 / 2);
+    // The others reach their deadlines.
+    for write in &mut writes[..2] {
+        write.try_recv().unwrap().unwrap();
     }
 }
 
 #[test]
 fn bug_writes_that_never_arrive_do_not_end_the_session() {
-    let mut client = Client::in_session();
-    let mut times = vec![client.now];
-    for _ in 0..10 {
-        let mut write = client.write("too large for the link");
-        times.extend(client.finish_on_slow_link(SECOND * 3_600));
-        assert_eq!(write.try_recv().unwrap().unwrap_err().code(), ErrorCode::Timeout);
+    for timeout in [SECOND * 12, SECOND * 15, SECOND * 20] {
+        let mut client = Client::in_session();
+        client.pipeline.settings = Settings::new(timeout, SECOND * 3, String::new());
+        let mut times = vec![client.now];
+        for _ in 0..10 {
+            let mut write = client.write("too large for the network");
+            times.extend(client.finish_on_slow_network(SECOND * 3_600));
+            assert_eq!(write.try_recv().unwrap().unwrap_err().code(), ErrorCode::Timeout);
+        }
+        times.push(client.now);
+        let longest = times.array_windows().map(|[before, after]| after.since(*before)).max().unwrap();
+        // The write can also begin just before a keep-alive is due.
+        assert!(longest + timeout / 4 < timeout, "no keep-alive for {longest:?} of {timeout:?}");
     }
-    times.push(client.now);
-    let longest = times.array_windows().map(|[before, after]| after.since(*before)).max().unwrap();
-    assert!(longest < client.pipeline.settings.session_timeout, "no keep-alive for {longest:?}");
 }
 
 #[test]
@@ -640,7 +659,7 @@ fn stall_timeout_grows_only_shortly_after_a_stall_and_unless_it_is_fixed() {
         client.send();
         client.pass(SECOND * 3);
         client.reconnect();
-        client.finish_on_slow_link(Duration::ZERO);
+        client.finish_on_slow_network(Duration::ZERO);
         client.now = START + SECOND * (3 + pause);
         let _second = client.read();
         client.send();
