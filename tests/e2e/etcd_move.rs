@@ -11,6 +11,7 @@ use crate::{SMALL, local};
 
 const ETCDCTL: &str = "localhost/etcdctl:e2e";
 const SERVICE: &str = "--endpoints=http://etcd:2379";
+const OPTIONS: &[&str] = &[SERVICE, "--dial-timeout=60s", "--command-timeout=60s"];
 
 const SETTINGS: &str =
     "  etcd: {awaitImport: true, access: Open, plainText: true, advertiseUrls: ['http://etcd:2379']}\n";
@@ -79,6 +80,23 @@ fn take_over(namespace: &Namespace) {
     println!("{log}");
 }
 
+/// Changes the key, and returns a response with the new revision. An election can leave the outcome of a put unknown, so this
+/// reads the key before it tries again.
+fn put_once(namespace: &Namespace, value: &str) -> String {
+    let attempt = |number| {
+        let pod = format!("put-{number}");
+        namespace.start_pod(&pod, ETCDCTL, &[OPTIONS, &["put", "key", value, "--write-out=fields"]].concat());
+        let (has_succeeded, log) = namespace.try_finish_pod(&pod);
+        if has_succeeded {
+            return Some(log);
+        }
+        assert!(log.contains("possibly due to previous leader failure"), "{log}");
+        let get = [OPTIONS, &["get", "key", "--write-out=fields"]].concat();
+        Some(namespace.run_pod(&format!("get-{number}"), ETCDCTL, &get)).filter(|it| it.contains(value))
+    };
+    (0..3).find_map(attempt).expect("three elections in a row")
+}
+
 #[test]
 #[ignore = "needs the local cluster"]
 fn watch_continues_behind_the_service_of_etcd() {
@@ -96,10 +114,7 @@ fn watch_continues_behind_the_service_of_etcd() {
         |group: &serde_json::Value| group["status"]["conditions"].to_string().contains("awaiting an import");
     namespace.wait("partitiongroup/small", awaits);
 
-    let etcdctl = |pod: &str, words: &[&str]| {
-        let options = [SERVICE, "--dial-timeout=60s", "--command-timeout=60s"];
-        namespace.run_pod(pod, ETCDCTL, &[&options[..], words].concat())
-    };
+    let etcdctl = |pod: &str, words: &[&str]| namespace.run_pod(pod, ETCDCTL, &[OPTIONS, words].concat());
     let watch_has = |values: &[&str]| {
         wait_until("the events of the watch", || {
             let (_, log) = namespace.try_kubectl(&["logs", "watch"], None);
@@ -112,8 +127,8 @@ fn watch_continues_behind_the_service_of_etcd() {
     watch_has(&["on-etcd"]);
 
     take_over(&namespace);
-    let put = etcdctl("after", &["put", "key", "on-synod", "--write-out=json"]);
-    assert!(put.contains("\"revision\":3,"), "{put}");
+    let put = put_once(&namespace, "on-synod");
+    assert!(put.lines().any(|line| line == "\"Revision\" : 3"), "{put}");
     watch_has(&["on-etcd", "on-synod"]);
     assert_eq!(etcdctl("members", &["member", "list"]).matches(", http://etcd:2379,").count(), 3);
     namespace.wait("partitiongroup/small", |group| !awaits(group));

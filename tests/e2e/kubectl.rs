@@ -207,11 +207,16 @@ spec:
     }
 
     pub(crate) fn finish_pod(&self, name: &str) -> String {
+        let (has_succeeded, log) = self.try_finish_pod(name);
+        assert!(has_succeeded, "pod {name} has failed: {log}");
+        log
+    }
+
+    /// Waits until a pod has completed. Returns whether it has succeeded, and its log.
+    pub(crate) fn try_finish_pod(&self, name: &str) -> (bool, String) {
         let phase = |pod: &Value| pod["status"]["phase"].as_str().unwrap_or_default().to_owned();
         self.wait(&format!("pod/{name}"), |pod| ["Succeeded", "Failed"].contains(&phase(pod).as_str()));
-        let log = self.kubectl(&["logs", name]);
-        assert_eq!(phase(&self.get(&format!("pod/{name}"))), "Succeeded", "{log}");
-        log
+        (phase(&self.get(&format!("pod/{name}"))) == "Succeeded", self.kubectl(&["logs", name]))
     }
 }
 
