@@ -7,7 +7,8 @@ use std::sync::Arc;
 
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, CertifiedIssuer, DistinguishedName,
-    DnType, IsCa, KeyIdMethod, KeyPair, KeyUsagePurpose, RevokedCertParams, SanType, date_time_ymd,
+    DnType, IsCa, KeyIdMethod, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, RevokedCertParams, SanType,
+    date_time_ymd,
 };
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Error, Identity};
 
@@ -41,7 +42,7 @@ impl Certificates {
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         // OpenSSL treats a certificate with the name of its issuer as self-signed.
         params.distinguished_name.push(DnType::CommonName, "CA");
-        let issuer = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
+        let issuer = CertifiedIssuer::self_signed(params, generate_key()).unwrap();
         Self { issuer: Arc::new(issuer), host: host.to_string() }
     }
 
@@ -57,7 +58,7 @@ impl Certificates {
 
     /// As [`Certificates::issue`], with changes such as another validity or common name.
     pub fn issue_with(&self, uris: &[&str], change: impl FnOnce(&mut CertificateParams)) -> Pair {
-        let key = KeyPair::generate().unwrap();
+        let key = generate_key();
         let mut params = CertificateParams::new([self.host.clone()]).unwrap();
         params.subject_alt_names.extend(uris.iter().map(|uri| SanType::URI((*uri).try_into().unwrap())));
         change(&mut params);
@@ -127,4 +128,9 @@ impl Pair {
             fs::write(dir.join(name), pem).unwrap();
         }
     }
+}
+
+/// A key on the curve that the operator uses.
+fn generate_key() -> KeyPair {
+    KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).unwrap()
 }

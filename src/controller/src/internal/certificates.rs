@@ -5,7 +5,7 @@ use std::ops::Range;
 use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, Error, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose, SanType,
+    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SanType,
 };
 use synod_grants::internal::ClientIdentity;
 use time::OffsetDateTime;
@@ -20,7 +20,7 @@ pub const fn period(now: i64, seconds: i64) -> Range<i64> {
 
 /// Generates a CA. `name` returns its common name for its public key.
 pub fn generate_ca(name: impl FnOnce(&[u8]) -> String, period: Range<i64>) -> Result<Issued, Error> {
-    let key = KeyPair::generate()?;
+    let key = generate_key()?;
     let mut params = params(&name(key.public_key_raw()), period);
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
@@ -61,13 +61,18 @@ impl Signer {
         names: Vec<SanType>,
         is_server: bool,
     ) -> Result<Issued, Error> {
-        let key = KeyPair::generate()?;
+        let key = generate_key()?;
         params.subject_alt_names = names;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = if is_server { vec![ServerAuth, ClientAuth] } else { vec![ClientAuth] };
         params.use_authority_key_identifier_extension = true;
         Ok((params.signed_by(&key, &self.0)?.pem(), key.serialize_pem()))
     }
+}
+
+/// The default of `rcgen` is P-384, which needs much more CPU time for each handshake and each grant.
+fn generate_key() -> Result<KeyPair, Error> {
+    KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)
 }
 
 fn params(common_name: &str, period: Range<i64>) -> CertificateParams {
@@ -77,4 +82,18 @@ fn params(common_name: &str, period: Range<i64>) -> CertificateParams {
     params.distinguished_name.push(DnType::CommonName, common_name);
     (params.not_before, params.not_after) = (at(period.start), at(period.end));
     params
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bug_keys_are_on_the_curve_p256() {
+        let (ca, ca_key) = generate_ca(|_| "CA".to_owned(), 0..1).unwrap();
+        let (_, key) = Signer::new(&ca, &ca_key).unwrap().issue("node", Vec::new(), true, 0..1).unwrap();
+        for key in [ca_key, key] {
+            assert_eq!(KeyPair::from_pem(&key).unwrap().algorithm(), &PKCS_ECDSA_P256_SHA256);
+        }
+    }
 }
