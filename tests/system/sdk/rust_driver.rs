@@ -397,7 +397,8 @@ impl Driver {
             "ok" => Ok(()),
             "notHeld" => Err(error_of(ErrorCode::NotHeld, "as requested")),
             "error" => Err(error_of(ErrorCode::Internal, LEADER_ERROR)),
-            _ => panic!("as requested"),
+            // A panic without a report, which would look like the failure of a test.
+            _ => std::panic::resume_unwind(Box::new("as requested")),
         }
     }
 
