@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use serde_json::{Value, json};
-use synod_harness::{DEADLINE, soon};
+use synod_harness::{DEADLINE, eventually, soon};
 use synod_testkit::linearizability::models::counter::{self, CounterModel};
 use synod_testkit::linearizability::models::register::{self, RegisterModel};
 use synod_testkit::linearizability::{Budget, Model, Operation, check};
@@ -46,6 +46,16 @@ fn happened(outcome: &Outcome) -> Happened {
     let Err(error) = outcome else { return Some(true) };
     assert!(error["retryable"] == true || error["mayHaveHappened"] == true, "{error}");
     (error["mayHaveHappened"] == false).then_some(false)
+}
+
+/// As [`happened`], for a write in several steps. If a long fault ends its session before the deciding step, it has no effect.
+fn happened_in_steps(outcome: &Outcome) -> Happened {
+    match outcome {
+        Err(error) if error["code"] == "SESSION_NOT_FOUND" && error["mayHaveHappened"] == false => {
+            Some(false)
+        }
+        _ => happened(outcome),
+    }
 }
 
 fn number(value: &Value) -> u64 {
@@ -153,7 +163,7 @@ impl Run {
         let id = self.unique();
         let inserts: BTreeMap<_, _> = keys_of(id).map(|key| (key, "")).collect();
         let outcome = driver.call("map.transact", json!({"name": "ledger", "inserts": inserts})).await;
-        self.transactions.borrow_mut().insert(id, happened(&outcome));
+        self.transactions.borrow_mut().insert(id, happened_in_steps(&outcome));
         outcome.is_ok()
     }
 
@@ -161,9 +171,8 @@ impl Run {
         let value = self.unique().to_string();
         let pushed = driver.call("queue.push", json!({"name": QUEUES[0], "value": value})).await;
         self.pushes.borrow_mut().insert(value, happened(&pushed));
-        happened(&driver.call("queue.move", json!({"name": QUEUES[0], "destination": QUEUES[1]})).await)
-            == Some(true)
-            && pushed.is_ok()
+        let moved = driver.call("queue.move", json!({"name": QUEUES[0], "destination": QUEUES[1]})).await;
+        happened_in_steps(&moved) == Some(true) && pushed.is_ok()
     }
 
     /// The client holds the lock from its grant until the last question that it answers with yes.
@@ -212,8 +221,7 @@ pub async fn run(drivers: &[Driver], faults: impl AsyncFnOnce(&Run)) {
         pushes: RefCell::default(),
         holdings: RefCell::default(),
     };
-    let watches =
-        join_all(drivers.iter().map(|driver| driver.begin("map.watch", json!({"name": "ledger"})))).await;
+    let watches = join_all(drivers.iter().map(watch_ledger)).await;
     let workers = join_all(drivers.iter().map(async |driver| {
         tokio::join!(
             run.work(driver, "counters", Run::count),
@@ -237,11 +245,21 @@ pub async fn run(drivers: &[Driver], faults: impl AsyncFnOnce(&Run)) {
     assert!(counters.is_linearizable() && registers.is_linearizable(), "{counters}\n{registers}");
     assert_eq!(violations(&run.holdings.borrow()), []);
     let transactions = run.transactions.take();
-    for (driver, (_, started, lines)) in drivers.iter().zip(watches) {
-        started.unwrap();
+    for (driver, lines) in drivers.iter().zip(watches) {
         check_ledger(driver, transactions.clone(), lines).await;
     }
     check_queues(drivers, run.pushes.take()).await;
+}
+
+/// On a busy host, the start can take longer than the timeout of a call.
+async fn watch_ledger(driver: &Driver) -> Lines {
+    eventually(&format!("{} watches the ledger", driver.name), async || {
+        let (_, started, lines) = driver.begin("map.watch", json!({"name": "ledger"})).await;
+        // Asserts the kind of the error.
+        happened(&started);
+        started.map(|_| lines)
+    })
+    .await
 }
 
 /// Each transaction is whole or absent, and the watch has delivered each key once.
