@@ -186,7 +186,9 @@ fn google(
     (http, retries): Transport,
 ) -> Result<Box<dyn ObjectStore>> {
     const FILE: &str = "service-account.json";
-    let mut builder = GoogleCloudStorageBuilder::new().with_bucket_name(&address.bucket);
+    // Another endpoint can lack the API for batches.
+    let mut builder =
+        GoogleCloudStorageBuilder::new().with_bucket_name(&address.bucket).with_disable_bulk_delete(true);
     if let Some(endpoint) = address.parameters.get("endpoint") {
         builder = builder.with_base_url(endpoint.trim_end_matches('/'));
     }

@@ -177,6 +177,8 @@ impl Objects {
         result.map_err(|error| {
             let cause = redacted(&error.to_string(), &self.secrets);
             let code = match error {
+                // After an error that is not retryable, a restore would continue without the objects of this listing.
+                _ if action == "list" => ErrorCode::Unavailable,
                 StoreError::NotFound { .. } if action == "read" => return missing(name),
                 StoreError::NotFound { .. } => ErrorCode::NotFound,
                 StoreError::PermissionDenied { .. } | StoreError::Unauthenticated { .. } => {

@@ -1,4 +1,4 @@
-//! The requests of the client for S3, as a proxy on loopback sees them. `tests/external/backup/run` uses real servers.
+//! The requests of the clients for the cloud, as a proxy on loopback sees them. `tests/external/backup/run` uses real servers.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
@@ -65,9 +65,13 @@ fn serve(query: &str, statuses: Vec<&'static str>) -> (String, mpsc::Receiver<St
 
 fn connect(url: &str, is_writer: bool) -> Arc<dyn Store> {
     let dir = tempfile::tempdir().unwrap();
-    for (name, value) in
-        [("AWS_ACCESS_KEY_ID", "id"), ("AWS_SECRET_ACCESS_KEY", "secret"), ("PROXY_AUTHORIZATION", "Basic x")]
-    {
+    let account = r#"{"private_key": "", "private_key_id": "", "client_email": "", "disable_oauth": true}"#;
+    for (name, value) in [
+        ("AWS_ACCESS_KEY_ID", "id"),
+        ("AWS_SECRET_ACCESS_KEY", "secret"),
+        ("service-account.json", account),
+        ("PROXY_AUTHORIZATION", "Basic x"),
+    ] {
         std::fs::write(dir.path().join(name), value).unwrap();
     }
     let location = Location { credentials: Credentials::Directory(dir.path().into()), ..Location::new(url) };
@@ -117,6 +121,28 @@ fn bug_restore_outlasts_an_outage_after_the_first_response() {
     let (store, _requests) = open("", false, [vec![OK], vec![BUSY; 6], vec!["404 Not Found"]].concat());
     put(&*store, 0).unwrap();
     assert_fails(store.read("a", 0..4), "is missing");
+}
+
+#[test]
+fn bug_delete_needs_no_api_for_batches() {
+    for scheme in ["s3:", "gs:"] {
+        let (url, requests) = serve("", vec![OK]);
+        let deleted = connect(&url.replacen("s3:", scheme, 1), true).delete("a");
+        let request = requests.recv().unwrap();
+        assert!(request.contains("delete /bucket/"), "{request}");
+        deleted.unwrap();
+    }
+}
+
+#[test]
+fn bug_rejected_listing_is_an_outage() {
+    for status in ["401 Unauthorized", "403 Forbidden", "404 Not Found"] {
+        let (store, _requests) = open("", false, vec![status; 2]);
+        for error in [store.list("a").unwrap_err(), store.children("a").unwrap_err()] {
+            assert_eq!(error.code(), ErrorCode::Unavailable, "{error}");
+            assert!(error.message().contains(&format!("status code: {}", &status[..3])), "{error}");
+        }
+    }
 }
 
 /// Whether each request so far had a checksum.
