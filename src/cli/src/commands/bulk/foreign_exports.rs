@@ -100,7 +100,7 @@ pub(super) fn etcdctl(lines: &mut Lines<impl Read>) -> Result<Vec<Record>, BadLi
     let leased = kvs.iter().filter(|entry| entry.lease.is_some()).count();
     if leased > 0 {
         progress::notice(&format!(
-            "warning: keys that had a lease will not expire, and the file has {leased}; `synod import etcd` keeps leases"
+            "warning: keys that had a lease will not expire ({leased} in this file); `synod import etcd` keeps leases"
         ));
     }
     let record = |(number, entry): (u64, EtcdEntry)| {
