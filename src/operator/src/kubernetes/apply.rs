@@ -21,6 +21,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::answers::Answers;
 use super::common_metadata;
 use super::difference::contains;
+use super::find::Find as _;
 
 /// Annotation with the hash of the last applied object.
 pub(crate) const APPLIED: &str = "synod.dev/applied";
@@ -153,7 +154,7 @@ impl Writer<'_> {
         let live = match live {
             Some(live) => Some(live),
             // It might exist without the labels that the cache selects.
-            None => api.get_opt(&name).await.map_err(failed)?.map(Arc::new),
+            None => api.find(&name).await.map_err(failed)?.map(Arc::new),
         };
         let is_gone = uid.is_some() && uid != live.as_ref().and_then(|live| live.uid());
         if let Some(live) = live {

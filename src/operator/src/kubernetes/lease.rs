@@ -15,6 +15,7 @@ use kube::{Api, Client, ResourceExt as _};
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 use super::backoff::jittered;
+use super::find::Find as _;
 
 /// Name of the Lease object.
 pub(super) const NAME: &str = "synod-operator";
@@ -93,7 +94,7 @@ impl Candidate {
 
     /// Acquires the lease if it is free. Returns `None` if another operator holds it.
     async fn try_acquire(&self, observed: &mut Option<Observed>) -> Result<Option<Lease>, kube::Error> {
-        let Some(lease) = self.api.get_opt(NAME).await? else {
+        let Some(lease) = self.api.find(NAME).await? else {
             let metadata = ObjectMeta { name: Some(NAME.to_owned()), ..ObjectMeta::default() };
             let mut lease = Lease { metadata, spec: Some(self.acquired_spec(None)) };
             self.annotate(&mut lease);

@@ -28,6 +28,7 @@ mod create_or_replace;
 mod difference;
 mod directory;
 mod finalizer;
+mod find;
 mod group;
 mod group_changes;
 mod group_metrics;

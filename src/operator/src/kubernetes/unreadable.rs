@@ -19,6 +19,7 @@ use synod_api::names;
 use synod_api::v1alpha1::PartitionGroup;
 
 use super::condition::{NewCondition, Verdict, merge};
+use super::find::Find as _;
 use synod_controller::message;
 
 /// An object that cannot be decoded.
@@ -109,7 +110,7 @@ impl Unreadable {
             plural: self.plural.clone(),
         };
         let api: Api<DynamicObject> = Api::namespaced_with(client.clone(), &self.namespace, &kind);
-        let Some(object) = api.get_opt(&self.name).await? else { return Ok(false) };
+        let Some(object) = api.find(&self.name).await? else { return Ok(false) };
         let before = object
             .data
             .pointer("/status/conditions")

@@ -42,6 +42,7 @@ use super::cache::Cache;
 use super::certificates::{CaBundle, CertificateAuthority, TlsCredentials, Validity};
 use super::condition::{NewCondition, PROGRESS_DEADLINE, Verdict, find, merge, whole_seconds};
 use super::group::{CLIENT_PORT, belongs_to};
+use crate::kubernetes::find::Find as _;
 
 /// Delay until the next reconciliation after a conflict.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
@@ -299,7 +300,7 @@ async fn write_secret(context: &Context, wanted: &Wanted<'_>, now: i64) -> Resul
     let existing = match cached(&context.cache, client, name) {
         Some(secret) => Some(secret),
         // It might exist without the labels that the cache selects.
-        None => api.get_opt(name).await.map_err(|error| failed(api_message(&error)))?.map(Arc::new),
+        None => api.find(name).await.map_err(|error| failed(api_message(&error)))?.map(Arc::new),
     };
     if existing.as_ref().is_some_and(|secret| !secret::is_for(secret, client)) {
         let message = format!(

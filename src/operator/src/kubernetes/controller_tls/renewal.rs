@@ -23,6 +23,7 @@ use super::super::create_or_replace::create_or_replace;
 use super::super::health::Readiness;
 use super::handshake::ServerCertificate;
 use super::names::Names;
+use crate::kubernetes::find::Find as _;
 
 /// Secret with the CA and its private key.
 const CA_SECRET: &str = "synod-controller-authority";
@@ -160,7 +161,7 @@ impl CertificateRenewal {
 }
 
 async fn get<K: ManagedObject>(api: &Api<K>, name: &str) -> Result<Option<K>, ApplyError> {
-    api.get_opt(name).await.map_err(|source| ApplyError::ReadFailed {
+    api.find(name).await.map_err(|source| ApplyError::ReadFailed {
         kind: K::kind(&()).into_owned(),
         name: name.to_owned(),
         source,

@@ -27,6 +27,7 @@ use super::condition::{find, merge};
 use super::directory::ClusterDirectory;
 use super::finalizer;
 use super::group::guard::{Destruction, permit};
+use crate::kubernetes::find::Find as _;
 use synod_controller::service::{GroupKey, PrimitiveKey, create_primitive, delete_primitive, options_of};
 
 /// Finalizer that keeps the object until its primitive is deleted.
@@ -149,8 +150,7 @@ async fn delete(context: &Context, primitive: &Primitive, key: &GroupKey) -> Res
         return Ok(Next::requeue(jittered(RETRY_INTERVAL)));
     }
     // The cache might have an earlier policy.
-    let current =
-        api(context, primitive).get_opt(&primitive.name_any()).await.map_err(PrimitiveError::List)?;
+    let current = api(context, primitive).find(&primitive.name_any()).await.map_err(PrimitiveError::List)?;
     let Some(primitive) = &current.filter(|current| current.uid() == primitive.uid()) else {
         return Ok(Next::await_change());
     };

@@ -15,6 +15,7 @@ use synod_api::{labels, names};
 use synod_controller::internal::membership::Action;
 
 use super::retention::unless_changed;
+use crate::kubernetes::find::Find as _;
 use crate::kubernetes::group::node_set::{NodeSet, ReplicaObjects, SetId, has_same_spec};
 use crate::kubernetes::group::observe::lookup::belongs_to;
 use crate::kubernetes::group::observe::pod_state::pod_state;
@@ -197,7 +198,7 @@ impl<'a> Destroyer<'a> {
         for set in (0..group.spec.partitions).map(SetId) {
             // Kubernetes removes the finalizer `orphan` after the owner references.
             let found =
-                self.api::<StatefulSet>().get_metadata_opt(&names::partition(&name, set.namesake())).await?;
+                self.api::<StatefulSet>().find_metadata(&names::partition(&name, set.namesake())).await?;
             let is_orphaned = crate::kubernetes::finalizer::has(group, "orphan")
                 || found.is_some_and(|found| !belongs_to(&found, &uid));
             let is_own = |claim: &PersistentVolumeClaim| {

@@ -17,6 +17,7 @@ use synod_api::{VolumePolicy, labels, names};
 
 use super::destroy::Destroyer;
 use crate::kubernetes::finalizer;
+use crate::kubernetes::find::Find as _;
 use crate::kubernetes::group::node_set::NodeSet;
 use crate::kubernetes::group::plan::storage_class;
 use crate::kubernetes::group::state::GroupState;
@@ -42,7 +43,7 @@ pub(crate) async fn finalize(
     if !finalizer::has(cached, FINALIZER) {
         return Ok(true);
     }
-    let current = groups(context, cached).get_opt(&scope.name).await?;
+    let current = groups(context, cached).find(&scope.name).await?;
     let Some(group) = &current.filter(|current| current.uid() == cached.uid()) else { return Ok(true) };
     Destroyer::new(context, group).delete_all_claims().await?;
     set_finalizer(context, group, false).await

@@ -15,6 +15,7 @@ use synod_controller::internal::decide::verification;
 
 use super::build;
 use crate::kubernetes::apply::api_message;
+use crate::kubernetes::find::Find as _;
 use crate::kubernetes::group::observe::lookup::belongs_to;
 use crate::kubernetes::group::{Context, Scope, owner};
 
@@ -45,7 +46,7 @@ pub(crate) async fn schedule(
     let failed = |error: kube::Error| format!("cannot run the Job \"{name}\": {}", api_message(&error));
     let api: Api<Job> = Api::namespaced(context.client.clone(), &scope.namespace);
     let (last, generation) =
-        (api.get_opt(&name).await.map_err(failed)?, group.metadata.generation.unwrap_or(0).to_string());
+        (api.find(&name).await.map_err(failed)?, group.metadata.generation.unwrap_or(0).to_string());
     let mut is_outdated = false;
     if let Some(job) = last.as_ref().filter(|job| belongs_to(*job, &scope.uid))
         && let Some(obstacle) = obstacle(context, scope, job, now).await

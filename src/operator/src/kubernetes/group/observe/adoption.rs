@@ -14,6 +14,7 @@ use synod_types::PartitionId;
 use super::lookup::belongs_to;
 use crate::kubernetes::apply::{ApplyError, ManagedObject};
 use crate::kubernetes::cache::Cache;
+use crate::kubernetes::find::Find as _;
 use crate::kubernetes::group::{Context, Scope};
 
 /// The UID of the earlier group whose data this group has adopted, or is about to adopt.
@@ -97,14 +98,14 @@ impl Adopter<'_> {
         };
         // While Kubernetes orphans the objects of a deleted group, the cache might still have that group.
         let groups: Api<PartitionGroup> = Api::namespaced(self.client.clone(), namespace);
-        let current = groups.get_metadata_opt(group).await.map_err(failed)?;
+        let current = groups.find_metadata(group).await.map_err(failed)?;
         if !current
             .is_some_and(|it| it.uid().as_ref() == Some(uid) && it.metadata.deletion_timestamp.is_none())
         {
             return Ok(true);
         }
         let api: Api<K> = Api::namespaced(self.client.clone(), namespace);
-        let Some(object) = api.get_opt(name).await.map_err(failed)?.filter(|it| is_orphan(it, group)) else {
+        let Some(object) = api.find(name).await.map_err(failed)?.filter(|it| is_orphan(it, group)) else {
             return Ok(true);
         };
         tracing::info!(group = self.scope.label(), kind = %K::kind(&()), name, "adopting an object without an owner");

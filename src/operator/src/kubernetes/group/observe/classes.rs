@@ -8,6 +8,7 @@ use k8s_openapi::api::storage::v1::StorageClass;
 use kube::{Api, Client};
 
 use crate::kubernetes::apply::api_message;
+use crate::kubernetes::find::Find as _;
 use crate::kubernetes::group::node_set::{NodeSet, ReplicaObjects};
 use crate::kubernetes::group::plan::storage_class;
 
@@ -35,7 +36,7 @@ pub(crate) async fn check(client: &Client, sets: &mut [NodeSet]) {
 }
 
 async fn problem(client: &Client, class: &str) -> Option<String> {
-    match Api::<StorageClass>::all(client.clone()).get_metadata_opt(class).await {
+    match Api::<StorageClass>::all(client.clone()).find_metadata(class).await {
         Ok(Some(_)) => None,
         Ok(None) => Some(format!(
             "the StorageClass \"{class}\" does not exist: correct spec.storage.storageClassName, or create the class"

@@ -12,6 +12,7 @@ use kube::api::{ListParams, ObjectMeta};
 use kube::{Api, ResourceExt as _};
 
 use super::warning::{Cause, Warning};
+use crate::kubernetes::find::Find as _;
 use crate::kubernetes::group::Context;
 use crate::kubernetes::group::node_set::NodeSet;
 
@@ -104,7 +105,7 @@ async fn volume_of(
     claim: &PersistentVolumeClaim,
 ) -> Result<Option<PersistentVolume>, kube::Error> {
     let Some(name) = claim.spec.as_ref().and_then(|spec| spec.volume_name.as_ref()) else { return Ok(None) };
-    Api::<PersistentVolume>::all(context.client.clone()).get_opt(name).await
+    Api::<PersistentVolume>::all(context.client.clone()).find(name).await
 }
 
 /// The node with a name, or with that value of a label. A node that has just registered again might not have the label yet.

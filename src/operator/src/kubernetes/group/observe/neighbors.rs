@@ -9,6 +9,7 @@ use synod_api::{labels, names};
 
 use crate::kubernetes::apply::ManagedObject;
 use crate::kubernetes::cache::Cache;
+use crate::kubernetes::find::Find as _;
 use crate::kubernetes::group::{Context, PORTS, Scope};
 
 /// The scope of a group, with the names of its Service and its ServiceAccount.
@@ -44,7 +45,7 @@ async fn alternative<K: ManagedObject + 'static>(
     }
     let (name, api) =
         (names::alternative(&scope.name), Api::<K>::namespaced(context.client.clone(), &scope.namespace));
-    (has(&name) || api.get_opt(&scope.name).await.ok()?.is_some_and(|it| !is_own(&it))).then_some(name)
+    (has(&name) || api.find(&scope.name).await.ok()?.is_some_and(|it| !is_own(&it))).then_some(name)
 }
 
 /// The problem, with the fix, if the Service of an application was applied over that of the group.

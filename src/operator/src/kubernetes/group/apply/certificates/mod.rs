@@ -47,6 +47,7 @@ use crate::kubernetes::certificates::{
 use crate::kubernetes::client::ledger::LEDGER;
 use crate::kubernetes::common_metadata;
 use crate::kubernetes::create_or_replace::create_or_replace;
+use crate::kubernetes::find::Find as _;
 use crate::kubernetes::group::observe::lookup::belongs_to;
 use crate::kubernetes::group::{Context, Scope};
 
@@ -230,7 +231,7 @@ impl CertificateStore<'_> {
         subject: &Names,
     ) -> Result<(TlsCredentials, Validity, Option<ByteString>), ProvidedError> {
         let api: Api<Secret> = Api::namespaced(self.writer.client.clone(), &self.scope.namespace);
-        let secret = api.get_opt(name).await.map_err(|source| {
+        let secret = api.find(name).await.map_err(|source| {
             ProvidedError::Apply(ApplyError::ReadFailed {
                 kind: "Secret".to_owned(),
                 name: name.to_owned(),
