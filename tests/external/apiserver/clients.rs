@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use axum::http::StatusCode;
 use k8s_openapi::api::core::v1::Secret;
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, ExtendedKeyUsagePurpose, IsCa,
@@ -22,6 +23,8 @@ use tempfile::TempDir;
 
 use crate::control_plane::{ControlPlane, Operator, Process};
 use crate::objects::complete;
+use crate::proxy::{Decision, RecordedRequest};
+use crate::test_cluster::TestCluster;
 
 const CRDS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../crds");
 
@@ -315,6 +318,37 @@ fn node_gets_the_revocations_of_the_spec_and_of_clients_that_were_deleted_withou
     assert!(identity(&plane, "till").issued_ms >= till.1);
     drop(node);
     wait_for(&plane, "partitiongroup/sample", "RevocationsApplied", "MembersMissing");
+}
+
+#[test]
+fn bug_client_is_revoked_with_its_definition_but_not_by_the_404_of_a_proxy() {
+    let cluster = TestCluster::start();
+    let TestCluster { plane, proxy, .. } = &cluster;
+    cluster.create_group_with_tls();
+    declare(plane, "cart", "sample", "Write");
+    wait_for(plane, "groupclient/cart", "Ready", "Reconciled");
+    let is_revoked = || {
+        let ledger: Value = serde_json::from_str(&entry(plane, "sample-ca", "clients.json")).unwrap();
+        ledger["revoked"]["cart"].is_number()
+    };
+
+    let began = tokio::time::Instant::now();
+    proxy.decide(|request| match request.path.contains("/groupclients") {
+        true if request.watches() => Decision::ExpireWatch,
+        true => Decision::Fail(StatusCode::NOT_FOUND),
+        false => Decision::Forward,
+    });
+    proxy.cut_watches();
+    let is_question = |it: &RecordedRequest| !it.writes() && it.path.ends_with("/groupclients/cart");
+    // The operator asks again only after it has acted on the first answer.
+    eventually_blocking("the operator has asked twice", || {
+        is_revoked() || proxy.requests_since(began, is_question).len() >= 2
+    });
+    assert!(!is_revoked(), "the client still exists");
+
+    plane.kubectl(&["delete", "-f", &format!("{CRDS}/groupclients.yaml")]);
+    proxy.decide(|_| Decision::Forward);
+    eventually_blocking("the client is revoked", is_revoked);
 }
 
 /// The errors with which the operator answers requests for a grant and for the certificate of an administrator.

@@ -6,7 +6,7 @@ use futures::StreamExt as _;
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::jiff::Timestamp;
 use kube::runtime::reflector::ObjectRef;
-use kube::{Api, ResourceExt as _};
+use kube::{Api, Client, Resource as _, ResourceExt as _};
 use synod_api::conditions::reasons;
 use synod_api::v1alpha1::GroupClient;
 use synod_api::{AccessType, TlsType, names};
@@ -19,6 +19,7 @@ use crate::kubernetes::apply::ApplyError;
 use crate::kubernetes::client::ledger::{Declared, Facts, Ledger};
 use crate::kubernetes::client::{self, policy};
 use crate::kubernetes::create_or_replace::create_or_replace;
+use crate::kubernetes::find::Find as _;
 use crate::kubernetes::group::state::GroupState;
 use crate::kubernetes::group::{Context, belongs_to};
 
@@ -130,8 +131,7 @@ impl GroupState<'_> {
         let secret = context.cache.secrets.get(&name).filter(|secret| belongs_to(&**secret, &scope.uid));
         let ledger = secret.as_deref().map(Ledger::read).unwrap_or_default();
         let declared = client::declared(&context.cache, self.group);
-        let deleted =
-            deleted(Api::namespaced(context.client.clone(), &scope.namespace), &ledger, &declared).await;
+        let deleted = deleted(&context.client, &scope.namespace, &ledger, &declared).await;
         let needs_policy = secret.is_some() && declared.iter().any(|client| ledger.is_exceeded_by(client));
         let has_policy = needs_policy && policy::check(&context.client).await.is_ok();
         let latest = self.revocations.lists().max_by_key(|list| list.version);
@@ -158,16 +158,25 @@ impl GroupState<'_> {
 
 /// The UIDs of the deleted clients in a ledger. The cache can also lack a client because it is stale, because the operator has no
 /// permission, or because the object cannot be decoded. So this asks the API server.
-async fn deleted(api: Api<GroupClient>, ledger: &Ledger, declared: &[Declared]) -> BTreeSet<String> {
+async fn deleted(
+    client: &Client,
+    namespace: &str,
+    ledger: &Ledger,
+    declared: &[Declared],
+) -> BTreeSet<String> {
+    let api = Api::<GroupClient>::namespaced(client.clone(), namespace);
     let known: BTreeSet<_> = declared.iter().map(|client| &client.uid).collect();
     let mut deleted = BTreeSet::new();
     for (name, entry) in ledger.clients.iter().filter(|(_, entry)| !known.contains(&entry.uid)) {
-        match api.get_metadata(name).await {
-            Ok(it) if it.uid().as_ref() == Some(&entry.uid) && it.metadata.deletion_timestamp.is_none() => {
+        match api.find_metadata(name).await {
+            Ok(Some(it))
+                if it.uid().as_ref() == Some(&entry.uid) && it.metadata.deletion_timestamp.is_none() =>
+            {
                 continue;
             }
             Ok(_) => {}
-            Err(kube::Error::Api(status)) if status.code == 404 => {}
+            // Kubernetes deletes all clients with their CRD, and its 404 then looks like that of a proxy.
+            Err(kube::Error::Api(status)) if status.code == 404 && is_crd_removed(client).await => {}
             Err(error) => {
                 tracing::warn!(client = name, %error, "cannot check whether a client was deleted, will retry");
                 break;
@@ -176,4 +185,10 @@ async fn deleted(api: Api<GroupClient>, ledger: &Ledger, declared: &[Declared]) 
         deleted.insert(entry.uid.clone());
     }
     deleted
+}
+
+/// Whether the API server lists Synod's resources without the clients.
+async fn is_crd_removed(client: &Client) -> bool {
+    let served = client.list_api_group_resources(synod_api::API_VERSION).await;
+    served.is_ok_and(|served| served.resources.iter().all(|it| it.name != GroupClient::plural(&())))
 }
