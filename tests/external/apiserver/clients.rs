@@ -332,19 +332,24 @@ fn bug_client_is_revoked_with_its_definition_but_not_by_the_404_of_a_proxy() {
         ledger["revoked"]["cart"].is_number()
     };
 
-    let began = tokio::time::Instant::now();
-    proxy.decide(|request| match request.path.contains("/groupclients") {
-        true if request.watches() => Decision::ExpireWatch,
-        true => Decision::Fail(StatusCode::NOT_FOUND),
-        false => Decision::Forward,
-    });
-    proxy.cut_watches();
-    let is_question = |it: &RecordedRequest| !it.writes() && it.path.ends_with("/groupclients/cart");
-    // The operator asks again only after it has acted on the first answer.
-    eventually_blocking("the operator has asked twice", || {
-        is_revoked() || proxy.requests_since(began, is_question).len() >= 2
-    });
-    assert!(!is_revoked(), "the client still exists");
+    for fails_discovery in [false, true] {
+        proxy.decide(move |request| match request.path.as_str() {
+            path if path.contains("/groupclients") && request.watches() => Decision::ExpireWatch,
+            path if path.contains("/groupclients") => Decision::Fail(StatusCode::NOT_FOUND),
+            path if path.ends_with(synod_api::API_VERSION) && fails_discovery => {
+                Decision::Fail(StatusCode::NOT_FOUND)
+            }
+            _ => Decision::Forward,
+        });
+        let began = tokio::time::Instant::now();
+        proxy.cut_watches();
+        let is_question = |it: &RecordedRequest| !it.writes() && it.path.ends_with("/groupclients/cart");
+        // The operator asks again only after it has acted on the first answer.
+        eventually_blocking("the operator has asked twice", || {
+            is_revoked() || proxy.requests_since(began, is_question).len() >= 2
+        });
+        assert!(!is_revoked(), "the client still exists");
+    }
 
     plane.kubectl(&["delete", "-f", &format!("{CRDS}/groupclients.yaml")]);
     proxy.decide(|_| Decision::Forward);
