@@ -43,7 +43,7 @@ spec:
               path: token
       containers:
       - name: operator
-        image: ghcr.io/synod-dev/synod:0.1.3
+        image: ghcr.io/synod-dev/synod:0.2.0
         imagePullPolicy: IfNotPresent
         args: [operator]
         env:
@@ -57,7 +57,7 @@ spec:
               fieldPath: metadata.namespace
         # Default image of the replicas.
         - name: SYNOD_IMAGE
-          value: ghcr.io/synod-dev/synod:0.1.3
+          value: ghcr.io/synod-dev/synod:0.2.0
         # `synod operator --help` lists the variables for pull secrets, namespaces and DNS names.
         - name: SYNOD_IMAGE_PULL_POLICY
           value: IfNotPresent

@@ -35,7 +35,7 @@ spec:
               path: token
       containers:
       - name: gateway
-        image: ghcr.io/synod-dev/synod:0.1.3
+        image: ghcr.io/synod-dev/synod:0.2.0
         args: [atomix, "--listen=[::]:5678", "--health-listen=[::]:9090"]
         volumeMounts:
         - name: synod-token

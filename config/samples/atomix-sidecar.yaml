@@ -29,7 +29,7 @@ spec:
       # With this restart policy, the gateway starts before the program, and stops after it. So the program keeps its locks
       # until it has ended.
       - name: atomix
-        image: ghcr.io/synod-dev/synod:0.1.3
+        image: ghcr.io/synod-dev/synod:0.2.0
         restartPolicy: Always
         args: [atomix, "--health-listen=[::]:9091"]
         volumeMounts:
