@@ -5,7 +5,7 @@ use std::sync::Arc;
 use prost::Message as _;
 use synod_proto::access::v1::{Grant, SignedGrant};
 use synod_proto::crypto;
-use tokio_rustls::rustls::crypto::ring::sign::any_supported_type;
+use tokio_rustls::rustls::crypto::aws_lc_rs::sign::any_supported_type;
 use tokio_rustls::rustls::pki_types::pem::{self, PemObject as _};
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::{self, sign::SigningKey};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use synod_proto::crypto::provider;
-use tokio_rustls::rustls::NamedGroup::{X25519, secp256r1, secp384r1};
+use tokio_rustls::rustls::NamedGroup::{X25519, X25519MLKEM768, secp256r1, secp384r1};
 use tokio_rustls::rustls::{ClientConfig, NamedGroup, RootCertStore, ServerConfig};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
@@ -36,8 +36,11 @@ async fn negotiate(offered: &[NamedGroup]) -> NamedGroup {
 }
 
 #[tokio::test]
-async fn server_prefers_p384_and_accepts_the_other_curves() {
-    assert_eq!(negotiate(&[X25519, secp256r1, secp384r1]).await, secp384r1);
+async fn key_exchange_is_post_quantum_and_accepts_the_curves() {
+    let preferred = Vec::from_iter(provider().kx_groups.iter().map(|group| group.name()));
+    assert_eq!(negotiate(&preferred).await, X25519MLKEM768);
+    assert_eq!(negotiate(&[X25519, X25519MLKEM768]).await, X25519MLKEM768);
+    assert_eq!(negotiate(&[secp384r1]).await, secp384r1);
     assert_eq!(negotiate(&[X25519]).await, X25519);
     assert_eq!(negotiate(&[secp256r1]).await, secp256r1);
 }

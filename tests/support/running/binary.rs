@@ -85,7 +85,7 @@ fn build(profile: &Path, arguments: &[&str]) {
         .args(["--quiet", "--profile", name, "--target-dir"])
         .arg(profile.parent().unwrap())
         .current_dir(env!("CARGO_MANIFEST_DIR"));
-    // Cargo sets these for the test. The build script of `ring` runs again if they change, and most crates depend on it.
+    // Cargo sets these for the test. The build script of `aws-lc-sys` runs again if they change, and most crates depend on it.
     let describes_test =
         |name: &str| ["CARGO_PKG_", "CARGO_MANIFEST_", "OUT_DIR"].iter().any(|start| name.starts_with(start));
     for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_str().is_some_and(describes_test)) {

@@ -10,9 +10,9 @@
 //!
 //! In version 2, the plaintext of a frame is its length(4, little-endian) and an LZ4 block.
 
+use aws_lc_rs::aead::{Aad, LessSafeKey, Nonce};
+use aws_lc_rs::rand::{SecureRandom as _, SystemRandom};
 use bytes::{Buf as _, Bytes, BytesMut};
-use ring::aead::{Aad, LessSafeKey, Nonce};
-use ring::rand::{SecureRandom as _, SystemRandom};
 use synod_types::{Error, ErrorCode, Result};
 
 use super::keys::{Key, KeyId, Keys, PUBLIC};

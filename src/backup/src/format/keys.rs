@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io::{self, Read as _};
 use std::path::Path;
 
-use ring::{aead, hkdf, hmac};
+use aws_lc_rs::{aead, hkdf, hmac};
 use synod_types::{Error, ErrorCode, Result};
 
 const KEY_BYTES_MIN: usize = 32;
@@ -32,7 +32,8 @@ impl Key {
 
     fn of(text: &[u8]) -> Self {
         let salt = hkdf::Salt::new(hkdf::HKDF_SHA256, b"synod backup key");
-        let digest = ring::digest::digest(&ring::digest::SHA256, &[b"synod backup key ID", text].concat());
+        let digest =
+            aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, &[b"synod backup key ID", text].concat());
         Self { id: digest.as_ref().first_chunk().copied().unwrap_or(PUBLIC), secret: salt.extract(text) }
     }
 

@@ -17,7 +17,7 @@ pub(crate) struct Owner {
 
 /// PERSISTED: stands for the name of a group.
 pub(crate) fn digest(group: &str) -> u64 {
-    let digest = ring::digest::digest(&ring::digest::SHA256, group.as_bytes());
+    let digest = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, group.as_bytes());
     digest.as_ref().first_chunk().copied().map_or(0, u64::from_be_bytes)
 }
 

@@ -214,7 +214,7 @@ impl Cluster {
             upload_id: "upload".into(),
             chunks: 1,
             size: data.len() as u64,
-            sha256: ring::digest::digest(&ring::digest::SHA256, &data).as_ref().to_vec().into(),
+            sha256: aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, &data).as_ref().to_vec().into(),
             ..Default::default()
         };
         let (primitive, upload_id) = (named("files"), commit.upload_id.clone());

@@ -3,9 +3,9 @@
 //! These permissions are checked in addition to those of the group: a client with a grant of Synod needs the level
 //! `administer` to change users.
 
+use aws_lc_rs::rand::{SecureRandom as _, SystemRandom};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use ring::rand::{SecureRandom as _, SystemRandom};
 use synod_proto::etcd::etcdserverpb::auth_server::Auth;
 use synod_proto::etcd::etcdserverpb::*;
 use synod_proto::keyspace::v1 as keyspace;

@@ -11,11 +11,11 @@ use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
+use aws_lc_rs::hmac;
 use axum::http::HeaderMap;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use parking_lot::Mutex;
-use ring::hmac;
 use synod_node::{Primitive, client_common_name};
 use synod_proto::keyspace::v1::{GetCredentialsRequest, GetCredentialsResponse, Identity};
 use synod_proto::primitive::v1::command::Operation as Write;

@@ -91,11 +91,7 @@ mod tls {
             let key = PrivateKeyDer::from_pem_slice(key)
                 .map_err(|_| ConfigError::new("key", "no private key found: use PEM"))?;
             let roots = Arc::new(roots);
-            #[expect(
-                deprecated,
-                reason = "a second provider would leave rustls without a default one in the program"
-            )]
-            let provider = Arc::new(rustls::crypto::ring::default_provider());
+            let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
             let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone());
             let server = ServerConfig::builder_with_provider(provider.clone())
                 .with_protocol_versions(&[&TLS13])

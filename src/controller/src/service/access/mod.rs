@@ -263,6 +263,6 @@ fn bearer(metadata: &MetadataMap) -> Result<&str, Error> {
 }
 
 fn hash(token: &str) -> TokenHash {
-    let digest = ring::digest::digest(&ring::digest::SHA256, token.as_bytes());
+    let digest = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, token.as_bytes());
     digest.as_ref().try_into().unwrap_or_default()
 }

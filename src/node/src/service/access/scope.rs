@@ -147,7 +147,7 @@ pub(super) fn expiry() -> Error {
 
 /// Identifies a user in sessions. A cryptographic hash, so that a user cannot choose a name with the ID of another one.
 fn user_id(name: &[u8]) -> u64 {
-    let digest = ring::digest::digest(&ring::digest::SHA256, name);
+    let digest = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, name);
     let first = digest.as_ref().first_chunk().copied().unwrap_or_default();
     u64::from_le_bytes(first).max(1)
 }
