@@ -104,16 +104,31 @@ def test_address_in_a_pod_gets_the_ca_and_the_grant(node: Node, controller: Cont
 def test_service_or_pod_names_its_group(controller: Controller, service: str) -> None:
     found = settings.resolve(f"{service}.bank.svc:5678", None, None, None, None, None, None, None, None, None, 1)
     assert (found.namespace, found.group) == ("bank", "a-p1x")
-    assert settings.is_address_of("a-p1x", f"{service}:5678")
-    assert not settings.is_address_of("a", f"{service}:5678")
 
 
-@pytest.mark.parametrize("namespace", ["shop", "default"], ids=["other group", "no group"])
-def test_plain_text_group_works_in_a_pod(controller: Controller, synod_group: Group, namespace: str) -> None:
-    (settings.SERVICE_ACCOUNT / "namespace").write_text(namespace)
-    with synod.connect(synod_group.addresses, application=namespace, timeout=PATIENCE) as client:
+def test_denial_never_falls_back_to_plain_text(controller: Controller, synod_group: Group) -> None:
+    (settings.SERVICE_ACCOUNT / "namespace").write_text("default")
+    with fails("FORBIDDEN", "start its address with http://"):
+        synod.connect(synod_group.addresses, timeout=PATIENCE)
+
+
+def test_failed_handshake_never_falls_back_to_plain_text(controller: Controller, synod_group: Group) -> None:
+    with fails("UNAVAILABLE", "SSL"):
+        connect_briefly(addresses=synod_group.addresses)
+
+
+def test_unusable_controller_never_falls_back_to_plain_text(
+    controller: Controller, synod_group: Group, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.delenv("KUBERNETES_SERVICE_HOST")
+    with fails("INVALID", "no CA certificate for the controller"):
+        synod.connect(synod_group.addresses, timeout=PATIENCE)
+
+
+def test_plain_text_address_needs_no_controller_in_a_pod(controller: Controller, synod_group: Group) -> None:
+    with synod.connect([f"http://{address}" for address in synod_group.addresses], timeout=PATIENCE) as client:
         assert (client.group, client.counter("plain").increment()) == ("default/test", 1)
-    assert controller.tokens
+    assert controller.tokens == []
 
 
 def test_named_group_never_falls_back_to_plain_text(controller: Controller, synod_group: Group) -> None:

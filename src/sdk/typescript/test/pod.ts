@@ -20,7 +20,7 @@ import {
   GetGrantResponseSchema,
   GroupSchema,
 } from "#internal/gen/synod/controller/v1/controller_pb.js";
-import { isHostOf, resolveSettings } from "#internal/protocol/settings.js";
+import { resolveSettings } from "#internal/protocol/settings.js";
 import { fails, group, Log, PATIENCE_MS, pluck, some, take, unavailable, until } from "./group.js";
 import { Proxy } from "./proxy.js";
 
@@ -162,20 +162,32 @@ test("pod: connects without settings, and sends each token only to its server", 
   assert.deepEqual(new Set(pod.tokens), new Set(["Bearer good-1"]));
 });
 
-test("pod: addresses get the CA and a grant, unless the controller has no group for them", async (context) => {
+test("pod: addresses get the CA and a grant", async (context) => {
   const pod = await new Pod(context).start();
-  const increment = async (addresses: string | readonly string[]): Promise<bigint> => {
-    await using client = await pod.connect({ addresses });
-    const held = await client.lock("deploy").acquire({ leaseMs: 3000 });
-    const expiry = held.expiresAt.getTime();
-    await until(() => held.expiresAt.getTime() > expiry + 500 && held.held);
-    return await client.counter("hits").increment();
-  };
-  assert.deepEqual([await increment(pod.node.address), await increment(group.addresses)], [1n, 2n]);
-  for (pod.rejection of [grpc.status.NOT_FOUND, grpc.status.PERMISSION_DENIED]) {
-    await using client = await pod.connect({ addresses: group.addresses, group: "test" });
-    assert.equal(await client.counter("hits").get(), 2n);
-  }
+  await using client = await pod.connect({ addresses: pod.node.address });
+  const held = await client.lock("deploy").acquire({ leaseMs: 3000 });
+  const expiry = held.expiresAt.getTime();
+  await until(() => held.expiresAt.getTime() > expiry + 500 && held.held);
+  assert.equal(await client.counter("hits").increment(), 1n);
+});
+
+test("pod: addresses never fall back to plain text", async (context) => {
+  const pod = await new Pod(context).start();
+  await unavailable((timeoutMs) => pod.connect({ addresses: group.addresses, timeoutMs }), /node/);
+  pod.rejection = grpc.status.NOT_FOUND;
+  await fails("NOT_FOUND", pod.connect({ addresses: group.addresses }), /start its address with http:/);
+  pod.rejection = grpc.status.PERMISSION_DENIED;
+  await fails("FORBIDDEN", pod.connect({ addresses: group.addresses, group: "test" }), /start its address/);
+});
+
+test("pod: an address with http:// needs no controller, and takes no CA", async (context) => {
+  const pod = await new Pod(context).start();
+  const addresses = group.addresses.map((address) => `http://${address}`);
+  const options = { addresses, application: context.name, timeoutMs: PATIENCE_MS };
+  const env = { ...pod.env, SYNOD_CA: "missing", SYNOD_TLS_DIR: "missing" };
+  await using client = await open(resolveSettings(options, env, pod.secrets), {});
+  assert.deepEqual([await client.counter("hits").increment(), pod.tokens], [1n, []]);
+  assert.throws(() => resolveSettings({ addresses, ca: pod.identity.cert }, pod.env, pod.secrets), /use https:/);
 });
 
 /** The address of a server that closes each connection. */
@@ -325,16 +337,9 @@ test("settings have the variables of the command line", (context) => {
   pod.write(TOKEN, "good");
   pod.write(`${ACCOUNT}/namespace`, "default");
   const inPod = { SYNOD_ADDRESSES: "main.shop.svc", KUBERNETES_SERVICE_HOST: "api", KUBERNETES_SERVICE_PORT: "443" };
-  assert.deepEqual(resolve(inPod).controller?.tentative, { namespace: "shop", name: "main" });
-  for (const service of ["main-p0", "main-p12-peers", "main-p0-2.main-p0-peers"]) {
+  for (const service of ["main", "main-p0", "main-p12-peers", "main-p0-2.main-p0-peers"]) {
     const found = resolve({ ...inPod, SYNOD_ADDRESSES: `${service}.shop.svc.cluster.local` });
-    assert.deepEqual(found.controller?.tentative, { namespace: "shop", name: "main" }, service);
+    assert.deepEqual([found.namespace, found.group], ["shop", "main"], service);
   }
   assert.equal(resolve(inPod, { ca: cert }).controller, undefined);
-});
-
-test("the Services and pods of the operator belong to their group", () => {
-  for (const host of ["main", "main-synod", "main-p0", "main-p12.shop", "main-p0-peers", "main-p0-2.main-p0-peers"])
-    assert.ok(isHostOf("main", host), host);
-  for (const host of ["mainly", "main-prod", "main-2-p0", "other-p0"]) assert.ok(!isHostOf("main", host), host);
 });

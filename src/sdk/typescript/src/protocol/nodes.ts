@@ -12,7 +12,7 @@ import { Failure } from "./failure.js";
 import { Metadata } from "./grpc.js";
 import type { Logger } from "./logging.js";
 import { encode } from "./messages.js";
-import { endpoint, isHostOf, type Endpoint, type Settings } from "./settings.js";
+import { endpoint, type Endpoint, type Settings } from "./settings.js";
 import { clearInterval, setInterval } from "./timers.js";
 import type { Trace } from "./tracing.js";
 import { now, type Pending, within } from "./waiting.js";
@@ -46,28 +46,10 @@ export function metadataOf({ grant }: { grant: Grant | undefined }, trace?: Trac
   return metadata;
 }
 
-/** The controller's group, unless it has none for this client, or its only group is not the one at the addresses. */
-async function groupAt(
-  addresses: Endpoint[],
-  answer: Promise<controller.Group>,
-  isNamed: boolean,
-): Promise<controller.Group | undefined> {
-  try {
-    const group = await answer;
-    const members = group.partitions.flatMap(({ members }) => members.map((member) => member.endpoint));
-    const isItsNode = ({ host, target }: Endpoint): boolean => members.includes(target) || isHostOf(group.name, host);
-    return isNamed || addresses.some(isItsNode) ? group : undefined;
-  } catch (error) {
-    const answers = ["NOT_FOUND", "FORBIDDEN", "UNAUTHENTICATED", "INVALID"];
-    if (error instanceof Failure && answers.includes(error.code)) return undefined;
-    throw error;
-  }
-}
-
 export class Nodes {
   /** `namespace/name` after the first connection. */
   group: string;
-  #controller: Controller | undefined;
+  readonly #controller: Controller | undefined;
   readonly #connections = new Set<Connection>();
   readonly #batches = new WeakMap<Connection, Batch>();
   readonly #searches = new Backoff();
@@ -104,12 +86,9 @@ export class Nodes {
   }
 
   get resolved(): Settings {
-    const { controller } = this.settings;
     const named = this.#named;
-    const decided = this.#controller && controller && { ...controller, tentative: undefined };
     return {
       ...this.settings,
-      controller: decided,
       credentials: this.#directory?.current,
       ...(named && { namespace: named.namespace, group: named.name }),
     };
@@ -263,18 +242,19 @@ export class Nodes {
   async #discover(stallMs: number): Promise<void> {
     if (this.#controller) {
       const { namespace, group: name } = this.settings;
-      const tentative = this.#discovered ? undefined : this.settings.controller?.tentative;
-      const request = this.#named ?? { namespace, name, ...tentative };
+      const request = this.#named ?? { namespace, name };
       const result = this.#controller.call(controller.Controller.method.getGroup, request);
       let group: controller.Group | undefined;
       if (this.#discovered) {
         // Known nodes stay usable without the controller.
         group = await within({ result }, stallMs, this.closed, "the controller").catch(() => undefined);
-      } else if (tentative) {
-        group = await groupAt(this.settings.addresses, result, name !== "");
-        if (!group) this.#controller = undefined;
       } else {
-        group = await result;
+        group = await result.catch((error: unknown) => {
+          const hasNoGroup = error instanceof Failure && ["NOT_FOUND", "FORBIDDEN"].includes(error.code);
+          if (!hasNoGroup || this.settings.addresses.length === 0) throw error;
+          const advice = "for a node without TLS that the controller does not know, start its address with http://";
+          throw new Failure(error.code, `${error.message}; ${advice}`, error.facts);
+        });
       }
       if (group) this.#learn(group);
     }

@@ -23,8 +23,9 @@ export interface ConnectOptions {
   credentials?: string;
   /**
    * `host:port` of one node or several. The port is 5678 by default. The client then asks a controller for the CA and for
-   * grants only in a pod with a token, or if `controller`, `token` or `tokenFile` is set. Default: `SYNOD_ADDRESSES`. If
-   * a controller is set, that applies only if the group uses TLS and the nodes that the controller names do not respond first.
+   * grants only in a pod with a token, unless the addresses start with `http://`, or if `controller`, `token` or
+   * `tokenFile` is set. Default: `SYNOD_ADDRESSES`. If a controller is set, that applies only if the group uses TLS and
+   * the nodes that the controller names do not respond first.
    */
   addresses?: string | readonly string[];
   /** `https://host:port` or `http://host:port`. Default: `SYNOD_CONTROLLER`, the operator in a pod, or `synod dev`. */
@@ -60,7 +61,10 @@ export interface Endpoint {
   target: string;
   /** The name that the certificate must have. */
   host: string;
+  /** Whether the address starts with `https://`. */
   tls: boolean;
+  /** Whether it starts with `http://`. */
+  plainText: boolean;
 }
 
 export interface ControllerSettings extends Endpoint {
@@ -70,8 +74,6 @@ export interface ControllerSettings extends Endpoint {
   tokenFile?: string;
   /** Used if it exists. */
   podTokenFile: string;
-  /** The program has named only nodes, which the controller might not know. Has the group that their address names. */
-  tentative?: { namespace?: string; name?: string };
 }
 
 export interface PublishedCa {
@@ -111,7 +113,12 @@ export function endpoint(name: string, address: string, defaultPort?: string): E
     [];
   if (!host || !port || Number(port) < 1 || Number(port) > 65_535)
     throw invalid(name, address, "host:port, optionally after https://");
-  return { target: `${host}:${port}`, host: host.replace(/^\[|\]$/g, ""), tls: scheme?.toLowerCase() === "https" };
+  return {
+    target: `${host}:${port}`,
+    host: host.replace(/^\[|\]$/g, ""),
+    tls: scheme?.toLowerCase() === "https",
+    plainText: scheme?.toLowerCase() === "http",
+  };
 }
 
 export function certificates(name: string, pem: string): string {
@@ -166,21 +173,24 @@ export function resolveSettings(options: ConnectOptions, env = process.env, secr
   const namespaceFile = join(account, "namespace");
   const namespace = existsSync(namespaceFile) ? readFileSync(namespaceFile, "utf8").trim() : undefined;
   const pod = { account, podTokenFile: join(secrets, "synod.dev/token"), inPod: namespace !== undefined };
-  const tlsDir = options.tlsDir ?? (addresses.length > 0 ? variables.SYNOD_TLS_DIR : undefined);
-  const givenCa = nodeCa(options, variables);
+  const isPlainText = addresses.some(({ plainText }) => plainText);
+  if ((options.ca ?? options.tlsDir) !== undefined) rejectPlainText(addresses);
+  const tlsDir = options.tlsDir ?? (addresses.length > 0 && !isPlainText ? variables.SYNOD_TLS_DIR : undefined);
+  const givenCa = isPlainText ? undefined : nodeCa(options, variables);
   const credentials =
     tlsDir === undefined ? undefined : openCredentials(tlsDir, givenCa === undefined ? ["ca.crt"] : []);
   const ca = givenCa ?? credentials?.ca;
-  const common = commonSettings(options, variables);
+  let common = commonSettings(options, variables);
   const { group } = common;
 
   let found: ControllerSettings | undefined;
   const hasToken = (variables.SYNOD_TOKEN ?? variables.SYNOD_TOKEN_FILE) !== undefined || existsSync(pod.podTokenFile);
   if (addresses.length === 0 || (options.controller ?? options.token ?? options.tokenFile) !== undefined) {
     found = controller(options, variables, pod);
-  } else if (pod.inPod && hasToken && ca === undefined) {
+  } else if (pod.inPod && hasToken && ca === undefined && !isPlainText) {
+    found = controller(options, variables, pod);
     const [, name, space] = SERVICE_OR_POD.exec(addresses[0]?.host ?? "") ?? [];
-    found = { ...controller(options, variables, pod), tentative: name && !group ? { namespace: space, name } : {} };
+    if (name && !group) common = { ...common, namespace: space, group: name };
   }
   const ignoresConfig = variables.SYNOD_CONFIG !== undefined && addresses.length === 0 && !hasController && !group;
   return {
@@ -221,10 +231,17 @@ function withCredentials(
 ): Settings {
   if (typeof directory !== "string")
     throw new SynodError("INVALID", "invalid credentials: use the path of a directory");
+  rejectPlainText(addresses);
   const ca = options.ca === undefined ? undefined : certificates("ca", options.ca);
   const files: OptionalFile[] = ca === undefined ? ["ca.crt"] : [];
   if (addresses.length === 0) files.push("addresses");
   return { ...commonSettings(options, env), addresses, ca, credentials: openCredentials(directory, files) };
+}
+
+function rejectPlainText(addresses: Endpoint[]): void {
+  const address = addresses.find(({ plainText }) => plainText);
+  if (address)
+    throw new SynodError("INVALID", `a CA is configured, but "${address.target}" is plain text: use https://`);
 }
 
 export function throughListed(settings: Settings): Settings {
@@ -301,9 +318,4 @@ function readCa(variable: string, path: string): string {
       cause,
     });
   }
-}
-
-/** Whether the host is named like a Service or a pod of the group. */
-export function isHostOf(group: string, host: string): boolean {
-  return host.startsWith(group) && /^(-synod|-p\d+-peers|(-p\d+)?(-\d+)*)(\.|$)/.test(host.slice(group.length));
 }

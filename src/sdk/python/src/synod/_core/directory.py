@@ -18,7 +18,7 @@ from synod._core.credentials import RELOAD_SECONDS, CredentialSet
 from synod._core.failure import Failure
 from synod._core.runtime import Shared, Tasks, log, now, within
 from synod._core.schema import Request
-from synod._core.settings import ControllerSettings, Settings, is_address_of
+from synod._core.settings import ControllerSettings, Settings
 from synod._core.transport import Metadata
 from synod._errors import Code, SynodError
 from synod._wire import rpc
@@ -27,8 +27,6 @@ _CALL_SECONDS = 5
 # Minimum time between two requests to the API server, and between two searches for nodes.
 _REFRESH_SECONDS = 2
 _CONFIG_MAP = "synod-controller-ca"
-# How the controller responds if it has no group that fits, or none for this client.
-_NO_GROUP = frozenset({Code.NOT_FOUND, Code.FORBIDDEN, Code.INVALID})
 
 
 def _published_ca(namespace: str) -> str:
@@ -112,7 +110,6 @@ class Directory:
         self._addresses = list(options.addresses)
         self._untried = deque(self._addresses)
         self._last = ""
-        self._unrelated = False
         self.known = self._controller is None
         self.ca = options.ca
         self.credentials: CredentialSet | None = None
@@ -120,15 +117,10 @@ class Directory:
         self.group = f"{options.namespace}/{options.group}" if options.namespace and options.group else options.group
 
     def confirm(self, group: str) -> None:
-        """Keeps the group that a node has described, and the way to reach it."""
+        """Keeps the group that a node has described."""
         namespace, _, name = group.rpartition("/")
         self.group = group
-        self.options = dataclasses.replace(self.options, namespace=namespace, group=name, fallback=None)
-
-    def found_plain_text(self) -> None:
-        """Uses the addresses without the controller, if nothing has said that they are those of its group."""
-        if self._unrelated and self.options.fallback is not None:
-            self._use(self.options.fallback)
+        self.options = dataclasses.replace(self.options, namespace=namespace, group=name)
 
     async def refresh(self, seconds: float) -> bool:
         """Asks the controller for the nodes and a new grant. Returns false if there is no controller."""
@@ -179,27 +171,19 @@ class Directory:
         self._last, self._untried = address, deque(self.candidates(address, len(self._addresses)))
 
     async def _ask(self) -> None:
-        try:
-            await self._ask_controller()
-        except Failure as failure:
-            if self.options.fallback is None or failure.code not in _NO_GROUP:
-                raise
-            log.info("using the addresses without TLS and grant: %s", failure.message)
-            self._use(self.options.fallback)
-
-    async def _ask_controller(self) -> None:
         assert self._controller is not None
         self._asked, options = now(), self.options
         namespace, name = self.group.split("/") if self.known else (options.namespace, options.group)
-        group = await self._controller.call(rpc.Controller.GetGroup(namespace=namespace, name=name))
-        if options.fallback is not None and not group.ca_pem and not group.requires_grant:
-            self._use(options.fallback)
-            return
+        try:
+            group = await self._controller.call(rpc.Controller.GetGroup(namespace=namespace, name=name))
+        except Failure as failure:
+            if failure.code not in (Code.NOT_FOUND, Code.FORBIDDEN) or not options.addresses:
+                raise
+            advice = "for a node without TLS that the controller does not know, start its address with http://"
+            raise Failure(failure.code, f"{failure.message}; {advice}") from None
         members = [(member.id != part.leader, member.endpoint) for part in group.partitions for member in part.members]
         members.sort(key=lambda member: (member[0], random.random()))
         addresses = list(options.addresses or dict.fromkeys(endpoint for _, endpoint in members if endpoint))
-        has_its_name = any(is_address_of(group.name, address) for address in addresses)
-        self._unrelated = not name and not has_its_name and not any(end in addresses for _, end in members)
         if not addresses:
             raise SynodError(Code.UNAVAILABLE, f'group "{group.name}" has no nodes yet: {group.message}')
         if options.ca == "" and not group.ca_pem:

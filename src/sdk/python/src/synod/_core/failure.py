@@ -26,7 +26,6 @@ class Failure(SynodError):
 
     final = False
     no_primitive = False
-    plain_text = False
     min_session_time_ms = 0
 
     @classmethod

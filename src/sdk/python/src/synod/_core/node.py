@@ -207,8 +207,6 @@ class Node:
                 await within(_DESCRIBE_SECONDS, self._open(), lambda: Failure.silence(self.name))
             self.description = await self.unary(rpc.Group.Describe(group=directory.group), _DESCRIBE_SECONDS)
         except Failure as failure:
-            if failure.plain_text:
-                directory.found_plain_text()
             raise Failure(failure.code, failure.message) from None
         directory.confirm(self.description.group)
 

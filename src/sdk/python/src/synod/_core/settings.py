@@ -148,10 +148,7 @@ class ControllerSettings:
 
 @dataclass(frozen=True)
 class Settings:
-    """Everything that a client needs to find its group. Empty names are not set.
-
-    `fallback` applies instead if the controller has no such group.
-    """
+    """Everything that a client needs to find its group. Empty names are not set."""
 
     addresses: tuple[str, ...]
     controller: ControllerSettings | None
@@ -161,7 +158,6 @@ class Settings:
     application: str
     timeout: float
     files: CredentialDirectory | None = None
-    fallback: Settings | None = None
 
     @classmethod
     def read(
@@ -213,11 +209,6 @@ class Settings:
         return dataclasses.replace(self, addresses=tuple(node.target for node in _nodes(addresses)), ca=self.ca or "")
 
 
-def is_address_of(group: str, address: str) -> bool:
-    """Returns whether the host is named like a Service or a pod of the group."""
-    return re.match(rf"{re.escape(group)}(-synod|-p\d+(-peers|-\d+)?)?([.:]|$)", address) is not None
-
-
 def listed_addresses() -> list[str] | None:
     """Returns the addresses in `SYNOD_ADDRESSES`."""
     listed = _variable("SYNOD_ADDRESSES")
@@ -230,16 +221,9 @@ def _nodes(addresses: str | Sequence[str] | None) -> list[Address]:
     ]
 
 
-def _pod_controller() -> ControllerSettings | None:
-    """Returns the controller of a pod with a token, unless the pod lacks the means to reach it."""
+def _is_pod_with_token() -> bool:
     has_token = _variable("SYNOD_TOKEN") or _variable("SYNOD_TOKEN_FILE")
-    if not POD_TOKEN.exists() and not (has_token and (SERVICE_ACCOUNT / "namespace").exists()):
-        return None
-    try:
-        return ControllerSettings.read(None, None, None, None)
-    except SynodError as error:
-        log.warning("using the addresses without the controller: %s", error.message)
-        return None
+    return POD_TOKEN.exists() or bool(has_token and (SERVICE_ACCOUNT / "namespace").exists())
 
 
 def resolve(
@@ -284,11 +268,11 @@ def resolve(
         return read(ControllerSettings.read(controller, controller_ca, token, token_file))
     if has_credentials:
         raise SynodError(Code.INVALID, "a token and controller_ca are only for a controller: also pass `controller`")
-    if plain or not nodes or ca is not None or tls_dir is not None or (access := _pod_controller()) is None:
+    if plain or not nodes or ca is not None or tls_dir is not None or not _is_pod_with_token():
         return read(None)
     # The name of a group never ends like that of a partition.
     target = re.sub(r"^(?:[^.]+\.)?([^.]+)-p\d+(?:-peers)?(?=\.[^.]+\.svc[.:])", r"\1", nodes[0].target)
     service = re.fullmatch(rf"({_LABEL})\.({_LABEL})\.svc(?:\..*)?:\d+", target)
     named = group is not None or _variable("SYNOD_GROUP")
-    asking = read(access, f"{service[2]}/{service[1]}" if service and not named else group)
-    return asking if asking.ca == "" else dataclasses.replace(asking, fallback=read(None))
+    access = ControllerSettings.read(None, None, None, None)
+    return read(access, f"{service[2]}/{service[1]}" if service and not named else group)

@@ -340,7 +340,5 @@ async def open_channel(
             server_hostname=None if ca is None else host.rstrip("."),
         )
     except (OSError, UnicodeError) as error:
-        failure = Failure(Code.UNAVAILABLE, f"connection to {name} failed: {str(error) or repr(error)}")
-        failure.plain_text = getattr(error, "reason", "") in ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE")
-        raise failure from None
+        raise Failure(Code.UNAVAILABLE, f"connection to {name} failed: {str(error) or repr(error)}") from None
     return channel
