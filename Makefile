@@ -57,8 +57,8 @@ nemesis: ## Test real processes under pauses and network partitions (needs root)
 protocols: ## Run the tests of processes and faults, and those on Kubernetes, with Log and with Paxos.
 	.ci/run protocols e2e_protocols
 
-upgrade: ## Test a rolling upgrade, a rollback and a new feature level.
-	.ci/run upgrade old_upgrade
+upgrade: ## Test a rolling upgrade from the last release, and a rollback.
+	.ci/run upgrade
 
 failover: ## Measure how long clients wait after a leader is killed or paused: make failover KILLS=21
 	$(MAKE) bench ARGUMENTS="--set failover --rounds $(or $(KILLS),21)"

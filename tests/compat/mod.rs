@@ -1,4 +1,4 @@
-//! Checks that the data, programs and interfaces of earlier releases work with this build.
+//! Checks that the data of all releases, and the documented interfaces of the last one, work with this build.
 
 mod archive;
 mod data;

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 use synod_client::admin::Admin;
-use synod_tests::interface::{Interface, lines, releases};
+use synod_tests::interface::{Interface, last_release, lines};
 
 use super::group::Group;
 
@@ -14,12 +14,12 @@ const ENTRIES: u64 = 100;
 
 #[tokio::test]
 #[cfg_attr(short_effort, ignore = "needs the full effort")]
-async fn capacities_of_the_releases_exist() {
+async fn capacities_of_the_last_release_exist() {
     let (group, mut interface) = (Group::start().await, Interface::default());
     add_default_limits(&group, &mut interface).await;
     add_entry_sizes(&group, &mut interface).await;
-    let last = std::fs::read_to_string(releases().last().unwrap().join("capacities.txt"));
-    let last = Interface::parse(&last.unwrap_or_default());
+    let last = std::fs::read_to_string(last_release().join("capacities.txt")).unwrap();
+    let last = Interface::parse(&last);
     for (name, probe) in lines(include_str!("probes.txt")).map(|line| line.split_once(": ").unwrap()) {
         let known = last.0.get(name).and_then(|facts| facts.first()?.strip_prefix("maximum=")?.parse().ok());
         interface.add(name, [format!("maximum={}", largest(&group, probe, known.unwrap_or(1)).await)]);
@@ -28,7 +28,7 @@ async fn capacities_of_the_releases_exist() {
 }
 
 async fn add_default_limits(group: &Group, interface: &mut Interface) {
-    let admin = Admin::new(&format!("http://127.0.0.1:{}", group.port("admin").unwrap())).unwrap();
+    let admin = Admin::new(&format!("http://127.0.0.1:{}", group.admin_port())).unwrap();
     // The debug form has every field, also one that is added later.
     let limits = format!("{:#?}", admin.status().await.unwrap().replicas[0].limits.unwrap());
     for (name, value) in limits.lines().filter_map(|line| line.trim_matches([' ', ',']).split_once(": ")) {

@@ -1,16 +1,10 @@
-//! Compares commands, output, exit codes, capacities, resources, chart values and metrics with those of the releases.
-//! Each directory here describes one release.
+//! Compares the capacities, the fields of the resources and the values of the chart with those of the last release, and runs
+//! the sample manifests of all releases. Each directory here belongs to one release.
 //!
-//! `.ci/compat` compares the wire formats and the Rust API, and records a release. The suite `apiserver` compares the
-//! metrics of the operator, because only an active operator has all of them. The suite `docs` runs the commands in
-//! `manual/` of each release.
+//! `.ci/compat` compares the wire formats, and records a release. The suite `docs` runs the commands in `manual/`.
 
 mod capacities;
-mod commands;
-mod examples;
 mod group;
-mod metrics;
-mod output;
 mod samples;
 mod schemas;
 

@@ -1,14 +1,14 @@
 //! The sample manifests of the releases, and their deprecated fields.
 
-use synod_tests::interface::releases;
+use synod_tests::interface::released_samples;
 use synod_tests::running::Dev;
 
 #[tokio::test]
 #[cfg_attr(short_effort, ignore = "needs the full effort")]
 async fn dev_runs_the_sample_manifests_of_the_releases() {
-    for release in releases() {
+    for samples in released_samples() {
         let dir = tempfile::tempdir().unwrap();
-        let files = ["partitiongroup.yaml", "primitive.yaml"].map(|name| release.join("samples").join(name));
+        let files = ["partitiongroup.yaml", "primitive.yaml"].map(|name| samples.join(name));
         let dev = Dev::ready(dir.path(), &files.each_ref().map(|file| file.to_str().unwrap())).await;
         assert_eq!(dev.group_is_ready("sample").await.partitions.len(), 3);
         assert!(dev.stop().await.status.success());

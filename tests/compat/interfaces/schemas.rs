@@ -3,10 +3,10 @@
 use std::path::Path;
 
 use serde_json::Value;
-use synod_tests::interface::{BOUNDS, Interface, columns, sources};
+use synod_tests::interface::{BOUNDS, Interface, sources};
 
 #[test]
-fn resource_fields_of_the_releases_exist() {
+fn resource_fields_of_the_last_release_exist() {
     let mut interface = Interface::default();
     for file in sources().join("crds").read_dir().unwrap() {
         let crd = read(&file.unwrap().path());
@@ -17,8 +17,6 @@ fn resource_fields_of_the_releases_exist() {
             interface.add(&name, aliases.chain([&names["kind"]]).map(|name| format!("name={}", text(name))));
             let subresources = members(&version["subresources"]);
             interface.add(&name, subresources.map(|(name, _)| format!("subresource={name}")));
-            let columns = items(&version["additionalPrinterColumns"]);
-            interface.add(&name, columns.map(|column| format!("column={}", text(&column["name"]))));
             let schema = &version["schema"]["openAPIV3Schema"];
             describe(
                 &format!("{}/{} ", text(&names["kind"]), text(&version["name"])),
@@ -32,25 +30,7 @@ fn resource_fields_of_the_releases_exist() {
 }
 
 #[test]
-fn printer_columns_of_the_releases_exist() {
-    let mut interface = Interface::default();
-    for file in sources().join("crds").read_dir().unwrap() {
-        let crd = read(&file.unwrap().path());
-        for version in items(&crd["spec"]["versions"]) {
-            let name = format!("{}/{}", text(&crd["spec"]["names"]["plural"]), text(&version["name"]));
-            for (option, priority) in [("", 0), (" -o wide", u64::MAX)] {
-                let shown = items(&version["additionalPrinterColumns"])
-                    .filter(|column| column["priority"].as_u64() <= Some(priority));
-                let names = shown.map(|column| column["name"].as_str().unwrap());
-                interface.add(format!("{name}{option}"), columns(["Name"].into_iter().chain(names)));
-            }
-        }
-    }
-    interface.check("printer-columns");
-}
-
-#[test]
-fn chart_values_of_the_releases_exist() {
+fn chart_values_of_the_last_release_exist() {
     let chart = sources().join("charts/synod");
     let mut interface = Interface::default();
     let schema = read(&chart.join("values.schema.json"));

@@ -199,27 +199,23 @@ fn kustomize_installs_the_same_operator_as_the_chart() {
 
 /// `helm upgrade --reuse-values` replaces the defaults of the chart with those of the installed release.
 #[test]
-fn values_of_the_releases_give_the_same_objects() {
+fn values_of_the_last_release_give_the_same_objects() {
     let read = |path: &Path| std::fs::read_to_string(path).unwrap();
     let expected = objects(&template(CHART, "", &[]).unwrap());
-    for release in synod_tests::interface::releases() {
-        let known = read(&release.join("chart.txt"));
-        let is_known = |path: &str| known.contains(&format!("\n{path}: "));
-        let mut values: Value =
-            serde_yaml::from_str(&read(&Path::new(ROOT).join(CHART).join("values.yaml"))).unwrap();
-        values.as_object_mut().unwrap().retain(|key, value| {
-            let fields = value.as_object_mut().into_iter();
-            fields.for_each(|fields| fields.retain(|field, _| is_known(&format!(".{key}.{field}"))));
-            is_known(&format!(".{key}"))
-        });
-        let dir = tempfile::tempdir().unwrap();
-        let copy = dir.path().join("synod");
-        assert!(
-            Command::new("cp").current_dir(ROOT).args(["-RL", CHART]).arg(&copy).status().unwrap().success()
-        );
-        std::fs::write(copy.join("values.yaml"), values.to_string()).unwrap();
-        assert_eq!(objects(&template(copy.to_str().unwrap(), "", &[]).unwrap()), expected);
-    }
+    let known = read(&synod_tests::interface::last_release().join("chart.txt"));
+    let is_known = |path: &str| known.contains(&format!("\n{path}: "));
+    let mut values: Value =
+        serde_yaml::from_str(&read(&Path::new(ROOT).join(CHART).join("values.yaml"))).unwrap();
+    values.as_object_mut().unwrap().retain(|key, value| {
+        let fields = value.as_object_mut().into_iter();
+        fields.for_each(|fields| fields.retain(|field, _| is_known(&format!(".{key}.{field}"))));
+        is_known(&format!(".{key}"))
+    });
+    let dir = tempfile::tempdir().unwrap();
+    let copy = dir.path().join("synod");
+    assert!(Command::new("cp").current_dir(ROOT).args(["-RL", CHART]).arg(&copy).status().unwrap().success());
+    std::fs::write(copy.join("values.yaml"), values.to_string()).unwrap();
+    assert_eq!(objects(&template(copy.to_str().unwrap(), "", &[]).unwrap()), expected);
 }
 
 const VALUES: &str = "

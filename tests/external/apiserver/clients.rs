@@ -239,7 +239,7 @@ impl Node {
             std::fs::write(directory.path().join(file), entry(plane, "sample-p0-tls", file)).unwrap();
         }
         let at = |port| SocketAddr::from((ip, port)).to_string();
-        let mut node = Command::new(synod_tests::interface::program());
+        let mut node = Command::new(synod_tests::running::binary());
         node.args(["node", "--name=default/sample-p0-0", "--data-dir=data", "--tls-dir=."])
             .current_dir(&directory);
         node.args(["--client-listen", &at(5678), "--peer-listen", &at(5680), "--admin-listen", &at(5681)]);

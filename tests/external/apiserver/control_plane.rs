@@ -297,7 +297,7 @@ impl ControlPlane {
     ) -> Operator {
         let [port, health] = self.free_ports();
         let (controller, health) = (format!("127.0.0.1:{port}"), format!("127.0.0.1:{health}"));
-        let mut operator = Command::new(synod_tests::interface::program());
+        let mut operator = Command::new(synod_tests::running::binary());
         operator.args(["operator", "--name", name]);
         operator.env("SYNOD_IMAGE", "localhost/synod:test").envs(variables.iter().copied());
         operator.args(["--controller-listen", &controller, "--health-listen", &health]).args(arguments);

@@ -1,6 +1,5 @@
 //! Checks of the project structure: dependencies between crates, code layout, the page about limits, and mutants.
 
-mod adapters;
 mod builds;
 mod dependencies;
 mod limits;

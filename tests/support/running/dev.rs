@@ -96,11 +96,6 @@ impl Dev {
         Self::spawn(command(binary()), dir, arguments)
     }
 
-    /// As [`Dev::start_with_arguments`], with another build of `synod`.
-    pub fn start_program(program: &Path, dir: &Path, arguments: &[&str]) -> Self {
-        Self::spawn(command(program), dir, arguments)
-    }
-
     /// As [`Dev::start_with_arguments`], under `nohup`.
     pub fn start_without_hangup(dir: &Path, arguments: &[&str]) -> Self {
         let mut command = command("nohup");
