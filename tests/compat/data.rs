@@ -39,7 +39,7 @@ macro_rules! archives {
 // Without root, these tests take turns on the standard ports. So the short effort has only the last release.
 archives! {
     short {
-        opens_2cbec2ae_paxos_killed: "2cbec2ae-paxos-killed",
+        opens_f33d055c_paxos_killed: "f33d055c-paxos-killed",
     }
     full {
         opens_cd5f0c6_raft: "cd5f0c6-raft",
@@ -59,8 +59,12 @@ archives! {
         opens_6506583c_log_killed: "6506583c-log-killed",
         restores_6506583c_backup: "6506583c-backup",
         opens_2cbec2ae_raft_killed: "2cbec2ae-raft-killed",
+        opens_2cbec2ae_paxos_killed: "2cbec2ae-paxos-killed",
         opens_2cbec2ae_log_killed: "2cbec2ae-log-killed",
         restores_2cbec2ae_backup: "2cbec2ae-backup",
+        opens_f33d055c_raft_killed: "f33d055c-raft-killed",
+        opens_f33d055c_log_killed: "f33d055c-log-killed",
+        restores_f33d055c_backup: "f33d055c-backup",
     }
 }
 
@@ -71,6 +75,7 @@ fn level_of(name: &str) -> FeatureLevel {
         "feb2c603" => FeatureLevel(2),
         "6506583c" => FeatureLevel(3),
         "2cbec2ae" => FeatureLevel(4),
+        "f33d055c" => FeatureLevel(5),
         other => panic!("add the feature level of release {other}"),
     }
 }

@@ -174,7 +174,7 @@ fn full_partition_accepts_every_command_that_adds_nothing() {
 }
 
 /// Replicas of different versions execute the same log, and work decides results. If this fails, restore the accesses of the
-/// type, or add a feature level. Only new operations or other samples are a reason to change the numbers.
+/// type, or add a feature level. The numbers of a released level never change: those of level 5 are from release `f33d055c`.
 #[test]
 fn work_of_each_level_is_fixed() {
     let levels = (2..=FeatureLevel::LATEST.get()).map(FeatureLevel);
@@ -203,7 +203,7 @@ fn work_at(level: FeatureLevel) -> [u64; 20] {
         (machine.level, machine.session) = (level, SessionId(1));
         let primitive = machine.create_on_first_use(kind, "p");
         let mut random = SeededRandom::new(1);
-        // Later levels have new commands and fields.
+        // The samples of a released level must leave out the commands and fields of later levels.
         let samples = match level.get() {
             ..=3 => Samples::of_level_3(),
             4 => Samples::of_level_4(),
