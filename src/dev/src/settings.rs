@@ -149,7 +149,7 @@ impl Settings {
             verbose,
         } = arguments;
         if let Some(dir) = &etcd_tls_dir {
-            synod_node::check_gateway_certificates(dir).map_err(|error| anyhow::anyhow!("{error}"))?;
+            synod_node::check_tls_dir(dir).map_err(|error| anyhow::anyhow!("{error}"))?;
         }
         let chosen = ports.map(|choice| match choice {
             PortChoice::Standard | PortChoice::Usual => Scheme::Standard,

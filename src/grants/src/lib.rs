@@ -14,17 +14,23 @@
 //!   administrators and replicas do not have it, so they cannot sign grants.
 //! - A grant expires. Until then, only a [revocation](internal::revocations) ends it.
 //!
+//! The crate also reads [the files](tls_files) with the trusted CAs and their revocation lists.
+//!
 //! Out of scope: who gets which permissions, and where they apply.
 
 #[doc(hidden)]
 pub mod internal;
+mod revoked_certificates;
 mod sign;
+pub mod tls_files;
 mod verify;
 
 #[cfg(test)]
 mod tests;
 
+pub use revoked_certificates::RevokedCertificates;
 pub use sign::{SignError, Signer};
+pub use tls_files::{TlsError, check_tls_dir};
 pub use verify::{CLOCK_SKEW, verify};
 
 /// Precedes the grant in the signed message. The private key also signs TLS handshakes: no handshake starts like this.

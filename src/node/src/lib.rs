@@ -49,13 +49,13 @@ pub use disk::replica_dir::{Opened, ReplicaDir, ReplicaDirError};
 pub use memory::buffers::Buffers;
 pub use memory::responses::Unread;
 pub use net::accept::{connections, grpc_server};
-pub use net::tls::{TlsError, check_gateway_certificates};
 pub use node::{Node, StartError};
 pub use service::access::ClientAccess;
 pub use service::{
     AppliedIndex, GatewayRoutes, Primitive, Primitives, ReplicaProgress, ReplicaView, UnaryService, Watch,
     call_timeout, client_common_name, is_encrypted, running_replica,
 };
+pub use synod_grants::{TlsError, check_tls_dir};
 pub use synod_storage::state::FileThresholds;
 pub use telemetry::audit::AuditLevel;
 pub use telemetry::http::http_paths;

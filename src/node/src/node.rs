@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::routing::{Route, post};
+use synod_grants::TlsError;
 use synod_proto::DESCRIPTORS;
 use synod_proto::admin::v1::admin_server::AdminServer;
 use synod_proto::admin::v1::etcd_probe_server::EtcdProbeServer;
@@ -43,7 +44,7 @@ use crate::memory::{requests, responses, streams};
 use crate::net::accept::{Acceptor, connection_limit};
 use crate::net::dialer::Dialer;
 use crate::net::peers::{MESSAGE_BYTES_MAX, Peers};
-use crate::net::tls::{self, Port, Tls, TlsError};
+use crate::net::tls::{self, Port, Tls};
 use crate::service::access::revocations::Revocations;
 use crate::service::access::{Authenticator, admit_administrator, mark_session_stream};
 use crate::service::etcd_probe::{EtcdProbeService, RECORDS_BYTES_MAX};

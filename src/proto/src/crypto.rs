@@ -53,7 +53,9 @@ fn advice(error: &Error) -> Option<&'static str> {
         }
         CertificateError::UnsupportedSignatureAlgorithmContext { .. }
         | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => ALGORITHMS,
-        CertificateError::BadEncoding => "the certificate is not valid DER: issue it again with a current tool",
+        CertificateError::BadEncoding => {
+            "the certificate is not valid DER: issue it again with a current tool"
+        }
         _ => return None,
     })
 }

@@ -360,6 +360,6 @@ impl Verifier {
             verified => verified,
         }?;
         self.check_group(&grant.group, "grant")?;
-        Ok(Scope::of_grant(signed, grant, now, self.tls.revoked()))
+        Ok(Scope::of_grant(signed, grant, now, &self.tls))
     }
 }

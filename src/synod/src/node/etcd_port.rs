@@ -49,7 +49,7 @@ impl Arguments {
             "too many URLs in --etcd-advertise-urls: use at most {URLS_MAX}"
         );
         if let (Some(dir), Some(_)) = (&self.etcd_tls_dir, self.etcd_listen) {
-            synod_node::check_gateway_certificates(dir).context("--etcd-tls-dir")?;
+            synod_node::check_tls_dir(dir).context("--etcd-tls-dir")?;
         }
         let mut settings = Settings::default();
         settings.tls_dir = self.etcd_tls_dir.clone();

@@ -98,7 +98,7 @@ impl Arguments {
                     self.name
                 );
             }
-            synod_node::check_gateway_certificates(dir).context("tls")?;
+            synod_node::check_tls_dir(dir).context("tls")?;
         }
         // Every setting of the file belongs into these options, which the node reports. Only the addresses of partitions need no restart.
         let of_file = parse(file.node_options(address, self.group_file.listen).into_iter())?;

@@ -12,7 +12,6 @@ use futures::task::AtomicWaker;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tokio_rustls::rustls::pki_types::CertificateDer;
-use tokio_rustls::rustls::{CertificateError, Error};
 
 use super::{Credentials, PeerCertificate, Tls, unix_time};
 use crate::service::access::revocations;
@@ -108,11 +107,11 @@ impl Tls {
     }
 }
 
-/// A certificate without a scope keeps its connection through a change of the CA, as in the releases.
+/// A certificate without a scope keeps its connection through a change of the CA.
 fn is_untrusted(watched: &Watched, credentials: &Credentials, now: Duration) -> bool {
-    match credentials.verify_client(&watched.chain, now.min(watched.certificate.expires)) {
-        Ok(()) => false,
-        Err(Error::InvalidCertificate(CertificateError::Revoked)) => true,
-        Err(_) => watched.certificate.scope.is_some(),
+    let Watched { certificate, chain, .. } = watched;
+    if certificate.scope.is_none() {
+        return credentials.check_not_revoked(chain).is_err();
     }
+    credentials.verify_client(chain, now.min(certificate.expires)).is_err()
 }

@@ -1,31 +1,21 @@
-//! The certificate files of a node, and the TLS configurations that are created from them.
+//! The TLS configurations that a node creates from its certificate files.
 
-use std::fs;
-use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use synod_grants::tls_files::{CERTIFICATE, Parsed, REVOCATION_LIST, TlsFiles};
+use synod_grants::{RevokedCertificates, TlsError};
 use synod_proto::crypto;
-use tokio_rustls::rustls::pki_types::pem::PemObject as _;
-use tokio_rustls::rustls::pki_types::{
-    CertificateDer, CertificateRevocationListDer, PrivateKeyDer, TrustAnchor, UnixTime,
-};
+use tokio_rustls::rustls::pki_types::{CertificateDer, TrustAnchor, UnixTime};
+use tokio_rustls::rustls::server::NoServerSessionStorage;
 use tokio_rustls::rustls::server::danger::ClientCertVerifier;
-use tokio_rustls::rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
-use tokio_rustls::rustls::{self, ClientConfig, RootCertStore, ServerConfig, version};
+use tokio_rustls::rustls::sign::SingleCertAndKey;
+use tokio_rustls::rustls::{self, ClientConfig, ServerConfig, version};
 
 use super::PeerCertificate;
-use super::expired::AlsoExpired;
 use super::identity::Memberships;
-
-/// The names of the files, as in a Secret of type `kubernetes.io/tls`.
-const CA: &str = "ca.crt";
-const CERTIFICATE: &str = "tls.crt";
-const KEY: &str = "tls.key";
-
-/// Optional: the revocation lists of the CAs, in PEM, or one in DER.
-const REVOKED: &str = "ca.crl";
+use super::verifier::{Verifier, check_not_revoked};
 
 /// The application protocols. Only gateways accept HTTP/1.
 const HTTP_2: &[u8] = b"h2";
@@ -33,56 +23,19 @@ const HTTP_1: [&[u8]; 2] = [b"http/1.1", b"http/1.0"];
 
 const VERSIONS: &[&rustls::SupportedProtocolVersion] = &[&version::TLS13];
 
-/// The reason why the certificate files cannot be used.
-#[derive(Debug, thiserror::Error)]
-pub enum TlsError {
-    /// A file cannot be read.
-    #[error("cannot read {path}: {source}")]
-    Read {
-        /// The path of the file.
-        path: PathBuf,
-        /// The error of the operating system.
-        #[source]
-        source: io::Error,
-    },
-    /// A file is invalid.
-    #[error("invalid {path}: {problem}")]
-    Content {
-        /// The path of the file.
-        path: PathBuf,
-        /// What is wrong, and how to fix it.
-        problem: String,
-    },
-}
-
-/// The contents of the files, for detecting changes.
-#[derive(PartialEq, Eq)]
-struct Contents {
-    ca: Vec<u8>,
-    certificate: Vec<u8>,
-    key: Vec<u8>,
-    revoked: Option<Vec<u8>>,
-}
-
-/// Omits the key.
-impl std::fmt::Debug for Contents {
-    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.debug_struct("Contents").finish_non_exhaustive()
-    }
-}
-
 /// The TLS configurations of a node.
 #[derive(Debug)]
 pub(crate) struct Credentials {
-    contents: Contents,
+    files: TlsFiles,
+    parsed: Parsed,
     memberships: Arc<Memberships>,
     /// Whether the certificate identifies a member, and must therefore name a partition.
     is_member: bool,
-    roots: Arc<RootCertStore>,
     /// Requires a valid certificate.
-    verifier: Arc<dyn ClientCertVerifier>,
-    /// The revocation list in effect, and why it is not the one in the directory.
-    list: Option<Vec<u8>>,
+    verifier: Arc<Verifier>,
+    /// The revocation list in effect.
+    revoked: Option<Arc<RevokedCertificates>>,
+    /// Set if that list is from an earlier file.
     pub(super) list_problem: Option<String>,
     /// Accepts clients without a certificate.
     pub(super) for_clients: Arc<ServerConfig>,
@@ -95,16 +48,16 @@ pub(crate) struct Credentials {
 
 impl Credentials {
     pub(super) fn read(dir: &Path, is_member: bool) -> Result<Self, TlsError> {
-        Self::of(dir, contents(dir)?, is_member, None)
+        Self::of(TlsFiles::read(dir)?, is_member, None)
     }
 
     /// Reads the files again. Returns `None` if they have not changed.
     pub(super) fn reload(&self, dir: &Path) -> Result<Option<Self>, TlsError> {
-        let contents = contents(dir)?;
-        if contents == self.contents {
+        let files = TlsFiles::read(dir)?;
+        if files == self.files {
             return Ok(None);
         }
-        Self::of(dir, contents, self.is_member, self.list.as_deref()).map(Some)
+        Self::of(files, self.is_member, self.revoked.clone()).map(Some)
     }
 
     /// The partitions that this node's certificate is for.
@@ -114,17 +67,26 @@ impl Credentials {
 
     /// When peers stop accepting the certificate, in seconds since 1970. An expired CA next to a newer one does not count.
     pub(crate) fn expires_at(&self) -> Option<i64> {
-        let ends = |pem: &[u8]| {
-            certificates(pem).unwrap_or_default().into_iter().filter_map(|der| {
-                Some(x509_parser::parse_x509_certificate(&der).ok()?.1.validity().not_after.timestamp())
-            })
+        let end = |der: &CertificateDer<'_>| {
+            Some(x509_parser::parse_x509_certificate(der).ok()?.1.validity().not_after.timestamp())
         };
-        ends(&self.contents.certificate).chain(ends(&self.contents.ca).max()).min()
+        let of_ca = self.parsed.ca.iter().filter_map(end).max();
+        self.parsed.own.cert.iter().filter_map(end).chain(of_ca).min()
     }
 
     /// The trusted CA certificates.
     pub(crate) fn anchors(&self) -> &[TrustAnchor<'static>] {
-        &self.roots.roots
+        &self.parsed.roots.roots
+    }
+
+    /// The certificates that `ca.crl` revokes. `None` if the directory has not had that file.
+    pub(crate) fn revocation_list(&self) -> Option<&RevokedCertificates> {
+        self.revoked.as_deref()
+    }
+
+    /// Fails if `ca.crl` revokes a certificate of the chain.
+    pub(crate) fn check_not_revoked(&self, chain: &[CertificateDer<'_>]) -> Result<(), rustls::Error> {
+        check_not_revoked(self.revocation_list(), chain)
     }
 
     /// Verifies the chain of a client at a Unix time, as a handshake does.
@@ -139,146 +101,75 @@ impl Credentials {
 
     /// The certificate of this node.
     pub(crate) fn own(&self) -> PeerCertificate {
-        PeerCertificate::of(&certificates(&self.contents.certificate).unwrap_or_default())
+        PeerCertificate::of(&self.parsed.own.cert)
     }
 
-    /// An invalid revocation list gives way to the `earlier` one. It stops no node, because releases have ignored that file.
-    fn of(dir: &Path, contents: Contents, is_member: bool, earlier: Option<&[u8]>) -> Result<Self, TlsError> {
-        let wrong = |file: &str, problem: String| TlsError::Content { path: dir.join(file), problem };
-        let ca = certificates(&contents.ca).map_err(|problem| wrong(CA, problem))?;
-        let chain = certificates(&contents.certificate).map_err(|problem| wrong(CERTIFICATE, problem))?;
-        let key = PrivateKeyDer::from_pem_slice(&contents.key)
-            // The error can quote a line of the file.
-            .map_err(|_| wrong(KEY, "no private key found: use a whole one in PEM".to_owned()))?;
-        let memberships = chain.first().map(Memberships::of).unwrap_or_default();
+    fn of(
+        files: TlsFiles,
+        is_member: bool,
+        earlier_list: Option<Arc<RevokedCertificates>>,
+    ) -> Result<Self, TlsError> {
+        let mut parsed = files.parse()?;
+        let memberships = parsed.own.cert.first().map(Memberships::of).unwrap_or_default();
         if is_member && !memberships.has_partition() {
             let problem = "the certificate names no partition: add a URI such as synod://<namespace>/<group>/<partition>";
-            return Err(wrong(CERTIFICATE, problem.to_owned()));
+            return Err(files.invalid(CERTIFICATE, problem));
         }
-        let mut roots = RootCertStore::empty();
-        for certificate in ca {
-            roots.add(certificate).map_err(|error| wrong(CA, error.to_string()))?;
-        }
-        let roots = Arc::new(roots);
-        let (list, list_problem) = match Verifiers::new(&roots, contents.revoked.as_deref()) {
-            Ok(_) => (contents.revoked.clone(), None),
-            Err(problem) => (earlier.map(<[u8]>::to_vec), Some(wrong(REVOKED, problem).to_string())),
-        };
-        let verifiers = Verifiers::new(&roots, list.as_deref()).map_err(|problem| wrong(CA, problem))?;
-        if let Some(error) = &list_problem {
-            tracing::error!(
-                error,
-                has_earlier_list = list.is_some(),
-                "invalid certificates: ignoring the revocation list"
-            );
-        }
-        let verifier = verifiers.required.clone();
-        let configured = configure(roots.clone(), verifiers, &chain, &key, is_member);
-        let (for_clients, with_client_certificates, outbound) =
-            configured.map_err(|problem| wrong(CERTIFICATE, problem))?;
-        let memberships = Arc::new(memberships);
+        // A tool that renews the other files can drop the list. That must neither lift a revocation nor block the renewal.
+        let list_problem = (parsed.revoked.is_none() && earlier_list.is_some()).then(|| {
+            let problem = "the file is gone, so the node keeps its last list: restore the file, or restart the node to \
+                           accept the revoked certificates again";
+            files.invalid(REVOCATION_LIST, problem).to_string()
+        });
+        let revoked = parsed.revoked.take().map(Arc::new).or(earlier_list);
+        let failed = |error: rustls::Error| files.invalid(CERTIFICATE, crypto::explain(&error));
+        let verifier = Arc::new(Verifier::new(parsed.roots.clone(), revoked.clone()).map_err(failed)?);
+        let for_clients =
+            server_config(&parsed, Arc::new(verifier.for_clients()), is_member).map_err(failed)?;
+        let with_client_certificates = server_config(&parsed, verifier.clone(), is_member).map_err(failed)?;
+        let outbound = client_config(&parsed).map_err(failed)?;
         let mut for_gateways = for_clients.clone();
-        Arc::make_mut(&mut for_gateways).alpn_protocols.extend(HTTP_1.map(<[u8]>::to_vec));
+        for_gateways.alpn_protocols.extend(HTTP_1.map(<[u8]>::to_vec));
         Ok(Self {
-            contents,
-            memberships,
+            files,
+            parsed,
+            memberships: Arc::new(memberships),
             is_member,
-            roots,
             verifier,
-            list,
+            revoked,
             list_problem,
-            for_clients,
-            for_gateways,
-            with_client_certificates,
-            outbound,
+            for_clients: Arc::new(for_clients),
+            for_gateways: Arc::new(for_gateways),
+            with_client_certificates: Arc::new(with_client_certificates),
+            outbound: Arc::new(outbound),
         })
     }
 }
 
-fn contents(dir: &Path) -> Result<Contents, TlsError> {
-    let read = |file| {
-        let path = dir.join(file);
-        fs::read(&path).map_err(|source| TlsError::Read { path, source })
-    };
-    let revoked = match read(REVOKED) {
-        Err(TlsError::Read { source, .. }) if source.kind() == io::ErrorKind::NotFound => None,
-        read => Some(read.unwrap_or_default()),
-    };
-    Ok(Contents { ca: read(CA)?, certificate: read(CERTIFICATE)?, key: read(KEY)?, revoked })
-}
-
-/// The checks of client certificates, on ports that require one and on the others.
-struct Verifiers {
-    required: Arc<dyn ClientCertVerifier>,
-    optional: Arc<dyn ClientCertVerifier>,
-}
-
-impl Verifiers {
-    fn new(roots: &Arc<RootCertStore>, revoked: Option<&[u8]>) -> Result<Self, String> {
-        let lists = revoked.map(revocation_lists).transpose()?.unwrap_or_default();
-        let provider = Arc::new(crypto::provider());
-        // Not every trusted CA has a list. As in etcd, a list also applies after its time for the next update.
-        let builder = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider)
-            .with_crls(lists)
-            .allow_unknown_revocation_status();
-        let invalid =
-            |error| format!("{error}: use a readable list of version 2 with a CRL number, in PEM or DER");
-        Ok(Self {
-            required: builder.clone().build().map_err(invalid)?,
-            optional: Arc::new(AlsoExpired(builder.allow_unauthenticated().build().map_err(invalid)?)),
-        })
-    }
-}
-
-fn revocation_lists(file: &[u8]) -> Result<Vec<CertificateRevocationListDer<'static>>, String> {
-    let found: Result<Vec<_>, _> = CertificateRevocationListDer::pem_slice_iter(file).collect();
-    let found = found.map_err(|_| "not a PEM file, or an incomplete one".to_owned())?;
-    Ok(if found.is_empty() { vec![file.to_vec().into()] } else { found })
-}
-
-fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
-    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
-    let found = found.map_err(|_| "not a PEM file, or an incomplete one".to_owned())?;
-    if found.is_empty() { Err("no certificate found".to_owned()) } else { Ok(found) }
-}
-
-type Configurations = (Arc<ServerConfig>, Arc<ServerConfig>, Arc<ClientConfig>);
-
-fn configure(
-    roots: Arc<RootCertStore>,
-    verifiers: Verifiers,
-    chain: &[CertificateDer<'static>],
-    key: &PrivateKeyDer<'static>,
+fn server_config(
+    parsed: &Parsed,
+    verifier: Arc<Verifier>,
     is_member: bool,
-) -> Result<Configurations, String> {
-    let failed = |error: rustls::Error| error.to_string();
-    let provider = Arc::new(crypto::provider());
-    let own = || (chain.to_vec(), key.clone_key());
-    let server = |verifier| {
-        let (certificates, secret) = own();
-        let mut server = ServerConfig::builder_with_provider(provider.clone())
-            .with_protocol_versions(if is_member { VERSIONS } else { rustls::ALL_VERSIONS })
-            .map_err(failed)?
-            .with_client_cert_verifier(verifier)
-            .with_single_cert(certificates, secret)
-            .map_err(failed)?;
-        // Every connection verifies the certificate again: no session resumption.
-        server.send_tls13_tickets = 0;
-        server.session_storage = Arc::new(NoServerSessionStorage {});
-        server.alpn_protocols = vec![HTTP_2.to_vec()];
-        Ok::<_, String>(Arc::new(server))
-    };
-    let (for_clients, with_client_certificates) = (server(verifiers.optional)?, server(verifiers.required)?);
-    let (certificates, secret) = own();
-    let mut outbound = ClientConfig::builder_with_provider(provider.clone())
-        .with_protocol_versions(VERSIONS)
-        .map_err(failed)?
-        .with_root_certificates(roots)
-        .with_client_auth_cert(certificates, secret)
-        .map_err(failed)?;
-    outbound.resumption = rustls::client::Resumption::disabled();
-    outbound.alpn_protocols = vec![HTTP_2.to_vec()];
-    Ok((for_clients, with_client_certificates, Arc::new(outbound)))
+) -> Result<ServerConfig, rustls::Error> {
+    let mut config = ServerConfig::builder_with_provider(Arc::new(crypto::provider()))
+        .with_protocol_versions(if is_member { VERSIONS } else { rustls::ALL_VERSIONS })?
+        .with_client_cert_verifier(verifier)
+        .with_cert_resolver(Arc::new(SingleCertAndKey::from(parsed.own.clone())));
+    // Every connection verifies the certificate again: no session resumption.
+    config.send_tls13_tickets = 0;
+    config.session_storage = Arc::new(NoServerSessionStorage {});
+    config.alpn_protocols = vec![HTTP_2.to_vec()];
+    Ok(config)
+}
+
+fn client_config(parsed: &Parsed) -> Result<ClientConfig, rustls::Error> {
+    let mut config = ClientConfig::builder_with_provider(Arc::new(crypto::provider()))
+        .with_protocol_versions(VERSIONS)?
+        .with_root_certificates(parsed.roots.clone())
+        .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(parsed.own.clone())));
+    config.resumption = rustls::client::Resumption::disabled();
+    config.alpn_protocols = vec![HTTP_2.to_vec()];
+    Ok(config)
 }
 
 #[cfg(test)]
@@ -298,7 +189,7 @@ mod tests {
             let config = ClientConfig::builder_with_provider(Arc::new(crypto::provider()))
                 .with_protocol_versions(&[&version::TLS12])
                 .unwrap()
-                .with_root_certificates(credentials.roots)
+                .with_root_certificates(credentials.parsed.roots)
                 .with_no_client_auth();
             let (client, server) = tokio::io::duplex(1 << 16);
             let name = ServerName::try_from("127.0.0.1").unwrap();

@@ -11,16 +11,17 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::stream::{BoxStream, FuturesUnordered};
+use synod_proto::crypto;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, lookup_host};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
-use tokio_rustls::{TlsAcceptor, TlsConnector, client};
+use tokio_rustls::{TlsAcceptor, TlsConnector};
 use tonic::transport::server::Connected;
 
 use super::connections::Watched;
-use super::{LogThrottle, Memberships, Peer, PeerCertificate, PeerIdentity, Tls, unix_time};
+use super::{Credentials, LogThrottle, Memberships, Peer, PeerCertificate, PeerIdentity, Tls, unix_time};
 use crate::net::accept::{Acceptor, Connection, REJECTION_TIMEOUT, reject};
 use crate::net::dialer::CONNECT_TIMEOUT;
 use crate::net::forwarding_mark::read_marked;
@@ -132,6 +133,7 @@ impl Handshaker {
         match timeout(HANDSHAKE_TIMEOUT, self.handshake(tls, connection, from)).await {
             Ok(Ok(connection)) => Some(connection),
             Ok(Err(error)) => {
+                let error = io::Error::new(error.kind(), crypto::explain_io(&error));
                 // The other kinds are those of connections that end early, such as the probes of a load balancer.
                 if matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::PermissionDenied) {
                     audit::calls::handshake_failed(tls.audit, self.port.name(), from, &error);
@@ -160,15 +162,14 @@ impl Handshaker {
         match self.port {
             Port::Clients | Port::Gateway => {}
             Port::Nodes => {
-                let checked = peer.certificate.as_deref().map_or(Ok(()), PeerCertificate::check);
-                checked.map_err(|error| io::Error::new(io::ErrorKind::PermissionDenied, error.message()))?;
+                peer.check_certificate()?;
                 peer.identity = PeerIdentity::Certified(verify_peer(own, chain)?);
             }
             Port::Administrators => {
                 peer.identity = PeerIdentity::Certified(verify_administrator(own, chain)?)
             }
         }
-        let watched = peer.certificate.clone().zip(chain).map(|(it, chain)| tls.watch(it, chain, &current));
+        let watched = tls.watch_peer(&peer, chain, &current);
         Ok(ServerConnection { watched, ..ServerConnection::new(stream, peer) })
     }
 
@@ -189,6 +190,23 @@ impl Tls {
         let certificate = chain
             .map(|chain| Arc::new(PeerCertificate::of(chain).judged(&self.revoked.borrow(), unix_time())));
         Peer { identity, address, certificate }
+    }
+
+    fn watch_peer(
+        &self,
+        peer: &Peer,
+        chain: Option<&[CertificateDer<'static>]>,
+        credentials: &Arc<Credentials>,
+    ) -> Option<Arc<Watched>> {
+        Some(self.watch(peer.certificate.clone()?, chain?, credentials))
+    }
+}
+
+impl Peer {
+    /// Fails if the certificate of another node is revoked by its name.
+    fn check_certificate(&self) -> io::Result<()> {
+        let checked = self.certificate.as_deref().map_or(Ok(()), PeerCertificate::check);
+        checked.map_err(|error| io::Error::new(io::ErrorKind::PermissionDenied, error.message()))
     }
 }
 
@@ -244,33 +262,40 @@ pub(crate) async fn dial(
     host: &str,
     port: u16,
     replica_of: Option<&(String, u32)>,
-) -> io::Result<client::TlsStream<TcpStream>> {
+) -> io::Result<ServerConnection> {
     let name = ServerName::try_from(host.to_owned())
         .map_err(|_| io::Error::new(io::ErrorKind::InvalidInput, format!("invalid host name \"{host}\"")))?;
     let connected = async {
         let addresses: Vec<_> = lookup_host((host, port)).await?.collect();
         let stream = timeout(CONNECT_TIMEOUT, TcpStream::connect(addresses.as_slice())).await??;
         stream.set_nodelay(true)?;
+        let address = stream.peer_addr()?;
         let current = tls.current();
         let stream = TlsConnector::from(current.outbound.clone()).connect(name, stream).await?;
         let chain = stream.get_ref().1.peer_certificates();
+        let revoked = current.check_not_revoked(chain.unwrap_or_default());
+        revoked.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
         match replica_of {
             Some((group, partition)) => verify_replica(group, *partition, chain)?,
             None => drop(verify_peer(current.memberships(), chain)?),
         }
-        Ok(stream)
+        // A node sends its log over this connection, so a revocation must end it, too.
+        let peer = tls.peer(chain, address);
+        peer.check_certificate()?;
+        let watched = tls.watch_peer(&peer, chain, &current);
+        Ok(ServerConnection { watched, ..ServerConnection::new(stream, peer) })
     };
     let connected = timeout(HANDSHAKE_TIMEOUT, connected).await.map_err(|_| io::ErrorKind::TimedOut)?;
     connected.inspect_err(|error: &io::Error| {
         let is_rejected =
             matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::PermissionDenied);
         if is_rejected && tls.throttle.is_due() {
-            tracing::warn!(host, port, %error, "TLS handshake with peer failed");
+            tracing::warn!(host, port, error = %crypto::explain_io(error), "TLS handshake with peer failed");
         }
     })
 }
 
-/// An incoming connection after its handshake.
+/// A connection after its handshake.
 pub(crate) struct ServerConnection {
     transport: Box<dyn Transport>,
     peer: Peer,

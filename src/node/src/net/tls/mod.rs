@@ -5,7 +5,8 @@
 //! ```
 //!
 //! Invariants:
-//! - Files are loaded together or not at all: if one is invalid, the node logs an error and keeps the previous ones.
+//! - Files are loaded together or not at all: if one is invalid, the node does not start, or logs an error and keeps the
+//!   previous ones. A revocation list stays in effect until another one replaces it, or the node restarts.
 //! - New files apply to new connections. An open one is closed if its certificate is revoked, or has a scope and is no longer valid.
 //! - On connections between nodes, both sides present certificates, which must have a partition in common.
 //!   On the port for clients, the server must have one for the requested partition.
@@ -17,21 +18,21 @@
 
 mod certificate;
 mod connections;
-mod expired;
 mod files;
 mod handshake;
 mod identity;
+mod verifier;
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant, SystemTime};
 
-use parking_lot::{Mutex, RwLock};
+use parking_lot::Mutex;
+use synod_grants::TlsError;
 use tokio::sync::watch;
 
 pub(crate) use certificate::PeerCertificate;
 pub(crate) use files::Credentials;
-pub use files::TlsError;
 pub(crate) use handshake::{Port, ServerConnection, dial, serve};
 pub(crate) use identity::{ETCD, Memberships, Peer, PeerIdentity};
 
@@ -64,25 +65,17 @@ pub(crate) fn unix_time() -> Duration {
     SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default()
 }
 
-/// Checks the files for [`Node::add_tls_gateway`](crate::Node::add_tls_gateway).
-///
-/// # Errors
-/// If a file is missing or invalid.
-pub fn check_gateway_certificates(dir: &Path) -> Result<(), TlsError> {
-    Tls::open_for_gateway(dir).map(drop)
-}
-
 /// The current certificates of a node.
 #[derive(Debug)]
 pub(crate) struct Tls {
     dir: PathBuf,
-    current: RwLock<Arc<Credentials>>,
+    current: watch::Sender<Arc<Credentials>>,
     /// Why the files on disk are not in use.
     problem: Mutex<Option<String>>,
     throttle: LogThrottle,
     revoked: Revoked,
     audit: AuditLevel,
-    /// The incoming connections with a certificate.
+    /// The open connections to and from peers with a certificate.
     connections: Mutex<Vec<Weak<connections::Watched>>>,
 }
 
@@ -101,7 +94,7 @@ impl Tls {
     }
 
     fn read(dir: &Path, is_member: bool) -> Result<Self, TlsError> {
-        let current = RwLock::new(Arc::new(Credentials::read(dir, is_member)?));
+        let current = watch::Sender::new(Arc::new(Credentials::read(dir, is_member)?));
         Ok(Self {
             dir: dir.to_owned(),
             current,
@@ -129,7 +122,12 @@ impl Tls {
 
     /// The TLS configurations for the next connection.
     pub(crate) fn current(&self) -> Arc<Credentials> {
-        self.current.read().clone()
+        self.current.borrow().clone()
+    }
+
+    /// Reports each change of the files.
+    pub(crate) fn follow(&self) -> watch::Receiver<Arc<Credentials>> {
+        self.current.subscribe()
     }
 
     /// Reads the files again. Returns whether they have changed.
@@ -138,7 +136,10 @@ impl Tls {
     /// Like [`Tls::open`]. The previous certificates remain in use then.
     pub(crate) fn reload(&self) -> Result<bool, TlsError> {
         let Some(reloaded) = self.current().reload(&self.dir)? else { return Ok(false) };
-        *self.current.write() = Arc::new(reloaded);
+        if let Some(error) = &reloaded.list_problem {
+            tracing::error!(error, "invalid certificates, keeping the previous revocation list");
+        }
+        self.current.send_replace(Arc::new(reloaded));
         Ok(true)
     }
 

@@ -11,11 +11,13 @@ use synod_grants::internal::revocations::Credential;
 use synod_proto::access::v1::{CallerKind, Grant, SignedGrant};
 use synod_replica as replica;
 use synod_types::{AccessLevel, Error, ErrorCode};
+use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 
 use super::name::Name;
 use super::revocations::{self, Revoked};
+use crate::net::tls::{Credentials, Tls};
 
 /// Grants with a longer lifetime must be renewed after this time, too.
 const GRANT_LIFETIME_MAX: Duration = Duration::from_secs(24 * 3_600);
@@ -45,20 +47,26 @@ pub(super) struct Validity {
 pub(super) struct Revocable {
     user: Arc<str>,
     issued_ms: u64,
-    /// The grant has passed the list that this has seen.
+    /// The certificates that have signed the grant.
+    signer: Arc<[CertificateDer<'static>]>,
+    /// The grant has passed the lists that these have seen.
     revoked: Revoked,
+    files: watch::Receiver<Arc<Credentials>>,
 }
 
 impl Scope {
     /// The permissions in a verified grant, at the Unix time `now`.
-    pub(super) fn of_grant(signed: Bytes, grant: Grant, now: Duration, revoked: Revoked) -> Self {
+    pub(super) fn of_grant(signed: Bytes, grant: Grant, now: Duration, tls: &Tls) -> Self {
+        let signer = SignedGrant::decode(signed.clone()).unwrap_or_default().certificates;
         let left = Duration::from_secs(grant.expires_s).saturating_add(CLOCK_SKEW).saturating_sub(now);
         let validity = Validity {
             expires: Instant::now() + left.min(GRANT_LIFETIME_MAX),
             revocable: Some(Revocable {
                 user: grant.user.as_str().into(),
                 issued_ms: grant.not_before_s.saturating_mul(1_000),
-                revoked,
+                signer: signer.iter().map(|der| CertificateDer::from(der.to_vec())).collect(),
+                revoked: tls.revoked(),
+                files: tls.follow(),
             }),
         };
         let applications = grant.applications.into_iter();
@@ -100,7 +108,7 @@ impl Scope {
     }
 
     fn with_new_list(&self) -> Option<&Revocable> {
-        self.validity.as_ref()?.revocable.as_ref().filter(|it| it.revoked.has_changed().unwrap_or(false))
+        self.validity.as_ref()?.revocable.as_ref().filter(|grant| grant.has_new_list())
     }
 
     /// Checks a new grant against the latest revocations.
@@ -115,7 +123,23 @@ impl Scope {
 }
 
 impl Revocable {
+    fn has_new_list(&self) -> bool {
+        self.revoked.has_changed().unwrap_or(false) || self.files.has_changed().unwrap_or(false)
+    }
+
+    /// Waits for a new list. Returns false if the node has stopped.
+    async fn next_list(&mut self) -> bool {
+        tokio::select! {
+            changed = self.revoked.changed() => changed.is_ok(),
+            changed = self.files.changed() => changed.is_ok(),
+        }
+    }
+
     fn check(&mut self) -> Result<(), Error> {
+        if self.files.borrow_and_update().check_not_revoked(&self.signer).is_err() {
+            let message = "invalid grant: ca.crl revokes the certificate that has signed it; get a new one from the controller";
+            return Err(Error::new(ErrorCode::Unauthenticated, message));
+        }
         let credential = Credential { kind: CallerKind::User, name: &self.user, issued_ms: self.issued_ms };
         revocations::check(&self.revoked.borrow_and_update(), credential)
     }
@@ -127,7 +151,7 @@ impl Validity {
         let Self { expires, mut revocable } = self;
         let revoked = async {
             while let Some(grant) = &mut revocable
-                && grant.revoked.changed().await.is_ok()
+                && grant.next_list().await
             {
                 if let Err(error) = grant.check() {
                     return error;

@@ -1,0 +1,99 @@
+//! Certificate revocation lists, as in the file `ca.crl`.
+//!
+//! The lists do not go to rustls, which uses only the first list of an issuer, and rejects every certificate of an issuer whose
+//! list it cannot verify. Their signatures and dates do not matter here: the file is trusted as much as `ca.crt` next to it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tokio_rustls::rustls::pki_types::CertificateDer;
+use tokio_rustls::rustls::pki_types::pem::{PemObject as _, SectionKind};
+use x509_parser::num_bigint::BigUint;
+use x509_parser::oid_registry::OID_X509_EXT_ISSUER;
+use x509_parser::x509::X509Name;
+
+const DAMAGED: &str =
+    "a revocation list is incomplete or damaged: copy the lists of the CA again, all in PEM or all in DER";
+const EMPTY: &str = "no revocation list found: copy the list of the CA again, or delete the file if no certificate is revoked";
+const INDIRECT: &str =
+    "a revocation list names certificates of another issuer: use a list that this issuer has signed";
+
+/// The certificates that any list of a file revokes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RevokedCertificates(BTreeMap<Issuer, BTreeSet<BigUint>>);
+
+/// The attributes of a name, without their order and string types. Some tools encode those differently in lists and in certificates.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Issuer(BTreeSet<(Vec<u8>, Vec<u8>)>);
+
+impl Issuer {
+    fn of(name: &X509Name<'_>) -> Self {
+        let attributes = name.iter_attributes();
+        Self(
+            attributes.map(|part| (part.attr_type().as_bytes().to_vec(), part.as_slice().to_vec())).collect(),
+        )
+    }
+}
+
+impl RevokedCertificates {
+    /// Reads one or more lists of version 1 or 2, in PEM or DER.
+    ///
+    /// # Errors
+    /// The problem and its fix, if the file has no list or any part of it is unusable.
+    pub fn parse(file: &[u8]) -> Result<Self, String> {
+        // DER is never valid UTF-8: the length of a signed list needs a byte above 127.
+        let der = match std::str::from_utf8(file) {
+            Ok(text) => decode_pem(text)?,
+            Err(_) => file.to_vec(),
+        };
+        if der.is_empty() {
+            return Err(EMPTY.to_owned());
+        }
+        let mut revoked = Self::default();
+        let mut unread = der.as_slice();
+        while !unread.is_empty() {
+            let (rest, list) = x509_parser::parse_x509_crl(unread).map_err(|_| DAMAGED)?;
+            unread = rest;
+            let serials = revoked.0.entry(Issuer::of(list.issuer())).or_default();
+            for entry in list.iter_revoked_certificates() {
+                if entry.find_extension(&OID_X509_EXT_ISSUER).is_some() {
+                    return Err(INDIRECT.to_owned());
+                }
+                serials.insert(entry.serial().clone());
+            }
+        }
+        Ok(revoked)
+    }
+
+    /// The number of revoked certificates.
+    pub fn len(&self) -> usize {
+        self.0.values().map(BTreeSet::len).sum()
+    }
+
+    /// Whether no certificate is revoked.
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// Whether a certificate is revoked. One that cannot be parsed might be, so it counts as revoked.
+    pub fn contains(&self, certificate: &CertificateDer<'_>) -> bool {
+        if self.is_empty() {
+            return false;
+        }
+        let Ok((_, certificate)) = x509_parser::parse_x509_certificate(certificate) else { return true };
+        let serials = self.0.get(&Issuer::of(certificate.issuer()));
+        serials.is_some_and(|serials| serials.contains(&certificate.serial))
+    }
+}
+
+/// Returns the lists in DER, one after the other. Text around them is allowed, as `openssl crl -text` writes it.
+fn decode_pem(text: &str) -> Result<Vec<u8>, &'static str> {
+    let sections: Result<Vec<_>, _> = <(SectionKind, Vec<u8>)>::pem_slice_iter(text.as_bytes()).collect();
+    let sections = sections.map_err(|_| DAMAGED)?;
+    // The parser skips a section whose first line is damaged.
+    let boundaries = text.lines().filter(|line| line.starts_with('-') || line.contains("-----")).count();
+    if boundaries != 2 * sections.len() {
+        return Err(DAMAGED);
+    }
+    let lists = sections.into_iter().filter(|(kind, _)| *kind == SectionKind::Crl);
+    Ok(lists.flat_map(|(_, der)| der).collect())
+}
