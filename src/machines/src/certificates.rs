@@ -4,12 +4,14 @@
 //!   ca/                       signs
 //!   ca-next/, ca-previous/    trusted as well, during a rotation
 //!   tls/                      for commands that use this file
-//!   nodes/NAME/, clients/NAME/
-//!   credentials/NAME/         clients with a scope; in clients/, a release would renew them with all permissions
+//!   nodes/NAME/
+//!   admins/NAME/              further administrators, with all permissions
+//!   credentials/NAME/         clients, each with its scope
+//!   clients/NAME/             clients of 0.1.3 with all permissions; never renewed
 //!   etcd-clients/NAME/        accepted only on the port for etcd clients
 //! ```
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -40,55 +42,59 @@ const NEXT_CA: &str = "ca-next";
 const PREVIOUS_CA: &str = "ca-previous";
 
 /// What [`GroupFile::issue_certificates`] does in addition to renewing all certificates.
-#[derive(Clone, Debug)]
-#[non_exhaustive]
+#[derive(Clone, Debug, Default)]
 pub struct Issuing {
-    validity: Duration,
-    new: Vec<(Holder, String)>,
-    /// The permissions of the new clients, each as `LEVEL` or `LEVEL=APPLICATION`. Empty for all permissions.
-    allowed: Vec<String>,
-    rotates: bool,
+    /// The validity of each certificate.
+    pub validity: Duration,
+    /// The names of new clients.
+    pub clients: Vec<String>,
+    /// The permissions of the new clients, each as `LEVEL` or `LEVEL=APPLICATION`.
+    pub allowed: Vec<String>,
+    /// The names of new administrators.
+    pub admins: Vec<String>,
+    /// The names of new clients of the etcd port.
+    pub etcd_clients: Vec<String>,
+    /// First take the next of the 3 steps to a new CA.
+    pub rotates: bool,
 }
+
+/// The holders of certificates other than the nodes and the commands, each with its scope if it has one.
+type Clients = BTreeMap<(Holder, String), Option<ClientIdentity>>;
 
 /// The purpose of a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Holder {
-    Administrator,
+    /// The commands that use the file.
+    Commands,
     Node,
+    Administrator,
     Client,
-    ScopedClient,
     EtcdClient,
+    /// A client of 0.1.3 with all permissions.
+    UnscopedClient,
 }
 
 impl Holder {
     const fn dir(self) -> &'static str {
         match self {
-            Self::Administrator => "tls",
+            Self::Commands => "tls",
             Self::Node => "nodes",
-            Self::Client => "clients",
-            Self::ScopedClient => "credentials",
+            Self::Administrator => "admins",
+            Self::Client => "credentials",
             Self::EtcdClient => "etcd-clients",
+            Self::UnscopedClient => "clients",
         }
     }
 }
 
 impl Issuing {
-    /// Also issues certificates for new `clients` and `etcd_clients`. With `rotates`, first takes the next of the 3 steps to a
-    /// new CA.
-    pub fn new(validity: Duration, clients: Vec<String>, etcd_clients: Vec<String>, rotates: bool) -> Self {
-        let clients = clients.into_iter().map(|name| (Holder::Client, name));
-        let new = clients.chain(etcd_clients.into_iter().map(|name| (Holder::EtcdClient, name))).collect();
-        Self { validity, new, allowed: Vec::new(), rotates }
-    }
-
-    /// Internal: limits the new clients to these permissions, each as `LEVEL` or `LEVEL=APPLICATION`.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn allowing(mut self, allowed: Vec<String>) -> Self {
-        let clients =
-            self.new.iter_mut().filter(|(holder, _)| *holder == Holder::Client && !allowed.is_empty());
-        clients.for_each(|(holder, _)| *holder = Holder::ScopedClient);
-        Self { allowed, ..self }
+    fn new_holders(&self) -> Vec<(Holder, String)> {
+        let names = [
+            (Holder::Administrator, &self.admins),
+            (Holder::Client, &self.clients),
+            (Holder::EtcdClient, &self.etcd_clients),
+        ];
+        names.into_iter().flat_map(|(holder, names)| names.iter().map(move |name| (holder, name.clone()))).collect()
     }
 }
 
@@ -97,7 +103,8 @@ impl GroupFile {
     /// done, as lines for users.
     ///
     /// # Errors
-    /// [`ErrorCode::Invalid`] if an argument is invalid, or if there are certificates but not their CA.
+    /// [`ErrorCode::Invalid`] if an argument is invalid, if there are certificates but not their CA, or if a client without a
+    /// scope would be renewed. Nothing has changed then.
     pub fn issue_certificates(&self, issuing: &Issuing) -> Result<Vec<String>, Error> {
         let Some(tls_dir) = self.tls_dir() else {
             return Err(invalid("tls: the group uses no certificates: remove this field to use them"));
@@ -105,9 +112,14 @@ impl GroupFile {
         if !(DAY / 24..=DAY * CA_DAYS).contains(&issuing.validity) {
             return Err(invalid(format!("invalid --valid-for: use 1h to {CA_DAYS}d")));
         }
-        let clients = self.clients(issuing)?;
+        let new = issuing.new_holders();
+        let clients = self.clients(&new, &issuing.allowed)?;
         // The validity of one client must not apply to the nodes.
-        let only_new = !issuing.allowed.is_empty() && !issuing.rotates && tls_dir.exists();
+        let only_new =
+            !(issuing.clients.is_empty() && issuing.admins.is_empty()) && !issuing.rotates && tls_dir.exists();
+        if !only_new {
+            self.check_all_can_be_renewed(&clients)?;
+        }
         let mut done = Vec::from_iter(self.prepare_ca(issuing.rotates, &tls_dir)?);
         let dir = self.dir.join(CA);
         let ca = Signer::new(&read(&dir.join("ca.crt"))?, &read(&dir.join("ca.key"))?).map_err(|error| {
@@ -125,11 +137,11 @@ impl GroupFile {
             self.nodes.values().map(|address| address.with_port(address.client_port()) + "\n").collect();
         let nodes = self.nodes.keys().map(|name| ((Holder::Node, name.clone()), None));
         for ((holder, name), scope) in
-            [((Holder::Administrator, "admin".to_owned()), None)].into_iter().chain(nodes).chain(clients)
+            [((Holder::Commands, "admin".to_owned()), None)].into_iter().chain(nodes).chain(clients)
         {
             let dir =
-                if holder == Holder::Administrator { tls_dir.clone() } else { self.dir_of(holder, &name) };
-            if only_new && !issuing.new.contains(&(holder, name.clone())) {
+                if holder == Holder::Commands { tls_dir.clone() } else { self.dir_of(holder, &name) };
+            if only_new && !new.contains(&(holder, name.clone())) {
                 continue;
             }
             let issued = match &scope {
@@ -139,22 +151,33 @@ impl GroupFile {
             let (certificate, key) = issued.map_err(failed)?;
             let earlier = scope_in(&dir).ok();
             let for_clients =
-                matches!(holder, Holder::Client | Holder::ScopedClient).then_some(("addresses", &addresses));
+                matches!(holder, Holder::Administrator | Holder::Client).then_some(("addresses", &addresses));
             let files = [("ca.crt", &trusted), ("tls.key", &key), ("tls.crt", &certificate)];
             write(&dir, &Vec::from_iter(for_clients.into_iter().chain(files)))?;
             done.push(format!("{}: valid until {until}", dir.display()));
-            let is_blocked =
-                |it: &Revocation| it.certificate.as_ref() == Some(&name) && it.issued_before.is_none();
+            let is_blocked = |entry: &Revocation| {
+                entry.certificate.as_ref() == Some(&name) && entry.issued_before.is_none() && entry.lifted_at.is_none()
+            };
             let is_blocked = self.spec.security.revoked.iter().any(is_blocked);
             done.extend(is_blocked.then(|| admission(&name, scope.as_ref())));
-            done.extend(earlier.zip(scope).and_then(|(earlier, scope)| changed_scope(&earlier, &scope)));
+            let Some(scope) = scope else { continue };
+            let unscoped = self.dir_of(Holder::UnscopedClient, &name);
+            if unscoped.join("tls.crt").exists() {
+                done.push(format!(
+                    "the certificate in \"{}\" keeps all permissions: {}. Then delete that directory",
+                    unscoped.display(),
+                    revoking_earlier(&scope)
+                ));
+            } else if earlier.is_some_and(|earlier| ClientIdentity { issued_ms: scope.issued_ms, ..earlier } != scope) {
+                done.push(format!("the earlier certificates of {name} keep their scope: {}", revoking_earlier(&scope)));
+            }
         }
         Ok(done)
     }
 
     /// Whether the CA is next to the file, but no client of this name.
     pub(crate) fn lacks_client(&self, name: &str) -> bool {
-        let holders = [Holder::Client, Holder::ScopedClient, Holder::EtcdClient];
+        let holders = [Holder::Administrator, Holder::Client, Holder::EtcdClient, Holder::UnscopedClient];
         self.dir.join(CA).exists() && !holders.into_iter().any(|holder| self.dir_of(holder, name).exists())
     }
 
@@ -162,39 +185,67 @@ impl GroupFile {
         self.dir.join(holder.dir()).join(name)
     }
 
-    /// The new clients, and those that have a directory. A client with a scope keeps it, unless it gets another one.
-    fn clients(
-        &self,
-        issuing: &Issuing,
-    ) -> Result<BTreeMap<(Holder, String), Option<ClientIdentity>>, Error> {
-        issuing.new.iter().try_for_each(|(_, name)| check_label("client", name))?;
-        let issued =
-            [Holder::Client, Holder::ScopedClient, Holder::EtcdClient].into_iter().flat_map(|holder| {
-                let entries = fs::read_dir(self.dir.join(holder.dir())).into_iter().flatten().flatten();
-                let issued = entries.filter(|entry| entry.path().join("tls.crt").exists());
-                issued.filter_map(move |entry| Some((holder, entry.file_name().into_string().ok()?)))
-            });
+    /// The names of the directories with a certificate for this purpose.
+    fn issued(&self, holder: Holder) -> BTreeSet<String> {
+        let entries = fs::read_dir(self.dir.join(holder.dir())).into_iter().flatten().flatten();
+        let issued = entries.filter(|entry| entry.path().join("tls.crt").exists());
+        issued.filter_map(|entry| entry.file_name().into_string().ok()).collect()
+    }
+
+    /// Refuses a renewal while a client without a scope has no successor. Its certificate would expire or lose its CA unnoticed.
+    fn check_all_can_be_renewed(&self, clients: &Clients) -> Result<(), Error> {
+        let has_successor = |name: &str| {
+            [Holder::Administrator, Holder::Client].iter().any(|holder| clients.contains_key(&(*holder, name.to_owned())))
+        };
+        let unscoped = self.issued(Holder::UnscopedClient);
+        let advice = unscoped.iter().filter(|name| !has_successor(name)).map(|name| self.replacing_unscoped(name));
+        let advice = Vec::from_iter(advice);
+        if advice.is_empty() {
+            return Ok(());
+        }
+        Err(invalid(format!("no certificate was issued: first decide about these clients\n{}", advice.join("\n"))))
+    }
+
+    fn replacing_unscoped(&self, name: &str) -> String {
+        format!(
+            "the certificate in \"{}\" has all permissions, and is valid until it expires, but is not renewed: replace it with \
+             `synod group certificates --client {name} --allow write=APPLICATION`, or with `--admin {name}` for an \
+             administrator. Then delete that directory",
+            self.dir_of(Holder::UnscopedClient, name).display()
+        )
+    }
+
+    /// The new holders, and those that have a directory. A client keeps its scope, unless it gets another one.
+    fn clients(&self, new: &[(Holder, String)], allowed: &[String]) -> Result<Clients, Error> {
+        for (holder, name) in new {
+            check_label("client", name)?;
+            if *holder != Holder::EtcdClient && (name == "admin" || self.nodes.contains_key(name)) {
+                return Err(invalid(format!(
+                    "\"{name}\" could not be revoked, because a node or the certificate in tls has that name: use another one"
+                )));
+            }
+        }
+        let issued = [Holder::Administrator, Holder::Client, Holder::EtcdClient]
+            .into_iter()
+            .flat_map(|holder| self.issued(holder).into_iter().map(move |name| (holder, name)));
         // In whole seconds, as in a revocation.
         let issued_ms = now_ms() / 1_000 * 1_000;
         let mut clients = BTreeMap::new();
-        for client @ (holder, name) in &Vec::from_iter(issued.chain(issuing.new.iter().cloned())) {
+        for client @ (holder, name) in &Vec::from_iter(issued.chain(new.iter().cloned())) {
             let scope = match holder {
-                Holder::ScopedClient if issuing.new.contains(client) => {
-                    Some(self.scope(name, &issuing.allowed)?)
-                }
-                Holder::ScopedClient => Some(scope_in(&self.dir_of(*holder, name))?),
+                Holder::Client if new.contains(client) => Some(self.scope(name, allowed)?),
+                Holder::Client => Some(scope_in(&self.dir_of(*holder, name))?),
                 _ => None,
             };
             clients.insert(client.clone(), scope.map(|scope| ClientIdentity { issued_ms, ..scope }));
         }
-        let has_both = |name: &String| clients.contains_key(&(Holder::ScopedClient, name.clone()));
+        let has_both = |name: &String| clients.contains_key(&(Holder::Client, name.clone()));
         if let Some((_, name)) =
-            clients.keys().find(|(holder, name)| *holder == Holder::Client && has_both(name))
+            clients.keys().find(|(holder, name)| *holder == Holder::Administrator && has_both(name))
         {
-            let [all, scoped] =
-                [Holder::Client, Holder::ScopedClient].map(|holder| self.dir_of(holder, name));
+            let [all, scoped] = [Holder::Administrator, Holder::Client].map(|holder| self.dir_of(holder, name));
             return Err(invalid(format!(
-                "client \"{name}\" would have all permissions in \"{}\", and a scope in \"{}\": use another name, or delete the \
+                "\"{name}\" would have all permissions in \"{}\", and a scope in \"{}\": use another name, or delete the \
                  directory that it has now. Its earlier certificates stay valid until you revoke them",
                 all.display(),
                 scoped.display()
@@ -205,9 +256,10 @@ impl GroupFile {
 
     /// Parses the values of `--allow`.
     fn scope(&self, name: &str, allowed: &[String]) -> Result<ClientIdentity, Error> {
-        if name == "admin" || self.nodes.contains_key(name) {
+        if allowed.is_empty() {
             return Err(invalid(format!(
-                "client \"{name}\" could not be revoked, because a node or the administrator has that name: use another one"
+                "client \"{name}\" has no permissions: add --allow with read, write or delete, for one application as in \
+                 `--allow write=orders`. For an administrator with all permissions, use `--admin {name}` instead"
             )));
         }
         let mut client = ClientIdentity {
@@ -336,15 +388,12 @@ fn admission(name: &str, scope: Option<&ClientIdentity>) -> String {
 }
 
 /// The advice for a client that gets other permissions.
-fn changed_scope(earlier: &ClientIdentity, client: &ClientIdentity) -> Option<String> {
-    let time = time_text(client.issued_ms);
-    ((earlier.level, &earlier.applications) != (client.level, &client.applications)).then(|| {
-        format!(
-            "the earlier certificates of {0} keep their scope: after you have copied the new files, add `{{certificate: {0}, \
-             issuedBefore: {time}}}` to `revoked`, and run `synod group apply`",
-            client.name
-        )
-    })
+fn revoking_earlier(client: &ClientIdentity) -> String {
+    format!(
+        "after you have copied the new files, add `{{certificate: {}, issuedBefore: {}}}` to `revoked`, and run `synod group apply`",
+        client.name,
+        time_text(client.issued_ms)
+    )
 }
 
 fn from_now(validity: Duration) -> Range<i64> {
@@ -367,12 +416,16 @@ fn failed(error: rcgen::Error) -> Error {
 mod tests {
     use super::*;
 
+    fn renewal() -> Issuing {
+        Issuing { validity: DAY, ..Issuing::default() }
+    }
+
     #[test]
     fn rotation_takes_one_step_per_request_and_finishes_an_interrupted_one() {
         let dir = tempfile::tempdir().unwrap();
         let file = GroupFile::parse("{group: main, nodes: {a: a}}", dir.path().to_owned()).unwrap();
         let issue = |rotates| {
-            file.issue_certificates(&Issuing::new(DAY, Vec::new(), Vec::new(), rotates)).unwrap();
+            file.issue_certificates(&Issuing { rotates, ..renewal() }).unwrap();
             read(&file.dir.join("nodes/a/ca.crt")).unwrap()
         };
         // The CA that signs comes first.
@@ -389,7 +442,7 @@ mod tests {
         let (dir, text) =
             (tempfile::tempdir().unwrap(), "{group: main, nodes: {a: a}, certificateHosts: [lb, 127.0.0.1]}");
         let file = GroupFile::parse(text, dir.path().to_owned()).unwrap();
-        file.issue_certificates(&Issuing::new(DAY, Vec::new(), Vec::new(), false)).unwrap();
+        file.issue_certificates(&renewal()).unwrap();
         let names = |dir: &str| {
             let text = read(&file.dir.join(dir).join("tls.crt")).unwrap();
             let (_, pem) = x509_parser::pem::parse_x509_pem(text.as_bytes()).unwrap();
@@ -412,7 +465,7 @@ mod tests {
             let [clients, allowed] =
                 [clients, allowed].map(|it| Vec::from_iter(it.iter().map(ToString::to_string)));
             let done =
-                file.issue_certificates(&Issuing::new(DAY, clients, Vec::new(), false).allowing(allowed));
+                file.issue_certificates(&Issuing { clients, allowed, ..renewal() });
             done.map_or_else(|error| error.to_string(), |lines| lines.join("\n"))
         };
         let dir = file.dir.join("credentials/cart");
@@ -422,7 +475,7 @@ mod tests {
         for (clients, allowed, expected) in [
             (&[][..], &[][..], "cart: valid until"),
             (&["other"], &["delete"], "other: valid until"),
-            (&["cart"], &[], "would have all permissions"),
+            (&["cart"], &[], "has no permissions"),
             (&["cart"], &["orders=write"], "invalid --allow"),
             (&["cart"], &["write="], "application"),
             (&["a"], &["read"], "could not be revoked"),
@@ -442,10 +495,43 @@ mod tests {
     }
 
     #[test]
+    fn client_with_all_permissions_is_renewed_only_after_a_decision() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = GroupFile::parse("{group: main, nodes: {a: a}}", dir.path().to_owned()).unwrap();
+        let names = |names: &[&str]| Vec::from_iter(names.iter().map(ToString::to_string));
+        // The clients of 0.1.3 have the certificates that administrators get now.
+        file.issue_certificates(&Issuing { admins: names(&["ops", "shop"]), ..renewal() }).unwrap();
+        fs::rename(file.dir.join("admins"), file.dir.join("clients")).unwrap();
+        let certificates = || ["clients/ops", "clients/shop", "nodes/a"].map(|dir| read(&file.dir.join(dir).join("tls.crt")).unwrap());
+        let before = certificates();
+        for rotates in [false, true] {
+            let error = file.issue_certificates(&Issuing { rotates, ..renewal() }).unwrap_err().to_string();
+            assert!(error.contains("--client shop --allow") && error.contains("--admin ops"), "{error}");
+        }
+        assert!(!file.dir.join(NEXT_CA).exists());
+
+        let shop = Issuing { clients: names(&["shop"]), allowed: names(&["read"]), ..renewal() };
+        let advice = file.issue_certificates(&shop).unwrap().join("\n");
+        assert!(advice.contains("keeps all permissions") && advice.contains("{certificate: shop, issuedBefore"), "{advice}");
+        let error = file.issue_certificates(&renewal()).unwrap_err().to_string();
+        assert!(error.contains("--admin ops") && !error.contains("shop"), "{error}");
+        file.issue_certificates(&Issuing { admins: names(&["ops"]), ..renewal() }).unwrap();
+        assert_eq!(certificates(), before);
+
+        let renewed = file.issue_certificates(&renewal()).unwrap().join("\n");
+        assert!(renewed.contains("admins/ops: valid") && renewed.contains("nodes/a: valid"), "{renewed}");
+        assert_eq!(certificates()[..2], before[..2]);
+        for (name, expected) in [("shop", "would have all permissions"), ("a", "could not be revoked")] {
+            let error = file.issue_certificates(&Issuing { admins: names(&[name]), ..renewal() }).unwrap_err();
+            assert!(error.message().contains(expected), "{error}");
+        }
+    }
+
+    #[test]
     fn damaged_ca_is_named_and_replaces_no_certificate() {
         let dir = tempfile::tempdir().unwrap();
         let file = GroupFile::parse("{group: main, nodes: {a: a}}", dir.path().to_owned()).unwrap();
-        let issuing = Issuing::new(DAY, Vec::new(), Vec::new(), false);
+        let issuing = renewal();
         file.issue_certificates(&issuing).unwrap();
         let issued = || read(&file.dir.join("nodes/a/tls.crt")).unwrap();
         let before = issued();

@@ -29,10 +29,10 @@ func startMachine(t *testing.T) (address string, shop, next map[string]string) {
 	}
 	expect.OK(os.WriteFile(dir+"/group.yaml", []byte("group: shop/main\nnodes:\n  a: "+address+"\n"), 0o600))
 	issue := func(name string) map[string]string {
-		expect.OK(command("group certificates --client " + name).Run())
+		expect.OK(command("group certificates --allow=write --client " + name).Run())
 		files := map[string]string{"addresses": "\r\n" + address + "\r\n"}
 		for _, file := range []string{"ca.crt", "tls.crt", "tls.key"} {
-			files[file] = string(expect.Must(os.ReadFile(filepath.Join(dir, "clients", name, file))))
+			files[file] = string(expect.Must(os.ReadFile(filepath.Join(dir, "credentials", name, file))))
 		}
 		return files
 	}

@@ -31,7 +31,7 @@ func TestTLSDirConnectsToGroupOnPlainMachines(t *testing.T) {
 		return command
 	}
 	check(os.WriteFile(filepath.Join(dir, "group.yaml"), []byte("group: main\nnodes:\n  a: "+host+":4678\n"), 0o600))
-	check(command("group certificates --client shop").Run())
+	check(command("group certificates --allow=write --client shop").Run())
 	node := command("node --name a --wal-segment-bytes 8Mi --listen " + host)
 	node.Args = append(node.Args, "--data-dir", dir+"/data", "--tls-dir", dir+"/nodes/a")
 	check(node.Start())
@@ -42,16 +42,16 @@ func TestTLSDirConnectsToGroupOnPlainMachines(t *testing.T) {
 	if _, err := synod.Connect(t.Context(), address, synod.WithTLSDir(dir)); !errors.Is(err, synod.ErrInvalid) {
 		t.Fatalf("directory without certificates: %v", err)
 	}
-	client, err := synod.Connect(t.Context(), address, patience, synod.WithTLSDir(dir+"/clients/shop"))
+	client, err := synod.Connect(t.Context(), address, patience, synod.WithTLSDir(dir+"/credentials/shop"))
 	check(err)
 	defer client.Close()
 	if value, err := client.Counter("hits").Increment(t.Context(), 1); value != 1 {
 		t.Fatal(value, err)
 	}
 
-	pair, err := tls.LoadX509KeyPair(dir+"/clients/shop/tls.crt", dir+"/clients/shop/tls.key")
+	pair, err := tls.LoadX509KeyPair(dir+"/credentials/shop/tls.crt", dir+"/credentials/shop/tls.key")
 	check(err)
-	ca, err := os.ReadFile(dir + "/clients/shop/ca.crt")
+	ca, err := os.ReadFile(dir + "/credentials/shop/ca.crt")
 	check(err)
 	config := &tls.Config{Certificates: []tls.Certificate{pair}, RootCAs: x509.NewCertPool()}
 	config.RootCAs.AppendCertsFromPEM(ca)
@@ -61,7 +61,7 @@ func TestTLSDirConnectsToGroupOnPlainMachines(t *testing.T) {
 
 	t.Setenv("SYNOD_CONTROLLER", "")
 	t.Setenv("SYNOD_ADDRESSES", host+":4678")
-	t.Setenv("SYNOD_TLS_DIR", dir+"/clients/shop")
+	t.Setenv("SYNOD_TLS_DIR", dir+"/credentials/shop")
 	fromVariables, err := synod.Connect(t.Context())
 	check(err)
 	check(fromVariables.Close())

@@ -15,15 +15,18 @@ use crate::{input, progress};
 pub(super) enum GroupVerb {
     /// Issue or renew all certificates of a group on plain machines, in directories next to its file.
     ///
-    /// The first run creates the CA in ca. Copy nodes/NAME to the directory tls of each node, and clients/NAME to each client.
+    /// The first run creates the CA in ca. Copy nodes/NAME to the directory tls of each node, and credentials/NAME to each client.
     Certificates {
-        /// Name of a new client, with all permissions for the group unless you set --allow.
+        /// Name of a new client, which gets the permissions in --allow. Its directory is credentials/NAME.
         #[arg(long, value_name = "NAME")]
         client: Vec<String>,
         /// Permission of the clients in --client: read, write or delete, for all applications or for one, as in write=orders.
-        /// Repeat it for several applications. The directory of such a client is credentials/NAME.
+        /// Repeat it for several applications.
         #[arg(long, value_name = "LEVEL[=APPLICATION]", requires = "client")]
         allow: Vec<String>,
+        /// Name of a new administrator, with all permissions for the data and the members. Its directory is admins/NAME.
+        #[arg(long, value_name = "NAME")]
+        admin: Vec<String>,
         /// Name of a new client that can only use the API of etcd. Its directory is etcd-clients/NAME.
         #[arg(long, value_name = "NAME")]
         etcd_client: Vec<String>,
@@ -42,6 +45,8 @@ pub(super) enum GroupVerb {
         waiting: Waiting,
     },
     /// Make the nodes, revocations, limits and feature level of a group on plain machines match its file.
+    ///
+    /// A revocation ends only by `liftedAt` in its entry. If the file lacks one, nothing changes, and the exit code is 4.
     Apply {
         /// Name of a node that the file no longer has, and that must leave the group.
         #[arg(long, value_name = "NODE", value_delimiter = ',')]
@@ -120,10 +125,15 @@ impl GroupVerb {
         let file = target.group_file()?;
         let uses_nodes = !matches!(self, Self::Certificates { .. });
         let changed = match self {
-            Self::Certificates { client, allow, etcd_client, valid_for, rotate_ca } => {
-                let done = file.issue_certificates(
-                    &Issuing::new(valid_for, client, etcd_client, rotate_ca).allowing(allow),
-                );
+            Self::Certificates { client, allow, admin, etcd_client, valid_for, rotate_ca } => {
+                let done = file.issue_certificates(&Issuing {
+                    validity: valid_for,
+                    clients: client,
+                    allowed: allow,
+                    admins: admin,
+                    etcd_clients: etcd_client,
+                    rotates: rotate_ca,
+                });
                 done.map(|lines| lines.iter().for_each(|line| progress::notice(line))).map(|()| true)
             }
             Self::Init { waiting } => {

@@ -28,8 +28,8 @@ def clients(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Clients]:
         return [os.environ.get("SYNOD", "synod"), *line.split(), "--config=group.yaml"]
 
     def issue(name: str) -> Files:
-        subprocess.run(command(f"group certificates --client={name}"), cwd=cwd, check=True)
-        files = {file: (cwd / "clients" / name / file).read_text() for file in ("ca.crt", "tls.crt", "tls.key")}
+        subprocess.run(command(f"group certificates --allow=write --client={name}"), cwd=cwd, check=True)
+        files = {file: (cwd / "credentials" / name / file).read_text() for file in ("ca.crt", "tls.crt", "tls.key")}
         return files | {"addresses": f"\r\n{host}:4678\r\n"}
 
     issued = issue("shop"), issue("next")

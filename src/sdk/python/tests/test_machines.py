@@ -17,11 +17,11 @@ def test_tls_dir_connects_to_a_group_on_plain_machines(tmp_path: Path) -> None:
     def command(line: str) -> list[str]:
         return [os.environ.get("SYNOD", "synod"), *line.split(), "--config=group.yaml"]
 
-    subprocess.run(command("group certificates --client=shop"), cwd=tmp_path, check=True)
+    subprocess.run(command("group certificates --allow=write --client=shop"), cwd=tmp_path, check=True)
     start = f"node --name=a --data-dir=data --tls-dir=nodes/a --wal-segment-bytes=8Mi --listen={host}"
     with subprocess.Popen(command(f"{start} --exit-with-parent"), cwd=tmp_path, stdin=subprocess.PIPE):
         subprocess.run(command("group init --timeout=60s"), cwd=tmp_path, check=True)
         with fails("INVALID", "tls.key"):
             synod.connect(f"{host}:4678", tls_dir=tmp_path)
-        with synod.connect(f"{host}:4678", tls_dir=tmp_path / "clients/shop", timeout=60) as client:
+        with synod.connect(f"{host}:4678", tls_dir=tmp_path / "credentials/shop", timeout=60) as client:
             assert client.counter("hits").increment() == 1

@@ -34,8 +34,8 @@ test("credentials", async (t) => {
   const words = (line: string): string[] => `${line} --config=group.yaml`.split(" ");
   writeFileSync(join(cwd, "group.yaml"), `group: shop/main\nnodes:\n  a: ${host}:4678\n`);
   const issue = async (name: string): Promise<Files> => {
-    await promisify(execFile)(program, words(`group certificates --client=${name}`), { cwd });
-    const read = (file: string): string => readFileSync(join(cwd, "clients", name, file), "utf8");
+    await promisify(execFile)(program, words(`group certificates --allow=write --client=${name}`), { cwd });
+    const read = (file: string): string => readFileSync(join(cwd, "credentials", name, file), "utf8");
     const addresses = `\r\n${host}:4678\r\n`;
     return { "ca.crt": read("ca.crt"), "tls.crt": read("tls.crt"), "tls.key": read("tls.key"), addresses };
   };

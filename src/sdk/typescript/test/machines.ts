@@ -18,7 +18,7 @@ test("tlsDir connects to a group on plain machines", async (t) => {
   const program = process.env.SYNOD ?? "synod";
   const words = (line: string): string[] => `${line} --config=group.yaml`.split(" ");
   writeFileSync(join(cwd, "group.yaml"), `group: main\nnodes:\n  a: ${host}:4678\n`);
-  await promisify(execFile)(program, words("group certificates --client=shop"), { cwd });
+  await promisify(execFile)(program, words("group certificates --allow=write --client=shop"), { cwd });
   const start = `node --name=a --data-dir=data --tls-dir=nodes/a --wal-segment-bytes=8Mi --listen=${host}`;
   const node = spawn(program, words(`${start} --exit-with-parent`), { cwd });
   const exited = once(node, "exit");
@@ -30,7 +30,7 @@ test("tlsDir connects to a group on plain machines", async (t) => {
   await promisify(execFile)(program, words("group init --timeout=60s"), { cwd });
 
   await assert.rejects(connect(`${host}:4678`, { tlsDir: cwd }), { code: "INVALID" });
-  const client = await connect(`${host}:4678`, { tlsDir: join(cwd, "clients/shop"), timeoutMs: PATIENCE_MS });
+  const client = await connect(`${host}:4678`, { tlsDir: join(cwd, "credentials/shop"), timeoutMs: PATIENCE_MS });
   assert.equal(await client.lock("deploy").run(() => client.counter("hits").increment()), 1n);
   await client.close();
 });
