@@ -180,6 +180,8 @@ pub mod reasons {
     pub const SECRET_TAKEN: &str = "SecretTaken";
     /// `spec.security.revoked` of the group names the client.
     pub const REVOKED: &str = "Revoked";
+    /// A revocation stays in force, because its entry was removed or weakened without `liftedAt`.
+    pub const NOT_LIFTED: &str = "NotLifted";
     /// The admission policy that limits who can declare a client is not installed.
     pub const POLICY_MISSING: &str = "PolicyMissing";
     /// The group has reached its limit of clients.

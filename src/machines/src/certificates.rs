@@ -94,7 +94,10 @@ impl Issuing {
             (Holder::Client, &self.clients),
             (Holder::EtcdClient, &self.etcd_clients),
         ];
-        names.into_iter().flat_map(|(holder, names)| names.iter().map(move |name| (holder, name.clone()))).collect()
+        names
+            .into_iter()
+            .flat_map(|(holder, names)| names.iter().map(move |name| (holder, name.clone())))
+            .collect()
     }
 }
 
@@ -115,8 +118,9 @@ impl GroupFile {
         let new = issuing.new_holders();
         let clients = self.clients(&new, &issuing.allowed)?;
         // The validity of one client must not apply to the nodes.
-        let only_new =
-            !(issuing.clients.is_empty() && issuing.admins.is_empty()) && !issuing.rotates && tls_dir.exists();
+        let only_new = !(issuing.clients.is_empty() && issuing.admins.is_empty())
+            && !issuing.rotates
+            && tls_dir.exists();
         if !only_new {
             self.check_all_can_be_renewed(&clients)?;
         }
@@ -139,8 +143,7 @@ impl GroupFile {
         for ((holder, name), scope) in
             [((Holder::Commands, "admin".to_owned()), None)].into_iter().chain(nodes).chain(clients)
         {
-            let dir =
-                if holder == Holder::Commands { tls_dir.clone() } else { self.dir_of(holder, &name) };
+            let dir = if holder == Holder::Commands { tls_dir.clone() } else { self.dir_of(holder, &name) };
             if only_new && !new.contains(&(holder, name.clone())) {
                 continue;
             }
@@ -156,7 +159,9 @@ impl GroupFile {
             write(&dir, &Vec::from_iter(for_clients.into_iter().chain(files)))?;
             done.push(format!("{}: valid until {until}", dir.display()));
             let is_blocked = |entry: &Revocation| {
-                entry.certificate.as_ref() == Some(&name) && entry.issued_before.is_none() && entry.lifted_at.is_none()
+                entry.certificate.as_ref() == Some(&name)
+                    && entry.issued_before.is_none()
+                    && entry.lifted_at.is_none()
             };
             let is_blocked = self.spec.security.revoked.iter().any(is_blocked);
             done.extend(is_blocked.then(|| admission(&name, scope.as_ref())));
@@ -168,8 +173,13 @@ impl GroupFile {
                     unscoped.display(),
                     revoking_earlier(&scope)
                 ));
-            } else if earlier.is_some_and(|earlier| ClientIdentity { issued_ms: scope.issued_ms, ..earlier } != scope) {
-                done.push(format!("the earlier certificates of {name} keep their scope: {}", revoking_earlier(&scope)));
+            } else if earlier
+                .is_some_and(|earlier| ClientIdentity { issued_ms: scope.issued_ms, ..earlier } != scope)
+            {
+                done.push(format!(
+                    "the earlier certificates of {name} keep their scope: {}",
+                    revoking_earlier(&scope)
+                ));
             }
         }
         Ok(done)
@@ -195,15 +205,21 @@ impl GroupFile {
     /// Refuses a renewal while a client without a scope has no successor. Its certificate would expire or lose its CA unnoticed.
     fn check_all_can_be_renewed(&self, clients: &Clients) -> Result<(), Error> {
         let has_successor = |name: &str| {
-            [Holder::Administrator, Holder::Client].iter().any(|holder| clients.contains_key(&(*holder, name.to_owned())))
+            [Holder::Administrator, Holder::Client]
+                .iter()
+                .any(|holder| clients.contains_key(&(*holder, name.to_owned())))
         };
         let unscoped = self.issued(Holder::UnscopedClient);
-        let advice = unscoped.iter().filter(|name| !has_successor(name)).map(|name| self.replacing_unscoped(name));
+        let advice =
+            unscoped.iter().filter(|name| !has_successor(name)).map(|name| self.replacing_unscoped(name));
         let advice = Vec::from_iter(advice);
         if advice.is_empty() {
             return Ok(());
         }
-        Err(invalid(format!("no certificate was issued: first decide about these clients\n{}", advice.join("\n"))))
+        Err(invalid(format!(
+            "no certificate was issued: first decide about these clients\n{}",
+            advice.join("\n")
+        )))
     }
 
     fn replacing_unscoped(&self, name: &str) -> String {
@@ -243,7 +259,8 @@ impl GroupFile {
         if let Some((_, name)) =
             clients.keys().find(|(holder, name)| *holder == Holder::Administrator && has_both(name))
         {
-            let [all, scoped] = [Holder::Administrator, Holder::Client].map(|holder| self.dir_of(holder, name));
+            let [all, scoped] =
+                [Holder::Administrator, Holder::Client].map(|holder| self.dir_of(holder, name));
             return Err(invalid(format!(
                 "\"{name}\" would have all permissions in \"{}\", and a scope in \"{}\": use another name, or delete the \
                  directory that it has now. Its earlier certificates stay valid until you revoke them",
@@ -464,8 +481,7 @@ mod tests {
         let issue = |clients: &[&str], allowed: &[&str]| {
             let [clients, allowed] =
                 [clients, allowed].map(|it| Vec::from_iter(it.iter().map(ToString::to_string)));
-            let done =
-                file.issue_certificates(&Issuing { clients, allowed, ..renewal() });
+            let done = file.issue_certificates(&Issuing { clients, allowed, ..renewal() });
             done.map_or_else(|error| error.to_string(), |lines| lines.join("\n"))
         };
         let dir = file.dir.join("credentials/cart");
@@ -502,7 +518,10 @@ mod tests {
         // The clients of 0.1.3 have the certificates that administrators get now.
         file.issue_certificates(&Issuing { admins: names(&["ops", "shop"]), ..renewal() }).unwrap();
         fs::rename(file.dir.join("admins"), file.dir.join("clients")).unwrap();
-        let certificates = || ["clients/ops", "clients/shop", "nodes/a"].map(|dir| read(&file.dir.join(dir).join("tls.crt")).unwrap());
+        let certificates = || {
+            ["clients/ops", "clients/shop", "nodes/a"]
+                .map(|dir| read(&file.dir.join(dir).join("tls.crt")).unwrap())
+        };
         let before = certificates();
         for rotates in [false, true] {
             let error = file.issue_certificates(&Issuing { rotates, ..renewal() }).unwrap_err().to_string();
@@ -512,7 +531,10 @@ mod tests {
 
         let shop = Issuing { clients: names(&["shop"]), allowed: names(&["read"]), ..renewal() };
         let advice = file.issue_certificates(&shop).unwrap().join("\n");
-        assert!(advice.contains("keeps all permissions") && advice.contains("{certificate: shop, issuedBefore"), "{advice}");
+        assert!(
+            advice.contains("keeps all permissions") && advice.contains("{certificate: shop, issuedBefore"),
+            "{advice}"
+        );
         let error = file.issue_certificates(&renewal()).unwrap_err().to_string();
         assert!(error.contains("--admin ops") && !error.contains("shop"), "{error}");
         file.issue_certificates(&Issuing { admins: names(&["ops"]), ..renewal() }).unwrap();
@@ -522,7 +544,8 @@ mod tests {
         assert!(renewed.contains("admins/ops: valid") && renewed.contains("nodes/a: valid"), "{renewed}");
         assert_eq!(certificates()[..2], before[..2]);
         for (name, expected) in [("shop", "would have all permissions"), ("a", "could not be revoked")] {
-            let error = file.issue_certificates(&Issuing { admins: names(&[name]), ..renewal() }).unwrap_err();
+            let error =
+                file.issue_certificates(&Issuing { admins: names(&[name]), ..renewal() }).unwrap_err();
             assert!(error.message().contains(expected), "{error}");
         }
     }

@@ -163,7 +163,7 @@ impl GroupFile {
         let backup_id = fields.get_mut("backup").map(take_backup_id).transpose()?;
         let spec = spec(&fields, &name, sets.first().map_or(nodes.len(), Vec::len), sets.len())?;
         check_backups_differ(&spec, backup_id.as_deref())?;
-        Ok(Self {
+        let file = Self {
             dir,
             namespace,
             name,
@@ -176,7 +176,9 @@ impl GroupFile {
             is_open,
             spec,
             backup_id,
-        })
+        };
+        file.check_revocations()?;
+        Ok(file)
     }
 }
 
@@ -460,6 +462,7 @@ mod tests {
             (more("certificateHosts: ['*.example']"), "certificateHosts: invalid host"),
             (more("certificateHosts: ['::1', 'lb:8443']"), "certificateHosts: invalid host \"lb:8443\""),
             (more("audit: Some"), "audit: "),
+            (more("revoked: [{certificate: b}]"), "revoked: \"b\" is a node of the group"),
         ] {
             let problem = GroupFile::parse(&text, PathBuf::new()).unwrap_err().to_string();
             assert!(problem.starts_with(expected), "{text}\n{problem}");

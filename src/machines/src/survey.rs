@@ -10,7 +10,6 @@ use synod_controller::internal::decide::usage::Usage;
 use synod_controller::internal::membership::{
     AdminChannel, Location, Member, Node, Nodes, Observation, Replica,
 };
-use synod_controller::internal::revocations;
 use synod_controller::internal::sets::{Layout, SetNode, Sets};
 use synod_proto::access::v1::{Revocation, RevocationList};
 use synod_proto::admin::v1::StatusResponse;
@@ -96,6 +95,8 @@ pub(crate) struct Survey {
     pub(crate) tls_problems: BTreeMap<String, String>,
     /// The list of each listed node that responds. `None` for an earlier release.
     pub(crate) revocations: BTreeMap<String, Option<RevocationList>>,
+    /// The entries that a listed node applies only because of the file with which it has started.
+    pub(crate) revoked_by_file: BTreeMap<String, Vec<Revocation>>,
     /// The index of the state of each member on a listed node.
     pub(crate) indexes: BTreeMap<MemberId, u64>,
     /// Whether each listed node that responds runs in a set.
@@ -162,7 +163,7 @@ impl Machines {
                 },
             },
             backup_id: file.backup_id.clone(),
-            revoked: Some(revocations::entries(&file.spec.security.revoked)),
+            revoked: Some(file.revocations()),
             ..Self::unknown(tls)
         }
     }
@@ -340,6 +341,7 @@ impl Machines {
                     let problem = Some(&status.tls_problem).filter(|problem| !problem.is_empty());
                     survey.tls_problems.extend(problem.map(|problem| (name.clone(), problem.clone())));
                     survey.revocations.insert(name.clone(), status.revocations.clone());
+                    survey.revoked_by_file.insert(name.clone(), status.revoked_by_file.clone());
                     survey.indexes.extend(hosted.map(|replica| (MemberId(replica.member_id), replica.index)));
                 }
                 Err(why) if desired => {

@@ -113,6 +113,8 @@ pub struct Hosting {
     pub balances_leaders: bool,
     /// The options from the file of a group on plain machines. The node only reports them.
     pub option_digests: Vec<synod_proto::admin::v1::OptionDigest>,
+    /// The revocations in that file. The node applies them from its start, in addition to those that it has stored.
+    pub revoked: Vec<synod_proto::access::v1::Revocation>,
 }
 
 /// The node cannot listen on an address.

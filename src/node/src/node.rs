@@ -238,7 +238,7 @@ impl Node {
             dir: config.data_dir.display().to_string(),
             source: Error::new(ErrorCode::Unavailable, error.to_string()),
         })?;
-        let revocations = Arc::new(Revocations::open(&config.data_dir));
+        let revocations = Arc::new(Revocations::open(&config.data_dir, &hosting.revoked));
         let tls = config.tls_dir.as_deref().map(Tls::open).transpose()?;
         let tls = tls.map(|tls| tls.for_node(revocations.follow(), config.audit));
         let clients = within(&connections, || listen(config.client_listen, "clients"))?;
@@ -258,7 +258,7 @@ impl Node {
         counters.add_credentials(tls.clone(), revocations.follow());
         let links = Arc::new(Peers::new(
             hello,
-            revocations.follow(),
+            revocations.follow_shared(),
             Dialer::new(tls.clone()),
             runtime.clone(),
             lost,

@@ -439,7 +439,7 @@ pub(crate) fn run(mut arguments: Arguments) -> anyhow::Result<()> {
     (hosting.is_in_set, hosting.shares_state_limit) = (arguments.in_set, arguments.shared_state_limit);
     hosting.balances_leaders = arguments.balance_leaders.unwrap_or(arguments.in_set);
     if let Some(declared) = &declared {
-        declared.report_options(&config.name, &mut hosting);
+        declared.configure(&config.name, &mut hosting);
     }
     runtime.block_on(async {
         let mut terminate =

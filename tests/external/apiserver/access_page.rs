@@ -21,7 +21,7 @@ fn can(plane: &ControlPlane, account: &str, verb: &str, object: &str) -> bool {
 fn commands_of_the_page_grant_exactly_the_permissions_that_it_describes() {
     let plane = ControlPlane::from_pool();
     plane.apply(include_str!("../../../config/rbac/user-roles.yaml"));
-    // The page signs a certificate with the CA of this group.
+    // The page declares a client of this group.
     let _operator = plane.start_operator("only");
     plane.apply(include_str!("../../../config/samples/partitiongroup.yaml"));
     plane.wait("secret/sample-ca", |secret| secret["data"]["ca.key"].is_string());

@@ -313,7 +313,15 @@ fn node_gets_the_revocations_of_the_spec_and_of_clients_that_were_deleted_withou
     declare(&plane, "till", "sample", "Read");
     create_group(&plane, "sample", json!({}));
     let _operator = start();
+    // The spec is an older one, as after a revert in Git.
+    node.wait_for_list(&[("bob", 0), cart, till]);
+    wait_for(&plane, "partitiongroup/sample", "RevocationsApplied", "NotLifted");
+    plane.wait("partitiongroup/sample", |group| group["status"]["revokedUsers"] == json!(["bob"]));
+    let now = format!("{:.0}", k8s_openapi::jiff::Timestamp::now());
+    create_group(&plane, "sample", json!({"revoked": [{"user": "bob", "liftedAt": now}]}));
     node.wait_for_list(&[cart, till]);
+    wait_for(&plane, "partitiongroup/sample", "RevocationsApplied", "Reconciled");
+    plane.wait("partitiongroup/sample", |group| group["status"]["revokedUsers"].is_null());
     wait_for(&plane, "groupclient/till", "Ready", "Reconciled");
     assert!(identity(&plane, "till").issued_ms >= till.1);
     drop(node);

@@ -18,11 +18,11 @@ use super::certificates::Program;
 use super::data::{grant, now_s, sign, start, start_three, with_grant};
 
 fn entry(kind: CallerKind, name: &str, issued_before_ms: u64) -> Revocation {
-    Revocation { kind: kind.into(), name: name.into(), issued_before_ms }
+    Revocation { kind: kind.into(), name: name.into(), issued_before_ms, since_ms: 0 }
 }
 
 fn request(version: u64, entries: &[Revocation]) -> RevokeRequest {
-    RevokeRequest { list: Some(RevocationList { version, entries: entries.to_vec() }) }
+    RevokeRequest { list: Some(RevocationList { version, entries: entries.to_vec(), lifts: Vec::new() }) }
 }
 
 fn named(group: &Group, uri: &str, name: &str) -> Pair {
@@ -66,7 +66,9 @@ async fn revocation_ends_the_streams_of_one_caller_and_no_others() {
         program.put().await.unwrap();
         assert!(watch.now_or_never().is_none());
     }
-    revoke(2, &[]).await;
+    let lifts = of_alice().map(|entry| Revocation { since_ms: now_s() * 1_000, ..entry }).into();
+    let list = Some(RevocationList { version: 2, entries: Vec::new(), lifts });
+    group.admin(follower).await.revoke(RevokeRequest { list }).await.unwrap();
     for program in &alice {
         eventually("alice can write again", async || program.put().await).await;
     }

@@ -50,7 +50,7 @@ impl Machines {
         let ports = ["a", "b", "c", "d", "e", "f"].map(|name| (name, free())).into();
         let machines = Self { running: BTreeMap::new(), dir: tempfile::tempdir().unwrap(), host, ports };
         machines.write("group.yaml", "abc", &format!("partitions: {partitions}"));
-        machines.ok("group certificates --client shop --etcd-client apiserver").await;
+        machines.ok("group certificates --admin shop --etcd-client apiserver").await;
         machines
     }
 
@@ -158,7 +158,7 @@ async fn bug_audit_log_names_each_caller_and_one_of_them_can_be_revoked() {
     machines.ok("group init").await;
     let read = |file: &str| fs::read_to_string(machines.dir.path().join(file)).unwrap();
     // Unlike the command, these calls stay on their node, so two of three are forwarded.
-    for client in ["credentials/cart", "clients/shop"] {
+    for client in ["credentials/cart", "admins/shop"] {
         let file = |name| read(&format!("{client}/{name}"));
         let tls = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(file("ca.crt")));
         let tls = tls.identity(Identity::from_pem(file("tls.crt"), file("tls.key")));
@@ -176,7 +176,7 @@ async fn bug_audit_log_names_each_caller_and_one_of_them_can_be_revoked() {
     machines
         .fails(&format!("map get prices apple -a other {cart}"), 7, "scope of its certificate is too narrow")
         .await;
-    machines.ok("backup create --file all.synod --tls-dir clients/shop").await;
+    machines.ok("backup create --file all.synod --tls-dir admins/shop").await;
 
     machines.write("group.yaml", "abc", "audit: Writes\nrevoked: [{certificate: cart}]");
     assert!(machines.ok("status --wait 60s").await.contains("other revocations than the file"));
@@ -196,7 +196,7 @@ async fn bug_audit_log_names_each_caller_and_one_of_them_can_be_revoked() {
     machines.ok(&format!("map get orders 17 {cart}")).await;
     let leaked = format!("map get orders 17 --addresses {} --tls-dir leaked", machines.address("a", 0));
     machines.fails(&leaked, 7, "is revoked").await;
-    machines.write("group.yaml", "abc", "revoked: [{certificate: admin}]");
+    machines.write("group.yaml", "abc", "revoked: [{certificate: cart}, {certificate: admin}]");
     machines.fails("group apply", 2, "cannot revoke \"admin\"").await;
     machines.write("group.yaml", "abc", "revoked: [{certificate: b}]");
     machines.fails("group apply", 2, "is a node of the group").await;
@@ -222,6 +222,81 @@ async fn bug_audit_log_names_each_caller_and_one_of_them_can_be_revoked() {
 }
 
 #[tokio::test]
+async fn bug_client_gets_no_certificate_without_a_scope() {
+    let machines = Machines::new(1).await;
+    let refused = machines.run("group certificates --client cart").await;
+    assert!(
+        refused.code == 2 && refused.err.contains("--allow") && refused.err.contains("--admin cart"),
+        "{refused:?}"
+    );
+    assert!(["clients", "credentials"].iter().all(|dir| !machines.dir.path().join(dir).exists()));
+}
+
+/// A group with the clients cart and till, and a command with which a client reads from node c.
+async fn with_two_clients() -> (Machines, impl Fn(&str) -> String) {
+    let mut machines = Machines::new(1).await;
+    machines.ok("group certificates --client cart --client till --allow read").await;
+    machines.start("abc").await;
+    machines.ok("group init").await;
+    machines.ok("map put cards alice secret").await;
+    let address = machines.address("c", 0);
+    let read_as = move |client: &str| {
+        format!("map get cards alice --sequential --addresses {address} --tls-dir credentials/{client}")
+    };
+    eventually("node c has the value", async || {
+        check(machines.run(&read_as("cart")).await, |read| read.code == 0)
+    })
+    .await;
+    (machines, read_as)
+}
+
+#[tokio::test]
+async fn bug_isolated_node_applies_the_revocations_of_its_file() {
+    let (mut machines, read_as) = with_two_clients().await;
+    for node in ["a", "b", "c"] {
+        machines.kill(node).await;
+    }
+    machines.write("group.yaml", "abc", "revoked: [{certificate: cart}]");
+    machines.start("c").await;
+    machines.fails(&read_as("cart"), 7, "is revoked").await;
+
+    // The file of one node does not change the others, and the status says that it differs.
+    machines.write("group.yaml", "abc", "");
+    machines.start("ab").await;
+    assert!(machines.ok("status --wait 60s").await.contains("also rejects \"cart\""));
+    assert_eq!(machines.admin("a").status().await.unwrap().revocations.unwrap().entries, []);
+    machines.ok(&read_as("till")).await;
+}
+
+#[tokio::test]
+async fn bug_older_file_lifts_no_revocation() {
+    let (machines, read_as) = with_two_clients().await;
+    machines.write("group.yaml", "abc", "revoked: [{certificate: cart}]");
+    machines.ok("group apply").await;
+    let mut refusal = String::new();
+    for older in [
+        "",
+        "revoked: [{certificate: cart, issuedBefore: 2020-01-01T00:00:00Z}]",
+        "revoked: [{certificate: cart, liftedAt: 2020-01-01T00:00:00Z}]",
+        "revoked: [{certificate: till}]",
+    ] {
+        machines.write("group.yaml", "abc", older);
+        let refused = machines.run("group apply").await;
+        assert!(refused.code == 4 && refused.err.contains("revocation of \"cart\""), "{older}: {refused:?}");
+        refusal = refused.err;
+    }
+    machines.fails(&read_as("cart"), 7, "is revoked").await;
+    machines.ok(&read_as("till")).await;
+
+    let lift = refusal.split('`').find(|part| part.starts_with("{certificate")).expect(&refusal);
+    machines.write("group.yaml", "abc", &format!("revoked: [{lift}]"));
+    assert!(machines.run("group apply").await.err.contains("no longer revoked: \"cart\""));
+    machines.ok(&read_as("cart")).await;
+    machines.write("group.yaml", "abc", "");
+    assert_eq!(machines.ok("group apply").await, "nothing to change\n");
+}
+
+#[tokio::test]
 async fn group_keeps_its_data_and_clients_while_nodes_are_replaced() {
     let mut machines = Machines::new(2).await;
     machines.start("abc").await;
@@ -230,16 +305,16 @@ async fn group_keeps_its_data_and_clients_while_nodes_are_replaced() {
     machines.fails("group init", 4, "already exists").await;
     let addresses = ["a", "b", "c"].map(|node| machines.address(node, 0));
     let builder = Client::builder().addresses(addresses.clone()).request_timeout(DEADLINE);
-    let client = builder.tls_dir(machines.dir.path().join("clients/shop")).build().await.unwrap();
+    let client = builder.tls_dir(machines.dir.path().join("admins/shop")).build().await.unwrap();
     let hits = client.default_group().await.unwrap().counter("hits");
     assert_eq!(hits.increment(1).await.unwrap(), 1);
     let to = format!("--addresses {}", addresses.join(","));
     machines.fails(&format!("counter get hits {to} --ca tls/ca.crt"), 7, "client certificate").await;
-    assert!(machines.ok(&format!("primitive list {to} --tls-dir clients/shop")).await.contains("hits"));
+    assert!(machines.ok(&format!("primitive list {to} --tls-dir admins/shop")).await.contains("hits"));
     machines
         .fails(&format!("counter get hits {to} --tls-dir etcd-clients/apiserver"), 7, "certificate")
         .await;
-    machines.ok(&format!("status --wait 60s {to} --tls-dir clients/shop")).await;
+    machines.ok(&format!("status --wait 60s {to} --tls-dir admins/shop")).await;
 
     machines.wipe_and_start("a").await;
     assert_eq!(machines.ok("counter increment hits").await, "2\n");
@@ -305,12 +380,12 @@ async fn partitions_move_between_sets_under_load() {
     machines.ok("group init").await;
     let mut client = command(rust_driver());
     client.env("SYNOD_ADDRESSES", ["a", "b", "c"].map(|node| machines.address(node, 0)).join(","));
-    client.env("SYNOD_TLS_DIR", machines.dir.path().join("clients/shop")).env("SYNOD_TIMEOUT", "60s");
+    client.env("SYNOD_TLS_DIR", machines.dir.path().join("admins/shop")).env("SYNOD_TIMEOUT", "60s");
     let (driver, first) = Driver::start("rust", client).await;
     assert_eq!(first["ready"], true, "{first}");
     // Its streams carry nothing but the watch.
     let mut watcher = machines
-        .command(&format!("map watch quiet --addresses {} --tls-dir clients/shop", machines.address("a", 0)));
+        .command(&format!("map watch quiet --addresses {} --tls-dir admins/shop", machines.address("a", 0)));
     drivers::run(&[driver], async |run| {
         machines.write("group.yaml", "abcdef", "partitions: 2\nsets: [[a, b, c], [d, e, f]]");
         machines.ok("group certificates").await;

@@ -79,9 +79,13 @@ impl Setup {
     /// Revokes the certificates so far, except for this number of the latest ones.
     async fn revoke_all_but(&self, latest: u64) {
         let before = self.issued_ms.load(Ordering::Relaxed) + 1 - latest;
-        let entry =
-            Revocation { kind: CallerKind::Client.into(), name: "cart".into(), issued_before_ms: before };
-        let list = Some(RevocationList { version: before, entries: vec![entry] });
+        let entry = Revocation {
+            kind: CallerKind::Client.into(),
+            name: "cart".into(),
+            issued_before_ms: before,
+            since_ms: 0,
+        };
+        let list = Some(RevocationList { version: before, entries: vec![entry], lifts: Vec::new() });
         for node in NODES {
             self.cluster.group.admin(node).await.revoke(RevokeRequest { list: list.clone() }).await.unwrap();
         }

@@ -51,7 +51,8 @@ pub struct SecuritySpec {
     pub network_policy: NetworkPolicyMode,
 
     /// Callers that the replicas reject, within seconds and without a restart. Their open connections and streams end. At
-    /// most 256. Has no effect on callers that the replicas do not authenticate.
+    /// most 256. A caller stays revoked if you only remove its entry: set `liftedAt` first. Has no effect on callers that
+    /// the replicas do not authenticate.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 256))]
     pub revoked: Vec<Revocation>,
@@ -78,6 +79,11 @@ pub struct Revocation {
     /// without a scope counts as issued at the start of its validity. Defaults to all credentials, also future ones.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub issued_before: Option<Time>,
+
+    /// Lift the revocations of this caller that came into force until this time, so that its credentials work again. Set
+    /// it to the current time. You can remove the entry when all replicas have applied it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lifted_at: Option<Time>,
 }
 
 /// Permissions that clients need.

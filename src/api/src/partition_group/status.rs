@@ -86,6 +86,11 @@ pub struct PartitionGroupStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca_pem: Option<String>,
 
+    /// Users who get no new credentials for the group. This includes those whose entries in `spec.security.revoked` were
+    /// removed without `liftedAt`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub revoked_users: Vec<String>,
+
     /// State of the continuous backup. Missing without `spec.backup`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<BackupStatus>,

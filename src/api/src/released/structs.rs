@@ -233,7 +233,7 @@ adapters! {
         restored_from: Option<RestoredFrom>,
         partitions: Vec<PartitionStatus> => each,
         configurations: Vec<Configuration>,
-    } lacks(sets, restore, progress, service);
+    } lacks(sets, restore, progress, service, revoked_users);
 
     #[derive(Default, Eq)]
     StatusSummary {

@@ -3,37 +3,48 @@
 use std::time::Duration;
 
 use synod_api::v1alpha1 as api;
-pub use synod_grants::internal::revocations::{Credential, check};
+pub use synod_grants::internal::revocations::{Credential, check, have_same_entries, key};
+use synod_grants::internal::revocations::{not_lifted, since_ms, whole_seconds};
 use synod_proto::access::v1::{CallerKind, Revocation, RevocationList};
 use synod_proto::admin::v1::RevokeRequest;
-use synod_types::Error;
 use synod_types::internal::CERTIFICATE_PREFIX;
+use synod_types::{Error, shortened};
 
 use super::membership::{AdminChannel, within};
+use crate::message::join_names;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The entries for the revocations in a spec.
+/// The entries and the lifts of a spec, as a list without a version.
+pub fn declared(revoked: &[api::Revocation]) -> RevocationList {
+    let lifts = revoked.iter().filter(|revoked| revoked.lifted_at.is_some()).flat_map(to_wire).collect();
+    RevocationList { version: 0, entries: entries(revoked), lifts }
+}
+
+/// The entries for the revocations in a spec, except those that it lifts.
 pub fn entries(revoked: &[api::Revocation]) -> Vec<Revocation> {
-    let entry = |revoked: &api::Revocation| {
-        let (kind, name) = match (&revoked.certificate, &revoked.user) {
-            (Some(name), None) => (CallerKind::Certificate, name.clone()),
-            (None, Some(name)) => (CallerKind::User, name.clone()),
-            _ => (CallerKind::Unspecified, String::new()),
-        };
-        // 0 would mean all credentials.
-        let before =
-            revoked.issued_before.as_ref().map(|time| time.0.as_millisecond().max(1).cast_unsigned());
-        Revocation { kind: kind.into(), name, issued_before_ms: before.unwrap_or(0) }
+    revoked.iter().filter(|revoked| revoked.lifted_at.is_none()).flat_map(to_wire).collect()
+}
+
+fn to_wire(revoked: &api::Revocation) -> impl Iterator<Item = Revocation> {
+    let (kind, name) = match (&revoked.certificate, &revoked.user) {
+        (Some(name), None) => (CallerKind::Certificate, name.clone()),
+        (None, Some(name)) => (CallerKind::User, name.clone()),
+        _ => (CallerKind::Unspecified, String::new()),
+    };
+    // 0 would mean all credentials.
+    let milliseconds = |time: jiff::Timestamp| time.as_millisecond().max(1).cast_unsigned();
+    let entry = Revocation {
+        kind: kind.into(),
+        name,
+        issued_before_ms: revoked.issued_before.as_ref().map_or(0, |time| milliseconds(time.0)),
+        since_ms: revoked.lifted_at.as_ref().map_or(0, |time| milliseconds(time.0)),
     };
     // The audit log has a prefix before each name, and users copy it. A real name could have that prefix, too.
-    let with_plain_name = |entry: Revocation| {
-        let prefix = if entry.kind() == CallerKind::User { "user:" } else { CERTIFICATE_PREFIX };
-        let plain =
-            entry.name.strip_prefix(prefix).map(|name| Revocation { name: name.to_owned(), ..entry.clone() });
-        plain.into_iter().chain([entry])
-    };
-    revoked.iter().map(entry).flat_map(with_plain_name).collect()
+    let prefix = if kind == CallerKind::User { "user:" } else { CERTIFICATE_PREFIX };
+    let plain =
+        entry.name.strip_prefix(prefix).map(|name| Revocation { name: name.to_owned(), ..entry.clone() });
+    plain.into_iter().chain([entry])
 }
 
 /// A time of issue, as `issuedBefore` has it.
@@ -41,21 +52,71 @@ pub fn time_text(issued_ms: u64) -> String {
     jiff::Timestamp::from_millisecond(issued_ms.cast_signed()).unwrap_or_default().to_string()
 }
 
-/// The list that all nodes must have, given those that they report. [Send](send) it to each node that reports another one.
-///
-/// A new version is at least the time, so that it is also above that of a node that has not answered.
-pub fn wanted_list<'a>(
-    mut entries: Vec<Revocation>,
-    reported: impl IntoIterator<Item = &'a RevocationList>,
-    now_ms: u64,
-) -> RevocationList {
-    entries.sort_by(|a, b| (a.kind, &a.name, a.issued_before_ms).cmp(&(b.kind, &b.name, b.issued_before_ms)));
-    entries.dedup();
-    let reported = Vec::from_iter(reported);
-    let latest = reported.iter().map(|list| list.version).max().unwrap_or(0);
-    let is_current = reported.iter().all(|list| list.version < latest || list.entries == entries);
-    let is_known = is_current && (latest > 0 || entries.is_empty());
-    RevocationList { version: if is_known { latest } else { now_ms.max(latest.saturating_add(1)) }, entries }
+/// The list that all nodes must have.
+#[derive(Debug)]
+pub struct Wanted {
+    /// [Send](send) it to each node that [lacks](Wanted::is_on_node) it.
+    pub list: RevocationList,
+    /// The entries of the list that are not declared. They stay in force, because nothing lifts them.
+    pub not_lifted: Vec<Revocation>,
+}
+
+impl Wanted {
+    /// Combines what a spec [declares](declared) with the lists that nodes report.
+    ///
+    /// A new version is at least the time, so that it is also above that of a node that has not answered.
+    pub fn new<'a>(
+        mut list: RevocationList,
+        reported: impl IntoIterator<Item = &'a RevocationList>,
+        now_ms: u64,
+    ) -> Self {
+        let mut latest = Vec::from_iter(reported);
+        let version = latest.iter().map(|list| list.version).max().unwrap_or(0);
+        latest.retain(|list| list.version == version);
+        let mut in_force = RevocationList { version, ..RevocationList::default() };
+        in_force.entries.extend(latest.iter().flat_map(|list| &list.entries).cloned());
+        sort_and_dedup(&mut in_force.entries);
+        for entry in &mut list.entries {
+            let found = in_force.entries.binary_search_by(|other| key(other).cmp(&key(entry)));
+            entry.since_ms = match found {
+                Ok(index) => since_ms(&in_force.entries[index], &in_force),
+                Err(_) => whole_seconds(now_ms),
+            };
+        }
+        let not_lifted = not_lifted(&in_force, &list);
+        list.entries.extend(not_lifted.iter().cloned());
+        sort_and_dedup(&mut list.entries);
+        let is_current = latest.iter().all(|latest| have_same_entries(&latest.entries, &list.entries));
+        let is_known = is_current && (version > 0 || list.entries.is_empty());
+        list.version = if is_known { version } else { now_ms.max(version.saturating_add(1)) };
+        Self { list, not_lifted }
+    }
+
+    /// Whether a node that reports this list needs no other.
+    pub fn is_on_node(&self, reported: &RevocationList) -> bool {
+        reported.version == self.list.version && have_same_entries(&reported.entries, &self.list.entries)
+    }
+
+    /// Names the callers that are [not lifted](Wanted::not_lifted), and both fixes. `field` is the path of the declared list.
+    pub fn problem(&self, field: &str) -> Option<String> {
+        let first = self.not_lifted.first()?;
+        let names =
+            Vec::from_iter(self.not_lifted.iter().map(|entry| format!("{:?}", shortened(&entry.name))));
+        let names = join_names(&names);
+        let kind = if first.kind() == CallerKind::User { "user" } else { "certificate" };
+        Some(format!(
+            "{field} lacks or weakens the revocation of {names}, which stays in force: restore the current entry. To lift a \
+             revocation instead, list it with `liftedAt`, as in `{{{kind}: {:?}, liftedAt: \"{}\"}}`, or with a later time",
+            first.name,
+            time_text(first.since_ms)
+        ))
+    }
+}
+
+/// Of equal entries, one with a known start remains.
+fn sort_and_dedup(entries: &mut Vec<Revocation>) {
+    entries.sort_by(|a, b| key(a).cmp(&key(b)).then(b.since_ms.cmp(&a.since_ms)));
+    entries.dedup_by(|a, b| key(a) == key(b));
 }
 
 /// Sends a list to a node, which applies and stores it.
@@ -72,7 +133,7 @@ mod tests {
 
     fn list(version: u64, names: &[&str]) -> RevocationList {
         let entry = |name: &&str| Revocation { name: (*name).to_owned(), ..Revocation::default() };
-        RevocationList { version, entries: names.iter().map(entry).collect() }
+        RevocationList { version, entries: names.iter().map(entry).collect(), lifts: Vec::new() }
     }
 
     #[test]
@@ -90,11 +151,60 @@ mod tests {
             (vec![], &["a"], list(100, &["a"])),
             (vec![list(0, &[])], &["a"], list(100, &["a"])),
             (vec![list(7, &["a", "b"]), list(3, &["c"])], &["b", "a", "b"], list(7, &["a", "b"])),
-            (vec![list(7, &["a"]), list(7, &["b"])], &["a"], list(100, &["a"])),
-            (vec![list(7, &["a"]), list(200, &["b"])], &["a"], list(201, &["a"])),
-            (vec![list(7, &["a"])], &[], list(100, &[])),
+            (vec![list(7, &["a"]), list(7, &["b"])], &["a"], list(100, &["a", "b"])),
+            (vec![list(7, &["c"]), list(200, &["b"])], &["a"], list(201, &["a", "b"])),
+            (vec![list(7, &["a"])], &[], list(7, &["a"])),
         ] {
-            assert_eq!(wanted_list(list(0, names).entries, &reported, 100), expected, "{reported:?}");
+            assert_eq!(Wanted::new(list(0, names), &reported, 100).list, expected, "{reported:?}");
         }
+    }
+
+    #[test]
+    fn bug_no_older_spec_lifts_or_weakens_a_revocation() {
+        let none = "[]";
+        let dated = r#"[{"user": "a", "issuedBefore": "1970-01-01T00:00:01Z"}]"#;
+        let all = r#"[{"user": "a"}]"#;
+        let lifted = r#"[{"user": "a", "liftedAt": "1970-01-01T00:00:06Z"}]"#;
+        let reused = r#"[{"user": "a", "issuedBefore": "1970-01-01T00:00:10Z"}]"#;
+        let mut of_node = RevocationList::default();
+        // One step in each second, from 1. The times are those of the entries in force.
+        let steps = [
+            (dated, &[1_000][..], false),
+            (none, &[1_000], true),
+            (all, &[0], false),
+            (none, &[0], true),
+            (dated, &[0, 1_000], true),
+            (lifted, &[], false),
+            (none, &[], false),
+            (all, &[0], false),
+            (lifted, &[0], true),
+            (reused, &[10_000], false),
+            (dated, &[1_000, 10_000], true),
+        ];
+        for (second, (spec, in_force, is_reported)) in (1..).zip(steps) {
+            let spec: Vec<api::Revocation> = serde_json::from_str(spec).unwrap();
+            let wanted = Wanted::new(declared(&spec), [&of_node], second * 1_000);
+            let times = Vec::from_iter(wanted.list.entries.iter().map(|entry| entry.issued_before_ms));
+            assert_eq!(
+                (&times[..], wanted.problem("revoked").is_some()),
+                (in_force, is_reported),
+                "{second}"
+            );
+            assert_eq!(not_lifted(&of_node, &wanted.list), [], "the node agrees at {second}");
+            of_node = wanted.list;
+        }
+    }
+
+    #[test]
+    fn node_that_drops_times_and_lifts_causes_no_new_version() {
+        let spec = r#"[{"user": "a"}, {"user": "b", "liftedAt": "1970-01-01T00:00:01Z"}]"#;
+        let spec: Vec<api::Revocation> = serde_json::from_str(spec).unwrap();
+        let mut sent = Wanted::new(declared(&spec), [], 2_000).list;
+        sent.version = 5_000;
+        let entries = sent.entries.iter().map(|entry| Revocation { since_ms: 0, ..entry.clone() }).collect();
+        let of_old_node = RevocationList { version: sent.version, entries, lifts: Vec::new() };
+        let wanted = Wanted::new(declared(&spec), [&of_old_node, &sent], 9_000);
+        assert_eq!(wanted.list, sent);
+        assert!(wanted.is_on_node(&of_old_node));
     }
 }

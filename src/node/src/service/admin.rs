@@ -100,7 +100,8 @@ impl Admin for AdminService {
             option_digests: self.host.hosting().option_digests.clone(),
             volume: volume.map(volume_status),
             room_bytes: room_bytes.unwrap_or(0),
-            revocations: Some(self.revocations.follow().borrow().clone()),
+            revocations: Some(self.revocations.follow_shared().borrow().clone()),
+            revoked_by_file: self.revocations.of_group_file(),
             tls_problem: self.host.metrics.tls_files.problem().unwrap_or_default(),
         }))
     }

@@ -36,7 +36,7 @@ pub(super) struct ClusterDirectory {
     /// The certificates of the operator for groups. Each grant needs one. The key includes the CA certificates of the
     /// group, because a group that is created again has others.
     certificates: TtlCache<(GroupKey, String), ClientCertificate>,
-    /// `spec.security.revoked` of each group.
+    /// `spec.security.revoked` and `status.revokedUsers` of each group.
     revoked: Mutex<HashMap<GroupKey, Vec<Revocation>>>,
     admin_requires_update: bool,
 }
@@ -82,7 +82,14 @@ impl ClusterDirectory {
     }
 
     fn publish(&self, group: &PartitionGroup) {
-        let revoked = revocations::entries(&group.spec.security.revoked);
+        let mut revoked = revocations::entries(&group.spec.security.revoked);
+        // The replicas cannot reject a call that the operator makes for a user, so an older spec must not admit one here.
+        let in_force = group.status.iter().flat_map(|status| &status.revoked_users);
+        revoked.extend(in_force.map(|name| Revocation {
+            kind: CallerKind::User.into(),
+            name: name.clone(),
+            ..Revocation::default()
+        }));
         self.revoked.lock().insert((namespace_of(group), group.name_any()), revoked);
         if let Some(group) = describe(group) {
             self.catalog.publish(group);

@@ -134,10 +134,11 @@ fn parse(options: impl Iterator<Item = String>) -> anyhow::Result<Arguments> {
 }
 
 impl Declared {
-    /// Makes a node report the options that it has from the file.
-    pub(super) fn report_options(&self, node: &str, hosting: &mut Hosting) {
+    /// Makes a node apply the revocations of the file, and report the options that it has from there.
+    pub(super) fn configure(&self, node: &str, hosting: &mut Hosting) {
         let digests = self.file.nodes.get(node).map(|address| self.file.option_digests(address));
         hosting.option_digests = digests.unwrap_or_default();
+        hosting.revoked = self.file.revocations();
     }
 
     /// Tells a node of a set about the nodes that are added to the file. Other changes need a restart.

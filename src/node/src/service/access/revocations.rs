@@ -2,6 +2,9 @@
 //!
 //! An administrator sends the list to each node, and each node passes its list on to its peers. So a node
 //! that was down, or has lost its disk, gets the list without the controller. The list with the highest version applies.
+//!
+//! The author of a list might not have reached this node, so the node keeps each entry that a new list does not lift. It also applies
+//! the entries of its group's file, but does not pass those on: an outdated file must not undo a lift on other nodes.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -9,8 +12,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prost::Message as _;
-use synod_grants::internal::revocations::{self, Credential};
-use synod_proto::access::v1::{CallerKind, RevocationList};
+use synod_grants::internal::revocations::{self, Credential, have_same_entries, not_lifted};
+use synod_proto::access::v1::{CallerKind, Revocation, RevocationList};
 use synod_storage::disk::{RealDisk, replace_file};
 use synod_types::{Error, ErrorCode};
 use tokio::sync::{Mutex, watch};
@@ -33,14 +36,19 @@ pub(crate) type Revoked = watch::Receiver<RevocationList>;
 #[derive(Debug)]
 pub(crate) struct Revocations {
     dir: PathBuf,
+    /// The list that the node stores, reports and passes on.
     list: watch::Sender<RevocationList>,
+    /// The entries from the file of the group that no list has taken over or lifted.
+    of_group_file: parking_lot::Mutex<RevocationList>,
+    /// The entries of both, with the version of `list`.
+    in_force: watch::Sender<RevocationList>,
     /// The version in the file. Only one task writes at a time.
     stored: Arc<Mutex<u64>>,
 }
 
 impl Revocations {
     /// Reads the file. A damaged one must not stop the node, because that would also stop the callers that are not revoked.
-    pub(crate) fn open(dir: &Path) -> Self {
+    pub(crate) fn open(dir: &Path, of_group_file: &[Revocation]) -> Self {
         let list = read(&dir.join(FILE)).unwrap_or_else(|error| {
             tracing::error!(
                 error,
@@ -48,15 +56,41 @@ impl Revocations {
             );
             RevocationList::default()
         });
-        Self {
+        // The file does not say how old its entries are, so only an act after this start can end them.
+        let since_ms = unix_time().as_millis() as u64;
+        let entries = of_group_file.iter().map(|entry| Revocation { since_ms, ..entry.clone() }).collect();
+        let revocations = Self {
             dir: dir.to_owned(),
             stored: Arc::new(Mutex::new(list.version)),
-            list: watch::Sender::new(list),
-        }
+            list: watch::Sender::new(list.clone()),
+            of_group_file: parking_lot::Mutex::new(RevocationList { entries, ..RevocationList::default() }),
+            in_force: watch::Sender::default(),
+        };
+        revocations.enforce(&list);
+        revocations
     }
 
+    /// Follows all entries that the node applies.
     pub(crate) fn follow(&self) -> Revoked {
+        self.in_force.subscribe()
+    }
+
+    /// Follows the list that the nodes share.
+    pub(crate) fn follow_shared(&self) -> Revoked {
         self.list.subscribe()
+    }
+
+    /// The entries that the node applies only because of the file of its group.
+    pub(crate) fn of_group_file(&self) -> Vec<Revocation> {
+        self.of_group_file.lock().entries.clone()
+    }
+
+    fn enforce(&self, list: &RevocationList) {
+        let mut of_group_file = self.of_group_file.lock();
+        of_group_file.entries = not_lifted(&of_group_file, list);
+        let mut in_force = list.clone();
+        in_force.entries.extend(of_group_file.entries.iter().cloned());
+        self.in_force.send_replace(in_force);
     }
 
     /// Applies a list. [`Revocations::store`] makes it durable.
@@ -65,6 +99,7 @@ impl Revocations {
     /// [`ErrorCode::Conflict`] if the node has another list with this or a higher version, and [`ErrorCode::Invalid`].
     pub(crate) fn replace(&self, list: &RevocationList) -> Result<(), Error> {
         revocations::check(&list.entries)?;
+        revocations::check(&list.lifts)?;
         if Duration::from_millis(list.version) > unix_time() + VERSION_LEAD_MAX {
             let message =
                 "the version of the list is a time far in the future: synchronize the clocks of the hosts";
@@ -73,13 +108,27 @@ impl Revocations {
         let is_new = self.list.send_if_modified(|current| {
             let is_newer = list.version > current.version;
             if is_newer {
+                let kept = not_lifted(current, list);
                 current.clone_from(list);
+                if !kept.is_empty() {
+                    tracing::warn!(
+                        entries = kept.len(),
+                        "keeping revocations that a newer list lacks but does not lift"
+                    );
+                    // With a higher version, the other nodes take these entries, too.
+                    current.version += 1;
+                    current.entries.extend(kept);
+                }
+                self.enforce(current);
             }
             is_newer
         });
         if is_new {
             tracing::info!(version = list.version, entries = list.entries.len(), "revoked callers changed");
-        } else if *self.list.borrow() != *list {
+            return Ok(());
+        }
+        let current = self.list.borrow();
+        if current.version != list.version || !have_same_entries(&current.entries, &list.entries) {
             let message = "the node has a newer list of revoked callers: read its status, and try again";
             return Err(Error::new(ErrorCode::Conflict, message));
         }
@@ -88,7 +137,7 @@ impl Revocations {
 
     /// Stores each new list, and tries again while the disk fails. Never returns.
     pub(crate) async fn keep_stored(self: Arc<Self>) {
-        let mut list = self.follow();
+        let mut list = self.follow_shared();
         loop {
             match self.store().await {
                 Ok(()) => drop(list.changed().await),
@@ -161,19 +210,64 @@ pub(crate) fn check(list: &RevocationList, credential: Credential<'_>) -> Result
 
 #[cfg(test)]
 mod tests {
-    use synod_proto::access::v1::Revocation;
-
     use super::*;
 
     fn list(version: u64, name: &str) -> RevocationList {
-        let entry = Revocation { kind: CallerKind::User.into(), name: name.to_owned(), issued_before_ms: 0 };
-        RevocationList { version, entries: vec![entry] }
+        let entry =
+            Revocation { kind: CallerKind::User.into(), name: name.to_owned(), ..Revocation::default() };
+        RevocationList { version, entries: vec![entry], lifts: Vec::new() }
+    }
+
+    fn lifting(version: u64, name: &str, since_ms: u64) -> RevocationList {
+        let lift = Revocation { since_ms, ..list(0, name).entries.remove(0) };
+        RevocationList { version, entries: Vec::new(), lifts: vec![lift] }
+    }
+
+    fn names(revoked: &Revoked) -> String {
+        revoked.borrow().entries.iter().map(|entry| entry.name.as_str()).collect()
+    }
+
+    #[test]
+    fn bug_newer_list_ends_only_the_entries_that_it_lifts() {
+        let revocations = Revocations::open(tempfile::tempdir().unwrap().path(), &[]);
+        for (sent, version, expected) in [
+            (list(5_000, "a"), 5_000, "a"),
+            (list(6_000, "b"), 6_001, "ba"),
+            (lifting(7_000, "a", 4_000), 7_001, "ba"),
+            (lifting(8_000, "a", 5_000), 8_001, "b"),
+            (lifting(9_000, "b", 9_000), 9_000, ""),
+        ] {
+            revocations.replace(&sent).unwrap();
+            let shared = revocations.follow_shared();
+            assert_eq!((shared.borrow().version, names(&shared).as_str()), (version, expected));
+            assert_eq!(names(&revocations.follow()), expected);
+        }
+    }
+
+    #[test]
+    fn entries_of_the_group_file_apply_until_a_later_act_and_are_not_passed_on() {
+        let of_file = [list(0, "a").entries, list(0, "b").entries].concat();
+        let revocations = Revocations::open(tempfile::tempdir().unwrap().path(), &of_file);
+        assert_eq!(names(&revocations.follow()), "ab");
+        let after_start_ms = unix_time().as_millis() as u64;
+        for (sent, in_force, shared) in [
+            (lifting(5_000, "a", 5_000), "ab", ""),
+            (list(6_000, "a"), "ab", "a"),
+            (lifting(7_000, "a", 7_000), "b", ""),
+            (lifting(8_000, "b", after_start_ms), "", ""),
+        ] {
+            revocations.replace(&sent).unwrap();
+            assert_eq!(
+                [names(&revocations.follow()), names(&revocations.follow_shared())],
+                [in_force, shared]
+            );
+        }
     }
 
     #[tokio::test]
     async fn only_a_newer_list_applies_and_it_survives_a_restart() {
         let dir = tempfile::tempdir().unwrap();
-        let revocations = Revocations::open(dir.path());
+        let revocations = Revocations::open(dir.path(), &[]);
         for (sent, expected) in [
             (list(5, "a"), Ok(())),
             (list(5, "a"), Ok(())),
@@ -184,7 +278,7 @@ mod tests {
         ] {
             assert_eq!(revocations.replace(&sent).map_err(|error| error.code()), expected);
             revocations.store().await.unwrap();
-            assert_eq!(*Revocations::open(dir.path()).follow().borrow(), list(5, "a"));
+            assert_eq!(*Revocations::open(dir.path(), &[]).follow().borrow(), list(5, "a"));
         }
     }
 
@@ -192,7 +286,7 @@ mod tests {
     async fn list_applies_although_the_disk_fails_and_is_stored_later() {
         let parent = tempfile::tempdir().unwrap();
         let dir = parent.path().join("missing");
-        let revocations = Revocations::open(&dir);
+        let revocations = Revocations::open(&dir, &[]);
         revocations.replace(&list(5, "a")).unwrap();
         assert!(revocations.store().await.unwrap_err().message().contains("cannot be stored"));
         assert_eq!(*revocations.follow().borrow(), list(5, "a"));
@@ -204,7 +298,7 @@ mod tests {
     #[tokio::test]
     async fn damaged_file_gives_way_to_any_list() {
         let dir = tempfile::tempdir().unwrap();
-        let revocations = Revocations::open(dir.path());
+        let revocations = Revocations::open(dir.path(), &[]);
         revocations.replace(&list(5, "a")).unwrap();
         revocations.store().await.unwrap();
         let intact = std::fs::read(dir.path().join(FILE)).unwrap();
@@ -212,7 +306,7 @@ mod tests {
             let mut bytes = intact.clone();
             bytes[position] ^= 1;
             std::fs::write(dir.path().join(FILE), bytes).unwrap();
-            assert_eq!(Revocations::open(dir.path()).follow().borrow().version, 0, "{position}");
+            assert_eq!(Revocations::open(dir.path(), &[]).follow().borrow().version, 0, "{position}");
         }
     }
 }

@@ -117,6 +117,7 @@ impl Ledger {
             kind: CallerKind::Client.into(),
             name: name.clone(),
             issued_before_ms: milliseconds(*before),
+            since_ms: 0,
         })
     }
 

@@ -256,8 +256,8 @@ async fn refusal(context: &Context, client: &GroupClient, ledger: &Ledger) -> Ob
 /// Checks that the replicas accept the certificate.
 fn check_acceptance(group: &PartitionGroup, name: &str, entry: &Entry) -> Result<(), Obstacle> {
     if is_revoked(name, entry.issued_at, &revocations::entries(&group.spec.security.revoked)) {
-        let message = "spec.security.revoked of the group names this client: remove the entry, or set its issuedBefore to \
-                       the current time, so that the client gets a new certificate";
+        let message = "spec.security.revoked of the group names this client: set issuedBefore in its entry to the current \
+                       time, so that the client gets a new certificate";
         return Err(Obstacle::new(reasons::REVOKED, message));
     }
     let oldest =

@@ -213,7 +213,8 @@ fn revocation_in_the_spec_gives_a_new_certificate_as_soon_as_one_is_accepted() {
     for (before, expected) in [(0, 0), ((NOW + 100).cast_unsigned() * 1_000, 1)] {
         let mut world = World::with(all(ClientAccess::Read));
         let kind = CallerKind::Certificate.into();
-        world.of_spec = vec![Revocation { kind, name: NAME.to_owned(), issued_before_ms: before }];
+        world.of_spec =
+            vec![Revocation { kind, name: NAME.to_owned(), issued_before_ms: before, since_ms: 0 }];
         world.wait(99);
         assert_eq!(world.certificates.len(), 1);
         world.wait(1);
@@ -247,8 +248,11 @@ fn full_ledger_fits_a_secret_and_the_list_of_a_node() {
     let ledger = Ledger { revoked, ..Ledger::default() }.next(&facts);
     assert_eq!(ledger.clients.len(), CLIENTS_MAX);
     assert!(serde_json::to_vec(&ledger).unwrap().len() < 900 << 10);
-    let entry =
-        |bytes| Revocation { kind: CallerKind::User.into(), name: "a".repeat(bytes), issued_before_ms: 0 };
+    let entry = |bytes| Revocation {
+        kind: CallerKind::User.into(),
+        name: "a".repeat(bytes),
+        ..Revocation::default()
+    };
     revocations::check(&[vec![entry(63); NAMES_MAX], vec![entry(512); 256]].concat()).unwrap();
 }
 

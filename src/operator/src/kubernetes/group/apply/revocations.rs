@@ -11,9 +11,9 @@ use synod_api::conditions::reasons;
 use synod_api::v1alpha1::GroupClient;
 use synod_api::{AccessType, TlsType, names};
 use synod_controller::internal::membership::AdminChannel;
-use synod_controller::internal::revocations::{self, wanted_list};
+use synod_controller::internal::revocations::{self, Credential, Wanted};
 use synod_controller::message::join_names;
-use synod_proto::access::v1::{Revocation, RevocationList};
+use synod_proto::access::v1::{CallerKind, Revocation, RevocationList};
 
 use crate::kubernetes::apply::ApplyError;
 use crate::kubernetes::client::ledger::{Declared, Facts, Ledger};
@@ -41,6 +41,8 @@ pub(crate) struct Revocations {
     pub(crate) reported: Vec<(String, Reported)>,
     /// The reason and the message of the condition. `None` while no caller is revoked.
     pub(crate) outcome: Option<(&'static str, String)>,
+    /// For `status.revokedUsers`.
+    pub(crate) users: Vec<String>,
 }
 
 impl Revocations {
@@ -52,9 +54,9 @@ impl Revocations {
     }
 
     /// Sends a list to the nodes that have another one. Returns the reason and the message if some lack it.
-    async fn send(&self, list: &RevocationList) -> Option<(&'static str, String)> {
+    async fn send(&self, wanted: &Wanted) -> Option<(&'static str, String)> {
         let requests: Vec<_> =
-            self.reported.iter().map(|(pod, reported)| send(pod, reported, list)).collect();
+            self.reported.iter().map(|(pod, reported)| send(pod, reported, wanted)).collect();
         let outcomes: Vec<_> = futures::stream::iter(requests).buffered(CONCURRENT_REQUESTS).collect().await;
         let lacking: Vec<_> = outcomes.into_iter().flatten().collect();
         let (pod, reason, cause) = lacking.first()?;
@@ -67,15 +69,15 @@ impl Revocations {
 async fn send<'a>(
     pod: &'a str,
     reported: &Reported,
-    list: &RevocationList,
+    wanted: &Wanted,
 ) -> Option<(&'a str, &'static str, String)> {
     let (reason, cause) = match reported {
-        Reported::List(_, own) if own == list => return None,
+        Reported::List(_, own) if wanted.is_on_node(own) => return None,
         Reported::List(channel, _) => {
-            let error = revocations::send(channel, list).await.err()?;
+            let error = revocations::send(channel, &wanted.list).await.err()?;
             (reasons::CANNOT_WRITE, format!("has not accepted the list: {}", error.message()))
         }
-        _ if list.entries.is_empty() => return None,
+        _ if wanted.list.entries.is_empty() => return None,
         Reported::NoResponse => {
             (reasons::MEMBERS_MISSING, "does not respond; see the condition Degraded".to_owned())
         }
@@ -91,19 +93,23 @@ impl GroupState<'_> {
     /// the ledger cannot be written.
     pub(crate) async fn revoke(&mut self, context: &Context) -> Result<(), ApplyError> {
         let security = &self.group.spec.security;
-        let mut entries = revocations::entries(&security.revoked);
+        let mut declared = revocations::declared(&security.revoked);
         if security.tls.tls_type == TlsType::PlainText {
             let message = "spec.security.revoked has no effect, because replicas without TLS cannot authenticate callers";
             self.revocations.outcome =
-                (!entries.is_empty()).then(|| (reasons::PLAIN_TEXT, message.to_owned()));
+                (!declared.entries.is_empty()).then(|| (reasons::PLAIN_TEXT, message.to_owned()));
             return Ok(());
         }
         let now = Timestamp::now();
-        let (ledger, written) = self.update_ledger(context, &entries, now.as_second()).await;
-        entries.extend(ledger.revocations());
-        let list = wanted_list(entries, self.revocations.lists(), now.as_millisecond().cast_unsigned());
-        let lacking = self.revocations.send(&list).await;
-        self.revocations.outcome = lacking.or_else(|| match (list.entries.len(), security.access) {
+        let (ledger, written) = self.update_ledger(context, &declared.entries, now.as_second()).await;
+        declared.entries.extend(ledger.revocations());
+        let now_ms = now.as_millisecond().cast_unsigned();
+        let wanted = Wanted::new(declared, self.revocations.lists(), now_ms);
+        self.revocations.users = self.revoked_users(&wanted.list, now_ms);
+        let lacking = self.revocations.send(&wanted).await;
+        let not_lifted =
+            wanted.problem("spec.security.revoked").map(|message| (reasons::NOT_LIFTED, message));
+        self.revocations.outcome = lacking.or(not_lifted).or_else(|| match (wanted.list.entries.len(), security.access) {
             (0, _) => None,
             (_, AccessType::Open) => {
                 let message =
@@ -116,6 +122,22 @@ impl GroupState<'_> {
             )),
         });
         written
+    }
+
+    /// The users for whom the nodes would reject a new credential.
+    fn revoked_users(&self, list: &RevocationList, now_ms: u64) -> Vec<String> {
+        let rejects_new = |entry: &&Revocation| {
+            Credential { kind: CallerKind::User, name: &entry.name, issued_ms: now_ms }.is_revoked_by(entry)
+        };
+        let mut users = BTreeSet::from_iter(list.entries.iter().filter(rejects_new).map(|entry| &entry.name));
+        // While no node reports its list, only the status knows the entries that the spec has lost.
+        if self.revocations.lists().next().is_none() {
+            let declared = &self.group.spec.security.revoked;
+            let known = self.group.status.iter().flat_map(|status| &status.revoked_users);
+            users
+                .extend(known.filter(|user| declared.iter().all(|entry| entry.user.as_ref() != Some(*user))));
+        }
+        users.into_iter().cloned().collect()
     }
 
     /// Returns the next version of the ledger, and whether it could be stored. After a conflict, the watch of the Secret queues the

@@ -106,6 +106,7 @@ impl Report<'_> {
         status.version = oldest(versions).cloned();
         status.feature_level = self.feature_level().or(before.feature_level);
         status.ca_pem = self.certificates.ca_pem.clone();
+        status.revoked_users = self.revocations.users.clone();
         status.fault_tolerance = fault_tolerance::describe(
             spec.protocol.protocol,
             registers::configurations(self.group),
