@@ -76,7 +76,7 @@ fn take_over(namespace: &Namespace) {
     ]);
     let output = command.output().unwrap();
     let log = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{log}");
+    assert!(output.status.success() && log.contains("step retire"), "{log}");
     println!("{log}");
 }
 

@@ -9,7 +9,9 @@ use futures::stream::BoxStream;
 use synod_proto::GRANT_METADATA;
 use synod_proto::admin::v1::etcd_probe_client::EtcdProbeClient;
 use synod_proto::admin::v1::load_client::LoadClient;
-use synod_proto::admin::v1::{HandshakeRequest, HandshakeResponse, TopRequest, TopResponse};
+use synod_proto::admin::v1::{
+    HandshakeRequest, HandshakeResponse, TopRequest, TopResponse, TrustRequest, TrustResponse,
+};
 use synod_proto::group::v1::group_client::GroupClient;
 use synod_proto::group::v1::{DescribeRequest, EtcdPort};
 use synod_proto::keyspace::v1::{
@@ -105,6 +107,16 @@ pub async fn etcd_handshake(
 ) -> Result<Streaming<HandshakeResponse>> {
     let mut client = EtcdProbeClient::new(channel_to_replica(address, &handle.group.topology().trust)?);
     in_time(client.handshake(granted(&handle.group, requests))).await
+}
+
+/// Asks the node at an address of [`etcd_ports`] for the CAs and the revocations of its etcd port.
+pub async fn etcd_trust(
+    Keyspace { handle }: &Keyspace,
+    address: &str,
+    request: TrustRequest,
+) -> Result<TrustResponse> {
+    let mut client = EtcdProbeClient::new(channel_to_replica(address, &handle.group.topology().trust)?);
+    in_time(client.trust(granted(&handle.group, request))).await
 }
 
 /// The address and the accounts of each known node.

@@ -74,6 +74,17 @@ impl RevokedCertificates {
         self.len() == 0
     }
 
+    /// The serial numbers of all issuers, big-endian.
+    pub fn serials(&self) -> impl Iterator<Item = Vec<u8>> {
+        self.0.values().flatten().map(BigUint::to_bytes_be)
+    }
+
+    /// Whether the list of any issuer has one of [`Self::serials`].
+    pub fn has_serial(&self, serial: &[u8]) -> bool {
+        let serial = BigUint::from_bytes_be(serial);
+        self.0.values().any(|serials| serials.contains(&serial))
+    }
+
     /// Whether a certificate is revoked. One that cannot be parsed might be, so it counts as revoked.
     pub fn contains(&self, certificate: &CertificateDer<'_>) -> bool {
         if self.is_empty() {

@@ -60,7 +60,7 @@ pub(crate) const RULES: &[(&str, Rule, &[&str])] = &[
         ],
     ),
     ("synod.admin.v1.Admin", Rule::AdministratorsWhoRead, &["ExportBackup"]),
-    ("synod.admin.v1.EtcdProbe", Rule::Users, &["Handshake"]),
+    ("synod.admin.v1.EtcdProbe", Rule::Users, &["Handshake", "Trust"]),
     // It returns only the applications that the caller can read.
     ("synod.admin.v1.Load", Rule::Users, &["Top"]),
     ("synod.peer.v1.Peer", Rule::Replicas, &["Stream", "InstallSnapshot", "OfferFiles", "ReadPieces"]),

@@ -92,6 +92,8 @@ pub fn describe_etcd_port(primitives: &Primitives, port: &GatewayPort, described
         has_tls: has_own_certificates || (matches!(port.tls, PortTls::OfNode) && primitives.has_tls()),
         has_own_certificates,
         requires_certificate: port.access.or(of_clients) == Some(ClientAccess::Restricted),
+        listen_address: port.address.to_string(),
+        client_port_is_open: of_clients != Some(ClientAccess::Restricted),
         ..described
     });
 }

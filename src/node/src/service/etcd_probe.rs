@@ -1,14 +1,17 @@
-//! The service `EtcdProbe`: handshakes with the etcd port before the node has its address.
+//! The service `EtcdProbe`: whom the etcd port admits, before the node has its address.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
 use synod_proto::admin::v1::etcd_probe_server::EtcdProbe;
-use synod_proto::admin::v1::{HandshakeRequest, HandshakeResponse};
+use synod_proto::admin::v1::{HandshakeRequest, HandshakeResponse, TrustRequest, TrustResponse};
+use synod_proto::crypto;
 use tokio::time::{Instant, timeout_at};
-use tokio_rustls::rustls::ServerConnection;
+use tokio_rustls::rustls::{DistinguishedName, ServerConnection};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::access::Authenticator;
@@ -29,6 +32,13 @@ pub(crate) struct Admission {
 
 pub(crate) struct EtcdProbeService(pub(crate) Arc<Host>);
 
+impl EtcdProbeService {
+    fn admission(&self) -> Result<Admission, Status> {
+        let admission = self.0.gateway_notice.etcd_admission.get().cloned();
+        admission.ok_or_else(|| Status::not_found("this node has no etcd port with TLS"))
+    }
+}
+
 #[synod_proto::internal::service]
 impl EtcdProbe for EtcdProbeService {
     type HandshakeStream = BoxStream<'static, Result<HandshakeResponse, Status>>;
@@ -37,8 +47,7 @@ impl EtcdProbe for EtcdProbeService {
         &self,
         request: Request<Streaming<HandshakeRequest>>,
     ) -> Result<Response<Self::HandshakeStream>, Status> {
-        let admission = self.0.gateway_notice.etcd_admission.get().cloned();
-        let admission = admission.ok_or_else(|| Status::not_found("this node has no etcd port with TLS"))?;
+        let admission = self.admission()?;
         let connection = ServerConnection::new(admission.tls.current().for_gateways.clone());
         let handshake = Handshake {
             connection: connection.map_err(|error| Status::internal(error.to_string()))?,
@@ -53,6 +62,19 @@ impl EtcdProbe for EtcdProbeService {
             Ok(Some((response, continues.then_some(handshake))))
         });
         Ok(Response::new(responses.boxed()))
+    }
+
+    async fn trust(&self, request: Request<TrustRequest>) -> Result<Response<TrustResponse>, Status> {
+        let credentials = self.admission()?.tls.current();
+        // A file can have the same CA twice.
+        let cas: HashSet<_> = credentials.anchors().iter().collect();
+        let subjects = cas.into_iter().map(|ca| DistinguishedName::in_sequence(&ca.subject));
+        let ca_subjects = subjects.map(|subject| Bytes::copy_from_slice(subject.as_ref())).collect();
+        let mut unrevoked = request.into_inner().serials;
+        if let Some(list) = credentials.revocation_list() {
+            unrevoked.retain(|serial| !list.has_serial(serial));
+        }
+        Ok(Response::new(TrustResponse { ca_subjects, unrevoked }))
     }
 }
 
@@ -75,7 +97,7 @@ impl Handshake {
     fn receive(&mut self, mut received: &[u8]) -> Result<HandshakeResponse, String> {
         while self.connection.is_handshaking() && !received.is_empty() {
             self.connection.read_tls(&mut received).map_err(|error| error.to_string())?;
-            self.connection.process_new_packets().map_err(|error| error.to_string())?;
+            self.connection.process_new_packets().map_err(|error| crypto::explain(&error))?;
         }
         let mut records = Vec::new();
         while self.connection.wants_write() {

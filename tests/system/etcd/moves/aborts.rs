@@ -4,9 +4,11 @@ use std::fs;
 
 use synod_harness::eventually;
 
-use super::client::Client;
+use super::bad_input::ends_before_the_freeze;
+use super::client::{Client, below, put};
 use super::load::Load;
-use super::site::{ABORT, CONFIRMED, Plan, Site, UNCHANGED, Version};
+use super::retirement::assert_retired;
+use super::site::{ABORT, CONFIRMED, Plan, Site, Version};
 
 #[tokio::test]
 #[ignore = "needs ETCD"]
@@ -25,11 +27,9 @@ async fn real_etcd_is_frozen_only_after_a_confirmation_and_an_abort_leaves_it_as
     assert_ne!(interrupted.until("step thaw").await.ended().await.code, Some(0));
     site.assert_etcd_serves("catching-up").await;
 
-    site.import(&["--yes", "--stop-command", "false"]).exits(4, &["step thaw", "etcd is not frozen"]).await;
-    site.assert_etcd_serves("catching-up").await;
     site.import(&["--check"]).exits(0, &["passed"]).await;
 
-    site.paused_at("stop", CONFIRMED).await.kill().await;
+    site.paused_at("shrink", CONFIRMED).await.kill().await;
     site.import(&["--check"]).exits(2, &["frozen", "--abort"]).await;
     eventually("the status shows the freeze", async || {
         site.synod("status -o json").ended().await.out.contains("stage sealed: etcd is frozen")
@@ -45,14 +45,36 @@ async fn real_etcd_is_frozen_only_after_a_confirmation_and_an_abort_leaves_it_as
 
 #[tokio::test]
 #[ignore = "needs ETCD and the full effort"]
-async fn member_that_the_stop_command_has_missed_prevents_the_commit() {
-    let site = Site::start(Plan::THREE).await;
+async fn etcd_without_a_quorum_is_given_up_only_when_no_member_runs() {
+    let mut site = Site::start(Plan::THREE).await;
     let mut load = Load::start(site.client()).await;
-    let incomplete = ["--yes", "--stop-command", "kill -KILL $(cat m0.pid m1.pid)"];
-    site.import(&incomplete).exits(4, &["etcd still answers", &site.url(2)]).await;
+    site.paused_at("shrink", CONFIRMED).await.kill().await;
+    (0..2).for_each(|machine| site.kill_member(machine));
+    let assuming = [CONFIRMED, &["--assume-unchanged"]].concat();
+    site.import(&[&assuming[..], &["--timeout=3s"]].concat())
+        .exits(4, &["stop all members that are left"])
+        .await;
     assert_eq!(site.state().await["stage"], "sealed");
-    site.import(UNCHANGED).succeeds().await;
+    site.kill_member(2);
+    let gone = ["--yes", "--stop-command", "echo script has run", "--assume-unchanged"];
+    site.import(&gone).exits(0, &["no member of etcd runs", "script has run"]).await;
     load.verify_move().await;
+}
+
+/// Release 0.1.3 could leave this state, because it stopped etcd before the commit.
+#[tokio::test]
+#[ignore = "needs ETCD and the full effort"]
+async fn etcd_that_was_stopped_after_the_seal_is_retired_once_a_majority_runs() {
+    let mut site = Site::start(Plan::THREE).await;
+    site.client().call(put("key/a", "1")).await;
+    site.paused_at("shrink", CONFIRMED).await.kill().await;
+    site.machines().for_each(|machine| site.kill_member(machine));
+    site.import(&[CONFIRMED, &["--timeout=2s"]].concat()).exits(4, &["start a majority"]).await;
+    (0..2).for_each(|machine| site.restart_member(machine));
+    site.client().header().await;
+    site.import(CONFIRMED).exits(0, &["step retire"]).await;
+    assert_eq!(site.client().call(below("key")).await.count, 1);
+    assert_retired(&mut site).await;
 }
 
 #[tokio::test]
@@ -61,7 +83,8 @@ async fn stopped_etcd_restarts_frozen_on_its_ports_and_an_abort_thaws_it() {
     for version in Version::ALL {
         let mut site = Site::start(Plan { version, ..Plan::ONE }).await;
         let mut load = Load::start(site.client()).await;
-        site.paused_at("commit", CONFIRMED).await.kill().await;
+        site.paused_at("shrink", CONFIRMED).await.kill().await;
+        site.kill_member(0);
         site.import(&["--abort", "--timeout", "5s"]).exits(5, &["start etcd"]).await;
         assert_eq!(site.state().await["stage"], "thawing");
         site.restart_etcd();
@@ -79,7 +102,8 @@ async fn bug_node_that_has_missed_the_start_of_the_move_leaves_the_port_to_etcd(
     // Waits for the feature level, which needs all nodes.
     site.import(&["--check"]).succeeds().await;
     site.kill_node(0);
-    site.paused_at("commit", CONFIRMED).await.kill().await;
+    site.paused_at("shrink", CONFIRMED).await.kill().await;
+    site.machines().for_each(|machine| site.kill_member(machine));
     (1..3).for_each(|machine| site.kill_node(machine));
     let log = site.path("n0.log");
     fs::write(&log, "").unwrap();
@@ -95,32 +119,18 @@ async fn bug_node_that_has_missed_the_start_of_the_move_leaves_the_port_to_etcd(
 }
 
 #[tokio::test]
-#[ignore = "needs ETCD and the full effort"]
-async fn mistyped_stop_command_thaws_etcd_while_it_has_a_quorum() {
-    let mut site = Site::start(Plan::THREE).await;
-    let mut load = Load::start(site.client()).await;
-    let mistyped = ["--yes", "--stop-command", "./absent"];
-    let follower = (site.leader_of_etcd().await + 1) % 3;
-    site.kill_member(follower);
-    site.import(&mistyped).exits(4, &["127", "etcd is not frozen"]).await;
-    load.progresses().await;
-    site.import(&["--yes", "--stop-command", "false"]).exits(4, &["--yes", "--abort"]).await;
-    assert_eq!(site.state().await["stage"], "sealed");
-    (0..3).for_each(|machine| site.kill_member(machine));
-    site.import(&[&mistyped[..], &["--assume-unchanged"]].concat()).exits(4, &["127", "--yes"]).await;
-    assert_eq!(site.state().await["stage"], "sealed");
-    site.import(&["--yes", "--stop-command", "true", "--assume-unchanged"]).succeeds().await;
-    load.verify_move().await;
-}
-
-#[tokio::test]
 #[ignore = "needs ETCD"]
-async fn bug_abort_without_credentials_keeps_the_stage_with_real_etcd() {
+async fn bug_move_and_abort_without_credentials_change_nothing_in_real_etcd() {
     let site = Site::start(Plan { has_tls: true, ..Plan::ONE }).await;
     site.client().enable_users("secret").await;
-    fs::write(site.path("password"), "secret").unwrap();
     let login: &[&str] = &["--from-user=root", "--from-password-file=password"];
-    site.paused_at("stop", &[CONFIRMED, login].concat()).await.kill().await;
+    ends_before_the_freeze(&site, site.import(CONFIRMED), 7, &["--from-user"]).await;
+    fs::write(site.path("password"), "wrong").unwrap();
+    let texts = ["authentication failed", "--from-password-file"];
+    ends_before_the_freeze(&site, site.import(&[CONFIRMED, login].concat()), 7, &texts).await;
+
+    fs::write(site.path("password"), "secret").unwrap();
+    site.paused_at("shrink", &[CONFIRMED, login].concat()).await.kill().await;
     site.import(ABORT).exits(7, &["--from-user", "cannot be aborted"]).await;
     assert_eq!(site.state().await["stage"], "sealed");
     site.import(&[ABORT, login].concat()).succeeds().await;

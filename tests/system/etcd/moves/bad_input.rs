@@ -1,5 +1,6 @@
 //! Problems that end a move before the freeze, with their remedies.
 
+use rcgen::{BasicConstraints, IsCa};
 use rustix::process::Signal;
 use synod_harness::Certificates;
 use synod_proto::etcd::etcdserverpb::alarm_request::AlarmAction;
@@ -11,7 +12,7 @@ use super::client::put;
 use super::command::Running;
 use super::site::{ABORT, CONFIRMED, Plan, Site};
 
-async fn ends_before_the_freeze(site: &Site, command: Running, code: i32, texts: &[&str]) {
+pub(super) async fn ends_before_the_freeze(site: &Site, command: Running, code: i32, texts: &[&str]) {
     assert!(!command.exits(code, texts).await.err.contains("step freeze"));
     site.assert_etcd_serves("unused").await;
 }
@@ -45,23 +46,6 @@ async fn compaction_or_long_key_discards_the_copy_and_the_check_lists_all_proble
     site.synod("keyspace put etcd key 1").succeeds().await;
     site.import(CONFIRMED).exits(2, &["already written", "NOSPACE", "limits.keyBytes"]).await;
     assert_eq!(client.alarms().await.len(), 1);
-}
-
-#[tokio::test]
-#[ignore = "needs ETCD"]
-async fn missing_or_wrong_password_ends_the_move_with_real_etcd() {
-    let site = Site::start(Plan { has_tls: true, ..Plan::ONE }).await;
-    site.client().enable_users("secret").await;
-    ends_before_the_freeze(&site, site.import(CONFIRMED), 7, &["--from-user"]).await;
-    std::fs::write(site.path("password"), "wrong").unwrap();
-    let options = [CONFIRMED, &["--from-user=root", "--from-password-file=password"]].concat();
-    ends_before_the_freeze(
-        &site,
-        site.import(&options),
-        7,
-        &["authentication failed", "--from-password-file"],
-    )
-    .await;
 }
 
 #[tokio::test]
@@ -162,11 +146,7 @@ async fn bug_check_covers_the_etcd_port_and_the_syntax_of_the_stop_command_with_
 async fn bug_check_tries_the_certificates_of_clients_and_compares_the_settings_with_real_etcd() {
     let mut site = Site::start(Plan { has_tls: true, ..Plan::ONE }).await;
     let flags = ["--max-txn-ops=300", "--max-request-bytes=2000000", "--auto-compaction-retention=5m"];
-    // A node that has just started would take the port of the member.
-    site.kill_node(0);
-    site.restart_member_with(0, &flags);
-    site.client().header().await;
-    site.restart_node(0);
+    site.change_etcd(&flags).await;
     let other_ca = Certificates::for_host("127.0.0.1");
     other_ca.issue_with(&[], |_| {}).write(&site.path("foreign"), &other_ca.pem());
     let with = |name: &str| {
@@ -181,13 +161,25 @@ async fn bug_check_tries_the_certificates_of_clients_and_compares_the_settings_w
         "set limits.requestBytes to 2000000",
         "--quota-backend-bytes 8000000000",
         "--max-age 5m",
-        "ok: etcd has --client-cert-auth true",
+        "requires a client certificate, as etcd does",
     ];
     ends_before_the_freeze(&site, with("server"), 0, &texts).await;
     ends_before_the_freeze(&site, with("foreign"), 2, &["rejects the client with foreign/tls.crt"]).await;
+    let as_ca = site.ca.issue_with(&[], |params| params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained));
+    as_ca.write(&site.path("as-ca"), &site.ca.pem());
+    ends_before_the_freeze(&site, with("as-ca"), 2, &["rejects the client with as-ca/tls.crt", "CA:FALSE"])
+        .await;
 
     site.etcd_tls_dir = "foreign";
     site.restart_node(0);
     let texts = ["reject the certificate of the etcd port", "--etcd-tls-dir", "--allow-port-mismatch"];
     ends_before_the_freeze(&site, site.import(CONFIRMED), 2, &texts).await;
+
+    // etcd loads its own certificate for each connection.
+    as_ca.write(&site.path("server"), &site.ca.pem());
+    let unusable = site.import(&["--check", "--timeout=1s"]).ended().await;
+    assert!(
+        unusable.err.lines().any(|line| line.starts_with("problem: etcd at") && line.contains("CA:FALSE")),
+        "{unusable:?}"
+    );
 }

@@ -1,5 +1,5 @@
 //! Measures a move of `SYNOD_MOVE_MEGABYTES`, while `SYNOD_MOVE_WRITERS` further clients write as fast as etcd allows.
-//! etcd has `SYNOD_MOVE_LEASES` further leases, and is retired if `SYNOD_MOVE_RETIRE` is 1.
+//! etcd has `SYNOD_MOVE_LEASES` further leases.
 
 use std::time::Instant;
 
@@ -60,9 +60,7 @@ async fn command_moves_a_busy_etcd_in_less_than_256_mib() {
     }
     let (first, start) = (client.header().await.revision, Instant::now());
     let stop = "grep VmHWM /proc/$PPID/status; sh stop";
-    let mut options = vec!["--yes", "--stop-command", stop];
-    options.extend((variable_or("SYNOD_MOVE_RETIRE", 0, 0) == 1).then_some("--retire"));
-    let ended = site.import(&options).output().await;
+    let ended = site.import(&["--yes", "--stop-command", stop]).output().await;
     let seconds = start.elapsed().as_secs_f64();
     drop(writers);
     assert_eq!(ended.code, Some(0), "{ended:?}");

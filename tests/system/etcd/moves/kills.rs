@@ -8,10 +8,12 @@ use tokio::time::sleep;
 use super::command::Running;
 use super::load::Load;
 use super::retirement::assert_retired;
-use super::site::{ABORT, CONFIRMED, Plan, RETIRING, Site, UNCHANGED, Version};
+use super::site::{ABORT, CONFIRMED, Plan, Site, Version};
 
-const STEPS: [&str; 10] =
-    ["check", "copy", "follow", "verify", "freeze", "finish", "stop", "commit", "thaw", "abort"];
+const STEPS: [&str; 12] = [
+    "check", "copy", "follow", "verify", "freeze", "finish", "shrink", "retire", "commit", "stop", "thaw",
+    "abort",
+];
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Victim {
@@ -39,23 +41,24 @@ async fn kill(
     if matches!(step, "follow" | "verify" | "freeze") {
         load.progresses().await;
     }
-    let is_within_step = seed % 2 == 1;
+    // A leader that dies after it has removed a member takes the quorum with it.
+    let must_return = victim == Victim::EtcdLeader && matches!(step, "shrink" | "retire");
+    let is_within_step = seed % 2 == 1 && !must_return;
     match victim {
         Victim::Command => {
             command.kill().await;
-            // Without a retirement, a stopped etcd is no evidence for the next command.
-            let might_stop = options == CONFIRMED && matches!(step, "finish" | "stop" | "commit");
-            let options = if might_stop { UNCHANGED } else { options };
-            let mut second = site.paused_at(step, options).await;
-            enter_step(&mut second, seed).await;
-            second.kill().await;
+            // A second command could complete these steps, and would not pause there.
+            if !matches!(step, "commit" | "stop") {
+                let mut second = site.paused_at(step, options).await;
+                enter_step(&mut second, seed).await;
+                second.kill().await;
+            }
             return site.import(options);
         }
         Victim::EtcdLeader => {
             let leader = site.leader_of_etcd().await;
             if is_within_step {
                 enter_step(&mut command, seed).await;
-                // It stays down, because a restart could come after the stop command.
                 site.kill_member(leader);
             } else {
                 site.restart_member(leader);
@@ -75,15 +78,15 @@ async fn kill(
 async fn kill_at_each_step(version: Version, victim: Victim) {
     let first_seed = variable_or::<u64>("SYNOD_MOVE_SEED", 0, 0) + version as u64;
     for (step, seed) in STEPS.into_iter().zip(first_seed..) {
-        if (victim, step) == (Victim::EtcdLeader, "commit") {
-            // The step before has killed all members.
+        // A retired etcd has no leader.
+        if victim == Victim::EtcdLeader && matches!(step, "commit" | "stop") {
             continue;
         }
         println!("== kill at the step {step}");
         let mut site = Site::start(Plan { version, ..Plan::THREE }).await;
         let mut load = Load::start(site.client()).await;
         if matches!(step, "thaw" | "abort") {
-            site.paused_at("stop", CONFIRMED).await.kill().await;
+            site.paused_at("shrink", CONFIRMED).await.kill().await;
             kill(&mut site, &mut load, victim, step, ABORT, seed).await.succeeds().await;
             site.assert_etcd_serves("unused").await;
             load.verify(1).await;
@@ -91,62 +94,33 @@ async fn kill_at_each_step(version: Version, victim: Victim) {
             kill(&mut site, &mut load, victim, step, CONFIRMED, seed).await.succeeds().await;
             site.assert_synod_serves().await;
             load.verify_move().await;
+            if matches!(step, "shrink" | "retire" | "commit" | "stop") {
+                drop(load);
+                assert_retired(&mut site).await;
+            }
         }
     }
 }
 
-/// The steps before the freeze are those of every move.
-async fn kill_at_each_step_of_a_retirement(version: Version, victim: Victim) {
-    let first_seed = variable_or::<u64>("SYNOD_MOVE_SEED", 0, 0) + version as u64;
-    for (step, seed) in
-        ["freeze", "finish", "shrink", "retire", "commit", "stop"].into_iter().zip(first_seed..)
-    {
-        println!("== kill at the step {step}");
-        let mut site = Site::start(Plan { version, ..Plan::THREE }).await;
-        let mut load = Load::start(site.client()).await;
-        let command = if victim == Victim::Command && matches!(step, "commit" | "stop") {
-            // A second command could complete the step, and would not pause there.
-            site.paused_at(step, RETIRING).await.kill().await;
-            site.import(RETIRING)
-        } else {
-            kill(&mut site, &mut load, victim, step, RETIRING, seed).await
-        };
-        command.succeeds().await;
-        site.assert_synod_serves().await;
-        load.verify_move().await;
-        drop(load);
-        assert_retired(&mut site).await;
-    }
-}
-
 macro_rules! matrix {
-    ($test:ident: $($name:ident: $version:ident, $victim:ident;)*) => {$(
+    ($($name:ident: $version:ident, $victim:ident;)*) => {$(
         #[tokio::test]
         #[ignore = "needs ETCD and the full effort"]
         async fn $name() {
-            $test(Version::$version, Victim::$victim).await;
+            kill_at_each_step(Version::$version, Victim::$victim).await;
         }
     )*};
 }
 
 matrix! {
-    kill_at_each_step:
     move_from_3_4_survives_killed_command: V34, Command;
     move_from_3_4_survives_killed_etcd_leader: V34, EtcdLeader;
     move_from_3_4_survives_killed_synod_leader: V34, SynodLeader;
     move_from_3_5_survives_killed_command: V35, Command;
     move_from_3_5_survives_killed_etcd_leader: V35, EtcdLeader;
     move_from_3_5_survives_killed_synod_leader: V35, SynodLeader;
+    move_from_3_6_survives_killed_command: V36, Command;
     move_from_3_7_survives_killed_command: V37, Command;
     move_from_3_7_survives_killed_etcd_leader: V37, EtcdLeader;
     move_from_3_7_survives_killed_synod_leader: V37, SynodLeader;
-}
-
-matrix! {
-    kill_at_each_step_of_a_retirement:
-    retirement_of_3_4_survives_killed_command: V34, Command;
-    retirement_of_3_5_survives_killed_command: V35, Command;
-    retirement_of_3_6_survives_killed_command: V36, Command;
-    retirement_of_3_7_survives_killed_command: V37, Command;
-    retirement_of_3_7_survives_killed_synod_leader: V37, SynodLeader;
 }

@@ -4,6 +4,7 @@
 //! which default to the programs `etcd34` to `etcd36` in the same directory.
 
 mod aborts;
+mod admission;
 mod bad_input;
 mod client;
 mod command;

@@ -1,4 +1,4 @@
-//! After a move with `--retire`, etcd never accepts a write again.
+//! After a move, etcd never accepts a write again.
 
 use std::fs;
 
@@ -10,7 +10,7 @@ use tonic::Code;
 
 use super::client::{Client, below, put};
 use super::load::Load;
-use super::site::{ABORT, CONFIRMED, Plan, RETIRING, Site, Version};
+use super::site::{ABORT, CONFIRMED, Plan, Site, Version};
 
 fn client_of(site: &Site, machine: usize) -> Client {
     Client::new(vec![site.channel(machine, "root")]).impatient(0)
@@ -63,7 +63,7 @@ async fn bug_real_etcd_accepts_no_write_after_its_retirement_and_the_status_name
 {
     let mut site = Site::start(Plan::THREE).await;
     let mut load = Load::start(site.client()).await;
-    let failing = ["--yes", "--retire", "--stop-command", "true"];
+    let failing = ["--yes", "--stop-command", "true"];
     site.import(&failing).exits(4, &["step retire", "etcd still answers", "the move is complete"]).await;
     let last = last_member(&site).await;
     let missing = format!("node n{last} cannot open its etcd port");
@@ -75,7 +75,8 @@ async fn bug_real_etcd_accepts_no_write_after_its_retirement_and_the_status_name
     .await;
     assert!(!has_port(last).await);
 
-    site.import(RETIRING).exits(0, &["already complete", "step stop"]).await;
+    // Scripts can still have this option.
+    site.import(&[CONFIRMED, &["--retire"]].concat()).exits(0, &["already complete", "step stop"]).await;
     site.assert_synod_serves().await;
     assert!(has_port(last).await && !site.synod("status").ended().await.out.contains("etcd port"));
     load.verify_move().await;
@@ -90,7 +91,7 @@ async fn member_that_is_cut_off_during_the_retirement_accepts_no_write_either() 
     {
         let mut site = Site::start(Plan { version, machines, ..Plan::THREE }).await;
         site.client().call(put("key/a", "1")).await;
-        let command = site.paused_at("verify", RETIRING).await;
+        let command = site.paused_at("verify", CONFIRMED).await;
         site.cut_off_member((site.leader_of_etcd().await + 1) % machines);
         command.succeeds().await;
         site.assert_synod_serves().await;
@@ -106,7 +107,7 @@ async fn etcd_with_passwords_is_retired() {
         let mut site = Site::start(Plan { version, has_tls: true, ..Plan::THREE }).await;
         site.client().enable_users("secret").await;
         fs::write(site.path("password"), "secret").unwrap();
-        site.import(&[RETIRING, &["--from-user=root", "--from-password-file=password"]].concat())
+        site.import(&[CONFIRMED, &["--from-user=root", "--from-password-file=password"]].concat())
             .succeeds()
             .await;
         site.assert_synod_serves().await;
@@ -120,11 +121,11 @@ async fn abort_at_each_step_of_a_retirement_makes_etcd_writable() {
     for version in Version::ALL {
         let mut site = Site::start(Plan { version, ..Plan::THREE }).await;
         let mut load = Load::start(site.client()).await;
-        site.paused_at("shrink", RETIRING).await.kill().await;
+        site.paused_at("shrink", CONFIRMED).await.kill().await;
         assert!(!site.import(ABORT).succeeds().await.err.contains("member add"));
         site.assert_etcd_serves("unused").await;
 
-        site.paused_at("retire", RETIRING).await.kill().await;
+        site.paused_at("retire", CONFIRMED).await.kill().await;
         site.import(ABORT).exits(0, &["etcd has 1 of the 3 members", "member add"]).await;
         site.assert_etcd_serves("unused").await;
         load.verify(1).await;
@@ -132,11 +133,7 @@ async fn abort_at_each_step_of_a_retirement_makes_etcd_writable() {
         let last = site.leader_of_etcd().await;
         let only = |options: &str| format!("import etcd --from {} {options}", site.url(last));
         let abort = only("--abort");
-        site.synod(&only("--retire --yes --stop-command false --pause-at commit"))
-            .until("paused")
-            .await
-            .kill()
-            .await;
+        site.synod(&only("--yes --stop-command false --pause-at commit")).until("paused").await.kill().await;
         site.synod(&abort).exits(4, &["etcd is retired", "--force-new-cluster"]).await;
         assert_eq!(site.state().await["stage"], "sealed");
         site.restart_member_with(last, &["--force-new-cluster"]);
@@ -152,7 +149,7 @@ async fn abort_at_each_step_of_a_retirement_makes_etcd_writable() {
 async fn writes_after_a_disarmed_alarm_are_moved_by_a_retirement_and_survive_the_way_back() {
     let mut site = Site::start(Plan::THREE).await;
     let mut load = Load::start(site.client()).await;
-    let command = site.paused_at("retire", RETIRING).await;
+    let command = site.paused_at("retire", CONFIRMED).await;
     site.client().disarm().await;
     load.progresses().await;
     command.exits(0, &["has lifted the freeze"]).await;
@@ -170,17 +167,17 @@ async fn writes_after_a_disarmed_alarm_are_moved_by_a_retirement_and_survive_the
 async fn bug_second_abort_keeps_the_copy_if_the_wrong_member_was_revived() {
     let mut site = Site::start(Plan::THREE).await;
     // From now on, no node takes a free port.
-    site.paused_at("follow", RETIRING).await.kill().await;
+    site.paused_at("follow", CONFIRMED).await.kill().await;
     let behind = (site.leader_of_etcd().await + 1) % 3;
     site.kill_member(behind);
     site.client().call(put("key/a", "1")).await;
-    site.paused_at("commit", RETIRING).await.kill().await;
+    site.paused_at("commit", CONFIRMED).await.kill().await;
     let last = last_member(&site).await;
     site.machines().for_each(|machine| site.kill_member(machine));
     site.import(&["--abort", "--timeout", "2s"]).exits(5, &["--force-new-cluster"]).await;
 
     site.restart_member_with(behind, &["--force-new-cluster"]);
-    for options in [ABORT, RETIRING] {
+    for options in [ABORT, CONFIRMED] {
         site.import(options).exits(4, &["etcd has lost writes", "--abort --assume-unchanged"]).await;
         assert_eq!(site.state().await["stage"], "thawing");
     }
@@ -194,7 +191,7 @@ async fn bug_second_abort_keeps_the_copy_if_the_wrong_member_was_revived() {
 #[ignore = "needs ETCD and the full effort"]
 async fn bug_write_just_before_the_retirement_prevents_the_commit_and_names_the_last_member() {
     let mut site = Site::start(Plan::THREE).await;
-    site.paused_at("retire", RETIRING).await.kill().await;
+    site.paused_at("retire", CONFIRMED).await.kill().await;
     let last = site.leader_of_etcd().await;
     let mut client = Client::new(vec![site.channel(last, "root")]);
     client.disarm().await;
@@ -204,10 +201,10 @@ async fn bug_write_just_before_the_retirement_prevents_the_commit_and_names_the_
     client.call(MemberAddRequest { peer_ur_ls, is_learner: false }).await;
 
     let named = format!("its last member is at {}", site.url(last));
-    site.import(RETIRING).exits(4, &[&named, "--force-new-cluster"]).await;
+    site.import(CONFIRMED).exits(4, &[&named, "--force-new-cluster"]).await;
     site.restart_member_with(last, &["--force-new-cluster"]);
     client.header().await;
-    site.import(RETIRING).succeeds().await;
+    site.import(CONFIRMED).succeeds().await;
     site.assert_synod_serves().await;
     assert_eq!(site.client().call(below("key")).await.count, 1);
 }

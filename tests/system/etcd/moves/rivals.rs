@@ -8,18 +8,16 @@ use super::site::{ABORT, CONFIRMED, Plan, Site, Version};
 
 const REPLACED: &[&str] = &["another command has taken over"];
 
-/// The command ends before the deadline of a test only if it kills this script.
-const SLOW_STOP: &[&str] = &["--yes", "--stop-timeout=1h", "--stop-command", "echo stopping; sleep 600"];
-
 #[tokio::test]
 #[ignore = "needs ETCD and the full effort"]
 async fn command_that_continues_after_an_abort_neither_freezes_nor_commits() {
     let mut site = Site::start(Plan::ONE).await;
     let mut load = Load::start(site.client()).await;
-    for step in ["follow", "verify", "freeze", "finish", "stop", "commit"] {
+    for step in ["follow", "verify", "freeze", "finish", "shrink", "retire", "commit"] {
         let late = site.paused_at(step, CONFIRMED).await;
         if step == "commit" {
-            site.restart_etcd();
+            site.restart_member_with(0, &["--force-new-cluster"]);
+            site.client().header().await;
         }
         site.import(ABORT).succeeds().await;
         late.exits(4, REPLACED).await;
@@ -37,12 +35,16 @@ async fn replaced_commands_do_not_lift_the_freeze_of_the_latest_one() {
     let mut load = Load::start(site.client()).await;
     let mut replaced = Vec::new();
     // The third command thaws etcd, so the first three belong to an earlier freeze.
-    for (step, options) in
-        [("freeze", CONFIRMED), ("finish", CONFIRMED), ("abort", ABORT), ("stop", CONFIRMED), ("thaw", ABORT)]
-    {
+    for (step, options) in [
+        ("freeze", CONFIRMED),
+        ("finish", CONFIRMED),
+        ("abort", ABORT),
+        ("shrink", CONFIRMED),
+        ("thaw", ABORT),
+    ] {
         replaced.push(site.paused_at(step, options).await);
     }
-    let latest = site.paused_at("stop", CONFIRMED).await;
+    let latest = site.paused_at("shrink", CONFIRMED).await;
     for command in replaced {
         command.exits(4, REPLACED).await;
         site.assert_neither_is_writable().await;
@@ -54,7 +56,7 @@ async fn replaced_commands_do_not_lift_the_freeze_of_the_latest_one() {
 #[tokio::test]
 #[ignore = "needs ETCD and the full effort"]
 async fn writes_after_another_program_has_disarmed_the_alarm_are_moved() {
-    for (step, is_killed) in [("finish", false), ("stop", false), ("stop", true)] {
+    for (step, is_killed) in [("finish", false), ("shrink", false), ("shrink", true)] {
         let site = Site::start(Plan::ONE).await;
         let mut load = Load::start(site.client()).await;
         let mut command = site.paused_at(step, CONFIRMED).await;
@@ -90,29 +92,10 @@ async fn writes_after_the_end_of_another_alarm_are_moved() {
 
 #[tokio::test]
 #[ignore = "needs ETCD and the full effort"]
-async fn change_during_the_stop_command_ends_it_and_is_moved_by_the_next_command() {
-    let site = Site::start(Plan::ONE).await;
-    let mut load = Load::start(site.client()).await;
-    for is_rerun in [false, true] {
-        if is_rerun {
-            site.paused_at("stop", CONFIRMED).await.kill().await;
-        }
-        let command = site.import(SLOW_STOP).until("stopping").await;
-        site.client().disarm().await;
-        command.exits(4, &["the stop was interrupted", "has lifted the freeze"]).await;
-        assert_ne!(site.state().await["stage"], "sealed");
-        load.progresses().await;
-    }
-    site.import(CONFIRMED).succeeds().await;
-    load.verify_move().await;
-}
-
-#[tokio::test]
-#[ignore = "needs ETCD and the full effort"]
 async fn bug_member_that_is_added_after_the_check_prevents_the_commit() {
     let site = Site::start(Plan::ONE).await;
     let mut client = site.client();
-    for (step, is_killed) in [("verify", false), ("finish", false), ("stop", false), ("stop", true)] {
+    for (step, is_killed) in [("verify", false), ("finish", false), ("shrink", false), ("shrink", true)] {
         let mut command = site.paused_at(step, CONFIRMED).await;
         let added =
             client.call(MemberAddRequest { peer_ur_ls: vec![site.peer_url(1)], is_learner: true }).await;
@@ -135,7 +118,7 @@ async fn bug_only_one_of_two_copies_of_an_etcd_is_committed() {
     let mut load = Load::start(site.client()).await;
     let other = [CONFIRMED, &["--keyspace=other", "--allow-port-mismatch"]].concat();
     let second = site.paused_at("freeze", &other).await;
-    let first = site.paused_at("stop", CONFIRMED).await;
+    let first = site.paused_at("shrink", CONFIRMED).await;
     second.exits(2, &["alarm CORRUPT", "step thaw"]).await;
     assert!(!site.import(&other).exits(2, &["alarm CORRUPT"]).await.err.contains("step freeze"));
     site.assert_neither_is_writable().await;
@@ -148,7 +131,7 @@ async fn bug_only_one_of_two_copies_of_an_etcd_is_committed() {
 async fn bug_rerun_with_wrong_tls_options_does_not_take_etcd_for_stopped() {
     let site = Site::start(Plan { has_tls: true, ..Plan::ONE }).await;
     let mut load = Load::start(site.client()).await;
-    site.paused_at("stop", CONFIRMED).await.kill().await;
+    site.paused_at("shrink", CONFIRMED).await.kill().await;
     site.client().disarm().await;
     load.progresses().await;
     // Without a client certificate.
@@ -165,7 +148,7 @@ async fn bug_rerun_with_wrong_tls_options_does_not_take_etcd_for_stopped() {
 async fn bug_rerun_does_not_commit_a_copy_that_it_cannot_compare_with_real_etcd() {
     let mut site = Site::start(Plan::ONE).await;
     let mut load = Load::start(site.client()).await;
-    site.paused_at("stop", CONFIRMED).await.kill().await;
+    site.paused_at("shrink", CONFIRMED).await.kill().await;
     site.client().disarm().await;
     load.progresses().await;
     site.kill_member(0);

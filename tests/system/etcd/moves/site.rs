@@ -41,12 +41,6 @@ done
 /// The options that confirm a move.
 pub(super) const CONFIRMED: &[&str] = &["--yes", "--stop-command", "sh stop"];
 
-/// The options that confirm a move which retires etcd.
-pub(super) const RETIRING: &[&str] = &["--yes", "--stop-command", "sh stop", "--retire"];
-
-/// The options that finish a move whose etcd is gone.
-pub(super) const UNCHANGED: &[&str] = &["--yes", "--stop-command", "sh stop", "--assume-unchanged"];
-
 pub(super) const ABORT: &[&str] = &["--abort"];
 
 #[derive(Clone, Copy, Debug)]
@@ -76,7 +70,7 @@ impl Version {
 pub(super) struct Plan {
     pub(super) version: Version,
     pub(super) machines: usize,
-    /// Whether the etcd port requires a client certificate.
+    /// Whether both systems require a client certificate.
     pub(super) has_tls: bool,
     /// The fields of `limits` in the file of the group.
     pub(super) limits: &'static str,
@@ -99,8 +93,9 @@ pub(super) struct Site {
     etcd: PathBuf,
     /// The cluster ID of etcd.
     source: u64,
-    host: IpAddr,
-    ca: Certificates,
+    pub(super) host: IpAddr,
+    /// That of etcd.
+    pub(super) ca: Certificates,
     dir: TempDir,
 }
 
@@ -123,6 +118,9 @@ impl Site {
         };
         site.write_files();
         site.restart_etcd();
+        if plan.has_tls {
+            site.synod("group certificates").succeeds().await;
+        }
         site.machines().for_each(|machine| site.restart_node(machine));
         // A node would take a free port as soon as it has data.
         for machine in site.machines() {
@@ -142,7 +140,7 @@ impl Site {
         let nodes = self.joined(|machine| format!(" n{machine}: '{}'", self.address(machine, CLIENT_PORT)));
         let access = if has_tls { "Certificate" } else { "Open" };
         let group = format!(
-            "group: main\ntls: false\nnodes: {{{nodes}}}\nlimits: {{{limits}}}\n\
+            "group: main\ntls: {has_tls}\nnodes: {{{nodes}}}\nlimits: {{{limits}}}\n\
              protocol: {{type: Raft, raft: {{heartbeatMs: 100, electionTimeoutMs: {election_timeout_ms}}}}}\n\
              etcd: {{awaitImport: true, access: {access}}}\n"
         );
@@ -300,9 +298,30 @@ impl Site {
         let line = format!("node --name n{machine} --data-dir n{machine} --listen {}", self.host);
         let mut command = self.command(binary(), &line);
         command.args(["--exit-with-parent", "--wal-segment-bytes=8Mi"]);
-        command.args(self.plan.has_tls.then(|| format!("--etcd-tls-dir={}", self.etcd_tls_dir)));
+        if self.plan.has_tls {
+            command.args([
+                format!("--tls-dir=nodes/n{machine}"),
+                format!("--etcd-tls-dir={}", self.etcd_tls_dir),
+            ]);
+        }
         let process = Process::spawn(command.as_std_mut(), self.path(&format!("n{machine}.log")));
         self.nodes.insert(machine, process);
+    }
+
+    /// Restarts the only node with another text in the file of the group.
+    pub(super) fn change_group(&mut self, from: &str, to: &str) {
+        let file = fs::read_to_string(self.path("group.yaml")).unwrap();
+        assert!(file.contains(from), "{file}");
+        fs::write(self.path("group.yaml"), file.replace(from, to)).unwrap();
+        self.restart_node(0);
+    }
+
+    /// Restarts the only member with these flags. Its node is down meanwhile, because it could take the port.
+    pub(super) async fn change_etcd(&mut self, flags: &[&str]) {
+        self.kill_node(0);
+        self.restart_member_with(0, flags);
+        self.client().header().await;
+        self.restart_node(0);
     }
 
     /// Replaces a frozen group with a new etcd, as the manual describes.

@@ -34,12 +34,12 @@ const PAGES_PER_STEP: u64 = 16;
 /// Keys keep their revisions, their history and their leases. Users and roles keep their passwords and permissions. The keyspace
 /// must be unused, and stays empty unless the whole import succeeds. Then the TTLs of all leases start again.
 ///
-/// With --from, the command copies etcd, follows its changes and compares both sides. After a confirmation, it freezes etcd, has
-/// it stopped or retires it, and takes over. Repeat the command to continue after an interruption.
+/// With --from, the command copies etcd, follows its changes and compares both sides. After a confirmation, it freezes etcd,
+/// takes its quorum away for good, and takes over. Repeat the command to continue after an interruption.
 #[derive(clap::Args)]
 #[command(after_help = "Examples:\n  etcdctl snapshot save etcd.db\n  synod import etcd etcd.db\n  \
     synod import etcd --from http://etcd-1:2379 --check\n  \
-    synod import etcd --from http://etcd-1:2379 --retire --yes --stop-command ./stop-etcd")]
+    synod import etcd --from http://etcd-1:2379 --yes --stop-command ./stop-etcd")]
 pub(super) struct Source {
     /// File that `etcdctl snapshot save` has written.
     #[arg(value_name = "FILE", required_unless_present = "from", conflicts_with = "live")]
@@ -70,9 +70,10 @@ pub(super) struct Imported {
     pub(super) keyspace: String,
     pub(super) revision: i64,
     pub(super) keys: u64,
-    pub(super) leases: u64,
-    pub(super) users: u64,
-    pub(super) roles: u64,
+    /// These three are unknown if a repeated command is not allowed to read the keyspace.
+    pub(super) leases: Option<u64>,
+    pub(super) users: Option<u64>,
+    pub(super) roles: Option<u64>,
     pub(super) auth_enabled: bool,
 }
 
@@ -81,7 +82,8 @@ impl Row for Imported {
         &["KEYSPACE", "REVISION", "KEYS", "LEASES", "USERS", "ROLES", "AUTH"];
 
     fn cells(&self) -> Vec<String> {
-        let counts = [self.keys, self.leases, self.users, self.roles].map(|count| count.to_string());
+        let counts = [Some(self.keys), self.leases, self.users, self.roles]
+            .map(|count| count.map_or_else(|| "-".to_owned(), |count| count.to_string()));
         let auth = if self.auth_enabled { "enabled" } else { "disabled" };
         [&[quoted(&self.keyspace), self.revision.to_string()][..], &counts, &[auth.to_owned()]].concat()
     }
@@ -100,6 +102,7 @@ impl Source {
         };
         let revision = target.with_group(owner, None, importing).await?;
         let [keys, leases, users, roles] = summary.parts().map(|(_, part)| part.count);
+        let [leases, users, roles] = [leases, users, roles].map(Some);
         let auth_enabled = snapshot.users_enabled;
         Ok(Some(Imported { keyspace: self.keyspace, revision, keys, leases, users, roles, auth_enabled }))
     }

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 
 use synod_etcd_file::Snapshot;
 use synod_proto::etcd::etcdserverpb::{self as pb, AlarmType, StatusResponse};
-use synod_proto::group::v1::EtcdPort;
 use synod_proto::keyspace::v1::r#move::Stage;
 use synod_proto::keyspace::v1::state_response::State;
 use synod_proto::keyspace::v1::{Move, StateResponse};
 use tokio::time::{Instant, sleep, timeout};
 
+use super::difference::Moment;
 use super::findings::{Findings, note};
 use super::hook::check_syntax;
 use super::link::Link;
@@ -35,25 +35,27 @@ impl Mover<'_> {
     /// Lists all problems of a new move.
     pub(super) async fn check(&mut self, state: StateResponse) -> Result<(), Failure> {
         let mut findings = Findings::default();
-        let port = self.check_group(state, &mut findings).await?;
+        let supports_moves = self.check_group(state, &mut findings).await?;
         check_syntax(self.options, &mut findings).await;
-        if let Err(failure) = self.check_etcd(port.as_ref(), &mut findings).await {
-            findings.add(&failure);
+        match self.check_etcd(&mut findings).await {
+            Ok(has_users) if supports_moves => self.compare(Moment::Start, has_users, &mut findings).await,
+            Ok(_) => {}
+            Err(failure) => {
+                findings.add(&failure);
+                // The ports of the group can show what is wrong with the options.
+                let (differences, _) = self.compare_ports(&[]).await;
+                self.judge(Moment::Start, differences, &mut findings);
+            }
         }
         NOTES.into_iter().for_each(note);
-        if !self.options.retire {
-            note(
-                "without --retire, etcd accepts writes again if its members restart and a program disarms its alarm",
-            );
-        }
         findings.verdict()
     }
 
     /// The check of a move in progress. The copy itself checks the data.
-    pub(super) async fn check_during(&mut self, stage: Stage) -> Result<(), Failure> {
+    pub(super) async fn check_during(&mut self, progress: &Move) -> Result<(), Failure> {
         let mut findings = Findings::default();
-        self.check_ports(&mut findings).await;
-        if can_be_frozen(stage) {
+        self.compare(Moment::at(progress.stage()), progress.users_enabled, &mut findings).await;
+        if can_be_frozen(progress.stage()) {
             return Err(unconfirmed());
         }
         self.etcd.patience = self.timeout;
@@ -181,21 +183,14 @@ impl Mover<'_> {
             .await
     }
 
-    /// Returns an etcd port of the group.
-    async fn check_group(
-        &self,
-        mut state: StateResponse,
-        findings: &mut Findings,
-    ) -> Result<Option<EtcdPort>, Failure> {
+    /// Returns whether the feature level allows a move.
+    async fn check_group(&self, mut state: StateResponse, findings: &mut Findings) -> Result<bool, Failure> {
         let deadline = Instant::now() + LEVEL_WAIT;
         while !state.supports_moves && Instant::now() < deadline {
             sleep(GLANCE).await;
             state = self.group.state().await?;
         }
-        let mut port = None;
-        if state.supports_moves {
-            port = self.check_ports(findings).await;
-        } else {
+        if !state.supports_moves {
             findings.problem(
                 "a move needs feature level 4",
                 "update all nodes, and remove or raise spec.featureLevel",
@@ -207,10 +202,11 @@ impl Mover<'_> {
                 format!("use a new group, or delete all its data: synod primitive delete keyspace {name}");
             findings.problem(format!("the keyspace {name} was already written"), &remedy);
         }
-        Ok(port)
+        Ok(state.supports_moves)
     }
 
-    async fn check_etcd(&mut self, port: Option<&EtcdPort>, findings: &mut Findings) -> Result<(), Failure> {
+    /// Returns whether etcd has its users enabled.
+    async fn check_etcd(&mut self, findings: &mut Findings) -> Result<bool, Failure> {
         let statuses = self.survey().await?;
         let is_tested = self.check_versions(&statuses, findings);
         let clusters: BTreeSet<u64> = statuses.iter().flatten().map(cluster_id).collect();
@@ -222,7 +218,11 @@ impl Mover<'_> {
         }
         self.etcd.cluster_id = statuses.iter().flatten().next().map_or(0, cluster_id);
         let has_space = self.check_space(&statuses, findings);
-        if self.etcd.call(Link::has_accounts).await? && !self.etcd.has_auth_status {
+        // etcd 3.4 does not report whether they are enabled. The snapshot does, for the comparison before the freeze.
+        let mut has_users = self.etcd.call(Link::has_accounts).await?;
+        if self.etcd.has_auth_status {
+            (has_users, _) = self.etcd.call(Link::auth_status).await?;
+        } else if has_users {
             note(
                 "etcd 3.4 shows changes of users only in a snapshot: writes also pause while one is downloaded",
             );
@@ -235,7 +235,7 @@ impl Mover<'_> {
             findings.add(&failure);
         }
         let quota_bytes = statuses.iter().flatten().map(|status| status.db_size_quota.unsigned_abs()).max();
-        self.compare_settings(port, quota_bytes.unwrap_or(0)).await;
+        self.compare_limits(quota_bytes.unwrap_or(0), findings).await;
         for alarm in self.etcd.call(Link::alarms).await? {
             findings.add(&foreign_alarm(&alarm));
         }
@@ -248,7 +248,7 @@ impl Mover<'_> {
         if is_tested && has_space && (self.options.check || findings.verdict().is_err()) {
             findings.extend(self.inspect().await?.1);
         }
-        Ok(())
+        Ok(has_users)
     }
 
     /// Waits until a member answers. The others get a second chance: a learner needs the token of another member.
@@ -296,7 +296,7 @@ impl Mover<'_> {
                 Err(failure) => match missing.iter().position(|member| member.client_ur_ls.contains(url)) {
                     Some(index) => {
                         missing.remove(index);
-                        note(&format!("{}; this member must not start after the move", failure.message));
+                        note(&format!("{}; the move removes this member", failure.message));
                     }
                     None if failure.exit == Exit::UNAVAILABLE => findings.add(&failure.clone().hint(
                         "if this is a member, start it, and check its URL, --from-ca and --from-cert; otherwise, remove it from --from",
@@ -327,7 +327,7 @@ impl Mover<'_> {
     }
 }
 
-const fn can_be_frozen(stage: Stage) -> bool {
+pub(super) const fn can_be_frozen(stage: Stage) -> bool {
     matches!(stage, Stage::Freezing | Stage::Sealed | Stage::Thawing)
 }
 

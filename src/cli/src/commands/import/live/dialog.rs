@@ -9,6 +9,9 @@ use tokio::time::Instant;
 
 use crate::progress::notice;
 
+/// What the user confirms.
+pub(super) const QUESTION: &str = "Freeze etcd, remove its members, and take over? etcd then never accepts a write again, unless you restore it by hand.";
+
 /// A step of the command. Scripts read these names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(super) enum Phase {
@@ -18,12 +21,12 @@ pub(super) enum Phase {
     Verify,
     Freeze,
     Finish,
-    Stop,
-    Commit,
-    Thaw,
-    Abort,
     Shrink,
     Retire,
+    Commit,
+    Stop,
+    Thaw,
+    Abort,
 }
 
 pub(super) struct Dialog {

@@ -7,9 +7,10 @@ use synod_proto::keyspace::v1::r#move::Stage;
 use synod_proto::keyspace::v1::record::Item;
 use tokio::time::{Instant, sleep};
 
-use super::dialog::{Phase, has_terminal};
+use super::dialog::{Phase, QUESTION, has_terminal};
+use super::difference::Moment;
 use super::feed::Feed;
-use super::findings::{fits, note};
+use super::findings::{Findings, fits, note};
 use super::link::{Link, probe};
 use super::source::GLANCE;
 use super::verify::differs;
@@ -32,6 +33,10 @@ impl Mover<'_> {
         self.check_leader().await?;
         self.etcd.statuses(GLANCE).await;
         self.copy_users().await?;
+        // Either side can have restarted with other settings while the copy has followed etcd.
+        let mut findings = Findings::default();
+        self.compare(Moment::BeforeFreeze, self.group.progress.users_enabled, &mut findings).await;
+        findings.verdict()?;
         self.copy_leases().await?;
         self.repeat_compaction().await?;
         self.approach().await?;
@@ -113,7 +118,7 @@ impl Mover<'_> {
         while !self.is_confirmed {
             self.group.own_state().await?;
             self.keep_up().await?;
-            let question = format!("The copy equals etcd, and follows it. {}", self.options.question());
+            let question = format!("The copy equals etcd, and follows it. {QUESTION}");
             let answer = if has_terminal() { self.dialog.poll(&question).await } else { None };
             match answer {
                 Some(true) => self.is_confirmed = true,

@@ -2,13 +2,15 @@
 //!
 //! The keyspace stores the stage of the move, and the command does what that stage requires. So one loop handles the first run,
 //! a rerun, and a step whose outcome is unknown. Each stage is stored before its effect on etcd. The commit needs `Sealed`, and
-//! the alarm is disarmed only after `Thawing`: the two sides are never both writable.
+//! the alarm is disarmed only after `Thawing`: the two sides are never both writable. Before the commit, etcd is [retired](retire).
 
+mod admission;
 mod changes;
 mod check;
 mod copy;
 mod destination;
 mod dialog;
+mod difference;
 mod feed;
 mod findings;
 mod flags;
@@ -17,6 +19,7 @@ mod hook;
 mod link;
 mod options;
 mod port;
+mod protection;
 mod retire;
 mod settings;
 mod snapshot;
@@ -37,8 +40,10 @@ use synod_proto::keyspace::v1::{Move, StateResponse};
 use tokio::time::Instant;
 
 use self::destination::{Destination, Inventory};
-use self::dialog::{Dialog, Phase, confirms};
+use self::dialog::{Dialog, Phase, QUESTION, confirms};
+use self::difference::Moment;
 use self::feed::Feed;
+use self::findings::Findings;
 pub(super) use self::options::Options;
 use self::source::Etcd;
 use super::etcd::Imported;
@@ -91,7 +96,7 @@ impl From<Halt> for Failure {
 enum Goal {
     Commit,
     Abort,
-    /// Keep the move, and thaw etcd unless it might be stopped.
+    /// Keep the move, and thaw etcd unless it might be retired.
     Suspend,
 }
 
@@ -122,14 +127,12 @@ struct Mover<'a> {
     armed: Option<u64>,
     /// A freeze that must not be committed, even if the group has not stored that yet.
     given_up: Option<u64>,
-    /// The freeze that this command has watched until etcd was gone.
-    watched: Option<u64>,
     frozen_at: Option<Instant>,
     setbacks: u32,
     /// The revision at the commit.
     committed: Option<i64>,
-    /// Whether the stop command follows the commit.
-    is_retired: bool,
+    /// Whether the stop command has to run, once the move is committed.
+    must_free_ports: bool,
 }
 
 /// Returns nothing after a check or an abort.
@@ -159,11 +162,10 @@ pub(super) async fn run(
             compacted_at: Instant::now(),
             armed: None,
             given_up: None,
-            watched: None,
             frozen_at: None,
             setbacks: 0,
             committed: None,
-            is_retired: false,
+            must_free_ports: false,
         };
         mover.run().boxed_local().await
     };
@@ -181,7 +183,7 @@ impl Mover<'_> {
             }
         }
         let Some(revision) = self.committed else { return Ok(None) };
-        if self.is_retired {
+        if self.must_free_ports {
             stop.or(self.free_ports()).await?;
         }
         self.report_pause();
@@ -204,8 +206,8 @@ impl Mover<'_> {
             );
             return Err(Failure::new(Exit::CONDITION, "cannot abort: the move is complete").hint(hint));
         } else if state.moved_from != 0 {
-            self.is_retired = options.retire && !options.check && self.must_stop(state.moved_from).await?;
-            if self.is_retired {
+            self.must_free_ports = !options.check && self.must_stop(state.moved_from).await?;
+            if self.must_free_ports {
                 self.etcd.cluster_id = state.moved_from;
             } else {
                 self.check_moved(&state).await?;
@@ -236,7 +238,7 @@ impl Mover<'_> {
             stage.as_str_name().to_lowercase()
         ));
         if self.options.check {
-            return self.check_during(stage).await;
+            return self.check_during(&progress).await;
         }
         if self.options.abort {
             if stage == Stage::Sealed
@@ -251,15 +253,22 @@ impl Mover<'_> {
             }
             self.etcd.patience = self.timeout;
         } else if matches!(stage, Stage::Freezing | Stage::Sealed) && !self.is_confirmed {
-            if !confirms(&format!("etcd might be frozen. {}", self.options.question())).await {
+            if !confirms(&format!("etcd might be frozen. {QUESTION}")).await {
                 return Err(unconfirmed());
             }
             self.is_confirmed = true;
         }
-        if !self.options.abort && !self.options.check_cert.is_empty() {
-            let mut findings = findings::Findings::default();
-            self.check_ports(&mut findings).await;
-            findings.verdict()?;
+        // The command that has begun the move might have checked less.
+        if !self.options.abort {
+            let moment = Moment::at(stage);
+            let mut findings = Findings::default();
+            self.compare(moment, progress.users_enabled, &mut findings).await;
+            findings.verdict().map_err(|failure| match moment {
+                Moment::Frozen => failure.hint(
+                    "etcd might be frozen: solve the problems above and repeat the command, or use --abort",
+                ),
+                Moment::Start | Moment::BeforeFreeze => failure,
+            })?;
         }
         let stored = progress.source.iter().flat_map(|source| &source.endpoints);
         self.urls.extend(stored.filter(|url| !self.options.from.contains(url)).cloned());
@@ -401,7 +410,7 @@ impl Mover<'_> {
                 "the copy is out of date, and must not be committed: start etcd, and use --abort"
             }
             Some(Stage::Sealed) => {
-                "etcd is frozen or stopped, so writes fail: repeat the command to finish (in a script, with --yes), or use --abort while etcd runs"
+                "etcd is frozen or retired, so writes fail: repeat the command to finish (in a script, with --yes), or use --abort"
             }
             Some(Stage::Freezing) => {
                 "etcd might be frozen until the command is repeated, with --yes or --abort"
@@ -422,17 +431,26 @@ impl Mover<'_> {
         }
     }
 
-    async fn describe(&self, revision: i64) -> Result<Imported, Failure> {
-        let (keys, inventory) = (self.group.state().await?.keys, self.group.inventory().await?);
-        let accounts = copy::summary(&inventory.accounts);
+    async fn describe(&mut self, revision: i64) -> Result<Imported, Failure> {
+        let keys = self.group.state().await?.keys;
+        let inventory = match self.inventory.take() {
+            Some(known) => Some(known),
+            None => match self.group.inventory().await.map_err(Failure::from) {
+                Ok(read) => Some(read),
+                // With etcd's users enabled, this read needs a permission that the move does not.
+                Err(failure) if failure.exit == Exit::FORBIDDEN => None,
+                Err(failure) => return Err(failure),
+            },
+        };
+        let accounts = inventory.as_ref().map(|inventory| copy::summary(&inventory.accounts));
         Ok(Imported {
             keyspace: self.name.to_owned(),
             revision,
             keys,
-            leases: inventory.leases.len() as u64,
-            users: accounts.users.count,
-            roles: accounts.roles.count,
-            auth_enabled: inventory.users_enabled,
+            leases: inventory.as_ref().map(|inventory| inventory.leases.len() as u64),
+            users: accounts.as_ref().map(|accounts| accounts.users.count),
+            roles: accounts.as_ref().map(|accounts| accounts.roles.count),
+            auth_enabled: inventory.is_none_or(|inventory| inventory.users_enabled),
         })
     }
 }

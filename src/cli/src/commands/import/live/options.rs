@@ -45,6 +45,10 @@ pub(crate) struct Options {
     #[arg(long, value_name = "FILE", value_parser = input::text_of_file)]
     pub(super) from_settings: Option<String>,
 
+    /// Copy of the list in etcd's --client-crl-file, which the etcd port must cover [default: that path on this host].
+    #[arg(long, value_name = "FILE")]
+    pub(super) from_crl: Option<PathBuf>,
+
     /// PEM file of another client's certificate, which the etcd port of the group must admit. Can be repeated.
     #[arg(long, value_name = "FILE", requires_all = ["check_key", "from_ca"])]
     pub(super) check_cert: Vec<String>,
@@ -57,7 +61,7 @@ pub(crate) struct Options {
     #[arg(long, conflicts_with_all = ["abort", "yes"])]
     pub(super) check: bool,
 
-    /// Continue although the etcd port of the group does not suit the current clients of etcd.
+    /// Continue although the etcd port of the group rejects current clients of etcd.
     #[arg(long)]
     pub(super) allow_port_mismatch: bool,
 
@@ -65,23 +69,21 @@ pub(crate) struct Options {
     #[arg(long, conflicts_with = "yes")]
     pub(super) abort: bool,
 
-    /// Freeze and stop etcd without asking.
+    /// Freeze, retire and stop etcd without asking.
     #[arg(long, requires = "stop_command")]
     pub(super) yes: bool,
 
-    /// Change the membership of etcd so that it never has a quorum again, even if its members restart.
-    ///
-    /// The group then takes over before --stop-command runs. An abort cannot undo the removal of members.
-    #[arg(long)]
-    pub(super) retire: bool,
+    /// Has no effect: a takeover always retires etcd.
+    #[arg(long = "retire", hide = true)]
+    _retire: bool,
 
-    /// Commit the copy although etcd does not answer. Writes that etcd has accepted since the freeze are lost.
+    /// Commit the copy of a frozen etcd whose members are lost for good. Writes that it has accepted since the freeze are lost.
     ///
     /// With --abort, discard the copy although it has writes that etcd has lost.
     #[arg(long, conflicts_with = "check")]
     pub(super) assume_unchanged: bool,
 
-    /// Shell command that stops all members of etcd [default: ask on the terminal].
+    /// Shell command that stops all members of etcd, after the group has taken over [default: ask on the terminal].
     ///
     /// It must be safe to repeat, and exit with code 0 only when no member runs or can restart.
     #[arg(long, value_name = "SHELL")]
@@ -116,15 +118,6 @@ impl Options {
     /// The certificate and the key of this command.
     pub(super) fn identity(&self) -> Option<(&str, &str)> {
         self.from_cert.as_deref().zip(self.from_key.as_deref())
-    }
-
-    /// What the user confirms.
-    pub(super) const fn question(&self) -> &'static str {
-        if self.retire {
-            "Freeze etcd, remove its members, and take over? etcd then never accepts a write again, unless you restore it by hand."
-        } else {
-            "Freeze etcd, so that it rejects writes, and take over?"
-        }
     }
 
     /// The name and the password.
@@ -172,7 +165,8 @@ mod tests {
             let command = Source::augment_args(clap::Command::new("etcd").no_binary_name(true));
             command.try_get_matches_from(line.replace("FROM", "--from http://a:1").split_whitespace()).is_ok()
         };
-        for line in ["f", "f --bump-revision", "FROM", "FROM --check", "FROM --yes --stop-command x"] {
+        for line in ["f", "f --bump-revision", "FROM", "FROM --check", "FROM --retire --yes --stop-command x"]
+        {
             assert!(parses(line), "{line}");
         }
         for line in [

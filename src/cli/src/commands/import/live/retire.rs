@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::check::Statuses;
 use super::dialog::{Phase, confirms};
 use super::findings::note;
-use super::hook::{EXIT_WAIT, stop_members};
+use super::hook::stop_members;
 use super::link::Link;
 use super::source::{ATTEMPT, Etcd, GLANCE, Member, failure};
 use super::switch::{LIFTED, MEMBER_ADDED};
@@ -31,6 +31,9 @@ pub(super) const REVIVAL: &str =
 
 /// A port that is open and silent for this long belongs to a member: without a quorum, a restarted one answers nothing.
 const SILENCE: Duration = Duration::from_millis(1_500);
+
+/// Time in which a process that was killed releases its port.
+const EXIT_WAIT: Duration = Duration::from_secs(2);
 
 const UNSTOPPED: &str = "the move is complete, but clients of the last member fail: stop all members of etcd, or repeat the command";
 
@@ -78,10 +81,10 @@ impl Mover<'_> {
             .max_by_key(|(_, status)| status.raft_term)
     }
 
-    /// With --retire, fails unless the command reaches the leader, which becomes the last member.
+    /// Fails unless the command reaches the leader, which becomes the last member.
     pub(super) async fn check_leader(&self) -> Result<(), Failure> {
         let start = Instant::now();
-        while self.options.retire && self.leader(&self.etcd.statuses(ATTEMPT).await).is_none() {
+        while self.leader(&self.etcd.statuses(ATTEMPT).await).is_none() {
             if start.elapsed() >= self.timeout {
                 return Err(no_leader());
             }
@@ -173,12 +176,11 @@ impl Mover<'_> {
         if !is_frozen || status.header.unwrap_or_default().revision != self.group.progress.revision {
             self.give_up_freeze().await?;
             self.etcd.patience = ATTEMPT;
-            let message = format!("etcd is retired, but {}", LIFTED);
+            let message = format!("etcd is retired, but {LIFTED}");
             return Err(Failure::new(Exit::CONDITION, message)
                 .hint(format!("{REVIVAL}, and repeat the command"))
                 .into());
         }
-        self.is_retired = true;
         self.commit().await
     }
 
@@ -203,8 +205,7 @@ impl Mover<'_> {
     /// Has the last member stopped after the commit, because a node needs its port.
     pub(super) async fn free_ports(&self) -> Result<(), Failure> {
         self.dialog.enter(Phase::Stop).await;
-        let stopped = stop_members(self.options, "The group has taken over.").await;
-        stopped.map_err(|unstopped| unstopped.failure.hint(UNSTOPPED))?;
+        stop_members(self.options).await.map_err(|failure| failure.hint(UNSTOPPED))?;
         let start = Instant::now();
         while let Some(url) = running_member(&self.etcd).await {
             if start.elapsed() >= EXIT_WAIT {
@@ -262,7 +263,7 @@ fn member_id(status: &StatusResponse) -> u64 {
 }
 
 fn no_leader() -> Failure {
-    Failure::new(Exit::UNAVAILABLE, "no URL of --from reaches the leader of etcd, which --retire needs")
+    Failure::new(Exit::UNAVAILABLE, "no URL of --from reaches the leader of etcd")
         .hint("start the members that have stopped, correct the URL of the leader, or move the leadership to another member")
 }
 

@@ -2,12 +2,14 @@
 
 use std::collections::BTreeSet;
 use std::error::Error as _;
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures::future::{join_all, select_all};
 use parking_lot::Mutex;
+use synod_proto::crypto;
 use synod_proto::etcd::etcdserverpb::StatusResponse;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
@@ -228,7 +230,7 @@ fn is_from_etcd(status: &Status) -> bool {
 
 pub(super) fn failure(url: &str, status: &Status) -> Failure {
     let why: String =
-        status.source().map_or_else(|| status.message().to_owned(), cause).chars().take(300).collect();
+        status.source().map_or_else(|| status.message().to_owned(), cause).chars().take(500).collect();
     if is_denied(status) {
         return Failure::new(Exit::FORBIDDEN, format!("etcd at {url} denies access: {why}")).hint(
             "use --from-user with a user that has the role root, and its password in --from-password-file or SYNOD_ETCD_PASSWORD",
@@ -239,7 +241,12 @@ pub(super) fn failure(url: &str, status: &Status) -> Failure {
     )
 }
 
+/// The innermost error. For a certificate that etcd accepts and rustls does not, it has the remedy.
 fn cause(error: &(dyn std::error::Error + 'static)) -> String {
+    let wrapped = error.downcast_ref::<io::Error>().and_then(io::Error::get_ref);
+    if let Some(error) = error.downcast_ref().or_else(|| wrapped?.downcast_ref()) {
+        return crypto::explain(error);
+    }
     error.source().map_or_else(|| error.to_string(), cause)
 }
 

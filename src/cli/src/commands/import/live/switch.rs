@@ -1,18 +1,17 @@
 //! The pause of writes: from the freeze of etcd to the commit, or to the thaw.
 
 use futures::StreamExt as _;
+use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use synod_proto::etcd::etcdserverpb as pb;
 use synod_proto::keyspace::v1::Move;
 use synod_proto::keyspace::v1::import_request::{Commit, Step};
 use synod_proto::keyspace::v1::r#move::Stage;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 use tonic::Status;
 
 use super::dialog::Phase;
-use super::feed::Feed;
 use super::findings::note;
-use super::hook::{Unstopped, check_gone, stop_members};
 use super::link::Link;
 use super::retire::{REVIVAL, last_member};
 use super::source::{ATTEMPT, Member, is_denied};
@@ -30,6 +29,8 @@ enum Evidence {
     Quorum,
     /// That of a retired etcd.
     LastMember(Member),
+    /// No member runs, and the user has declared that none will.
+    Assumed,
     Nothing,
 }
 
@@ -38,7 +39,7 @@ fn no_evidence() -> Failure {
         "the copy might be out of date: etcd has no quorum, and might have accepted writes since the freeze";
     Failure::new(Exit::CONDITION, message).hint(format!(
         "start a majority of its members; if etcd is retired, {REVIVAL}\n\
-         hint: if you know that no program has disarmed its alarm, add --assume-unchanged"
+         hint: if etcd is lost for good, and no program has disarmed its alarm, stop all members that are left, delete their data, and add --assume-unchanged"
     ))
 }
 
@@ -76,43 +77,27 @@ impl Mover<'_> {
     }
 
     pub(super) async fn take_over(&mut self) -> Result<(), Halt> {
-        self.dialog.enter(if self.options.retire { Phase::Shrink } else { Phase::Stop }).await;
-        // Fails if the commit would, before etcd is stopped for it.
+        self.dialog.enter(Phase::Shrink).await;
+        // Fails if the commit would, before etcd loses a member for it.
         self.group.advance(Stage::Sealed).await?;
         match self.await_evidence().await {
-            Err(change) => return self.retreat(change).await,
-            Ok(Evidence::LastMember(last)) => return self.commit_after(last).await,
+            Err(change) => self.retreat(change).await,
             Ok(Evidence::Quorum) => {
-                if self.armed.is_none() {
-                    // An earlier command has sealed the copy. Only a watch sees a write between the last look and the stop.
-                    let revision = self.group.progress.revision;
-                    self.feed
-                        .get_or_insert_with(|| Feed::after(revision, &self.etcd, self.options.temp_dir()));
-                    // A look does not see the users of etcd 3.4.
-                    if !self.etcd.has_auth_status && !self.has_current_users().await? {
-                        return self.retreat(USERS_CHANGED).await;
-                    }
+                // An earlier command can have sealed the copy, and a look does not see the users of etcd 3.4.
+                if self.armed.is_none() && !self.etcd.has_auth_status && !self.has_current_users().await? {
+                    return self.retreat(USERS_CHANGED).await;
                 }
-                if self.options.retire {
-                    return self.retire().await;
-                }
+                self.retire().await
             }
-            Ok(Evidence::Nothing) if self.has_watched() => {}
-            Ok(Evidence::Nothing) if self.options.assume_unchanged => {
+            Ok(Evidence::LastMember(last)) => self.commit_after(last).await,
+            Ok(Evidence::Assumed) => {
                 note(
-                    "etcd does not answer, so the command cannot check that it has stayed frozen, or retire it",
+                    "no member of etcd runs, so the command cannot check that it has stayed frozen, or retire it",
                 );
-                self.dialog.enter(Phase::Stop).await;
+                self.commit().await
             }
-            Ok(Evidence::Nothing) => return Err(no_evidence().into()),
+            Ok(Evidence::Nothing) => Err(no_evidence().into()),
         }
-        self.stop().await?;
-        self.watched = Some(self.group.progress.freeze_id);
-        self.commit().await
-    }
-
-    fn has_watched(&self) -> bool {
-        self.watched == Some(self.group.progress.freeze_id)
     }
 
     pub(super) async fn commit(&mut self) -> Result<(), Halt> {
@@ -120,6 +105,11 @@ impl Mover<'_> {
         let revision = self.group.progress.revision;
         let (users_enabled, auth_revision) = self.group.auth_status();
         let commit = Commit { token_key: token_key(users_enabled)?, auth_revision, skip_revisions: false };
+        if let Some(inventory) = &mut self.inventory {
+            inventory.users_enabled = users_enabled;
+        }
+        // First, because the step can succeed without a response.
+        self.must_free_ports = true;
         self.group.step(Step::Commit(commit)).await?;
         self.committed = Some(revision);
         Ok(())
@@ -135,65 +125,25 @@ impl Mover<'_> {
             if let Some(last) = last_member(&self.etcd).await {
                 return Ok(Evidence::LastMember(last));
             }
-            if self.options.assume_unchanged || self.has_watched() || start.elapsed() >= self.timeout {
+            if self.options.assume_unchanged && self.is_gone().await {
+                return Ok(Evidence::Assumed);
+            }
+            if start.elapsed() >= self.timeout {
                 return Ok(Evidence::Nothing);
             }
             sleep(RETRY_PAUSE).await;
         }
     }
 
-    /// Watches etcd until it is gone.
-    async fn stop(&mut self) -> Result<(), Halt> {
-        let stopping = async {
-            stop_members(self.options, "etcd is frozen.").await?;
-            check_gone(self.options, &self.urls).await.map_err(Unstopped::from)
-        };
-        let stopped = tokio::select! {
-            biased;
-            change = self.until_changed() => Err(change),
-            stopped = stopping => Ok(stopped),
-        };
-        let change = match stopped {
-            Err(change) => change,
-            Ok(_) if self.has_seen_write() => LIFTED,
-            Ok(Ok(())) => return Ok(()),
-            Ok(Err(Unstopped { failure, is_mistyped })) => match self.look().await {
-                Err(change) => change,
-                Ok(has_quorum) => {
-                    // Once members are stopped, finishing is the faster way to end the pause.
-                    if has_quorum && (is_mistyped || self.has_all_members().await) {
-                        note("etcd still runs, so the freeze ends: undo what was done to stop it");
-                        self.give_up_freeze().await?;
-                    } else if self.has_seen_write() {
-                        self.give_up_freeze().await?;
-                    }
-                    return Err(failure.into());
-                }
-            },
-        };
-        // Once etcd is gone, a later command could not see this change, and would commit.
-        self.give_up_freeze().await?;
-        // Some members might be stopped.
-        self.etcd.patience = ATTEMPT;
-        let failure = Failure::new(Exit::CONDITION, format!("the stop was interrupted: {change}"));
-        Err(failure.hint(format!("{REMEDY}, and start all members of etcd again")).into())
-    }
-
-    async fn has_all_members(&self) -> bool {
-        let Ok(Ok(members)) = timeout(ATTEMPT, self.etcd.call(Link::members)).await else { return false };
-        let statuses = self.etcd.statuses(ATTEMPT).await;
-        let running: Vec<u64> =
-            statuses.iter().flatten().map(|status| status.header.unwrap_or_default().member_id).collect();
-        members.iter().all(|member| running.contains(&member.id))
-    }
-
-    async fn until_changed(&self) -> &'static str {
-        loop {
-            sleep(RETRY_PAUSE).await;
-            if let Err(change) = self.look().await {
-                return change;
-            }
-        }
+    /// Whether no member runs. One that was not retired still answers reads and renews leases, so its clients would keep locks
+    /// that the group gives away.
+    async fn is_gone(&self) -> bool {
+        // An old connection can fail although its member has restarted.
+        let asking = self.urls.iter().map(async |url| match Member::new(url, self.options.tls()) {
+            Ok(member) => member.is_running().await,
+            Err(_) => true,
+        });
+        !join_all(asking).await.contains(&true)
     }
 
     fn has_seen_write(&self) -> bool {

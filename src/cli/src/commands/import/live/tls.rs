@@ -1,6 +1,6 @@
 //! The TLS clients with which the check stands in for the clients of etcd.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use futures::StreamExt as _;
 use synod_client::internal::etcd_handshake;
@@ -8,13 +8,19 @@ use synod_client::keyspace::Keyspace;
 use synod_proto::admin::v1::HandshakeRequest;
 use synod_proto::crypto;
 use tokio::sync::mpsc;
+use tokio_rustls::rustls::client::ResolvesClientCert;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
-use tokio_rustls::rustls::{CertificateError, ClientConfig, ClientConnection, Error, RootCertStore};
+use tokio_rustls::rustls::{
+    CertificateError, ClientConfig, ClientConnection, Error, RootCertStore, SignatureScheme,
+};
 use tokio_stream::wrappers::UnboundedReceiverStream;
 
 use super::source::{ATTEMPT, within};
+
+/// The name of a certificate, in DER.
+pub(super) type Subject = Vec<u8>;
 
 /// A client that trusts these CA certificates, with a certificate and its key. All are in PEM.
 pub(super) fn client(ca: &str, identity: Option<(&str, &str)>) -> Result<Arc<ClientConfig>, String> {
@@ -33,6 +39,40 @@ pub(super) fn client(ca: &str, identity: Option<(&str, &str)>) -> Result<Arc<Cli
     // Without a check of the certificate, because the server must judge it.
     let certified = SingleCertAndKey::from(CertifiedKey::new(certificates(certificate)?, key));
     Ok(Arc::new(builder.with_client_cert_resolver(Arc::new(certified))))
+}
+
+/// Notes the CAs that a server names when it asks a client for its certificate.
+#[derive(Debug)]
+pub(super) struct CertificateRequest {
+    resolver: Arc<dyn ResolvesClientCert>,
+    pub(super) cas: OnceLock<Vec<Subject>>,
+}
+
+impl CertificateRequest {
+    pub(super) fn of(client: &mut ClientConfig) -> Arc<Self> {
+        let request =
+            Arc::new(Self { resolver: client.client_auth_cert_resolver.clone(), cas: OnceLock::new() });
+        client.client_auth_cert_resolver = request.clone();
+        request
+    }
+}
+
+impl ResolvesClientCert for CertificateRequest {
+    fn resolve(&self, cas: &[&[u8]], schemes: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
+        self.cas.get_or_init(|| cas.iter().map(|subject| subject.to_vec()).collect());
+        self.resolver.resolve(cas, schemes)
+    }
+
+    fn has_certs(&self) -> bool {
+        self.resolver.has_certs()
+    }
+}
+
+/// The names of the CA certificates in a PEM file.
+pub(super) fn subjects(pem: &str) -> Vec<Subject> {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(certificates(pem).unwrap_or_default());
+    roots.subjects().iter().map(|subject| subject.as_ref().to_vec()).collect()
 }
 
 fn certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, String> {
@@ -94,7 +134,7 @@ pub(super) async fn handshake(
                 Error::InvalidCertificate(
                     CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
                 ) => Refusal::OtherHost(error.to_string()),
-                _ => Refusal::OfClient(error.to_string()),
+                _ => Refusal::OfClient(crypto::explain(&error)),
             })?;
         }
         if response.is_admitted {
