@@ -18,7 +18,7 @@ use synod_controller::service::{
 use synod_node::SystemClock;
 use synod_proto::DESCRIPTORS;
 use synod_proto::controller::v1::{Group, Partition, controller_server};
-use synod_storage::disk::{Disk as _, RealDisk};
+use synod_storage::disk::make_private;
 use synod_types::Clock as _;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -72,8 +72,7 @@ impl Supervisor {
         }
         let manifests = Manifests::read(&settings.files)?;
         let shown = settings.shown_data_dir();
-        RealDisk
-            .create_dir_all(&settings.data_dir)
+        make_private(&settings.data_dir)
             .with_context(|| format!("cannot use the data directory \"{shown}\""))?;
         let lock = lock::take(&settings.data_dir, &shown)?;
         let mut stored = State::read(&settings.data_dir, &shown)?;

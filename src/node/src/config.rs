@@ -20,7 +20,7 @@ pub(crate) const FRAME_BYTES_MAX: usize = 9 << 20;
 pub struct Config {
     /// The node's name, unique in the group. On Kubernetes, the name of the pod.
     pub name: String,
-    /// Directory for all persistent data.
+    /// Directory for all persistent data. The node closes it to other users.
     pub data_dir: PathBuf,
     /// Directory that contains `data_dir` and the data directories of earlier groups. The status lists their replicas.
     pub volume_dir: Option<PathBuf>,

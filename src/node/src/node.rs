@@ -37,6 +37,7 @@ use tower::{ServiceExt as _, service_fn};
 use self::dispatch::Dispatch;
 use self::http2::{serve, server};
 use crate::config::{Config, FRAME_BYTES_MAX, Hosting, ListenError};
+use crate::disk::data_dir;
 use crate::host::Host;
 use crate::host::driver::Mail;
 use crate::host::handle::ReplicaStatus;
@@ -92,7 +93,7 @@ pub enum StartError {
     /// The certificates are missing or invalid.
     #[error(transparent)]
     Tls(#[from] TlsError),
-    /// The data directory is not accessible, or another process uses it.
+    /// The data directory is not accessible or not private, or another process uses it.
     #[error("cannot use the data directory \"{dir}\"")]
     Data {
         /// Path of the data directory.
@@ -233,8 +234,7 @@ impl Node {
     pub async fn start_with(config: Config, hosting: Hosting) -> Result<Self, StartError> {
         let connections = hosting.connections.clone().unwrap_or_else(Handle::current);
         let disk: Arc<dyn Disk> = Arc::new(RealDisk);
-        let lock = disk.create_dir_all(&config.data_dir).and_then(|()| disk.lock_dir(&config.data_dir));
-        let lock = lock.map_err(|error| StartError::Data {
+        let lock = data_dir::claim(&config).map_err(|error| StartError::Data {
             dir: config.data_dir.display().to_string(),
             source: Error::new(ErrorCode::Unavailable, error.to_string()),
         })?;

@@ -47,7 +47,10 @@ impl FileLog {
     pub fn open(directory: impl AsRef<Path>) -> io::Result<Self> {
         let path = directory.as_ref();
         if !path.try_exists()? {
-            fs::create_dir(path)?;
+            let mut private = fs::DirBuilder::new();
+            #[cfg(unix)]
+            std::os::unix::fs::DirBuilderExt::mode(&mut private, 0o700);
+            private.create(path)?;
         }
         File::open(path.join(".."))?.sync_all()?;
         let directory = File::open(path)?;

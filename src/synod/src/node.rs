@@ -28,7 +28,7 @@ pub(crate) struct Arguments {
     #[arg(long, env = "SYNOD_NODE_NAME")]
     name: String,
 
-    /// Directory for all data of this node.
+    /// Directory for all data of this node. The node closes it to other users.
     #[arg(long, value_name = "DIR", env = "SYNOD_DATA_DIR")]
     data_dir: PathBuf,
 

@@ -1,5 +1,6 @@
 //! The files of a replica, and the threads that write them.
 
+pub(crate) mod data_dir;
 pub(crate) mod gauge;
 pub(crate) mod log;
 mod offer_delays;

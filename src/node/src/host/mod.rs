@@ -189,7 +189,7 @@ impl Host {
 
     /// The directory of all replicas. The data directory can contain other files.
     fn replicas_dir(&self) -> PathBuf {
-        self.config.data_dir.join("replicas")
+        self.config.data_dir.join(crate::disk::data_dir::REPLICAS)
     }
 
     /// The handle of a replica. The first call opens the replica's directory and starts the replica if it has data.

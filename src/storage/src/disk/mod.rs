@@ -4,7 +4,7 @@
 //! - [`SimDisk`]: a disk in memory with failures that depend only on a seed.
 //!
 //! Invariants:
-//! - This crate accesses files only through these traits.
+//! - This crate accesses files only through these traits. Only [`make_private`] does not, because they have no permissions.
 //! - Written bytes are durable only after [`DiskFile::sync_data`] of their file, and names only after
 //!   [`Disk::sync_dir`] of their directory.
 //! - After a failed sync, the state of the covered data is unknown. A later successful sync proves nothing, because the
@@ -13,10 +13,12 @@
 //! What must not go here: the meaning of the bytes.
 
 mod error;
+mod private;
 mod real;
 mod sim;
 
 pub use error::{DiskError, DiskErrorKind, Operation, Result};
+pub use private::make_private;
 pub use real::RealDisk;
 pub use sim::{FaultRule, SimDisk, Trigger};
 

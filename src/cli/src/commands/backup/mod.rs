@@ -99,9 +99,10 @@ fn progress_display() -> impl FnMut(Progress) {
     }
 }
 
-/// Returns a temporary directory in `parent`.
+/// Returns a private temporary directory in `parent`.
 fn scratch_in(parent: &std::path::Path) -> Result<tempfile::TempDir, Failure> {
-    tempfile::Builder::new().prefix(".synod-").tempdir_in(parent).map_err(|error| {
+    let private = std::os::unix::fs::PermissionsExt::from_mode(0o700);
+    tempfile::Builder::new().prefix(".synod-").permissions(private).tempdir_in(parent).map_err(|error| {
         let message = format!("cannot write in \"{}\": {}", parent.display(), error.kind());
         Failure::new(Exit::FAULT, message)
     })
