@@ -43,6 +43,7 @@ impl fmt::Display for NodeOption {
 pub struct Host {
     pub log_format: Option<String>,
     pub tls_dir: Option<String>,
+    pub plain_text: bool,
     /// `None` if this node does not serve etcd clients. It then gets no option of `spec.etcd`.
     pub etcd_listen: Option<String>,
     pub etcd_tls_dir: Option<String>,
@@ -82,7 +83,7 @@ pub fn node_options(spec: &PartitionGroupSpec, host: Host) -> Vec<NodeOption> {
     // The accept quorum is a part of the bootstrap configuration.
     let ProtocolSpec { protocol: kind, reads, raft: _, log: _, paxos: _, accept_quorum: _ } = protocol;
     let SecuritySpec { access, audit, tls: _, clients: _, network_policy: _, revoked: _ } = security;
-    let Host { log_format, tls_dir, etcd_listen, etcd_tls_dir, atomix_2019_listen } = host;
+    let Host { log_format, tls_dir, plain_text, etcd_listen, etcd_tls_dir, atomix_2019_listen } = host;
 
     let mut options = Options::default();
     if let Some(ProtocolOptions { heartbeat_ms, election_timeout_ms, snapshot_log_bytes, log_tail_bytes }) =
@@ -97,6 +98,7 @@ pub fn node_options(spec: &PartitionGroupSpec, host: Host) -> Vec<NodeOption> {
     options.value("protocol", kind.as_str());
     options.optional("reads", reads.map(|reads| reads.as_str()));
     options.optional("tls-dir", tls_dir);
+    options.flag("plain-text", plain_text);
     options.value("client-access", if *access == AccessType::Open { "open" } else { "restricted" });
     if let Some((etcd, listen)) = etcd.as_ref().zip(etcd_listen) {
         options.value("etcd-listen", listen);

@@ -1,6 +1,6 @@
 //! Configuration of a node.
 
-use std::net::{Ipv6Addr, SocketAddr};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -66,8 +66,8 @@ pub struct Config {
 }
 
 impl Config {
-    /// The default configuration: listens on all addresses, with ports 5678 (clients), 5680 (nodes), 5681
-    /// (administrators) and 9090 (metrics).
+    /// The default configuration: listens on all addresses, with ports 5678 (clients), 5680 (nodes) and 5681
+    /// (administrators). Port 9090 (metrics) is only on loopback.
     pub fn new(name: impl Into<String>, data_dir: impl Into<PathBuf>) -> Self {
         let any = |port| SocketAddr::from((Ipv6Addr::UNSPECIFIED, port));
         Self {
@@ -77,7 +77,7 @@ impl Config {
             client_listen: any(5678),
             peer_listen: any(5680),
             admin_listen: any(5681),
-            metrics_listen: Some(any(9090)),
+            metrics_listen: Some((Ipv4Addr::LOCALHOST, 9090).into()),
             client_address: None,
             peer_address: None,
             partition_addresses: Vec::new(),

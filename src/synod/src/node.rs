@@ -2,6 +2,7 @@
 
 mod etcd_port;
 mod group_file;
+mod listeners;
 
 use std::io::Read as _;
 use std::net::SocketAddr;
@@ -52,9 +53,11 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "ADDRESS", env = "SYNOD_ADMIN_LISTEN", default_value = "[::]:5681")]
     admin_listen: SocketAddr,
 
-    /// Listen address for metrics and health checks over HTTP.
-    #[arg(long, value_name = "ADDRESS", env = "SYNOD_METRICS_LISTEN", default_value = "[::]:9090")]
-    metrics_listen: SocketAddr,
+    /// Listen address for metrics and health checks over HTTP [default: 127.0.0.1:9090]
+    ///
+    /// This port has no authentication, and its metrics name applications, queues and consumers.
+    #[arg(long, value_name = "ADDRESS", env = "SYNOD_METRICS_LISTEN")]
+    metrics_listen: Option<SocketAddr>,
 
     /// Listen address for etcd v3 clients [default: disabled].
     #[arg(long, value_name = "ADDRESS", env = "SYNOD_ETCD_LISTEN")]
@@ -146,11 +149,16 @@ pub(crate) struct Arguments {
     /// partition as the certificate of this node: synod://NAMESPACE/GROUP/PARTITION. Administrators must present a
     /// certificate with the URI synod://NAMESPACE/GROUP/admin. Changed files are loaded without a restart.
     ///
-    /// Without this option, nothing is encrypted. Every process that can reach the peer port can impersonate a
-    /// node, and every process that can reach the admin port can change and delete the group. Nodes with and without
-    /// this option cannot connect to each other.
+    /// An optional file ca.crl has the revocation lists of the CAs. Without this option, the node needs --plain-text, unless it
+    /// listens only on loopback addresses.
     #[arg(long, value_name = "DIR", env = "SYNOD_TLS_DIR")]
     tls_dir: Option<PathBuf>,
+
+    /// Run without TLS: every process that can reach the ports can read, change and delete the group
+    ///
+    /// Nodes with and without TLS cannot connect to each other.
+    #[arg(long, env = "SYNOD_PLAIN_TEXT")]
+    plain_text: bool,
 
     /// Access control of the client port. Without --tls-dir, the port is always open.
     #[arg(long, value_name = "MODE", env = "SYNOD_CLIENT_ACCESS", default_value = "restricted")]
@@ -405,6 +413,8 @@ pub(crate) fn run(mut arguments: Arguments) -> anyhow::Result<()> {
         exit_with_parent()?;
     }
     let declared = arguments.read_group_file()?;
+    arguments.check_plain_text()?;
+    let metrics_listen = Some(arguments.metrics_address());
     let (raft, etcd_settings) = (arguments.raft()?, arguments.etcd_settings(declared.is_some())?);
     let config = Config::new(&arguments.name, &arguments.data_dir);
     let replica = arguments.replica(&config.replica);
@@ -416,7 +426,7 @@ pub(crate) fn run(mut arguments: Arguments) -> anyhow::Result<()> {
         client_listen: arguments.client_listen,
         peer_listen: arguments.peer_listen,
         admin_listen: arguments.admin_listen,
-        metrics_listen: Some(arguments.metrics_listen),
+        metrics_listen,
         client_address: arguments.client_address,
         peer_address: arguments.peer_address,
         partition_addresses: arguments.partition_addresses,

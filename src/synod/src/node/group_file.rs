@@ -17,16 +17,18 @@ use synod_signals::SignalReceiver;
 use synod_types::{PartitionId, shortened};
 
 use super::Arguments;
+use super::listeners::on_loopback;
 
 /// How often a node of a set reads the file again.
 const READ_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The options that belong to one node. The file replaces all others.
-const OF_ONE_NODE: [&str; 12] = [
+const OF_ONE_NODE: [&str; 13] = [
     "name",
     "data_dir",
     "config",
     "listen",
+    "metrics_listen",
     "etcd_tls_dir",
     "atomix_2019_listen",
     "tls_dir",
@@ -52,7 +54,7 @@ pub(super) struct Options {
     #[arg(long, value_name = "FILE", env = "SYNOD_CONFIG")]
     config: Option<PathBuf>,
 
-    /// With --config: the IP address on which all ports listen [default: all addresses].
+    /// With --config: the IP address on which all ports listen, except that for metrics [default: all addresses].
     #[arg(long, value_name = "IP", env = "SYNOD_NODE_LISTEN", requires = "config")]
     listen: Option<IpAddr>,
 }
@@ -106,6 +108,8 @@ impl Arguments {
             name: take(&mut self.name),
             data_dir: take(&mut self.data_dir),
             group_file: take(&mut self.group_file),
+            metrics_listen: self.metrics_listen.or(of_file.metrics_listen.map(on_loopback)),
+            plain_text: !file.has_tls,
             etcd_tls_dir: self.etcd_tls_dir.take(),
             atomix_2019_listen: take(&mut self.atomix_2019_listen),
             tls_dir: self.tls_dir.take(),
@@ -204,7 +208,7 @@ mod tests {
         let spec = "{partitions: 1, protocol: {raft: {}, reads: Lease}, etcd: {keyspace: '--dashes', progressIntervalMs: 100, \
     allowedOrigins: [], access: Open, plainText: true, advertiseUrls: ['http://a:1'], publicMemberList: true, \
     awaitImport: true, revisionsByClock: true}}";
-        let host = Host { etcd_listen: Some("[::]:2379".to_owned()), ..Host::default() };
+        let host = Host { etcd_listen: Some("[::]:2379".to_owned()), plain_text: true, ..Host::default() };
         let options = node_options(&serde_yaml::from_str(spec).unwrap(), host);
         let command = Arguments::augment_args(clap::Command::new("node"));
         for option in &options {

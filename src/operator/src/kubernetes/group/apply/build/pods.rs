@@ -222,6 +222,7 @@ fn options(spec: &PartitionGroupSpec, partition: PartitionId) -> Vec<NodeOption>
     let host = Host {
         log_format: Some("json".to_owned()),
         tls_dir: encrypts(spec).then(|| TLS_PATH.to_owned()),
+        plain_text: !encrypts(spec),
         etcd_listen: etcd.map(|_| format!("[::]:{ETCD_PORT}")),
         etcd_tls_dir: etcd.and_then(|etcd| etcd.tls_secret_name.as_ref()).map(|_| ETCD_TLS_PATH.to_owned()),
         atomix_2019_listen: spec.atomix_2019.as_ref().map(|_| format!("{partition}=[::]:{ATOMIX_2019_PORT}")),

@@ -611,7 +611,14 @@ fn pod_templates_are_those_of_the_last_release() {
     for line in include_str!("released_templates.jsonl").lines() {
         let (text, released): (String, Value) = serde_json::from_str(line).unwrap();
         let sets = built(&text).sets;
-        let templates = json!(Vec::from_iter(sets.iter().map(|set| &set.spec.template)));
+        let mut templates = json!(Vec::from_iter(sets.iter().map(|set| &set.spec.template)));
+        // The one exception: a node without TLS needs this variable, and a node of the release ignores it.
+        let plain_text = json!({"name": "SYNOD_PLAIN_TEXT", "value": "true"});
+        for template in templates.as_array_mut().unwrap() {
+            let variables = template["spec"]["containers"][0]["env"].as_array_mut().unwrap();
+            assert_eq!(variables.contains(&plain_text), text.contains("type: PlainText"), "{text}");
+            variables.retain(|variable| *variable != plain_text);
+        }
         assert_eq!(templates, released, "{text}");
     }
 }
