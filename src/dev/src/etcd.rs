@@ -8,8 +8,6 @@ use synod_api::v1alpha1::{EtcdAccess, EtcdSpec};
 pub(crate) fn effective<'a>(etcd: &EtcdSpec, tls_dir: Option<&'a Path>) -> (EtcdSpec, Option<&'a Path>) {
     let mut effective = etcd.clone();
     effective.access = etcd.access.filter(|access| *access == EtcdAccess::Open || tls_dir.is_some());
-    // A browser runs on this host, so the default is stricter than that of a node.
-    effective.allowed_origins.get_or_insert_default();
     (effective, tls_dir.filter(|_| !etcd.plain_text))
 }
 

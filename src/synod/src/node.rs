@@ -111,14 +111,13 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "MS", env = "SYNOD_ETCD_PROGRESS_INTERVAL_MS", default_value_t = 600_000, value_parser = clap::value_parser!(u64).range(100..=86_400_000))]
     etcd_progress_interval_ms: u64,
 
-    /// Origins of the web pages that can use the etcd port, as SCHEME://HOST:PORT. * allows all, and "" none.
+    /// Origins of the web pages that can use the etcd port, as SCHEME://HOST:PORT. * allows all [default: none].
     #[arg(
         long,
         value_name = "ORIGIN",
         env = "SYNOD_ETCD_ALLOWED_ORIGINS",
         value_delimiter = ',',
-        value_parser = origin,
-        default_value = "*"
+        value_parser = origin
     )]
     etcd_allowed_origins: Vec<String>,
 

@@ -36,7 +36,7 @@ pub struct EtcdSpec {
     pub progress_interval_ms: Option<u32>,
 
     /// Origins of the web pages that can use the JSON gateway and its WebSockets, for example `https://shop.example`. `*` allows
-    /// all, and an empty list none. At most 32. Replicas restart when this changes. Defaults to `*`, and in `synod dev` to none.
+    /// all. At most 32. Replicas restart when this changes. Defaults to none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 32), inner(length(max = 300)))]
     #[x_kube(validation = origins_have_no_path())]

@@ -41,7 +41,8 @@ async fn handle(
         return next.run(request).await;
     }
     let host = host::of(&request);
-    let checks_host = is_private && !synod_node::is_encrypted(request.extensions());
+    let is_encrypted = synod_node::is_encrypted(request.extensions());
+    let checks_host = is_private && !is_encrypted;
     if let Some(host) = host.filter(|host| checks_host && !host::is_loopback(host)) {
         let message = format!(
             "the host \"{}\" is not allowed: use localhost or 127.0.0.1, or set spec.etcd.allowedOrigins",
@@ -49,10 +50,11 @@ async fn handle(
         );
         return failure(&Status::permission_denied(message));
     }
-    // WebSocket libraries send the port itself as the origin. It serves no pages.
+    // WebSocket libraries send the port itself as the origin. It serves no pages. But a foreign page can make its own DNS name
+    // resolve to this port, so a name counts only with TLS, where the browser has checked the certificate.
     let is_own = |origin: &HeaderValue| {
         let named = origin.to_str().ok().and_then(|origin| origin.split_once("://"));
-        named.is_some_and(|(_, named)| Some(named) == host && host::is_loopback(named))
+        named.is_some_and(|(_, named)| Some(named) == host && (is_encrypted || host::is_fixed(named)))
     };
     let allows_all = allowed.iter().any(|origin| origin == "*");
     let origin = match request.headers().get(header::ORIGIN) {

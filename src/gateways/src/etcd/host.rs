@@ -1,9 +1,9 @@
-//! The check of the header `Host`, on a port that is only for the programs of one machine.
+//! The checks of the header `Host`.
 //!
-//! A foreign page can let its own DNS name resolve to a loopback address (DNS rebinding). The browser then treats the port as the
+//! A foreign page can let its own DNS name resolve to the address of the port (DNS rebinding). The browser then treats the port as the
 //! page's own origin, and sends reads without the header `Origin`.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 
 use axum::extract::Request;
 use axum::http::header;
@@ -17,12 +17,20 @@ pub(super) fn of(request: &Request) -> Option<&str> {
 
 /// Whether a host, with or without a port, is `localhost` or a loopback address.
 pub(super) fn is_loopback(host: &str) -> bool {
-    let Some(authority) = host.parse::<Authority>().ok().filter(|_| !host.contains('@')) else {
-        return false;
-    };
-    let address = authority.host().trim_matches(['[', ']']).parse::<IpAddr>();
-    authority.host().eq_ignore_ascii_case("localhost")
-        || address.is_ok_and(|address| address.is_loopback() || address.is_unspecified())
+    address(host).is_some_and(|address| address.is_loopback() || address.is_unspecified())
+}
+
+/// Whether a host, with or without a port, is `localhost` or an IP address. No DNS server decides where those lead.
+pub(super) fn is_fixed(host: &str) -> bool {
+    address(host).is_some()
+}
+
+fn address(host: &str) -> Option<IpAddr> {
+    let authority = host.parse::<Authority>().ok().filter(|_| !host.contains('@'))?;
+    if authority.host().eq_ignore_ascii_case("localhost") {
+        return Some(Ipv4Addr::LOCALHOST.into());
+    }
+    authority.host().trim_matches(['[', ']']).parse().ok()
 }
 
 #[cfg(test)]

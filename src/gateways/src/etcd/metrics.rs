@@ -1,4 +1,6 @@
-//! The metrics of the node, and in addition those with the names of etcd that dashboards and alerts use.
+//! The metrics with the names of etcd that dashboards and alerts use.
+//!
+//! They need no credential, so no label here can name an application, a primitive, a key or a caller. The metrics of the node do.
 
 use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::counter::{ConstCounter, Counter};
@@ -15,17 +17,13 @@ use super::caller::Gateway;
 use super::calls::Calls;
 use super::life::State;
 
-/// The last line of a page.
-const END: &str = "# EOF\n";
-
 /// All metrics in OpenMetrics text format. Without a running replica, those of the keyspace are missing.
 pub(super) async fn page(gateway: &Gateway) -> String {
     let (values, state) = tokio::join!(values(gateway), gateway.known_state());
     let values = values.inspect_err(|error| tracing::debug!(%error, "no metrics of the keyspace"));
     let registry =
         registry(values.ok(), state, &gateway.calls, gateway.primitives.measurements(&gateway.name));
-    let mut page = gateway.primitives.metrics();
-    page.truncate(page.strip_suffix(END).unwrap_or(&page).len());
+    let mut page = String::new();
     // Writing to a string does not fail.
     let _ = encode(&mut page, &registry);
     page

@@ -95,7 +95,7 @@ pub struct Options {
     pub history: Option<Duration>,
 }
 
-/// How a node serves it. The defaults are those of etcd.
+/// How a node serves it. The defaults are those of etcd, except that no web page can send requests.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Settings {
@@ -132,11 +132,10 @@ pub struct Settings {
 
 impl Default for Settings {
     fn default() -> Self {
-        let (progress_interval, allowed_origins) = (Duration::from_secs(600), vec!["*".to_owned()]);
         Self {
             tls_dir: None,
-            progress_interval,
-            allowed_origins,
+            progress_interval: Duration::from_secs(600),
+            allowed_origins: Vec::new(),
             access: None,
             plain_text: false,
             advertise_urls: Vec::new(),

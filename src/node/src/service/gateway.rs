@@ -125,11 +125,6 @@ impl Primitives {
         self.0.config().tls_dir.is_some()
     }
 
-    /// The metrics of the node in OpenMetrics text format.
-    pub fn metrics(&self) -> String {
-        self.0.metrics.page()
-    }
-
     /// What the node measures, and the replica that stores the primitive with this name.
     pub fn measurements(&self, name: &str) -> Measurements {
         let replica = self.0.resolve("").ok().zip(self.partition_of(name).ok());

@@ -23,7 +23,7 @@ pub(super) fn render() -> anyhow::Result<String> {
         ("Operator", "On port 9090 of each operator.", synod_operator::kubernetes::sample_metrics()),
         (
             "Names of etcd",
-            "On the etcd port, in addition to the metrics of the node.",
+            "On the etcd port of each node.",
             synod_gateways::etcd::sample_metrics(),
         ),
     ] {
