@@ -57,8 +57,11 @@ impl Launch {
         }
         // Not through `Host`, because a path need not be text.
         etcd_tls_dir.into_iter().for_each(|dir| add("--etcd-tls-dir", dir.into()));
-        let host =
-            Host { etcd_listen: group.has_etcd(node).then(|| listen(node.ports.etcd)), plain_text: true, ..Host::default() };
+        let host = Host {
+            etcd_listen: group.has_etcd(node).then(|| listen(node.ports.etcd)),
+            plain_text: true,
+            ..Host::default()
+        };
         arguments.extend(node_options(&spec, host).iter().map(|option| option.to_string().into()));
         let (namespace, name) = &key;
         let label = settings.verbose.then(|| format!("{namespace}/{name} {}", node.name));

@@ -108,3 +108,58 @@ fn decode_pem(text: &str) -> Result<Vec<u8>, &'static str> {
     let lists = sections.into_iter().filter(|(kind, _)| *kind == SectionKind::Crl);
     Ok(lists.flat_map(|(_, der)| der).collect())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// From `openssl ca -gencrl` without a CRL number. It revokes `revoked.crt`.
+    const VERSION_1: &str = include_str!("../testdata/version-1.crl");
+
+    fn der() -> Vec<u8> {
+        decode_pem(VERSION_1).unwrap()
+    }
+
+    #[test]
+    fn bug_list_of_version_1_revokes_in_every_form() {
+        let certificate = |pem| CertificateDer::from_pem_slice(pem).unwrap();
+        for file in [
+            VERSION_1.into(),
+            der(),
+            der().repeat(2),
+            VERSION_1.replace('\n', "\r\n").into_bytes(),
+            format!("Certificate Revocation List (CRL):\n{VERSION_1}\n# end\n").into_bytes(),
+        ] {
+            let list = RevokedCertificates::parse(&file).unwrap();
+            assert!(list.contains(&certificate(include_bytes!("../testdata/revoked.crt"))));
+            assert!(!list.contains(&certificate(include_bytes!("../testdata/valid.crt"))));
+        }
+    }
+
+    #[test]
+    fn bug_incomplete_list_makes_the_file_invalid_wherever_it_is() {
+        for whole in [VERSION_1.trim_end().into(), der()] {
+            let complete = if whole == der() { der() } else { VERSION_1.into() };
+            for length in 1..whole.len() {
+                let part = &whole[..length];
+                for file in [part.to_vec(), [complete.as_slice(), part].concat(), [part, &complete].concat()]
+                {
+                    assert!(RevokedCertificates::parse(&file).is_err(), "{length}: {file:?}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn file_without_a_list_or_with_mixed_formats_is_invalid() {
+        for (file, problem) in [
+            (Vec::new(), EMPTY),
+            (b"not found\n".to_vec(), EMPTY),
+            (include_bytes!("../testdata/valid.crt").to_vec(), EMPTY),
+            ([VERSION_1.as_bytes(), &der()].concat(), DAMAGED),
+            ([der().as_slice(), VERSION_1.as_bytes()].concat(), DAMAGED),
+        ] {
+            assert_eq!(RevokedCertificates::parse(&file).unwrap_err(), problem);
+        }
+    }
+}

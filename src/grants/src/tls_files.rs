@@ -141,3 +141,22 @@ fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, &'static str
     let found = found.map_err(|_| "not a PEM file, or an incomplete one: copy it again")?;
     if found.is_empty() { Err("no certificate found: use one in PEM") } else { Ok(found) }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn certificate_of_version_1_is_reported_with_its_remedy() {
+        let certificate = include_bytes!("../testdata/version-1.crt").to_vec();
+        let files = TlsFiles {
+            dir: "tls".into(),
+            ca: include_bytes!("../testdata/valid.crt").to_vec(),
+            certificate,
+            key: rcgen::KeyPair::generate().unwrap().serialize_pem().into_bytes(),
+            revocation_list: None,
+        };
+        let error = files.parse().unwrap_err().to_string();
+        assert!(error.starts_with("invalid tls/tls.crt") && error.contains("again as version 3"), "{error}");
+    }
+}

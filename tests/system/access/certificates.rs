@@ -1,13 +1,14 @@
-//! The certificates of clients: their expiry, their forwarding, and the revocation lists of a CA.
+//! The certificates of clients: their algorithms, their expiry and their forwarding.
 
 use std::fs;
 use std::time::{Duration, SystemTime};
 
 use prost::Message as _;
-use rcgen::CertificateParams;
-use synod_harness::{GROUP, Group, Pair, check, eventually, soon};
+use rcgen::{
+    BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair, PKCS_ECDSA_P521_SHA512, SanType,
+};
+use synod_harness::{GROUP, GroupOf, Pair, TestNode, check, eventually, soon};
 use synod_proto::access::v1::SignedGrant;
-use synod_proto::admin::v1::StatusRequest;
 use synod_proto::map::v1::map_client::MapClient;
 use synod_proto::map::v1::{PutRequest, WatchRequest};
 use synod_proto::primitive::v1::PrimitiveReference;
@@ -20,6 +21,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 use super::data::{grant, sign, start, start_three, with_grant};
+use super::start_up::process_group;
 
 /// A program that uses the map `flags` through one node.
 pub(super) struct Program {
@@ -29,7 +31,7 @@ pub(super) struct Program {
 
 impl Program {
     pub(super) fn new(
-        group: &Group,
+        group: &GroupOf<impl TestNode>,
         node: usize,
         certificate: Option<&Pair>,
         grant: Option<Vec<u8>>,
@@ -148,42 +150,29 @@ async fn only_a_node_can_present_the_certificate_of_another_client() {
     }
 }
 
+/// etcd accepts all three certificates.
 #[tokio::test]
-async fn bug_list_of_the_ca_revokes_certificates_and_a_broken_one_changes_nothing() {
-    let (group, ca) = start().await;
-    let file = group.tls_dir(0).unwrap().join("ca.crl");
-    let program = |serial: u64| {
-        let pair =
-            ca.issue_with(&["synod://default/sample"], |params| params.serial_number = Some(serial.into()));
-        Program::new(&group, 0, Some(&pair), None)
-    };
-    let bystander = program(3).watch().await.unwrap();
-    for (serial, list) in [(1, ca.revocation_list(&[1]).0.into_bytes()), (2, ca.revocation_list(&[1, 2]).1)] {
-        let ended = program(serial).watch().await.unwrap();
-        fs::write(&file, list).unwrap();
-        soon("the watch of a revoked certificate ends", ended).await;
-        program(serial).put().await.unwrap_err();
-    }
-    let whole = fs::read(&file).unwrap();
-    let problem =
-        async || group.admin(0).await.status(StatusRequest {}).await.unwrap().into_inner().tls_problem;
-    for broken in [&whole[..0], &whole[..whole.len() / 2]] {
-        fs::write(&file, broken).unwrap();
-        eventually("the status names the file", async || check(problem().await, |it| it.contains("ca.crl")))
-            .await;
-        program(2).put().await.unwrap_err();
-        program(3).put().await.unwrap();
-        fs::write(&file, &whole).unwrap();
-        eventually("the problem is gone", async || check(problem().await, String::is_empty)).await;
-    }
-    assert!(futures::FutureExt::now_or_never(bystander).is_none());
-}
+async fn bug_port_accepts_p_521_and_sha_512_and_explains_why_not_ca_true() {
+    let group = process_group().started(1).await.bootstrapped(1).await;
+    let mut of_ca = CertificateParams::default();
+    of_ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    let generate = || KeyPair::generate_for(&PKCS_ECDSA_P521_SHA512).unwrap();
+    let ca = CertifiedIssuer::self_signed(of_ca, generate()).unwrap();
+    fs::write(group.tls_dir(0).unwrap().join("ca.crt"), group.ca().pem() + &ca.pem()).unwrap();
+    let mut of_client = CertificateParams::default();
+    of_client.subject_alt_names.push(SanType::URI("synod://default/sample".try_into().unwrap()));
 
-#[tokio::test]
-async fn bug_node_starts_with_an_invalid_list_and_reports_it() {
-    let group = Group::default().with_tls("synod://default/sample/0");
-    fs::write(group.tls_dir(0).unwrap().join("ca.crl"), "").unwrap();
-    let group = group.started(1).await;
-    let status = group.admin(0).await.status(StatusRequest {}).await;
-    assert!(status.unwrap().into_inner().tls_problem.contains("ca.crl"));
+    // The log has only one failed handshake in 5 seconds.
+    let as_ca = group.ca().issue_with(&[], |params| params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained));
+    Program::new(&group, 0, Some(&as_ca), None).put().await.unwrap_err();
+    eventually("the log has the remedy", async || {
+        check(fs::read_to_string(group.dir.path().join("0.log")).unwrap(), |log| {
+            log.contains("has CA:TRUE") && log.contains("basicConstraints=CA:FALSE")
+        })
+    })
+    .await;
+
+    let key = generate();
+    let pair = Pair { certificate: of_client.signed_by(&key, &ca).unwrap().pem(), key: key.serialize_pem() };
+    eventually("P-521 works", async || Program::new(&group, 0, Some(&pair), None).put().await).await;
 }

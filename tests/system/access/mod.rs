@@ -6,7 +6,9 @@ mod controller;
 mod data;
 mod expiry;
 mod revocation;
+mod revocation_lists;
 mod rules;
+mod start_up;
 
 use std::collections::BTreeSet;
 use std::error::Error as _;

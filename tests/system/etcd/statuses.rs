@@ -1,5 +1,6 @@
 //! HTTP statuses and CORS.
 
+use synod_harness::{ProcessGroup, eventually, http, ports};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
@@ -118,6 +119,40 @@ async fn synod_dev_serves_no_page_of_another_origin_by_default() {
     for headers in ["", "Origin: http://localhost\r\n"] {
         let served = send(port, "POST /v3/kv/range", headers, KEY).await;
         assert!(served.contains(r#""revision":"1""#) && !served.contains("access-control"), "{served}");
+    }
+}
+
+#[tokio::test]
+async fn bug_node_serves_no_foreign_page_and_no_names_by_default() {
+    let held = ports::hold([127, 0, 0, 1].into());
+    let address = held.local_addr().unwrap();
+    let group = ProcessGroup::default().with_config(move |node| {
+        node.program = std::process::Command::new(synod_tests::running::binary());
+        node.arguments = vec![format!("--etcd-listen={address}"), "--wal-segment-bytes=8Mi".into()];
+    });
+    let _group = group.started(1).await.bootstrapped(1).await;
+    let is_healthy = async || http::get(address, "/health").await.is_ok_and(|page| page.status == 200);
+    eventually("the port is healthy", is_healthy).await;
+    for (headers, status) in [("", "http/1.1 200"), ("Origin: https://other.example\r\n", "http/1.1 403")] {
+        let response = send(address.port(), "POST /v3/kv/put", headers, KEY).await;
+        assert!(response.starts_with(status), "{response}");
+    }
+    let page = http::get(address, "/metrics").await.unwrap().body;
+    assert!(page.contains("etcd_mvcc_put_total 1") && !page.contains("application="), "{page}");
+}
+
+#[tokio::test]
+async fn origin_of_the_port_itself_is_allowed_unless_dns_can_redirect_it() {
+    let synod = Synod::with_spec("replicas: 1, etcd: {allowedOrigins: ['http://a']}", &[]).await;
+    let address = format!("127.0.0.1:{}", synod.ports()[0]);
+    for (host, origin, status) in [
+        ("192.0.2.1:2379", "http://192.0.2.1:2379", 200),
+        ("192.0.2.1:2379", "http://192.0.2.1:8080", 403),
+        ("db.example", "null", 403),
+        ("other.example:2379", "http://other.example:2379", 403),
+    ] {
+        let put = http::Request::new("POST", &address, "/v3/kv/put").header("host", host).body(KEY);
+        assert_eq!(put.header("origin", origin).send().await.unwrap().status, status, "{host} {origin}");
     }
 }
 

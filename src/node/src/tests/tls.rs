@@ -202,6 +202,28 @@ async fn node_connects_only_to_members_of_its_partition() {
 }
 
 #[tokio::test]
+async fn bug_node_ends_and_opens_no_connection_to_a_member_in_its_revocation_list() {
+    let cluster = Cluster::default().with_tls(WHOLE_GROUP);
+    let ca = cluster.ca().clone();
+    let member = ca.issue_with(&[WHOLE_GROUP], |params| params.serial_number = Some(7.into()));
+    member.write(&cluster.tls_dir(0).unwrap(), &ca.pem());
+    let cluster = cluster.started(1).await;
+    let dir = tempfile::tempdir().unwrap();
+    ca.write(dir.path(), &[WHOLE_GROUP]);
+    fs::write(dir.path().join("ca.crl"), ca.revocation_list(&[6]).0).unwrap();
+    let tls = Arc::new(Tls::open(dir.path()).unwrap());
+    tokio::spawn(tls.clone().watch_files());
+    let (dialer, address) = (Dialer::new(Some(tls)), cluster.nodes[&0].admin_address().to_string());
+    let mut admin = AdminClient::new(dialer.connect(&address).await.unwrap());
+    admin.status(StatusRequest {}).await.unwrap();
+
+    fs::write(dir.path().join("ca.crl"), ca.revocation_list(&[6, 7]).0).unwrap();
+    eventually("the open connection ends", async || admin.status(StatusRequest {}).await.is_err()).await;
+    let problem = reason(&dialer.connect(&address).await.unwrap_err());
+    assert!(problem.contains("Revoked"), "{problem}");
+}
+
+#[tokio::test]
 async fn members_cannot_send_messages_of_another_partition() {
     let cluster = Cluster::default().with_tls(WHOLE_GROUP).started(3).await.bootstrapped(2).await;
     let ca = cluster.ca();

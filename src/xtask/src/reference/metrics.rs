@@ -21,11 +21,7 @@ pub(super) fn render() -> anyhow::Result<String> {
     for (title, place, sample) in [
         ("Nodes and replicas", "On port 9090 of each node.", synod_node::sample_metrics()),
         ("Operator", "On port 9090 of each operator.", synod_operator::kubernetes::sample_metrics()),
-        (
-            "Names of etcd",
-            "On the etcd port of each node.",
-            synod_gateways::etcd::sample_metrics(),
-        ),
+        ("Names of etcd", "On the etcd port of each node.", synod_gateways::etcd::sample_metrics()),
     ] {
         writeln!(page, "\n## {title}\n\n{place}\n\n| metric | type | labels | meaning |\n|---|---|---|---|")?;
         let rows = sample.split("# HELP ").skip(1).map(row);

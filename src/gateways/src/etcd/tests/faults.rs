@@ -249,7 +249,9 @@ async fn metrics_have_the_names_of_etcd() {
     ] {
         assert!(page.lines().any(|found| found == line), "{line} is missing:\n{page}");
     }
-    assert!(page.contains("synod_replica_leader{"), "{page}");
+    // The page needs no credential, and the metrics of the node name applications and primitives.
+    let mut of_synod = page.lines().filter(|line| line.starts_with("synod_"));
+    assert!(of_synod.all(|line| line.starts_with("synod_etcd_")), "{page}");
     assert_eq!(page.matches("# EOF").count(), 1);
 }
 
