@@ -10,7 +10,7 @@ use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 /// Mounts a volume if requested, prints `ready`, and runs until its standard input is closed.
 const HOLDER_SCRIPT: &str = r#"
-if [ -n "$2" ]; then mount -t tmpfs -o "size=$2" synod "$1" || exit; fi
+if [ -n "$2" ]; then mount -t tmpfs -o "size=$2,mode=755" synod "$1" || exit; fi
 echo ready
 exec cat
 "#;
