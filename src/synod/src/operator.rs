@@ -43,9 +43,9 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "MODE", env = "SYNOD_ACCESS", default_value = "rbac")]
     access: Access,
 
-    /// Require the verb `update` for partitiongroups/admin. Without this option, `get` also allows administration.
-    #[arg(long, env = "SYNOD_ADMIN_REQUIRES_UPDATE")]
-    admin_requires_update: bool,
+    /// Has no effect: administration always requires the verb `update`.
+    #[arg(long = "admin-requires-update", hide = true)]
+    _admin_requires_update: bool,
 
     /// Listen address of the controller service for Atomix clients of 2019 [default: disabled].
     ///
@@ -155,7 +155,7 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<()> {
         controller_listen,
         controller_tls,
         access,
-        admin_requires_update,
+        _admin_requires_update: _,
         atomix_2019_controller_listen,
         health_listen,
         console_listen,
@@ -164,7 +164,6 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<()> {
     let mut options = Options::default();
     options.cluster = cluster.settings();
     options.console_listen = console_listen;
-    options.admin_requires_update = admin_requires_update;
     let settings = Settings {
         identity: name,
         lease_namespace: namespace,

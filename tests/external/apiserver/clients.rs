@@ -382,10 +382,10 @@ fn denials(operator: &Operator, token: &str) -> [Option<String>; 2] {
 }
 
 #[test]
-fn administration_takes_the_configured_verbs_and_a_revoked_user_gets_no_credential() {
+fn administration_requires_update_and_a_revoked_user_gets_no_credential() {
     let plane = ControlPlane::from_pool();
-    let lenient = plane.start_operator_with("first", &["--controller-tls=none"]);
-    let strict = plane.start_operator_with("second", &["--controller-tls=none", "--admin-requires-update"]);
+    let by_default = plane.start_operator_with("first", &["--controller-tls=none"]);
+    let with_option = plane.start_operator_with("second", &["--controller-tls=none", "--admin-requires-update"]);
     create_group(&plane, "sample", json!({}));
     let [getter, updater] = ["get", "update"].map(|verb| {
         let commands = format!(
@@ -397,25 +397,25 @@ fn administration_takes_the_configured_verbs_and_a_revoked_user_gets_no_credenti
         plane.shell(&commands).unwrap();
         plane.kubectl(&["create", "token", verb, "--audience=synod.dev"])
     });
-    for (operator, token) in [(&lenient, &getter), (&lenient, &updater), (&strict, &updater)] {
-        eventually_blocking("both are issued", || check(denials(operator, token), |it| *it == [None, None]));
+    for operator in [&by_default, &with_option] {
+        eventually_blocking("both are issued", || check(denials(operator, &updater), |it| *it == [None, None]));
+        let denial = denials(operator, &getter)[1].clone().expect("get must not allow administration");
+        assert!(denial.contains("--verb=update --resource=partitiongroups.synod.dev/admin"), "{denial}");
     }
-    let denial = denials(&strict, &getter)[1].clone().unwrap();
-    assert!(denial.contains("cannot update partitiongroups.synod.dev/admin"), "{denial}");
 
-    let user = "system:serviceaccount:default:get";
+    let user = "system:serviceaccount:default:update";
     create_group(&plane, "sample", json!({"revoked": [{"user": user}]}));
     let is_revoked = |denial: &Option<String>| denial.as_ref().is_some_and(|it| it.contains("is revoked"));
     eventually_blocking("both are denied", || {
-        check(denials(&lenient, &getter), |it| it.iter().all(is_revoked))
+        check(denials(&by_default, &updater), |it| it.iter().all(is_revoked))
     });
-    assert_eq!(denials(&lenient, &updater), [None, None]);
+    assert_eq!(denials(&by_default, &getter)[0], None, "another user still gets a grant");
     create_group(
         &plane,
         "sample",
         json!({"revoked": [{"user": user, "issuedBefore": "2020-01-01T00:00:00Z"}]}),
     );
     eventually_blocking("both are issued again", || {
-        check(denials(&lenient, &getter), |it| *it == [None, None])
+        check(denials(&by_default, &updater), |it| *it == [None, None])
     });
 }

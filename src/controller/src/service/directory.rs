@@ -32,11 +32,6 @@ pub trait Directory: Send + Sync + 'static {
         false
     }
 
-    /// Whether administration requires the verb `update`. Otherwise, `get` is accepted too.
-    fn admin_requires_update(&self) -> bool {
-        false
-    }
-
     /// Issues a client certificate for the admin service of a group whose replicas use TLS. Callers of the controller
     /// get it. So it must expire soon, give no access to data, and not sign grants. Its common name is the user.
     ///

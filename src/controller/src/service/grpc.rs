@@ -121,16 +121,6 @@ impl<D: Directory> ControllerService<D> {
         Ok((key, group))
     }
 
-    /// Checks the permission to administer a group.
-    async fn check_administrator(&self, caller: &Caller, namespace: &str, name: &str) -> Result<(), Error> {
-        let namespace = or_default(namespace, DEFAULT_NAMESPACE);
-        let with = |verb| Permission::new(verb, Resource::GroupAdministration, namespace).named(name);
-        if self.directory.admin_requires_update() || caller.has(&with(Verb::Update)).await? {
-            return caller.check(&with(Verb::Update)).await;
-        }
-        caller.check(&with(Verb::Get)).await
-    }
-
     /// Lists other namespaces with groups. Empty if access control is enabled, because the caller might not be
     /// allowed to see them.
     fn elsewhere(&self, groups: &Groups) -> String {
@@ -265,7 +255,9 @@ impl<D: Directory> Controller for ControllerService<D> {
         request: Request<GetAdminCertificateRequest>,
     ) -> Result<Response<GetAdminCertificateResponse>, Status> {
         let (caller, GetAdminCertificateRequest { namespace, name }) = self.open(request).await?;
-        self.check_administrator(&caller, &namespace, &name).await.map_err(status)?;
+        let administration =
+            Permission::new(Verb::Update, Resource::GroupAdministration, or_default(&namespace, DEFAULT_NAMESPACE));
+        caller.check(&administration.named(&name)).await.map_err(status)?;
         let ((namespace, name), group) = self.resolve_for(&caller, &namespace, &name).map_err(status)?;
         if group.ca_pem.is_empty() {
             return Ok(Response::new(GetAdminCertificateResponse::default()));

@@ -38,18 +38,16 @@ pub(super) struct ClusterDirectory {
     certificates: TtlCache<(GroupKey, String), ClientCertificate>,
     /// `spec.security.revoked` and `status.revokedUsers` of each group.
     revoked: Mutex<HashMap<GroupKey, Vec<Revocation>>>,
-    admin_requires_update: bool,
 }
 
 impl ClusterDirectory {
-    pub(super) fn new(client: Client, admin_requires_update: bool) -> Self {
+    pub(super) fn new(client: Client) -> Self {
         let now_ms = u64::try_from(Timestamp::now().as_millisecond()).unwrap_or(0);
         Self {
             catalog: Catalog::new(now_ms),
             client,
             certificates: TtlCache::new(CERTIFICATES_MAX),
             revoked: Mutex::default(),
-            admin_requires_update,
         }
     }
 
@@ -121,10 +119,6 @@ impl Directory for ClusterDirectory {
             .lock()
             .get(group)
             .is_some_and(|list| list.iter().any(|entry| credential.is_revoked_by(entry)))
-    }
-
-    fn admin_requires_update(&self) -> bool {
-        self.admin_requires_update
     }
 
     async fn admin_certificate(

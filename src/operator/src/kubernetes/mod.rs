@@ -135,7 +135,7 @@ pub fn run_with(
 
 async fn run_until(
     settings: Settings,
-    Options { cluster, console_listen, admin_requires_update }: Options,
+    Options { cluster, console_listen }: Options,
     stop: impl Future<Output = ()>,
 ) -> Result<(), OperatorError> {
     let metrics = Arc::new(Metrics::new());
@@ -148,7 +148,7 @@ async fn run_until(
         clients: WorkQueue::new(),
         unreadable: WorkQueue::new(),
     };
-    let directory = Arc::new(ClusterDirectory::new(client.clone(), admin_requires_update));
+    let directory = Arc::new(ClusterDirectory::new(client.clone()));
     let listeners = Listeners {
         groups: queues.groups.clone(),
         primitives: queues.primitives.clone(),

@@ -57,9 +57,6 @@ pub struct Options {
     pub cluster: ClusterSettings,
     /// Listen address of the web console, which has no TLS. `None` disables it.
     pub console_listen: Option<SocketAddr>,
-    /// Whether administration requires the verb `update`. Otherwise, `get` is accepted too.
-    #[doc(hidden)]
-    pub admin_requires_update: bool,
 }
 
 /// Settings of the operator.

@@ -214,14 +214,14 @@ fn denial_message_names_user_permission_and_command() {
              --serviceaccount=shop:alice --clusterrole=synod-list-partitiongroups`",
         ),
         (
-            Permission::new(Verb::Get, Resource::GroupAdministration, "shop")
+            Permission::new(Verb::Update, Resource::GroupAdministration, "shop")
                 .named("orders")
                 .denial_message(ALICE),
-            "\"system:serviceaccount:shop:alice\" cannot get partitiongroups.synod.dev/admin \"orders\" in namespace \
+            "\"system:serviceaccount:shop:alice\" cannot update partitiongroups.synod.dev/admin \"orders\" in namespace \
              \"shop\": ask an administrator to run `kubectl --namespace shop create role \
-             synod-get-admin:orders --verb=get --resource=partitiongroups.synod.dev/admin --resource-name=orders` \
-             and `kubectl --namespace shop create rolebinding synod-get-admin:orders:shop:alice \
-             --serviceaccount=shop:alice --role=synod-get-admin:orders`; \
+             synod-update-admin:orders --verb=update --resource=partitiongroups.synod.dev/admin --resource-name=orders` \
+             and `kubectl --namespace shop create rolebinding synod-update-admin:orders:shop:alice \
+             --serviceaccount=shop:alice --role=synod-update-admin:orders`; \
              this permission also allows changing the group",
         ),
     ];

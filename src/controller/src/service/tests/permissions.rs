@@ -98,7 +98,7 @@ async fn each_call_requires_its_permission() {
     let delete = DeleteGroupRequest { namespace: shop(), name: orders() };
     requires!(delete_group(delete), Delete PartitionGroups in "shop", "orders");
     let administer = GetAdminCertificateRequest { namespace: shop(), name: orders() };
-    requires!(get_admin_certificate(administer), Get GroupAdministration in "shop", "orders");
+    requires!(get_admin_certificate(administer), Update GroupAdministration in "shop", "orders");
     let grant = GetGrantRequest { namespace: shop(), name: "books".into(), applications: Vec::new() };
     requires!(get_grant(grant), Get PartitionGroups in "shop", "books");
 
