@@ -158,6 +158,8 @@ pub mod reasons {
     pub const GROUP_NOT_READY: &str = "GroupNotReady";
     /// A primitive of another type has the name.
     pub const NAME_TAKEN: &str = "NameTaken";
+    /// The primitive is a keyspace whose Auth is enabled, so a Primitive cannot change its options.
+    pub const PROTECTED_BY_ETCD_AUTH: &str = "ProtectedByEtcdAuth";
     /// An older object declares the same primitive.
     pub const ALREADY_DECLARED: &str = "AlreadyDeclared";
     /// Another object declares the same primitive with the deletion policy `Retain`, or has just done so.

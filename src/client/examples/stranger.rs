@@ -64,6 +64,7 @@ impl Forged {
             expires_s: now + 600,
             level: AccessLevel::Administer.number(),
             applications: Vec::new(),
+            etcd_level: 0,
         };
         let grant = Signer::from_pem(&certificate, &key)?.sign(&grant)?;
         Ok(Self { certificate, key, grant })

@@ -19,6 +19,7 @@ use synod_node::SystemClock;
 use synod_proto::DESCRIPTORS;
 use synod_proto::controller::v1::{Group, Partition, controller_server};
 use synod_storage::disk::make_private;
+use synod_types::internal::EtcdPermission;
 use synod_types::Clock as _;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -203,7 +204,7 @@ async fn create_all(directory: &LocalDirectory, primitives: &[Primitive]) {
     join_all(primitives.iter().map(|primitive| async move {
         let (group, key) = (group_of(primitive), PrimitiveKey::from(primitive));
         loop {
-            match create_primitive(directory, &group, &key, options_of(primitive)).await {
+            match create_primitive(directory, &group, &key, options_of(primitive), EtcdPermission::Missing).await {
                 Err(error) if error.is_retryable() => tokio::time::sleep(PRIMITIVE_RETRY).await,
                 Err(error) => {
                     let (kind, name) = (key.kind, &key.name);

@@ -49,6 +49,7 @@ fn grant() -> Grant {
         expires_s: (now() + HOUR).as_secs(),
         level: 1,
         applications: vec![ApplicationGrant { application: "orders".into(), level: 2 }],
+        etcd_level: 3,
     }
 }
 

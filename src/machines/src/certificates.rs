@@ -285,6 +285,7 @@ impl GroupFile {
             issued_ms: now_ms(),
             level: None,
             applications: BTreeMap::new(),
+            etcd: None,
         };
         for permission in allowed {
             let (word, application) =

@@ -13,4 +13,7 @@ pub use crate::engine::split::{end_transaction, keep_share};
 pub use crate::features::leases::leader_changed;
 pub use crate::features::undo::extract::Settled;
 pub use crate::features::undo::layout::can_undo;
+pub use crate::kinds::keyspace::protection::{
+    any_protected_keyspace, etcd_level_of_command, etcd_level_of_query, might_enable_auth, protected_keyspace,
+};
 pub use crate::records::contents::{free_unused_chunks, has_unused_chunks};

@@ -27,6 +27,8 @@ mod corked;
 pub mod crypto;
 mod envelopes;
 #[cfg(feature = "grpc")]
+mod etcd_permission;
+#[cfg(feature = "grpc")]
 #[doc(hidden)]
 pub mod internal;
 mod kind;

@@ -12,6 +12,7 @@ use synod_protocol::{Configuration, Message, Persist, Role, SnapshotMetadata, To
 use synod_storage::internal::{Piece, PieceId};
 use synod_storage::state::{StateSnapshot, StateStore};
 use synod_types::internal::space::Space;
+use synod_types::internal::EtcdPermission;
 use synod_types::{Error, FeatureLevel, Index, Limits, LogIndex, MemberId, Position, Term};
 
 use crate::Features;
@@ -137,6 +138,8 @@ pub enum Input {
     Persisted(Token),
     /// The user of a client and its permissions. Replaces the previous one.
     Caller(ClientId, Arc<Caller>),
+    /// What a client can do with keyspaces whose Auth is enabled. Must precede its requests. Without it, the client is exempt.
+    EtcdPermission(ClientId, EtcdPermission),
     /// A request from a client.
     Request(ClientId, Request),
     /// A client disconnected. Nothing more is sent to it; its session stays open.

@@ -106,6 +106,11 @@ impl PrimitiveId {
         self.0 >> Self::HASH_BITS == Self::prefix(kind)
     }
 
+    /// The lowest ID that a primitive of this type can have. The IDs of a type are adjacent.
+    pub const fn first_of(kind: PrimitiveKind) -> Self {
+        Self(Self::prefix(kind) << Self::HASH_BITS)
+    }
+
     const fn prefix(kind: PrimitiveKind) -> u64 {
         0b10_0000 | kind as u64
     }

@@ -1,6 +1,7 @@
 //! Items for the other crates of Synod. They can change in any release.
 
 pub use crate::access::{CERTIFICATE_PREFIX, Rule, advise_certificate};
+pub use crate::etcd_permission::EtcdPermission;
 pub use crate::feature::Feature;
 pub use crate::invalid_field::{InvalidField, OutOfRange};
 pub use crate::reason::Reason;

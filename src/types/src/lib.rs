@@ -10,6 +10,7 @@
 mod access;
 mod controller;
 mod error;
+mod etcd_permission;
 mod feature;
 mod ids;
 #[doc(hidden)]

@@ -8,6 +8,9 @@ pub(crate) const FILE: &str = "groupclients-policy.yaml";
 /// The resource whose permissions the policy checks.
 const DATA: &str = "authorizer.group('synod.dev').resource('partitiongroups').subresource('data').namespace(request.namespace)";
 
+/// The resource for the keyspaces that etcd's Auth protects.
+const ETCD: &str = "authorizer.group('synod.dev').resource('partitiongroups').subresource('etcd').namespace(request.namespace)";
+
 /// The policy and its binding, in YAML.
 pub(crate) fn render() -> String {
     let validations: Vec<_> = (0..CLIENT_APPLICATIONS_MAX).map(validation).collect();
@@ -15,6 +18,7 @@ pub(crate) fn render() -> String {
         .replace("EACH_APPLICATION", &validations.join("\n"))
         .replace("APPLICATIONS_MAX", &CLIENT_APPLICATIONS_MAX.to_string())
         .replace("DATA", DATA)
+        .replace("ETCD", ETCD)
 }
 
 fn validation(index: usize) -> String {

@@ -58,6 +58,7 @@ pub(super) fn grant(level: Option<AccessLevel>) -> Grant {
         expires_s: now_s() + 60,
         level: level.map_or(0, AccessLevel::number),
         applications: Vec::new(),
+        etcd_level: 0,
     }
 }
 

@@ -49,6 +49,7 @@ impl Setup {
             issued_ms: self.issued_ms.fetch_add(1, Ordering::Relaxed) + 1,
             level: None,
             applications: BTreeMap::from([("default".to_owned(), level)]),
+            etcd: None,
         };
         self.cluster.group.ca().issue_with(&[&client.uri()], |params| {
             params.distinguished_name = DistinguishedName::new();

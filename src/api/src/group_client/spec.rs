@@ -96,6 +96,12 @@ pub struct GroupClientSpec {
     #[x_kube(merge_strategy = ListMerge::Map(vec!["name".to_owned()]))]
     pub applications: Vec<ApplicationAccess>,
 
+    /// Permission for the keyspace of etcd clients while its Auth is enabled: `Read`, `Write` or `Delete`. etcd's users and roles do
+    /// not restrict it. The client also needs the permission for the application `default`. You need the same permission for
+    /// `partitiongroups/etcd` to declare it. Defaults to none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub etcd: Option<ClientAccess>,
+
     /// Name of the Secret that the operator creates, with the keys `ca.crt`, `tls.crt`, `tls.key` and `addresses`. Defaults
     /// to `metadata.name`. Immutable.
     #[serde(default, skip_serializing_if = "Option::is_none")]

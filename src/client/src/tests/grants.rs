@@ -59,6 +59,7 @@ impl Issuer {
             expires_s: (now + self.lifetime - CLOCK_SKEW).as_secs(),
             level: 0,
             applications,
+            etcd_level: 0,
         };
         let Pair { certificate, key } = &self.operator;
         let signed = Signer::from_pem(certificate, key).unwrap().sign(&grant).unwrap().into();

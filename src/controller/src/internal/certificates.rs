@@ -52,7 +52,8 @@ impl Signer {
         let mut params = params("", period);
         params.distinguished_name = DistinguishedName::new();
         params.distinguished_name.push(DnType::OrganizationalUnitName, "Synod clients");
-        self.sign(params, vec![SanType::URI(client.uri().try_into()?)], false)
+        let names = client.uris().into_iter().map(|uri| uri.try_into().map(SanType::URI));
+        self.sign(params, names.collect::<Result<_, _>>()?, false)
     }
 
     fn sign(

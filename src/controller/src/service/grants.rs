@@ -1,18 +1,21 @@
 //! Grants: the permissions of a caller for the data of a group, signed for its replicas.
 //!
 //! RBAC decides, with the resource `partitiongroups/data`. The name of the object is `GROUP` for all applications of a
-//! group, and `GROUP/APPLICATION` for one.
+//! group, and `GROUP/APPLICATION` for one. While etcd's Auth protects a keyspace, that also needs `partitiongroups/etcd`,
+//! with the name `GROUP`.
 
 use std::time::{Duration, SystemTime};
 
 use synod_grants::Signer;
 use synod_proto::access::v1::{ApplicationGrant, Grant};
 use synod_proto::controller::v1::GetGrantResponse;
-use synod_types::{AccessLevel, Application, Error, ErrorCode};
+use synod_types::internal::EtcdPermission;
+use synod_types::{AccessLevel, Application, Error, ErrorCode, PrimitiveKind};
 
 use super::access::{Caller, Permission, Resource, Verb};
 use super::catalog::GroupKey;
 use super::directory::Directory;
+use super::primitives::PrimitiveKey;
 use crate::channel::ClientCertificate;
 
 /// How long a grant is valid. A client keeps its access for half of this time if the controller is not available. A
@@ -34,15 +37,7 @@ pub(super) async fn issue<D: Directory>(
     (namespace, name): &GroupKey,
     applications: Vec<String>,
 ) -> Result<GetGrantResponse, Error> {
-    let level_of = async |object: &str| {
-        for level in AccessLevel::ALL.into_iter().rev() {
-            let permission = Permission::new(verb(level), Resource::GroupData, namespace).named(object);
-            if caller.has(&permission).await? {
-                return Ok::<_, Error>(Some(level));
-            }
-        }
-        Ok(None)
-    };
+    let level_of = async |object: &str| highest_level(caller, Resource::GroupData, namespace, object).await;
     let for_all = level_of(name).await?;
     let applications = match check(&applications) {
         Err(error) if for_all.is_none() => return Err(error),
@@ -61,6 +56,7 @@ pub(super) async fn issue<D: Directory>(
     if for_all.is_none() && additional.is_empty() {
         return Err(AccessLevel::Read.denial(&user, &group, applications.first().map(String::as_str)));
     }
+    let etcd_level = highest_level(caller, Resource::GroupEtcd, namespace, name).await?;
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     let grant = Grant {
         group,
@@ -69,12 +65,51 @@ pub(super) async fn issue<D: Directory>(
         expires_s: (now + LIFETIME).as_secs(),
         level: for_all.map_or(0, AccessLevel::number),
         applications: additional,
+        etcd_level: etcd_level.map_or(0, AccessLevel::number),
     };
     let ClientCertificate { certificate, key } = directory.operator_certificate(namespace, name).await?;
     let signed = Signer::from_pem(&certificate, &key)
         .and_then(|signer| signer.sign(&grant))
         .map_err(|error| Error::new(ErrorCode::Unavailable, error.to_string()))?;
     Ok(GetGrantResponse { grant: signed.into(), lifetime_ms: LIFETIME.as_millis() as u64 })
+}
+
+/// Checks a permission for a primitive on which the controller acts for a caller, with its own certificate. Returns the etcd
+/// permission of the caller, which only the replica can check.
+///
+/// # Errors
+/// As [`issue`].
+pub(super) async fn check_primitive(
+    caller: &Caller,
+    (namespace, name): &GroupKey,
+    primitive: &PrimitiveKey,
+    level: AccessLevel,
+) -> Result<EtcdPermission, Error> {
+    let application = primitive.application.as_str();
+    let allows = async |object: &str| {
+        highest_level(caller, Resource::GroupData, namespace, object).await.map(|found| found >= Some(level))
+    };
+    if !allows(name).await? && !allows(&format!("{name}/{application}")).await? {
+        return Err(level.denial(caller.name(), &format!("{namespace}/{name}"), Some(application)));
+    }
+    if primitive.kind != PrimitiveKind::Keyspace || caller.is_anonymous() {
+        return Ok(EtcdPermission::Missing);
+    }
+    Ok(highest_level(caller, Resource::GroupEtcd, namespace, name).await?.into())
+}
+
+async fn highest_level(
+    caller: &Caller,
+    resource: Resource,
+    namespace: &str,
+    object: &str,
+) -> Result<Option<AccessLevel>, Error> {
+    for level in AccessLevel::ALL.into_iter().rev() {
+        if caller.has(&Permission::new(verb(level), resource, namespace).named(object)).await? {
+            return Ok(Some(level));
+        }
+    }
+    Ok(None)
 }
 
 fn check(applications: &[String]) -> Result<(), Error> {

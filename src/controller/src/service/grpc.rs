@@ -15,7 +15,7 @@ use synod_proto::controller::v1::{
     WatchGroupsResponse,
 };
 use synod_proto::types::v1 as wire;
-use synod_types::{DEFAULT_APPLICATION, DEFAULT_NAMESPACE, Error, ErrorCode, PrimitiveKind};
+use synod_types::{AccessLevel, DEFAULT_APPLICATION, DEFAULT_NAMESPACE, Error, ErrorCode, PrimitiveKind};
 use tokio::sync::watch;
 use tonic::{Request, Response, Status};
 
@@ -339,7 +339,8 @@ impl<D: Directory> Controller for ControllerService<D> {
         let (key, _) = self.resolve_for(&caller, &namespace, &declared.spec.group).map_err(status)?;
         let primitive = PrimitiveKey::from(&*declared);
         let options = options_of(&declared);
-        let created = create_primitive(&*self.directory, &key, &primitive, options.clone());
+        let etcd = grants::check_primitive(&caller, &key, &primitive, AccessLevel::Write).await.map_err(status)?;
+        let created = create_primitive(&*self.directory, &key, &primitive, options.clone(), etcd);
         let partitions = created.await.map_err(status)?;
         let PrimitiveKey { application, kind, name } = primitive;
         let (namespace, group) = key;
@@ -367,7 +368,9 @@ impl<D: Directory> Controller for ControllerService<D> {
         let application = or_default(&application, DEFAULT_APPLICATION).to_owned();
         let (key, _) = self.resolve_for(&caller, &namespace, &group).map_err(status)?;
         let primitive = PrimitiveKey { application, kind, name };
-        delete_primitive(&*self.directory, &key, &primitive).await.map_err(status)?;
+        let etcd =
+            grants::check_primitive(&caller, &key, &primitive, AccessLevel::Administer).await.map_err(status)?;
+        delete_primitive(&*self.directory, &key, &primitive, etcd).await.map_err(status)?;
         Ok(Response::new(DeletePrimitiveResponse {}))
     }
 }

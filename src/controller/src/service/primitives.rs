@@ -8,6 +8,7 @@ use futures::StreamExt as _;
 use futures::future::try_join_all;
 use prost::bytes::Bytes;
 use synod_proto::controller::v1::{Group, Primitive};
+use synod_proto::keyspace::v1::{CheckIdentityRequest, CheckIdentityResponse};
 use synod_proto::primitive::v1::command::Operation as Write;
 use synod_proto::primitive::v1::query::Operation as Read;
 use synod_proto::primitive::v1::{
@@ -17,7 +18,8 @@ use synod_proto::primitive::v1::{
 use synod_proto::session::v1::session_client::SessionClient;
 use synod_proto::session::v1::{ClientFrame, Consistency, Hello, Propose, Query, Request, reply, request};
 use synod_proto::types::v1 as wire;
-use synod_types::{Error, ErrorCode, PartitionId, PrimitiveId, PrimitiveKind, Slot, SlotTable};
+use synod_types::internal::EtcdPermission;
+use synod_types::{DEFAULT_APPLICATION, Error, ErrorCode, PartitionId, PrimitiveId, PrimitiveKind, Slot, SlotTable};
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -64,7 +66,7 @@ impl PrimitiveKey {
 ///
 /// # Errors
 /// - [`ErrorCode::NotFound`] if the group does not exist.
-/// - [`ErrorCode::Forbidden`] if a primitive of another type has this name.
+/// - [`ErrorCode::Forbidden`] if a primitive of another type has this name, or etcd's Auth protects it and `etcd` does not allow a change.
 /// - [`ErrorCode::Invalid`] if the name or an option is invalid.
 /// - The error of a partition that is not available.
 pub async fn create_primitive<D: Directory>(
@@ -72,8 +74,9 @@ pub async fn create_primitive<D: Directory>(
     group: &GroupKey,
     primitive: &PrimitiveKey,
     options: Option<Options>,
+    etcd: EtcdPermission,
 ) -> Result<Vec<u32>, Error> {
-    let group_client = GroupClient::new(directory, group).await?;
+    let group_client = GroupClient { etcd, ..GroupClient::new(directory, group).await? };
     let create = Write::Create(Create {
         application: primitive.application.clone(),
         kind: primitive.kind.number(),
@@ -94,13 +97,15 @@ pub async fn create_primitive<D: Directory>(
 ///
 /// # Errors
 /// - [`ErrorCode::NotFound`] if the group or the primitive does not exist.
+/// - [`ErrorCode::Forbidden`] if etcd's Auth protects it, and `etcd` does not allow its deletion.
 /// - The error of a partition that is not available.
 pub async fn delete_primitive<D: Directory>(
     directory: &D,
     group: &GroupKey,
     primitive: &PrimitiveKey,
+    etcd: EtcdPermission,
 ) -> Result<(), Error> {
-    let group_client = GroupClient::new(directory, group).await?;
+    let group_client = GroupClient { etcd, ..GroupClient::new(directory, group).await? };
     let (name_owner, others) = group_client.partitions_of(primitive)?;
     let (found, _) = group_client.describe(&primitive.application, usize::MAX, false).await?;
     if !found.iter().any(|(_, description)| is(description, primitive)) {
@@ -114,6 +119,29 @@ pub async fn delete_primitive<D: Directory>(
         |partition| group_client.write::<DeleteResponse>(partition, primitive, Write::Delete(Delete {}));
     try_join_all(others.iter().map(|partition| delete_on(*partition))).await?;
     delete_on(name_owner).await.map(drop)
+}
+
+/// Whether etcd's Auth protects a keyspace of the application `default`.
+///
+/// # Errors
+/// - [`ErrorCode::NotFound`] if the group does not exist.
+/// - The error of a partition that is not available.
+pub async fn is_etcd_auth_enabled<D: Directory>(
+    directory: &D,
+    group: &GroupKey,
+    keyspace: &str,
+) -> Result<bool, Error> {
+    let group_client = GroupClient::new(directory, group).await?;
+    let query = PrimitiveQuery {
+        primitive: PrimitiveId::of(DEFAULT_APPLICATION, PrimitiveKind::Keyspace, keyspace).get(),
+        operation: Some(Read::KeyspaceCheckIdentity(CheckIdentityRequest::default())),
+        ..Default::default()
+    };
+    let query = query.encode_to_vec().into();
+    let body = Query { consistency: Consistency::Linearizable as i32, seen_index: 0, query };
+    let partition = group_client.slots.partition_of(keyspace.as_bytes());
+    let response: CheckIdentityResponse = decoded(group_client.call(partition, request::Body::Query(body)).await?)?;
+    Ok(response.enabled)
 }
 
 /// Lists the primitives of an application, or of all applications if `application` is empty. Sorted by application
@@ -201,6 +229,8 @@ struct GroupClient {
     slots: SlotTable,
     /// With it, the replicas accept every request. `None` without TLS.
     certificate: Option<ClientCertificate>,
+    /// The permission of the user for which the controller acts. It limits what the certificate allows.
+    etcd: EtcdPermission,
 }
 
 impl GroupClient {
@@ -218,7 +248,7 @@ impl GroupClient {
             .iter()
             .filter_map(|moved| Some((Slot(u16::try_from(moved.slot).ok()?), PartitionId(moved.partition))));
         let slots = SlotTable::with_moves(partitions, group.slots, moved)?;
-        Ok(Self { groups, key: key.clone(), slots, certificate })
+        Ok(Self { groups, key: key.clone(), slots, certificate, etcd: EtcdPermission::Missing })
     }
 
     /// The partition that owns the name, and the other partitions that store a part of the primitive.
@@ -289,7 +319,7 @@ impl GroupClient {
             let error = match hint.take().map_or_else(|| self.leader_of(partition), Ok) {
                 Ok(address) => {
                     let tls = self.tls()?;
-                    let response = ask(&address, tls.as_ref(), &self.key, partition, body.clone());
+                    let response = ask(&address, tls.as_ref(), &self.key, partition, self.etcd, body.clone());
                     match timeout_at(deadline, response).await {
                         Ok(Ok(response)) => return Ok(response),
                         Ok(Err(error)) => {
@@ -347,6 +377,7 @@ async fn ask(
     tls: Option<&NodeTls>,
     group: &GroupKey,
     partition: PartitionId,
+    etcd: EtcdPermission,
     body: request::Body,
 ) -> Result<Bytes, wire::Error> {
     let unavailable = |why: &dyn std::fmt::Display| {
@@ -368,7 +399,9 @@ async fn ask(
     let no_more = futures::stream::once(done).filter_map(|_| futures::future::ready(None));
     let frames = futures::stream::once(async { frame }).chain(no_more);
     let mut client = SessionClient::new(endpoint.connect_lazy());
-    let responses = client.stream(synod_proto::session_stream(frames)).await.map_err(|status| {
+    let mut request = synod_proto::session_stream(frames);
+    synod_proto::internal::limit_etcd_permission(request.metadata_mut(), etcd);
+    let responses = client.stream(request).await.map_err(|status| {
         // Only errors of the connection have a source.
         std::error::Error::source(&status)
             .map_or_else(|| wire::Error::from_status(&status), |error| unavailable(&error))

@@ -1,10 +1,12 @@
-//! The name and the scope of a client, as one URI in its certificate:
+//! The name and the scope of a client, as URIs in its certificate:
 //!
 //! ```text
 //!   synod://shop/main/clients/cart?issued=1772366400000&all=read&write=orders&delete=carts
+//!   synod://shop/main/clients/cart/etcd/read
 //! ```
 //!
-//! PERSISTED. Nodes of earlier releases ignore this URI, so for them the certificate allows nothing.
+//! PERSISTED. Nodes ignore a URI that they do not know. The etcd permission has its own, so a client can get it before its
+//! nodes are upgraded.
 
 use std::collections::BTreeMap;
 
@@ -30,6 +32,8 @@ pub struct ClientIdentity {
     pub level: Option<AccessLevel>,
     /// Additional permissions for single applications.
     pub applications: BTreeMap<String, AccessLevel>,
+    /// The permission for keyspaces that etcd's Auth protects.
+    pub etcd: Option<AccessLevel>,
 }
 
 impl ClientIdentity {
@@ -66,7 +70,16 @@ impl ClientIdentity {
         Err(Error::new(ErrorCode::Invalid, message))
     }
 
-    /// The URI for the certificate.
+    /// The URIs for the certificate.
+    pub fn uris(&self) -> Vec<String> {
+        [self.uri()].into_iter().chain(self.etcd.map(|level| self.etcd_uri(level))).collect()
+    }
+
+    fn etcd_uri(&self, level: AccessLevel) -> String {
+        format!("synod://{}/clients/{}/etcd/{}", self.group, self.name, Self::word(level))
+    }
+
+    /// The URI with the name and the permissions for applications.
     pub fn uri(&self) -> String {
         let mut query = Serializer::new(String::new());
         query.append_pair("issued", &self.issued_ms.to_string());
@@ -78,7 +91,13 @@ impl ClientIdentity {
     /// The client that a certificate in DER is for. This does not verify the certificate.
     pub fn of(certificate: &[u8]) -> Option<Self> {
         let certificate = CertificateDer::from(certificate);
-        EndEntityCert::try_from(&certificate).ok()?.valid_uri_names().find_map(Self::parse)
+        Self::of_uris(&Vec::from_iter(EndEntityCert::try_from(&certificate).ok()?.valid_uri_names()))
+    }
+
+    fn of_uris(uris: &[&str]) -> Option<Self> {
+        let client = uris.iter().copied().find_map(Self::parse)?;
+        let etcd = AccessLevel::ALL.into_iter().rfind(|level| uris.contains(&client.etcd_uri(*level).as_str()));
+        Some(Self { etcd, ..client })
     }
 
     /// As [`ClientIdentity::of`], for the first certificate in PEM.
@@ -99,6 +118,7 @@ impl ClientIdentity {
             issued_ms: 0,
             level: None,
             applications: BTreeMap::new(),
+            etcd: None,
         };
         for (key, value) in form_urlencoded::parse(query.as_bytes()) {
             match &*key {
@@ -122,6 +142,7 @@ mod tests {
             issued_ms: 17,
             level: Some(AccessLevel::Read),
             applications: applications.iter().map(|(name, level)| ((*name).to_owned(), *level)).collect(),
+            etcd: None,
         }
     }
 
@@ -131,6 +152,17 @@ mod tests {
         let uri = "synod://shop/main/clients/cart?issued=17&all=read&delete=carts&write=orders";
         assert_eq!(client.uri(), uri);
         assert_eq!(ClientIdentity::parse(uri), Some(client));
+    }
+
+    #[test]
+    fn etcd_permission_has_a_uri_of_its_own_for_one_client_of_one_group() {
+        let client = ClientIdentity { etcd: Some(AccessLevel::Write), ..cart(&[]) };
+        let uris = ["synod://shop/main/clients/cart?issued=17&all=read", "synod://shop/main/clients/cart/etcd/write"];
+        assert_eq!(client.uris(), uris);
+        assert_eq!(ClientIdentity::of_uris(&uris), Some(client));
+        for other in ["synod://shop/other/clients/cart/etcd/write", "synod://shop/main/clients/till/etcd/write"] {
+            assert_eq!(ClientIdentity::of_uris(&[uris[0], other]), Some(cart(&[])), "{other}");
+        }
     }
 
     #[test]

@@ -17,7 +17,7 @@ use synod_protocol::{Leadership, Message, Persist, Role};
 use synod_replica::internal::{Effect, FitnessReport, Input, Replica, Unfit, memory_share};
 use synod_replica::{ClientId, DamagedFile, Status, Tag, wire};
 use synod_storage::internal::Piece;
-use synod_types::internal::Feature;
+use synod_types::internal::{EtcdPermission, Feature};
 use synod_types::internal::space::{Space, Volume};
 use synod_types::{
     Clock as _, Error, ErrorCode, Index, LogIndex, MemberId, Monotonic, REDUCE_STATE, StatePressure, Term,
@@ -58,8 +58,8 @@ pub(crate) enum Mail {
     Input(Input),
     /// A message from another member.
     Message(Message, Sender),
-    /// A new client, the outbox for its replies, and who it is, for the accounts and the audit log.
-    Connect(ClientId, Outbox, Origin, Option<Source>),
+    /// A new client, the outbox for its replies, who it is, for the accounts and the audit log, and its etcd permission.
+    Connect(ClientId, Outbox, Origin, Option<Source>, EtcdPermission),
     /// Requests of a client, their size in bytes, and the time of their arrival.
     Requests(ClientId, Vec<Request>, usize, Monotonic),
     /// The trace IDs of the last requests of a client.
@@ -363,7 +363,10 @@ impl Worker {
                 self.replica.handle(now, input);
             }
             Mail::Input(input) => self.replica.handle(now, input),
-            Mail::Connect(client, outbox, origin, source) => {
+            Mail::Connect(client, outbox, origin, source, etcd) => {
+                if etcd != EtcdPermission::Exempt {
+                    self.replica.handle(now, Input::EtcdPermission(client, etcd));
+                }
                 self.audit.connected(client, &origin, source);
                 self.clients.insert(client, (outbox, origin));
             }

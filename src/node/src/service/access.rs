@@ -16,6 +16,7 @@
 //! - Streams end when their grant expires or is revoked. For certificates, the TLS layer closes the connection instead.
 //! - The node that has admitted a call must still clean up after it. So only that node applies revocations, and it can use an
 //!   expired grant a little longer.
+//! - The node that has admitted a call determines its etcd permission, because only that node knows the port of the call.
 //!
 //! Which request needs which permission is decided by the replica.
 
@@ -34,6 +35,8 @@ use prost::Message as _;
 use synod_grants::CLOCK_SKEW;
 use synod_proto::GRANT_METADATA;
 use synod_proto::access::v1::SignedGrant;
+use synod_proto::internal::etcd_permission_limit;
+use synod_types::internal::EtcdPermission;
 use synod_types::{Error, ErrorCode};
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use tonic::codegen::http;
@@ -152,7 +155,28 @@ impl Authenticator {
         } else if caller.scope().is_none() {
             caller.name = certificate.and_then(|it| it.name.clone());
         }
+        caller.etcd = self.etcd_permission(request, &caller, is_stream);
         Ok(caller)
+    }
+
+    /// What an admitted caller can do with a keyspace whose Auth is enabled. Open access does not include that.
+    fn etcd_permission<T>(&self, request: &Request<T>, caller: &Caller, is_stream: bool) -> EtcdPermission {
+        if self.is_for_etcd {
+            return EtcdPermission::Exempt;
+        }
+        let limit = is_stream.then(|| etcd_permission_limit(request.metadata())).flatten();
+        let Some(verifier) = &self.verifier else {
+            // Without TLS, the node cannot verify that a stream is from a node or from the controller.
+            let of_others = if caller.is_forwarded { EtcdPermission::Exempt } else { EtcdPermission::Missing };
+            return limit.unwrap_or(of_others);
+        };
+        let peer = request.extensions().get::<Peer>();
+        if peer.is_some_and(|peer| verifier.is_member(&peer.identity)) {
+            return limit.unwrap_or(EtcdPermission::Exempt);
+        }
+        // With open access, a caller has no scope, but its certificate can.
+        let of_certificate = || verifier.of_this_group(peer?.certificate.as_ref()?.scope.as_ref()?).ok()?.etcd;
+        caller.scope().map_or_else(of_certificate, |scope| scope.etcd).into()
     }
 
     /// The permissions of a connection without a scope.
@@ -201,7 +225,7 @@ impl Authenticator {
             return Err(Error::new(ErrorCode::Forbidden, message));
         }
         // Watches are checked when they start.
-        if scope.user != before.user {
+        if (&scope.user, scope.etcd) != (&before.user, before.etcd) {
             let message = "the permissions of the user have changed: open another stream";
             return Err(Error::new(ErrorCode::Unavailable, message));
         }
@@ -303,7 +327,7 @@ impl Verifier {
                 scope
             }
         };
-        let caller = Caller { permissions: Permissions::Limited(scope), name: None, is_forwarded };
+        let caller = Caller { is_forwarded, ..Permissions::Limited(scope).into() };
         Ok(if is_forwarded { caller.for_cleanup() } else { caller })
     }
 

@@ -29,7 +29,7 @@ use synod_replica::machine::check_member;
 use synod_replica::{
     Admin as Command, BootstrapConfiguration, Configuration, FIRST_LEVEL, Status as CoreStatus,
 };
-use synod_types::internal::Feature;
+use synod_types::internal::{EtcdPermission, Feature};
 use synod_types::internal::space::Volume;
 use synod_types::{
     Error, ErrorCode, FeatureLevel, Limits, LogIndex, LogTime, MemberId, PartitionId, SlotTable, Term,
@@ -275,10 +275,21 @@ impl Admin for AdminService {
     ) -> Result<Response<Self::ExportBackupStream>, Status> {
         let caller = self.authenticator.authenticate(&request);
         let ExportBackupRequest { group, partition } = authorized(request, |request| &request.group)?;
-        caller.and_then(|caller| caller.check_reads_all(&group, partition)).map_err(status)?;
+        let caller = caller.map_err(status)?;
+        caller.check_reads_all(&group, partition).map_err(status)?;
         let running = self.host.running(&group, partition).map_err(status)?;
+        let etcd = caller.etcd_permission();
+        check_etcd_copy(&running, etcd).await.map_err(status)?;
         let messages = backup::export(&running).await.map_err(status)?;
-        Ok(Response::new(ReceiverStream::new(messages).map(|message| message.map_err(status)).boxed()))
+        // The export follows the log, so Auth can be enabled meanwhile.
+        let checked = ReceiverStream::new(messages).then(move |message| {
+            let running = running.clone();
+            async move {
+                let message = message?;
+                check_etcd_copy(&running, etcd).await.map(|()| message)
+            }
+        });
+        Ok(Response::new(checked.map(|message| message.map_err(status)).boxed()))
     }
 
     async fn plan_restore(
@@ -323,6 +334,11 @@ impl Admin for AdminService {
         self.revocations.store().await.map_err(status)?;
         Ok(Response::new(RevokeResponse {}))
     }
+}
+
+/// Checks that a caller can get a copy of all that a replica has applied so far.
+async fn check_etcd_copy(running: &Running, permission: EtcdPermission) -> Result<(), Error> {
+    running.inspect(move |replica| replica.check_etcd_copy(permission)).await?
 }
 
 /// Returns the message of a request, if its sender can administer the group.

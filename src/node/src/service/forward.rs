@@ -278,7 +278,7 @@ async fn open(
     first: ClientFrame,
     rest: Outbound,
 ) -> Result<Streaming<ServerFrame>, Error> {
-    let Destination { address, group, partition, sender: Forwarded { grant, name } } = destination;
+    let Destination { address, group, partition, sender: Forwarded { grant, name, etcd } } = destination;
     let hello = Hello { group: group.to_string(), partition: *partition, client: FORWARDER.to_owned() };
     let outbound = futures::stream::iter([ClientFrame { hello: Some(hello), ..first }]).chain(rest);
     let mut client = SessionClient::new(channel).max_decoding_message_size(ANSWERS_BYTES_MAX);
@@ -289,6 +289,7 @@ async fn open(
     // Also without a name, because the other node would otherwise use that of this node.
     let name = name.as_ref().map_or("", Name::as_str);
     request.metadata_mut().insert_bin(CALLER_METADATA, MetadataValue::from_bytes(name.as_bytes()));
+    synod_proto::internal::limit_etcd_permission(request.metadata_mut(), *etcd);
     let accepted = client.stream(request).await;
     let answers = accepted.map_err(|status| match status.code() {
         Code::Unauthenticated if grant.as_ref().is_some_and(is_certificate) => {

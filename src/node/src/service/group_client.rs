@@ -520,6 +520,7 @@ impl GroupClient {
             sender,
             self.caller.origin(self.address, None),
             self.source.clone(),
+            self.caller.etcd_permission(),
         ));
         self.caller.introduce(client, &running);
         let local = Local { running, client, receiver };

@@ -16,6 +16,7 @@ use synod_proto::session::v1::{
 use synod_replica::internal::{Input, Unfit};
 use synod_replica::machine::check_client_name;
 use synod_replica::{ClientId, SMALL_REPLY_BYTES, Tag, payload_bytes};
+use synod_types::internal::EtcdPermission;
 use synod_types::{Error, ErrorCode};
 use tokio::sync::Notify;
 use tonic::{Request, Response, Status, Streaming};
@@ -115,7 +116,8 @@ impl SessionService {
         }
         let source = caller.source(&extensions, self.host.config().audit);
         let origin = caller.origin(address, Some(client.as_str().into()));
-        let connection = Connection::new(self.host.clone(), replica, sender, origin, source, is_node);
+        let etcd = caller.etcd_permission();
+        let connection = Connection::new(self.host.clone(), replica, sender, origin, source, etcd, is_node);
         let replies = ReplyStream::new(receiver, connection.clone());
         caller.introduce(connection.client, &connection.replica);
         if can_be_legacy {
@@ -221,11 +223,12 @@ impl Connection {
         outbox: Outbox,
         origin: Origin,
         source: Option<Source>,
+        etcd: EtcdPermission,
         is_node: bool,
     ) -> Self {
         let (client, weak) = (host.next_client(), outbox.downgrade());
         let in_flight_max = if is_node { FORWARDED_IN_FLIGHT_MAX } else { REQUESTS_IN_FLIGHT_MAX };
-        replica.send(Mail::Connect(client, outbox, origin, source));
+        replica.send(Mail::Connect(client, outbox, origin, source, etcd));
         Self { host, replica, client, outbox: weak, flow: Arc::default(), is_node, in_flight_max }
     }
 

@@ -72,7 +72,7 @@ pub fn descriptions(store: &dyn StateRead) -> impl Iterator<Item = Result<Descri
     registry::descriptions(store).map(|description| description.map_err(fault))
 }
 
-fn fault(failure: Failure) -> Fault {
+pub(crate) fn fault(failure: Failure) -> Fault {
     match failure {
         Failure::Fault(fault) => fault,
         Failure::Rejected(error) => Fault(error.to_string()),

@@ -164,6 +164,11 @@ impl Watches {
         self.watches.contains_key(&watch)
     }
 
+    /// The primitive of a watch, if the watch exists.
+    pub(crate) fn primitive_of(&self, watch: WatchId) -> Option<PrimitiveId> {
+        self.watches.get(&watch).map(|watch| watch.filter.primitive)
+    }
+
     /// Adds a watch for all changes after `position`. The history must still contain those of its primitive.
     /// If `position` is before `latest`, the watch reads from the history, and so is told when it has caught up.
     pub(crate) fn add(

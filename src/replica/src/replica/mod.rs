@@ -2,12 +2,13 @@
 
 mod committed;
 mod damage;
+mod etcd_auth;
 mod fitness;
 mod placement;
 mod requests;
 mod space;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use synod_proto::log::v1::Batch;
@@ -16,6 +17,7 @@ use synod_protocol::{
     Entry, Leadership, Message, MessageKind, Output, Protocol, Rejected, Role, SnapshotMetadata,
 };
 use synod_storage::state::{Fault, StateHash};
+use synod_types::internal::EtcdPermission;
 use synod_types::internal::space::Space;
 use synod_types::{
     Error, ErrorCode, FeatureLevel, Index, Limits, LogIndex, LogTime, MemberId, Monotonic, PrimitiveId,
@@ -61,6 +63,8 @@ pub struct Replica {
     repairs: Repairs,
     reads: Reads,
     callers: Callers,
+    /// Clients that are not in it are exempt from etcd's Auth.
+    etcd_permissions: BTreeMap<ClientId, EtcdPermission>,
     legacy: LegacyClients,
     replies: Replies,
     watches: Watches,
@@ -158,6 +162,7 @@ impl Replica {
             repairs: Repairs::default(),
             reads: Reads::default(),
             callers: Callers::default(),
+            etcd_permissions: BTreeMap::new(),
             legacy: LegacyClients::default(),
             replies: Replies::new(options.client_reply_bytes_max, options.reply_bytes_max),
             watches: Watches::new(machine.history().last(), options.events_in_flight_bytes_max),
@@ -208,9 +213,13 @@ impl Replica {
                 self.legacy.remove(client);
                 self.callers.insert(client, caller);
             }
+            Input::EtcdPermission(client, permission) => {
+                self.etcd_permissions.insert(client, permission);
+            }
             Input::Request(client, request) => self.request(client, request),
             Input::Disconnected(client) => {
                 self.callers.remove(client);
+                self.etcd_permissions.remove(&client);
                 self.legacy.remove(client);
                 self.reads.remove_client(client);
                 self.replies.disconnect(client);
@@ -283,6 +292,9 @@ impl Replica {
     fn reject(&mut self, input: Input) {
         let error = stopped();
         match input {
+            Input::EtcdPermission(client, permission) => {
+                self.etcd_permissions.insert(client, permission);
+            }
             Input::Request(client, request) => self.reject_request(client, request.tag, &error),
             Input::Admin(request, _)
             | Input::Propose(request, _)
@@ -724,7 +736,7 @@ impl Replica {
     }
 
     fn deliver_events(&mut self) {
-        let (mut deliveries, ended) =
+        let (mut deliveries, mut ended) =
             self.watches.advance(self.machine.history(), &|fault| self.repairs.loss(fault));
         if self.watches.wait_for_files() {
             self.repairs.retry_soon(self.now);
@@ -733,9 +745,17 @@ impl Replica {
             self.next_progress = self.now + self.options.progress_interval;
             deliveries.extend(self.watches.progress());
         }
+        let mut denied = BTreeMap::new();
         for Delivery { watch: (client, tag), events, position } in deliveries {
-            self.effects.push(Effect::Deliver { client, tag, events, position });
+            match self.check_etcd_watch((client, tag)) {
+                Ok(()) => self.effects.push(Effect::Deliver { client, tag, events, position }),
+                Err(error) => {
+                    self.watches.sent(client, events.iter().map(|event| event.len()).sum());
+                    denied.insert((client, tag), error);
+                }
+            }
         }
+        ended.extend(denied.into_iter().filter(|(watch, _)| self.watches.remove(*watch)));
         for ((client, tag), error) in ended {
             self.reply_error(client, tag, &error);
         }

@@ -230,6 +230,7 @@ impl Replica {
         let term = self.protocol.leadership().term;
         let command = self.options.features.check_for_log(&proposal, decoded, &self.machine, term)?;
         let proposal = self.callers.authorize(client, proposal, command.as_deref(), &self.machine)?;
+        command.as_deref().map_or(Ok(()), |command| self.check_etcd_write(client, &proposal, command))?;
         self.check_space(&proposal)?;
         // An earlier attempt of the request might still be in the log.
         let has_session = proposal.session_id != 0 || proposal.chosen_session.is_some();
@@ -452,7 +453,8 @@ impl Replica {
             self.reply(client, tag, known.map_or_else(|error| self.error_body(&error), reply::Body::Result));
             return Ok(());
         }
-        if let Err(error) = self.callers.check_read(client, &read, &self.machine)? {
+        let checked = self.callers.check_read(client, &read, &self.machine)?;
+        if let Err(error) = checked.and_then(|()| self.check_etcd_read(client, &read)) {
             self.reply_error(client, tag, &error);
             return Ok(());
         }

@@ -62,6 +62,8 @@ struct Proposed {
     /// The size of all entries that waited at the end of the flush that proposed it.
     waiting_bytes: usize,
     waiters: Vec<Waiter>,
+    /// The keyspaces whose Auth it might enable.
+    enables_auth: Vec<u64>,
 }
 
 /// Writes that have not been answered yet.
@@ -78,6 +80,10 @@ pub(crate) struct Proposals {
     proposed_writes: usize,
     /// When a standing queue was last seen, and its heaviest application.
     overload: Option<(Monotonic, Arc<str>)>,
+    /// The keyspaces whose Auth the latest batch might enable.
+    batch_enables_auth: Vec<u64>,
+    /// False if no write in flight might enable Auth. That saves the search for one.
+    has_seen_auth: bool,
 }
 
 impl Proposals {
@@ -90,6 +96,8 @@ impl Proposals {
             proposed_bytes: 0,
             proposed_writes: 0,
             overload: None,
+            batch_enables_auth: Vec::new(),
+            has_seen_auth: false,
         }
     }
 
@@ -135,6 +143,18 @@ impl Proposals {
         self.overload.as_ref().filter(|(seen, _)| now.since(*seen) < OVERLOAD_LINGER).map(|(_, name)| &**name)
     }
 
+    /// Whether a write that might enable the Auth of a keyspace is queued, or proposed and not applied yet.
+    pub(crate) fn might_enable_auth(&mut self, keyspace: PrimitiveId) -> bool {
+        if !self.has_seen_auth {
+            return false;
+        }
+        let queued = self.queue.writes().map(|write| write.subject).filter(|subject| subject.might_enable_auth);
+        let proposed = self.proposed.values().flat_map(|entry| entry.enables_auth.iter().copied());
+        let keyspaces = Vec::from_iter(queued.map(|subject| subject.primitive).chain(proposed));
+        self.has_seen_auth = !keyspaces.is_empty();
+        keyspaces.contains(&keyspace.get())
+    }
+
     /// Queues a proposal of the leader or of an administrator.
     pub(crate) fn push_own(&mut self, proposal: Proposal, waiter: Waiter) {
         self.proposed_writes += 1;
@@ -143,6 +163,7 @@ impl Proposals {
 
     /// Queues the write of a client.
     pub(crate) fn push(&mut self, proposal: Proposal, waiter: Waiter, subject: Subject, now: Monotonic) {
+        self.has_seen_auth |= subject.might_enable_auth;
         self.queue.push(Write { bytes: len_in_batch(&proposal), proposal, waiter, since: now, subject });
     }
 
@@ -208,12 +229,16 @@ impl Proposals {
         let entry_bytes = self.entry_bytes(options);
         let mut bytes = batch.encoded_len();
         let mut waiters = Vec::new();
+        self.batch_enables_auth.clear();
         while waiters.is_empty() || bytes < entry_bytes {
             let bytes_max =
                 if waiters.is_empty() { usize::MAX } else { options.batch_bytes_max.saturating_sub(bytes) };
             let (mut proposal, waiter, proposal_bytes) = if self.own.is_empty() {
                 let Some(write) = self.queue.pop(now, bytes_max, &is_connected) else { break };
                 self.proposed_writes += 1;
+                if write.subject.might_enable_auth {
+                    self.batch_enables_auth.push(write.subject.primitive);
+                }
                 (write.proposal, write.waiter, write.bytes)
             } else {
                 let Some((proposal, waiter)) = self.own.pop_front_if(|(it, _)| len_in_batch(it) <= bytes_max)
@@ -244,8 +269,9 @@ impl Proposals {
         for earlier in self.proposed.values_mut().rev().take_while(|it| it.at == now).take(SHARED_MAX) {
             earlier.waiting_bytes = self.proposed_bytes;
         }
-        self.proposed
-            .insert(index, Proposed { term, at: now, bytes, waiting_bytes: self.proposed_bytes, waiters });
+        let enables_auth = std::mem::take(&mut self.batch_enables_auth);
+        let waiting_bytes = self.proposed_bytes;
+        self.proposed.insert(index, Proposed { term, at: now, bytes, waiting_bytes, waiters, enables_auth });
     }
 
     /// Takes the waiters of an entry that is being applied. Returns none if another leader proposed the entry.

@@ -53,6 +53,8 @@ pub(crate) struct Subject {
     pub(crate) class: Class,
     /// Whether it creates its primitive, without options.
     pub(crate) only_creates: bool,
+    /// Whether etcd's Auth might protect its primitive afterwards.
+    pub(crate) might_enable_auth: bool,
     /// The UUID of a chosen session that is closed by its ID.
     pub(crate) closes: Option<u128>,
 }
@@ -80,7 +82,8 @@ impl Subject {
             _ => Class::Ordinary,
         };
         let only_creates = matches!(&command.operation, Some(O::Create(create)) if create.options.is_none());
-        Self { primitive: command.primitive, class, only_creates, closes: None }
+        let might_enable_auth = synod_primitives::internal::might_enable_auth(command);
+        Self { primitive: command.primitive, class, only_creates, might_enable_auth, closes: None }
     }
 }
 
@@ -516,11 +519,15 @@ impl Queue {
             .map(|(key, _)| key.application.clone())
     }
 
+    /// All queued writes, in no order.
+    pub(super) fn writes(&self) -> impl Iterator<Item = &Write> {
+        self.flows.values().flat_map(Flow::writes).chain(&self.arrived)
+    }
+
     /// Takes the matching writes. If there are any, the others count as new arrivals.
     pub(super) fn take(&mut self, matches: impl Fn(&Proposal) -> bool) -> Vec<Waiter> {
         self.forget_logged();
-        let sorted = self.flows.values().flat_map(Flow::writes);
-        if !sorted.chain(&self.arrived).any(|write| matches(&write.proposal)) {
+        if !self.writes().any(|write| matches(&write.proposal)) {
             return Vec::new();
         }
         let Self { arrived, flows, refused, .. } = std::mem::take(self);

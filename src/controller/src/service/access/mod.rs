@@ -177,6 +177,11 @@ impl Caller {
         }
     }
 
+    /// Whether access control is disabled, so that the caller has not authenticated.
+    pub(super) const fn is_anonymous(&self) -> bool {
+        self.authenticated.is_none()
+    }
+
     /// The name of the user.
     pub(super) fn name(&self) -> &str {
         self.authenticated.as_ref().map_or("anonymous", |authenticated| &authenticated.user.name)

@@ -30,6 +30,8 @@ pub enum Resource {
     GroupAdministration,
     /// The data of groups. The name is that of a group, or `GROUP/APPLICATION`.
     GroupData,
+    /// The keyspaces of groups that etcd's Auth protects.
+    GroupEtcd,
 }
 
 /// An operation on a type of object, in one or all namespaces.
@@ -67,6 +69,7 @@ impl Resource {
             Self::Primitives => ("primitives", None),
             Self::GroupAdministration => ("partitiongroups", Some("admin")),
             Self::GroupData => ("partitiongroups", Some("data")),
+            Self::GroupEtcd => ("partitiongroups", Some("etcd")),
         }
     }
 }

@@ -179,6 +179,7 @@ fn with_short_grant<T>(server: &TlsServer) -> Request<tokio_stream::Pending<T>> 
         expires_s: (now + Duration::from_secs(2) - CLOCK_SKEW).as_secs(),
         level: AccessLevel::Write.number(),
         applications: Vec::new(),
+        etcd_level: 0,
     };
     let signed = Signer::from_pem(&certificate, &key).unwrap().sign(&grant).unwrap();
     let mut request = Request::new(tokio_stream::pending());

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures::future::Either;
 use synod_replica as replica;
 use synod_replica::internal::Input;
-use synod_types::internal::advise_certificate;
+use synod_types::internal::{EtcdPermission, advise_certificate};
 use synod_types::{AccessLevel, Error, ErrorCode};
 use tokio::time::Instant;
 use tonic::Extensions;
@@ -33,6 +33,7 @@ pub(crate) struct Caller {
     pub(super) name: Option<Name>,
     /// Whether the connection is that of another node.
     pub(super) is_forwarded: bool,
+    pub(super) etcd: EtcdPermission,
 }
 
 #[derive(Clone)]
@@ -49,11 +50,13 @@ pub(crate) struct Forwarded {
     pub(crate) grant: Option<Bytes>,
     /// Its name, unless the grant has it.
     pub(crate) name: Option<Name>,
+    /// The grant cannot tell: it is the same on the etcd port, and a group with open access has none.
+    pub(crate) etcd: EtcdPermission,
 }
 
 impl From<Permissions> for Caller {
     fn from(permissions: Permissions) -> Self {
-        Self { permissions, name: None, is_forwarded: false }
+        Self { permissions, name: None, is_forwarded: false, etcd: EtcdPermission::Missing }
     }
 }
 
@@ -65,7 +68,7 @@ impl Caller {
 
     /// This node itself.
     pub(crate) fn of_node() -> Self {
-        Permissions::Connection(PeerIdentity::Unchecked).into()
+        Self { etcd: EtcdPermission::Exempt, ..Permissions::Connection(PeerIdentity::Unchecked).into() }
     }
 
     /// A user without permissions.
@@ -78,6 +81,7 @@ impl Caller {
             group: String::new(),
             user,
             name: Name::of_user(""),
+            etcd: None,
             validity: None,
         };
         Permissions::Limited(Arc::new(scope)).into()
@@ -159,6 +163,11 @@ impl Caller {
         })
     }
 
+    /// What the sender can do with a keyspace whose Auth is enabled. The replica checks it.
+    pub(crate) const fn etcd_permission(&self) -> EtcdPermission {
+        self.etcd
+    }
+
     /// Whether the node accepts every sender.
     pub(crate) const fn is_unchecked(&self) -> bool {
         matches!(self.permissions, Permissions::Connection(PeerIdentity::Unchecked))
@@ -187,7 +196,8 @@ impl Caller {
         };
         let peer = extensions.get::<Peer>();
         let forwarded_by = peer.filter(|_| self.is_forwarded).and_then(Peer::name).cloned();
-        Some(Source { user, address: peer.map(|peer| peer.address), forwarded_by })
+        let names_etcd_users = self.etcd == EtcdPermission::Exempt;
+        Some(Source { user, address: peer.map(|peer| peer.address), forwarded_by, names_etcd_users })
     }
 
     /// Who the sender is, for the accounts and the logs of a replica.
@@ -204,7 +214,7 @@ impl Caller {
 
     /// How another node recognizes the sender.
     pub(crate) fn forwarded(&self) -> Forwarded {
-        Forwarded { grant: self.scope().map(|scope| scope.signed.clone()), name: self.name.clone() }
+        Forwarded { grant: self.scope().map(|scope| scope.signed.clone()), name: self.name.clone(), etcd: self.etcd }
     }
 
     /// The same sender, for what a node does to clean up after its call.

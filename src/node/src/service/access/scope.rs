@@ -30,6 +30,8 @@ pub(crate) struct Scope {
     pub(super) group: String,
     pub(super) user: Arc<replica::Caller>,
     pub(crate) name: Name,
+    /// The permission for keyspaces whose Auth is enabled.
+    pub(super) etcd: Option<AccessLevel>,
     /// `None` for the certificate of a connection, because the node closes that connection.
     pub(super) validity: Option<Validity>,
 }
@@ -79,7 +81,8 @@ impl Scope {
             level: AccessLevel::from_number(grant.level),
             applications: applications.collect(),
         };
-        Self { signed, group: grant.group, user: Arc::new(user), name, validity: Some(validity) }
+        let etcd = AccessLevel::from_number(grant.etcd_level);
+        Self { signed, group: grant.group, user: Arc::new(user), name, etcd, validity: Some(validity) }
     }
 
     /// The permissions in the verified certificate of a connection.
@@ -94,7 +97,7 @@ impl Scope {
             level: client.level,
             applications: client.applications,
         };
-        Self { signed, group: client.group, user: Arc::new(user), name, validity: None }
+        Self { signed, group: client.group, user: Arc::new(user), name, etcd: client.etcd, validity: None }
     }
 
     /// The same permissions for calls that another node forwards. That node closes the client's connection before `left` is over.

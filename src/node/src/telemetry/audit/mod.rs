@@ -57,6 +57,8 @@ pub(crate) struct Source {
     pub(crate) address: Option<SocketAddr>,
     /// The name in the certificate of that node.
     pub(crate) forwarded_by: Option<Name>,
+    /// Whether the etcd users in its requests were authenticated. Clients of other ports can put any name there.
+    pub(crate) names_etcd_users: bool,
 }
 
 /// An access that is not answered yet.
@@ -341,8 +343,9 @@ impl Audit {
         if !is_write && !is_denied && self.level < AuditLevel::All {
             return;
         }
-        let (Source { user, address, forwarded_by }, caller) =
+        let (Source { user, address, forwarded_by, names_etcd_users }, caller) =
             self.sources.get(&client).cloned().unwrap_or_default();
+        let etcd_user = etcd_user.filter(|_| names_etcd_users);
         let (application, name) =
             name.unwrap_or_else(|| (String::new(), format!("{:016x}", primitive.get())));
         let (address, index) = (address.map(tracing::field::display), index.map(Index::get));

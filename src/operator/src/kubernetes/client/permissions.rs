@@ -12,6 +12,8 @@ use synod_controller::internal::ClientIdentity;
 pub(super) struct Permissions {
     access: Option<ClientAccess>,
     applications: BTreeMap<String, ClientAccess>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    etcd: Option<ClientAccess>,
 }
 
 impl Permissions {
@@ -20,11 +22,12 @@ impl Permissions {
         mut applications: BTreeMap<String, ClientAccess>,
     ) -> Self {
         applications.retain(|_, own| Some(*own) > access);
-        Self { access, applications }
+        Self { access, applications, etcd: None }
     }
 
     pub(super) fn of(spec: &GroupClientSpec) -> Self {
-        Self::new(spec.access, spec.applications.iter().map(|it| (it.name.clone(), it.access)).collect())
+        let applications = spec.applications.iter().map(|it| (it.name.clone(), it.access)).collect();
+        Self { etcd: spec.etcd, ..Self::new(spec.access, applications) }
     }
 
     fn level(&self, application: &str) -> Option<ClientAccess> {
@@ -35,7 +38,7 @@ impl Permissions {
     pub(super) fn intersection(&self, other: &Self) -> Self {
         let names = self.applications.keys().chain(other.applications.keys());
         let both = names.filter_map(|name| Some((name.clone(), self.level(name).min(other.level(name))?)));
-        Self::new(self.access.min(other.access), both.collect())
+        Self { etcd: self.etcd.min(other.etcd), ..Self::new(self.access.min(other.access), both.collect()) }
     }
 
     pub(super) fn includes(&self, other: &Self) -> bool {
@@ -55,6 +58,7 @@ impl Permissions {
             issued_ms,
             level: self.access.map(Into::into),
             applications: self.applications.iter().map(|(name, it)| (name.clone(), (*it).into())).collect(),
+            etcd: self.etcd.map(Into::into),
         }
     }
 }

@@ -18,6 +18,7 @@ use kube::{Api, Client, Resource as _, ResourceExt as _};
 use serde_json::json;
 use synod_api::conditions::{READY, RETAINED, reasons};
 use synod_api::{Primitive, PrimitiveStatus, names};
+use synod_types::internal::{EtcdPermission, Reason};
 use synod_types::{Error, ErrorCode};
 
 use self::standing::{Obstacle, declares_too, overlooks, overrules, retains_too};
@@ -99,7 +100,7 @@ pub(super) async fn reconcile(
         None if let Some(partitions) = hibernated_on(&context, &primitive) => Ok(partitions),
         None => {
             let (name, options) = (PrimitiveKey::from(&*primitive), options_of(&primitive));
-            let created = create_primitive(&*context.directory, &key, &name, options).await;
+            let created = create_primitive(&*context.directory, &key, &name, options, ETCD_PERMISSION).await;
             created.map_err(|error| Obstacle::of_group(&primitive, reason(&error), error.to_string(), now))
         }
     };
@@ -131,9 +132,13 @@ fn hibernated_on(context: &Context, primitive: &Primitive) -> Option<Vec<u32>> {
     (group.spec.hibernated && ready.status == "True").then(|| status.partitions.clone())
 }
 
+/// The operator does not know the author of a Primitive, so it never changes a keyspace that etcd's Auth protects.
+const ETCD_PERMISSION: EtcdPermission = EtcdPermission::Missing;
+
 fn reason(error: &Error) -> &'static str {
     match error.code() {
         ErrorCode::NotFound => reasons::GROUP_NOT_FOUND,
+        ErrorCode::Forbidden if error.reason() == Some(Reason::PermissionDenied) => reasons::PROTECTED_BY_ETCD_AUTH,
         ErrorCode::Forbidden => reasons::NAME_TAKEN,
         ErrorCode::Invalid => reasons::INVALID_SPEC,
         _ => reasons::GROUP_NOT_READY,
@@ -156,10 +161,14 @@ async fn delete(context: &Context, primitive: &Primitive, key: &GroupKey) -> Res
     };
     let is_declared_by_another = is_declared_by_another(context, primitive).await?;
     if permit(Destruction::Primitive { primitive, is_declared_by_another }).is_ok() {
-        let deleted = delete_primitive(&*context.directory, key, &PrimitiveKey::from(primitive)).await;
+        let deleted = delete_primitive(&*context.directory, key, &PrimitiveKey::from(primitive), ETCD_PERMISSION).await;
         match deleted {
             Ok(()) => {}
             Err(error) if error.code() == ErrorCode::NotFound => {}
+            // A deletion that waited would take effect whenever Auth is disabled, even for a moment.
+            Err(error) if error.reason() == Some(Reason::PermissionDenied) => {
+                tracing::warn!(primitive = primitive.name_any(), %error, "keyspace kept, although its Primitive is deleted");
+            }
             Err(error) => return Err(PrimitiveError::Delete(error)),
         }
     }

@@ -35,6 +35,7 @@ mod lease;
 mod life_cycle;
 mod long_write;
 mod moves;
+pub(crate) mod protection;
 mod range;
 mod reading;
 mod record;
