@@ -3,7 +3,7 @@
 //! Tools wait for condition types, so a type never changes its meaning. A reason is a single word; the message next
 //! to it describes the problem and what to do. [`READY`], [`CERTIFICATES_READY`], [`ACCESS_CONTROLLED`] and [`BACKED_UP`] should be
 //! `True`. [`DEGRADED`], [`QUORUM_LOST`], [`STATE_PRESSURE`], [`STORAGE_PRESSURE`] and [`SPEC_REJECTED`] should be `False`.
-//! [`ETCD_EXPOSED`] should be absent. The others are informational.
+//! The others are informational.
 //!
 //! Exactly one of [`READY`], [`RECONCILING`] and [`STALLED`] is `True`. That is the verdict for tools, by the conventions of kstatus.
 
@@ -34,8 +34,6 @@ pub const STORAGE_PRESSURE: &str = "StoragePressure";
 pub const PAUSED: &str = "Paused";
 /// Every partition uploads its backup, and the latest verification has not failed. Only groups with `spec.backup` have it.
 pub const BACKED_UP: &str = "BackedUp";
-/// The client port gives everyone the keys of etcd clients, without the passwords of etcd. Absent unless it is `True`.
-pub const ETCD_EXPOSED: &str = "EtcdExposed";
 /// The pods are stopped, as `spec.hibernated` requests. `False` on the way there and back, and absent otherwise.
 pub const HIBERNATED: &str = "Hibernated";
 /// Every replica with a pod has the current list of revoked callers. Absent while no caller is revoked.

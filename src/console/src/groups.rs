@@ -17,7 +17,7 @@ use crate::viewer::Viewer;
 const PAGE: usize = 50;
 
 /// Conditions that are a problem when they are true, and when they are false. The most severe one is first.
-const PROBLEMS: [(&str, &str); 9] = [
+const PROBLEMS: [(&str, &str); 8] = [
     (conditions::QUORUM_LOST, "True"),
     (conditions::SPEC_REJECTED, "True"),
     (conditions::DEGRADED, "True"),
@@ -26,7 +26,6 @@ const PROBLEMS: [(&str, &str); 9] = [
     (conditions::STORAGE_PRESSURE, "True"),
     (conditions::CERTIFICATES_READY, "False"),
     (conditions::BACKED_UP, "False"),
-    (conditions::ETCD_EXPOSED, "True"),
 ];
 
 /// Reasons that need the attention of the user, although the backup works.

@@ -19,8 +19,8 @@ use synod_node::SystemClock;
 use synod_proto::DESCRIPTORS;
 use synod_proto::controller::v1::{Group, Partition, controller_server};
 use synod_storage::disk::make_private;
-use synod_types::internal::EtcdPermission;
 use synod_types::Clock as _;
+use synod_types::internal::EtcdPermission;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -204,7 +204,9 @@ async fn create_all(directory: &LocalDirectory, primitives: &[Primitive]) {
     join_all(primitives.iter().map(|primitive| async move {
         let (group, key) = (group_of(primitive), PrimitiveKey::from(primitive));
         loop {
-            match create_primitive(directory, &group, &key, options_of(primitive), EtcdPermission::Missing).await {
+            match create_primitive(directory, &group, &key, options_of(primitive), EtcdPermission::Missing)
+                .await
+            {
                 Err(error) if error.is_retryable() => tokio::time::sleep(PRIMITIVE_RETRY).await,
                 Err(error) => {
                     let (kind, name) = (key.kind, &key.name);

@@ -11,8 +11,8 @@ use synod_proto::types::v1::Member;
 use synod_protocol::{Configuration, Message, Persist, Role, SnapshotMetadata, Token};
 use synod_storage::internal::{Piece, PieceId};
 use synod_storage::state::{StateSnapshot, StateStore};
-use synod_types::internal::space::Space;
 use synod_types::internal::EtcdPermission;
+use synod_types::internal::space::Space;
 use synod_types::{Error, FeatureLevel, Index, Limits, LogIndex, MemberId, Position, Term};
 
 use crate::Features;

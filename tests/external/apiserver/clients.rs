@@ -385,7 +385,8 @@ fn denials(operator: &Operator, token: &str) -> [Option<String>; 2] {
 fn administration_requires_update_and_a_revoked_user_gets_no_credential() {
     let plane = ControlPlane::from_pool();
     let by_default = plane.start_operator_with("first", &["--controller-tls=none"]);
-    let with_option = plane.start_operator_with("second", &["--controller-tls=none", "--admin-requires-update"]);
+    let with_option =
+        plane.start_operator_with("second", &["--controller-tls=none", "--admin-requires-update"]);
     create_group(&plane, "sample", json!({}));
     let [getter, updater] = ["get", "update"].map(|verb| {
         let commands = format!(
@@ -398,7 +399,9 @@ fn administration_requires_update_and_a_revoked_user_gets_no_credential() {
         plane.kubectl(&["create", "token", verb, "--audience=synod.dev"])
     });
     for operator in [&by_default, &with_option] {
-        eventually_blocking("both are issued", || check(denials(operator, &updater), |it| *it == [None, None]));
+        eventually_blocking("both are issued", || {
+            check(denials(operator, &updater), |it| *it == [None, None])
+        });
         let denial = denials(operator, &getter)[1].clone().expect("get must not allow administration");
         assert!(denial.contains("--verb=update --resource=partitiongroups.synod.dev/admin"), "{denial}");
     }

@@ -33,7 +33,7 @@ pub struct PartitionGroupStatus {
     /// Conditions of the group. Exactly one of `Ready`, `Reconciling` and `Stalled` is true. The others are
     /// `Progressing`, `Degraded`, `QuorumLost`, `StatePressure`, `StoragePressure`,
     /// `CertificatesReady`, `AccessControlled`, `SpecRejected` and `Paused`, and with `spec.backup` also `BackedUp`.
-    /// `EtcdExposed` is present only while it is true, and `Hibernated` from the request to stop until the group serves again.
+    /// `Hibernated` is present from the request to stop until the group serves again.
     /// `RevocationsApplied` is present while callers are revoked. The
     /// message of a condition describes the problem and what to do.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -255,8 +255,11 @@ impl<D: Directory> Controller for ControllerService<D> {
         request: Request<GetAdminCertificateRequest>,
     ) -> Result<Response<GetAdminCertificateResponse>, Status> {
         let (caller, GetAdminCertificateRequest { namespace, name }) = self.open(request).await?;
-        let administration =
-            Permission::new(Verb::Update, Resource::GroupAdministration, or_default(&namespace, DEFAULT_NAMESPACE));
+        let administration = Permission::new(
+            Verb::Update,
+            Resource::GroupAdministration,
+            or_default(&namespace, DEFAULT_NAMESPACE),
+        );
         caller.check(&administration.named(&name)).await.map_err(status)?;
         let ((namespace, name), group) = self.resolve_for(&caller, &namespace, &name).map_err(status)?;
         if group.ca_pem.is_empty() {
@@ -339,7 +342,8 @@ impl<D: Directory> Controller for ControllerService<D> {
         let (key, _) = self.resolve_for(&caller, &namespace, &declared.spec.group).map_err(status)?;
         let primitive = PrimitiveKey::from(&*declared);
         let options = options_of(&declared);
-        let etcd = grants::check_primitive(&caller, &key, &primitive, AccessLevel::Write).await.map_err(status)?;
+        let etcd =
+            grants::check_primitive(&caller, &key, &primitive, AccessLevel::Write).await.map_err(status)?;
         let created = create_primitive(&*self.directory, &key, &primitive, options.clone(), etcd);
         let partitions = created.await.map_err(status)?;
         let PrimitiveKey { application, kind, name } = primitive;
@@ -368,8 +372,9 @@ impl<D: Directory> Controller for ControllerService<D> {
         let application = or_default(&application, DEFAULT_APPLICATION).to_owned();
         let (key, _) = self.resolve_for(&caller, &namespace, &group).map_err(status)?;
         let primitive = PrimitiveKey { application, kind, name };
-        let etcd =
-            grants::check_primitive(&caller, &key, &primitive, AccessLevel::Administer).await.map_err(status)?;
+        let etcd = grants::check_primitive(&caller, &key, &primitive, AccessLevel::Administer)
+            .await
+            .map_err(status)?;
         delete_primitive(&*self.directory, &key, &primitive, etcd).await.map_err(status)?;
         Ok(Response::new(DeletePrimitiveResponse {}))
     }

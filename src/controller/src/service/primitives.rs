@@ -19,7 +19,9 @@ use synod_proto::session::v1::session_client::SessionClient;
 use synod_proto::session::v1::{ClientFrame, Consistency, Hello, Propose, Query, Request, reply, request};
 use synod_proto::types::v1 as wire;
 use synod_types::internal::EtcdPermission;
-use synod_types::{DEFAULT_APPLICATION, Error, ErrorCode, PartitionId, PrimitiveId, PrimitiveKind, Slot, SlotTable};
+use synod_types::{
+    DEFAULT_APPLICATION, Error, ErrorCode, PartitionId, PrimitiveId, PrimitiveKind, Slot, SlotTable,
+};
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -140,7 +142,8 @@ pub async fn is_etcd_auth_enabled<D: Directory>(
     let query = query.encode_to_vec().into();
     let body = Query { consistency: Consistency::Linearizable as i32, seen_index: 0, query };
     let partition = group_client.slots.partition_of(keyspace.as_bytes());
-    let response: CheckIdentityResponse = decoded(group_client.call(partition, request::Body::Query(body)).await?)?;
+    let response: CheckIdentityResponse =
+        decoded(group_client.call(partition, request::Body::Query(body)).await?)?;
     Ok(response.enabled)
 }
 

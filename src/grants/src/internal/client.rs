@@ -96,7 +96,8 @@ impl ClientIdentity {
 
     fn of_uris(uris: &[&str]) -> Option<Self> {
         let client = uris.iter().copied().find_map(Self::parse)?;
-        let etcd = AccessLevel::ALL.into_iter().rfind(|level| uris.contains(&client.etcd_uri(*level).as_str()));
+        let etcd =
+            AccessLevel::ALL.into_iter().rfind(|level| uris.contains(&client.etcd_uri(*level).as_str()));
         Some(Self { etcd, ..client })
     }
 
@@ -157,10 +158,15 @@ mod tests {
     #[test]
     fn etcd_permission_has_a_uri_of_its_own_for_one_client_of_one_group() {
         let client = ClientIdentity { etcd: Some(AccessLevel::Write), ..cart(&[]) };
-        let uris = ["synod://shop/main/clients/cart?issued=17&all=read", "synod://shop/main/clients/cart/etcd/write"];
+        let uris = [
+            "synod://shop/main/clients/cart?issued=17&all=read",
+            "synod://shop/main/clients/cart/etcd/write",
+        ];
         assert_eq!(client.uris(), uris);
         assert_eq!(ClientIdentity::of_uris(&uris), Some(client));
-        for other in ["synod://shop/other/clients/cart/etcd/write", "synod://shop/main/clients/till/etcd/write"] {
+        for other in
+            ["synod://shop/other/clients/cart/etcd/write", "synod://shop/main/clients/till/etcd/write"]
+        {
             assert_eq!(ClientIdentity::of_uris(&[uris[0], other]), Some(cart(&[])), "{other}");
         }
     }

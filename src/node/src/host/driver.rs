@@ -17,8 +17,8 @@ use synod_protocol::{Leadership, Message, Persist, Role};
 use synod_replica::internal::{Effect, FitnessReport, Input, Replica, Unfit, memory_share};
 use synod_replica::{ClientId, DamagedFile, Status, Tag, wire};
 use synod_storage::internal::Piece;
-use synod_types::internal::{EtcdPermission, Feature};
 use synod_types::internal::space::{Space, Volume};
+use synod_types::internal::{EtcdPermission, Feature};
 use synod_types::{
     Clock as _, Error, ErrorCode, Index, LogIndex, MemberId, Monotonic, REDUCE_STATE, StatePressure, Term,
 };

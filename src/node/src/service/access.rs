@@ -167,7 +167,8 @@ impl Authenticator {
         let limit = is_stream.then(|| etcd_permission_limit(request.metadata())).flatten();
         let Some(verifier) = &self.verifier else {
             // Without TLS, the node cannot verify that a stream is from a node or from the controller.
-            let of_others = if caller.is_forwarded { EtcdPermission::Exempt } else { EtcdPermission::Missing };
+            let of_others =
+                if caller.is_forwarded { EtcdPermission::Exempt } else { EtcdPermission::Missing };
             return limit.unwrap_or(of_others);
         };
         let peer = request.extensions().get::<Peer>();
@@ -175,7 +176,8 @@ impl Authenticator {
             return limit.unwrap_or(EtcdPermission::Exempt);
         }
         // With open access, a caller has no scope, but its certificate can.
-        let of_certificate = || verifier.of_this_group(peer?.certificate.as_ref()?.scope.as_ref()?).ok()?.etcd;
+        let of_certificate =
+            || verifier.of_this_group(peer?.certificate.as_ref()?.scope.as_ref()?).ok()?.etcd;
         caller.scope().map_or_else(of_certificate, |scope| scope.etcd).into()
     }
 

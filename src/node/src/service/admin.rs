@@ -29,8 +29,8 @@ use synod_replica::machine::check_member;
 use synod_replica::{
     Admin as Command, BootstrapConfiguration, Configuration, FIRST_LEVEL, Status as CoreStatus,
 };
-use synod_types::internal::{EtcdPermission, Feature};
 use synod_types::internal::space::Volume;
+use synod_types::internal::{EtcdPermission, Feature};
 use synod_types::{
     Error, ErrorCode, FeatureLevel, Limits, LogIndex, LogTime, MemberId, PartitionId, SlotTable, Term,
 };

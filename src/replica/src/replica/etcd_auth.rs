@@ -95,7 +95,8 @@ impl Replica {
 
     /// The permission of a client, if a primitive is a keyspace and the permission does not allow everything.
     fn limited_etcd_permission(&self, client: ClientId, primitive: PrimitiveId) -> Option<EtcdPermission> {
-        let permission = primitive.has_kind(PrimitiveKind::Keyspace).then(|| self.etcd_permissions.get(&client));
+        let permission =
+            primitive.has_kind(PrimitiveKind::Keyspace).then(|| self.etcd_permissions.get(&client));
         permission.flatten().copied().filter(|permission| !permission.allows(AccessLevel::Administer))
     }
 

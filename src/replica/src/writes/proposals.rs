@@ -148,7 +148,8 @@ impl Proposals {
         if !self.has_seen_auth {
             return false;
         }
-        let queued = self.queue.writes().map(|write| write.subject).filter(|subject| subject.might_enable_auth);
+        let queued =
+            self.queue.writes().map(|write| write.subject).filter(|subject| subject.might_enable_auth);
         let proposed = self.proposed.values().flat_map(|entry| entry.enables_auth.iter().copied());
         let keyspaces = Vec::from_iter(queued.map(|subject| subject.primitive).chain(proposed));
         self.has_seen_auth = !keyspaces.is_empty();

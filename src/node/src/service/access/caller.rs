@@ -214,7 +214,11 @@ impl Caller {
 
     /// How another node recognizes the sender.
     pub(crate) fn forwarded(&self) -> Forwarded {
-        Forwarded { grant: self.scope().map(|scope| scope.signed.clone()), name: self.name.clone(), etcd: self.etcd }
+        Forwarded {
+            grant: self.scope().map(|scope| scope.signed.clone()),
+            name: self.name.clone(),
+            etcd: self.etcd,
+        }
     }
 
     /// The same sender, for what a node does to clean up after its call.

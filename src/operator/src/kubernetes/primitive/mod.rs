@@ -138,7 +138,9 @@ const ETCD_PERMISSION: EtcdPermission = EtcdPermission::Missing;
 fn reason(error: &Error) -> &'static str {
     match error.code() {
         ErrorCode::NotFound => reasons::GROUP_NOT_FOUND,
-        ErrorCode::Forbidden if error.reason() == Some(Reason::PermissionDenied) => reasons::PROTECTED_BY_ETCD_AUTH,
+        ErrorCode::Forbidden if error.reason() == Some(Reason::PermissionDenied) => {
+            reasons::PROTECTED_BY_ETCD_AUTH
+        }
         ErrorCode::Forbidden => reasons::NAME_TAKEN,
         ErrorCode::Invalid => reasons::INVALID_SPEC,
         _ => reasons::GROUP_NOT_READY,
@@ -161,7 +163,8 @@ async fn delete(context: &Context, primitive: &Primitive, key: &GroupKey) -> Res
     };
     let is_declared_by_another = is_declared_by_another(context, primitive).await?;
     if permit(Destruction::Primitive { primitive, is_declared_by_another }).is_ok() {
-        let deleted = delete_primitive(&*context.directory, key, &PrimitiveKey::from(primitive), ETCD_PERMISSION).await;
+        let deleted =
+            delete_primitive(&*context.directory, key, &PrimitiveKey::from(primitive), ETCD_PERMISSION).await;
         match deleted {
             Ok(()) => {}
             Err(error) if error.code() == ErrorCode::NotFound => {}

@@ -122,7 +122,9 @@ pub(crate) fn descriptions(store: &dyn StateRead) -> impl Iterator<Item = Outcom
 /// The IDs of the primitives of one type.
 pub(crate) fn ids_of(store: &dyn StateRead, kind: PrimitiveKind) -> impl Iterator<Item = PrimitiveId> {
     let range = keys::registry_ids().starting_at(keys::registry_id(PrimitiveId::first_of(kind)));
-    let ids = store.keys(Table::Registry, range).filter_map(|key| Some(PrimitiveId(u64::from_be_bytes(*key.last_chunk()?))));
+    let ids = store
+        .keys(Table::Registry, range)
+        .filter_map(|key| Some(PrimitiveId(u64::from_be_bytes(*key.last_chunk()?))));
     ids.take_while(move |id| id.has_kind(kind))
 }
 

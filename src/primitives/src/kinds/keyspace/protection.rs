@@ -32,7 +32,11 @@ pub fn protected_keyspace(
     }
     let view = View::new(store, environment, primitive);
     let header: Option<Header> = view.read(Record::Header, b"", "keyspace").map_err(fault)?;
-    if header.is_some_and(|header| header.users_enabled > 0) { description_of(store, primitive) } else { Ok(None) }
+    if header.is_some_and(|header| header.users_enabled > 0) {
+        description_of(store, primitive)
+    } else {
+        Ok(None)
+    }
 }
 
 /// One of the keyspaces of a partition whose Auth is enabled.
@@ -58,7 +62,13 @@ pub fn etcd_level_of_command(command: &Command, keyspace: &Description) -> Optio
         Some(Write::Create(create)) if create.options.is_none() || create.options == keyspace.options => None,
         // These fail, because the keyspace was written. So a repeated import learns that it is complete.
         Some(Write::KeyspaceImport(ImportRequest {
-            step: Some(ImportStep::Begin(_) | ImportStep::BeginMove(_) | ImportStep::Resume(_) | ImportStep::Commit(_)),
+            step:
+                Some(
+                    ImportStep::Begin(_)
+                    | ImportStep::BeginMove(_)
+                    | ImportStep::Resume(_)
+                    | ImportStep::Commit(_),
+                ),
             ..
         })) => None,
         // An undo that has brought back the users must be able to end.

@@ -1,7 +1,7 @@
 //! The conditions that tell who can access the data of a group and administer it. Pure.
 
 use synod_api::conditions::{self, reasons};
-use synod_api::v1alpha1::{EtcdAccess, EtcdSpec, PartitionGroupSpec, SecuritySpec};
+use synod_api::v1alpha1::{EtcdAccess, EtcdSpec, SecuritySpec};
 use synod_api::{AccessType, NetworkPolicyMode, TlsType};
 
 use crate::kubernetes::condition::NewCondition;
@@ -56,23 +56,6 @@ pub(crate) fn revocations_applied((reason, message): &(&str, String)) -> NewCond
     )
 }
 
-/// The warning that the client port bypasses the protection of the etcd port.
-pub(crate) fn etcd_exposed(spec: &PartitionGroupSpec) -> Option<NewCondition> {
-    let (etcd, is_open) = (spec.etcd.as_ref()?, spec.security.access == AccessType::Open);
-    let (reason, fix) = match spec.security.tls.tls_type {
-        TlsType::PlainText if is_open || etcd.tls_secret_name.is_some() => {
-            (reasons::PLAIN_TEXT, "use a group with TLS")
-        }
-        _ if is_open => (reasons::OPEN_ACCESS, "set spec.security.access to Rbac"),
-        _ => return None,
-    };
-    let message = format!(
-        "every process that can reach the client port can read and change the keys of etcd clients without a password: \
-         {fix}, and admit etcd clients without certificates with `etcd.access: Open`"
-    );
-    Some(NewCondition::new(conditions::ETCD_EXPOSED, true, reason, message))
-}
-
 #[cfg(test)]
 mod tests {
     use k8s_openapi::jiff::Timestamp;
@@ -110,24 +93,6 @@ mod tests {
             let condition = access_controlled(&security, false, None);
             let message = merge(&[], vec![condition], None, Timestamp::UNIX_EPOCH).remove(0).message;
             assert!(message.contains("admin port") && message.contains(fix), "{message}");
-        }
-    }
-
-    #[test]
-    fn etcd_is_exposed_by_an_open_client_port_but_not_by_its_own() {
-        let (open, plain) = (json!({"access": "Open"}), json!({"tls": {"type": "PlainText"}}));
-        for (mut fields, expected) in [
-            (json!({"etcd": {}}), None),
-            (json!({"etcd": open}), None),
-            (json!({"security": open}), None),
-            (json!({"etcd": {}, "security": open}), Some(reasons::OPEN_ACCESS)),
-            (json!({"etcd": {"access": "Certificate"}, "security": open}), Some(reasons::OPEN_ACCESS)),
-            (json!({"etcd": {"tlsSecretName": "a"}, "security": plain}), Some(reasons::PLAIN_TEXT)),
-        ] {
-            fields["partitions"] = json!(1);
-            let spec: PartitionGroupSpec = serde_json::from_value(fields.clone()).unwrap();
-            let found = merge(&[], Vec::from_iter(etcd_exposed(&spec)), None, Timestamp::UNIX_EPOCH);
-            assert_eq!(found.first().map(|it| it.reason.as_str()), expected, "{fields}");
         }
     }
 

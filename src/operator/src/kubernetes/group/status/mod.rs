@@ -129,7 +129,6 @@ impl Report<'_> {
         };
         status.count(spec.partitions);
         conditions.extend(self.hibernated(view.ready));
-        conditions.extend(access::etcd_exposed(spec));
         conditions.extend(self.revocations.outcome.as_ref().map(access::revocations_applied));
         status.conditions = merge(&before.conditions, conditions, self.group.metadata.generation, self.now);
         status
