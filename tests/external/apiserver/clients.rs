@@ -137,12 +137,20 @@ fn user_can_declare_only_permissions_that_the_user_has() {
         json!({"group": "sample", "access": "Read", "applications": applications})
     };
     eventually_blocking("the roles are in effect", || as_alice(writes(&many)));
+    allow("etcd", "get", "partitiongroups.synod.dev/etcd", &["sample".to_owned()]);
+    let mut with_etcd = writes(&many);
+    with_etcd["etcd"] = json!("Read");
+    eventually_blocking("the role for etcd is in effect", || as_alice(with_etcd.clone()));
     let last_is_foreign = [&many[..15], &["other".to_owned()]].concat();
     let deletes = json!({"group": "sample", "applications": [{"name": "a0", "access": "Delete"}]});
     for (spec, expected) in [
         (
             json!({"group": "sample", "access": "Write"}),
             "verb update for partitiongroups.synod.dev/data with the name sample\n",
+        ),
+        (
+            json!({"group": "sample", "access": "Read", "etcd": "Write"}),
+            "verb update for partitiongroups.synod.dev/etcd with the name sample",
         ),
         (writes(&last_is_foreign), "spec.applications[15]: you cannot give a permission that you lack"),
         (deletes, "verb delete for partitiongroups.synod.dev/data with the name sample/a0"),

@@ -82,7 +82,12 @@ pub(super) fn with_grant<T>(message: T, signed: Option<&[u8]>) -> Request<T> {
 }
 
 /// Calls an RPC for a primitive whose name is that of its service.
-async fn call(channel: &Channel, path: &str, rule: Rule, signed: Option<&[u8]>) -> Result<(), Status> {
+pub(super) async fn call(
+    channel: &Channel,
+    path: &str,
+    rule: Rule,
+    signed: Option<&[u8]>,
+) -> Result<(), Status> {
     let service = path.split('/').nth(1).unwrap();
     if let Some(method) =
         path.strip_prefix("/synod.group.v1.Group/").filter(|_| matches!(rule, Rule::Data(_)))

@@ -4,6 +4,7 @@ mod atomix;
 mod certificates;
 mod controller;
 mod data;
+mod etcd_auth;
 mod expiry;
 mod revocation;
 mod revocation_lists;

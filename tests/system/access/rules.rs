@@ -16,13 +16,15 @@ pub(crate) enum Rule {
     Everyone,
     /// Users with any permission for the data of the group.
     Users,
-    /// Users with at least this permission for the application.
+    /// Users with at least this permission for the application. A keyspace whose Auth is enabled also requires this level of
+    /// the etcd permission: see `etcd_auth.rs`.
     Data(AccessLevel),
     /// Replicas of the same partition.
     Replicas,
     /// Administrators of the group, and the operator.
     Administrators,
-    /// Administrators who can also read the data of all applications, and the operator.
+    /// Administrators who can also read the data of all applications, and the operator. With etcd's Auth, they also need the
+    /// highest etcd permission.
     AdministratorsWhoRead,
     /// Users with a permission in RBAC.
     Rbac,

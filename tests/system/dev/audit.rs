@@ -43,6 +43,32 @@ async fn audit_log_has_writes_with_result_but_no_values() {
 }
 
 #[tokio::test]
+async fn bug_audit_log_ignores_the_etcd_user_that_a_synod_client_names() {
+    use synod_proto::keyspace::v1::keyspace_client::KeyspaceClient;
+    use synod_proto::keyspace::v1::{GrantLeaseRequest, Identity};
+
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("log");
+    let log = path.clone();
+    let group = ProcessGroup::default().with_config(move |node| {
+        node.program = Command::new("sh");
+        node.program.args(["-c", r#"exec "$@" 2>"$0""#]).arg(&log).arg(binary());
+        node.arguments = vec!["--audit=writes".into()];
+    });
+    let group = group.started(1).await.bootstrapped(1).await;
+    let request = GrantLeaseRequest {
+        primitive: Some(PrimitiveReference { name: "etcd".into(), ..Default::default() }),
+        ttl_ms: 60_000,
+        identity: Some(Identity { user: "mallory".into(), checked_index: 0 }),
+        ..Default::default()
+    };
+    KeyspaceClient::new(group.channel(0).await).grant_lease(request).await.unwrap();
+    let read = || std::fs::read_to_string(&path).unwrap();
+    synod_harness::eventually("the write is logged", async || read().contains("KeyspaceGrantLease")).await;
+    assert!(!read().contains("mallory"), "{}", read());
+}
+
+#[tokio::test]
 async fn bug_node_serves_while_its_log_is_blocked_and_reports_each_missing_audit_line() {
     const PUTS: u64 = 1_200;
     let dir = tempfile::tempdir().unwrap();

@@ -158,7 +158,19 @@ async fn snapshots_of_all_versions_are_imported_with_history_leases_and_users() 
         let (code, error) = synod.import(&snapshot).await.unwrap_err();
         assert!(code == 4 && error.contains("already written"), "{code}: {error}");
         assert_eq!(clients.write(&root, "next", 1).await.unwrap(), 16);
-        synod.run(&["primitive", "delete", "keyspace", "etcd"]).await.unwrap();
+        let delete = ["primitive", "delete", "keyspace", "etcd"];
+        let backup = tempfile::tempdir().unwrap();
+        let copy = backup.path().join("copy");
+        let save = ["backup", "create", "--file", copy.to_str().unwrap()];
+        for command in [&delete[..], &["keyspace", "get", "etcd", "next"], &save] {
+            let (_, error) = synod.run(command).await.unwrap_err();
+            assert!(error.contains("etcd's Auth protects keyspace"), "{command:?}: {error}");
+        }
+        AuthClient::new(clients.channel.clone())
+            .auth_disable(by(&root, AuthDisableRequest {}))
+            .await
+            .unwrap();
+        synod.run(&delete).await.unwrap();
     }
 }
 

@@ -35,7 +35,7 @@ impl Directory for Secured {
     }
 }
 
-/// A user that can find all groups, and has these permissions for data.
+/// A user that can find all groups, and has these permissions for data. The name `etcd` stands for the etcd permission.
 #[derive(Clone)]
 struct Bob(&'static [(Verb, &'static str)]);
 
@@ -46,8 +46,12 @@ impl Reviews for Bob {
     }
 
     async fn allows(&self, _: &User, permission: &Permission) -> Result<bool, Error> {
-        let is_allowed = |(verb, name): &(Verb, &str)| (*verb, *name) == (permission.verb, &*permission.name);
-        Ok(permission.resource == Resource::PartitionGroups || self.0.iter().any(is_allowed))
+        let name = match permission.resource {
+            Resource::GroupData => permission.name.as_str(),
+            Resource::GroupEtcd if permission.name == "orders" => "etcd",
+            other => return Ok(matches!(other, Resource::PartitionGroups | Resource::Primitives)),
+        };
+        Ok(self.0.iter().any(|allowed| *allowed == (permission.verb, name)))
     }
 }
 
@@ -92,6 +96,37 @@ async fn grant_contains_the_highest_level_that_rbac_allows() {
         let found = grant.applications.iter().map(|it| (&*it.application, it.level));
         let expected = applications.iter().map(|(application, level)| (*application, level.number()));
         assert!(found.eq(expected), "{permissions:?}: {grant:?}");
+    }
+}
+
+#[tokio::test]
+async fn no_permission_for_data_includes_the_etcd_permission() {
+    let all_data = granted(&[(Verb::Delete, "orders")], true).await.unwrap().unwrap();
+    assert_eq!(all_data.etcd_level, 0);
+    let both = granted(&[(Verb::Get, "orders"), (Verb::Update, "etcd")], true).await.unwrap().unwrap();
+    assert_eq!((both.level, both.etcd_level), (AccessLevel::Read.number(), AccessLevel::Write.number()));
+}
+
+#[tokio::test]
+async fn deletion_of_a_primitive_requires_the_permission_for_its_application() {
+    let catalog = Catalog::new(0);
+    catalog.publish(named("shop", "orders"));
+    let bob = Bob(&[(Verb::Update, "orders"), (Verb::Delete, "orders/cart")]);
+    let mut client =
+        ControllerClient::new(ControllerService::server(Arc::new(Secured(catalog)), Access::reviewed(bob)));
+    for (application, is_denied) in [("till", true), ("cart", false)] {
+        let mut request = Request::new(synod_proto::controller::v1::DeletePrimitiveRequest {
+            namespace: "shop".into(),
+            group: "orders".into(),
+            application: application.into(),
+            kind: "map".into(),
+            name: "users".into(),
+        });
+        request.metadata_mut().insert("authorization", "Bearer token".parse().unwrap());
+        // The group has no partitions, so an allowed call fails, too.
+        let (code, message) = rejection(client.delete_primitive(request).await);
+        assert_eq!(code == ErrorCode::Forbidden, is_denied, "{message}");
+        assert_eq!(message.contains("--verb=delete --resource=partitiongroups.synod.dev/data"), is_denied);
     }
 }
 

@@ -22,6 +22,16 @@ fn all(access: ClientAccess) -> Permissions {
     permissions(Some(access), None)
 }
 
+#[test]
+fn etcd_permission_is_in_the_certificate_and_no_other_permission_includes_it() {
+    let mut spec = synod_api::v1alpha1::GroupClientSpec::default();
+    (spec.access, spec.etcd) = (Some(ClientAccess::Read), Some(ClientAccess::Write));
+    let with_etcd = Permissions::of(&spec);
+    assert_eq!(with_etcd.identity("shop/main", NAME, 0).etcd, Some(synod_types::AccessLevel::Write));
+    assert!(with_etcd.includes(&all(ClientAccess::Read)));
+    assert!(!all(ClientAccess::Delete).includes(&with_etcd));
+}
+
 /// One name of a client, with every certificate that it has had.
 #[derive(Default)]
 struct World {
