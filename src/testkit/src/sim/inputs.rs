@@ -25,7 +25,7 @@ inputs! {
     Tick Message Configured PeerLost Persisted Caller Request Disconnected EventsSent RepliesSent Admin
     SnapshotSaved SnapshotSent SnapshotReceived DiskFailed Damaged WallClock FreeBytes NodeSpace Neighbors
     PeerFitness Synced LegacyClient RecordEntries Propose DiscardLost Swap PayloadsLoaded Rewrite Repaired
-    PeerBlocked
+    PeerBlocked EtcdPermission
 }
 
 thread_local! {

@@ -11,6 +11,7 @@ use synod_proto::primitive::v1::command::Operation;
 use synod_proto::value::v1::SetRequest;
 use synod_replica::Caller;
 use synod_replica::internal::{Input, number_by_clock};
+use synod_types::internal::EtcdPermission;
 use synod_types::{AccessLevel, ErrorCode, LogTime, PrimitiveId, PrimitiveKind};
 
 use super::Cluster;
@@ -25,7 +26,14 @@ const VALUE: Target = Target { kind: PrimitiveKind::Value, purpose: Purpose::Wor
 
 impl Cluster {
     pub(super) fn check_requests(&mut self) -> Check {
-        self.execute(INVARIANT, 0, &VALUE.command(Operation::Create(creation(VALUE.kind, VALUE.name()))))?;
+        let create = VALUE.command(Operation::Create(creation(VALUE.kind, VALUE.name())));
+        self.execute(INVARIANT, 0, &create)?;
+        let result =
+            self.call_as(0, &create, |client| Some(Input::EtcdPermission(client, EtcdPermission::Missing)))?;
+        self.require(
+            INVARIANT,
+            result.err().map(|error| format!("a value needs the etcd permission: {error}")),
+        )?;
         let set = VALUE.command(Operation::ValueSet(SetRequest { value: "v".into(), ..Default::default() }));
         let empty = self.records();
 
