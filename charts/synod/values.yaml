@@ -44,9 +44,8 @@ watchedNamespaces: []
 # those without TLS or with spec.security.access: Open.
 access:
   enabled: true
-  # Administration requires the verb update for partitiongroups/admin. By default, get is accepted too, so a role that can
-  # get all resources can remove members and delete their data.
-  adminRequiresUpdate: false
+  # Has no effect: administration always requires the verb update for partitiongroups/admin.
+  adminRequiresUpdate: true
 
 # TLS for connections between clients and the operator. Clients in pods need no configuration: they read the CA
 # certificate from a ConfigMap. If disabled, clients send their tokens in plain text, and need
@@ -120,10 +119,14 @@ extraEnv: []
 serviceAccount:
   annotations: {}
 
-# NetworkPolicy that allows only connections to the operator's controller port and to its port for health checks and
-# metrics.
+# NetworkPolicy of the operator. It allows all connections to the controller port, and only the named clients on other ports.
 networkPolicy:
   enabled: true
+
+metrics:
+  # Peers that the NetworkPolicies allow to read the metrics of the operator and of all replicas, such as your Prometheus.
+  # Defaults to the namespace `monitoring`, and all namespaces with the label synod.dev/metrics=true.
+  clients: []
 
 # PodMonitor for the metrics of all replicas. Needs the Prometheus operator.
 podMonitor:
@@ -170,5 +173,6 @@ userRoles:
   install: true
 
 crds:
-  # Install and upgrade the custom resource definitions, and the admission policy of GroupClients. They are kept when the chart is uninstalled.
+  # Install and upgrade the custom resource definitions, and the admission policies of GroupClients and Primitives.
+  # They are kept when the chart is uninstalled.
   install: true

@@ -33,14 +33,6 @@ spec:
           matchLabels:
             app.kubernetes.io/name: synod
             app.kubernetes.io/component: operator
-      volumes:
-      # With this token, client commands in this pod authenticate to the operator.
-      - name: token
-        projected:
-          sources:
-          - serviceAccountToken:
-              audience: synod.dev
-              path: token
       containers:
       - name: operator
         image: ghcr.io/synod-dev/synod:0.2.0
@@ -65,10 +57,6 @@ spec:
           value: 127.0.0.1:5676
         - name: SYNOD_LOG_FORMAT
           value: json
-        volumeMounts:
-        - name: token
-          mountPath: /var/run/secrets/synod.dev
-          readOnly: true
         ports:
         - name: controller
           containerPort: 5679

@@ -1,4 +1,5 @@
-# Allows only connections to the operator's controller port and to its port for health checks and metrics.
+# Allows all connections to the operator's controller port, and only monitoring on its port for metrics. Kubernetes always
+# allows the probes of the kubelet.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -12,4 +13,12 @@ spec:
   ingress:
   - ports:
     - port: controller
+  - ports:
     - port: health
+    from:
+    - namespaceSelector:
+        matchLabels:
+          kubernetes.io/metadata.name: monitoring
+    - namespaceSelector:
+        matchLabels:
+          synod.dev/metrics: "true"

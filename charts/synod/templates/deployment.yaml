@@ -60,14 +60,6 @@ spec:
       {{- $selector := dict "labelSelector" (dict "matchLabels" (include "synod.selector" $ | fromYaml)) }}
       - {{ hasKey . "labelSelector" | ternary . (merge $selector .) | toJson }}
       {{- end }}
-      volumes:
-      # With this token, client commands in this pod authenticate to the operator.
-      - name: token
-        projected:
-          sources:
-          - serviceAccountToken:
-              audience: synod.dev
-              path: token
       containers:
       - name: operator
         image: {{ include "synod.image" . }}
@@ -110,16 +102,13 @@ spec:
         - name: SYNOD_CONTROLLER_TLS
           value: none
         {{- end }}
-        # Used by client commands in this container.
-        - name: SYNOD_CONTROLLER
-          value: {{ include "synod.controller" . }}
         {{- if not .Values.access.enabled }}
         - name: SYNOD_ACCESS
           value: none
         {{- end }}
-        {{- if .Values.access.adminRequiresUpdate }}
-        - name: SYNOD_ADMIN_REQUIRES_UPDATE
-          value: "true"
+        {{- with dig "metrics" "clients" (list) .Values.AsMap }}
+        - name: SYNOD_METRICS_CLIENTS
+          value: {{ toJson . | quote }}
         {{- end }}
         {{- if (.Values.atomix2019 | default dict).enabled }}
         - name: SYNOD_ATOMIX_2019_CONTROLLER_LISTEN
@@ -136,10 +125,6 @@ spec:
         {{- with .Values.extraEnv }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
-        volumeMounts:
-        - name: token
-          mountPath: /var/run/secrets/synod.dev
-          readOnly: true
         ports:
         - name: controller
           containerPort: 5679

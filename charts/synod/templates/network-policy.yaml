@@ -14,7 +14,19 @@ spec:
   ingress:
   - ports:
     - port: controller
+  - ports:
     - port: health
+    from:
+    {{- with dig "metrics" "clients" (list) .Values.AsMap }}
+    {{- toYaml . | nindent 4 }}
+    {{- else }}
+    - namespaceSelector:
+        matchLabels:
+          kubernetes.io/metadata.name: monitoring
+    - namespaceSelector:
+        matchLabels:
+          synod.dev/metrics: "true"
+    {{- end }}
   {{- with and (dig "console" "enabled" true .Values.AsMap) (dig "console" "clients" (list) .Values.AsMap) }}
   - ports:
     - port: 5676

@@ -14,6 +14,10 @@ pub const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
 pub const GROUP: &str = "synod.dev/group";
 /// The partition that an object belongs to.
 pub const PARTITION: &str = "synod.dev/partition";
+/// Label of a pod while the rule that separates the replicas must not count it.
+pub const MAY_SHARE_NODE: &str = "synod.dev/may-share-node";
+/// Label of a namespace whose pods can read the metrics, with the value `true`.
+pub const METRICS: &str = "synod.dev/metrics";
 
 /// Annotation of a volume claim: the UID of the group whose data the volume has.
 pub const DATA_OF: &str = "synod.dev/data-of";

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use anyhow::Context as _;
 use synod_api::PullPolicy;
-use synod_operator::kubernetes::{self, AccessMode, ClusterSettings, ControllerTls, Options, Settings};
+use synod_operator::kubernetes::{self, AccessMode, ClusterSettings, ControllerTls, MetricsClients, Options, Settings};
 use tokio::signal::unix::SignalKind;
 
 use synod_signals::SignalReceiver;
@@ -92,6 +92,11 @@ struct Cluster {
     /// Additional DNS names in the certificate of the controller service, separated by commas.
     #[arg(long, value_name = "NAMES", env = "SYNOD_CONTROLLER_DNS_NAMES", value_delimiter = ',', value_parser = dns_name)]
     controller_dns_names: Vec<String>,
+
+    /// Sources that can read the metrics of replicas, in JSON, as in `from` of a NetworkPolicy [default: the namespace "monitoring", and
+    /// those with the label synod.dev/metrics=true].
+    #[arg(long, value_name = "PEERS", env = "SYNOD_METRICS_CLIENTS")]
+    metrics_clients: Option<MetricsClients>,
 }
 
 impl Cluster {
@@ -103,6 +108,7 @@ impl Cluster {
         settings.assigns_user_ids = self.openshift;
         settings.domain = self.cluster_domain;
         settings.controller_dns_names = self.controller_dns_names;
+        settings.metrics_clients = self.metrics_clients.unwrap_or_default();
         settings
     }
 }

@@ -120,6 +120,7 @@ fn wrong_value_gets_an_error_that_names_its_field() {
         ("image: {digest: abc}", "image/digest"),
         ("nameOverride: My_Name", "nameOverride"),
         ("console: {clients: all}", "console/clients"),
+        ("metrics: {clients: [{namespace: prometheus}]}", "metrics/clients/0"),
         ("clusterDomain: .local", "clusterDomain"),
         ("watchedNamespaces: ['a,b']", "watchedNamespaces"),
         ("podSecurityContext: {runAsUsr: 1}", "runAsUsr"),
@@ -188,10 +189,10 @@ fn kustomize_installs_the_same_operator_as_the_chart() {
                 objects(&manifests).into_iter().find(|it| it["rules"].to_string().contains("pods/eviction"));
             let mut pod = operator_pod(&manifests);
             let variables = pod["containers"][0]["env"].as_array_mut().unwrap();
-            // The chart repeats the defaults of these.
-            variables.retain(|it| it["name"] != "SYNOD_CONTROLLER" && it["name"] != "SYNOD_LOG");
+            // The chart repeats its default.
+            variables.retain(|it| it["name"] != "SYNOD_LOG");
             variables.sort_by_key(|variable| variable["name"].to_string());
-            (pod, role.unwrap()["rules"].take())
+            (pod, role.unwrap()["rules"].take(), first(&manifests, "NetworkPolicy")["spec"].take())
         });
         assert_eq!(kustomize, chart, "{directory}");
     }
@@ -216,6 +217,55 @@ fn values_of_the_last_release_give_the_same_objects() {
     assert!(Command::new("cp").current_dir(ROOT).args(["-RL", CHART]).arg(&copy).status().unwrap().success());
     std::fs::write(copy.join("values.yaml"), values.to_string()).unwrap();
     assert_eq!(objects(&template(copy.to_str().unwrap(), "", &[]).unwrap()), expected);
+}
+
+#[test]
+fn earlier_switch_for_administration_is_accepted_and_has_no_effect() {
+    let expected = template(CHART, "", &[]);
+    for set in ["--set=access.adminRequiresUpdate=true", "--set=access.adminRequiresUpdate=false"] {
+        assert_eq!(template(CHART, "", &[set]), expected);
+    }
+}
+
+#[test]
+fn bug_operator_has_no_permission_for_data_or_administration() {
+    let plane = ControlPlane::from_pool();
+    let account = "--as=system:serviceaccount:synod-system:synod-operator";
+    let permissions = plane.kubectl(&["auth", "can-i", "--list", account]);
+    let subresources = permissions.lines().filter_map(|line| line.strip_prefix("partitiongroups.synod.dev/"));
+    assert_eq!(Vec::from_iter(subresources.filter_map(|line| line.split(' ').next())), ["status"]);
+}
+
+/// The sources that a NetworkPolicy admits to a port. Null admits all.
+fn sources(policy: &Value, port: &str) -> Value {
+    let rules = policy["spec"]["ingress"].as_array().unwrap().iter();
+    let mut rules = rules.filter(|rule| rule["ports"].as_array().unwrap().iter().any(|it| it["port"] == port));
+    let rule = rules.next().unwrap();
+    assert_eq!(rules.next(), None);
+    rule["from"].clone()
+}
+
+#[test]
+fn bug_only_monitoring_reaches_the_metrics_of_operator_and_replicas() {
+    let plane = ControlPlane::from_pool();
+    let namespaces = |label: &str, value: &str| json!({"namespaceSelector": {"matchLabels": {label: value}}});
+    let by_default =
+        json!([namespaces("kubernetes.io/metadata.name", "monitoring"), namespaces("synod.dev/metrics", "true")]);
+    let own = json!([namespaces("team", "observability"), {"ipBlock": {"cidr": "192.0.2.0/24"}}]);
+    plane.apply("apiVersion: synod.dev/v1alpha1\nkind: PartitionGroup\nmetadata: {name: a}\nspec: {partitions: 1}");
+    for (values, expected) in [(json!({}), &by_default), (json!({"metrics": {"clients": own}}), &own)] {
+        let manifests = template(CHART, &values.to_string(), &[]).unwrap();
+        assert_eq!(&sources(&first(&manifests, "NetworkPolicy"), "health"), expected);
+        let pod = operator_pod(&manifests);
+        let variables = pod["containers"][0]["env"].as_array().unwrap().iter();
+        let variables = variables.filter_map(|it| it["name"].as_str().zip(it["value"].as_str()));
+        let _operator = plane.start_operator_in(&Vec::from_iter(variables));
+        // The console of the operator reads them, too.
+        let mut operator = namespaces("kubernetes.io/metadata.name", "synod-system");
+        operator["podSelector"] = first(&manifests, "Deployment")["spec"]["selector"].take();
+        let expected = json!([expected[0], expected[1], operator]);
+        plane.wait("networkpolicy/a-p0", |policy| sources(policy, "metrics") == expected);
+    }
 }
 
 const VALUES: &str = "

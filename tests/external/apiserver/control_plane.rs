@@ -239,6 +239,13 @@ impl ControlPlane {
         Process::start(&mut manager, &self.dir.path().join("kube-controller-manager.log"))
     }
 
+    pub(crate) fn start_scheduler(&self) -> Process {
+        let mut scheduler = Command::new(program("kube-scheduler"));
+        scheduler.args(["--leader-elect=false", "--secure-port=0"]);
+        scheduler.arg("--kubeconfig").arg(self.kubeconfig("admin"));
+        Process::start(&mut scheduler, &self.dir.path().join("kube-scheduler.log"))
+    }
+
     /// Allows operators to use leases in all namespaces.
     pub(crate) fn allow_leases_in_all_namespaces(&self) {
         let role = ["leases", "--verb=create,get,update", "--resource=leases.coordination.k8s.io"];

@@ -49,6 +49,7 @@ mod releases;
 mod restore;
 mod rules;
 mod scale;
+mod scheduler;
 mod sets;
 mod settings;
 mod simulation;

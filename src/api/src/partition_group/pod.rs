@@ -85,8 +85,9 @@ pub struct PodSpec {
     pub tolerations: Vec<Toleration>,
 
     /// Rules for spreading the replicas of each partition over nodes and zones. At most 8. The operator adds the group
-    /// and the partition to each `labelSelector`. With `DoNotSchedule`, a rule can keep a pod from its local volume. Without
-    /// rules, a node or zone gets a second replica of a partition only if no other one can run it.
+    /// and the partition to each `labelSelector`. With `DoNotSchedule`, a rule can keep a pod from its local volume. By default,
+    /// replicas require different Kubernetes nodes if the cluster has enough, and prefer different zones. A rule for
+    /// `kubernetes.io/hostname` replaces that requirement.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 8))]
     pub topology_spread_constraints: Vec<TopologySpreadConstraint>,

@@ -43,7 +43,8 @@ pub struct SecuritySpec {
     pub clients: Option<Vec<NetworkPolicyPeer>>,
 
     /// Whether NetworkPolicies restrict connections to the replicas. `Enabled`: the client port accepts `clients`, the
-    /// peer port accepts the replicas of the partition, and the admin port accepts the operator.
+    /// peer port accepts the replicas of the partition, the admin port accepts the operator, and the metrics port
+    /// accepts monitoring.
     /// `Disabled`: all ports accept connections from everywhere. Not allowed without TLS, because every pod could then
     /// delete the data of the group. Has an effect only if the network plugin of the cluster enforces NetworkPolicies.
     /// Defaults to Enabled.

@@ -40,6 +40,9 @@ use super::work_queue::WorkQueue;
 /// Label of a Kubernetes node with its zone.
 pub(crate) const ZONE: &str = "topology.kubernetes.io/zone";
 
+/// Label of a Kubernetes node with its name.
+pub(crate) const HOSTNAME: &str = "kubernetes.io/hostname";
+
 /// Groups to reconcile.
 pub(crate) type GroupQueue = Arc<WorkQueue<ObjectRef<PartitionGroup>>>;
 /// Primitives to reconcile.

@@ -79,7 +79,7 @@ use self::lease::Candidate;
 use self::metrics::Metrics;
 pub use self::metrics::sample_metrics;
 use self::reviews::ClusterReviews;
-pub use self::settings::{AccessMode, ClusterSettings, ControllerTls, Options, Settings};
+pub use self::settings::{AccessMode, ClusterSettings, ControllerTls, MetricsClients, Options, Settings};
 use self::unreadable::Unreadable;
 use self::work_queue::WorkQueue;
 use synod_controller::service::{Access, ControllerService};

@@ -1,6 +1,6 @@
 //! A pod as the operator reads it. To save memory, these types leave out the fields of the spec that no code needs.
 
-use k8s_openapi::api::core::v1::{self, PodReadinessGate, PodStatus, ResourceRequirements};
+use k8s_openapi::api::core::v1::{self, PodReadinessGate, PodStatus, ResourceRequirements, TopologySpreadConstraint};
 use kube::Resource;
 use kube::api::ObjectMeta;
 use serde::Deserialize;
@@ -19,6 +19,7 @@ pub(crate) struct Pod {
 pub(crate) struct PodSpec {
     pub(crate) node_name: Option<String>,
     pub(crate) readiness_gates: Vec<PodReadinessGate>,
+    pub(crate) topology_spread_constraints: Vec<TopologySpreadConstraint>,
     pub(crate) containers: Vec<Container>,
     pub(crate) init_containers: Vec<Container>,
 }

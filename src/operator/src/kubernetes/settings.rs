@@ -1,7 +1,9 @@
 //! Settings of the operator.
 
 use std::net::SocketAddr;
+use std::str::FromStr;
 
+use k8s_openapi::api::networking::v1::NetworkPolicyPeer;
 use synod_api::PullPolicy;
 
 /// Access control of the controller service.
@@ -23,7 +25,7 @@ pub enum ControllerTls {
     None,
 }
 
-/// What differs between clusters: registry, user IDs and DNS.
+/// What differs between clusters: registry, user IDs, DNS and monitoring.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct ClusterSettings {
@@ -37,6 +39,26 @@ pub struct ClusterSettings {
     pub domain: Option<String>,
     /// Additional DNS names in the certificate of the controller service.
     pub controller_dns_names: Vec<String>,
+    /// The sources that can read the metrics of replicas.
+    pub metrics_clients: MetricsClients,
+}
+
+/// Peers of a NetworkPolicy. Without any, the default applies: the namespace `monitoring`, and those with the label
+/// [`synod_api::labels::METRICS`].
+#[derive(Clone, Debug, Default)]
+pub struct MetricsClients(pub(super) Vec<NetworkPolicyPeer>);
+
+impl FromStr for MetricsClients {
+    type Err = String;
+
+    fn from_str(json: &str) -> Result<Self, String> {
+        let fix = "use a JSON list of objects with namespaceSelector, podSelector or ipBlock";
+        let peers: Vec<NetworkPolicyPeer> = serde_json::from_str(json).map_err(|error| format!("{error}: {fix}"))?;
+        if peers.contains(&NetworkPolicyPeer::default()) {
+            return Err(format!("a peer selects nothing: {fix}"));
+        }
+        Ok(Self(peers))
+    }
 }
 
 impl ClusterSettings {

@@ -3,7 +3,7 @@
 //! class `missing` gets no volume.
 //!
 //! Pod N runs on the Kubernetes node `worker-N`, or on `reserve` if that is cordoned. It gets no node if its claim has selected
-//! one that does not exist, or if it must be spread and `worker-N` has the label `crowded`.
+//! one that does not exist, or if it must be spread over zones and `worker-N` has the label `crowded`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -160,7 +160,7 @@ impl Reconciler<'_> {
             .topology_spread_constraints
             .iter()
             .flatten()
-            .any(|it| it.when_unsatisfiable == "DoNotSchedule");
+            .any(|it| it.when_unsatisfiable == "DoNotSchedule" && it.topology_key != "kubernetes.io/hostname");
         let host = &mut spec.node_name;
         let node = nodes.get_opt(host.as_deref().unwrap()).await?;
         let is_crowded =

@@ -99,8 +99,9 @@ impl GroupState<'_> {
             // An object that cannot be compared does not match.
             let compared =
                 if generation::was_applied(self.group) { Ok(None) } else { writes.compare().await };
-            let ended =
-                writes.end_exemptions().await.and(writes.end_resumes().await).map_err(GroupError::from);
+            let ended = writes.end_exemptions().await.and(writes.end_resumes().await);
+            // A pod that restarts must return to its volume, whatever the spec is.
+            let ended = ended.and(writes.lift_separation().await).map_err(GroupError::from);
             (ended.map(|()| compared.unwrap_or_else(|_| unknown())), Ok(false))
         } else {
             // Execute the plans even if an object could not be written.

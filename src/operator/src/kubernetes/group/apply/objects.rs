@@ -7,6 +7,7 @@ use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use kube::runtime::reflector::ObjectRef;
 use serde_json::json;
+use synod_api::labels;
 
 use super::build::{self, DesiredObjects, SetSize, Shared};
 use super::destroy::Destroyer;
@@ -19,7 +20,7 @@ use crate::kubernetes::group::node_set::{
 use crate::kubernetes::group::observe::kept_volumes;
 use crate::kubernetes::group::obstacle::ObstacleKind;
 use crate::kubernetes::group::plan::hibernation::{self, Scaling};
-use crate::kubernetes::group::plan::{drains, retries};
+use crate::kubernetes::group::plan::{drains, retries, separation};
 use crate::kubernetes::group::state::GroupState;
 use crate::kubernetes::group::{Context, GroupError};
 
@@ -44,8 +45,10 @@ impl Writes<'_> {
         let Self { context, state } = *self;
         let deleted = self.delete_unneeded_claims().await;
         let applied = self.apply(false, matches!(deleted, Ok(true))).await;
+        let lifted = self.lift_separation().await;
         retention::unless_changed(deleted).map_err(GroupError::Claim)?;
         let differed = applied?;
+        lifted?;
         self.retry_denied_pods().await?;
         // The API server has accepted the rest of the spec, so it also accepts the next StatefulSet.
         for set in &state.sets {
@@ -54,6 +57,21 @@ impl Writes<'_> {
             }
         }
         Ok(differed)
+    }
+
+    /// Labels the pods of the sets whose [separation] is lifted, and removes the label from all others.
+    pub(crate) async fn lift_separation(&self) -> Result<(), ApplyError> {
+        let Self { context, state } = *self;
+        let mut writer = context.writer(&state.scope, state.group, false);
+        for set in &state.sets {
+            let is_lifted = separation::is_lifted(set);
+            for pod in set.replicas.iter().filter_map(|replica| replica.pod.as_deref()) {
+                let differs = pod.labels().contains_key(labels::MAY_SHARE_NODE) != is_lifted;
+                let label = json!({labels::MAY_SHARE_NODE: is_lifted.then_some("true")});
+                metadata::merge(&mut writer, pod, differs.then(|| json!({"metadata": {"labels": label}}))).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Any change of a StatefulSet ends the backoff of its controller.
@@ -118,7 +136,7 @@ impl Writes<'_> {
                 size.observed_generation = budget.and_then(|budget| build::budgets::set_generation(&budget));
             }
         }
-        let mut desired = build::build(scope, &spec, &context.image, &context.operator_namespace, &sizes);
+        let mut desired = build::build(scope, &spec, &context.image, &context.operator_namespace, &context.cluster.metrics_clients, &sizes);
         if let Some(shared) = shared(state) {
             build::share(&mut desired, scope, &group.spec, &shared);
         }
@@ -203,7 +221,8 @@ impl Writes<'_> {
             |it| it.annotations().get(volumes::REQUESTED).cloned(),
         );
         let observed_generation = set.observed_generation();
-        SetSize { id: set.id, pods, observed_generation, claim: template.cloned(), requested }
+        let is_separated = separation::is_required(&self.state.group.spec, set, &self.context.image);
+        SetSize { id: set.id, pods, observed_generation, claim: template.cloned(), requested, is_separated }
     }
 }
 

@@ -5,6 +5,7 @@ use std::fmt::Debug;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::PodCondition;
 use kube::ResourceExt as _;
+use synod_api::v1alpha1::PartitionGroupSpec;
 
 use crate::kubernetes::group::node_set::{NodeSet, ReplicaObjects};
 use crate::kubernetes::group::plan::storage_class;
@@ -78,6 +79,14 @@ fn waits_for_files(pod: &Pod, set: &NodeSet) -> bool {
 pub(crate) fn changes_image(set: &NodeSet) -> bool {
     let mut pods = set.replicas.iter().filter_map(|replica| replica.pod.as_deref());
     set.stateful_set.as_deref().is_some_and(|it| pods.any(|pod| has_outdated_image(pod, it)))
+}
+
+/// Whether the StatefulSet of a set has another image than the spec. `default` is the image of the operator.
+pub(crate) fn gets_other_image(spec: &PartitionGroupSpec, set: &NodeSet, default: &str) -> bool {
+    let desired = spec.pod.as_ref().and_then(|pod| pod.image.as_deref()).unwrap_or(default);
+    let templates = set.stateful_set.iter().flat_map(|stateful_set| &stateful_set.spec.template.spec);
+    let mut containers = templates.flat_map(|pod| &pod.containers);
+    containers.any(|container| container.name == CONTAINER && container.image.as_deref() != Some(desired))
 }
 
 /// A webhook can also change the image of a pod that is up to date.

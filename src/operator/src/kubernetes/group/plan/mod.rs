@@ -12,6 +12,7 @@ pub(crate) mod members;
 pub(crate) mod replacement;
 pub(crate) mod retries;
 pub(crate) mod rollout;
+pub(crate) mod separation;
 pub(crate) mod spares;
 pub(crate) mod storage_class;
 

@@ -181,6 +181,9 @@ fn scheduling(replica: &ReplicaObjects, pod: &Pod) -> Option<String> {
         Some(_) if *cause == Cause::Spread => {
             " To let it start where its volume is, use ScheduleAnyway in spec.pod.topologySpreadConstraints"
         }
+        None if *cause == Cause::Spread => {
+            " Make room on another Kubernetes node, or let replicas share one with ScheduleAnyway in spec.pod.topologySpreadConstraints"
+        }
         _ => "",
     };
     Some(format!("pod {} cannot be scheduled: {message}{fix}", pod.name_any()))

@@ -26,6 +26,7 @@ use synod_api::v1alpha1::PartitionGroupSpec;
 use synod_api::{labels, names};
 use synod_types::PartitionId;
 
+use crate::kubernetes::MetricsClients;
 use crate::kubernetes::group::node_set::SetId;
 use crate::kubernetes::group::{
     ADMIN_PORT, ATOMIX_2019_PORT, CLIENT_PORT, ETCD_PORT, METRICS_PORT, PEER_PORT, Scope,
@@ -58,6 +59,8 @@ pub(crate) struct SetSize {
     pub(crate) claim: Option<PersistentVolumeClaim>,
     /// The annotation [`super::volumes::REQUESTED`].
     pub(crate) requested: Option<String>,
+    /// Whether its pods require different Kubernetes nodes.
+    pub(crate) is_separated: bool,
 }
 
 /// Builds the desired objects of a group. `image` is the default image of replicas, `operator_namespace` the namespace
@@ -67,6 +70,7 @@ pub(crate) fn build(
     spec: &PartitionGroupSpec,
     image: &str,
     operator_namespace: &str,
+    metrics_clients: &MetricsClients,
     sizes: &[SetSize],
 ) -> DesiredObjects {
     let own_account = spec.pod.as_ref().is_none_or(|pod| pod.service_account_name.is_none());
@@ -76,7 +80,7 @@ pub(crate) fn build(
         services.push(headless_service(&scope.name, set.id.namesake()));
     }
     service_settings::apply(&mut services, scope.service(), spec);
-    let policy = |set: &SetSize| network::policy(&scope.name, set.id.namesake(), spec, operator_namespace);
+    let policy = |set: &SetSize| network::policy(&scope.name, set.id.namesake(), spec, operator_namespace, metrics_clients);
     let has_budgets = spec.disruption_budgets != Some(false);
     DesiredObjects {
         account: own_account.then(|| account(scope)),

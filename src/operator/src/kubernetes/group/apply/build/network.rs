@@ -12,14 +12,15 @@ use synod_api::{NetworkPolicyMode, TlsType, labels, names};
 use synod_types::PartitionId;
 
 use super::{metadata, pod_labels};
+use crate::kubernetes::MetricsClients;
 
-/// Restricts each port to its users. The port for metrics is open, also for probes from kubelets, which no selector can
-/// match.
+/// Restricts each port to its users. Kubernetes always allows the probes of the kubelet.
 pub(crate) fn policy(
     group: &str,
     partition: PartitionId,
     spec: &PartitionGroupSpec,
     operator_namespace: &str,
+    metrics_clients: &MetricsClients,
 ) -> NetworkPolicy {
     let security = &spec.security;
     let replicas = selector(pod_labels(group, partition));
@@ -43,14 +44,16 @@ pub(crate) fn policy(
             let mut administrators =
                 if security.tls.tls_type == TlsType::PlainText { Vec::new() } else { clients.clone() };
             administrators.push(operator.clone());
+            // The console of the operator shows metrics.
+            let monitors = [monitoring(metrics_clients), vec![operator.clone()]].concat();
             clients.extend([replicas.clone(), operator]);
-            let etcd = spec.etcd_of(partition).map(|_| allow("etcd", Some(clients.clone())));
-            let atomix = spec.atomix_2019.as_ref().map(|_| allow("atomix-2019", Some(clients.clone())));
+            let etcd = spec.etcd_of(partition).map(|_| allow("etcd", clients.clone()));
+            let atomix = spec.atomix_2019.as_ref().map(|_| allow("atomix-2019", clients.clone()));
             let mut rules = vec![
-                allow("client", Some(with_group)),
-                allow("peer", Some(vec![replicas])),
-                allow("admin", Some(administrators)),
-                allow("metrics", None),
+                allow("client", with_group),
+                allow("peer", vec![replicas]),
+                allow("admin", administrators),
+                allow("metrics", monitors),
             ];
             rules.extend(etcd);
             rules.extend(atomix);
@@ -67,6 +70,15 @@ pub(crate) fn policy(
     NetworkPolicy { metadata, spec: Some(policy) }
 }
 
+fn monitoring(MetricsClients(configured): &MetricsClients) -> Vec<NetworkPolicyPeer> {
+    if !configured.is_empty() {
+        return configured.clone();
+    }
+    let namespaces = [labels::of_namespace("monitoring"), [(labels::METRICS.to_owned(), "true".to_owned())].into()];
+    let peer = |labels| NetworkPolicyPeer { namespace_selector: Some(selector(labels)), ..Default::default() };
+    namespaces.map(peer).into()
+}
+
 fn selector(labels: BTreeMap<String, String>) -> LabelSelector {
     LabelSelector { match_labels: Some(labels), ..LabelSelector::default() }
 }
@@ -76,11 +88,11 @@ fn pods(selector: LabelSelector) -> NetworkPolicyPeer {
     NetworkPolicyPeer { pod_selector: Some(selector), ..NetworkPolicyPeer::default() }
 }
 
-fn allow(port: &str, from: Option<Vec<NetworkPolicyPeer>>) -> NetworkPolicyIngressRule {
+fn allow(port: &str, from: Vec<NetworkPolicyPeer>) -> NetworkPolicyIngressRule {
     let port = NetworkPolicyPort {
         port: Some(IntOrString::String(port.to_owned())),
         protocol: Some("TCP".to_owned()),
         end_port: None,
     };
-    NetworkPolicyIngressRule { from, ports: Some(vec![port]) }
+    NetworkPolicyIngressRule { from: Some(from), ports: Some(vec![port]) }
 }

@@ -14,7 +14,7 @@ use kube::api::ObjectMeta;
 use synod_api::v1alpha1::PartitionGroupSpec;
 use synod_api::{ProtocolType, labels, names};
 
-use super::{SetSize, metadata, pod_labels, pods};
+use super::{SetSize, metadata, pod_labels, pods, spread};
 use crate::kubernetes::common_metadata;
 use crate::kubernetes::group::Scope;
 use crate::kubernetes::group::apply::volumes;
@@ -27,6 +27,11 @@ pub(crate) fn build(scope: &Scope, spec: &PartitionGroupSpec, image: &str, size:
         match_labels: Some(pod_labels(group, size.id.namesake())),
         ..LabelSelector::default()
     };
+    let mut template = pods::template(scope, spec, image, size.id.namesake());
+    if let Some(pod) = template.spec.as_mut().filter(|_| size.is_separated) {
+        let constraints = pod.topology_spread_constraints.get_or_insert_default();
+        constraints.push(spread::separation(group, size.id.namesake()));
+    }
     let set = StatefulSetSpec {
         replicas: i32::try_from(size.pods).ok(),
         pod_management_policy: Some("Parallel".to_owned()),
@@ -42,7 +47,7 @@ pub(crate) fn build(scope: &Scope, spec: &PartitionGroupSpec, image: &str, size:
         revision_history_limit: Some(3),
         selector,
         service_name: Some(names::headless_service(group, size.id.namesake())),
-        template: pods::template(scope, spec, image, size.id.namesake()),
+        template,
         volume_claim_templates: Some(vec![
             size.claim.clone().map_or_else(|| claim(scope, spec), without_defaults),
         ]),

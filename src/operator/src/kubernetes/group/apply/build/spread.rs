@@ -1,16 +1,16 @@
 //! Spreads the replicas of a partition over Kubernetes nodes and zones.
 //!
-//! The defaults are preferences. The scheduler checks a requirement again whenever a pod is replaced, and could then keep
-//! the pod from the only node that has its volume. The status reports replicas that share a node or zone.
+//! Different nodes are [required](separation), and different zones are preferred. The status reports replicas that share a node or zone.
 
 use k8s_openapi::api::core::v1::{
     Affinity, PodAffinityTerm, TopologySpreadConstraint, WeightedPodAffinityTerm,
 };
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, LabelSelectorRequirement};
+use synod_api::labels;
 use synod_types::PartitionId;
 
 use super::pod_labels;
-use crate::kubernetes::cache::ZONE;
+use crate::kubernetes::cache::{HOSTNAME, ZONE};
 
 /// Adds to the affinity of the spec that replicas prefer different nodes and zones. Unlike spread constraints, this
 /// also works on nodes without a zone.
@@ -30,8 +30,30 @@ pub(crate) fn affinity(group: &str, partition: PartitionId, of_spec: Option<Affi
     let anti_affinity = affinity.pod_anti_affinity.get_or_insert_default();
     let preferred =
         anti_affinity.preferred_during_scheduling_ignored_during_execution.get_or_insert_default();
-    preferred.extend([("kubernetes.io/hostname", 100), (ZONE, 100)].map(apart));
+    preferred.extend([(HOSTNAME, 100), (ZONE, 100)].map(apart));
     affinity
+}
+
+/// The rule that a Kubernetes node gets a second replica only if each usable node has one. Unlike anti-affinity, it also works in a
+/// cluster with fewer nodes than replicas. [`separation`](crate::kubernetes::group::plan::separation) decides where it applies.
+pub(crate) fn separation(group: &str, partition: PartitionId) -> TopologySpreadConstraint {
+    let is_counted = LabelSelectorRequirement {
+        key: labels::MAY_SHARE_NODE.to_owned(),
+        operator: "DoesNotExist".to_owned(),
+        values: None,
+    };
+    TopologySpreadConstraint {
+        max_skew: 1,
+        topology_key: HOSTNAME.to_owned(),
+        when_unsatisfiable: "DoNotSchedule".to_owned(),
+        // Otherwise, pods would wait for a control plane, or for a node that is drained.
+        node_taints_policy: Some("Honor".to_owned()),
+        label_selector: Some(LabelSelector {
+            match_labels: Some(pod_labels(group, partition)),
+            match_expressions: Some(vec![is_counted]),
+        }),
+        ..TopologySpreadConstraint::default()
+    }
 }
 
 /// Restricts the constraints of the spec to the pods of one partition.

@@ -28,7 +28,7 @@ fn built(text: &str) -> DesiredObjects {
         SetSize { id: SetId(0), pods: 3, ..Default::default() },
         SetSize { id: SetId(1), pods: 5, claim, ..Default::default() },
     ];
-    build(&scope, &spec(text), "operator/image:1", "synod-system", &partitions)
+    build(&scope, &spec(text), "operator/image:1", "synod-system", &MetricsClients::default(), &partitions)
 }
 
 fn json_of<T: serde::Serialize>(object: &T) -> Value {
@@ -147,7 +147,7 @@ fn log_level_keeps_the_audit_log() {
 }
 
 #[test]
-fn replicas_of_a_partition_prefer_other_nodes_and_zones_and_require_none() {
+fn replicas_without_separation_only_prefer_other_nodes_and_zones() {
     let set = json_of(&built("{partitions: 2}").sets[1]);
     let pod = &set["spec"]["template"]["spec"];
     let selector = json!({"matchLabels": {"synod.dev/group": "sample", "synod.dev/partition": "1"}});
@@ -195,16 +195,17 @@ fn bug_network_policy_admits_the_paths_of_the_manual_and_no_others() {
     let selected = &format!("{{partitions: 2, security: {{clients: [{billing}]}}}}");
     let (default, plain) = ("{partitions: 2}", "{partitions: 2, security: {tls: {type: PlainText}}}");
     for (spec, from, expected) in [
-        (default, ("shop", &none), "client admin metrics"),
-        (default, ("billing", &none), "metrics"),
-        (default, ("billing", &operator), "metrics"),
+        (default, ("shop", &none), "client admin"),
+        (default, ("billing", &none), ""),
+        (default, ("billing", &operator), ""),
+        (default, ("monitoring", &none), "metrics"),
         (default, ("synod-system", &operator), "client admin metrics"),
-        (plain, ("shop", &none), "client metrics"),
+        (plain, ("shop", &none), "client"),
         (plain, ("synod-system", &operator), "client admin metrics"),
-        (selected, ("billing", &none), "client admin metrics"),
-        (selected, ("shop", &none), "metrics"),
-        (selected, ("shop", &own), "client peer metrics"),
-        (selected, ("shop", &other), "client metrics"),
+        (selected, ("billing", &none), "client admin"),
+        (selected, ("shop", &none), ""),
+        (selected, ("shop", &own), "client peer"),
+        (selected, ("shop", &other), "client"),
     ] {
         let open: Vec<_> = ["client", "peer", "admin", "metrics"]
             .into_iter()
@@ -226,13 +227,15 @@ fn network_policy_restricts_each_port_to_its_users() {
         },
     });
     let group = json!({"podSelector": {"matchLabels": {"synod.dev/group": "sample"}}});
+    let monitoring = json!({"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "monitoring"}}});
+    let labeled = json!({"namespaceSelector": {"matchLabels": {"synod.dev/metrics": "true"}}});
     let tcp = |name: &str| json!([{"port": name, "protocol": "TCP"}]);
     let rules = ingress("{partitions: 2}");
     let expected = json!([
         {"from": [{"podSelector": {}}, group, operator], "ports": tcp("client")},
         {"from": [replicas], "ports": tcp("peer")},
         {"from": [{"podSelector": {}}, operator], "ports": tcp("admin")},
-        {"ports": tcp("metrics")},
+        {"from": [monitoring, labeled, operator], "ports": tcp("metrics")},
     ]);
     assert_eq!(rules, expected);
     let set = json_of(&built("{partitions: 2}").sets[1]);
@@ -377,7 +380,7 @@ fn disruption_budget_protects_unready_replicas_that_might_be_needed() {
     };
     for (pods, policy) in [(3, "IfHealthyBudget"), (1, "AlwaysAllow")] {
         let partitions = [SetSize { id: SetId(0), pods, ..Default::default() }];
-        let objects = build(&scope, &spec("{partitions: 1}"), "image", "synod-system", &partitions);
+        let objects = build(&scope, &spec("{partitions: 1}"), "image", "synod-system", &MetricsClients::default(), &partitions);
         let budget = json_of(&objects.budgets[0]);
         assert_eq!(budget["spec"]["maxUnavailable"], json!(1));
         assert_eq!(budget["spec"]["unhealthyPodEvictionPolicy"], json!(policy), "{pods} pods");
@@ -417,7 +420,7 @@ fn restored_group_uses_the_data_of_the_deleted_one() {
     group.metadata = metadata;
     let scope = Scope::of(&group);
     let partitions = [SetSize { id: SetId(0), pods: 3, ..Default::default() }];
-    let set = json_of(&build(&scope, &spec, "image", "synod-system", &partitions).sets[0]);
+    let set = json_of(&build(&scope, &spec, "image", "synod-system", &MetricsClients::default(), &partitions).sets[0]);
     assert_eq!(environment(&set)["SYNOD_DATA_DIR"], format!("/var/lib/synod/{uid}"));
     let annotations = &set["spec"]["volumeClaimTemplates"][0]["metadata"]["annotations"];
     assert_eq!(*annotations, json!({"synod.dev/data-of": uid, "synod.dev/partitions": "2"}));
@@ -566,7 +569,7 @@ fn claim_template_without_annotations_gets_none_because_it_is_immutable() {
         claim: Some(PersistentVolumeClaim::default()),
         ..SetSize::default()
     }];
-    let set = json_of(&build(&scope, &spec("{partitions: 1}"), "image", "synod-system", &partitions).sets[0]);
+    let set = json_of(&build(&scope, &spec("{partitions: 1}"), "image", "synod-system", &MetricsClients::default(), &partitions).sets[0]);
     assert_eq!(set["spec"]["volumeClaimTemplates"][0]["metadata"].get("annotations"), None);
 }
 
@@ -605,7 +608,7 @@ fn partitions_of_a_set_keep_their_services_and_share_its_other_objects() {
     assert_eq!(environment(&json_of(&desired.sets[0]))["SYNOD_IN_SET"], "true");
 }
 
-/// A pod whose template changes restarts. Each line has a spec, and the templates that release `2cbec2ae` builds for it.
+/// A pod whose template changes restarts. Each line has a spec, and the templates that release `f33d055c` builds for it.
 #[test]
 fn pod_templates_are_those_of_the_last_release() {
     for line in include_str!("released_templates.jsonl").lines() {
