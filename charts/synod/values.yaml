@@ -69,6 +69,7 @@ console:
   enabled: true
   # Peers that the NetworkPolicy allows to connect to the Service synod-console. The console has no TLS, so name only a proxy that
   # adds it. Without peers, there is no Service, and the console listens only on the loopback address of its pod.
+  # Requires access.enabled.
   clients: []
 
 # Controller service for Atomix clients of 2019, in the Service atomix-controller. These clients use neither encryption nor

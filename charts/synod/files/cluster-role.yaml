@@ -16,13 +16,6 @@ rules:
 - apiGroups: [synod.dev]
   resources: [partitiongroups/status, primitives/status, groupclients/status]
   verbs: [patch]
-# For client commands in a pod of the operator, where `kubectl synod` of earlier releases runs them.
-- apiGroups: [synod.dev]
-  resources: [partitiongroups/admin]
-  verbs: [get, update]
-- apiGroups: [synod.dev]
-  resources: [partitiongroups/data]
-  verbs: [get, update, delete]
 # The objects of a group. `get` checks whether an existing object belongs to the group. `patch` also creates objects.
 - apiGroups: [""]
   resources: [services, serviceaccounts]
@@ -50,7 +43,7 @@ rules:
 - apiGroups: [""]
   resources: [secrets]
   verbs: [get, list, watch, create, update, patch]
-# `patch` adds the labels of spec.commonMetadata before a StatefulSet is replaced.
+# `patch` adds the labels of spec.commonMetadata before a StatefulSet is replaced, and lets a pod return to its volume.
 - apiGroups: [""]
   resources: [pods]
   verbs: [list, watch, patch, delete]

@@ -18,10 +18,10 @@ rules:
 - apiGroups: [storage.k8s.io]
   resources: [storageclasses]
   verbs: [get]
-# The operator gives a GroupClient new permissions only while the policy exists that checks its author.
+# The operator applies a change of a GroupClient or a Primitive only while the policy exists that checks its author.
 - apiGroups: [admissionregistration.k8s.io]
   resources: [validatingadmissionpolicies, validatingadmissionpolicybindings]
-  resourceNames: [groupclients.synod.dev]
+  resourceNames: [groupclients.synod.dev, primitives.synod.dev]
   verbs: [get]
 ---
 apiVersion: rbac.authorization.k8s.io/v1

@@ -54,7 +54,7 @@ rules:
   resources: [partitiongroups/data]
   verbs: [get, update, delete]
 ---
-# Permission for administering the members of groups with `synod member`. The role `admin` includes it.
+# Permissions for administering the members of groups, and for keyspaces that etcd's users protect. The role `admin` includes it.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -64,7 +64,10 @@ metadata:
 rules:
 - apiGroups: [synod.dev]
   resources: [partitiongroups/admin]
-  verbs: [get, update]
+  verbs: [update]
+- apiGroups: [synod.dev]
+  resources: [partitiongroups/etcd]
+  verbs: [get, update, delete]
 ---
 # Allows a user of `kubectl synod` to prove their identity to the operator. Bind it with a ClusterRoleBinding. It gives no
 # permission for groups, and none to approve or sign a request.

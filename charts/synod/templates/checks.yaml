@@ -15,3 +15,6 @@
 {{- if and (.Values.controller.external | default dict).enabled (not (and .Values.controller.tls.enabled .Values.access.enabled)) }}
 {{- fail "controller.external.enabled requires controller.tls.enabled and access.enabled: set both to true" }}
 {{- end }}
+{{- if and (dig "console" "enabled" true .Values.AsMap) (dig "console" "clients" (list) .Values.AsMap) (not .Values.access.enabled) }}
+{{- fail "console.clients requires access.enabled, because the console would show all open groups without a token: set it to true, or remove the clients" }}
+{{- end }}

@@ -182,7 +182,7 @@ pub mod reasons {
     pub const REVOKED: &str = "Revoked";
     /// A revocation stays in force, because its entry was removed or weakened without `liftedAt`.
     pub const NOT_LIFTED: &str = "NotLifted";
-    /// The admission policy that limits who can declare a client is not installed.
+    /// The admission policy that limits who can declare a client or a primitive is not installed.
     pub const POLICY_MISSING: &str = "PolicyMissing";
     /// The group has reached its limit of clients.
     pub const TOO_MANY_CLIENTS: &str = "TooManyClients";

@@ -4,7 +4,9 @@ use std::net::SocketAddr;
 
 use anyhow::Context as _;
 use synod_api::PullPolicy;
-use synod_operator::kubernetes::{self, AccessMode, ClusterSettings, ControllerTls, MetricsClients, Options, Settings};
+use synod_operator::kubernetes::{
+    self, AccessMode, ClusterSettings, ControllerTls, MetricsClients, Options, Settings,
+};
 use tokio::signal::unix::SignalKind;
 
 use synod_signals::SignalReceiver;

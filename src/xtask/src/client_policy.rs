@@ -6,7 +6,7 @@ use synod_api::v1alpha1::CLIENT_APPLICATIONS_MAX;
 pub(crate) const FILE: &str = "groupclients-policy.yaml";
 
 /// The resource whose permissions the policy checks.
-const DATA: &str = "authorizer.group('synod.dev').resource('partitiongroups').subresource('data').namespace(request.namespace)";
+pub(crate) const DATA: &str = "authorizer.group('synod.dev').resource('partitiongroups').subresource('data').namespace(request.namespace)";
 
 /// The resource for the keyspaces that etcd's Auth protects.
 const ETCD: &str = "authorizer.group('synod.dev').resource('partitiongroups').subresource('etcd').namespace(request.namespace)";

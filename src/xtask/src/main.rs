@@ -7,6 +7,7 @@ mod client_policy;
 mod crds;
 mod difference;
 mod mutants;
+mod primitive_policy;
 mod reference;
 
 use clap::{Parser, Subcommand};

@@ -121,6 +121,7 @@ fn wrong_value_gets_an_error_that_names_its_field() {
         ("nameOverride: My_Name", "nameOverride"),
         ("console: {clients: all}", "console/clients"),
         ("metrics: {clients: [{namespace: prometheus}]}", "metrics/clients/0"),
+        ("{console: {clients: [{podSelector: {}}]}, access: {enabled: false}}", "console.clients requires"),
         ("clusterDomain: .local", "clusterDomain"),
         ("watchedNamespaces: ['a,b']", "watchedNamespaces"),
         ("podSecurityContext: {runAsUsr: 1}", "runAsUsr"),
@@ -239,7 +240,8 @@ fn bug_operator_has_no_permission_for_data_or_administration() {
 /// The sources that a NetworkPolicy admits to a port. Null admits all.
 fn sources(policy: &Value, port: &str) -> Value {
     let rules = policy["spec"]["ingress"].as_array().unwrap().iter();
-    let mut rules = rules.filter(|rule| rule["ports"].as_array().unwrap().iter().any(|it| it["port"] == port));
+    let mut rules =
+        rules.filter(|rule| rule["ports"].as_array().unwrap().iter().any(|it| it["port"] == port));
     let rule = rules.next().unwrap();
     assert_eq!(rules.next(), None);
     rule["from"].clone()
@@ -249,10 +251,14 @@ fn sources(policy: &Value, port: &str) -> Value {
 fn bug_only_monitoring_reaches_the_metrics_of_operator_and_replicas() {
     let plane = ControlPlane::from_pool();
     let namespaces = |label: &str, value: &str| json!({"namespaceSelector": {"matchLabels": {label: value}}});
-    let by_default =
-        json!([namespaces("kubernetes.io/metadata.name", "monitoring"), namespaces("synod.dev/metrics", "true")]);
+    let by_default = json!([
+        namespaces("kubernetes.io/metadata.name", "monitoring"),
+        namespaces("synod.dev/metrics", "true")
+    ]);
     let own = json!([namespaces("team", "observability"), {"ipBlock": {"cidr": "192.0.2.0/24"}}]);
-    plane.apply("apiVersion: synod.dev/v1alpha1\nkind: PartitionGroup\nmetadata: {name: a}\nspec: {partitions: 1}");
+    plane.apply(
+        "apiVersion: synod.dev/v1alpha1\nkind: PartitionGroup\nmetadata: {name: a}\nspec: {partitions: 1}",
+    );
     for (values, expected) in [(json!({}), &by_default), (json!({"metrics": {"clients": own}}), &own)] {
         let manifests = template(CHART, &values.to_string(), &[]).unwrap();
         assert_eq!(&sources(&first(&manifests, "NetworkPolicy"), "health"), expected);

@@ -42,6 +42,7 @@ mod plugin;
 mod pods;
 mod policies;
 mod pool;
+mod primitive_authors;
 mod proxy;
 mod readiness;
 mod registers;

@@ -44,7 +44,8 @@ fn bug_replicas_that_share_a_node_or_zone_are_reported() {
     let message = cluster.wait_for("Degraded", "SharedNode", shared).message;
     let command = message.split('`').nth(1).unwrap();
     cluster.plane.shell(&format!("{command} --dry-run=server")).unwrap();
-    let rules = cluster.each("pods", "/spec/affinity/podAntiAffinity/requiredDuringSchedulingIgnoredDuringExecution");
+    let rules =
+        cluster.each("pods", "/spec/affinity/podAntiAffinity/requiredDuringSchedulingIgnoredDuringExecution");
     assert!(rules.iter().all(serde_json::Value::is_null), "no rule keeps a pod from its volume: {rules:?}");
 }
 

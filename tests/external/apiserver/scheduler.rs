@@ -24,14 +24,16 @@ impl Cluster {
         });
         plane.apply(&class.to_string());
         let controllers = plane.start_controllers("statefulset,persistentvolume-binder,pvc-protection");
-        let mut cluster = Self { operator: None, _controllers: [controllers, plane.start_scheduler()], plane };
+        let mut cluster =
+            Self { operator: None, _controllers: [controllers, plane.start_scheduler()], plane };
         cluster.run_operator("synod:1");
         cluster
     }
 
     fn run_operator(&mut self, image: &str) {
         self.operator = None;
-        self.operator = Some(self.plane.start_operator_with("first", &["--controller-tls=none", "--image", image]));
+        self.operator =
+            Some(self.plane.start_operator_with("first", &["--controller-tls=none", "--image", image]));
     }
 
     /// Adds a Kubernetes node with 3 volumes, and with space for this number of pods.
@@ -58,7 +60,15 @@ impl Cluster {
     fn set_room(&self, node: &str, pods: u32) {
         let room = json!({"cpu": "8", "memory": "32Gi", "pods": pods.to_string()});
         let patch = json!({"status": {"capacity": room, "allocatable": room}}).to_string();
-        self.plane.kubectl(&["patch", "node", node, "--subresource=status", "--type=merge", "--patch", &patch]);
+        self.plane.kubectl(&[
+            "patch",
+            "node",
+            node,
+            "--subresource=status",
+            "--type=merge",
+            "--patch",
+            &patch,
+        ]);
     }
 
     fn apply_group(&self, pod: &Value) {
@@ -77,7 +87,8 @@ impl Cluster {
             let pods = pods["items"].as_array().unwrap().iter();
             let counted = pods.filter(|pod| pod["metadata"]["labels"]["synod.dev/may-share-node"].is_null());
             let decided = counted.filter(|pod| pod["status"]["conditions"].is_array());
-            let mut nodes = Vec::from_iter(decided.map(|pod| pod["spec"]["nodeName"].as_str().unwrap_or("").to_owned()));
+            let mut nodes =
+                Vec::from_iter(decided.map(|pod| pod["spec"]["nodeName"].as_str().unwrap_or("").to_owned()));
             nodes.sort();
             check(nodes, |nodes| *nodes == expected)
         });
@@ -135,7 +146,13 @@ fn set_without_the_rule_gets_it_with_a_new_image_unless_it_shares_a_node() {
         // As the last release has written it.
         let remove = json!([{"op": "remove", "path": "/spec/template/spec/topologySpreadConstraints"}]);
         cluster.operator = None;
-        cluster.plane.kubectl(&["patch", "statefulset/sample-p0", "--type=json", "--patch", &remove.to_string()]);
+        cluster.plane.kubectl(&[
+            "patch",
+            "statefulset/sample-p0",
+            "--type=json",
+            "--patch",
+            &remove.to_string(),
+        ]);
         cluster.run_operator("synod:1");
         cluster.operator.as_ref().unwrap().wait_for_reconciliations(2);
         assert_eq!(cluster.rules(), Value::Null, "the operator alone restarts no pod");

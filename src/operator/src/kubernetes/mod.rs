@@ -39,6 +39,7 @@ mod logins;
 mod metrics;
 mod namespaces;
 mod pod;
+mod policy;
 mod primitive;
 mod reviews;
 mod settings;

@@ -53,7 +53,8 @@ impl FromStr for MetricsClients {
 
     fn from_str(json: &str) -> Result<Self, String> {
         let fix = "use a JSON list of objects with namespaceSelector, podSelector or ipBlock";
-        let peers: Vec<NetworkPolicyPeer> = serde_json::from_str(json).map_err(|error| format!("{error}: {fix}"))?;
+        let peers: Vec<NetworkPolicyPeer> =
+            serde_json::from_str(json).map_err(|error| format!("{error}: {fix}"))?;
         if peers.contains(&NetworkPolicyPeer::default()) {
             return Err(format!("a peer selects nothing: {fix}"));
         }

@@ -156,11 +156,9 @@ impl Reconciler<'_> {
             None => false,
         };
         let spec = pod.spec.as_mut().unwrap();
-        let must_spread = spec
-            .topology_spread_constraints
-            .iter()
-            .flatten()
-            .any(|it| it.when_unsatisfiable == "DoNotSchedule" && it.topology_key != "kubernetes.io/hostname");
+        let must_spread = spec.topology_spread_constraints.iter().flatten().any(|it| {
+            it.when_unsatisfiable == "DoNotSchedule" && it.topology_key != "kubernetes.io/hostname"
+        });
         let host = &mut spec.node_name;
         let node = nodes.get_opt(host.as_deref().unwrap()).await?;
         let is_crowded =

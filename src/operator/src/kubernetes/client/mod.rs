@@ -10,7 +10,6 @@
 pub(super) mod changes;
 pub(super) mod ledger;
 mod permissions;
-pub(super) mod policy;
 mod secret;
 
 #[cfg(test)]
@@ -42,6 +41,7 @@ use super::cache::Cache;
 use super::certificates::{CaBundle, CertificateAuthority, TlsCredentials, Validity};
 use super::condition::{NewCondition, PROGRESS_DEADLINE, Verdict, find, merge, whole_seconds};
 use super::group::{CLIENT_PORT, belongs_to};
+use super::policy;
 use crate::kubernetes::find::Find as _;
 
 /// Delay until the next reconciliation after a conflict.
@@ -249,7 +249,7 @@ async fn refusal(context: &Context, client: &GroupClient, ledger: &Ledger) -> Ob
         );
         return Obstacle::new(reasons::TOO_MANY_CLIENTS, message);
     }
-    let missing = policy::check(&context.client).await.err();
+    let missing = policy::check::<GroupClient>(&context.client).await.err();
     missing.map_or_else(Obstacle::issuing, |problem| Obstacle::new(reasons::POLICY_MISSING, problem))
 }
 

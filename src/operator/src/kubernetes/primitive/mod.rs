@@ -3,6 +3,8 @@
 //! Creating a primitive is idempotent, so the operator does it without checking first. The object has a finalizer only
 //! while it is in effect and its deletion policy is `Delete`. A primitive is never deleted while another object declares it.
 //! An object that has changed to `Retain` keeps its finalizer until the others have recorded that in their status.
+//!
+//! The operator acts with all permissions, so an admission [policy] checks the author. Without it, no change and no deletion takes effect.
 
 pub(super) mod standing;
 
@@ -26,8 +28,8 @@ use super::backoff::jittered;
 use super::cache::Cache;
 use super::condition::{find, merge};
 use super::directory::ClusterDirectory;
-use super::finalizer;
 use super::group::guard::{Destruction, permit};
+use super::{finalizer, policy};
 use crate::kubernetes::find::Find as _;
 use synod_controller::service::{GroupKey, PrimitiveKey, create_primitive, delete_primitive, options_of};
 
@@ -82,6 +84,11 @@ pub(super) async fn reconcile(
     if primitive.metadata.deletion_timestamp.is_some() {
         return delete(&context, &primitive, &key).await;
     }
+    if !standing::was_admitted(&primitive)
+        && let Err(problem) = policy::check::<Primitive>(&context.client).await
+    {
+        return wait_for_policy(&context, &primitive, problem).await;
+    }
     let now = Timestamp::now();
     let older = context.cache.primitives.find(|other| overrules(other, &primitive));
     let rejection = standing::rejection(&primitive, older.as_deref(), now);
@@ -120,6 +127,22 @@ pub(super) async fn reconcile(
     let status = PrimitiveStatus { observed_generation: generation, conditions, partitions };
     let is_written = write_status(&context, &primitive, status).await?;
     Ok(Next::requeue(jittered(if is_written && is_settled { RESYNC_INTERVAL } else { RETRY_INTERVAL })))
+}
+
+async fn wait_for_policy(
+    context: &Context,
+    primitive: &Primitive,
+    problem: String,
+) -> Result<Next, PrimitiveError> {
+    let (now, generation) = (Timestamp::now(), primitive.metadata.generation);
+    let obstacle = Obstacle::of_group(primitive, reasons::POLICY_MISSING, problem, now);
+    let mut status = primitive.status.clone().unwrap_or_default();
+    let retained = standing::retained(primitive).cloned();
+    status.conditions = merge(&status.conditions, standing::conditions(Some(obstacle)), generation, now);
+    status.conditions.extend(retained);
+    status.observed_generation = generation;
+    write_status(context, primitive, status).await?;
+    Ok(Next::requeue(jittered(RETRY_INTERVAL)))
 }
 
 /// The partitions of a primitive that exists as declared, if its group hibernates. It stays ready until the group can be asked again.
@@ -163,6 +186,11 @@ async fn delete(context: &Context, primitive: &Primitive, key: &GroupKey) -> Res
     };
     let is_declared_by_another = is_declared_by_another(context, primitive).await?;
     if permit(Destruction::Primitive { primitive, is_declared_by_another }).is_ok() {
+        // The policy goes first when Synod is uninstalled, and then the group.
+        let has_group = context.cache.groups.get(&ObjectRef::new(&key.1).within(&key.0)).is_some();
+        if has_group && let Err(problem) = policy::check::<Primitive>(&context.client).await {
+            return wait_for_policy(context, primitive, problem).await;
+        }
         let deleted =
             delete_primitive(&*context.directory, key, &PrimitiveKey::from(primitive), ETCD_PERMISSION).await;
         match deleted {

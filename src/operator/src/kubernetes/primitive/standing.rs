@@ -55,6 +55,14 @@ pub(in super::super) fn is_rejected(primitive: &Primitive) -> bool {
     ready.is_some_and(|ready| is_rejection(&ready.reason))
 }
 
+/// Whether an operator has already accepted the author of the current spec.
+pub(super) fn was_admitted(primitive: &Primitive) -> bool {
+    let ready = primitive.status.as_ref().and_then(|status| find(&status.conditions, READY));
+    ready.is_some_and(|ready| {
+        ready.observed_generation == primitive.metadata.generation && ready.reason != reasons::POLICY_MISSING
+    })
+}
+
 /// Why an object must not take effect. `older` is an object that [overrules] it.
 pub(in super::super) fn rejection(
     primitive: &Primitive,

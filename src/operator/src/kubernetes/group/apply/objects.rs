@@ -68,7 +68,8 @@ impl Writes<'_> {
             for pod in set.replicas.iter().filter_map(|replica| replica.pod.as_deref()) {
                 let differs = pod.labels().contains_key(labels::MAY_SHARE_NODE) != is_lifted;
                 let label = json!({labels::MAY_SHARE_NODE: is_lifted.then_some("true")});
-                metadata::merge(&mut writer, pod, differs.then(|| json!({"metadata": {"labels": label}}))).await?;
+                metadata::merge(&mut writer, pod, differs.then(|| json!({"metadata": {"labels": label}})))
+                    .await?;
             }
         }
         Ok(())
@@ -136,7 +137,14 @@ impl Writes<'_> {
                 size.observed_generation = budget.and_then(|budget| build::budgets::set_generation(&budget));
             }
         }
-        let mut desired = build::build(scope, &spec, &context.image, &context.operator_namespace, &context.cluster.metrics_clients, &sizes);
+        let mut desired = build::build(
+            scope,
+            &spec,
+            &context.image,
+            &context.operator_namespace,
+            &context.cluster.metrics_clients,
+            &sizes,
+        );
         if let Some(shared) = shared(state) {
             build::share(&mut desired, scope, &group.spec, &shared);
         }

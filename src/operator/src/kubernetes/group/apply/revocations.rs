@@ -17,11 +17,11 @@ use synod_proto::access::v1::{CallerKind, Revocation, RevocationList};
 
 use crate::kubernetes::apply::ApplyError;
 use crate::kubernetes::client::ledger::{Declared, Facts, Ledger};
-use crate::kubernetes::client::{self, policy};
 use crate::kubernetes::create_or_replace::create_or_replace;
 use crate::kubernetes::find::Find as _;
 use crate::kubernetes::group::state::GroupState;
 use crate::kubernetes::group::{Context, belongs_to};
+use crate::kubernetes::{client, policy};
 
 /// Maximum number of concurrent requests per group.
 const CONCURRENT_REQUESTS: usize = 64;
@@ -155,7 +155,7 @@ impl GroupState<'_> {
         let declared = client::declared(&context.cache, self.group);
         let deleted = deleted(&context.client, &scope.namespace, &ledger, &declared).await;
         let needs_policy = secret.is_some() && declared.iter().any(|client| ledger.is_exceeded_by(client));
-        let has_policy = needs_policy && policy::check(&context.client).await.is_ok();
+        let has_policy = needs_policy && policy::check::<GroupClient>(&context.client).await.is_ok();
         let latest = self.revocations.lists().max_by_key(|list| list.version);
         let of_nodes = latest.map_or(&[][..], |list| &list.entries);
         let next = ledger.next(&Facts {

@@ -80,7 +80,9 @@ pub(crate) fn build(
         services.push(headless_service(&scope.name, set.id.namesake()));
     }
     service_settings::apply(&mut services, scope.service(), spec);
-    let policy = |set: &SetSize| network::policy(&scope.name, set.id.namesake(), spec, operator_namespace, metrics_clients);
+    let policy = |set: &SetSize| {
+        network::policy(&scope.name, set.id.namesake(), spec, operator_namespace, metrics_clients)
+    };
     let has_budgets = spec.disruption_budgets != Some(false);
     DesiredObjects {
         account: own_account.then(|| account(scope)),

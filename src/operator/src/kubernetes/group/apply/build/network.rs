@@ -74,8 +74,10 @@ fn monitoring(MetricsClients(configured): &MetricsClients) -> Vec<NetworkPolicyP
     if !configured.is_empty() {
         return configured.clone();
     }
-    let namespaces = [labels::of_namespace("monitoring"), [(labels::METRICS.to_owned(), "true".to_owned())].into()];
-    let peer = |labels| NetworkPolicyPeer { namespace_selector: Some(selector(labels)), ..Default::default() };
+    let namespaces =
+        [labels::of_namespace("monitoring"), [(labels::METRICS.to_owned(), "true".to_owned())].into()];
+    let peer =
+        |labels| NetworkPolicyPeer { namespace_selector: Some(selector(labels)), ..Default::default() };
     namespaces.map(peer).into()
 }
 

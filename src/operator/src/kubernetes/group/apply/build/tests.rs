@@ -227,7 +227,8 @@ fn network_policy_restricts_each_port_to_its_users() {
         },
     });
     let group = json!({"podSelector": {"matchLabels": {"synod.dev/group": "sample"}}});
-    let monitoring = json!({"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "monitoring"}}});
+    let monitoring =
+        json!({"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "monitoring"}}});
     let labeled = json!({"namespaceSelector": {"matchLabels": {"synod.dev/metrics": "true"}}});
     let tcp = |name: &str| json!([{"port": name, "protocol": "TCP"}]);
     let rules = ingress("{partitions: 2}");
@@ -380,7 +381,14 @@ fn disruption_budget_protects_unready_replicas_that_might_be_needed() {
     };
     for (pods, policy) in [(3, "IfHealthyBudget"), (1, "AlwaysAllow")] {
         let partitions = [SetSize { id: SetId(0), pods, ..Default::default() }];
-        let objects = build(&scope, &spec("{partitions: 1}"), "image", "synod-system", &MetricsClients::default(), &partitions);
+        let objects = build(
+            &scope,
+            &spec("{partitions: 1}"),
+            "image",
+            "synod-system",
+            &MetricsClients::default(),
+            &partitions,
+        );
         let budget = json_of(&objects.budgets[0]);
         assert_eq!(budget["spec"]["maxUnavailable"], json!(1));
         assert_eq!(budget["spec"]["unhealthyPodEvictionPolicy"], json!(policy), "{pods} pods");
@@ -420,7 +428,9 @@ fn restored_group_uses_the_data_of_the_deleted_one() {
     group.metadata = metadata;
     let scope = Scope::of(&group);
     let partitions = [SetSize { id: SetId(0), pods: 3, ..Default::default() }];
-    let set = json_of(&build(&scope, &spec, "image", "synod-system", &MetricsClients::default(), &partitions).sets[0]);
+    let set = json_of(
+        &build(&scope, &spec, "image", "synod-system", &MetricsClients::default(), &partitions).sets[0],
+    );
     assert_eq!(environment(&set)["SYNOD_DATA_DIR"], format!("/var/lib/synod/{uid}"));
     let annotations = &set["spec"]["volumeClaimTemplates"][0]["metadata"]["annotations"];
     assert_eq!(*annotations, json!({"synod.dev/data-of": uid, "synod.dev/partitions": "2"}));
@@ -569,7 +579,17 @@ fn claim_template_without_annotations_gets_none_because_it_is_immutable() {
         claim: Some(PersistentVolumeClaim::default()),
         ..SetSize::default()
     }];
-    let set = json_of(&build(&scope, &spec("{partitions: 1}"), "image", "synod-system", &MetricsClients::default(), &partitions).sets[0]);
+    let set = json_of(
+        &build(
+            &scope,
+            &spec("{partitions: 1}"),
+            "image",
+            "synod-system",
+            &MetricsClients::default(),
+            &partitions,
+        )
+        .sets[0],
+    );
     assert_eq!(set["spec"]["volumeClaimTemplates"][0]["metadata"].get("annotations"), None);
 }
 
