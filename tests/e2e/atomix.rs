@@ -71,7 +71,7 @@ impl Drop for Controller {
 fn program_of_2019_creates_uses_and_deletes_a_group() {
     let namespace = Namespace::exclusive("atomix-2019");
     let _controller = Controller::enable();
-    let peers = "--output=jsonpath={.spec.ingress[1].from[0].namespaceSelector.matchLabels}";
+    let peers = "--output=jsonpath={.spec.ingress[2].from[0].namespaceSelector.matchLabels}";
     let peers = kubectl(&["--namespace=synod-system", "get", "networkpolicy/synod-operator", peers]);
     assert_eq!(peers, json!({"synod.dev/atomix-2019": "true"}).to_string());
     kubectl(&["label", "namespace", &namespace.name, "synod.dev/atomix-2019=true"]);

@@ -1,7 +1,7 @@
 //! Access to the cluster through kubectl.
 
 use std::io::Write as _;
-use std::os::unix::process::ExitStatusExt as _;
+use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
 use std::process::{Command, ExitStatus, Output, Stdio};
 use std::sync::{Arc, LazyLock};
 use std::thread::sleep;
@@ -10,9 +10,9 @@ use std::time::{Duration, Instant};
 use kube::config::Kubeconfig;
 use serde_json::Value;
 use synod_harness::eventually_blocking_within;
-use synod_tests::running::protocol;
+use synod_tests::running::{binary, protocol};
 
-use crate::datastore::{Kills, has_kills, is_interruption};
+use crate::datastore::{Kills, has_kills, is_interruption, without_kills};
 use crate::objects::Objects;
 use crate::turn::Turn;
 
@@ -157,7 +157,7 @@ impl Namespace {
         self.kubectl(&["patch", what, "--type=merge", "--patch", &patch.to_string()]);
     }
 
-    /// Runs a `synod` command for the group of this namespace and returns its output.
+    /// Runs a command of the kubectl plugin for the group of this namespace and returns its output.
     pub(crate) fn synod(&self, command: &[&str]) -> String {
         let (succeeded, output) = self.try_synod(command);
         assert!(succeeded, "synod {}: {output}", command.join(" "));
@@ -166,8 +166,9 @@ impl Namespace {
 
     /// As [`Namespace::synod`]. Returns whether it succeeded, and its output.
     pub(crate) fn try_synod(&self, command: &[&str]) -> (bool, String) {
-        let program = ["--namespace=synod-system", "exec", "deployment/synod-operator", "--", "/synod"];
-        let output = start(&[&program[..], command, &["--namespace", &self.name]].concat(), None);
+        let _paused = has_kills().then(without_kills);
+        let mut plugin = Command::new(binary());
+        let output = plugin.arg0("kubectl-synod").args(self.within(command)).output().unwrap();
         (output.status.success(), text(&output))
     }
 

@@ -13,7 +13,7 @@ const IMAGE: &str = "ghcr.io/synod-dev/synod";
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// The code blocks of a page in one language, except those inside lists.
-fn blocks<const COUNT: usize>(page: &'static str, language: &str) -> [&'static str; COUNT] {
+fn blocks<'a, const COUNT: usize>(page: &'a str, language: &str) -> [&'a str; COUNT] {
     let start = format!("\n```{language}\n");
     let blocks: Vec<_> =
         page.split(start.as_str()).skip(1).map(|rest| rest.split_once("```").unwrap().0).collect();

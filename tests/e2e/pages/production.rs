@@ -16,14 +16,14 @@ const USER: &str = "synod-test";
 const PASSWORD: &str = "synod-test-secret";
 
 /// A server on this host with the bucket `backups`.
-struct Store {
+pub(super) struct Store {
     address: String,
     server: Child,
     _data: TempDir,
 }
 
 impl Store {
-    fn start() -> Self {
+    pub(super) fn start() -> Self {
         let (address, data) = (format!("{}:18340", local::HOST), tempfile::tempdir().unwrap());
         std::fs::create_dir_all(data.path().join("objects/backups")).unwrap();
         let mut minio = Command::new(local::tool("minio"));
@@ -35,6 +35,29 @@ impl Store {
             http::get_blocking(store.address.clone(), "/minio/health/ready").is_ok()
         });
         store
+    }
+
+    /// Saves the manifest of a version of the page, with a backup in this store. Returns the commands of the page, for an image tag.
+    pub(super) fn prepare(
+        &self,
+        terminal: &Terminal,
+        namespace: &Namespace,
+        page: &str,
+        tag: &str,
+    ) -> String {
+        let [manifest] = blocks(page, "yaml");
+        let (start, rest) =
+            manifest.split_once("      region:").expect("the backup must go to the local server");
+        terminal.write(
+            "group.yaml",
+            &format!("{start}      endpoint: http://{}\n      region:{rest}", self.address),
+        );
+        let credentials = format!("AWS_ACCESS_KEY_ID={USER} AWS_SECRET_ACCESS_KEY={PASSWORD}");
+        format!(
+            "IMAGE={IMAGE} TAG={tag} {credentials} NAMESPACE={}\n{}",
+            namespace.name,
+            blocks::<3>(page, "sh").concat()
+        )
     }
 }
 
@@ -51,21 +74,13 @@ fn run_twice(helm: &str) {
     let (store, terminal) = (Store::start(), Terminal::with_helm(&namespace, helm));
     let _class = ClusterObjects::apply(&namespace, &[storage_class("ssd", "cluster/local-storage")]);
     let _cluster = EmptyCluster::new(&namespace);
-    let [manifest] = blocks(PAGE, "yaml");
-    let (start, rest) = manifest.split_once("      region:").expect("the backup must go to the local server");
-    terminal.write(
-        "group.yaml",
-        &format!("{start}      endpoint: http://{}\n      region:{rest}", store.address),
-    );
     namespace.kubectl(&["delete", "rolebinding/clients"]);
     // The room that the page asks for.
     namespace.kubectl(&["create", "quota", "room", "--hard=requests.cpu=4,requests.memory=20Gi"]);
 
-    let variables =
-        format!("IMAGE={IMAGE} TAG={VERSION} AWS_ACCESS_KEY_ID={USER} AWS_SECRET_ACCESS_KEY={PASSWORD}");
-    let commands = blocks::<3>(PAGE, "sh").concat();
+    let commands = store.prepare(&terminal, &namespace, PAGE, VERSION);
     let [first, second] = [1, 2].map(|run| {
-        terminal.run(&format!("{variables} NAMESPACE={}\n{commands}", namespace.name));
+        terminal.run(&commands);
         terminal.run(&format!("test \"$(kubectl synod counter increment runs)\" = {run}"));
         let pods =
             ["get", "pods", "--selector=synod.dev/group", "--output=jsonpath={.items[*].metadata.uid}"];

@@ -1,10 +1,14 @@
 //! `docs/upgrade.md`: from the last release to this version, back, and then to a next one with other definitions.
 
+use std::collections::BTreeSet;
+
 use serde_json::Value;
 
+use super::production::Store;
 use super::{EmptyCluster, IMAGE, VERSION, blocks};
 use crate::history::History;
 use crate::kubectl::{Namespace, condition, items};
+use crate::shortage::{ClusterObjects, storage_class};
 use crate::terminal::Terminal;
 use crate::workload::{fill, filled_keys, under_load};
 use crate::{SMALL, local};
@@ -16,15 +20,21 @@ const KEYS: usize = 10;
 /// The tag of the release's image, and the feature levels of the release and of this version. If the levels are equal, the
 /// commands that hold and raise the level run without an effect.
 const RELEASED: &str = "released";
-const OLD_LEVEL: u32 = 4;
+const OLD_LEVEL: u32 = 5;
 const NEW_LEVEL: u32 = 5;
+
+/// Gives the cluster the image of the release. Returns the directory with its program, its chart and its production page.
+fn load_release(namespace: &Namespace) -> String {
+    let release = local::script("tests/e2e/pages/release", &[]);
+    local::script("tests/e2e/cluster/image", &[&format!("{IMAGE}:{RELEASED}"), &format!("{release}/synod")]);
+    // The webhook would rename the images that these tests compare.
+    namespace.kubectl(&["label", "namespace", &namespace.name, "admission=none", "--overwrite"]);
+    release
+}
 
 /// Installs the release with its own chart, and creates a group with data.
 fn install_release(namespace: &Namespace, terminal: &Terminal) {
-    let release = local::script("tests/e2e/pages/release", &[]);
-    local::script("tests/e2e/cluster/image", &[&format!("{IMAGE}:{RELEASED}"), &format!("{release}/synod")]);
-    // Its groups are never ready under the webhook, and cannot meet the policy.
-    namespace.kubectl(&["label", "namespace", &namespace.name, "admission=none", "--overwrite"]);
+    let release = load_release(namespace);
     terminal.run(&format!(
         "helm install synod '{release}/charts/synod' --namespace synod-system --set image.tag={RELEASED} --wait >/dev/null"
     ));
@@ -98,6 +108,44 @@ fn commands_upgrade_the_release_and_roll_back_with_helm_3() {
 #[ignore = "needs the local cluster"]
 fn commands_upgrade_the_release_and_roll_back_with_helm_4() {
     run_twice("helm4");
+}
+
+#[test]
+#[ignore = "needs the local cluster"]
+fn production_group_of_the_release_is_upgraded_under_load_without_a_failed_call() {
+    const GROUP: &str = "partitiongroup/coordination";
+    local::cluster();
+    let [upgrade, _, wait, ..] = blocks::<8>(PAGE, "sh");
+    let namespace = Namespace::exclusive("upgrade-production");
+    let store = Store::start();
+    let _class = ClusterObjects::apply(&namespace, &[storage_class("ssd", "cluster/local-storage")]);
+    let _cluster = EmptyCluster::new(&namespace);
+
+    let (release, earlier) = (load_release(&namespace), Terminal::with_helm(&namespace, "helm"));
+    earlier.run(&format!(
+        "rm -r charts crds; cp -R '{release}/charts' .; for name in synod kubectl-synod; do ln -sf '{release}/synod' bin/$name; done"
+    ));
+    let page = std::fs::read_to_string(format!("{release}/docs/production.md")).unwrap();
+    earlier.run(&store.prepare(&earlier, &namespace, &page, RELEASED));
+    assert_ne!(namespace.get(GROUP)["status"]["version"], VERSION, "this is not the release");
+    fill(&namespace, KEYS);
+
+    let terminal = Terminal::with_helm(&namespace, "helm");
+    under_load(&namespace, "upgrading the production group", || {
+        let history = History::record(&namespace, "coordination");
+        terminal.run(&format!("TAG={VERSION}\n{upgrade}"));
+        terminal.run(&wait.replace("partitiongroup/sample", GROUP));
+        let is_warned = |group: &Value| condition(group, "UpgradeWarning").2.contains("synod.dev/metrics");
+        assert!(history.states().iter().any(is_warned), "the status never named the metrics");
+    });
+    namespace.wait(GROUP, |group| {
+        let status = |type_| condition(group, type_).0;
+        ["Ready", "BackedUp", "AccessControlled", "Degraded", "UpgradeWarning"].map(status)
+            == ["True", "True", "True", "False", ""]
+    });
+    assert_eq!(filled_keys(&namespace), KEYS);
+    let hosts = ["get", "pods", "--selector=synod.dev/group", "--output=jsonpath={.items[*].spec.nodeName}"];
+    assert_eq!(BTreeSet::from_iter(namespace.kubectl(&hosts).split(' ')).len(), 3);
 }
 
 #[test]
