@@ -38,6 +38,8 @@ pub const BACKED_UP: &str = "BackedUp";
 pub const HIBERNATED: &str = "Hibernated";
 /// Every replica with a pod has the current list of revoked callers. Absent while no caller is revoked.
 pub const REVOCATIONS_APPLIED: &str = "RevocationsApplied";
+/// Something might have to change before the pods get a new version. The message has the fix. Absent unless it is `True`.
+pub const UPGRADE_WARNING: &str = "UpgradeWarning";
 /// Of a primitive with the deletion policy `Delete`: another object retains the data. `False` for a moment after that object is gone.
 /// The policy has no effect while the condition is present.
 pub const RETAINED: &str = "Retained";
@@ -84,6 +86,10 @@ pub mod reasons {
     pub const ROLLING: &str = "Rolling";
     /// The update to a new image of the operator waits for another group, which the message names.
     pub const WAITING_FOR_CANARY: &str = "WaitingForCanary";
+    /// The pods keep their image, because the new one would not start, or would lock out callers.
+    pub const UPGRADE_HELD: &str = "UpgradeHeld";
+    /// The new version admits fewer callers, and the operator cannot see whether the group has such callers.
+    pub const ACCESS_CHANGES: &str = "AccessChanges";
     /// Some members do not respond.
     pub const MEMBERS_MISSING: &str = "MembersMissing";
     /// Some pods cannot run. The message names the pod and the cause.

@@ -32,6 +32,9 @@ pub const LAYOUT: &str = "synod.dev/layout";
 /// Annotation of a volume claim: its own UID. A claim that a tool has restored has that of the original.
 pub const CLAIM_UID: &str = "synod.dev/claim-uid";
 
+/// Annotation of a group: the version for which its callers are prepared.
+pub const ACCEPT_UPGRADE: &str = "synod.dev/accept-upgrade";
+
 /// Annotation of a Secret: the name of the GroupClient whose credentials it has.
 pub const CLIENT: &str = "synod.dev/client";
 

@@ -57,5 +57,6 @@ mod simulation;
 mod test_cluster;
 mod unreadable;
 mod upgrade;
+mod upgrade_warnings;
 mod volumes;
 mod watches;

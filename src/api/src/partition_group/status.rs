@@ -37,7 +37,7 @@ pub struct PartitionGroupStatus {
     /// `RevocationsApplied` is present while callers are revoked. The
     /// message of a condition describes the problem and what to do.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 16))]
+    #[schemars(length(max = 24))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".to_owned()]))]
     pub conditions: Vec<Condition>,
 

@@ -30,7 +30,7 @@ const CERTIFICATE_TTL: Duration = Duration::from_secs(60);
 const CERTIFICATES_MAX: usize = 1_024;
 
 /// The groups of the cluster.
-pub(super) struct ClusterDirectory {
+pub(crate) struct ClusterDirectory {
     catalog: Catalog,
     client: Client,
     /// The certificates of the operator for groups. Each grant needs one. The key includes the CA certificates of the

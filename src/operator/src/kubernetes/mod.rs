@@ -389,6 +389,7 @@ impl Reconcilers<'_> {
             client: self.client.clone(),
             client_without_retries: self.client_without_retries.clone(),
             cache: self.cache.clone(),
+            directory: self.directory.clone(),
             answers: answers::Answers::default(),
             connections: group::Connections::default(),
             stalls: group::GroupStalls::default(),

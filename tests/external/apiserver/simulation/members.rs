@@ -56,6 +56,8 @@ pub(crate) struct Members {
 
 #[derive(Default)]
 struct State {
+    /// The version that all nodes report, in place of two recent ones.
+    version: Option<&'static str>,
     /// The epochs that were begun.
     epochs: BTreeSet<u64>,
     /// The node name for each address of a running pod.
@@ -175,6 +177,14 @@ impl Members {
             state.faults.retain(|member, (_, until)| (*member, *until) != (id, Until::Restart));
         }
         address
+    }
+
+    pub(crate) fn report_version(&self, version: Option<&'static str>) {
+        self.state().version = version;
+    }
+
+    pub(crate) fn set_etcd_auth(&self, is_enabled: bool) {
+        self.state().primitives.has_etcd_auth = is_enabled;
     }
 
     pub(crate) fn epochs(&self) -> usize {
@@ -421,7 +431,8 @@ impl Admin for Service {
             }
         }
         let is_in_set = state.in_set[&node];
-        let version = if node.ends_with("-1") { "0.9.0" } else { "0.10.0" }.to_owned();
+        let version = if node.ends_with("-1") { "0.9.0" } else { "0.10.0" };
+        let version = state.version.unwrap_or(version).to_owned();
         let stored_replicas = state.other_data.get(&node).cloned().into_iter().collect();
         Ok(Response::new(StatusResponse {
             node,

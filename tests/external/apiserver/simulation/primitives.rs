@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use prost::Message as _;
 use prost::bytes::Bytes;
+use synod_proto::keyspace::v1::CheckIdentityResponse;
 use synod_proto::primitive::v1::{
     Command, CreateResponse, DeleteResponse, DescribeResponse, Description, Query, command, query,
 };
@@ -16,6 +17,8 @@ pub(super) struct Primitives {
     existing: HashMap<Partition, BTreeMap<u64, Description>>,
     /// The number of create requests for each primitive ("namespace/group name").
     pub(super) create_requests: BTreeMap<String, u64>,
+    /// Whether etcd's Auth protects all keyspaces.
+    pub(super) has_etcd_auth: bool,
 }
 
 impl Primitives {
@@ -50,6 +53,10 @@ impl Primitives {
 
     /// Handles a read. Returns `None` for operations that the operator does not use.
     pub(super) fn read(&self, partition: &Partition, query: &Query) -> Option<Bytes> {
+        if let Some(query::Operation::KeyspaceCheckIdentity(_)) = &query.operation {
+            let response = CheckIdentityResponse { enabled: self.has_etcd_auth, ..Default::default() };
+            return Some(response.encode_to_vec().into());
+        }
         let Some(query::Operation::Describe(describe)) = &query.operation else { return None };
         let is_of =
             |it: &&Description| describe.application.is_empty() || describe.application == it.application;

@@ -53,6 +53,7 @@ use super::ClusterSettings;
 use super::answers::Answers;
 use super::apply::{ApplyError, Writer, api_message};
 use super::cache::Cache;
+use super::directory::ClusterDirectory;
 
 pub(crate) use self::observe::events::EventCache;
 pub(crate) use self::observe::lookup::belongs_to;
@@ -104,6 +105,7 @@ pub(crate) struct Context {
     /// For [`destroy`].
     pub(crate) client_without_retries: Client,
     pub(crate) cache: Arc<Cache>,
+    pub(crate) directory: Arc<ClusterDirectory>,
     pub(crate) answers: Answers,
     pub(crate) connections: Connections,
     pub(crate) stalls: GroupStalls,

@@ -7,6 +7,7 @@ use super::Scope;
 use super::apply::certificates::Certificates;
 use super::apply::revocations::Revocations;
 use super::node_set::NodeSet;
+use super::observe::upgrade::UpgradeCheck;
 use super::obstacle::{ObstacleKind, Obstacles};
 use super::partition::Partition;
 use super::plan::hibernation;
@@ -22,6 +23,7 @@ pub(crate) struct GroupState<'a> {
     pub(crate) obstacles: Obstacles,
     pub(crate) certificates: Certificates,
     pub(crate) revocations: Revocations,
+    pub(crate) upgrade: UpgradeCheck,
     /// Set if the partitions share sets.
     pub(crate) layout: Option<Layout>,
     /// The next value of `status.canary`.
@@ -50,6 +52,7 @@ impl<'a> GroupState<'a> {
             obstacles: Obstacles::default(),
             certificates: Certificates::default(),
             revocations: Revocations::default(),
+            upgrade: UpgradeCheck::default(),
             layout: None,
             canary: None,
             gives_up_spares: false,

@@ -10,6 +10,7 @@ pub(crate) mod neighbors;
 pub(crate) mod pod_state;
 pub(crate) mod reports;
 pub(crate) mod stored_layout;
+pub(crate) mod upgrade;
 pub(crate) mod warning;
 
 use k8s_openapi::jiff::Timestamp;
@@ -19,6 +20,7 @@ use synod_controller::internal::decide;
 use synod_controller::internal::membership::register;
 
 use self::lookup::{find_partitions, find_sets};
+use self::upgrade::UpgradeCheck;
 use super::apply::certificates::{self, Certificates};
 use super::node_set::NodeSet;
 use super::obstacle::ObstacleKind;
@@ -75,6 +77,8 @@ impl<'a> GroupState<'a> {
         reports::request(self, context).await;
         forget_lost_configurations(context, self.group, &mut self.partitions);
         self.evaluate_reports();
+        self.upgrade = UpgradeCheck::of(self, context).await;
+        self.obstacles.add(ObstacleKind::InvalidSpec, self.upgrade.blocker.clone());
         self.certificates.error.take().map_or(Ok(()), |error| Err(error.into()))
     }
 

@@ -5,6 +5,7 @@ use std::fmt::Debug;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::PodCondition;
 use kube::ResourceExt as _;
+use synod_api::labels;
 use synod_api::v1alpha1::PartitionGroupSpec;
 
 use crate::kubernetes::group::node_set::{NodeSet, ReplicaObjects};
@@ -83,10 +84,19 @@ pub(crate) fn changes_image(set: &NodeSet) -> bool {
 
 /// Whether the StatefulSet of a set has another image than the spec. `default` is the image of the operator.
 pub(crate) fn gets_other_image(spec: &PartitionGroupSpec, set: &NodeSet, default: &str) -> bool {
-    let desired = spec.pod.as_ref().and_then(|pod| pod.image.as_deref()).unwrap_or(default);
-    let templates = set.stateful_set.iter().flat_map(|stateful_set| &stateful_set.spec.template.spec);
-    let mut containers = templates.flat_map(|pod| &pod.containers);
-    containers.any(|container| container.name == CONTAINER && container.image.as_deref() != Some(desired))
+    let Some(template) = set.stateful_set.as_deref().map(|stateful_set| &stateful_set.spec.template) else {
+        return false;
+    };
+    // A webhook can put the name of a mirror before an image.
+    let Some(pinned) = spec.pod.as_ref().and_then(|pod| pod.image.as_deref()) else {
+        let annotations = template.metadata.as_ref().and_then(|metadata| metadata.annotations.as_ref());
+        return annotations
+            .and_then(|all| all.get(labels::OPERATOR_IMAGE))
+            .is_none_or(|image| image != default);
+    };
+    let container =
+        template.spec.iter().flat_map(|pod| &pod.containers).find(|container| container.name == CONTAINER);
+    container.and_then(|container| container.image.as_ref()).is_none_or(|image| !image.ends_with(pinned))
 }
 
 /// A webhook can also change the image of a pod that is up to date.

@@ -39,6 +39,8 @@ pub(crate) fn order_updates(
         return record(state.group, &context.image).filter(|canary| canary.passed).cloned();
     }
     let is_updated = hold_for_first(state, now);
+    // The other groups learn that only from its status. As their canary, it would hold them all.
+    let is_held = state.upgrade.blocker.is_some();
     let GroupState { group, sets, partitions, .. } = state;
     let first = partitions.first()?.serving_set().find(sets)?;
     let image = context.image.as_str();
@@ -47,7 +49,7 @@ pub(crate) fn order_updates(
         return Some(CanaryStatus::new(image, canary.passed || (is_updated && has_image)));
     }
     let mut pods = sets.iter().flat_map(|it| &it.replicas).filter_map(|replica| replica.pod.as_deref());
-    if !follows_operator(group) || pods.all(|pod| runs(pod, image)) {
+    if is_held || !follows_operator(group) || pods.all(|pod| runs(pod, image)) {
         return None;
     }
     // The groups of a namespace that is gone or forbidden stay in the cache, and would never pass.

@@ -128,6 +128,7 @@ impl Report<'_> {
             self.conditions(view.ready, &problems, &status.partitions)
         };
         status.count(spec.partitions);
+        conditions.extend(self.upgrade.condition());
         conditions.extend(self.hibernated(view.ready));
         conditions.extend(self.revocations.outcome.as_ref().map(access::revocations_applied));
         status.conditions = merge(&before.conditions, conditions, self.group.metadata.generation, self.now);

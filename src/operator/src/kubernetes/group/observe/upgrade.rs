@@ -1,0 +1,172 @@
+//! What must change before the pods of a group get a new image.
+//!
+//! A finding that would stop the pods, or lock out callers that the operator knows, holds the group: its spec counts as rejected, so
+//! no object changes. The other findings are only reported, until no pod has an earlier release.
+
+use std::time::Duration;
+
+use k8s_openapi::api::core::v1::Secret;
+use kube::runtime::reflector::ObjectRef;
+use kube::{Api, ResourceExt as _};
+use semver::Version;
+use synod_api::conditions::{self, reasons};
+use synod_api::v1alpha1::{GroupClient, PartitionGroupSpec};
+use synod_api::{AccessType, NetworkPolicyMode, TlsType, labels, names};
+use synod_controller::service::is_etcd_auth_enabled;
+use synod_types::DEFAULT_APPLICATION;
+use tokio::time::timeout;
+
+use super::pod_state::gets_other_image;
+use crate::kubernetes::apply::api_message;
+use crate::kubernetes::certificates::{check_revocation_list, revocation_list};
+use crate::kubernetes::condition::NewCondition;
+use crate::kubernetes::find::Find as _;
+use crate::kubernetes::group::Context;
+use crate::kubernetes::group::plan::hibernation;
+use crate::kubernetes::group::state::GroupState;
+use crate::kubernetes::group::status::truncated;
+
+/// The first release that admits only monitoring to the metrics, no web page to the etcd port, and only named callers to a keyspace
+/// with etcd's Auth.
+const STRICT: Version = Version::new(0, 2, 0);
+
+/// The request follows the leaders in the status, which stays as it is meanwhile.
+const AUTH_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The findings about a group, each with its fix.
+#[derive(Debug, Default)]
+pub(crate) struct UpgradeCheck {
+    /// The finding that holds the group.
+    pub(crate) blocker: Option<String>,
+    warnings: Vec<String>,
+}
+
+impl UpgradeCheck {
+    pub(crate) async fn of(state: &GroupState<'_>, context: &Context) -> Self {
+        let spec = &state.group.spec;
+        // The pods of a hibernated group resume as they were.
+        let mut updated = state.sets.iter().filter(|set| !hibernation::holds(state, set));
+        let begins = updated.any(|set| gets_other_image(spec, set, &context.image));
+        let reported = state.partitions.iter().flat_map(|partition| partition.versions.values());
+        let mut versions = reported.chain(state.group.status.iter().flat_map(|status| &status.version));
+        let is_earlier =
+            versions.any(|version| Version::parse(version).is_ok_and(|version| version < STRICT));
+        let mut check = Self::default();
+        if begins || is_earlier {
+            check.add(unusable_list(state, context).await, begins);
+        }
+        if is_earlier {
+            let accepted = state.group.annotations().get(labels::ACCEPT_UPGRADE);
+            let is_accepted = accepted.is_some_and(|version| *version == STRICT.to_string());
+            if let Some((finding, has_known_callers)) = etcd_auth(state, context, begins).await {
+                check.add(Some(finding), begins && has_known_callers && !is_accepted);
+            }
+            check.warnings.extend(origins(spec).into_iter().chain(metrics(spec, context)));
+        }
+        check
+    }
+
+    fn add(&mut self, finding: Option<String>, holds: bool) {
+        if holds && self.blocker.is_none() {
+            self.blocker = finding.map(|finding| format!("the pods keep their image: {finding}"));
+        } else {
+            self.warnings.extend(finding);
+        }
+    }
+
+    /// Absent without findings.
+    pub(crate) fn condition(&self) -> Option<NewCondition> {
+        let findings = Vec::from_iter(self.blocker.iter().chain(&self.warnings).map(String::as_str));
+        let reason = if self.blocker.is_some() { reasons::UPGRADE_HELD } else { reasons::ACCESS_CHANGES };
+        (!findings.is_empty()).then(|| {
+            NewCondition::new(conditions::UPGRADE_WARNING, true, reason, truncated(&findings.join("; ")))
+        })
+    }
+}
+
+/// A node does not start with a revocation list that it cannot use.
+async fn unusable_list(state: &GroupState<'_>, context: &Context) -> Option<String> {
+    let GroupState { scope, group, sets, .. } = state;
+    let problem = |secret: &Secret| {
+        let problem = check_revocation_list(&revocation_list(secret)?.0).err()?;
+        Some(format!("a new pod cannot start with Secret \"{}\": {problem}", secret.name_any()))
+    };
+    let of_sets = sets.iter().find_map(|set| {
+        let name =
+            ObjectRef::new(&names::tls_secret(&scope.name, set.id.namesake())).within(&scope.namespace);
+        problem(&*context.cache.secrets.get(&name)?)
+    });
+    if of_sets.is_some() {
+        return of_sets;
+    }
+    let name = group.spec.etcd.as_ref()?.tls_secret_name.as_ref()?;
+    match Api::<Secret>::namespaced(context.client.clone(), &scope.namespace).find(name).await {
+        Ok(secret) => problem(&secret?),
+        Err(error) => Some(format!("cannot check Secret \"{name}\": {}", api_message(&error))),
+    }
+}
+
+/// The finding about a keyspace with etcd's Auth, and whether the operator knows callers that would lose it.
+async fn etcd_auth(state: &GroupState<'_>, context: &Context, begins: bool) -> Option<(String, bool)> {
+    let GroupState { scope, group, .. } = state;
+    let keyspace = &group.spec.etcd.as_ref()?.keyspace;
+    let key = (scope.namespace.clone(), scope.name.clone());
+    let cause = match timeout(AUTH_TIMEOUT, is_etcd_auth_enabled(&*context.directory, &key, keyspace)).await {
+        Ok(Ok(false)) => return None,
+        Ok(Ok(true)) => "has",
+        _ if begins => "does not respond, and might have",
+        _ => return None,
+    };
+    let clients = context.cache.clients.state_filter(|client| {
+        client.metadata.namespace == group.metadata.namespace
+            && client.spec.group == scope.name
+            && loses_keyspace(client)
+    });
+    let security = &group.spec.security;
+    let fix = if security.access == AccessType::Open || security.tls.tls_type == TlsType::PlainText {
+        Some("move its Synod clients without credentials to the etcd port".to_owned())
+    } else {
+        let first = clients.iter().map(|client| client.name_any()).min();
+        first.map(|first| {
+            format!(
+                "set spec.etcd in the GroupClients that use it (up to {}, such as \"{first}\")",
+                clients.len()
+            )
+        })
+    };
+    let finding = format!(
+        "the keyspace \"{keyspace}\" {cause} etcd's Auth, so Synod clients need a permission for it in {STRICT}: grant \
+         partitiongroups/etcd to those with tokens"
+    );
+    let Some(fix) = fix else { return Some((finding, false)) };
+    let accept = format!(
+        "kubectl -n {} annotate pgroup/{} {}={STRICT}",
+        scope.namespace,
+        scope.name,
+        labels::ACCEPT_UPGRADE
+    );
+    Some((format!("{finding}, {fix}, and confirm with `{accept}`"), true))
+}
+
+/// Whether a client can use the keyspaces of etcd clients only until their Auth applies to it.
+fn loses_keyspace(GroupClient { spec, .. }: &GroupClient) -> bool {
+    let mut applications = spec.applications.iter();
+    spec.etcd.is_none()
+        && (spec.access.is_some() || applications.any(|application| application.name == DEFAULT_APPLICATION))
+}
+
+fn origins(spec: &PartitionGroupSpec) -> Option<String> {
+    spec.etcd.as_ref()?.allowed_origins.is_none().then(|| {
+        "if web pages or WebSocket clients use the etcd port, list their origins in spec.etcd.allowedOrigins".to_owned()
+    })
+}
+
+fn metrics(spec: &PartitionGroupSpec, context: &Context) -> Option<String> {
+    let is_default = context.cluster.metrics_clients.0.is_empty();
+    (is_default && spec.security.network_policy == NetworkPolicyMode::Enabled).then(|| {
+        format!(
+            "if a namespace other than \"monitoring\" reads the metrics, give it the label {}=true",
+            labels::METRICS
+        )
+    })
+}
