@@ -55,6 +55,9 @@ spec:
           value: IfNotPresent
         - name: SYNOD_CONSOLE_LISTEN
           value: 127.0.0.1:5676
+        # Only for a rollback: without it, version 0.1.3 lets the verb `get` administer groups.
+        - name: SYNOD_ADMIN_REQUIRES_UPDATE
+          value: "true"
         - name: SYNOD_LOG_FORMAT
           value: json
         ports:

@@ -120,6 +120,9 @@ spec:
         {{- end }}
         - name: SYNOD_LOG
           value: {{ .Values.log | quote }}
+        # Only for a rollback: without it, version 0.1.3 lets the verb `get` administer groups.
+        - name: SYNOD_ADMIN_REQUIRES_UPDATE
+          value: "true"
         - name: SYNOD_LOG_FORMAT
           value: json
         {{- with .Values.extraEnv }}
