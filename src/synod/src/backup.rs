@@ -4,7 +4,6 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use clap::ArgAction;
 use synod_backup::{Credentials, Location, Settings};
 
 /// The longest interval in a spec.
@@ -51,8 +50,8 @@ pub(crate) struct Arguments {
     backup_upload_interval_seconds: u64,
 
     /// As --restore-require-encryption, for a restore from --backup-url.
-    #[arg(long, env = "SYNOD_BACKUP_REQUIRE_ENCRYPTION", action = ArgAction::Set, value_name = "BOOL", default_value_t = false)]
-    backup_require_encryption: bool,
+    #[arg(long, env = "SYNOD_BACKUP_REQUIRE_ENCRYPTION", value_name = "BOOL")]
+    backup_require_encryption: Option<bool>,
 
     /// Backups from which a new group can be restored: as --backup-url, or a file that ends in .synod [default: --backup-url].
     #[arg(long, value_name = "URL", env = "SYNOD_RESTORE_URL", hide_env_values = true)]
@@ -66,9 +65,9 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "PATH", env = "SYNOD_RESTORE_KEYS", requires = "restore_url")]
     restore_keys: Option<PathBuf>,
 
-    /// Whether a restore rejects objects that are not encrypted.
-    #[arg(long, env = "SYNOD_RESTORE_REQUIRE_ENCRYPTION", action = ArgAction::Set, value_name = "BOOL", default_value_t = false)]
-    restore_require_encryption: bool,
+    /// Whether a restore rejects objects that are not encrypted [default: true if it has keys].
+    #[arg(long, env = "SYNOD_RESTORE_REQUIRE_ENCRYPTION", value_name = "BOOL")]
+    restore_require_encryption: Option<bool>,
 }
 
 fn location(url: &str, credentials: Option<&Credentials>, keys: Option<&PathBuf>) -> Location {
@@ -85,7 +84,8 @@ impl Arguments {
         settings.base_interval = Duration::from_secs(self.backup_base_interval_seconds);
         settings.retention = Duration::from_secs(self.backup_retention_seconds);
         settings.upload_interval = Duration::from_secs(self.backup_upload_interval_seconds);
-        settings.location.requires_encryption = self.backup_require_encryption;
+        settings.location.requires_encryption =
+            self.backup_require_encryption.unwrap_or(self.backup_keys.is_some());
         settings.check().context("cannot use --backup-url")?;
         Ok(Some(settings))
     }
@@ -93,7 +93,7 @@ impl Arguments {
     pub(crate) fn source(&self) -> anyhow::Result<Option<Location>> {
         let Some(url) = &self.restore_url else { return Ok(None) };
         let mut source = location(url, self.restore_credentials.as_ref(), self.restore_keys.as_ref());
-        source.requires_encryption = self.restore_require_encryption;
+        source.requires_encryption = self.restore_require_encryption.unwrap_or(self.restore_keys.is_some());
         source.check().context("cannot use --restore-url")?;
         Ok(Some(source))
     }

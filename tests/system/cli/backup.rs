@@ -163,6 +163,26 @@ async fn deleted_group_is_restored_to_the_time_before_a_mistake() {
 }
 
 #[tokio::test]
+async fn bug_restore_with_a_key_rejects_an_unencrypted_backup_unless_it_is_allowed() {
+    let setup = Setup::start().await;
+    setup
+        .create("shop", json!({"partitions": 1, "replicas": 1, "backup": {"destination": setup.store}}))
+        .await;
+    setup.wait_for("shop", None).await;
+    setup.wait_for_base("shop").await;
+    setup.ok("synod counter increment visits -g shop && synod backup create -g shop").await;
+    setup.fails("synod backup verify FROM --keys secrets/key", "--require-encryption=false").await;
+    let from = json!({"source": setup.store, "encryption": {"secretName": "key"}});
+    setup.create("forged", json!({"partitions": 1, "replicas": 1, "bootstrap": {"fromBackup": from}})).await;
+    setup.wait_for("forged", Some("is not encrypted")).await;
+
+    setup
+        .ok("synod backup restore copy FROM --keys secrets/key --require-encryption=false --replicas 1")
+        .await;
+    assert_eq!(setup.ok("synod counter get visits -g copy").await, "1\n");
+}
+
+#[tokio::test]
 async fn bug_same_manifest_brings_a_group_back_after_each_loss() {
     let setup = Setup::start().await;
     let spec = |restores: bool| {

@@ -230,10 +230,10 @@ pub struct EncryptionSpec {
     #[x_kube(validation = secret_name_is_valid())]
     pub secret_name: String,
 
-    /// Whether restores and verifications reject objects that are not encrypted. Otherwise, anyone who can write to the store can
-    /// forge a backup. Defaults to false.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub required: bool,
+    /// Whether restores and verifications reject objects that are not encrypted. Set it to false only to restore a time before the
+    /// backup had a key: anyone who can write to the store can forge such objects. Defaults to true.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub required: Option<bool>,
 }
 
 /// The first data of a new group.

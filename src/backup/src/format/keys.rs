@@ -116,7 +116,8 @@ impl Keys {
     pub(crate) fn find(&self, id: KeyId, object: &str) -> Result<&Key> {
         std::iter::once(&self.current).chain(&self.others).find(|key| key.id == id).ok_or_else(|| {
             if id == PUBLIC {
-                let message = format!("\"{object}\" is not encrypted, but encryption is required");
+                let message = format!("\"{object}\" is not encrypted, but encryption is required: if it is from before the key was set, \
+                     pass --require-encryption=false, or set encryption.required to false");
                 return Error::new(ErrorCode::Forbidden, message);
             }
             let cause = if self.current.id == PUBLIC { "no key was given" } else { "wrong key" };

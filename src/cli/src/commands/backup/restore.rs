@@ -148,10 +148,10 @@ impl Arguments {
 
     fn manifest(&self, target: &Target) -> Result<Value, Failure> {
         let mut keys = self.source.secrets.keys.as_deref().map(|keys| secret("--keys", keys)).transpose()?;
-        if let Some(keys) =
-            keys.as_mut().and_then(Value::as_object_mut).filter(|_| self.source.require_encryption)
+        if let Some((keys, required)) =
+            keys.as_mut().and_then(Value::as_object_mut).zip(self.source.require_encryption)
         {
-            keys.insert("required".to_owned(), json!(true));
+            keys.insert("required".to_owned(), json!(required));
         }
         let (store, id, keeps_time) = (self.store()?, &self.source.id, self.keep_time.then_some(true));
         let from = json!({"source": store, "time": self.time(), "id": id, "encryption": keys, "keepTime": keeps_time});

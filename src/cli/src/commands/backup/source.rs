@@ -53,15 +53,16 @@ pub(super) struct Source {
     #[arg(long, value_name = "TIME", default_value = LATEST, value_parser = time)]
     pub(super) time: Time,
 
-    /// Reject objects that are not encrypted.
-    #[arg(long, env = "SYNOD_BACKUP_REQUIRE_ENCRYPTION", requires = "keys")]
-    pub(super) require_encryption: bool,
+    /// Whether to reject objects that are not encrypted [default: true with --keys].
+    #[arg(long, value_name = "BOOL", env = "SYNOD_BACKUP_REQUIRE_ENCRYPTION", requires = "keys")]
+    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub(super) require_encryption: Option<bool>,
 }
 
 impl Source {
     pub(super) fn location(&self) -> Location {
         let mut location = self.secrets.location(&self.from);
-        location.requires_encryption = self.require_encryption;
+        location.requires_encryption = self.require_encryption.unwrap_or(self.secrets.keys.is_some());
         location
     }
 }

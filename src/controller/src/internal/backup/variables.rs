@@ -58,7 +58,10 @@ fn of_store(
         ("URL", Some(directory.unwrap_or_else(|| store.full_url()))),
         ("CREDENTIALS", store.secret_name().map(|name| paths.secret(name)).or(identity)),
         ("KEYS", encryption.map(|encryption| paths.secret(&encryption.secret_name))),
-        ("REQUIRE_ENCRYPTION", encryption.filter(|it| it.required).map(|_| true.to_string())),
+        (
+            "REQUIRE_ENCRYPTION",
+            encryption.and_then(|encryption| encryption.required).map(|required| required.to_string()),
+        ),
     ];
     named(prefix, values)
 }
