@@ -50,6 +50,8 @@ pub struct Issuing {
     pub clients: Vec<String>,
     /// The permissions of the new clients, each as `LEVEL` or `LEVEL=APPLICATION`.
     pub allowed: Vec<String>,
+    /// The level of the new clients for a keyspace that etcd's Auth protects.
+    pub allowed_etcd: Option<String>,
     /// The names of new administrators.
     pub admins: Vec<String>,
     /// The names of new clients of the etcd port.
@@ -63,7 +65,7 @@ type Clients = BTreeMap<(Holder, String), Option<ClientIdentity>>;
 
 /// The purpose of a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Holder {
+pub(crate) enum Holder {
     /// The commands that use the file.
     Commands,
     Node,
@@ -116,7 +118,7 @@ impl GroupFile {
             return Err(invalid(format!("invalid --valid-for: use 1h to {CA_DAYS}d")));
         }
         let new = issuing.new_holders();
-        let clients = self.clients(&new, &issuing.allowed)?;
+        let clients = self.clients(&new, issuing)?;
         // The validity of one client must not apply to the nodes.
         let only_new = !(issuing.clients.is_empty() && issuing.admins.is_empty())
             && !issuing.rotates
@@ -191,12 +193,12 @@ impl GroupFile {
         self.dir.join(CA).exists() && !holders.into_iter().any(|holder| self.dir_of(holder, name).exists())
     }
 
-    fn dir_of(&self, holder: Holder, name: &str) -> PathBuf {
+    pub(crate) fn dir_of(&self, holder: Holder, name: &str) -> PathBuf {
         self.dir.join(holder.dir()).join(name)
     }
 
     /// The names of the directories with a certificate for this purpose.
-    fn issued(&self, holder: Holder) -> BTreeSet<String> {
+    pub(crate) fn issued(&self, holder: Holder) -> BTreeSet<String> {
         let entries = fs::read_dir(self.dir.join(holder.dir())).into_iter().flatten().flatten();
         let issued = entries.filter(|entry| entry.path().join("tls.crt").exists());
         issued.filter_map(|entry| entry.file_name().into_string().ok()).collect()
@@ -222,7 +224,8 @@ impl GroupFile {
         )))
     }
 
-    fn replacing_unscoped(&self, name: &str) -> String {
+    /// The advice for a client of 0.1.3 with all permissions.
+    pub(crate) fn replacing_unscoped(&self, name: &str) -> String {
         format!(
             "the certificate in \"{}\" has all permissions, and is valid until it expires, but is not renewed: replace it with \
              `synod group certificates --client {name} --allow write=APPLICATION`, or with `--admin {name}` for an \
@@ -232,7 +235,7 @@ impl GroupFile {
     }
 
     /// The new holders, and those that have a directory. A client keeps its scope, unless it gets another one.
-    fn clients(&self, new: &[(Holder, String)], allowed: &[String]) -> Result<Clients, Error> {
+    fn clients(&self, new: &[(Holder, String)], issuing: &Issuing) -> Result<Clients, Error> {
         for (holder, name) in new {
             check_label("client", name)?;
             if *holder != Holder::EtcdClient && (name == "admin" || self.nodes.contains_key(name)) {
@@ -249,7 +252,7 @@ impl GroupFile {
         let mut clients = BTreeMap::new();
         for client @ (holder, name) in &Vec::from_iter(issued.chain(new.iter().cloned())) {
             let scope = match holder {
-                Holder::Client if new.contains(client) => Some(self.scope(name, allowed)?),
+                Holder::Client if new.contains(client) => Some(self.scope(name, issuing)?),
                 Holder::Client => Some(scope_in(&self.dir_of(*holder, name))?),
                 _ => None,
             };
@@ -271,9 +274,9 @@ impl GroupFile {
         Ok(clients)
     }
 
-    /// Parses the values of `--allow`.
-    fn scope(&self, name: &str, allowed: &[String]) -> Result<ClientIdentity, Error> {
-        if allowed.is_empty() {
+    /// Parses the values of `--allow` and `--allow-etcd`.
+    fn scope(&self, name: &str, issuing: &Issuing) -> Result<ClientIdentity, Error> {
+        if issuing.allowed.is_empty() {
             return Err(invalid(format!(
                 "client \"{name}\" has no permissions: add --allow with read, write or delete, for one application as in \
                  `--allow write=orders`. For an administrator with all permissions, use `--admin {name}` instead"
@@ -287,7 +290,7 @@ impl GroupFile {
             applications: BTreeMap::new(),
             etcd: None,
         };
-        for permission in allowed {
+        for permission in &issuing.allowed {
             let (word, application) =
                 permission.split_once('=').map_or((&**permission, None), |(word, it)| (word, Some(it)));
             let level = ClientIdentity::level_of(word).ok_or_else(|| {
@@ -303,6 +306,11 @@ impl GroupFile {
                 }
                 None => client.level = client.level.max(Some(level)),
             }
+        }
+        if let Some(word) = &issuing.allowed_etcd {
+            let message =
+                || format!("invalid --allow-etcd \"{}\": use read, write or delete", shortened(word));
+            client.etcd = Some(ClientIdentity::level_of(word).ok_or_else(|| invalid(message()))?);
         }
         client.check().map(|()| client)
     }
@@ -383,7 +391,7 @@ pub fn is_only_for_clients(certificate: &str) -> bool {
 }
 
 /// The scope in the certificate of a directory.
-fn scope_in(dir: &Path) -> Result<ClientIdentity, Error> {
+pub(crate) fn scope_in(dir: &Path) -> Result<ClientIdentity, Error> {
     let path = dir.join("tls.crt");
     ClientIdentity::of_pem(&read(&path)?).ok_or_else(|| {
         invalid(format!(

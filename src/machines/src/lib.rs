@@ -23,6 +23,7 @@ mod describe;
 mod file;
 mod files;
 mod init;
+mod installation;
 #[doc(hidden)]
 pub mod internal;
 mod recover;

@@ -232,6 +232,36 @@ async fn bug_client_gets_no_certificate_without_a_scope() {
     assert!(["clients", "credentials"].iter().all(|dir| !machines.dir.path().join(dir).exists()));
 }
 
+#[tokio::test]
+async fn validate_names_what_must_change_before_an_upgrade() {
+    let machines = Machines::new(1).await;
+    let path = |name: &str| machines.dir.path().join(name);
+    machines.write("group.yaml", "abc", "etcd: {}");
+    machines.ok("group certificates --client cart --allow read --allow write=default").await;
+    machines.ok("group certificates --client till --allow write=orders").await;
+    let notes = machines.ok("validate --strict group.yaml").await;
+    assert!(notes.contains("SYNOD_METRICS_LISTEN") && notes.contains("etcd.allowedOrigins"), "{notes}");
+    let fix = notes.split('`').find_map(|part| part.strip_prefix("synod ")).expect(&notes);
+    assert_eq!(fix, "group certificates --client cart --allow read --allow write=default --allow-etcd write");
+    machines.ok(fix).await;
+    // A renewal keeps that permission.
+    machines.ok("group certificates").await;
+    machines.write("group.yaml", "abc", "etcd: {allowedOrigins: []}");
+    let notes = machines.ok("validate --strict group.yaml").await;
+    assert!(!notes.contains("--allow-etcd") && !notes.contains("allowedOrigins"), "{notes}");
+
+    // The clients of 0.1.3 have the certificates that administrators get now.
+    fs::rename(path("admins"), path("clients")).unwrap();
+    machines.fails("validate --strict group.yaml", 2, "--client shop --allow").await;
+    fs::rename(path("nodes/c"), path("elsewhere")).unwrap();
+    machines.ok("validate group.yaml --node-tls-dir elsewhere").await;
+    for dir in ["elsewhere", "nodes/b", "tls"] {
+        let list = format!("{dir}/ca.crl");
+        fs::write(path(&list), "-----BEGIN X509 CRL-----\nMIIB").unwrap();
+        machines.fails("validate group.yaml --node-tls-dir elsewhere", 2, &list).await;
+    }
+}
+
 /// A group with the clients cart and till, and a command with which a client reads from node c.
 async fn with_two_clients() -> (Machines, impl Fn(&str) -> String) {
     let mut machines = Machines::new(1).await;

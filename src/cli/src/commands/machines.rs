@@ -24,6 +24,9 @@ pub(super) enum GroupVerb {
         /// Repeat it for several applications.
         #[arg(long, value_name = "LEVEL[=APPLICATION]", requires = "client")]
         allow: Vec<String>,
+        /// Permission of the clients in --client for the keys that etcd's Auth protects: read, write or delete. They need it in addition to --allow.
+        #[arg(long, value_name = "LEVEL", requires = "client")]
+        allow_etcd: Option<String>,
         /// Name of a new administrator, with all permissions for the data and the members. Its directory is admins/NAME.
         #[arg(long, value_name = "NAME")]
         admin: Vec<String>,
@@ -125,11 +128,12 @@ impl GroupVerb {
         let file = target.group_file()?;
         let uses_nodes = !matches!(self, Self::Certificates { .. });
         let changed = match self {
-            Self::Certificates { client, allow, admin, etcd_client, valid_for, rotate_ca } => {
+            Self::Certificates { client, allow, allow_etcd, admin, etcd_client, valid_for, rotate_ca } => {
                 let done = file.issue_certificates(&Issuing {
                     validity: valid_for,
                     clients: client,
                     allowed: allow,
+                    allowed_etcd: allow_etcd,
                     admins: admin,
                     etcd_clients: etcd_client,
                     rotates: rotate_ca,

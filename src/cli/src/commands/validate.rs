@@ -15,12 +15,16 @@ Examples:
   synod validate config/samples
 
   # Check what kustomize generates, and fail on warnings too
-  kubectl kustomize config/samples | synod validate --strict -";
+  kubectl kustomize config/samples | synod validate --strict -
+
+  # Before an upgrade on plain machines, check the file and the certificates of a node
+  synod validate /etc/synod/group.yaml --node-tls-dir /etc/synod/etcd-tls";
 
 /// Check PartitionGroup and Primitive manifests without a cluster; exit code 2 if one is invalid.
 ///
 /// Applies the rules of the API server, except those about changes to an existing object. Objects of other kinds are
-/// skipped with a note. A FILE can also be the file of a group on plain machines.
+/// skipped with a note. A FILE can also be the file of a group on plain machines. The command then checks the certificates
+/// next to it, too, and names what an upgrade to this version changes.
 #[derive(clap::Args)]
 #[command(after_long_help = EXAMPLES)]
 pub(crate) struct Arguments {
@@ -31,6 +35,10 @@ pub(crate) struct Arguments {
     /// Also fail on warnings, for example about a field without a value.
     #[arg(long)]
     strict: bool,
+
+    /// On plain machines: a directory in --tls-dir or --etcd-tls-dir of the node, to check as at its start. Repeat it for both.
+    #[arg(long, value_name = "DIR")]
+    node_tls_dir: Vec<PathBuf>,
 
     #[command(flatten)]
     printing: Printing,
@@ -97,30 +105,39 @@ fn is_group_file(path: &Path) -> bool {
 impl Arguments {
     pub(crate) fn run(self) -> Result<Exit, Failure> {
         let (plain, manifests): (Vec<_>, Vec<_>) = self.files.iter().partition(|path| is_group_file(path));
+        if plain.is_empty() && !self.node_tls_dir.is_empty() {
+            return Err(Failure::usage(
+                "--node-tls-dir needs the file of a group on plain machines: add it as FILE",
+            ));
+        }
         let report = manifest::check_paths(manifests);
-        let plain =
-            Vec::from_iter(plain.iter().map(|path| (path.display().to_string(), GroupFile::read(path))));
+        let check = |path: &&PathBuf| {
+            let read = GroupFile::read(path);
+            let found = match &read {
+                Ok(group) => group.check_installation(&self.node_tls_dir),
+                Err(error) => vec![(Severity::Error, error.message().to_owned())],
+            };
+            (path.display().to_string(), read.ok(), found)
+        };
+        let plain = Vec::from_iter(plain.iter().map(check));
         let mut objects = Vec::from_iter(report.manifests.iter().map(Object::from));
         let mut messages = Vec::from_iter(report.diagnostics.iter().map(Message::from));
         let mut lines = Vec::from_iter(report.diagnostics.iter().map(ToString::to_string));
-        for (file, read) in &plain {
-            match read {
-                Ok(GroupFile { namespace, name, .. }) => {
-                    objects.push(Object { kind: "GroupFile", namespace, name, file, line: None });
-                }
-                Err(error) => {
-                    let text = error.message();
-                    let severity = Severity::Error.as_str();
-                    lines.push(printable_lines(&format!("{file}: {severity}: {text}")));
-                    messages.push(Message {
-                        severity,
-                        file: Some(file),
-                        line: None,
-                        column: None,
-                        field: None,
-                        text,
-                    });
-                }
+        for (file, group, found) in &plain {
+            if let Some(GroupFile { namespace, name, .. }) = group {
+                objects.push(Object { kind: "GroupFile", namespace, name, file, line: None });
+            }
+            for (severity, text) in found {
+                let severity = severity.as_str();
+                lines.push(printable_lines(&format!("{file}: {severity}: {text}")));
+                messages.push(Message {
+                    severity,
+                    file: Some(file),
+                    line: None,
+                    column: None,
+                    field: None,
+                    text,
+                });
             }
         }
         let count =

@@ -78,9 +78,9 @@ impl Wanted {
         sort_and_dedup(&mut in_force.entries);
         for entry in &mut list.entries {
             let found = in_force.entries.binary_search_by(|other| key(other).cmp(&key(entry)));
-            entry.since_ms = match found {
-                Ok(index) => since_ms(&in_force.entries[index], &in_force),
-                Err(_) => whole_seconds(now_ms),
+            entry.since_ms = match found.ok().and_then(|index| in_force.entries.get(index)) {
+                Some(earlier) => since_ms(earlier, &in_force),
+                None => whole_seconds(now_ms),
             };
         }
         let not_lifted = not_lifted(&in_force, &list);
