@@ -197,6 +197,8 @@ type EtcdPort struct {
 	HistoryMs           uint64                 `protobuf:"varint,6,opt,name=history_ms,json=historyMs,proto3" json:"history_ms,omitempty"`
 	ProgressIntervalMs  uint64                 `protobuf:"varint,7,opt,name=progress_interval_ms,json=progressIntervalMs,proto3" json:"progress_interval_ms,omitempty"`
 	AllowedOrigins      []string               `protobuf:"bytes,8,rep,name=allowed_origins,json=allowedOrigins,proto3" json:"allowed_origins,omitempty"`
+	ListenAddress       string                 `protobuf:"bytes,9,opt,name=listen_address,json=listenAddress,proto3" json:"listen_address,omitempty"`
+	ClientPortIsOpen    bool                   `protobuf:"varint,10,opt,name=client_port_is_open,json=clientPortIsOpen,proto3" json:"client_port_is_open,omitempty"`
 	unknownFields       protoimpl.UnknownFields
 	sizeCache           protoimpl.SizeCache
 }
@@ -285,6 +287,20 @@ func (x *EtcdPort) GetAllowedOrigins() []string {
 		return x.AllowedOrigins
 	}
 	return nil
+}
+
+func (x *EtcdPort) GetListenAddress() string {
+	if x != nil {
+		return x.ListenAddress
+	}
+	return ""
+}
+
+func (x *EtcdPort) GetClientPortIsOpen() bool {
+	if x != nil {
+		return x.ClientPortIsOpen
+	}
+	return false
 }
 
 type ListPrimitivesRequest struct {
@@ -2265,7 +2281,7 @@ const file_synod_group_v1_group_proto_rawDesc = "" +
 	"\n" +
 	"partitions\x18\x02 \x01(\rR\n" +
 	"partitions\x125\n" +
-	"\tetcd_port\x18\x03 \x01(\v2\x18.synod.group.v1.EtcdPortR\betcdPort\"\xc3\x02\n" +
+	"\tetcd_port\x18\x03 \x01(\v2\x18.synod.group.v1.EtcdPortR\betcdPort\"\x99\x03\n" +
 	"\bEtcdPort\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x17\n" +
 	"\ahas_tls\x18\x02 \x01(\bR\x06hasTls\x120\n" +
@@ -2275,7 +2291,10 @@ const file_synod_group_v1_group_proto_rawDesc = "" +
 	"\n" +
 	"history_ms\x18\x06 \x01(\x04R\thistoryMs\x120\n" +
 	"\x14progress_interval_ms\x18\a \x01(\x04R\x12progressIntervalMs\x12'\n" +
-	"\x0fallowed_origins\x18\b \x03(\tR\x0eallowedOrigins\"n\n" +
+	"\x0fallowed_origins\x18\b \x03(\tR\x0eallowedOrigins\x12%\n" +
+	"\x0elisten_address\x18\t \x01(\tR\rlistenAddress\x12-\n" +
+	"\x13client_port_is_open\x18\n" +
+	" \x01(\bR\x10clientPortIsOpen\"n\n" +
 	"\x15ListPrimitivesRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12 \n" +
 	"\vapplication\x18\x02 \x01(\tR\vapplication\x12\x1d\n" +

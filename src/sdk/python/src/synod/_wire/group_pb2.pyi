@@ -35,7 +35,7 @@ class DescribeResponse(_message.Message):
     def __init__(self, group: _Optional[str] = ..., partitions: _Optional[int] = ..., etcd_port: _Optional[_Union[EtcdPort, _Mapping]] = ...) -> None: ...
 
 class EtcdPort(_message.Message):
-    __slots__ = ("keyspace", "has_tls", "has_own_certificates", "requires_certificate", "awaits_import", "history_ms", "progress_interval_ms", "allowed_origins")
+    __slots__ = ("keyspace", "has_tls", "has_own_certificates", "requires_certificate", "awaits_import", "history_ms", "progress_interval_ms", "allowed_origins", "listen_address", "client_port_is_open")
     KEYSPACE_FIELD_NUMBER: _ClassVar[int]
     HAS_TLS_FIELD_NUMBER: _ClassVar[int]
     HAS_OWN_CERTIFICATES_FIELD_NUMBER: _ClassVar[int]
@@ -44,6 +44,8 @@ class EtcdPort(_message.Message):
     HISTORY_MS_FIELD_NUMBER: _ClassVar[int]
     PROGRESS_INTERVAL_MS_FIELD_NUMBER: _ClassVar[int]
     ALLOWED_ORIGINS_FIELD_NUMBER: _ClassVar[int]
+    LISTEN_ADDRESS_FIELD_NUMBER: _ClassVar[int]
+    CLIENT_PORT_IS_OPEN_FIELD_NUMBER: _ClassVar[int]
     keyspace: str
     has_tls: bool
     has_own_certificates: bool
@@ -52,7 +54,9 @@ class EtcdPort(_message.Message):
     history_ms: int
     progress_interval_ms: int
     allowed_origins: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, keyspace: _Optional[str] = ..., has_tls: _Optional[bool] = ..., has_own_certificates: _Optional[bool] = ..., requires_certificate: _Optional[bool] = ..., awaits_import: _Optional[bool] = ..., history_ms: _Optional[int] = ..., progress_interval_ms: _Optional[int] = ..., allowed_origins: _Optional[_Iterable[str]] = ...) -> None: ...
+    listen_address: str
+    client_port_is_open: bool
+    def __init__(self, keyspace: _Optional[str] = ..., has_tls: _Optional[bool] = ..., has_own_certificates: _Optional[bool] = ..., requires_certificate: _Optional[bool] = ..., awaits_import: _Optional[bool] = ..., history_ms: _Optional[int] = ..., progress_interval_ms: _Optional[int] = ..., allowed_origins: _Optional[_Iterable[str]] = ..., listen_address: _Optional[str] = ..., client_port_is_open: _Optional[bool] = ...) -> None: ...
 
 class ListPrimitivesRequest(_message.Message):
     __slots__ = ("group", "application", "with_usage")
