@@ -467,7 +467,7 @@ spec:
                     - message: 'each URL must have http or https, a host and a port, and no path: use for example https://etcd.shop.svc:2379'
                       rule: self.all(item, item.matches('^https?://(([A-Za-z0-9._-]|[{]node[}])+|\\[[0-9A-Fa-f.]*(:[0-9A-Fa-f.]*){2,7}\\]):([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5])$'))
                   allowedOrigins:
-                    description: Origins of the web pages that can use the JSON gateway and its WebSockets, for example `https://shop.example`. `*` allows all, and an empty list none. At most 32. Replicas restart when this changes. Defaults to `*`, and in `synod dev` to none.
+                    description: Origins of the web pages that can use the JSON gateway and its WebSockets, for example `https://shop.example`. `*` allows all. At most 32. Replicas restart when this changes. Defaults to none.
                     items:
                       maxLength: 300
                       type: string
@@ -1931,7 +1931,7 @@ spec:
                     - Disabled
                     type: string
                   revoked:
-                    description: Callers that the replicas reject, within seconds and without a restart. Their open connections and streams end. At most 256. Has no effect on callers that the replicas do not authenticate.
+                    description: 'Callers that the replicas reject, within seconds and without a restart. Their open connections and streams end. At most 256. A caller stays revoked if you only remove its entry: set `liftedAt` first. Has no effect on callers that the replicas do not authenticate.'
                     items:
                       description: A caller that the replicas reject. Set either `certificate` or `user`.
                       properties:
@@ -1942,6 +1942,10 @@ spec:
                           type: string
                         issuedBefore:
                           description: Reject only the credentials that were issued before this time, for example `2026-03-01T12:00:00Z`. A certificate without a scope counts as issued at the start of its validity. Defaults to all credentials, also future ones.
+                          format: date-time
+                          type: string
+                        liftedAt:
+                          description: Lift the revocations of this caller that came into force until this time, so that its credentials work again. Set it to the current time. You can remove the entry when all replicas have applied it.
                           format: date-time
                           type: string
                         user:
@@ -2501,6 +2505,11 @@ spec:
                 - id
                 - time
                 type: object
+              revokedUsers:
+                description: Users who get no new credentials for the group. This includes those whose entries in `spec.security.revoked` were removed without `liftedAt`.
+                items:
+                  type: string
+                type: array
               selector:
                 default: ''
                 description: Label selector for the pods of the group.
