@@ -50,8 +50,11 @@ const ALLOWED: [(&str, &[&str]); 32] = [
     ("console", &["api", "types", "proto", "controller"]),
     ("operator", &["api", "types", "proto", "grants", "controller", "console"]),
     ("dev", &["api", "backup", "types", "proto", "storage", "node", "controller", "console", "signals"]),
-    ("machines", &["api", "types", "proto", "controller"]),
-    ("commands", &["api", "backup", "types", "proto", "etcd-file", "client", "machines", "signals"]),
+    ("machines", &["api", "types", "proto", "grants", "controller"]),
+    (
+        "commands",
+        &["api", "backup", "types", "proto", "grants", "etcd-file", "client", "machines", "signals"],
+    ),
     (
         "testkit",
         &[
@@ -92,6 +95,7 @@ const ALLOWED: [(&str, &[&str]); 32] = [
             "primitives",
             "replica",
             "node",
+            "gateways",
             "client",
             "controller",
             "machines",
