@@ -34,7 +34,7 @@ async fn bug_move_ends_before_the_freeze_until_the_group_admits_no_more_than_rea
     site.etcd_tls_dir = "port";
     site.change_group(strict, lax);
     let hosts = format!("--client-cert-allowed-hostname={}", site.host);
-    site.change_etcd(&["--client-crl-file=list.der", "--cors=https://a", &hosts]).await;
+    site.change_etcd(&["--client-crl-file=list.der", "--cors=https://a:443", &hosts]).await;
     let texts = [
         "--client-crl-file revokes: 2",
         "client-cert-allowed-hostname",
