@@ -160,7 +160,7 @@ async fn snapshots_of_all_versions_are_imported_with_history_leases_and_users() 
         assert_eq!(clients.write(&root, "next", 1).await.unwrap(), 16);
         let delete = ["primitive", "delete", "keyspace", "etcd"];
         let backup = tempfile::tempdir().unwrap();
-        let copy = backup.path().join("copy");
+        let copy = backup.path().join("copy.synod");
         let save = ["backup", "create", "--file", copy.to_str().unwrap()];
         for command in [&delete[..], &["keyspace", "get", "etcd", "next"], &save] {
             let (_, error) = synod.run(command).await.unwrap_err();
