@@ -32,6 +32,14 @@ spec:
     messageExpression: >-
       'spec.access: you cannot give a permission that you lack: you need the verb %s for partitiongroups.synod.dev/data
       with the name %s'.format([variables.verbs[object.spec.access], object.spec.group])
+  - expression: >-
+      !has(object.spec.etcd) ||
+      authorizer.group('synod.dev').resource('partitiongroups').subresource('etcd').namespace(request.namespace)
+      .name(object.spec.group).check(variables.verbs[object.spec.etcd]).allowed()
+    reason: Forbidden
+    messageExpression: >-
+      'spec.etcd: you cannot give a permission that you lack: you need the verb %s for partitiongroups.synod.dev/etcd
+      with the name %s'.format([variables.verbs[object.spec.etcd], object.spec.group])
   - expression: size(variables.applications) <= 16
     message: "spec.applications: use at most 16"
   - expression: >-

@@ -208,7 +208,7 @@ spec:
                     description: Encryption of the backups. Without the key, they cannot be restored. Disabled by default.
                     properties:
                       required:
-                        description: Whether restores and verifications reject objects that are not encrypted. Otherwise, anyone who can write to the store can forge a backup. Defaults to false.
+                        description: 'Whether restores and verifications reject objects that are not encrypted. Set it to false only to restore a time before the backup had a key: anyone who can write to the store can forge such objects. Defaults to true.'
                         type: boolean
                       secretName:
                         description: Name of a Secret in the namespace of the group. Its entry `key` has at least 32 random bytes, and encrypts new backups. Its other entries are earlier keys, which only decrypt.
@@ -261,7 +261,7 @@ spec:
                         description: The keys, if the backup is encrypted.
                         properties:
                           required:
-                            description: Whether restores and verifications reject objects that are not encrypted. Otherwise, anyone who can write to the store can forge a backup. Defaults to false.
+                            description: 'Whether restores and verifications reject objects that are not encrypted. Set it to false only to restore a time before the backup had a key: anyone who can write to the store can forge such objects. Defaults to true.'
                             type: boolean
                           secretName:
                             description: Name of a Secret in the namespace of the group. Its entry `key` has at least 32 random bytes, and encrypts new backups. Its other entries are earlier keys, which only decrypt.
@@ -1530,7 +1530,7 @@ spec:
                     maxItems: 32
                     type: array
                   topologySpreadConstraints:
-                    description: Rules for spreading the replicas of each partition over nodes and zones. At most 8. The operator adds the group and the partition to each `labelSelector`. With `DoNotSchedule`, a rule can keep a pod from its local volume. Without rules, a node or zone gets a second replica of a partition only if no other one can run it.
+                    description: Rules for spreading the replicas of each partition over nodes and zones. At most 8. The operator adds the group and the partition to each `labelSelector`. With `DoNotSchedule`, a rule can keep a pod from its local volume. By default, replicas require different Kubernetes nodes if the cluster has enough, and prefer different zones. A rule for `kubernetes.io/hostname` replaces that requirement.
                     items:
                       description: TopologySpreadConstraint specifies how to spread matching pods among the given topology.
                       properties:
@@ -1925,7 +1925,7 @@ spec:
                     type: array
                   networkPolicy:
                     default: Enabled
-                    description: 'Whether NetworkPolicies restrict connections to the replicas. `Enabled`: the client port accepts `clients`, the peer port accepts the replicas of the partition, and the admin port accepts the operator. `Disabled`: all ports accept connections from everywhere. Not allowed without TLS, because every pod could then delete the data of the group. Has an effect only if the network plugin of the cluster enforces NetworkPolicies. Defaults to Enabled.'
+                    description: 'Whether NetworkPolicies restrict connections to the replicas. `Enabled`: the client port accepts `clients`, the peer port accepts the replicas of the partition, the admin port accepts the operator, and the metrics port accepts monitoring. `Disabled`: all ports accept connections from everywhere. Not allowed without TLS, because every pod could then delete the data of the group. Has an effect only if the network plugin of the cluster enforces NetworkPolicies. Defaults to Enabled.'
                     enum:
                     - Enabled
                     - Disabled
@@ -2267,7 +2267,7 @@ spec:
                 - image
                 type: object
               conditions:
-                description: Conditions of the group. Exactly one of `Ready`, `Reconciling` and `Stalled` is true. The others are `Progressing`, `Degraded`, `QuorumLost`, `StatePressure`, `StoragePressure`, `CertificatesReady`, `AccessControlled`, `SpecRejected` and `Paused`, and with `spec.backup` also `BackedUp`. `EtcdExposed` is present only while it is true, and `Hibernated` from the request to stop until the group serves again. `RevocationsApplied` is present while callers are revoked. The message of a condition describes the problem and what to do.
+                description: Conditions of the group. Exactly one of `Ready`, `Reconciling` and `Stalled` is true. The others are `Progressing`, `Degraded`, `QuorumLost`, `StatePressure`, `StoragePressure`, `CertificatesReady`, `AccessControlled`, `SpecRejected` and `Paused`, and with `spec.backup` also `BackedUp`. `Hibernated` is present from the request to stop until the group serves again. `RevocationsApplied` is present while callers are revoked. The message of a condition describes the problem and what to do.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -2298,7 +2298,7 @@ spec:
                   - status
                   - type
                   type: object
-                maxItems: 16
+                maxItems: 24
                 type: array
                 x-kubernetes-list-map-keys:
                 - type

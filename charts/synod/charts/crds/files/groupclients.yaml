@@ -91,6 +91,13 @@ spec:
                 x-kubernetes-list-map-keys:
                 - name
                 x-kubernetes-list-type: map
+              etcd:
+                description: A permission for data. Each includes those before it.
+                enum:
+                - Read
+                - Write
+                - Delete
+                type: string
               group:
                 description: Name of the PartitionGroup that the client uses, in the same namespace. The group must have TLS. Immutable.
                 maxLength: 40
