@@ -89,6 +89,7 @@ pub struct PartitionGroupStatus {
     /// Users who get no new credentials for the group. This includes those whose entries in `spec.security.revoked` were
     /// removed without `liftedAt`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 4_096))]
     pub revoked_users: Vec<String>,
 
     /// State of the continuous backup. Missing without `spec.backup`.

@@ -2509,6 +2509,7 @@ spec:
                 description: Users who get no new credentials for the group. This includes those whose entries in `spec.security.revoked` were removed without `liftedAt`.
                 items:
                   type: string
+                maxItems: 4096
                 type: array
               selector:
                 default: ''
