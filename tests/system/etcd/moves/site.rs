@@ -223,6 +223,7 @@ impl Site {
                 "--from-ca=stranger/ca.crt",
                 "--from-cert=stranger/tls.crt",
                 "--from-key=stranger/tls.key",
+                "--from-settings=/dev/null",
             ]);
         }
         Running::spawn(command.args(options))

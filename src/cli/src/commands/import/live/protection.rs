@@ -15,7 +15,7 @@ use super::source::{ATTEMPT, Member};
 use super::tls::{self, Subject};
 use super::{Mover, RETRY_PAUSE};
 
-const SETTINGS: &str = "name the file with its configuration or its variables in --from-settings";
+const SETTINGS: &str = "name the file with its configuration or its variables in --from-settings, or /dev/null if it has only its command line";
 
 /// How a member restricts its callers.
 #[derive(Default)]
@@ -68,9 +68,6 @@ impl Mover<'_> {
         if members.is_empty() {
             let message = "cannot compare the settings: no member of etcd answers";
             differences.push(Difference::new(Class::Unreachable, message, "start etcd"));
-        } else if self.options.from_settings.is_none() && differences.is_empty() {
-            let message = "the check has read the command line of etcd: if variables set more, name their file with --from-settings";
-            differences.push(Difference::remark(Class::Harmless, message));
         }
         (members, differences)
     }
@@ -97,6 +94,11 @@ fn known_flags(url: &str, published: &Published, file: Option<&str>) -> Result<F
     match file {
         None if has_config_file || flags.get("listen-client-urls").is_none() => {
             return Err(unknown("it does not show all its settings"));
+        }
+        None if published.client_cas.is_some() => {
+            return Err(unknown(
+                "a variable might set a revocation list, or the names of the allowed certificates",
+            ));
         }
         None => {}
         Some(text) => {
@@ -152,12 +154,18 @@ mod tests {
             ("http:", None, None, false),
             ("http:", None, Some(""), true),
             ("http:", Some("etcd --listen-client-urls http://a:1 --config-file a"), None, false),
-            ("https:", Some("etcd --listen-client-urls https://a:1"), None, false),
-            ("https:", Some("etcd --listen-client-urls https://a:1 --cert-file a"), None, false),
+            ("https:", Some("etcd --listen-client-urls https://a:1"), Some(""), false),
+            ("https:", Some("etcd --listen-client-urls https://a:1 --cert-file a"), Some(""), false),
             (
                 "https:",
                 Some("etcd --listen-client-urls https://a:1 --cert-file a --client-cert-auth"),
                 None,
+                false,
+            ),
+            (
+                "https:",
+                Some("etcd --listen-client-urls https://a:1 --cert-file a --client-cert-auth"),
+                Some(""),
                 true,
             ),
             ("https:", Some("etcd --config-file a --cert-file a --client-cert-auth"), Some(""), false),
