@@ -59,6 +59,8 @@ pub struct Wanted {
     pub list: RevocationList,
     /// The entries of the list that are not declared. They stay in force, because nothing lifts them.
     pub not_lifted: Vec<Revocation>,
+    /// The declared lifts whose time is still to come. Their callers are revoked meanwhile.
+    postponed: Vec<Revocation>,
 }
 
 impl Wanted {
@@ -70,6 +72,9 @@ impl Wanted {
         reported: impl IntoIterator<Item = &'a RevocationList>,
         now_ms: u64,
     ) -> Self {
+        // Such a lift would also end each revocation that begins before its time.
+        let postponed = Vec::from_iter(list.lifts.extract_if(.., |lift| lift.since_ms > now_ms));
+        list.entries.extend(postponed.iter().cloned());
         let mut latest = Vec::from_iter(reported);
         let version = latest.iter().map(|list| list.version).max().unwrap_or(0);
         latest.retain(|list| list.version == version);
@@ -89,7 +94,7 @@ impl Wanted {
         let is_current = latest.iter().all(|latest| have_same_entries(&latest.entries, &list.entries));
         let is_known = is_current && (version > 0 || list.entries.is_empty());
         list.version = if is_known { version } else { now_ms.max(version.saturating_add(1)) };
-        Self { list, not_lifted }
+        Self { list, not_lifted, postponed }
     }
 
     /// Whether a node that reports this list needs no other.
@@ -99,6 +104,12 @@ impl Wanted {
 
     /// Names the callers that are [not lifted](Wanted::not_lifted), and both fixes. `field` is the path of the declared list.
     pub fn problem(&self, field: &str) -> Option<String> {
+        if let Some(lift) = self.postponed.first() {
+            return Some(format!(
+                "{field} has a `liftedAt` in the future for {:?}, which lifts nothing yet: use the current time in UTC",
+                shortened(&lift.name)
+            ));
+        }
         let first = self.not_lifted.first()?;
         let names =
             Vec::from_iter(self.not_lifted.iter().map(|entry| format!("{:?}", shortened(&entry.name))));
@@ -193,6 +204,17 @@ mod tests {
             assert_eq!(not_lifted(&of_node, &wanted.list), [], "the node agrees at {second}");
             of_node = wanted.list;
         }
+    }
+
+    #[test]
+    fn bug_time_in_the_future_lifts_nothing_before_it_has_come() {
+        let spec = r#"[{"user": "a", "liftedAt": "1970-01-01T00:00:09Z"}]"#;
+        let spec: Vec<api::Revocation> = serde_json::from_str(spec).unwrap();
+        let early = Wanted::new(declared(&spec), [], 2_000);
+        assert_eq!((early.list.entries.len(), early.list.lifts.len()), (1, 0));
+        assert!(early.problem("revoked").unwrap().contains("in the future"));
+        let due = Wanted::new(declared(&spec), [&early.list], 9_000);
+        assert_eq!((due.list.entries.len(), due.problem("revoked")), (0, None));
     }
 
     #[test]
