@@ -234,11 +234,10 @@ impl Node {
     pub async fn start_with(config: Config, hosting: Hosting) -> Result<Self, StartError> {
         let connections = hosting.connections.clone().unwrap_or_else(Handle::current);
         let disk: Arc<dyn Disk> = Arc::new(RealDisk);
-        let lock = data_dir::claim(&config).map_err(|error| StartError::Data {
-            dir: config.data_dir.display().to_string(),
-            source: Error::new(ErrorCode::Unavailable, error.to_string()),
-        })?;
-        let revocations = Arc::new(Revocations::open(&config.data_dir, &hosting.revoked));
+        let unusable = |source| StartError::Data { dir: config.data_dir.display().to_string(), source };
+        let lock = data_dir::claim(&config)
+            .map_err(|error| unusable(Error::new(ErrorCode::Unavailable, error.to_string())))?;
+        let revocations = Arc::new(Revocations::open(&config.data_dir, &hosting.revoked).map_err(unusable)?);
         let tls = config.tls_dir.as_deref().map(Tls::open).transpose()?;
         let tls = tls.map(|tls| tls.for_node(revocations.follow(), config.audit));
         let clients = within(&connections, || listen(config.client_listen, "clients"))?;

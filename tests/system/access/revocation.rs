@@ -188,14 +188,18 @@ async fn revoked_certificate_can_neither_administer_nor_replicate_and_no_list_lo
 }
 
 #[tokio::test]
-async fn revocation_survives_restarts_and_reaches_a_node_that_was_down_or_has_a_damaged_file() {
+async fn revocation_survives_restarts_and_reaches_a_node_that_was_down_and_a_damaged_file_stops_the_start() {
     let (mut group, _) = start_three().await;
     group.stop(2).await;
     for node in 0..2 {
         group.admin(node).await.revoke(request(7, &of_alice())).await.unwrap();
         group.stop(node).await;
     }
-    std::fs::write(group.config(1).data_dir.join("revocations"), "damaged").unwrap();
+    let file = |node| group.config(node).data_dir.join("revocations");
+    std::fs::write(file(1), "damaged").unwrap();
+    let refusal = synod_node::Node::start(group.config(1).clone()).await.map(drop).unwrap_err();
+    assert!(format!("{refusal:?}").contains("copy that file from another node"), "{refusal:?}");
+    std::fs::copy(file(0), file(1)).unwrap();
     // Alone, it can only have the list from its disk.
     group.start(0).await;
     let version = async |group: &Group, node| {

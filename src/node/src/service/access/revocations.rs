@@ -47,15 +47,18 @@ pub(crate) struct Revocations {
 }
 
 impl Revocations {
-    /// Reads the file. A damaged one must not stop the node, because that would also stop the callers that are not revoked.
-    pub(crate) fn open(dir: &Path, of_group_file: &[Revocation]) -> Self {
-        let list = read(&dir.join(FILE)).unwrap_or_else(|error| {
-            tracing::error!(
-                error,
-                "cannot read the revoked callers, waiting for the list of another node or an administrator"
+    /// Reads the file.
+    ///
+    /// # Errors
+    /// If it is damaged or unreadable. Without the list, a node that reaches no peer would serve its data to revoked callers.
+    pub(crate) fn open(dir: &Path, of_group_file: &[Revocation]) -> Result<Self, Error> {
+        let list = read(&dir.join(FILE)).map_err(|problem| {
+            let message = format!(
+                "cannot read the revoked callers: {problem}: copy that file from another node, or start this node with an \
+                 empty data directory and replace its members"
             );
-            RevocationList::default()
-        });
+            Error::new(ErrorCode::Unavailable, message)
+        })?;
         // The file does not say how old its entries are, so only an act after this start can end them.
         let since_ms = unix_time().as_millis() as u64;
         let entries = of_group_file.iter().map(|entry| Revocation { since_ms, ..entry.clone() }).collect();
@@ -67,7 +70,7 @@ impl Revocations {
             in_force: watch::Sender::default(),
         };
         revocations.enforce(&list);
-        revocations
+        Ok(revocations)
     }
 
     /// Follows all entries that the node applies.
@@ -229,7 +232,7 @@ mod tests {
 
     #[test]
     fn bug_newer_list_ends_only_the_entries_that_it_lifts() {
-        let revocations = Revocations::open(tempfile::tempdir().unwrap().path(), &[]);
+        let revocations = Revocations::open(tempfile::tempdir().unwrap().path(), &[]).unwrap();
         for (sent, version, expected) in [
             (list(5_000, "a"), 5_000, "a"),
             (list(6_000, "b"), 6_001, "ba"),
@@ -247,7 +250,7 @@ mod tests {
     #[test]
     fn entries_of_the_group_file_apply_until_a_later_act_and_are_not_passed_on() {
         let of_file = [list(0, "a").entries, list(0, "b").entries].concat();
-        let revocations = Revocations::open(tempfile::tempdir().unwrap().path(), &of_file);
+        let revocations = Revocations::open(tempfile::tempdir().unwrap().path(), &of_file).unwrap();
         assert_eq!(names(&revocations.follow()), "ab");
         let after_start_ms = unix_time().as_millis() as u64;
         for (sent, in_force, shared) in [
@@ -267,7 +270,7 @@ mod tests {
     #[tokio::test]
     async fn only_a_newer_list_applies_and_it_survives_a_restart() {
         let dir = tempfile::tempdir().unwrap();
-        let revocations = Revocations::open(dir.path(), &[]);
+        let revocations = Revocations::open(dir.path(), &[]).unwrap();
         for (sent, expected) in [
             (list(5, "a"), Ok(())),
             (list(5, "a"), Ok(())),
@@ -278,7 +281,7 @@ mod tests {
         ] {
             assert_eq!(revocations.replace(&sent).map_err(|error| error.code()), expected);
             revocations.store().await.unwrap();
-            assert_eq!(*Revocations::open(dir.path(), &[]).follow().borrow(), list(5, "a"));
+            assert_eq!(*Revocations::open(dir.path(), &[]).unwrap().follow().borrow(), list(5, "a"));
         }
     }
 
@@ -286,7 +289,7 @@ mod tests {
     async fn list_applies_although_the_disk_fails_and_is_stored_later() {
         let parent = tempfile::tempdir().unwrap();
         let dir = parent.path().join("missing");
-        let revocations = Revocations::open(&dir, &[]);
+        let revocations = Revocations::open(&dir, &[]).unwrap();
         revocations.replace(&list(5, "a")).unwrap();
         assert!(revocations.store().await.unwrap_err().message().contains("cannot be stored"));
         assert_eq!(*revocations.follow().borrow(), list(5, "a"));
@@ -296,9 +299,9 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn damaged_file_gives_way_to_any_list() {
+    async fn bug_damaged_file_is_an_error() {
         let dir = tempfile::tempdir().unwrap();
-        let revocations = Revocations::open(dir.path(), &[]);
+        let revocations = Revocations::open(dir.path(), &[]).unwrap();
         revocations.replace(&list(5, "a")).unwrap();
         revocations.store().await.unwrap();
         let intact = std::fs::read(dir.path().join(FILE)).unwrap();
@@ -306,7 +309,8 @@ mod tests {
             let mut bytes = intact.clone();
             bytes[position] ^= 1;
             std::fs::write(dir.path().join(FILE), bytes).unwrap();
-            assert_eq!(Revocations::open(dir.path(), &[]).follow().borrow().version, 0, "{position}");
+            let error = Revocations::open(dir.path(), &[]).unwrap_err();
+            assert!(error.message().contains("revocations is damaged"), "{position}: {error}");
         }
     }
 }
