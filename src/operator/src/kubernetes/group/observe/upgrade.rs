@@ -1,6 +1,6 @@
 //! What must change before the pods of a group get a new image.
 //!
-//! A finding that would stop the pods, or lock out callers that the operator knows, holds the group: its spec counts as rejected, so
+//! A finding that would stop the pods, or take a keyspace away from its callers, holds the group: its spec counts as rejected, so
 //! no object changes. The other findings are only reported, until no pod has an earlier release.
 
 use std::time::Duration;
@@ -58,8 +58,8 @@ impl UpgradeCheck {
         if is_earlier {
             let accepted = state.group.annotations().get(labels::ACCEPT_UPGRADE);
             let is_accepted = accepted.is_some_and(|version| *version == STRICT.to_string());
-            if let Some((finding, has_known_callers)) = etcd_auth(state, context, begins).await {
-                check.add(Some(finding), begins && has_known_callers && !is_accepted);
+            if let Some((finding, needs_consent)) = etcd_auth(state, context, begins).await {
+                check.add(Some(finding), begins && needs_consent && !is_accepted);
             }
             check.warnings.extend(origins(spec).into_iter().chain(metrics(spec, context)));
         }
@@ -106,17 +106,19 @@ async fn unusable_list(state: &GroupState<'_>, context: &Context) -> Option<Stri
     }
 }
 
-/// The finding about a keyspace with etcd's Auth, and whether the operator knows callers that would lose it.
+/// The finding about a keyspace with etcd's Auth, and whether the user must confirm it. The operator cannot know the callers with tokens.
 async fn etcd_auth(state: &GroupState<'_>, context: &Context, begins: bool) -> Option<(String, bool)> {
     let GroupState { scope, group, .. } = state;
     let keyspace = &group.spec.etcd.as_ref()?.keyspace;
     let key = (scope.namespace.clone(), scope.name.clone());
-    let cause = match timeout(AUTH_TIMEOUT, is_etcd_auth_enabled(&*context.directory, &key, keyspace)).await {
-        Ok(Ok(false)) => return None,
-        Ok(Ok(true)) => "has",
-        _ if begins => "does not respond, and might have",
-        _ => return None,
-    };
+    let is_known =
+        match timeout(AUTH_TIMEOUT, is_etcd_auth_enabled(&*context.directory, &key, keyspace)).await {
+            Ok(Ok(false)) => return None,
+            Ok(Ok(true)) => true,
+            _ if begins => false,
+            _ => return None,
+        };
+    let cause = if is_known { "has" } else { "does not respond, and might have" };
     let clients = context.cache.clients.state_filter(|client| {
         client.metadata.namespace == group.metadata.namespace
             && client.spec.group == scope.name
@@ -138,14 +140,18 @@ async fn etcd_auth(state: &GroupState<'_>, context: &Context, begins: bool) -> O
         "the keyspace \"{keyspace}\" {cause} etcd's Auth, so Synod clients need a permission for it in {STRICT}: grant \
          partitiongroups/etcd to those with tokens"
     );
-    let Some(fix) = fix else { return Some((finding, false)) };
+    // A new image can be the repair of a group that does not respond.
+    if !is_known && fix.is_none() {
+        return Some((finding, false));
+    }
+    let fix = fix.map(|fix| format!(", {fix}")).unwrap_or_default();
     let accept = format!(
         "kubectl -n {} annotate pgroup/{} {}={STRICT}",
         scope.namespace,
         scope.name,
         labels::ACCEPT_UPGRADE
     );
-    Some((format!("{finding}, {fix}, and confirm with `{accept}`"), true))
+    Some((format!("{finding}{fix}, and confirm with `{accept}`"), true))
 }
 
 /// Whether a client can use the keyspaces of etcd clients only until their Auth applies to it.
