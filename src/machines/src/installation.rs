@@ -12,7 +12,7 @@ use crate::certificates::{Holder, scope_in};
 use crate::file::GroupFile;
 
 const PRIVATE_NODE: &str = "unlike 0.1.3, a node serves port 9090 only on loopback, and its data directory has the mode 0700: for \
-                            remote scrapes or probes, set SYNOD_METRICS_LISTEN. Run the node, and programs that read its \
+                            remote scrapes or probes, set SYNOD_METRICS_LISTEN when you replace the program. Run the node, and programs that read its \
                             data, as the owner of the directory";
 
 const OWN_REVOCATIONS: &str = "revoked: unlike 0.1.3, a node also applies the entries of its own file: copy the current file to \

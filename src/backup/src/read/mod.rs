@@ -466,7 +466,9 @@ pub fn check_new_group(plan: &RestorePlan, group: &str, partitions: u32) -> Resu
 
 fn unusable_object(name: &str) -> String {
     let or_its_packs = if name.contains("/bases/") { ", needs a damaged pack," } else { "" };
-    format!("the backup object \"{name}\" is damaged{or_its_packs} or needs another key")
+    format!(
+        "the backup object \"{name}\" is damaged{or_its_packs} or needs another key, or is unencrypted although encryption is required"
+    )
 }
 
 /// A temporary directory, which is removed when this is dropped.
