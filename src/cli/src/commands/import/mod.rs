@@ -26,7 +26,7 @@ pub(crate) struct Arguments {
 #[derive(clap::Subcommand)]
 enum System {
     Atomix(atomix::Source),
-    Etcd(etcd::Source),
+    Etcd(Box<etcd::Source>),
 }
 
 impl Arguments {

@@ -78,7 +78,9 @@ impl Flags {
         // The configuration file can also be JSON, and has lists.
         if let Ok(file) = serde_yaml::from_str::<Value>(text) {
             self.add_section(&file);
-            self.add_section(&file["client-transport-security"]);
+            if let Some(section) = file.get("client-transport-security") {
+                self.add_section(section);
+            }
         }
     }
 
