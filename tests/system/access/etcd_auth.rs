@@ -224,5 +224,9 @@ async fn export_of_a_protected_keyspace_requires_the_highest_etcd_permission() {
         assert!(denial.message().contains(fix), "{denial}");
     }
     export(AccessLevel::Administer).await.unwrap().into_inner().message().await.unwrap().unwrap();
-    group.admin(0).await.export_backup(request.clone()).await.unwrap();
+    // A replica serves two exports at a time, and notices the end of the earlier ones a little later.
+    eventually("an administrator exports", async || {
+        group.admin(0).await.export_backup(request.clone()).await
+    })
+    .await;
 }
