@@ -51,7 +51,7 @@ impl Reviews for Bob {
             Resource::GroupEtcd if permission.name == "orders" => "etcd",
             other => return Ok(matches!(other, Resource::PartitionGroups | Resource::Primitives)),
         };
-        Ok(self.0.iter().any(|allowed| *allowed == (permission.verb, name)))
+        Ok(self.0.contains(&(permission.verb, name)))
     }
 }
 
