@@ -132,8 +132,9 @@ fn production_group_of_the_release_is_upgraded_under_load_without_a_failed_call(
 
     let terminal = Terminal::with_helm(&namespace, "helm");
     under_load(&namespace, "upgrading the production group", || {
-        let history = History::record(&namespace, "coordination");
         terminal.run(&format!("TAG={VERSION}\n{upgrade}"));
+        // Only now, because a new definition ends the watches of its resource.
+        let history = History::record(&namespace, "coordination");
         terminal.run(&wait.replace("partitiongroup/sample", GROUP));
         let is_warned = |group: &Value| condition(group, "UpgradeWarning").2.contains("synod.dev/metrics");
         assert!(history.states().iter().any(is_warned), "the status never named the metrics");
