@@ -94,6 +94,11 @@ impl RevokedCertificates {
         let serials = self.0.get(&Issuer::of(certificate.issuer()));
         serials.is_some_and(|serials| serials.contains(&certificate.serial))
     }
+
+    /// Whether any of the certificates in a PEM file is revoked.
+    pub fn contains_any_of(&self, pem: &[u8]) -> bool {
+        CertificateDer::pem_slice_iter(pem).flatten().any(|certificate| self.contains(&certificate))
+    }
 }
 
 /// Returns the lists in DER, one after the other. Text around them is allowed, as `openssl crl -text` writes it.

@@ -130,6 +130,19 @@ impl TlsFiles {
         Ok(Parsed { ca, roots: Arc::new(roots), own: Arc::new(own), revoked })
     }
 
+    /// As [`TlsFiles::parse`], and checks that peers with the same list accept the own certificate.
+    ///
+    /// # Errors
+    /// [`TlsError::Content`].
+    pub fn check_for_peers(&self) -> Result<(), TlsError> {
+        if self.parse()?.revoked.is_some_and(|revoked| revoked.contains_any_of(&self.certificate)) {
+            return Err(
+                self.invalid(CERTIFICATE, format!("{REVOCATION_LIST} revokes it: issue a new certificate"))
+            );
+        }
+        Ok(())
+    }
+
     /// The error for one of the files.
     pub fn invalid(&self, file: &str, problem: impl Into<String>) -> TlsError {
         TlsError::Content { path: self.dir.join(file), problem: problem.into() }

@@ -1,11 +1,12 @@
 //! What `synod validate` finds in the directories of a group, and what a node of 0.1.3 did differently. It asks no node.
 //!
-//! An error stops a node from starting, and a warning stops a command. A note depends on callers that the files do not show.
+//! An error stops a node from starting or from joining its peers, and a warning stops a command. A note depends on callers that the files do not show.
 
 use std::path::PathBuf;
 
 use synod_api::v1alpha1::manifest::Severity;
 use synod_controller::internal::ClientIdentity;
+use synod_grants::tls_files::TlsFiles;
 use synod_types::DEFAULT_APPLICATION;
 
 use crate::certificates::{Holder, scope_in};
@@ -30,7 +31,9 @@ impl GroupFile {
         let of_nodes = self.nodes.keys().map(|name| self.dir_of(Holder::Node, name));
         tls_dirs.extend(of_nodes.filter(|dir| self.has_tls && dir.exists()));
         tls_dirs.extend_from_slice(node_tls_dirs);
-        let errors = tls_dirs.iter().filter_map(|dir| synod_grants::check_tls_dir(dir).err());
+        let errors = tls_dirs
+            .iter()
+            .filter_map(|dir| TlsFiles::read(dir).and_then(|files| files.check_for_peers()).err());
         let mut found = Vec::from_iter(errors.map(|error| (Severity::Error, error.to_string())));
         for name in self.issued(Holder::UnscopedClient) {
             found.push((Severity::Warning, self.replacing_unscoped(&name)));

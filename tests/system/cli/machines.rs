@@ -255,6 +255,14 @@ async fn validate_names_what_must_change_before_an_upgrade() {
     machines.fails("validate --strict group.yaml", 2, "--client shop --allow").await;
     fs::rename(path("nodes/c"), path("elsewhere")).unwrap();
     machines.ok("validate group.yaml --node-tls-dir elsewhere").await;
+    let ca = synod_harness::Certificates::default();
+    let certificate =
+        ca.issue_with(&["synod://default/main"], |params| params.serial_number = Some(7.into()));
+    certificate.write(&path("own-ca"), &ca.pem());
+    fs::write(path("own-ca/ca.crl"), ca.revocation_list(&[8]).0).unwrap();
+    machines.ok("validate group.yaml --node-tls-dir own-ca").await;
+    fs::write(path("own-ca/ca.crl"), ca.revocation_list(&[7, 8]).0).unwrap();
+    machines.fails("validate group.yaml --node-tls-dir own-ca", 2, "own-ca/tls.crt: ca.crl revokes it").await;
     for dir in ["elsewhere", "nodes/b", "tls"] {
         let list = format!("{dir}/ca.crl");
         fs::write(path(&list), "-----BEGIN X509 CRL-----\nMIIB").unwrap();

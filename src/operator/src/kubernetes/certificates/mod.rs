@@ -21,7 +21,9 @@ use kube::api::ObjectMeta;
 pub(super) use self::ca::{CERTIFICATE_SECONDS, CertificateAuthority};
 pub(super) use self::ca_bundle::CaBundle;
 pub(super) use self::credentials::{TlsCredentials, Validity};
-pub(super) use self::revocation_list::{REVOCATION_LIST, check_revocation_list, revocation_list};
+pub(super) use self::revocation_list::{
+    REVOCATION_LIST, check_revocation_list, revocation_list, revokes_own_certificate,
+};
 pub(super) use self::source::PROPAGATION_SECONDS;
 pub(super) use self::source::Source;
 

@@ -18,7 +18,7 @@ use tokio::time::timeout;
 
 use super::pod_state::gets_other_image;
 use crate::kubernetes::apply::api_message;
-use crate::kubernetes::certificates::{check_revocation_list, revocation_list};
+use crate::kubernetes::certificates::{check_revocation_list, revocation_list, revokes_own_certificate};
 use crate::kubernetes::condition::NewCondition;
 use crate::kubernetes::find::Find as _;
 use crate::kubernetes::group::Context;
@@ -84,7 +84,7 @@ impl UpgradeCheck {
     }
 }
 
-/// A node does not start with a revocation list that it cannot use.
+/// A node does not start with a revocation list that it cannot use, and its peers reject it if the list names its certificate.
 async fn unusable_list(state: &GroupState<'_>, context: &Context) -> Option<String> {
     let GroupState { scope, group, sets, .. } = state;
     let problem = |secret: &Secret| {
@@ -94,7 +94,14 @@ async fn unusable_list(state: &GroupState<'_>, context: &Context) -> Option<Stri
     let of_sets = sets.iter().find_map(|set| {
         let name =
             ObjectRef::new(&names::tls_secret(&scope.name, set.id.namesake())).within(&scope.namespace);
-        problem(&*context.cache.secrets.get(&name)?)
+        let secret = context.cache.secrets.get(&name)?;
+        if revokes_own_certificate(&secret) {
+            let name = secret.name_any();
+            return Some(format!(
+                "ca.crl in Secret \"{name}\" revokes the certificate of the replicas: issue a new one"
+            ));
+        }
+        problem(&secret)
     });
     if of_sets.is_some() {
         return of_sets;
