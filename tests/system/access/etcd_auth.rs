@@ -38,7 +38,8 @@ fn keyspace() -> Option<PrimitiveReference> {
 /// Opens the etcd port of a node, and adds the user `root`.
 async fn serve_etcd(group: &mut Group, number: usize) -> SocketAddr {
     let options = etcd::Options { keyspace: KEYSPACE.into(), port: 2379, history: None };
-    let (any, node) = ((group.address, 0).into(), group.nodes.get_mut(&number).unwrap());
+    let any = (group.address, 0).into();
+    let node = group.nodes.get_mut(&number).unwrap();
     let address = etcd::serve(node, any, options, etcd::Settings::default()).await.unwrap();
     let mut auth = AuthClient::new(group.endpoint(address).connect_lazy());
     auth.user_add(AuthUserAddRequest {

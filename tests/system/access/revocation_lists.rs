@@ -66,7 +66,8 @@ async fn bug_each_list_ends_the_connections_and_grants_of_its_certificates() {
 #[tokio::test]
 async fn bug_list_of_a_ca_does_not_lock_out_its_successor_with_the_same_name() {
     let group = process_group();
-    let (old, new) = (group.ca().clone(), Certificates::for_host(group.address));
+    let old = group.ca().clone();
+    let new = Certificates::for_host(group.address);
     fs::write(file(&group).with_file_name("ca.crt"), old.pem() + &new.pem()).unwrap();
     fs::write(file(&group), old.revocation_list(&[1]).0 + &new.revocation_list(&[2]).0).unwrap();
     let group = group.started(1).await.bootstrapped(1).await;

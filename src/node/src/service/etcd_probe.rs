@@ -1,4 +1,4 @@
-//! The service `EtcdProbe`: whom the etcd port admits, before the node has its address.
+//! The service `EtcdProbe`: which callers the etcd port admits, before the node has its address.
 
 use std::collections::HashSet;
 use std::sync::Arc;

@@ -213,7 +213,8 @@ async fn bug_node_ends_and_opens_no_connection_to_a_member_in_its_revocation_lis
     fs::write(dir.path().join("ca.crl"), ca.revocation_list(&[6]).0).unwrap();
     let tls = Arc::new(Tls::open(dir.path()).unwrap());
     tokio::spawn(tls.clone().watch_files());
-    let (dialer, address) = (Dialer::new(Some(tls)), cluster.nodes[&0].admin_address().to_string());
+    let dialer = Dialer::new(Some(tls));
+    let address = cluster.nodes[&0].admin_address().to_string();
     let mut admin = AdminClient::new(dialer.connect(&address).await.unwrap());
     admin.status(StatusRequest {}).await.unwrap();
 

@@ -58,7 +58,8 @@ fn write(primitive: PrimitiveId, operation: Operation) -> request::Body {
 /// Sequential, as on a follower.
 fn read(operation: query::Operation) -> request::Body {
     let query = Query { primitive: etcd().get(), operation: Some(operation), ..Default::default() };
-    let (consistency, query) = (Consistency::Sequential.into(), query.encode_to_vec().into());
+    let consistency = Consistency::Sequential.into();
+    let query = query.encode_to_vec().into();
     request::Body::Query(session::Query { consistency, seen_index: 0, query })
 }
 

@@ -134,7 +134,8 @@ async fn wait_for_policy(
     primitive: &Primitive,
     problem: String,
 ) -> Result<Next, PrimitiveError> {
-    let (now, generation) = (Timestamp::now(), primitive.metadata.generation);
+    let now = Timestamp::now();
+    let generation = primitive.metadata.generation;
     let obstacle = Obstacle::of_group(primitive, reasons::POLICY_MISSING, problem, now);
     let mut status = primitive.status.clone().unwrap_or_default();
     let retained = standing::retained(primitive).cloned();

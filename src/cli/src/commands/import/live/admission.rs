@@ -1,4 +1,4 @@
-//! Compares whom a member of etcd admits with whom an etcd port admits.
+//! Compares the callers that a member of etcd admits with those that an etcd port admits.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};

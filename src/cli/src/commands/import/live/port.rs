@@ -92,7 +92,7 @@ impl Mover<'_> {
         }
         differences.extend(remarks(port));
         let Ok(listens_on) = port.listen_address.parse() else {
-            let message = "the node is too old to report whom its etcd port admits";
+            let message = "the node is too old to report which callers its etcd port admits";
             differences.push(Difference::new(
                 Class::Unknown,
                 message,

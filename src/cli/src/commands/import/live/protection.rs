@@ -86,8 +86,9 @@ impl Mover<'_> {
 
 /// The flags of a member, if they explain what it does. Otherwise, the missing ones could restrict its callers.
 fn known_flags(url: &str, published: &Published, file: Option<&str>) -> Result<Flags, Difference> {
-    let unknown =
-        |why: &str| Difference::new(Class::Unknown, format!("cannot tell whom etcd admits: {why}"), SETTINGS);
+    let unknown = |why: &str| {
+        Difference::new(Class::Unknown, format!("cannot tell which callers etcd admits: {why}"), SETTINGS)
+    };
     let mut flags = Flags::default();
     flags.add_arguments(published.arguments.iter().flatten().map(String::as_str));
     let has_config_file = flags.get("config-file").is_some();

@@ -124,7 +124,7 @@ impl GroupState<'_> {
         written
     }
 
-    /// The users for whom the nodes would reject a new credential.
+    /// The users whose new credentials the nodes would reject.
     fn revoked_users(&self, list: &RevocationList, now_ms: u64) -> Vec<String> {
         let rejects_new = |entry: &&Revocation| {
             Credential { kind: CallerKind::User, name: &entry.name, issued_ms: now_ms }.is_revoked_by(entry)
