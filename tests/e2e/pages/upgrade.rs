@@ -32,13 +32,13 @@ fn load_release(namespace: &Namespace) -> String {
     release
 }
 
-/// Installs the release with its own chart, and creates a group with data.
-fn install_release(namespace: &Namespace, terminal: &Terminal) {
+/// Installs the release with its own chart, and creates a group with data and these further lines in its spec.
+fn install_release(namespace: &Namespace, terminal: &Terminal, spec: &str) {
     let release = load_release(namespace);
     terminal.run(&format!(
         "helm install synod '{release}/charts/synod' --namespace synod-system --set image.tag={RELEASED} --wait >/dev/null"
     ));
-    namespace.apply(&SMALL.replace("small", "sample"));
+    namespace.apply(&(SMALL.replace("small", "sample") + spec));
     namespace.wait_ready("sample");
     assert_ne!(namespace.get(GROUP)["status"]["version"], VERSION, "this is not the release");
     fill(namespace, KEYS);
@@ -71,7 +71,7 @@ fn run_twice(helm: &str) {
     let upgrade = if helm == "helm4" { with_helm_4 } else { with_helm_3 };
     let namespace = Namespace::exclusive(&format!("upgrade-{helm}"));
     let (terminal, _cluster) = (Terminal::with_helm(&namespace, helm), EmptyCluster::new(&namespace));
-    install_release(&namespace, &terminal);
+    install_release(&namespace, &terminal, "");
 
     under_load(&namespace, "upgrading from the release", || {
         // From here on, kubectl is another owner of the definitions.
@@ -151,12 +151,53 @@ fn production_group_of_the_release_is_upgraded_under_load_without_a_failed_call(
 
 #[test]
 #[ignore = "needs the local cluster"]
+fn upgrade_waits_until_a_program_with_a_token_can_keep_its_keyspace_with_etcd_auth() {
+    local::cluster();
+    let [upgrade, _, wait, ..] = blocks::<8>(PAGE, "sh");
+    let namespace = Namespace::exclusive("upgrade-auth");
+    let terminal = Terminal::with_helm(&namespace, "helm");
+    let _cluster = EmptyCluster::new(&namespace);
+    install_release(&namespace, &terminal, "  etcd: {access: Open, plainText: true}\n");
+    let address = namespace.kubectl(&["get", "pod/sample-p0-0", "--output=jsonpath={.status.podIP}"]);
+    let etcdctl =
+        format!("'{}' --endpoints {address}:2379 --command-timeout 60s", local::tool("etcdctl").display());
+    terminal.run(&format!(
+        "{etcdctl} put key value; {etcdctl} user add root:secret; {etcdctl} user grant-role root root; {etcdctl} auth enable"
+    ));
+    let image = format!("{IMAGE}:{RELEASED}");
+    let read =
+        |pod: &str| namespace.run_pod(pod, &image, &["keyspace", "get", "etcd", "key", "--timeout=60s"]);
+
+    terminal.run(&format!("TAG={VERSION}\n{upgrade}"));
+    namespace.wait_for_message("sample", "UpgradeWarning", "True", "has etcd's Auth");
+    let (_, reason, message) = condition(&namespace.get(GROUP), "UpgradeWarning");
+    assert_eq!(reason, "UpgradeHeld", "{message}");
+    let set = namespace.get("statefulset/sample-p0");
+    assert_eq!(set["spec"]["template"]["spec"]["containers"][0]["image"], image);
+    assert_eq!(read("before").trim(), "value");
+
+    terminal.run(&format!(
+        "kubectl create role etcd --verb=get --resource=partitiongroups.synod.dev/etcd --resource-name=sample
+         kubectl create rolebinding etcd --role=etcd --group=system:serviceaccounts:{}
+         {}
+         {wait}",
+        namespace.name,
+        message.split('`').nth(1).expect(&message)
+    ));
+    assert_eq!(read("after").trim(), "value");
+    namespace.start_pod("writer", &image, &["keyspace", "put", "etcd", "key", "other", "--timeout=60s"]);
+    let (has_written, log) = namespace.try_finish_pod("writer");
+    assert!(!has_written && log.contains("verb update for partitiongroups.synod.dev/etcd"), "{log}");
+}
+
+#[test]
+#[ignore = "needs the local cluster"]
 fn upgrade_of_only_the_operator_restarts_no_pod_with_a_pinned_image() {
     local::cluster();
     let [upgrade, _, _, definitions, _, _, pin, _] = blocks(PAGE, "sh");
     let namespace = Namespace::exclusive("upgrade-pinned");
     let (terminal, _cluster) = (Terminal::with_helm(&namespace, "helm"), EmptyCluster::new(&namespace));
-    install_release(&namespace, &terminal);
+    install_release(&namespace, &terminal, "");
     terminal.run(&format!("IMAGE={IMAGE} TAG={RELEASED}\n{pin}"));
     assert_runs(&namespace, RELEASED, OLD_LEVEL);
     let pods = || {
