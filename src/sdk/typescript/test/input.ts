@@ -5,7 +5,7 @@ import { bytes, type CallOptions, connect, json } from "synod-client";
 import { startGroup } from "synod-client/testing";
 import { Counter } from "#internal/gen/synod/counter/v1/counter_pb.js";
 import { Caller } from "#internal/primitives/primitive.js";
-import { fails, group, PATIENCE_MS, scenario, take, unavailable, until } from "./group.js";
+import { fails, group, PATIENCE_MS, scenario, some, take, unavailable, until } from "./group.js";
 import { Proxy } from "./proxy.js";
 
 scenario("arguments that would lose information are rejected", async (client) => {
@@ -132,21 +132,71 @@ scenario("a wrong option neither widens a purge nor drops a condition", async (c
   await fails("INVALID", client.lock("l").acquire({ wiat: 1 } as never), /unknown option/);
 });
 
-scenario("another unknown option is ignored with one warning", async (client, _, context) => {
-  const warnings: string[] = [];
-  const listener = (warning: Error): void => void warnings.push(warning.message);
-  process.on("warning", listener);
-  context.after(() => process.off("warning", listener));
-  const [map, shared] = [client.map("m"), { timeoutMs: PATIENCE_MS, ttlMs: 600_000, ttl: "10m", traceId: "t" }];
-  await map.put("a", "1", shared);
-  await map.put("a", "2", shared);
-  assert.equal((await map.get("a", shared))?.value, "2");
-  // The condition reaches the node, so the write does not happen without it.
-  await fails("INVALID", client.counter("c").increment(1, { ifVersion: 1 } as never), /does not support if_version/);
+scenario("an option of another method or language is rejected, before any effect", async (client) => {
+  const [map, set, stream] = [client.map("m"), client.set("e"), client.stream("s")];
+  await Promise.all([map.put("a", "1"), set.add("a"), stream.publish("a", "1")]);
+  const consumer = await stream.createConsumer("c", { acknowledgment: "none" });
+  const delivery = some((await consumer.fetch(1))[0]);
+  const calls = [
+    () => map.clear({ prefix: "b" } as never),
+    () => map.clear({ prefix: undefined } as never),
+    () => set.clear({ prefix: "b" } as never),
+    () => map.put("a", "2", { ifAbsent: true } as never),
+    () => map.increment("a", 1, { ttlMs: 1000 } as never),
+    () => stream.publish("a", "2", { messageId: "1" } as never),
+    () => client.queue("q").enqueue("a", { jobId: "1" } as never),
+    () => client.topK("t").add([{ item: "a", count: 1, weight: 2 } as never]),
+    () => take(client.keyspace("k").entries("a", { limit: 0, reverse: true } as never)),
+    () => delivery.ack({ nack: true } as never),
+    () => delivery.reject({ failed: true } as never),
+  ];
+  for (const call of calls) await fails("INVALID", call(), /unknown option "\w+": use \w/);
+  await fails("INVALID", map.clear(new Map([["prefix", "b"]]) as never), /an object with options/);
   assert.deepEqual(
-    warnings.map((text) => /unknown option "(\w+)": use \w/.exec(text)?.[1]),
-    ["ttl", "traceId", "ttlMs", "ttl", "traceId", "ifVersion"],
+    [(await map.get("a"))?.value, await set.size(), (await stream.info()).messages, (await client.primitives()).length],
+    ["1", 1, 1, 3],
   );
+});
+
+/** Yields the methods that have a parameter `options`, with the names of the parameters before it. */
+function* methodsOf(handle: object): Generator<[string, string[]]> {
+  for (let type = handle; type !== Object.prototype; type = Object.getPrototypeOf(type) as object) {
+    for (const [name, { value }] of Object.entries(Object.getOwnPropertyDescriptors(type))) {
+      const before = /^(?:async )?\*?\w+\(([^)]*?)\boptions\b/.exec(typeof value === "function" ? String(value) : "");
+      if (before) yield [name, Array.from(some(before[1]).matchAll(/(\w+)[^,]*,/g), (match) => some(match[1]))];
+    }
+  }
+}
+
+scenario("every method rejects an unknown option", async (client) => {
+  const factories = Object.getOwnPropertyNames(Object.getPrototypeOf(client)).filter((name) =>
+    /^\w+\(name\b/.test(String(Reflect.get(client, name))),
+  );
+  const handles = factories.map((name) => (Reflect.get(client, name) as (name: string) => object).call(client, name));
+  const candidacy = await client.election("held").enter("a");
+  handles.push(client, client.stream("s").consumer("c"), candidacy, await candidacy.elected());
+  const internal = ["read", "write", "send", "changes", "changesAfterEntries", "chunks", "collect", "limits"];
+  let count = 0;
+  for (const handle of handles) {
+    // Any other parameter gets a string.
+    const samples: Record<string, unknown> = {
+      ...Object.fromEntries(["values", "items", "steps", "list", "receipts", "locks"].map((name) => [name, []])),
+      ...{ work: () => 0, handle: () => 0, other: handle, settings: {}, count: 1, ttlMs: 1000, state: "ready" },
+      ...(handle.constructor.name === "Keyspace" && { steps: {} }),
+    };
+    for (const [name, parameters] of methodsOf(handle)) {
+      if (internal.includes(name)) continue;
+      const call = async (): Promise<unknown> => {
+        const method = Reflect.get(handle, name) as (...all: unknown[]) => object;
+        const result = method.call(handle, ...parameters.map((each) => samples[each] ?? "1"), { color: "red" });
+        return Symbol.asyncIterator in result ? await take(result as AsyncIterable<unknown>) : result;
+      };
+      const expected = { code: "INVALID", message: /unknown option "color"/ };
+      await assert.rejects(call, expected, `${handle.constructor.name}.${name}`);
+      count++;
+    }
+  }
+  assert.ok(count > 250, `only ${count} methods`);
 });
 
 /** The compiler rejects a method that does not name its options. */

@@ -316,7 +316,7 @@ export class StreamConsumer<T> extends Caller implements Consumer<T> {
     // An extension replaces the receipt. So it continues after an abort, and later calls wait for it.
     let extension: Promise<unknown> | undefined;
     const current = async (signal: AbortSignal | undefined): Promise<string[]> => {
-      if (extension) await waitFor(extension, signal instanceof AbortSignal ? signal : undefined);
+      if (extension) await waitFor(extension, signal);
       return [receipt];
     };
     const extend = async (options: WriteOptions = {}): Promise<boolean> => {
@@ -333,8 +333,14 @@ export class StreamConsumer<T> extends Caller implements Consumer<T> {
     };
     const methods: Omit<Delivery<T>, keyof StreamMessage<T>> = {
       deliveries: delivery.deliveries,
-      ack: async (options = {}) => isSettled || (await this.ack(await current(options.signal), options)) > 0,
-      reject: async (options = {}) => !isSettled && (await this.reject(await current(options.signal), options)) > 0,
+      ack: async (options = {}) => {
+        const { signal } = checked(options, { ifFence: true, failed: true });
+        return isSettled || (await this.ack(await current(signal), options)) > 0;
+      },
+      reject: async (options = {}) => {
+        const { signal } = checked(options, { ifFence: true, delayMs: true });
+        return !isSettled && (await this.reject(await current(signal), options)) > 0;
+      },
       extend,
     };
     const message = Object.assign(toMessage(delivery.message, this.#values), methods, { receipt });

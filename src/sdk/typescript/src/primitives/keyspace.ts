@@ -152,7 +152,7 @@ function toRange(keys: Keys): { key: Bytes; rangeEnd?: Bytes } {
   if (!isText(first) && !((first as unknown) instanceof Uint8Array))
     throw invalid("keys", keys, "a key, { prefix } or { start, end }");
   if ("prefix" in keys) checkNames(keys, { prefix: true });
-  else checkNames(keys, { start: true, end: true }, "end");
+  else checkNames(keys, { start: true, end: true });
   const key = first.length > 0 ? first : ZERO;
   if (!("prefix" in keys)) {
     // No key is before these ends, but on the wire they mean "one key" and "no end".
@@ -210,14 +210,9 @@ export class Keyspace<T> extends Configurable<KeyspaceOptions> {
   ): AsyncGenerator<KeyValue<T>, void> {
     let { revision, limit } = options;
     return pages<KeyValue<T>, Bytes | null>(null, async (next) => {
+      const [range, limits] = [toRange(keys), checked(options, { revision: true, limit: true })];
       if (limit === 0) return [[], undefined];
-      const range = toRange(keys);
-      const page = await this.read(
-        rpc.range,
-        { range: { ...range, key: next ?? range.key, revision, limit } },
-        options,
-        { revision: true, limit: true },
-      );
+      const page = await this.read(rpc.range, { range: { ...range, key: next ?? range.key, revision, limit } }, limits);
       if (!revision) revision = page.revision;
       if (limit !== undefined) limit -= page.kvs.length;
       return [page.kvs.map((entry) => this.#entry(entry)), page.nextKey.length > 0 ? page.nextKey : undefined];
@@ -242,7 +237,7 @@ export class Keyspace<T> extends Configurable<KeyspaceOptions> {
 
   /** Compares keys, then reads and writes atomically and in one revision. */
   async transact(steps: Transaction<T>, options: WriteOptions = {}): Promise<TransactionResult<T>> {
-    checkNames(steps, { if: true, success: true, failure: true }, "if");
+    checkNames(steps, { if: true, success: true, failure: true });
     const { if: comparisons, success, failure } = steps;
     const transaction = {
       compare: comparisons?.map(this.#compare),

@@ -6,7 +6,7 @@ import { HyperLogLog as HyperLogLogService } from "../gen/synod/hyperloglog/v1/h
 import { TDigest as TDigestService } from "../gen/synod/t_digest/v1/t_digest_pb.js";
 import { TopK as TopKService } from "../gen/synod/top_k/v1/top_k_pb.js";
 import { Kind } from "../gen/synod/types/v1/types_pb.js";
-import type { CallOptions } from "../protocol/options.js";
+import { type CallOptions, checkNames } from "../protocol/options.js";
 import { type Bytes, counts, type Integer, present } from "../protocol/messages.js";
 import type { Watch, WatchOptions } from "../protocol/watch.js";
 import { Configurable, type VersionOptions } from "./primitive.js";
@@ -127,7 +127,9 @@ export interface CountMinOptions {
 export type Counted<T> = T | { item: T; count: number };
 
 function split<T extends Bytes | number>(counted: Counted<T>): { item: T; count: number } {
-  return typeof counted === "object" && !(counted instanceof Uint8Array) ? counted : { item: counted as T, count: 1 };
+  if (typeof counted !== "object" || counted instanceof Uint8Array) return { item: counted as T, count: 1 };
+  checkNames<{ item: T; count: number }>(counted, { item: true, count: true });
+  return counted;
 }
 
 /** Estimates how often each item was added. An estimate is never too low. */

@@ -202,7 +202,7 @@ export class Stream<T> extends Configurable<StreamOptions> {
   /** Removes the messages that match `filter` and are `before` a sequence number, except the last `keep`. Returns their number. */
   async purge(options: WriteOptions & { filter?: string; before?: Integer; keep?: number } = {}): Promise<number> {
     const bounds = { filter: true, before: true, keep: true } as const;
-    checkNames(options, { ...bounds, ...WRITE }, ...Object.keys(bounds));
+    checkNames(options, { ...bounds, ...WRITE });
     const { filter, before, keep } = options;
     // On the wire, 0 means all messages.
     if (before === 0 || before === 0n) return 0;

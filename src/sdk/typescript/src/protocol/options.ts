@@ -2,7 +2,6 @@
 
 import { SynodError } from "../errors.js";
 import { bounded, invalid } from "./messages.js";
-import { isMisspelling } from "./spelling.js";
 
 /** Options of every operation. */
 export interface CallOptions {
@@ -25,22 +24,14 @@ export type Own<O, Base = CallOptions> = [keyof Names<O, Base>] extends [never] 
 
 const CALL: Names<CallOptions> = { signal: true, timeoutMs: true };
 
-/** The warnings so far. The process emits each one once. */
-const reported = new Set<string>();
-const WARNINGS_MAX = 1000;
-
 /** The limits of a call that the client makes by itself. */
 export function limitsOf(signal?: AbortSignal, timeoutMs?: number): Limits {
   return { signal, timeoutMs } as Limits;
 }
 
-/**
- * Warns of a property that is not among the names. Throws `INVALID` if it is a likely misspelling of one.
- *
- * Without each of the `guards`, an operation changes more data. If one is missing, any unknown name counts as its misspelling.
- */
-export function checkNames<O>(given: O, names: Names<O>, ...guards: string[]): void {
-  reportUnknown(given, names, names, guards);
+/** Throws `INVALID` if a property is not among the names. */
+export function checkNames<O>(given: O, names: Names<O>): void {
+  rejectUnknown(given, names, names);
 }
 
 /** Checks the options of an operation. `own` names those that not every operation has. */
@@ -51,29 +42,20 @@ export function checked(options: CallOptions, own: object = CALL): Limits {
 
 /** As `checked`, for a kind of operations that share the names in `base`. */
 export function checkedWith(options: CallOptions, base: Names<CallOptions>, own: object = base): Limits {
-  reportUnknown(options, own, base);
+  rejectUnknown(options, own, base);
   const { signal, timeoutMs } = options;
   if (signal !== undefined && !(signal instanceof AbortSignal)) throw invalid("signal", signal, "an AbortSignal");
   if (timeoutMs !== undefined) bounded("timeoutMs", timeoutMs, 1);
   return limitsOf(signal, timeoutMs);
 }
 
-function reportUnknown(given: unknown, own: object, base: object, guards?: string[]): void {
-  if (typeof given !== "object" || given === null) throw invalid("the last argument", given, "an object with options");
-  const values = given as Record<string, unknown>;
-  for (const name in values) {
-    if (Object.hasOwn(own, name) || Object.hasOwn(base, name) || values[name] === undefined) continue;
-    const known = Object.keys({ ...own, ...base });
-    const problem = `unknown option "${name}": use ${known.join(", ")}`;
-    if (
-      known.some(
-        (meant) => values[meant] === undefined && (guards?.includes(meant) === true || isMisspelling(name, meant)),
-      )
-    )
-      throw new SynodError("INVALID", problem);
-    if (reported.has(problem) || reported.size >= WARNINGS_MAX) continue;
-    reported.add(problem);
-    process.emitWarning(`synod: ${problem}`, { code: "SYNOD_UNKNOWN_OPTION" });
+/** Also rejects a name whose value is `undefined`: `clear({ prefix })` must fail in each run of a program. */
+function rejectUnknown(given: unknown, own: object, base: object): void {
+  if (typeof given !== "object" || given === null || Symbol.iterator in given)
+    throw invalid("the last argument", given, "an object with options");
+  for (const name in given) {
+    if (Object.hasOwn(own, name) || Object.hasOwn(base, name)) continue;
+    throw new SynodError("INVALID", `unknown option "${name}": use ${Object.keys({ ...own, ...base }).join(", ")}`);
   }
 }
 
