@@ -481,3 +481,20 @@ func TestUploadResumes(t *testing.T) {
 	expect.Equal(appends.Load(), 2)
 	expect.True(string(expect.Must(io.ReadAll(expect.Must(store.Get(ctx, "a"))))) == content)
 }
+
+func TestEmptyArgumentNeverRemovesEverything(t *testing.T) {
+	defer expect.Run(t)
+	ctx, client := start(t)
+	k, stream := client.Keyspace("k"), client.Stream("s")
+	for _, name := range []string{"a", "a.b"} {
+		expect.Must(k.Put(ctx, name, nil))
+		expect.Must(stream.Publish(ctx, name, nil))
+	}
+	for _, empty := range []synod.Option{synod.Prefix(""), synod.From("")} {
+		expect.Is(expect.Err(k.RemoveRange(ctx, empty)), synod.ErrInvalid)
+		expect.Is(expect.Err(k.Transact(ctx, synod.Txn{Then: []synod.Op{k.OpRemoveRange(empty)}})), synod.ErrInvalid)
+	}
+	expect.Is(expect.Err(stream.Purge(ctx, synod.Purge{Keep: 1})), synod.ErrInvalid)
+	expect.Equal(expect.Must(stream.Purge(ctx, synod.Purge{Filter: ">"})), 2)
+	expect.Equal(expect.Must(k.Clear(ctx)), 2)
+}

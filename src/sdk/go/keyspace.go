@@ -184,10 +184,19 @@ func (k *Keyspace[V]) Remove(ctx context.Context, key string, options ...Option)
 }
 
 // RemoveRange removes keys in one revision, and returns their number. It needs at least one of the options [Prefix],
-// [From] and [Before].
+// [From] and [Before]. An empty Prefix or From does not count.
 func (k *Keyspace[V]) RemoveRange(ctx context.Context, options ...Option) (int, error) {
 	o := k.beginWrite(ctx, options, optKeys)
-	response := o.transact(&etcdpb.TxnRequest{Success: []*etcdpb.RequestOp{o.deleteRangeOp()}})
+	return o.removeKeys(o.deleteRangeOp())
+}
+
+// Clear removes all keys in one revision, and returns their number. Their history stays.
+func (k *Keyspace[V]) Clear(ctx context.Context, options ...Option) (int, error) {
+	return k.beginWrite(ctx, options, 0).removeKeys(deleteOp([]byte{0}, []byte{0}))
+}
+
+func (o *operation) removeKeys(op *etcdpb.RequestOp) (int, error) {
+	response := o.transact(&etcdpb.TxnRequest{Success: []*etcdpb.RequestOp{op}})
 	return result(o, int(first(response.Responses).GetResponseDeleteRange().GetDeleted()))
 }
 

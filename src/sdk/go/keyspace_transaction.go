@@ -120,8 +120,9 @@ func deleteOp(start, end []byte) *etcdpb.RequestOp {
 }
 
 func (o *operation) deleteRangeOp() *etcdpb.RequestOp {
-	if !o.has(optKeys) {
-		o.invalid(`no keys are selected: use Prefix, From or Before, or Prefix("") for all keys`)
+	// An empty prefix or start is usually a variable that is not set.
+	if o.from == "" && orZero(o.prefix) == "" && !o.has(optKey|optBefore) {
+		o.invalid("no keys are selected: use Prefix, From or Before with a text that is not empty, or Clear to remove all keys")
 	}
 	return deleteOp(o.keyRange())
 }

@@ -100,7 +100,7 @@ func TestStream(t *testing.T) {
 	expect.OK(consumer.Delete(ctx))
 	expect.True(expect.Must(stream.Remove(ctx, 1)))
 	expect.Is(expect.Err(stream.Get(ctx, 1)), synod.ErrNotFound)
-	expect.Equal(expect.Must(stream.Purge(ctx, synod.Purge{})), 1)
+	expect.Equal(expect.Must(stream.Purge(ctx, synod.Purge{Filter: ">"})), 1)
 	expect.Equal(expect.Must(stream.Info(ctx)).LastSequence, 2)
 }
 

@@ -178,8 +178,9 @@ func (s *Stream[V]) Remove(ctx context.Context, sequence uint64, options ...Opti
 	return result(o, write[streampb.RemoveResponse](o, "Remove", request).Removed)
 }
 
-// Purge selects the messages to remove from a stream. The zero value selects all.
+// Purge selects the messages to remove from a stream.
 type Purge struct {
+	// Filter is required. ">" matches all subjects.
 	Filter string
 	// Before selects only messages before this sequence number.
 	Before uint64
@@ -191,6 +192,12 @@ type Purge struct {
 func (s *Stream[V]) Purge(ctx context.Context, purge Purge, options ...Option) (int, error) {
 	o, removed := s.beginWrite(ctx, options, 0), 0
 	request := &streampb.PurgeRequest{Primitive: o.ref, Filter: purge.Filter, BeforeSequence: purge.Before, Keep: purge.Keep}
+	switch purge.Filter {
+	case "":
+		o.invalid(`the Filter of the purge is empty: use a subject or pattern, or ">" for all subjects`)
+	case ">":
+		request.Filter = "" // The node then need not read the messages.
+	}
 	for {
 		response := write[streampb.PurgeResponse](o, "Purge", request)
 		if removed += int(response.Removed); response.FromSequence == 0 {

@@ -115,5 +115,5 @@ func (s *Stream) Info(ctx context.Context) (synod.StreamInfo, error) {
 
 // Purge removes all messages, and returns their number.
 func (s *Stream) Purge(ctx context.Context) (int, error) {
-	return wrapped(s.stream.Purge(ctx, synod.Purge{}))
+	return wrapped(s.stream.Purge(ctx, synod.Purge{Filter: ">"}))
 }

@@ -216,7 +216,22 @@ def test_keyspace(synod_client: Client) -> None:
     keys.compact(keys.revision())
     with fails("COMPACTED"):
         keys.watch(after=red).next(60)
-    assert (keys.remove(prefix=""), keys.count()) == (2, 0)
+    assert (keys.clear(), keys.count()) == (2, 0)
+
+
+def test_empty_argument_never_removes_everything(synod_client: Client) -> None:
+    keys, orders = synod_client.keyspace("keys"), synod_client.stream("orders")
+    for name in ("a", "a.b"):
+        keys.put(name, "")
+        orders.publish(name, "")
+    for empty in ({"prefix": ""}, {"prefix": b""}, {"key": "", "end": "\0"}, {}):
+        for remove in (keys.remove, KeyspaceOp.remove):
+            with fails("INVALID", "clear"):
+                remove(**empty)
+    for empty in ("", None):
+        with fails("INVALID", "filter"):
+            orders.purge(empty)
+    assert (keys.remove(end="a"), keys.clear(), orders.purge()) == (0, 2, 2)
 
 
 def test_keyspace_listing_has_all_pages(synod_client: Client) -> None:

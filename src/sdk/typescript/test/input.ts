@@ -132,6 +132,21 @@ scenario("a wrong option neither widens a purge nor drops a condition", async (c
   await fails("INVALID", client.lock("l").acquire({ wiat: 1 } as never), /unknown option/);
 });
 
+scenario("an empty argument never removes everything", async (client) => {
+  const [space, stream] = [client.keyspace("k"), client.stream("s")];
+  await Promise.all([space.put("a", ""), space.put("b", ""), stream.publish("a", ""), stream.publish("a.b", "")]);
+  for (const key of [{ prefix: "" }, { prefix: new Uint8Array() }, { start: "" }, { start: "a", end: undefined }]) {
+    await fails("INVALID", space.remove(key), /clear\(\)|end is undefined/);
+    await fails("INVALID", space.transact({ success: [{ op: "remove", key }] }), /clear\(\)|end is undefined/);
+  }
+  for (const options of [{ filter: "" }, { filter: undefined }, { before: undefined }, { keep: undefined }])
+    await fails("INVALID", stream.purge(options), /^(filter|before|keep) is /);
+  assert.deepEqual(
+    [await space.remove({ start: "", end: "a" }), await space.clear(), await stream.purge({ filter: ">" })],
+    [0, 2, 2],
+  );
+});
+
 scenario("an option of another method or language is rejected, before any effect", async (client) => {
   const [map, set, stream] = [client.map("m"), client.set("e"), client.stream("s")];
   await Promise.all([map.put("a", "1"), set.add("a"), stream.publish("a", "1")]);

@@ -124,9 +124,11 @@ class KeyspaceOp:
     @classmethod
     def remove(cls, key: Data | None = None, *, end: Data | None = None, prefix: Data | None = None) -> KeyspaceOp:
         """Removes a key, the keys from `key` to before `end`, or those with a prefix."""
-        if key is None and end is None and prefix is None:
-            raise SynodError(Code.INVALID, 'no key to remove: pass a key, or prefix="" for all keys')
-        return cls({"request_delete_range": {**key_range(key, end, prefix), "prev_kv": True}})
+        keys = key_range(key, end, prefix)
+        # An empty key or prefix is usually a variable that is not set.
+        if not key and not prefix and keys["range_end"] == b"\0":
+            raise SynodError(Code.INVALID, "no key to remove: pass a key or prefix that is not empty, or call `clear`")
+        return cls({"request_delete_range": {**keys, "prev_kv": True}})
 
 
 @dataclass(frozen=True)

@@ -7,7 +7,7 @@ import { Group } from "../gen/synod/group/v1/group_pb.js";
 import { Keyspace as Service } from "../gen/synod/keyspace/v1/keyspace_pb.js";
 import { Kind } from "../gen/synod/types/v1/types_pb.js";
 import type { Endless } from "../protocol/core.js";
-import { type CallOptions, checked, checkNames, type Limits } from "../protocol/options.js";
+import { type CallOptions, checkDefined, checked, checkNames, type Limits } from "../protocol/options.js";
 import { Hold, type Tenure } from "../protocol/holds.js";
 import { type Bytes, count, bounded, type Init, type Integer, invalid, present } from "../protocol/messages.js";
 import { type Ownership, release, SAFE } from "../protocol/renewal.js";
@@ -25,7 +25,7 @@ export interface KeyspaceOptions {
   maxAgeMs?: Integer;
 }
 
-/** One key, all keys with a prefix, or those from `start` to before `end`. `{ prefix: "" }` is all keys. */
+/** One key, all keys with a prefix, or those from `start` to before `end`. `{ prefix: "" }` is all keys, except in a removal. */
 export type Keys = Bytes | { prefix: Bytes } | { start: Bytes; end?: Bytes };
 
 /** One version of a key. */
@@ -164,6 +164,16 @@ function toRange(keys: Keys): { key: Bytes; rangeEnd?: Bytes } {
   return { key, rangeEnd: last < 0 ? ZERO : Uint8Array.of(...prefix.subarray(0, last), prefix.readUInt8(last) + 1) };
 }
 
+/** As `toRange`, but a variable that is empty or not set never widens the range to its end. */
+function toRemoval(keys: Keys): { key: Bytes; rangeEnd?: Bytes } {
+  const range = toRange(keys);
+  if (typeof keys !== "object" || keys instanceof Uint8Array) return range;
+  checkDefined(keys, ["end"]);
+  if ("prefix" in keys ? keys.prefix.length === 0 : keys.start.length === 0 && keys.end === undefined)
+    throw invalid("keys", keys, "a prefix or start that is not empty, or clear() to remove all keys");
+  return range;
+}
+
 /** Ordered keys with their history, as in etcd. Each write has a revision. */
 export class Keyspace<T> extends Configurable<KeyspaceOptions> {
   protected readonly kind = Kind.KEYSPACE;
@@ -198,9 +208,14 @@ export class Keyspace<T> extends Configurable<KeyspaceOptions> {
 
   /** Removes keys, and returns their number. */
   async remove(keys: Keys, options: WriteOptions = {}): Promise<number> {
-    const request = { case: "requestDeleteRange", value: toRange(keys) } as const;
+    const request = { case: "requestDeleteRange", value: toRemoval(keys) } as const;
     const [first] = (await this.write(rpc.transact, { transaction: { success: [{ request }] } }, options)).responses;
     return count(present(first?.response.case === "responseDeleteRange" ? first.response.value : undefined).deleted);
+  }
+
+  /** Removes all keys, and returns their number. Their history stays. */
+  clear(options: WriteOptions = {}): Promise<number> {
+    return this.remove({ start: ZERO }, options);
   }
 
   /** Yields keys in order, all from one revision: the current one, or an earlier `revision`. */
@@ -434,7 +449,7 @@ export class Keyspace<T> extends Configurable<KeyspaceOptions> {
         return { request: { case: "requestRange", value: toRange(step.key) } };
       case "remove":
         checkNames(step, { op: true, key: true });
-        return { request: { case: "requestDeleteRange", value: { ...toRange(step.key), prevKv: true } } };
+        return { request: { case: "requestDeleteRange", value: { ...toRemoval(step.key), prevKv: true } } };
       default:
         throw invalid("an operation", step, "the op put, get or remove");
     }

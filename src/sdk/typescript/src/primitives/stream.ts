@@ -16,7 +16,7 @@ import {
   present,
   type WithOptional,
 } from "../protocol/messages.js";
-import { type CallOptions, checked, checkNames, type Limits } from "../protocol/options.js";
+import { type CallOptions, checkDefined, checked, checkNames, type Limits } from "../protocol/options.js";
 import { STARTED, Subscription } from "../protocol/subscription.js";
 import { pause } from "../protocol/waiting.js";
 import type { Watch, WatchOptions } from "../protocol/watch.js";
@@ -203,7 +203,11 @@ export class Stream<T> extends Configurable<StreamOptions> {
   async purge(options: WriteOptions & { filter?: string; before?: Integer; keep?: number } = {}): Promise<number> {
     const bounds = { filter: true, before: true, keep: true } as const;
     checkNames(options, { ...bounds, ...WRITE });
-    const { filter, before, keep } = options;
+    checkDefined(options, Object.keys(bounds));
+    const { before, keep } = options;
+    // Without a filter, the node need not read the messages.
+    const filter = options.filter === ">" ? undefined : options.filter;
+    if (filter === "") throw invalid("filter", filter, 'a subject or pattern, or ">" for all subjects');
     // On the wire, 0 means all messages.
     if (before === 0 || before === 0n) return 0;
     let request: Init<wire.PurgeRequest> = { filter, beforeSequence: before, keep };

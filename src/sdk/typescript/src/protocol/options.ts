@@ -59,6 +59,14 @@ function rejectUnknown(given: unknown, own: object, base: object): void {
   }
 }
 
+/** Throws `INVALID` if one of these properties is there, but `undefined`. Without them, an operation changes more data. */
+export function checkDefined(given: object, names: readonly string[]): void {
+  for (const name of names) {
+    if (name in given && (given as Record<string, unknown>)[name] === undefined)
+      throw invalid(name, undefined, "a value, or omit the property");
+  }
+}
+
 /** Throws `INVALID` unless the argument is a function. */
 export function checkFunction(name: string, value: unknown): void {
   if (typeof value !== "function") throw invalid(name, value, "a function");

@@ -113,6 +113,10 @@ class Keyspace(Configurable[KeyspaceOptions]):
         response = await self._write(rpc.Keyspace.Transact(transaction={"success": [removal]}))
         return response.responses[0].response_delete_range.deleted
 
+    async def clear(self) -> int:
+        """Removes all keys, and returns their number. Their history stays."""
+        return await self.remove(b"\0", end=b"\0")
+
     async def transact(
         self, *conditions: Compare, then: Sequence[KeyspaceOp] = (), otherwise: Sequence[KeyspaceOp] = ()
     ) -> KeyspaceResult:

@@ -114,6 +114,10 @@ class Keyspace(Configurable[KeyspaceOptions]):
         response = self._write(rpc.Keyspace.Transact(transaction={"success": [removal]}))
         return response.responses[0].response_delete_range.deleted
 
+    def clear(self) -> int:
+        """Removes all keys, and returns their number. Their history stays."""
+        return self.remove(b"\0", end=b"\0")
+
     def transact(
         self, *conditions: Compare, then: Sequence[KeyspaceOp] = (), otherwise: Sequence[KeyspaceOp] = ()
     ) -> KeyspaceResult:

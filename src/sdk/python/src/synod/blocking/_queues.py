@@ -509,8 +509,11 @@ class Stream[V = bytes](Configurable[StreamOptions]):
         """Removes a message, and returns whether it existed."""
         return (self._write(rpc.Stream.Remove(sequence=sequence))).removed
 
-    def purge(self, filter: str = "", *, before: int | None = None, keep: int = 0) -> int:
+    def purge(self, filter: str = ">", *, before: int | None = None, keep: int = 0) -> int:
         """Removes the messages that match and are before a number, except the last `keep`. Returns their number."""
+        if not filter:
+            raise SynodError(Code.INVALID, f'invalid filter {filter!r}: use a subject or pattern, or ">" for all')
+        filter = "" if filter == ">" else filter  # The node then need not read the messages.
         end = None if before is None else positive("before", before)
         step = self._write(rpc.Stream.Purge(filter=filter, before_sequence=end, keep=keep))
         removed = step.removed
