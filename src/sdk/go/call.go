@@ -31,6 +31,8 @@ type call struct {
 	trace traceParent
 	// observed is set if the caller runs the hooks.
 	observed bool
+	// uncertain is a result: a failed attempt of the write might have been executed.
+	uncertain bool
 }
 
 func (call *call) wait() time.Duration {
@@ -54,7 +56,6 @@ func (c *Client) invoke(ctx context.Context, call *call) *Error {
 		t = call.sessions.begin(time.Now())
 		defer func() { call.sessions.end(t) }()
 	}
-	uncertain := false
 	for {
 		var withdrawn <-chan struct{}
 		used, e := c.router.route()
@@ -75,20 +76,20 @@ func (c *Client) invoke(ctx context.Context, call *call) *Error {
 			}
 		}
 		// Only in a session is a final error also the result of the earlier attempts.
-		uncertain = call.writes && (uncertain && !(e.final && t.session != nil) || e.MayHaveHappened)
+		call.uncertain = call.writes && (call.uncertain && !(e.final && t.session != nil) || e.MayHaveHappened)
 		sessionEnded := t.session != nil && e.Code == ErrSessionNotFound
 		if sessionEnded {
 			call.sessions.replace(t, e.minSessionTime)
 		}
 		renumber := t.session != nil && e.Code == ErrTimeout && e.final
-		if sessionEnded && !uncertain {
+		if sessionEnded && !call.uncertain {
 			retry.last, renumber = e, true
 			e = retry.pause()
 		} else if e = retry.after(used, e); e == nil {
 			e = retry.await(withdrawn)
 		}
 		if e != nil {
-			e.MayHaveHappened = uncertain
+			e.MayHaveHappened = call.uncertain
 			return e
 		}
 		if renumber {

@@ -45,6 +45,60 @@ func TestLock(t *testing.T) {
 	expect.Is(second.Release(ctx), synod.ErrNotHeld)
 }
 
+func TestReleaseReportsLossThatOnlyTheGroupKnows(t *testing.T) {
+	defer expect.Run(t)
+	ctx, client := start(t)
+	lock, semaphore, hour := client.Lock("a"), client.Semaphore("s"), synod.LeaseTime(time.Hour)
+	guard := expect.Must(lock.Acquire(ctx, hour))
+	expect.OK(lock.ForceRelease(ctx, guard.Fence()))
+	expect.Is(guard.Release(ctx), synod.ErrNotHeld)
+	expect.Is(guard.Release(ctx), synod.ErrNotHeld)
+
+	// The context of the caller ends with the function.
+	canceled, cancel := context.WithCancel(ctx)
+	guard = expect.Must(semaphore.Acquire(ctx, hour, synod.PermitLimit(1)))
+	expect.Is(guard.Run(canceled, func(context.Context) error {
+		defer cancel()
+		return semaphore.ForceRelease(ctx, guard.Fence())
+	}), synod.ErrNotHeld)
+
+	guard = expect.Must(client.AcquireAll(ctx, []synod.LockRequest{{Name: "a"}, {Name: "b"}}, hour))
+	expect.OK(lock.ForceRelease(ctx, guard.Fence()))
+	expect.Is(guard.Release(ctx), synod.ErrNotHeld)
+	expect.Equal(len(expect.Must(client.Lock("b").State(ctx)).Holders), 0)
+
+	lease := expect.Must(client.Keyspace("k").GrantLease(ctx, time.Hour))
+	expect.OK(client.Keyspace("k").RevokeLease(ctx, lease.ID()))
+	expect.Is(lease.Revoke(ctx), synod.ErrNotHeld)
+}
+
+func TestResignationReportsLossThatTheWatchHasNotDelivered(t *testing.T) {
+	defer expect.Run(t)
+	ctx, outage, client, direct := withOutage(t)
+	leadership := expect.Must(client.Election("e").Campaign(ctx, "a", synod.LeaseTime(time.Hour)))
+	outage.begin()
+	expect.Must(direct.Election("e").Evict(ctx, "a"))
+	outage.end()
+	expect.Is(leadership.Resign(ctx), synod.ErrNotHeld)
+}
+
+func TestRepeatedReleaseReportsNoLoss(t *testing.T) {
+	defer expect.Run(t)
+	p := newProxy(t)
+	ctx, client, direct := behind(t, p)
+	hour := synod.LeaseTime(time.Hour)
+	guard, leadership := expect.Must(client.Lock("l").Acquire(ctx, hour)), expect.Must(client.Election("e").Campaign(ctx, "a", hour))
+	p.muted.Store(true)
+	result := inBackground(t, func() (error, error) { return guard.Release(ctx), nil })
+	expect.Eventually(func() bool { return len(expect.Must(direct.Lock("l").State(ctx)).Holders) == 0 })
+	p.cut()
+	p.muted.Store(false)
+	expect.OK(expect.Receive(result))
+	expect.OK(guard.Release(ctx))
+	expect.OK(leadership.Resign(ctx))
+	expect.OK(leadership.Resign(ctx))
+}
+
 func TestLockIsRenewed(t *testing.T) {
 	defer expect.Run(t)
 	ctx, client := start(t)

@@ -48,14 +48,31 @@ func (l *Leadership) Term() uint64 { return l.term }
 
 // Resign leaves the election. It returns [ErrNotHeld] if the leadership was lost before.
 func (l *Leadership) Resign(ctx context.Context) error {
-	return l.giveBack(ctx, func(ctx context.Context, _ bool) error { return l.leave(ctx) })
+	return l.giveBack(ctx, func(ctx context.Context, _ bool) error {
+		if l.awaitsVerdict() && l.hasPassed(ctx) {
+			l.foundGone()
+		}
+		return l.leave(ctx)
+	})
+}
+
+// hasPassed reports whether the election has left the term. The end of a session does not tell, and an outage must not delay
+// it for long.
+func (l *Leadership) hasPassed(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(unobserved(ctx), patience)
+	defer cancel()
+	current, err := l.election.Get(ctx)
+	return err == nil && current.ID != l.term || isGone(err)
 }
 
 func (l *Leadership) leave(ctx context.Context) error {
 	return l.client.closeSession(ctx, l.sessions, l.election.Name())
 }
 
-func (l *Leadership) leaveLater() <-chan struct{} { return l.client.cleanUp(l.what, l.lease, l.leave) }
+func (l *Leadership) leaveLater() <-chan struct{} {
+	l.countRelease()
+	return l.client.cleanUp(l.what, l.lease, l.leave)
+}
 
 func (l *Leadership) keepAlive(ctx context.Context) (sent time.Time, err error) {
 	o := l.election.plain(ctx)

@@ -46,8 +46,8 @@ func (g *Guard) Release(ctx context.Context) error {
 // includes [ErrNotHeld], also if the function has succeeded.
 func (g *Guard) Run(ctx context.Context, f func(context.Context) error) (err error) {
 	defer func() {
-		// The client repeats a release that fails.
-		_ = g.Release(ctx)
+		// Only the release finds a recent loss. The client repeats it after a failure.
+		_ = g.Release(context.WithoutCancel(ctx))
 		if loss := g.finish(errReleased); loss != nil {
 			err = errors.Join(loss, err)
 		}
@@ -59,7 +59,11 @@ func (g *Guard) Run(ctx context.Context, f func(context.Context) error) (err err
 func (g *Guard) release(ctx context.Context, lost bool) error {
 	return g.each(ctx, func(o *operation, i int) {
 		request := &lockpb.ReleaseRequest{Primitive: o.ref, RequestId: g.requestID, Fence: g.fences[i], Lost: lost}
-		send[lockpb.ReleaseResponse](o, call{method: "Release", request: request, writes: true})
+		response := send[lockpb.ReleaseResponse](o, call{method: "Release", request: request, writes: true})
+		// After an attempt that might have been executed, the end of the grant proves no loss.
+		if (o.err == nil && !response.WasHeld || isGone(o.failure())) && !o.uncertain {
+			g.foundGone()
+		}
 	})
 }
 

@@ -48,7 +48,13 @@ func (l *Lease) ID() int64 { return l.id }
 
 // Revoke ends the lease, and removes its keys. It returns [ErrNotHeld] if the lease was lost before.
 func (l *Lease) Revoke(ctx context.Context) error {
-	return l.giveBack(ctx, func(ctx context.Context, _ bool) error { return l.keyspace.revokeLease(ctx, l.id) })
+	return l.giveBack(ctx, func(ctx context.Context, _ bool) error {
+		err := l.keyspace.revokeLease(ctx, l.id)
+		if isGone(err) && !mayHaveHappened(err) {
+			l.foundGone()
+		}
+		return err
+	})
 }
 
 func (l *Lease) renewOnce(ctx context.Context) (sent time.Time, err error) {

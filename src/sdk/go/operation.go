@@ -22,6 +22,8 @@ type operation struct {
 	ref    *primitivepb.PrimitiveReference
 	err    *Error
 	wrote  bool
+	// uncertain is set if a failed attempt of the last call might have been executed.
+	uncertain bool
 	// decoding is the key whose values are being decoded, for their errors.
 	decoding string
 }
@@ -229,7 +231,7 @@ func (o *operation) execute(c call) {
 		defer func() { end(o.failure()) }()
 	}
 	o.err = o.client.invoke(o.ctx, &c)
-	o.wrote = o.wrote || c.writes && o.err == nil
+	o.wrote, o.uncertain = o.wrote || c.writes && o.err == nil, c.uncertain
 }
 
 // send executes a call. After a failure, the response is empty and the operation has the error.

@@ -31,6 +31,10 @@ type ownership struct {
 	mu       sync.Mutex
 	deadline time.Time
 	timer    *time.Timer
+	// releases counts the releases that have begun. Only the first one can tell a loss from an earlier release.
+	releases int
+	// lateLoss is a loss that only the release has found.
+	lateLoss *Error
 }
 
 func safeUntil(sent time.Time, lease time.Duration) time.Time { return sent.Add(lease - lease/10) }
@@ -93,12 +97,44 @@ func (h *ownership) keep(giveUp func(ctx context.Context, lost bool) error) {
 func (h *ownership) giveBack(ctx context.Context, release func(ctx context.Context, lost bool) error) error {
 	h.client.tasks.begin()
 	defer h.client.tasks.end()
-	loss := h.finish(errReleased)
-	err := release(ctx, loss != nil)
+	lost := h.finish(errReleased) != nil
+	h.countRelease()
+	err := release(ctx, lost)
 	if err != nil {
-		h.client.cleanUp(h.what, h.lease, func(ctx context.Context) error { return release(ctx, loss != nil) })
+		h.countRelease()
+		h.client.cleanUp(h.what, h.lease, func(ctx context.Context) error { return release(ctx, lost) })
 	}
-	return cmp.Or(loss, err)
+	if isGone(err) {
+		err = nil
+	}
+	return cmp.Or(h.finish(errReleased), err)
+}
+
+func (h *ownership) countRelease() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.releases++
+}
+
+// awaitsVerdict reports whether the first release is in progress, and no loss is known.
+func (h *ownership) awaitsVerdict() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.releases == 1 && h.lateLoss == nil && context.Cause(h.ctx) == error(errReleased)
+}
+
+// foundGone records that the group no longer had the ownership when a release arrived.
+func (h *ownership) foundGone() {
+	if !h.awaitsVerdict() {
+		return
+	}
+	loss := errorf(ErrNotHeld, "%s was lost: the group had ended it before its release", h.what)
+	h.mu.Lock()
+	h.lateLoss = loss
+	h.mu.Unlock()
+	if !h.quiet {
+		h.client.log().Warn("synod: ownership lost", "error", loss)
+	}
 }
 
 // finish ends the ownership, unless it has ended. It returns the reason of a loss.
@@ -110,7 +146,7 @@ func (h *ownership) finish(cause *Error) error {
 	if err := context.Cause(h.ctx); err != error(errReleased) {
 		return err
 	}
-	return nil
+	return asError(h.lateLoss)
 }
 
 func (h *ownership) finishLocked(cause *Error) {

@@ -5,6 +5,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 from expect import PATIENCE, eventually, fails, take
+from proxy import Proxy
 
 import synod
 from synod import Client
@@ -47,6 +48,45 @@ def test_loss_is_signaled_and_ends_the_block_with_an_error(synod_client: Client)
         lock.force_release(held.fence)
         assert lost.wait(PATIENCE)
     assert (held.held, held.lost, held.wait_lost(0)) == (False, True, True)
+
+
+def test_release_reports_a_loss_that_only_the_group_knows(synod_client: Client) -> None:
+    lock, builds, keys = synod_client.lock("a"), synod_client.semaphore("builds"), synod_client.keyspace("keys")
+    held = lock.acquire(lease=3600)
+    lock.force_release(held.fence)
+    assert (held.release(), held.release(), held.lost) == (False, False, True)
+    with fails("NOT_HELD", "lost"), builds.acquire(limit=1, lease=3600) as permit:
+        builds.force_release(permit.fence)
+    with fails("NOT_HELD", "lost"), synod_client.lock_all("a", "b", lease=3600) as both:
+        lock.force_release(both.fences["a"])
+    assert not synod_client.lock("b").info().holders
+    with fails("NOT_HELD", "lost"), keys.lease(3600) as lease:
+        keys.revoke_lease(lease.id)
+
+
+def test_resignation_reports_a_loss_that_the_watch_has_not_delivered(proxy: Proxy, synod_client: Client) -> None:
+    with synod.connect(proxy.address, application=synod_client.application, timeout=PATIENCE) as client:
+        assert client.election("scheduler").campaign("a", timeout=3600).release()
+        leadership = client.election("scheduler").campaign("a", timeout=3600)
+        proxy.replies = False
+        synod_client.election("scheduler").evict("a")
+        with ThreadPoolExecutor() as pool:
+            released = pool.submit(leadership.release)
+            eventually(lambda: not leadership.held)
+            proxy.reset()
+            assert not released.result()
+
+
+def test_release_whose_reply_is_lost_reports_no_loss(proxy: Proxy, synod_client: Client) -> None:
+    with synod.connect(proxy.address, application=synod_client.application, timeout=PATIENCE) as client:
+        held, lease = client.lock("deploy").acquire(lease=3600), client.keyspace("keys").lease(3600)
+        proxy.replies = False
+        with ThreadPoolExecutor() as pool:
+            releases = [pool.submit(each.release) for each in (held, lease)]
+            eventually(lambda: not synod_client.lock("deploy").info().holders)
+            eventually(lambda: not list(synod_client.keyspace("keys").leases()))
+            proxy.reset()
+            assert [release.result() for release in releases] == [True, True]
 
 
 def test_request_id_recovers_a_lock(synod_client: Client) -> None:

@@ -231,3 +231,50 @@ test("the clock of leases counts a suspension of the host, and no step of the wa
     assert.equal(now(), 61_000);
   }
 });
+
+/** So long that no renewal notices a loss. */
+const HOUR = { leaseMs: 3_600_000 };
+
+scenario("a release reports a loss that only the group knows", async (client) => {
+  const [lock, semaphore, space] = [client.lock("a"), client.semaphore("s"), client.keyspace("k")];
+  const held = await lock.acquire(HOUR);
+  await lock.forceRelease(held.fence);
+  equal([await held.release(), await held.release()], [false, false]);
+
+  const permit = await semaphore.acquire({ ...HOUR, limit: 1 });
+  await semaphore.forceRelease(permit.fence);
+  await fails("NOT_HELD", permit[Symbol.asyncDispose](), /is lost/);
+  await fails(
+    "NOT_HELD",
+    lock.run(({ fence }) => lock.forceRelease(fence), HOUR),
+    /is lost/,
+  );
+
+  const both = await client.lockAll(["a", "b"], HOUR);
+  await lock.forceRelease(some(both.fences[0]).fence);
+  equal([await both.release(), (await client.lock("b").status()).holders], [false, []]);
+
+  const lease = await space.lease(HOUR.leaseMs);
+  await space.revokeLease(lease.id);
+  equal(await lease.release(), false);
+});
+
+scenario("a resignation reports a loss that the watch has not delivered", async (direct, connect, context) => {
+  const proxy = await Proxy.start(context);
+  const election = (await connect({ addresses: proxy.address })).election("e");
+  equal(await (await election.campaign("a", HOUR)).resign(), true);
+  const leadership = await election.campaign("a", HOUR);
+  proxy.onReply = (path) => (path.endsWith("Watch") ? "drop" : "pass");
+  await direct.election("e").evict("a");
+  equal(await leadership.resign(), false);
+});
+
+scenario("a release whose reply is lost reports no loss", async (_, connect, context) => {
+  const proxy = await Proxy.start(context);
+  const client = await connect({ addresses: proxy.address });
+  for (const acquire of [() => client.lockAll(["a", "b"], HOUR), () => client.keyspace("k").lease(HOUR.leaseMs)]) {
+    const held = await acquire();
+    proxy.loseReply("Batch");
+    equal([await held.release(), await held.release()], [true, true]);
+  }
+});

@@ -100,10 +100,7 @@ func selected(options []Option) (version uint64, given bool) {
 
 func (l *lock) Unlock(ctx context.Context, options ...Option) (bool, error) {
 	if guard := l.take(options); guard != nil {
-		// Release also succeeds if another client has just forced the release.
-		current, unknown := l.handle.CheckFence(ctx, guard.Fence())
-		held, err := wasHeld(guard.Release(ctx))
-		return held && (current || unknown != nil), err
+		return wasHeld(guard.Release(ctx))
 	}
 	if version, _ := selected(options); version != 0 {
 		return wasHeld(l.handle.ForceRelease(ctx, version))

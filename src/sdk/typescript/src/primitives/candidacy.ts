@@ -41,7 +41,7 @@ export class Leadership extends Hold implements Fence {
     signal?: AbortSignal,
   ) {
     super(tenure);
-    this.fence = term;
+    this.fence = tenure.term = term;
     this.#signal = signal;
   }
 
@@ -137,20 +137,21 @@ export class Candidate {
         const { tenure, term } = won;
         const scope = new Scope(limits.signal, tenure.ended.signal);
         core.log.info(`${this.#what} leads in term ${term}`);
-        let isInterrupted: boolean;
+        let isInterrupted: boolean, isLost: boolean;
         try {
           if (isStopped()) return;
           const leadership = new Leadership(tenure, this.primitive.name, term, scope.signal);
           const thrown = await this.#call(scope, () => work(leadership), options);
           tenure.left();
-          isInterrupted = this.#isInterrupted(scope, isStopped() || tenure.loss !== undefined, thrown);
+          isLost = tenure.loss !== undefined;
+          isInterrupted = this.#isInterrupted(scope, isStopped() || isLost, thrown);
         } finally {
           // A release that fails continues in the background.
           await tenure.release(limitsOf(undefined, limits.timeoutMs)).catch(() => false);
           scope.unlink();
         }
         if (isInterrupted) await pause(jittered(LEAD_PAUSE_MS), limits.signal);
-        else if (!tenure.loss) return;
+        else if (!isLost) return;
       }
     });
   }

@@ -6,7 +6,7 @@ import { Group } from "../gen/synod/group/v1/group_pb.js";
 import { type Event, Event_Reason, Mode } from "../gen/synod/lock/v1/lock_pb.js";
 import { Kind } from "../gen/synod/types/v1/types_pb.js";
 import type { Plan } from "../protocol/core.js";
-import { endedEarly, Hold, type Tenure } from "../protocol/holds.js";
+import { Hold, type Tenure } from "../protocol/holds.js";
 import { camelCase, count, bounded, type Integer, invalid, present } from "../protocol/messages.js";
 import { type CallOptions, checked, checkFunction, checkNames, type Limits } from "../protocol/options.js";
 import { type Claim, hasEnded, type Reference, release, SAFE, serviceOf } from "../protocol/renewal.js";
@@ -228,14 +228,16 @@ export abstract class Acquirable<O extends AcquireOptions> extends Primitive {
   async run<T>(work: (held: HeldLock) => T | Promise<T>, options?: O): Promise<T> {
     checkFunction("the first argument", work);
     const held = await this.acquire(options);
+    let result: T, wasHeld: boolean;
     try {
-      const result = await work(held);
-      if (held.held) return result;
-      throw endedEarly(held);
+      result = await work(held);
     } finally {
+      wasHeld = held.held;
       // The outcome of the work matters more. A release that fails continues in the background.
-      await held.release().catch(() => false);
+      if (!(await held.release().catch(() => true))) wasHeld = false;
     }
+    if (wasHeld) return result;
+    throw Hold.endedEarly(held);
   }
 
   /** Returns the holders and the requests that wait. */
@@ -261,7 +263,7 @@ export abstract class Acquirable<O extends AcquireOptions> extends Primitive {
     return (await this.read(serviceOf(this.type).checkFence, { fence }, options)).current;
   }
 
-  /** Ends the ownership of any client, which notices that only with its next renewal. */
+  /** Ends the ownership of any client, which notices that only with its next renewal or its release. */
   async forceRelease(fence: Integer, options: CallOptions = {}): Promise<void> {
     await this.write(serviceOf(this.type).forceRelease, { fence }, options);
   }

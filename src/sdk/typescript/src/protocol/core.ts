@@ -46,6 +46,8 @@ export interface Plan {
   extra?: (traceparent: string | undefined) => object | undefined;
   /** Awaited between a failed attempt and the next one. */
   recover?: () => Promise<void>;
+  /** Called after each failed attempt of a write that might have been executed. */
+  onAmbiguous?: () => void;
 }
 
 /** Makes a stream endless: once it has started, it is reopened without a time limit. */
@@ -395,6 +397,7 @@ export class Core {
           if (hasAged || (forever && code === "RESOURCE_EXHAUSTED")) again = true;
           else if (newGrant || (code === "RESOURCE_EXHAUSTED" && !facts.final)) again = ++rejections < REJECTIONS_MAX;
         }
+        if (ambiguous) plan.onAmbiguous?.();
         // A stream waits for renewed credentials.
         if (forever && this.#nodes.rejectsCertificate(failure)) {
           if (!newGrant && cause?.code !== code)

@@ -1,7 +1,7 @@
 // Ownership that lasts while it is renewed, as the program's thread sees it.
 
 import { type MessagePort, Worker } from "node:worker_threads";
-import { messageOf, SynodError } from "../errors.js";
+import { ignore, messageOf, SynodError } from "../errors.js";
 import type { Mandate } from "../primitives/deputy-thread.js";
 import type { Core } from "./core.js";
 import { type CallOptions, checked, type Limits } from "./options.js";
@@ -18,6 +18,8 @@ export class Tenure {
   loss: SynodError | undefined;
   /** Whether the program has called `release`, and so knows of a loss. */
   isSettled = false;
+  /** Set when a candidate leads. */
+  term: bigint | undefined;
   #reportLoss: (error: SynodError) => void = () => undefined;
   #released: Promise<void> | undefined;
 
@@ -38,10 +40,9 @@ export class Tenure {
 
   lose(reason: string): void {
     if (this.ended.signal.aborted) return;
-    const loss = (this.loss = new SynodError("NOT_HELD", `${this.ownership.what} is lost: ${reason}`));
+    const loss = this.#recordLoss(reason);
     this.#end(loss);
     this.#reportLoss(loss);
-    this.core.log.warn(loss.message);
   }
 
   /** Starts the release, which nothing can cancel. */
@@ -57,17 +58,24 @@ export class Tenure {
     return !this.loss;
   }
 
+  #recordLoss(reason: string): SynodError {
+    this.loss = new SynodError("NOT_HELD", `${this.ownership.what} is lost: ${reason}`);
+    this.core.log.warn(this.loss.message);
+    return this.loss;
+  }
+
   #end(reason: SynodError): void {
     this.stop();
     this.deadline.end();
     this.ended.abort(reason);
-    this.#released = release(this.core, this.ownership, this.loss !== undefined);
+    // Only the program's own release has a result.
+    const isAwaited = this.isSettled && !this.loss;
+    const released = release(this.core, this.ownership, this.loss !== undefined, isAwaited ? this.term : undefined);
+    this.#released = released.then((wasHeld) => {
+      if (isAwaited && !wasHeld) this.#recordLoss("the group had ended it before its release");
+    });
+    this.#released.catch(ignore);
   }
-}
-
-/** The error for work that has relied on something that has ended. The work might have had effects. */
-export function endedEarly({ signal }: Hold): SynodError {
-  return new SynodError("NOT_HELD", (signal.reason as SynodError).message, { mayHaveHappened: true });
 }
 
 /**
@@ -79,6 +87,12 @@ export class Hold implements AsyncDisposable {
 
   constructor(tenure: Tenure) {
     this.#tenure = tenure;
+  }
+
+  /** The error for work that has relied on something that has ended. The work might have had effects. */
+  static endedEarly(hold: Hold): SynodError {
+    const { message } = hold.#tenure.loss ?? (hold.signal.reason as SynodError);
+    return new SynodError("NOT_HELD", message, { mayHaveHappened: true });
   }
 
   /** Whether it is still held. Compares with the clock, so it is right after a pause, too. `false` is final. */
@@ -109,7 +123,7 @@ export class Hold implements AsyncDisposable {
 
   /** Releases it at the end of `await using`. Throws `NOT_HELD` if it was lost, unless `release` has reported that. */
   async [Symbol.asyncDispose](): Promise<void> {
-    if (!this.#tenure.isSettled && !(await this.release())) throw endedEarly(this);
+    if (!this.#tenure.isSettled && !(await this.release())) throw Hold.endedEarly(this);
   }
 }
 

@@ -1,12 +1,14 @@
 // What keeps a lock, a lease or a candidacy alive. Both the program's thread and the renewal thread use this.
 
-import { SynodError } from "../errors.js";
+import { ignore, isSynodError, SynodError } from "../errors.js";
+import { Election } from "../gen/synod/election/v1/election_pb.js";
 import { Group } from "../gen/synod/group/v1/group_pb.js";
 import { Keyspace } from "../gen/synod/keyspace/v1/keyspace_pb.js";
 import { Lock } from "../gen/synod/lock/v1/lock_pb.js";
 import { Semaphore } from "../gen/synod/semaphore/v1/semaphore_pb.js";
-import type { Core } from "./core.js";
-import type { Limits } from "./options.js";
+import type { Core, Plan } from "./core.js";
+import { STALL_MS } from "./failover.js";
+import { type Limits, limitsOf } from "./options.js";
 import { now } from "./waiting.js";
 
 /** The share of a lease during which its holder is safe, from the time of sending. */
@@ -87,29 +89,63 @@ export async function renew(core: Core, claims: Claim[], leaseMs: number, limits
   return Math.min(...(await Promise.all(renewals)));
 }
 
-/** Ends all claims, as a cleanup: the caller need not wait. With `lost`, the lock delay applies. */
-export function release(core: Core, { what, claims, leaseMs }: Ownership, lost = false): Promise<void> {
-  return core.cleanups.run(`release ${what}`, leaseMs, (limits) => releaseOnce(core, claims, lost, limits));
+/**
+ * Ends all claims, as a cleanup: the caller need not wait. With `lost`, the lock delay applies. Resolves to `false` if one
+ * of them had ended before. For the session of a leader, that needs its `term`.
+ */
+export function release(
+  core: Core,
+  { what, claims, leaseMs }: Ownership,
+  lost = false,
+  term?: bigint,
+): Promise<boolean> {
+  let wasHeld = true;
+  const releases = claims.map((claim) => {
+    // After an attempt that might have been executed, the end of the claim proves no loss.
+    let isFirst = true;
+    const plan: Plan = { write: true, onAmbiguous: () => (isFirst = false) };
+    return async (limits: Limits): Promise<void> => {
+      if (term !== undefined && isFirst && (await hasPassed(core, claim.primitive, term))) wasHeld = false;
+      if (!(await releaseOnce(core, claim, lost, limits, plan)) && isFirst) wasHeld = false;
+      isFirst = false;
+    };
+  });
+  const attempt = async (limits: Limits): Promise<void> => {
+    // The next round must not overlap with a call of this one.
+    for (const result of await Promise.allSettled(releases.map((each) => each(limits))))
+      if (result.status === "rejected") throw result.reason;
+  };
+  const result = core.cleanups.run(`release ${what}`, leaseMs, attempt).then(() => wasHeld);
+  result.catch(ignore);
+  return result;
 }
 
-async function releaseOnce(core: Core, claims: Claim[], lost: boolean, limits: Limits): Promise<void> {
-  const plan = { write: true } as const;
-  const releases = claims.map(async (claim) => {
-    const { primitive } = claim;
-    try {
-      if (claim.kind === "session") {
-        await core.call(Group.method.closeSession, { primitive, session: claim.session }, limits, plan);
-      } else if (claim.kind === "lease") {
-        await core.call(Keyspace.method.revokeLease, { primitive, id: claim.id }, limits, plan);
-      } else {
-        const { requestId, fence } = claim;
-        await core.call(serviceOf(claim.kind).release, { primitive, requestId, fence, lost }, limits, plan);
-      }
-    } catch (error) {
-      if (!hasEnded(error)) throw error;
+/** Returns `false` if the response says that the claim had ended. */
+async function releaseOnce(core: Core, claim: Claim, lost: boolean, limits: Limits, plan: Plan): Promise<boolean> {
+  const { primitive } = claim;
+  try {
+    if (claim.kind === "session") {
+      await core.call(Group.method.closeSession, { primitive, session: claim.session }, limits, plan);
+    } else if (claim.kind === "lease") {
+      await core.call(Keyspace.method.revokeLease, { primitive, id: claim.id }, limits, plan);
+    } else {
+      const request = { primitive, requestId: claim.requestId, fence: claim.fence, lost };
+      return (await core.call(serviceOf(claim.kind).release, request, limits, plan)).wasHeld;
     }
-  });
-  await Promise.all(releases);
+    return true;
+  } catch (error) {
+    if (hasEnded(error)) return false;
+    throw error;
+  }
+}
+
+/** Whether an election has left a term. The end of a session does not tell, and an outage must not delay it for long. */
+async function hasPassed(core: Core, primitive: Reference, term: bigint): Promise<boolean> {
+  try {
+    return (await core.call(Election.method.get, { primitive }, limitsOf(undefined, STALL_MS))).term?.id !== term;
+  } catch (error) {
+    return isSynodError(error, "NOT_FOUND");
+  }
 }
 
 /** Whether an error says that a claim no longer exists. */

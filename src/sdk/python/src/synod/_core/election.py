@@ -119,10 +119,20 @@ async def _stand(
     if term == 0:
         raise SynodError(Code.NOT_HELD, f'candidate "{candidate}" was removed from election "{election.name}"')
     if term > 0 and owned.remaining():
-        owned.what = f"the leadership of {what}"
+        owned.what, owned.has_passed = f"the leadership of {what}", lambda: _has_passed(link, enter, term)
         return owned, term
     owned.end(lost=True)
     return None
+
+
+async def _has_passed(link: Link, enter: Request[Any], term: int) -> bool:
+    """Returns whether an election has left a term. An outage must not delay the resignation for long."""
+    request = rpc.Election.Get(primitive=enter.message.primitive)
+    request.timeout = PATIENCE
+    try:
+        return (await link.call(request)).term.id != term
+    except SynodError as error:
+        return error.code is Code.NOT_FOUND
 
 
 class Entry:

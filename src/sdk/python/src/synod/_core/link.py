@@ -230,9 +230,13 @@ class Link:
 
     async def insist[R: Message](self, request: Request[R], seconds: float = 0) -> R:
         """Executes a write that can be repeated without a session, and retries it for at least this time."""
+        return (await self.insist_in_doubt(request, seconds))[0]
+
+    async def insist_in_doubt[R: Message](self, request: Request[R], seconds: float) -> tuple[R, bool]:
+        """As `insist`, and also returns whether an earlier attempt might have been executed."""
         retry = Retry(now() + max(seconds, self.settings.timeout), write=True)
         retry.outlasts_limits = True
-        return await self._batched(retry, request)
+        return await self._batched(retry, request), retry.ambiguous
 
     def _batched[R: Message](self, retry: Retry, request: Request[R]) -> Awaitable[R]:
         return self.attempt(retry, lambda node, limit: node.batched(request, limit, movable=retry.movable))

@@ -5,7 +5,7 @@ import dataclasses
 import math
 import threading
 import uuid
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Any
 
 from synod._core.failure import Failure
@@ -15,7 +15,7 @@ from synod._core.runtime import log, now
 from synod._core.schema import Method, Request
 from synod._errors import Code, SynodError
 from synod._stop import Stop
-from synod._wire import group_pb2, keyspace_pb2, reference_pb2, rpc
+from synod._wire import group_pb2, keyspace_pb2, lock_pb2, reference_pb2, rpc
 
 _SAFE_SHARE = 0.9
 _LOSSES = frozenset({Code.NOT_HELD, Code.SESSION_NOT_FOUND, Code.NOT_FOUND})
@@ -27,6 +27,7 @@ class Ownership:
     Attributes:
         ended: Set at the loss or the release.
         recoverable: The program has chosen the request ID, so only the program releases it.
+        has_passed: Asks whether it has ended, if the response to its release does not tell.
     """
 
     def __init__(
@@ -46,6 +47,7 @@ class Ownership:
         self._ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._release: asyncio.Task[None] | None = None
         self.recoverable = False
+        self.has_passed: Callable[[], Awaitable[bool]] | None = None
         self._trace_id = b""
         self.tasks: list[asyncio.Task[None]] = []
 
@@ -60,7 +62,7 @@ class Ownership:
             return left if self._state == "held" else 0
 
     def lost(self) -> bool:
-        """Returns whether the ownership has ended without a release."""
+        """Returns whether the ownership has ended before its release."""
         return not self.remaining() and self._state == "lost"
 
     async def start(self, expiry: float) -> None:
@@ -104,8 +106,8 @@ class Ownership:
         finally:
             self.end(lost=True)
 
-    def end(self, *, lost: bool = False) -> asyncio.Task[None]:
-        """Ends the ownership, and starts to tell the server."""
+    def end(self, *, lost: bool = False, verify: bool = False) -> asyncio.Task[None]:
+        """Ends the ownership, and starts to tell the server. With `verify`, its response can still reveal a loss."""
         if self._release is None:
             lost = lost or self.lost()
             if lost:
@@ -118,8 +120,19 @@ class Ownership:
             for task in self.tasks:
                 task.cancel()
             requests = [dataclasses.replace(request, trace_id=self._trace_id) for request in self._releases(lost)]
-            self._release = _release(self.link, self.what, requests, self._lease)
+            self._release = self.link.clean_up(f"release {self.what}", self._send(requests, verify and not lost))
         return self._release
+
+    async def _send(self, requests: list[Request[Any]], verify: bool) -> None:
+        def gone() -> None:
+            if verify and not self.lost():
+                log.warning("lost %s before its release", self.what)
+                with self._mutex:
+                    self._state = "lost"
+
+        if verify and self.has_passed is not None and await self.has_passed():
+            gone()
+        await _release(self.link, requests, self._lease, gone)
 
     def abandon(self) -> None:
         """Ends an ownership that the program has not seen."""
@@ -135,7 +148,7 @@ class Ownership:
         """Ends the ownership. Waits for the server only if this call has ended it."""
         if self._release is None:
             self._trace_id = b"" if operation is None else operation.trace_id
-            release = self.end()
+            release = self.end(verify=True)
             if not self.lost():
                 await self.link.outcome(release, seconds)
 
@@ -149,15 +162,24 @@ class Ownership:
         self._ended.add_done_callback(lambda _: self.lost() and callback())
 
 
-def _release(link: Link, what: str, requests: list[Request[Any]], lease: float) -> asyncio.Task[None]:
-    """Starts to send requests, and retries them until the lease would end anyway."""
+async def _release(link: Link, requests: list[Request[Any]], lease: float, gone: Callable[[], object]) -> None:
+    """Sends requests, and retries them until the lease would end anyway. Calls `gone` for each that comes too late."""
 
-    async def send() -> None:
-        for result in await asyncio.gather(*(link.insist(each, lease) for each in requests), return_exceptions=True):
-            if isinstance(result, BaseException) and not (isinstance(result, SynodError) and result.code in _LOSSES):
-                raise result
+    async def send(request: Request[Any]) -> None:
+        try:
+            response, in_doubt = await link.insist_in_doubt(request, lease)
+            has_ended = isinstance(response, lock_pb2.ReleaseResponse) and not response.was_held
+        except SynodError as error:
+            if error.code not in _LOSSES:
+                raise
+            has_ended, in_doubt = True, error.may_have_happened
+        # After an attempt that might have been executed, the end proves no loss.
+        if has_ended and not in_doubt:
+            gone()
 
-    return link.clean_up(f"release {what}", send())
+    for result in await asyncio.gather(*map(send, requests), return_exceptions=True):
+        if result is not None:
+            raise result
 
 
 async def acquire(
@@ -200,7 +222,8 @@ async def acquire(
         except BaseException as error:
             # With an ID of the program, the grant can be that of an earlier process, which the program will recover.
             if not own_id and (granted or not isinstance(error, SynodError) or error.may_have_happened):
-                _release(link, what, each(release, request_id, [0] * len(locks)), lease)
+                withdrawals = each(release, request_id, [0] * len(locks))
+                link.clean_up(f"release {what}", _release(link, withdrawals, lease, lambda: None))
             raise
 
     retry = link.waiting(request, until)

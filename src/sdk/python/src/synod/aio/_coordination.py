@@ -45,7 +45,7 @@ class Owned:
 
     @property
     def lost(self) -> bool:
-        """Whether it has ended without a release."""
+        """Whether it has ended before its release."""
         return self._owned.lost()
 
     @property
@@ -194,7 +194,7 @@ class Lockable(Primitive):
         return bool((await self._read(self._SERVICE.CheckFence(fence=fence))).current)
 
     async def force_release(self, fence: int) -> None:
-        """Ends the ownership with this fencing token. Its holder notices that only at its next renewal."""
+        """Ends the ownership with this fencing token. Its holder notices that only at its next renewal or release."""
         await self._write(self._SERVICE.ForceRelease(fence=fence))
 
     @opening
