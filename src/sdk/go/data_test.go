@@ -498,3 +498,11 @@ func TestEmptyArgumentNeverRemovesEverything(t *testing.T) {
 	expect.Equal(expect.Must(stream.Purge(ctx, synod.Purge{Filter: ">"})), 2)
 	expect.Equal(expect.Must(k.Clear(ctx)), 2)
 }
+
+func TestTransactionPutsOnlyMissingKeyWithVersionZero(t *testing.T) {
+	defer expect.Run(t)
+	ctx, client := start(t)
+	transaction := client.Map("m").Transaction().Put("a", nil, synod.IfVersion(0))
+	expect.Must(transaction.Commit(ctx))
+	expect.Is(expect.Err(transaction.Commit(ctx)), synod.ErrAlreadyExists)
+}

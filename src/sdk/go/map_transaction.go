@@ -36,10 +36,14 @@ func (t *MapTransaction[V]) add(options []Option, allowed flags, build func(*ope
 	return t
 }
 
-// Put sets an entry. Options: [TTL], [IfVersion] with a version other than 0.
+// Put sets an entry. Options: [TTL], [IfVersion]. With the version 0, it is Insert.
 func (t *MapTransaction[V]) Put(key string, value V, options ...Option) *MapTransaction[V] {
 	return t.add(options, optTTL|optIfVersion, func(o *operation, added *mapOperation) {
-		added.Operation = &mappb.TransactRequest_Operation_Put{Put: t.m.putRequest(o, key, value)}
+		if o.mustBeAbsent() {
+			added.Operation = &mappb.TransactRequest_Operation_Insert{Insert: t.m.insertRequest(o, key, value)}
+		} else {
+			added.Operation = &mappb.TransactRequest_Operation_Put{Put: t.m.putRequest(o, key, value)}
+		}
 	})
 }
 

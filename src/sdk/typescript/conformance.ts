@@ -193,7 +193,8 @@ async function serve(client: Client, request: Request, signal: AbortSignal): Pro
       return;
     case "map.put": {
       const { ifVersion, ttlMs, keepTtl } = request;
-      ok({ version: (await client.map(name).put(key, value, { ifVersion, ttlMs, keepTtl, signal })).version });
+      const options = { ...(ifVersion !== undefined && { ifVersion }), ttlMs, keepTtl, signal };
+      ok({ version: (await client.map(name).put(key, value, options)).version });
       return;
     }
     case "map.expire":

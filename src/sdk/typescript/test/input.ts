@@ -13,7 +13,7 @@ scenario("arguments that would lose information are rejected", async (client) =>
   await fails("INVALID", counter.increment(2 ** 53), /delta is 9007199254740992: .*bigint/);
   await fails("INVALID", counter.set(2n ** 63n), /value is 9223372036854775808n/);
   await fails("INVALID", map.put("a", "", { ttlMs: 0.5 }), /ttlMs is 0.5/);
-  await fails("INVALID", map.put("a", "", { ifVersion: 0 }), /insert/);
+  await fails("INVALID", map.update("a", "", { ifVersion: 0 }), /needs existing data/);
   await fails("INVALID", map.put("\ud800", ""), /key is .*well-formed/);
   await fails("INVALID", map.put("a", 1 as never), /cannot encode a value for "m"/);
   await fails("INVALID", client.map("m", json()).put("a", undefined), /JSON/);
@@ -130,6 +130,24 @@ scenario("a wrong option neither widens a purge nor drops a condition", async (c
   for (const name of ["expectedVersion", "verison", "timout"])
     await fails("INVALID", map.put("a", "", { [name]: 1 }), /unknown option/);
   await fails("INVALID", client.lock("l").acquire({ wiat: 1 } as never), /unknown option/);
+});
+
+scenario("a condition that is undefined is rejected", async (client) => {
+  const [map, stream, none] = [client.map("m"), client.stream("s"), { ifVersion: undefined }];
+  const calls = [
+    () => map.put("a", "", none),
+    () => map.remove("a", none),
+    () => map.transact([{ op: "put", key: "a", value: "", ...none }]),
+    () => client.value("v").set("", none),
+    () => client.list("l").append([""], none),
+    () => client.objects("o").put("a", "", none),
+    () => map.put("a", "", { ifFence: undefined }),
+    () => client.counter("c").set(1, { ifValue: undefined }),
+    () => stream.publish("a", "", { ifSequence: undefined }),
+    () => stream.publishMany([{ subject: "a", value: "", ifSubjectSequence: undefined }]),
+  ];
+  for (const call of calls) await fails("INVALID", call(), /^if\w+ is undefined: /);
+  assert.deepEqual(await client.primitives(), []);
 });
 
 scenario("an empty argument never removes everything", async (client) => {

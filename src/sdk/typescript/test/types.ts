@@ -354,3 +354,20 @@ scenario("every type with options returns them", async (client) => {
   ]);
   equal([await client.value("p").create(), await client.value("p").create()], [true, false]);
 });
+
+scenario("version 0 means that the data must not exist", async (client) => {
+  const [map, value, hash] = [client.map("m"), client.value("v"), client.hash("h")];
+  for (const write of [
+    (ifVersion: bigint) => map.put("a", "", { ifVersion, keepTtl: true }),
+    (ifVersion: bigint) => value.set("", { ifVersion }),
+    (ifVersion: bigint) => hash.set("a", { b: "" }, { ifVersion }),
+  ]) {
+    await fails("CONFLICT", write(1n));
+    const { version } = await write(0n);
+    await fails("CONFLICT", write(0n));
+    await write(version);
+  }
+  const steps = [{ op: "put", key: "b", value: "", ifVersion: 0 }] as const;
+  await map.transact(steps);
+  await fails("ALREADY_EXISTS", map.transact(steps));
+});

@@ -12,6 +12,7 @@ import {
   type Context,
   expected,
   type KeyWatchOptions,
+  mustBeAbsent,
   pages,
   type RangeOptions,
   type TtlOption,
@@ -61,13 +62,15 @@ export class Hash<T> extends Keyed<CacheOptions> {
     const entries = values instanceof Map ? [...values] : Object.entries(values);
     const fields = entries.map(([name, value]) => ({ name, value: this.#values.encode(value) }));
     const { ttlMs, ifAbsent, keyTtlMs } = options;
-    const request = { key, fields, ttlMs, ifAbsent, keyTtlMs, expectedVersion: expected(options) };
-    const { added, version } = await this.write(rpc.set, request, options, {
+    const isNew = mustBeAbsent(options);
+    const request = { key, fields, ttlMs, ifAbsent: isNew || ifAbsent, keyTtlMs, expectedVersion: options.ifVersion };
+    const written = this.write(rpc.set, request, options, {
       ifAbsent: true,
       keyTtlMs: true,
       ifVersion: true,
       ttlMs: true,
     });
+    const { added, version } = await (isNew ? this.conditional(written) : written);
     return { added: count(added), version };
   }
 

@@ -14,7 +14,9 @@ import {
   expected,
   type InitialWatchOptions,
   type ListOptions,
+  mustBeAbsent,
   type TtlOption,
+  unversioned,
   type VersionOptions,
   type WriteOptions,
 } from "./primitive.js";
@@ -36,7 +38,7 @@ export type MapEvent<T> = Entry<T> &
     | { type: "removed"; expired: boolean; evicted: boolean }
   );
 
-/** One step of a transaction. `check` requires a version, or with 0 that the key does not exist. */
+/** One step of a transaction. `check` requires a version, or with 0 that the key does not exist. A `put` with `ifVersion` 0 is an `insert`. */
 export type MapOperation<T> = { key: string } & (
   | { op: "put" | "update"; value: T; ttlMs?: number; ifVersion?: Integer }
   | { op: "insert"; value: T; ttlMs?: number }
@@ -85,13 +87,13 @@ export class SynodMap<T> extends Keyed<CacheOptions> {
     options: VersionOptions & TtlOption & KeepTtlOption & { skipIfEqual?: boolean } = {},
   ): Promise<Written<T>> {
     const { ttlMs, skipIfEqual } = options;
-    const request = { key, value: this.#values.encode(value), ttlMs, skipIfEqual, expectedVersion: expected(options) };
+    const own = { ifVersion: true, ttlMs: true, skipIfEqual: true, keepTtl: true } as const;
+    const entry = { key, value: this.#values.encode(value), ttlMs };
     const method = keepsTtl(options) ? rpc.putKeepTtl : rpc.put;
-    return new Written(
-      await this.write(method, request, options, { ifVersion: true, ttlMs: true, skipIfEqual: true, keepTtl: true }),
-      this.#values,
-      key,
-    );
+    const response = mustBeAbsent(options)
+      ? this.conditional(this.write(rpc.insert, entry, unversioned(options), own))
+      : this.write(method, { ...entry, skipIfEqual, expectedVersion: expected(options) }, options, own);
+    return new Written(await response, this.#values, key);
   }
 
   /** Creates an entry. Fails with `ALREADY_EXISTS` if the key exists. */
@@ -193,6 +195,8 @@ export class SynodMap<T> extends Keyed<CacheOptions> {
       case "put":
       case "update":
         checkNames(step, { op: true, key: true, value: true, ttlMs: true, ifVersion: true });
+        if (step.op === "put" && mustBeAbsent(step))
+          return { case: "insert", value: { key, value: encode(step.value), ttlMs: step.ttlMs } };
         return {
           case: step.op,
           value: { key, value: encode(step.value), ttlMs: step.ttlMs, expectedVersion: expected(step) },

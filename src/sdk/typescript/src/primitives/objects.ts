@@ -10,7 +10,7 @@ import {
 } from "../gen/synod/objects/v1/objects_pb.js";
 import { Kind } from "../gen/synod/types/v1/types_pb.js";
 import { type Bytes, count, bounded, type Init, invalid, present } from "../protocol/messages.js";
-import { type CallOptions, checked, limitsOf } from "../protocol/options.js";
+import { type CallOptions, checked, defined, limitsOf } from "../protocol/options.js";
 import { throwIfAborted, waitFor } from "../protocol/waiting.js";
 import type { Watch } from "../protocol/watch.js";
 import {
@@ -141,7 +141,7 @@ export class Objects extends Configurable<CollectionOptions> {
       };
       try {
         const request = await waitFor(send(), limits.signal);
-        return toInfo((await this.write(rpc.commit, request, { ...limits, ifFence })).object);
+        return toInfo((await this.write(rpc.commit, request, defined({ ...limits, ifFence }))).object);
       } catch (error) {
         if (appending && options.uploadId === undefined) {
           core.cleanups.start(`remove an upload of "${this.name}"`, 0, async (limits) => {

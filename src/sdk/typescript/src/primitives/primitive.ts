@@ -29,7 +29,7 @@ export interface WriteOptions extends CallOptions {
 
 /** Options of a conditional write. */
 export interface VersionOptions extends WriteOptions {
-  /** Fail with `CONFLICT` unless the data has this version. */
+  /** Fail with `CONFLICT` unless the data has this version. With 0, there must be no data. `undefined` is `INVALID`. */
   ifVersion?: Integer;
 }
 
@@ -156,6 +156,17 @@ export abstract class Caller {
     return core.call(method, { primitive, ...request } as object, limits, { write: core.sessions, extra });
   }
 
+  /** For a write with `ifVersion`: data that exists or is missing against that condition is a `CONFLICT`. */
+  protected async conditional<T>(call: Promise<T>): Promise<T> {
+    try {
+      return await call;
+    } catch (error) {
+      const isRequired = this.#context.existing && error instanceof UnknownPrimitive;
+      if (!isSynodError(error, "ALREADY_EXISTS", "NOT_FOUND") || isRequired) throw error;
+      throw new SynodError("CONFLICT", error.message, { mayHaveHappened: error.mayHaveHappened });
+    }
+  }
+
   /** Resolves to `undefined` for missing data. For an `existing` handle, a missing primitive stays an error. */
   protected async optional<T>(call: Promise<T>): Promise<T | undefined> {
     try {
@@ -246,11 +257,25 @@ export abstract class Configurable<O extends object> extends Primitive {
   }
 }
 
+/** Whether the condition is that there is no data. */
+export function mustBeAbsent({ ifVersion }: { ifVersion?: Integer }): boolean {
+  return ifVersion === 0 || ifVersion === 0n;
+}
+
+/** Returns the options for a request that has the condition in another form, or no longer needs it. */
+export function unversioned<O extends VersionOptions>(options: O): O {
+  const rest = { ...options };
+  delete rest.ifVersion;
+  return rest;
+}
+
 /** For requests in which 0 means "any version", so that the condition is never dropped silently. */
 export function expected({ ifVersion }: { ifVersion?: Integer }): Integer {
-  if (ifVersion === 0 || ifVersion === 0n) {
-    throw new SynodError("INVALID", "ifVersion is 0, but no entry has that version: insert the entry instead");
-  }
+  if (mustBeAbsent({ ifVersion }))
+    throw new SynodError(
+      "INVALID",
+      "ifVersion 0 requires that there is no data, but this operation needs existing data",
+    );
   return ifVersion === undefined ? 0n : ifVersion;
 }
 

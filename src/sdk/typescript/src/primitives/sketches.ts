@@ -9,7 +9,7 @@ import { Kind } from "../gen/synod/types/v1/types_pb.js";
 import { type CallOptions, checkNames } from "../protocol/options.js";
 import { type Bytes, counts, type Integer, present } from "../protocol/messages.js";
 import type { Watch, WatchOptions } from "../protocol/watch.js";
-import { Configurable, type VersionOptions } from "./primitive.js";
+import { Configurable, unversioned, type VersionOptions } from "./primitive.js";
 
 const ITEMS_MAX = 1000;
 /** A merge has the options of a write, but starts with a read. */
@@ -77,7 +77,7 @@ export class Bloom extends Sketch<BloomOptions> {
 
   /** Adds the items of a filter with the same options, page by page. After a failure, repeat it. */
   async merge(other: Bloom, options: VersionOptions = {}): Promise<void> {
-    for (let firstBlock = 0n; ; options = { ...options, ifVersion: undefined }) {
+    for (let firstBlock = 0n; ; options = unversioned(options)) {
       const { page, nextBlock } = await other.read(this.rpc.export, { firstBlock }, options, MERGE);
       if (!page) return;
       await this.write(this.rpc.merge, { page }, options, { ifVersion: true });

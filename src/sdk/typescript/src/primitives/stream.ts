@@ -16,7 +16,7 @@ import {
   present,
   type WithOptional,
 } from "../protocol/messages.js";
-import { type CallOptions, checkDefined, checked, checkNames, type Limits } from "../protocol/options.js";
+import { type CallOptions, checkDefined, checked, checkNames, defined, type Limits } from "../protocol/options.js";
 import { STARTED, Subscription } from "../protocol/subscription.js";
 import { pause } from "../protocol/waiting.js";
 import type { Watch, WatchOptions } from "../protocol/watch.js";
@@ -118,8 +118,8 @@ export class Stream<T> extends Configurable<StreamOptions> {
   async publish(subject: string, value: T, options: PublishOptions & MessageOptions = {}): Promise<Published> {
     const limits = checked(options, { ...MESSAGE, ifSequence: true, ifFence: true });
     const { headers, id, ifSubjectSequence, ifSequence, ifFence } = options;
-    const message = { subject, value, headers, id, ifSubjectSequence };
-    return present((await this.publishMany([message], { ...limits, ifSequence, ifFence }))[0]);
+    const message = { subject, value, ...defined({ headers, id, ifSubjectSequence }) };
+    return present((await this.publishMany([message], defined({ ...limits, ifSequence, ifFence })))[0]);
   }
 
   /** Adds all messages or none. */

@@ -3,11 +3,13 @@
 import { type Codec, Values } from "../codecs.js";
 import { Kind } from "../gen/synod/types/v1/types_pb.js";
 import { Value as Service } from "../gen/synod/value/v1/value_pb.js";
-import type { CallOptions } from "../protocol/options.js";
+import { type CallOptions, checked } from "../protocol/options.js";
 import type { Watch, WatchOptions } from "../protocol/watch.js";
 import {
   type Context,
   expected,
+  mustBeAbsent,
+  unversioned,
   Primitive,
   type TtlOption,
   type VersionOptions,
@@ -37,9 +39,11 @@ export class Value<T> extends Primitive {
     return found && versioned(found, this.#values.decode);
   }
 
-  /** Sets the value. With `ifVersion`, it is an `update`. */
+  /** Sets the value. */
   async set(value: T, options: VersionOptions & TtlOption = {}): Promise<Written<T>> {
-    if (options.ifVersion !== undefined) return this.update(value, options);
+    checked(options, { ifFence: true, ifVersion: true, ttlMs: true });
+    if (mustBeAbsent(options)) return this.conditional(this.insert(value, unversioned(options)));
+    if (options.ifVersion !== undefined) return this.conditional(this.update(value, options));
     return new Written(
       await this.write(rpc.set, { value: this.#values.encode(value), ttlMs: options.ttlMs }, options, {
         ifVersion: true,

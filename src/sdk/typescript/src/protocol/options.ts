@@ -22,6 +22,9 @@ export type Names<O, Base = object> = Record<Exclude<keyof O, keyof Base | symbo
 /** An argument with these names, which is required if there are any. */
 export type Own<O, Base = CallOptions> = [keyof Names<O, Base>] extends [never] ? [] : [Names<O, Base>];
 
+/** `old?.version` and the result of `tryAcquire` can be `undefined`, which must not turn into "no condition". */
+const CONDITIONS = ["ifVersion", "ifFence", "ifValue", "ifSequence", "ifSubjectSequence"];
+
 const CALL: Names<CallOptions> = { signal: true, timeoutMs: true };
 
 /** The limits of a call that the client makes by itself. */
@@ -57,14 +60,24 @@ function rejectUnknown(given: unknown, own: object, base: object): void {
     if (Object.hasOwn(own, name) || Object.hasOwn(base, name)) continue;
     throw new SynodError("INVALID", `unknown option "${name}": use ${Object.keys({ ...own, ...base }).join(", ")}`);
   }
+  checkDefined(given, CONDITIONS);
 }
 
 /** Throws `INVALID` if one of these properties is there, but `undefined`. Without them, an operation changes more data. */
 export function checkDefined(given: object, names: readonly string[]): void {
   for (const name of names) {
     if (name in given && (given as Record<string, unknown>)[name] === undefined)
-      throw invalid(name, undefined, "a value, or omit the property");
+      throw invalid(
+        name,
+        undefined,
+        `${name === "ifVersion" ? "0 for missing data" : "a value"}, or omit the property`,
+      );
   }
+}
+
+/** Returns the properties that have a value, so that they can be passed on as options. */
+export function defined<T extends object>(given: T): T {
+  return Object.fromEntries(Object.entries(given).filter(([, value]) => value !== undefined)) as T;
 }
 
 /** Throws `INVALID` unless the argument is a function. */
