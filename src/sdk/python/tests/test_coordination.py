@@ -1,9 +1,11 @@
 """Locks, semaphores and elections."""
 
+import dataclasses
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
 from expect import PATIENCE, eventually, fails, take
 from proxy import Proxy
 
@@ -87,6 +89,19 @@ def test_release_whose_reply_is_lost_reports_no_loss(proxy: Proxy, synod_client:
             eventually(lambda: not list(synod_client.keyspace("keys").leases()))
             proxy.reset()
             assert [release.result() for release in releases] == [True, True]
+
+
+def test_end_of_a_block_is_never_retryable(proxy: Proxy, synod_client: Client) -> None:
+    with synod.connect(proxy.address, application=synod_client.application, timeout=PATIENCE) as client:
+        held = client.lock("deploy").acquire(lease=3)
+        # The release gives up before its caller does.
+        client._link.settings = dataclasses.replace(client._link.settings, timeout=1)
+        proxy.refuses = True
+        proxy.reset()
+        eventually(lambda: not client.connected)
+        with pytest.raises(synod.SynodError) as raised, held:
+            pass
+        assert not raised.value.retryable
 
 
 def test_request_id_recovers_a_lock(synod_client: Client) -> None:

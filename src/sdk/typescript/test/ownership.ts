@@ -2,8 +2,9 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { createClient } from "synod-client";
 import { withSuspensions } from "#internal/protocol/waiting.js";
-import { block, equal, fails, Log, pluck, scenario, some, take, until } from "./group.js";
+import { block, equal, fails, Log, PATIENCE_MS, pluck, scenario, some, take, until } from "./group.js";
 import { Proxy } from "./proxy.js";
 
 scenario("lock excludes others and fences their writes", async (client) => {
@@ -277,4 +278,15 @@ scenario("a release whose reply is lost reports no loss", async (_, connect, con
     proxy.loseReply("Batch");
     equal([await held.release(), await held.release()], [true, true]);
   }
+});
+
+scenario("the end of a block is never retryable", async (_, __, context) => {
+  const proxy = await Proxy.start(context);
+  // The release gives up before its caller does.
+  const settings = { application: "end-of-block", timeoutMs: 3000, logger: new Log() };
+  await using client = createClient(proxy.address, settings);
+  const held = await client.lock("deploy").acquire({ leaseMs: 2500, timeoutMs: PATIENCE_MS });
+  proxy.stop();
+  await assert.rejects(client.counter("c").get({ timeoutMs: 100 }));
+  await assert.rejects(held[Symbol.asyncDispose](), { retryable: false, mayHaveHappened: true });
 });

@@ -1,7 +1,7 @@
 // Ownership that lasts while it is renewed, as the program's thread sees it.
 
 import { type MessagePort, Worker } from "node:worker_threads";
-import { ignore, messageOf, SynodError } from "../errors.js";
+import { ignore, isSynodError, messageOf, SynodError } from "../errors.js";
 import type { Mandate } from "../primitives/deputy-thread.js";
 import type { Core } from "./core.js";
 import { type CallOptions, checked, type Limits } from "./options.js";
@@ -123,7 +123,12 @@ export class Hold implements AsyncDisposable {
 
   /** Releases it at the end of `await using`. Throws `NOT_HELD` if it was lost, unless `release` has reported that. */
   async [Symbol.asyncDispose](): Promise<void> {
-    if (!this.#tenure.isSettled && !(await this.release())) throw Hold.endedEarly(this);
+    if (this.#tenure.isSettled) return;
+    const wasHeld = await this.release().catch((error: unknown) => {
+      // The block has run, so a retry would repeat its writes.
+      throw isSynodError(error) ? new SynodError(error.code, error.message, { mayHaveHappened: true }) : error;
+    });
+    if (!wasHeld) throw Hold.endedEarly(this);
   }
 }
 

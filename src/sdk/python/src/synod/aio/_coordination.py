@@ -114,9 +114,10 @@ class Owned:
     async def __aexit__(self, failure: object, *_: object) -> None:
         try:
             await self.release()
-        except SynodError:
+        except SynodError as error:
             if failure is None:
-                raise
+                # The block has run, so a retry would repeat its writes.
+                raise SynodError(error.code, error.message, may_have_happened=True) from None
         if failure is None and self.lost:
             self.check()
 

@@ -115,9 +115,10 @@ class Owned:
     def __exit__(self, failure: object, *_: object) -> None:
         try:
             self.release()
-        except SynodError:
+        except SynodError as error:
             if failure is None:
-                raise
+                # The block has run, so a retry would repeat its writes.
+                raise SynodError(error.code, error.message, may_have_happened=True) from None
         if failure is None and self.lost:
             self.check()
 
