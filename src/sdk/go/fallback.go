@@ -2,6 +2,7 @@ package synod
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 	"time"
 )
@@ -20,6 +21,19 @@ func (e *extra) wanted() bool {
 func (o *operation) fallBack() bool {
 	if o.err == nil || o.err.Code != ErrNotSupported {
 		return false
+	}
+	o.err = nil
+	return true
+}
+
+// retryWithoutTrace clears the error if the header of the trace can have caused it. A trace must not fail a write, whichever
+// limit it exceeds.
+func (o *operation) retryWithoutTrace() bool {
+	if o.err == nil || o.err.MayHaveHappened || !slices.Contains([]Code{ErrNotSupported, ErrInvalid, ErrResourceExhausted}, o.err.Code) {
+		return false
+	}
+	if o.err.Code == ErrNotSupported {
+		o.client.traceHeaders.omit()
 	}
 	o.err = nil
 	return true

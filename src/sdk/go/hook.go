@@ -20,7 +20,7 @@ type Operation struct {
 // retry. For a subscription, that is when it has started. Renewals and cleanups are not observed.
 //
 // Both results are optional. traceParent is a header of W3C Trace Context, whose trace ID appears in the nodes' log of
-// slow requests. A push to a queue also stores it as a header of its messages.
+// slow requests. A push or a publication also stores it as a header of its messages.
 type Hook func(ctx context.Context, operation Operation) (traceParent string, end func(error))
 
 // JobHook runs before the function of a worker. traceParent is the header "traceparent" of the message, or empty. The hook

@@ -70,15 +70,9 @@ func (o *operation) push(values [][]byte, needsRecords bool) *queuepb.PushRespon
 		return response
 	}
 	if _, present := o.headers[traceHeader]; trace != "" && !present && (needsRecords || o.client.traceHeaders.wanted()) {
-		// The trace must not fail a push, whichever limit it exceeds.
-		response := attempt(&queuepb.MessageHeader{Name: traceHeader, Value: string(trace)})
-		if o.err == nil || o.err.MayHaveHappened || !slices.Contains([]Code{ErrNotSupported, ErrInvalid, ErrResourceExhausted}, o.err.Code) {
+		if response := attempt(&queuepb.MessageHeader{Name: traceHeader, Value: string(trace)}); !o.retryWithoutTrace() {
 			return response
 		}
-		if o.err.Code == ErrNotSupported {
-			o.client.traceHeaders.omit()
-		}
-		o.err = nil
 	}
 	return attempt()
 }

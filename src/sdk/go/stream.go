@@ -5,6 +5,8 @@ import (
 	"iter"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/synod-dev/synod/src/sdk/go/internal/pb/commandpb"
 	"github.com/synod-dev/synod/src/sdk/go/internal/pb/streampb"
 	"github.com/synod-dev/synod/src/sdk/go/internal/pb/typespb"
@@ -103,15 +105,40 @@ func (s *Stream[V]) Publish(ctx context.Context, subject string, value V, option
 // PublishAll is like Publish for several messages, all or none, which can have headers, IDs and conditions.
 func (s *Stream[V]) PublishAll(ctx context.Context, messages []Publication[V], options ...Option) ([]Published, error) {
 	o := s.beginWrite(ctx, options, optIfVersion)
-	wire := convert(messages, func(m Publication[V]) *streampb.NewMessage {
+	response := o.publish(convert(messages, func(m Publication[V]) *streampb.NewMessage {
 		return &streampb.NewMessage{
 			Subject: m.Subject, Payload: encode(o, s.codec, m.Value), MessageId: m.ID, ExpectedSubjectSequence: m.IfSubjectSequence,
 			Headers: convert(m.Headers, func(h Header) *streampb.Header { return &streampb.Header{Name: h.Name, Value: h.Value} }),
 		}
-	})
-	request := &streampb.PublishRequest{Primitive: o.ref, Messages: wire, ExpectedSequence: o.version}
-	response := write[streampb.PublishResponse](o, "Publish", request)
+	}))
 	return result(o, convert(response.Messages, func(p *streampb.Published) Published { return Published{p.Sequence, p.Duplicate} }))
+}
+
+func (o *operation) publish(messages []*streampb.NewMessage) *streampb.PublishResponse {
+	if o.err != nil {
+		return &streampb.PublishResponse{}
+	}
+	trace, end := o.client.observe(o.ctx, o.service+"Publish", o.Name())
+	defer func() { end(o.failure()) }()
+	attempt := func(messages []*streampb.NewMessage) *streampb.PublishResponse {
+		request := &streampb.PublishRequest{Primitive: o.ref, Messages: messages, ExpectedSequence: o.version}
+		return send[streampb.PublishResponse](o, call{
+			method: "Publish", request: request, writes: true, sessions: o.client.sessions, trace: trace, observed: true,
+		})
+	}
+	if trace != "" {
+		response := attempt(convert(messages, func(m *streampb.NewMessage) *streampb.NewMessage {
+			if traceOf(m.Headers) == "" {
+				m = proto.CloneOf(m)
+				m.Headers = append(m.Headers, &streampb.Header{Name: traceHeader, Value: string(trace)})
+			}
+			return m
+		}))
+		if !o.retryWithoutTrace() {
+			return response
+		}
+	}
+	return attempt(messages)
 }
 
 // StreamMessage is a stored message of a stream.

@@ -150,3 +150,31 @@ synod.group.v1.Group/Watch m false
 synod.lock.v1.Lock/Acquire l false
 `)
 }
+
+func TestReleaseAfterCanceledRunIsNoFailure(t *testing.T) {
+	defer expect.Run(t)
+	seen := &logs{}
+	ctx, client := start(t, synod.WithHook(func(_ context.Context, o synod.Operation) (string, func(error)) {
+		return "", func(err error) { fmt.Fprintln(seen, o.Method, err) }
+	}))
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	guard := expect.Must(client.Lock("l").Acquire(ctx, synod.LeaseTime(time.Hour)))
+	expect.OK(guard.Run(ctx, func(context.Context) error { cancel(); return nil }))
+	expect.Equal(seen, "synod.lock.v1.Lock/Acquire <nil>\nsynod.lock.v1.Lock/Release <nil>\n")
+}
+
+func TestPublicationHasTraceUnlessItExceedsALimit(t *testing.T) {
+	defer expect.Run(t)
+	const parent = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
+	ctx, client := start(t, synod.WithHook(func(context.Context, synod.Operation) (string, func(error)) { return parent, nil }))
+	stream, own := client.Stream("s"), []synod.Header{{Name: "traceparent", Value: "own"}}
+	expect.OK(stream.Configure(ctx, synod.StreamConfig{MaxMessageBytes: 100}))
+	expect.Must(stream.PublishAll(ctx, []synod.Publication[[]byte]{{Subject: "a"}, {Subject: "a", Headers: own}}))
+	expect.Must(stream.Publish(ctx, "a", make([]byte, 99)))
+	var headers [][]synod.Header
+	for _, message := range expect.All(stream.Messages(ctx, 0, "")) {
+		headers = append(headers, message.Headers)
+	}
+	expect.Equal(headers, [][]synod.Header{{{Name: "traceparent", Value: parent}}, own, nil})
+}

@@ -17,7 +17,7 @@ import (
 const scope = "github.com/synod-dev/synod/src/sdk/go/otelsynod"
 
 // WithTracing makes each call one span, including its retries, and sends the trace ID to the nodes. The function of a worker
-// runs in a span whose parent is the push of its message. With nil, it uses the global provider.
+// runs in a span whose parent is the push or publication of its message. With nil, it uses the global provider.
 func WithTracing(provider trace.TracerProvider) synod.ConnectOption {
 	if provider == nil {
 		provider = otel.GetTracerProvider()
@@ -40,7 +40,10 @@ func traceCalls(tracer trace.Tracer) synod.ConnectOption {
 			if errors.As(err, &failure) {
 				// The message stays out of the trace, because it can quote keys and values.
 				span.SetAttributes(attribute.String("error.type", failure.Code.String()))
-				span.SetStatus(codes.Error, failure.Code.String())
+				// For most programs, missing data is a result.
+				if failure.Code != synod.ErrNotFound {
+					span.SetStatus(codes.Error, failure.Code.String())
+				}
 			}
 			span.End()
 		}

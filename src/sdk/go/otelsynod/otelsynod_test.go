@@ -48,6 +48,7 @@ func TestCallsAreSpansWhoseTraceReachesTheNode(t *testing.T) {
 	expect.Must(client.Map("users").Put(ctx, "alice", nil))
 	expect.Is(expect.Err(client.Map("users").Get(ctx, "bob")), synod.ErrNotFound)
 	expect.Must(client.Lock("deploy").Acquire(ctx))
+	expect.Is(expect.Err(client.Map("users").Insert(ctx, "alice", nil)), synod.ErrAlreadyExists)
 	expect.OK(client.Close())
 
 	spans, id := exporter.GetSpans(), parent.SpanContext().TraceID()
@@ -59,14 +60,15 @@ func TestCallsAreSpansWhoseTraceReachesTheNode(t *testing.T) {
 	}
 	expect.Equal(described, []string{
 		"synod.map.v1.Map/Put client Unset db.collection.name=users,db.system.name=synod\n",
-		"synod.map.v1.Map/Get client Error db.collection.name=users,db.system.name=synod,error.type=NOT_FOUND\n",
+		"synod.map.v1.Map/Get client Unset db.collection.name=users,db.system.name=synod,error.type=NOT_FOUND\n",
 		"synod.lock.v1.Lock/Acquire client Unset db.collection.name=deploy,db.system.name=synod\n",
+		"synod.map.v1.Map/Insert client Error db.collection.name=users,db.system.name=synod,error.type=ALREADY_EXISTS\n",
 	})
 
-	// Two calls are in a batch, and the third has a header.
+	// Three calls are in a batch, and the acquisition has a header.
 	mu.Lock()
 	defer mu.Unlock()
-	expect.Equal(bytes.Count(sent.Bytes(), id[:]), 2)
+	expect.Equal(bytes.Count(sent.Bytes(), id[:]), 3)
 	header := fmt.Sprintf("00-%s-%s-01", id, spans[2].SpanContext.SpanID())
 	expect.True(bytes.Contains(sent.Bytes(), hpack.AppendHuffmanString(nil, header)))
 }

@@ -106,6 +106,19 @@ def test_trace_passes_from_producer_to_worker(synod_group: Group, synod_client: 
     assert [(span.name, span.kind, span.parent.trace_id) for span in spans] == [expected]
 
 
+def test_trace_passes_through_a_stream(synod_group: Group, synod_client: Client) -> None:
+    spans, stop = [], Stop()
+    with synod.connect(synod_group.addresses, application=synod_client.application, tracer=TRACER) as client:
+        orders = client.stream("orders")
+        orders.configure(synod.StreamOptions(max_message_bytes=100))
+        with TRACER.start_as_current_span("request") as request:
+            orders.publish("a", "")
+        orders.create_consumer("c").work(lambda *_: (spans.append(trace.get_current_span()), stop.set()), stop=stop)
+        for payload, headers in ((bytes(99), {}), (b"", {"traceparent": "own"})):
+            assert dict(orders.get(orders.publish("a", payload, headers=headers).sequence).headers) == headers
+    assert [span.get_span_context().trace_id for span in spans] == [request.get_span_context().trace_id]
+
+
 def test_older_group_gets_what_it_supports(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     with (
         contextlib.ExitStack() as scope,

@@ -79,7 +79,9 @@ def test_each_operation_is_one_span(proxy: Proxy, synod_client: Client) -> None:
         with fails("ALREADY_EXISTS"):
             client.map("users").insert("a", "")
         client.lock("deploy").acquire(lease=60).release()
-    put, insert, acquire, release, _ = exporter.get_finished_spans()
+        assert client.map("users").get("b") is None
+    put, insert, acquire, release, get, _ = exporter.get_finished_spans()
+    assert (get.attributes["error.type"], get.status.status_code) == ("NOT_FOUND", StatusCode.UNSET)
     assert (put.name, put.kind, put.parent) == ("synod.map.v1.Map/Put", SpanKind.CLIENT, parent.get_span_context())
     assert put.attributes == {"db.system.name": "synod", "db.collection.name": "users"}
     assert (insert.attributes["error.type"], insert.status.status_code) == ("ALREADY_EXISTS", StatusCode.ERROR)

@@ -118,4 +118,14 @@ scenario("the trace of a producer continues in the worker", async (_, connect, c
     await client.queue("q").push("b", { headers });
     equal(Object.fromEntries(some(await client.queue("q").receive()).headers), headers);
   }
+
+  const small = client.stream("small");
+  await small.configure({ maxMessageBytes: 100 });
+  for (const value of ["", "x".repeat(99)]) await small.publish("a", value);
+  await provider.forceFlush();
+  const publication = some(exporter.getFinishedSpans().at(-2)).spanContext();
+  equal(
+    (await take(small.messages())).map(({ headers }) => headers.get("traceparent")),
+    [[`00-${publication.traceId}-${publication.spanId}-01`], undefined],
+  );
 });

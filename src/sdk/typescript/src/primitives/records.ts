@@ -83,9 +83,6 @@ interface Header {
 /** By their numbers on the wire. */
 const STATES = [undefined, "ready", "delayed", "running", "retrying", "dead"] as const;
 const CAUSES = [undefined, "rejected", "timedOut", "terminated", "limitLowered"] as const;
-const HEADERS_MAX = { count: 64, bytes: 8 << 10 };
-/** The trace context must not make a push too large. */
-const TRACED_BYTES_MAX = 512 << 10;
 
 export function toState(state: wire.MessageState): JobState | undefined {
   return STATES[state];
@@ -148,7 +145,7 @@ export function fromHeaders(headers: unknown = {}): Header[] {
   });
 }
 
-/** Returns the records of a push with the trace context, unless they have one or it does not fit. */
+/** Returns the records of a push with the trace context, unless they have one. */
 export function traced(
   values: Uint8Array[],
   record: { id?: string; headers: Header[] },
@@ -156,9 +153,5 @@ export function traced(
 ): { records: Init<MessageRecord>[] } | undefined {
   if (!traceparent || record.headers.some(({ name }) => name === "traceparent")) return undefined;
   const headers = [...record.headers, { name: "traceparent", value: traceparent }];
-  const bytes = headers.reduce((sum, { name, value }) => sum + Buffer.byteLength(name + value), 0);
-  if (headers.length > HEADERS_MAX.count || bytes > HEADERS_MAX.bytes) return undefined;
-  const total = values.reduce((sum, { length }) => sum + length + bytes, 0);
-  if (total > TRACED_BYTES_MAX) return undefined;
   return { records: values.map(() => ({ ...record, headers })) };
 }

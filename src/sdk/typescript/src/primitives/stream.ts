@@ -136,9 +136,16 @@ export class Stream<T> extends Configurable<StreamOptions> {
       messageId: id,
       expectedSubjectSequence: ifSubjectSequence,
     }));
-    const response = await this.write(rpc.publish, { messages, expectedSequence: options.ifSequence }, options, {
-      ifSequence: true,
-    });
+    const traced = (value: string | undefined): object | undefined => {
+      if (!value) return undefined;
+      const name = "traceparent";
+      const add = (headers: { name: string }[]) =>
+        headers.some((header) => header.name === name) ? headers : [...headers, { name, value }];
+      return { messages: messages.map((message) => ({ ...message, headers: add(message.headers) })) };
+    };
+    const limits = checked(options, { ifSequence: true, ifFence: true });
+    const request = { messages, expectedSequence: options.ifSequence };
+    const response = await this.send(rpc.publish, request, options, limits, traced);
     return response.messages.map(({ sequence, duplicate }) => ({ sequence, duplicate }));
   }
 

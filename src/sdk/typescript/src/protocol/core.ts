@@ -42,7 +42,7 @@ export interface Plan {
   stallMs?: number;
   /** Called just before each attempt is sent. Returns more fields of its request. */
   attempt?: () => object;
-  /** Returns fields that the call can do without. After `NOT_SUPPORTED`, all calls omit theirs for a while. */
+  /** Returns fields that the call omits if they might exceed a limit. After `NOT_SUPPORTED`, all calls omit theirs for a while. */
   extra?: (traceparent: string | undefined) => object | undefined;
   /** Awaited between a failed attempt and the next one. */
   recover?: () => Promise<void>;
@@ -290,9 +290,11 @@ export class Core {
     let extra = plan.extra && now() >= this.#noExtrasUntil ? plan.extra(trace?.parent) : undefined;
     const encoded = (): Buffer => encode(method.input, extra ? { ...request, ...extra } : request);
     let fixed = plan.attempt ? undefined : encoded();
-    const dropExtra = (): boolean => {
-      if (!extra) return false;
-      [extra, this.#noExtrasUntil] = [undefined, now() + NO_EXTRAS_MS];
+    const dropExtra = ({ code, facts }: Failure): boolean => {
+      const mightBeTooLarge = code === "INVALID" || (code === "RESOURCE_EXHAUSTED" && facts.final);
+      if (!extra || !(mightBeTooLarge || code === "NOT_SUPPORTED")) return false;
+      if (!mightBeTooLarge) this.#noExtrasUntil = now() + NO_EXTRAS_MS;
+      extra = undefined;
       fixed &&= encoded();
       return true;
     };
@@ -339,7 +341,7 @@ export class Core {
 
   async #retry<T>(
     { signal, timeoutMs = this.settings.timeoutMs }: Limits,
-    plan: Plan & { dropExtra?: () => boolean },
+    plan: Plan & { dropExtra?: (failure: Failure) => boolean },
     send: (route: Route, limitMs: number, movable: boolean, ticket?: Ticket) => Pending<T>,
     forever = false,
   ): Promise<T> {
@@ -405,7 +407,7 @@ export class Core {
           again = true;
         }
         // In the same session, because an earlier attempt might have happened.
-        if (code === "NOT_SUPPORTED" && route && !facts.ambiguous && plan.dropExtra?.()) continue;
+        if (route && !facts.ambiguous && plan.dropExtra?.(failure)) continue;
         if (!again) throw failure.toError(ambiguous, signal);
 
         if (facts.stalled || code === "TIMEOUT") {

@@ -2,8 +2,10 @@
 
 import copy
 import dataclasses
-from collections.abc import Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any, get_args
+
+from google.protobuf.message import Message
 
 from synod._core.convert import load
 from synod._core.link import Link
@@ -35,30 +37,36 @@ def new_records(count: int, id: str | None, headers: Mapping[str, str] | None) -
 
 
 async def push(link: Link, request: Request[queue_pb2.PushResponse]) -> queue_pb2.PushResponse:
-    """Executes a push. Its messages get the context of its span, unless the push would fail because of that."""
-    response = None
+    """Executes a push."""
+    response = await _write_traced(
+        link, request, lambda push: push.records or [push.records.add() for _ in push.values]
+    )
+    if len(response.results) < len(request.message.records):
+        raise SynodError(Code.NOT_SUPPORTED, "the node has ignored the ID and the headers: upgrade the group", True)
+    return response
+
+
+async def publish(link: Link, request: Request[stream_pb2.PublishResponse]) -> stream_pb2.PublishResponse:
+    """Executes a publication."""
+    return await _write_traced(link, request, lambda publication: publication.messages)
+
+
+async def _write_traced[R: Message](link: Link, request: Request[R], parts: Callable[[Any], Iterable[Any]]) -> R:
+    """Adds the context of the span to the headers of the parts of a request, unless the write would fail then."""
     if request.traceparent and now() >= link.untraced_until:
+        message = copy.deepcopy(request.message)
+        for part in parts(message):
+            if all(header.name != "traceparent" for header in part.headers):
+                part.headers.add(name="traceparent", value=request.traceparent)
         try:
-            response = await link.writer.write(_traced(request))
+            return await link.writer.write(dataclasses.replace(request, message=message))
         except SynodError as error:
             too_large = error.code is Code.RESOURCE_EXHAUSTED and getattr(error, "final", False)
             if error.may_have_happened or not (too_large or error.code in (Code.NOT_SUPPORTED, Code.INVALID)):
                 raise
             if error.code is Code.NOT_SUPPORTED:
                 link.untraced_until = now() + OMIT_SECONDS
-    if response is None:
-        response = await link.writer.write(request)
-    if len(response.results) < len(request.message.records):
-        raise SynodError(Code.NOT_SUPPORTED, "the node has ignored the ID and the headers: upgrade the group", True)
-    return response
-
-
-def _traced(request: Request[queue_pb2.PushResponse]) -> Request[queue_pb2.PushResponse]:
-    message = copy.deepcopy(request.message)
-    for record in message.records or [message.records.add() for _ in message.values]:
-        if all(header.name != "traceparent" for header in record.headers):
-            record.headers.add(name="traceparent", value=request.traceparent)
-    return dataclasses.replace(request, message=message)
+    return await link.writer.write(request)
 
 
 def selection(state: JobState) -> dict[str, Any]:

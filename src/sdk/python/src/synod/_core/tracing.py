@@ -34,7 +34,9 @@ class Span:
         """Ends the span."""
         if failure is not None:
             self._span.set_attribute("error.type", failure.value)
-            self._span.set_status(self._error)
+            # For most programs, missing data is a result.
+            if failure is not Code.NOT_FOUND:
+                self._span.set_status(self._error)
         self._span.end()
 
 

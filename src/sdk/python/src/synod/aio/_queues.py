@@ -474,7 +474,8 @@ class Stream[V = bytes](Configurable[StreamOptions]):
     async def publish_all(self, *messages: NewMessage, if_sequence: int | None = None) -> list[Published]:
         """Adds all messages or none. Raises CONFLICT if the last sequence number is not `if_sequence`."""
         new = [_new(self, message) for message in messages]
-        response = await self._write(rpc.Stream.Publish(messages=new, expected_sequence=if_sequence))
+        link, request = self._link, self._guarded(rpc.Stream.Publish(messages=new, expected_sequence=if_sequence))
+        response = await run(link, records.publish(link, request), request, write=True)
         return [Published(message.sequence, message.duplicate) for message in response.messages]
 
     async def get(self, sequence: int = 0, *, subject: str = "") -> StreamMessage[V] | None:
