@@ -1,8 +1,10 @@
 """A TCP proxy in front of a node, which loses data and breaks connections."""
 
 import contextlib
+import math
 import socket
 import threading
+import time
 
 
 class Proxy:
@@ -14,6 +16,7 @@ class Proxy:
         self.address = f"127.0.0.1:{self._listener.getsockname()[1]}"
         self.requests = self.replies = True
         self.refuses = False
+        self.request_bytes_per_second = math.inf
         self.sent = bytearray()
         self._acceptor = threading.Thread(target=self._accept, daemon=True)
         self._acceptor.start()
@@ -36,6 +39,7 @@ class Proxy:
             while data := source.recv(1 << 16):
                 if direction == "requests":
                     self.sent += data
+                    time.sleep(len(data) / self.request_bytes_per_second)
                 if getattr(self, direction):
                     sink.sendall(data)
             if getattr(self, direction):

@@ -16,6 +16,7 @@ from proxy import Proxy
 import synod
 from synod import Client
 from synod._core import failover
+from synod._core.link import Retry
 from synod._core.node import Node, _Batch
 from synod._core.runtime import current
 from synod._wire import rpc
@@ -282,3 +283,15 @@ def test_name_is_resolved(synod_group: Group) -> None:
     # This form of 127.0.0.1 needs the resolver, and has no other address.
     with synod.connect(f"127.1:{port}", timeout=PATIENCE) as client:
         assert client.group == "default/test"
+
+
+def test_ping_does_not_end_a_large_write_on_a_slow_link(
+    proxy: Proxy, synod_client: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(Retry, "limit", lambda _: PATIENCE)
+    monkeypatch.setattr(Retry, "movable", False)
+    value = os.urandom(280_000)
+    with through(proxy.address, synod_client) as client:
+        proxy.request_bytes_per_second = 40_000
+        client.map("files").put("new", value)
+    assert proxy.sent.count(value[:16]) == 1

@@ -1,14 +1,30 @@
 // Lost replies, broken connections and nodes that do not respond.
 
 import assert from "node:assert/strict";
-import { getEventListeners } from "node:events";
-import { test } from "node:test";
-import { setImmediate } from "node:timers/promises";
-import { block, equal, fails, Log, PATIENCE_MS, pluck, scenario, take, unavailable, until } from "./group.js";
+import { getEventListeners, once } from "node:events";
+import { type AddressInfo, connect as dial, createServer, type Socket } from "node:net";
+import { test, type TestContext } from "node:test";
+import { setImmediate, setTimeout } from "node:timers/promises";
+import {
+  block,
+  equal,
+  fails,
+  group,
+  Log,
+  PATIENCE_MS,
+  pluck,
+  scenario,
+  some,
+  take,
+  unavailable,
+  until,
+} from "./group.js";
 import { Proxy } from "./proxy.js";
 import { Batch } from "#internal/protocol/batch.js";
+import type { Method } from "#internal/protocol/connection.js";
 import { Core } from "#internal/protocol/core.js";
 import { Counter } from "#internal/gen/synod/counter/v1/counter_pb.js";
+import { Map as MapService } from "#internal/gen/synod/map/v1/map_pb.js";
 import { Group } from "#internal/gen/synod/group/v1/group_pb.js";
 import { Backoff } from "#internal/protocol/failover.js";
 import { Failure, noResponse } from "#internal/protocol/failure.js";
@@ -51,6 +67,61 @@ scenario("a write leaves a silent node before its attempt ends", async (direct, 
     await until(() => proxies.slice(0, 2).every((proxy) => proxy.calls.size === 0));
     return moves.some((message) => message.endsWith(`moving to node ${proxies[2]?.address}`));
   });
+});
+
+/** Returns the address of a link to the node that passes this many bytes per second in each direction. */
+async function slowLink(context: TestContext, rate: () => number): Promise<string> {
+  const sockets: Socket[] = [];
+  const copy = async (from: Socket, to: Socket): Promise<void> => {
+    for await (const data of from as AsyncIterable<Buffer>) {
+      for (let at = 0; at < data.length && rate() > 0; at += 4096) {
+        const part = data.subarray(at, at + 4096);
+        await setTimeout((1000 * part.length) / rate());
+        to.write(part);
+      }
+    }
+  };
+  const server = createServer((near) => {
+    const far = dial(Number(some(group.addresses[0]).split(":")[1]), "127.0.0.1");
+    sockets.push(near, far);
+    void Promise.allSettled([copy(near, far), copy(far, near)]);
+  });
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  context.after(() => [server.close(), ...sockets.map((socket) => socket.destroy())]);
+  return `127.0.0.1:${(server.address() as AddressInfo).port}`;
+}
+
+scenario("a ping ends a silent connection, but not one that transfers a large value", async (_, connect, context) => {
+  const [application, value] = ["slow-link", "x".repeat(300_000)];
+  await (await connect({ application })).map("files").put("old", value);
+  const primitive = { application, name: "files" };
+  const transfer = async (method: Method, request: object): Promise<void> => {
+    const core = new Core(resolveSettings({ addresses: await slowLink(context, () => 50_000) }, {}), {
+      logger: new Log(),
+    });
+    context.after(() => core.close());
+    let attempts = 0;
+    const attempt = (): object => {
+      // The first attempt can move to another connection.
+      assert.ok(++attempts <= 2, `${method.name} was interrupted`);
+      return {};
+    };
+    await core.call(method, { primitive, ...request }, limitsOf(undefined, PATIENCE_MS), {
+      stallMs: PATIENCE_MS,
+      attempt,
+    });
+  };
+  const silence = async (): Promise<void> => {
+    let rate = Infinity;
+    const watch = await (await connect({ addresses: await slowLink(context, () => rate) })).map("files").watch();
+    rate = 0;
+    await until(() => watch.stale);
+  };
+  await Promise.all([
+    transfer(MapService.method.put, { key: "new", value }),
+    transfer(MapService.method.get, { key: "old" }),
+    silence(),
+  ]);
 });
 
 test("a slow node gets a bounded number of connections", async (context) => {

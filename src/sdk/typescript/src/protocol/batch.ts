@@ -19,6 +19,7 @@ const IDLE_MS = 1000;
 type Request = Exclude<MessageInitShape<typeof wire.CallSchema>, wire.Call> & { request: Uint8Array };
 
 interface Waiter {
+  bytes: number;
   resolve: (response: Uint8Array) => void;
   reject: (failure: Failure) => void;
   /** Ends the attempt as if its time was over. */
@@ -51,6 +52,7 @@ export class Batch {
       clearTimeout(this.#idle);
       throw error;
     }
+    this.#call.unansweredBytes = () => this.#waiters.values().reduce((sum, { bytes }) => sum + bytes, 0);
     void this.#receive();
   }
 
@@ -71,7 +73,12 @@ export class Batch {
         reject(noResponse(this.connection.peer));
         cancel(true);
       };
-      this.#waiters.set(tag, { resolve, reject, interrupt: movable ? interrupt : undefined });
+      this.#waiters.set(tag, {
+        bytes: request.request.length,
+        resolve,
+        reject,
+        interrupt: movable ? interrupt : undefined,
+      });
     });
     if (!this.#watched) this.#watch();
     return { result, cancel };

@@ -7,7 +7,8 @@ import type { Credentials } from "./credentials.js";
 import { Failure, fromStatus } from "./failure.js";
 import * as grpc from "./grpc.js";
 import type { Endpoint } from "./settings.js";
-import { now, type Pending } from "./waiting.js";
+import { now, type Pending, TIMER_MAX_MS } from "./waiting.js";
+import { PING_MS, Watchdog } from "./watchdog.js";
 
 export type Method<I extends DescMessage = DescMessage, O extends DescMessage = DescMessage> = Omit<
   DescMethod,
@@ -18,12 +19,17 @@ export function pathOf(method: Method): string {
   return `/${method.parent.typeName}/${method.name}`;
 }
 
+/** Calls that wait without a limit are smaller than this. */
+const SMALL_BYTES = 32 << 10;
+
 const same = (bytes: Buffer): Buffer => bytes;
 
 /** A call. On the wire, unary and streaming calls differ only in their number of messages. */
 export class Call<O extends DescMessage> {
   /** The server has ended it without an error, and all its messages were read. */
   isComplete = false;
+  /** Returns the size of its requests that wait for a response within a time limit. */
+  unansweredBytes = (): number => 0;
   #end: Failure | "ok" | undefined;
   #wake: (() => void) | undefined;
   #canceled = false;
@@ -85,6 +91,7 @@ export class Connection {
   readonly target: string;
   readonly #client: grpc.Client;
   readonly #calls = new Set<Call<DescMessage>>();
+  readonly #watchdog: Watchdog;
   #retired = false;
   #closed: Failure | undefined;
 
@@ -105,13 +112,15 @@ export class Connection {
           checkServerIdentity: (_, certificate) => checkServerIdentity(host, certificate),
         })
       : grpc.credentials.createInsecure();
+    this.#watchdog = new Watchdog(credentials, () =>
+      this.#calls.size > 0 ? this.#calls.values().reduce((sum, call) => sum + call.unansweredBytes(), 0) : undefined,
+    );
     this.#client = new grpc.Client(`dns:${target}`, credentials, {
       // TLS allows no IP address as the server name. The certificate is still verified for `host`.
       ...(secure && { "grpc.ssl_target_name_override": isIP(host) ? "synod" : host }),
       "grpc.max_receive_message_length": 256 << 20,
-      // Pings end the streams and waiting calls of a paused node.
-      "grpc.keepalive_time_ms": 1000,
-      "grpc.keepalive_timeout_ms": 3000,
+      "grpc.keepalive_time_ms": PING_MS,
+      "grpc.keepalive_timeout_ms": TIMER_MAX_MS,
       // A connection of its own, so that a Service can choose another node.
       "grpc.use_local_subchannel_pool": 1,
       "grpc.enable_retries": 0,
@@ -130,6 +139,7 @@ export class Connection {
       if (this.#retired) this.retire();
     });
     this.#calls.add(call);
+    this.#watchdog.start();
     if (request) stream.write(request);
     if (method.methodKind !== "bidi_streaming") stream.end();
     return call;
@@ -141,6 +151,7 @@ export class Connection {
     request: Buffer,
   ): Pending<MessageShape<O>> {
     const call = this.start(method, metadata, request);
+    if (request.length > SMALL_BYTES) call.unansweredBytes = () => request.length;
     const result = (async () => {
       const response = await call.read();
       if (response && !(await call.read())) return response;

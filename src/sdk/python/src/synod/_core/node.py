@@ -239,15 +239,19 @@ class Node:
     ) -> R:
         """Makes one attempt on the stream of batches. A `movable` one ends early if another node replaces this one."""
         encoded = request.message.SerializeToString()
-        if len(encoded) > _BATCH_BYTES:
-            # A request that is too large for the node would end the stream for all calls.
-            return await self.unary(request, seconds, _session_metadata(ticket))
-        batch = self._batch
-        if batch is None or not batch.accepting or batch.stream.ended or batch.grant is not self.directory.grant:
-            if batch is not None:
-                batch.drain()
-            batch = self._batch = _Batch(self)
-        return request.response.FromString(await batch.call(request, encoded, seconds, ticket, movable))
+        self.channel.unanswered += len(encoded)
+        try:
+            if len(encoded) > _BATCH_BYTES:
+                # A request that is too large for the node would end the stream for all calls.
+                return await self.unary(request, seconds, _session_metadata(ticket))
+            batch = self._batch
+            if batch is None or not batch.accepting or batch.stream.ended or batch.grant is not self.directory.grant:
+                if batch is not None:
+                    batch.drain()
+                batch = self._batch = _Batch(self)
+            return request.response.FromString(await batch.call(request, encoded, seconds, ticket, movable))
+        finally:
+            self.channel.unanswered -= len(encoded)
 
 
 def _session_metadata(ticket: Ticket) -> Metadata:

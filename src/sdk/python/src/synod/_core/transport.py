@@ -36,6 +36,8 @@ _CALL_WINDOW, _CONNECTION_WINDOW = 1 << 20, 1 << 30
 _RESERVED_STREAMS = 64
 # Seconds of silence until a ping, and until the end of the connection. A paused node keeps its connections open.
 _PING_AFTER, _DEAD_AFTER = 2, 5
+# A ping waits behind the requests, so each second of their transfer at 64 kbit/s allows one more second of silence.
+_BYTES_PER_SECOND_MIN = 8000
 
 # The debug messages of this library contain headers, and so tokens.
 for _name in ("hpack.hpack", "hpack.table"):
@@ -141,7 +143,11 @@ class Call:
 
 
 class Channel(asyncio.Protocol):
-    """A connection to a server. It never reconnects."""
+    """A connection to a server. It never reconnects.
+
+    Attributes:
+        unanswered: The size of the requests that wait for a response within a time limit.
+    """
 
     _transport: asyncio.Transport
 
@@ -155,7 +161,7 @@ class Channel(asyncio.Protocol):
         self._calls: dict[int, Call] = {}
         self._blocked: dict[int, Call] = {}
         self._refusal = ""
-        self._silence = 0
+        self._silence = self.unanswered = 0
         self._timer: asyncio.TimerHandle | None = None
 
     def connection_made(self, transport: Any) -> None:
@@ -171,7 +177,7 @@ class Channel(asyncio.Protocol):
     def _tick(self) -> None:
         # Counting ticks, and not the time, keeps a pause of this process from looking like one of the server.
         self._silence += 1
-        if self._silence > _DEAD_AFTER:
+        if self._silence > _DEAD_AFTER + self.unanswered // _BYTES_PER_SECOND_MIN:
             self._fail("no response to a ping")
             return
         if self._silence == _PING_AFTER:
