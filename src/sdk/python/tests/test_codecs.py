@@ -1,5 +1,7 @@
 """Codecs, and values that they reject."""
 
+from decimal import Decimal
+
 import pytest
 from expect import fails, take
 
@@ -72,3 +74,5 @@ def test_wrong_codec_or_value_is_named(synod_client: Client) -> None:
         synod_client.map("users", "json")
     with fails("INVALID", "type object"):
         synod_client.map("users", JSON).put("a", object())
+    with fails("INVALID", "Decimal"):
+        synod_client.map("users", JSON).put("a", {"price": Decimal(1)})

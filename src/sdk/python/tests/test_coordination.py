@@ -118,6 +118,9 @@ def test_lock_all_takes_all_or_none(synod_client: Client) -> None:
         assert held.fences == {name: holder.fence for name, holder in holders.items()}
         assert [holder.shared for holder in holders.values()] == [False, False, True]
         synod_client.counter("guarded").fenced(held["a"]).increment()
+        for wrong in (held, held.fences["a"], None):
+            with fails("INVALID", "locks[name]"):
+                synod_client.counter("guarded").fenced(wrong)
     assert not any(synod_client.lock(name).info().holders for name in "abc")
 
 

@@ -24,6 +24,13 @@ scenario("lock excludes others and fences their writes", async (client) => {
   equal(pluck(await take(watch, 1), "fence"), [first.fence]);
 });
 
+scenario("a fence without its lock is rejected by name", async (client) => {
+  const held = await client.lockAll(["a", "b"]);
+  for (const ifFence of [some(held.fences[0]).fence, 0n, null, held, { lock: "a" }] as unknown[])
+    await fails("INVALID", client.value("v").set("", { ifFence } as object), /^ifFence is .*: use a held lock/);
+  await client.value("v").set("", { ifFence: some(held.fences[0]) });
+});
+
 scenario("an aborted acquisition leaves the queue", async (client) => {
   const lock = client.lock("deploy");
   const readers = [await lock.acquire({ mode: "read" }), await lock.acquire({ mode: "read" })];

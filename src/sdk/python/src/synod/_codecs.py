@@ -83,7 +83,9 @@ class Values:
             return encode(self._codec.encode(value))
         except Exception as error:
             message = f'invalid value of type {type(value).__name__} for the codec of "{self._primitive}"'
-            raise SynodError(Code.INVALID, f"{message}: {type(error).__name__}") from error
+            # The text of another codec's exception can contain the value, which must not get into a log.
+            cause = error if self._codec is JSON or self._codec is TEXT else type(error).__name__
+            raise SynodError(Code.INVALID, f"{message}: {cause}") from error
 
     def decode(self, values: Sequence[bytes], key: str = "", *, removed: bool = False) -> list[Any]:
         """Returns the values of stored bytes. `removed`: they are the result of a write."""

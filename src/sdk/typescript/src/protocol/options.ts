@@ -46,10 +46,17 @@ export function checked(options: CallOptions, own: object = CALL): Limits {
 /** As `checked`, for a kind of operations that share the names in `base`. */
 export function checkedWith(options: CallOptions, base: Names<CallOptions>, own: object = base): Limits {
   rejectUnknown(options, own, base);
+  if ("ifFence" in options) checkFence(options.ifFence);
   const { signal, timeoutMs } = options;
   if (signal !== undefined && !(signal instanceof AbortSignal)) throw invalid("signal", signal, "an AbortSignal");
   if (timeoutMs !== undefined) bounded("timeoutMs", timeoutMs, 1);
   return limitsOf(signal, timeoutMs);
+}
+
+function checkFence(given: unknown): void {
+  const { lock, fence } = Object(given) as { lock?: unknown; fence?: unknown };
+  if (typeof lock !== "string" || lock === "" || fence === undefined)
+    throw invalid("ifFence", given, "a held lock, a leadership, or { lock, fence }");
 }
 
 /** Also rejects a name whose value is `undefined`: `clear({ prefix })` must fail in each run of a program. */

@@ -185,6 +185,9 @@ class Primitive:
 
     def fenced(self, holder: Fenced) -> Self:
         """Returns a handle whose writes raise NOT_HELD after a later holder has written to the same partition."""
+        if not hasattr(holder, "name") or not hasattr(holder, "fence"):
+            choices = "a held lock, a leadership, a synod.Fence, or `locks[name]` for one of several locks"
+            raise SynodError(Code.INVALID, f"invalid holder of type {type(holder).__name__}: use {choices}")
         handle = copy.copy(self)
         handle._fence = build(reference_pb2.Fence, lock=holder.name, fence=holder.fence)
         return handle
