@@ -269,7 +269,8 @@ class Driver:
             case "lock.held":
                 return {"held": self._held[request["of"]].held}
             case "lock.release" | "election.resign":
-                await self._held[request["of"]].release()
+                if not await self._held[request["of"]].release() and request["op"] == "lock.release":
+                    raise synod.SynodError(synod.Code.NOT_HELD, "the lock was lost")
             case "election.campaign":
                 held = await client.election(name).campaign(request["candidate"], timeout=lease)
                 return {"term": self._keep(number, held)}

@@ -326,6 +326,9 @@ async function serve(client: Client, request: Request, signal: AbortSignal): Pro
       ok({ held: find(holds, request.of).held });
       return;
     case "lock.release":
+      if (!(await find(holds, request.of).release({ signal }))) throw new SynodError("NOT_HELD", "the lock was lost");
+      ok();
+      return;
     case "election.resign":
       await find(holds, request.of).release({ signal });
       ok();

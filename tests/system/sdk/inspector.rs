@@ -143,6 +143,22 @@ impl Inspector {
         .unwrap();
     }
 
+    /// Ends the ownership of the only holder.
+    pub(crate) async fn force_release(&self, kind: PrimitiveKind, name: &str) {
+        let get = lock::v1::GetRequest { primitive: named(name), fence: 0 };
+        let found = match kind {
+            PrimitiveKind::Lock => LockClient::new(self.channel(name)).get(get).await,
+            _ => SemaphoreClient::new(self.channel(name)).get(get).await,
+        };
+        let fence = found.unwrap().into_inner().holders[0].fence;
+        let release = lock::v1::ForceReleaseRequest { primitive: named(name), fence };
+        match kind {
+            PrimitiveKind::Lock => LockClient::new(self.channel(name)).force_release(release).await,
+            _ => SemaphoreClient::new(self.channel(name)).force_release(release).await,
+        }
+        .unwrap();
+    }
+
     /// Enters a candidate of the inspector.
     pub(crate) async fn enter(&self, name: &str, session: u64) {
         let mut enter = tonic::Request::new(election::v1::EnterRequest {

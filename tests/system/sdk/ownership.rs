@@ -1,11 +1,13 @@
-//! A client keeps its lock and its leadership while its program blocks, and notices their loss by its own clock.
+//! A client keeps its lock and its leadership while its program blocks, and notices their loss by its own clock, or at the release.
 
 use futures::future::join_all;
 use serde_json::json;
 use synod_harness::soon;
+use synod_types::PrimitiveKind::{Lock, Semaphore};
 
 use super::cluster::Cluster;
 use super::drivers::{self, Driver};
+use super::inspector::{Inspector, LONG_MS};
 use super::proxy::Mode;
 
 const LEASE_MS: u64 = 8_000;
@@ -60,4 +62,25 @@ async fn ownership_survives_a_blocked_program_and_ends_without_a_network() {
         },
     );
     join_all(successors).await;
+}
+
+#[tokio::test]
+async fn release_reports_a_loss_before_the_next_renewal() {
+    let cluster = Cluster::start().await;
+    let (inspector, drivers) = (Inspector::new(&cluster).await, drivers::connect(&cluster).await);
+    for driver in &drivers {
+        for (op, kind) in
+            [("lock.acquire", Lock), ("lock.acquireAll", Lock), ("semaphore.acquire", Semaphore)]
+        {
+            let name = format!("{}-{op}", driver.name);
+            let names = [name.clone(), format!("{name}-other")];
+            let request =
+                json!({"name": name, "names": names, "limit": 1, "leaseMs": LONG_MS, "waitMs": LONG_MS});
+            let (id, acquired, _) = driver.begin(op, request).await;
+            acquired.unwrap();
+            inspector.force_release(kind, &name).await;
+            let error = driver.call("lock.release", json!({"of": id})).await.expect_err(&name);
+            assert_eq!(error["code"], "NOT_HELD", "{name}: {error}");
+        }
+    }
 }
