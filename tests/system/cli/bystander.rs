@@ -8,12 +8,13 @@ use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::future::join_all;
 use synod_client::{Client, Group, Ownership};
-use synod_harness::{DEADLINE, endpoint, ports};
+use synod_harness::{DEADLINE, endpoint, eventually, ports};
 use synod_proto::atomix_v4::map::v1 as atomix;
 use synod_proto::etcd::etcdserverpb::{self as etcd, kv_client::KvClient, watch_client::WatchClient};
 use synod_proto::map::v1::{self as map, map_client::MapClient};
 use synod_proto::primitive::v1::PrimitiveReference;
 use synod_tests::running::Dev;
+use tokio::sync::{Mutex, MutexGuard};
 use tokio::task::JoinSet;
 use tokio::time::{interval, sleep, timeout};
 use tonic::transport::Channel;
@@ -33,6 +34,9 @@ const FLOOD: &str = "default";
 
 /// The flood gives up sooner than the bystander.
 const FLOOD_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A flood takes all CPU time that it gets. Beside further floods, the nodes of a small host starve, whatever their queues do.
+static ONE_FLOOD: Mutex<()> = Mutex::const_new(());
 
 /// How the requests of an application reach the leader.
 #[derive(Clone)]
@@ -127,10 +131,12 @@ struct Shared {
     /// The connections to each node. The flood and the bystander have one each.
     flood: Vec<Channel>,
     quiet: Vec<Channel>,
+    _turn: MutexGuard<'static, ()>,
 }
 
 impl Shared {
     async fn start() -> Self {
+        let turn = ONE_FLOOD.lock().await;
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("group.yaml");
         let spec = "{partitions: 1, replicas: 3, etcd: {}, limits: {applicationBytes: 48Mi}}";
@@ -143,7 +149,7 @@ impl Shared {
         dev.make_leader("node-0").await;
         let nodes = dev.state().groups.remove(0).nodes;
         let channels = || nodes.iter().map(|node| connect(node.ports.client)).collect();
-        Self { flood: channels(), quiet: channels(), synod: Synod::of(dir, dev) }
+        Self { flood: channels(), quiet: channels(), synod: Synod::of(dir, dev), _turn: turn }
     }
 
     async fn session(&self, application: &str) -> (Client, Group) {
@@ -194,7 +200,8 @@ impl Shared {
         drop(writes);
         std::fs::remove_file(speed).unwrap();
         self.synod.wait_until("status", |it| !it.to_string().contains("overloaded")).await;
-        path.put("0".to_owned(), value()).await.unwrap();
+        // The queue can still expect the slow disk for the next write of the flood.
+        eventually("the flood can write again", async || path.put("0".to_owned(), value()).await).await;
 
         let reads = Flood::start(&path, READERS, |path, _| async move { path.get("0".to_owned()).await });
         while reads.successes() < 10 * READERS {
