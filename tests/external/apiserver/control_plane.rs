@@ -307,6 +307,8 @@ impl ControlPlane {
         let mut operator = Command::new(synod_tests::running::binary());
         operator.args(["operator", "--name", name]);
         operator.env("SYNOD_IMAGE", "localhost/synod:test").envs(variables.iter().copied());
+        // The chart gives the console a fixed port, which only one operator of this host could have.
+        operator.env_remove("SYNOD_CONSOLE_LISTEN");
         operator.args(["--controller-listen", &controller, "--health-listen", &health]).args(arguments);
         operator.env("KUBECONFIG", kubeconfig);
         let process = Process::start(&mut operator, &self.dir.path().join("operator.log"));
