@@ -159,8 +159,10 @@ fn upgrade_waits_until_a_program_with_a_token_can_keep_its_keyspace_with_etcd_au
     let _cluster = EmptyCluster::new(&namespace);
     install_release(&namespace, &terminal, "  etcd: {access: Open, plainText: true}\n");
     let address = namespace.kubectl(&["get", "pod/sample-p0-0", "--output=jsonpath={.status.podIP}"]);
-    let etcdctl =
-        format!("'{}' --endpoints {address}:2379 --command-timeout 60s", local::tool("etcdctl").display());
+    let etcdctl = format!(
+        "'{}' --endpoints {address}:2379 --command-timeout 60s",
+        local::tool("etcd").with_file_name("etcdctl").display()
+    );
     terminal.run(&format!(
         "{etcdctl} put key value; {etcdctl} user add root:secret; {etcdctl} user grant-role root root; {etcdctl} auth enable"
     ));
@@ -169,7 +171,7 @@ fn upgrade_waits_until_a_program_with_a_token_can_keep_its_keyspace_with_etcd_au
         |pod: &str| namespace.run_pod(pod, &image, &["keyspace", "get", "etcd", "key", "--timeout=60s"]);
 
     terminal.run(&format!("TAG={VERSION}\n{upgrade}"));
-    namespace.wait_for_message("sample", "UpgradeWarning", "True", "has etcd's Auth");
+    namespace.wait(GROUP, |group| condition(group, "UpgradeWarning").2.contains("has etcd's Auth"));
     let (_, reason, message) = condition(&namespace.get(GROUP), "UpgradeWarning");
     assert_eq!(reason, "UpgradeHeld", "{message}");
     let set = namespace.get("statefulset/sample-p0");
