@@ -16,6 +16,7 @@ const OPTIONS: &[&str] = &[SERVICE, "--dial-timeout=60s", "--command-timeout=60s
 const SETTINGS: &str =
     "  etcd: {awaitImport: true, access: Open, plainText: true, advertiseUrls: ['http://etcd:2379']}\n";
 
+/// A retired etcd ends the watch of etcdctl after three election timeouts. On a busy host, its pod needs that long to stop.
 const ETCD: &str = "
 apiVersion: v1
 kind: Service
@@ -38,7 +39,8 @@ spec:
       containers:
       - name: etcd
         image: localhost/etcd:e2e
-        args: ['--data-dir=/data/etcd', '--listen-client-urls=http://0.0.0.0:2379', '--advertise-client-urls=http://etcd:2379']
+        args: ['--data-dir=/data/etcd', '--listen-client-urls=http://0.0.0.0:2379', '--advertise-client-urls=http://etcd:2379',
+          '--heartbeat-interval=1000', '--election-timeout=10000']
         readinessProbe: {tcpSocket: {port: 2379}, periodSeconds: 1}
         securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
         volumeMounts: [{name: data, mountPath: /data}]
