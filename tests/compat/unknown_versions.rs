@@ -181,8 +181,8 @@ fn newer_files_that_the_start_does_not_need_are_kept() {
 #[test]
 fn newer_content_in_known_formats_is_kept() {
     check([
-        (|dir| raise_level(dir, true), "feature level 6"),
-        (|dir| raise_level(dir, false), "feature level 6"),
+        (|dir| raise_level(dir, true), "feature level 7"),
+        (|dir| raise_level(dir, false), "feature level 7"),
         (add_section, "section 200"),
     ]);
 }

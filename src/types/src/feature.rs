@@ -161,6 +161,20 @@ features! {
         /// An import can add the duplicate windows of messages that have left their queue.
         WindowImport,
     }
+    6 => {
+        /// Fencing tokens follow the clock, so that they also rise after a rollback of the volumes.
+        TokensByClock,
+        /// An increment that would overflow fails, unless it asks to wrap.
+        CheckedCounters,
+        /// An undo translates times, and evicts no entry, ends no follower and outdates no token.
+        HarmlessUndo,
+        /// A stream keeps the messages that wait for consumers, or counts those that it discards.
+        UnreadMessages,
+        /// A change of options can require that the stored options are those that the caller has read.
+        ExpectedOptions,
+        /// The error of a transaction with too many operations says that the limit is for one partition.
+        NamedTransactionLimit,
+    }
 }
 
 impl FeatureLevel {

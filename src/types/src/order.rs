@@ -58,7 +58,7 @@ impl FeatureLevel {
     pub const FIRST: Self = Self(1);
 
     /// The highest level that this version supports.
-    pub const LATEST: Self = Self(5);
+    pub const LATEST: Self = Self(6);
 }
 
 macro_rules! counting {

@@ -203,12 +203,7 @@ fn work_at(level: FeatureLevel) -> [u64; 20] {
         (machine.level, machine.session) = (level, SessionId(1));
         let primitive = machine.create_on_first_use(kind, "p");
         let mut random = SeededRandom::new(1);
-        // The samples of a released level must leave out the commands and fields of later levels.
-        let samples = match level.get() {
-            ..=3 => Samples::of_level_3(),
-            4 => Samples::of_level_4(),
-            _ => Samples::default(),
-        };
+        let samples = Samples::of_level(level);
         for number in 0..300 {
             let sample = samples.command(kind, machine.index.get(), &mut |bound| random.below(bound));
             for command in [typical::commands(kind, number).0].into_iter().chain(sample.map(make_plausible)) {
@@ -222,7 +217,7 @@ fn work_at(level: FeatureLevel) -> [u64; 20] {
 }
 
 /// The work of the test above, for each level from 2 and each type.
-const WORK: [[u64; 20]; 4] = [
+const WORK: [[u64; 20]; 5] = [
     [
         1_153_125, 1_845_883, 2_161_009, 2_615_465, 5_082_813, 18_507_028, 1_511_000, 2_163_998, 2_685_260,
         3_251_285, 3_136_978, 5_480_872, 2_691_526, 4_576_405, 2_903_421, 2_520_654, 6_861_899, 6_525_093,
@@ -236,6 +231,11 @@ const WORK: [[u64; 20]; 4] = [
     [
         1_274_964, 1_845_883, 2_161_009, 2_615_465, 5_084_200, 18_507_028, 1_511_000, 2_163_998, 2_685_260,
         3_251_285, 3_271_109, 5_485_241, 2_693_812, 4_226_561, 2_903_421, 2_520_654, 6_861_899, 6_525_093,
+        2_252_764, 9_933_591,
+    ],
+    [
+        1_274_964, 1_845_883, 2_374_228, 2_615_465, 5_084_200, 18_507_028, 1_511_000, 2_163_998, 2_685_260,
+        3_251_285, 3_170_320, 5_485_241, 2_693_812, 4_226_601, 2_903_421, 2_520_654, 6_861_899, 6_525_093,
         2_252_764, 9_933_591,
     ],
     [

@@ -38,6 +38,9 @@ const LEVEL_4: [(&str, i32); 10] = [
 const LEVEL_5: [&str; 5] =
     ["map_expire", "map_put_keep_ttl", "map_update_keep_ttl", "queue_set_paused", "queue_add_windows"];
 
+/// The fields that feature level 6 has added to commands and options, by the full name of their message.
+const LEVEL_6: &[(&str, i32)] = &[];
+
 fn needs_level_4(message: &str, field: i32) -> bool {
     LEVEL_4.iter().any(|(name, first)| *name == message && field >= *first)
 }
@@ -109,8 +112,8 @@ impl Samples {
         let mut of_kind = operations(message, kind);
         // A step of a transfer needs a second partition, which ends it.
         of_kind.retain(|field| !field.name().ends_with("_transfer"));
-        of_kind.retain(|field| !(self.is_level_3 && needs_level_4(field.type_name(), 0)));
-        of_kind.retain(|field| !(self.is_released && LEVEL_5.contains(&field.name())));
+        of_kind.retain(|field| !(self.is_below(4) && needs_level_4(field.type_name(), 0)));
+        of_kind.retain(|field| !(self.is_below(5) && LEVEL_5.contains(&field.name())));
         let field = of_kind.get(usize::try_from(random(of_kind.len() as u64)).ok()?)?;
         let mut encoded = Vec::new();
         self.field(field, index, random, &mut encoded);
@@ -129,9 +132,12 @@ impl Samples {
             if is_choice(&field) && chosen != Some(field.number()) {
                 continue;
             }
+            if self.is_below(6) && LEVEL_6.contains(&(name, field.number())) {
+                continue;
+            }
             // Most requests must also work on a partition whose level is held.
             let is_added = needs_level_4(name, field.number()) && !needs_level_4(name, 0);
-            if is_added && (self.is_level_3 || random(3) != 0) {
+            if is_added && (self.is_below(4) || random(3) != 0) {
                 continue;
             }
             // An expected number is seldom right, so most requests have none.

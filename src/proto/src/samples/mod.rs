@@ -23,7 +23,7 @@ pub mod typical;
 mod value;
 
 use bytes::Bytes;
-use synod_types::PrimitiveKind;
+use synod_types::{FeatureLevel, PrimitiveKind};
 
 pub use self::descriptors::Random;
 pub use self::large::Large;
@@ -105,9 +105,8 @@ pub struct Samples {
     acquisitions: u64,
     values: u64,
     guards: u64,
-    is_level_3: bool,
-    /// Whether the commands of feature level 5 are left out.
-    is_released: bool,
+    /// `None` for the latest level.
+    level: Option<FeatureLevel>,
 }
 
 impl Samples {
@@ -116,16 +115,13 @@ impl Samples {
         Self { mix, ..Self::default() }
     }
 
-    /// Internal: a generator whose [commands](Samples::command) are those of the release with feature level 3.
-    #[doc(hidden)]
-    pub fn of_level_3() -> Self {
-        Self { is_level_3: true, ..Self::of_level_4() }
+    /// A generator whose [commands](Samples::command) and options leave out what later feature levels have added.
+    pub fn of_level(level: FeatureLevel) -> Self {
+        Self { level: Some(level), ..Self::default() }
     }
 
-    /// Internal: as [`Samples::of_level_3`], for feature level 4.
-    #[doc(hidden)]
-    pub fn of_level_4() -> Self {
-        Self { is_released: true, ..Self::default() }
+    fn is_below(&self, level: u32) -> bool {
+        self.level.is_some_and(|own| own.get() < level)
     }
 
     /// Records the version or fencing token of a response, if it has one.

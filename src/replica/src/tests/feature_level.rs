@@ -121,7 +121,7 @@ fn replica_rejects_state_with_higher_level() {
     assert_eq!(error.code(), ErrorCode::NotSupported);
     assert_eq!(
         error.message(),
-        "this version of Synod does not support feature level 5 of the partition, only up to 4: update Synod on this node"
+        "this version of Synod does not support feature level 6 of the partition, only up to 5: update Synod on this node"
     );
 }
 
