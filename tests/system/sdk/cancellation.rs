@@ -180,7 +180,7 @@ impl Attempt<'_> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[cfg_attr(short_effort, ignore = "needs the full effort")]
 async fn canceled_operations_leave_nothing_held() {
-    let cluster = Cluster::start().await;
+    let cluster = Cluster::steady().await;
     let (inspector, mut choices, mut used) = (Inspector::new(&cluster).await, Choices::new(), Vec::new());
     let drivers = drivers::connect(&cluster).await;
     for driver in &drivers {

@@ -31,6 +31,7 @@ pub(crate) struct Cluster {
     /// For each node, that of its port for other replicas.
     peer_proxies: Vec<watch::Sender<Mode>>,
     pub(crate) grants: Arc<Grants>,
+    has_steady_leaders: bool,
 }
 
 impl Cluster {
@@ -38,15 +39,24 @@ impl Cluster {
         Self::with_limits(Limits::default()).await
     }
 
+    /// For a test in which no node fails. Its leaders outlast a stall of the host, which also stops the proxies between replicas.
+    pub(crate) async fn steady() -> Self {
+        Self::new(Limits::default(), true).await
+    }
+
     pub(crate) async fn with_limits(limits: Limits) -> Self {
+        Self::new(limits, false).await
+    }
+
+    async fn new(limits: Limits, has_steady_leaders: bool) -> Self {
         // The first call builds the driver. Later, that would block the proxies, and cut off the replicas.
         synod_tests::running::rust_driver();
         let mut group = ProcessGroup::default().with_tls(&format!("synod://{GROUP}/0"));
         group.settings.partitions = PARTITIONS;
         group.settings.limits = Some((&limits).into());
         let peer_proxies = NODES.map(|_| watch::Sender::new(Mode::Pass)).collect();
-        let mut cluster =
-            Self { group, proxies: watch::Sender::new(Mode::Pass), peer_proxies, grants: Arc::default() };
+        let proxies = watch::Sender::new(Mode::Pass);
+        let mut cluster = Self { group, proxies, peer_proxies, grants: Arc::default(), has_steady_leaders };
         let ca = cluster.group.ca().clone();
         std::fs::write(cluster.ca_file(), ca.pem()).unwrap();
         for node in NODES {
@@ -158,6 +168,7 @@ impl Cluster {
         let (own, peer) = (self.proxy(node), self.peer_proxy(node));
         let others: Vec<_> =
             (0..REPLICAS).map(|replica| format!("{}:61{{partition}}{replica}", own.ip())).collect();
+        let election_timeout = self.has_steady_leaders.then_some("--election-timeout-ms=8000");
         self.group.configure(move |command| {
             command.program = Command::new(binary());
             command.arguments = vec![
@@ -166,6 +177,7 @@ impl Cluster {
                 format!("--peer-address={peer}"),
                 format!("--partition-addresses={}", others.join(",")),
             ];
+            command.arguments.extend(election_timeout.map(String::from));
         });
         self.group.start(node).await;
     }

@@ -102,7 +102,7 @@ async fn only_deadly_jobs_die(cluster: &Cluster, inspector: &Inspector, client: 
 #[tokio::test]
 #[cfg_attr(short_effort, ignore = "needs the full effort")]
 async fn of_1000_jobs_only_the_5_that_crash_their_worker_die() {
-    let cluster = Cluster::start().await;
+    let cluster = Cluster::steady().await;
     let (inspector, clients) = (Inspector::new(&cluster).await, drivers::names());
     let kinds: &[PrimitiveKind] = if synod_effort::is_full() { &[Queue, Stream] } else { &[Queue] };
     let all = clients.iter().flat_map(|client| kinds.iter().map(move |kind| (client, *kind)));

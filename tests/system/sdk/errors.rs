@@ -34,7 +34,7 @@ async fn call_without_a_quorum_reports_the_outage_although_its_last_grant_has_ex
 
 #[tokio::test]
 async fn clients_agree_on_errors_and_cursors() {
-    let cluster = Cluster::start().await;
+    let cluster = Cluster::steady().await;
     for (driver, first) in drivers::start(&cluster, &[("SYNOD_TOKEN", "wrong")]).await {
         assert_eq!(
             (&first["error"]["code"], &first["error"]["retryable"]),

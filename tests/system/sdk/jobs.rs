@@ -173,7 +173,7 @@ async fn excused_delivery_does_not_advance_the_backoff(
 
 #[tokio::test]
 async fn workers_survive_their_functions_and_count_only_failures() {
-    let cluster = Cluster::start().await;
+    let cluster = Cluster::steady().await;
     let (inspector, drivers) = (Inspector::new(&cluster).await, drivers::connect(&cluster).await);
     let all = drivers.iter().flat_map(|driver| [(driver, Queue), (driver, Stream)]);
     join_all(all.map(async |(driver, kind)| {

@@ -100,7 +100,7 @@ async fn time_limit_passes_the_leadership_on(inspector: &Inspector, driver: &Dri
 
 #[tokio::test]
 async fn leader_loops_resign_or_campaign_again_however_their_functions_end() {
-    let cluster = Cluster::start().await;
+    let cluster = Cluster::steady().await;
     let (inspector, drivers) = (Inspector::new(&cluster).await, drivers::connect(&cluster).await);
     join_all(drivers.iter().map(async |driver| {
         tokio::join!(

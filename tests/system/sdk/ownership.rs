@@ -14,7 +14,7 @@ const LEASE_MS: u64 = 8_000;
 
 #[tokio::test]
 async fn ownership_survives_a_blocked_program_and_ends_without_a_network() {
-    let cluster = Cluster::start().await;
+    let cluster = Cluster::steady().await;
     let drivers = drivers::connect(&cluster).await;
     let acquire = |driver: &Driver, wait_ms: u64| json!({"name": format!("lock-{}", driver.name), "leaseMs": LEASE_MS, "waitMs": wait_ms});
     let campaign = |driver: &Driver, candidate| json!({"name": driver.name, "candidate": candidate, "timeoutMs": LEASE_MS});
@@ -66,7 +66,7 @@ async fn ownership_survives_a_blocked_program_and_ends_without_a_network() {
 
 #[tokio::test]
 async fn release_reports_a_loss_before_the_next_renewal() {
-    let cluster = Cluster::start().await;
+    let cluster = Cluster::steady().await;
     let (inspector, drivers) = (Inspector::new(&cluster).await, drivers::connect(&cluster).await);
     for driver in &drivers {
         for (op, kind) in

@@ -94,7 +94,7 @@ async fn invalid_records_store_nothing(inspector: &Inspector, driver: &Driver) {
 
 #[tokio::test]
 async fn jobs_are_found_retried_and_canceled_by_their_ids() {
-    let cluster = Cluster::start().await;
+    let cluster = Cluster::steady().await;
     let (inspector, drivers) = (Inspector::new(&cluster).await, drivers::connect(&cluster).await);
     join_all(drivers.iter().zip(drivers.iter().cycle().skip(1)).map(async |(producer, other)| {
         tokio::join!(

@@ -47,6 +47,8 @@ async fn long_jobs_keep_their_messages_and_finish_after_the_stop(
     driver: &Driver,
     kind: PrimitiveKind,
 ) {
+    // The extensions of a worker can be late by a little over half of this.
+    const TIMEOUT: Duration = Duration::from_secs(16);
     let (name, timeout_ms) = (format!("{}-{kind}-long", driver.name), TIMEOUT.as_millis() as u64);
     if kind == Stream {
         inspector.create_consumer(&name, timeout_ms).await;
@@ -55,7 +57,7 @@ async fn long_jobs_keep_their_messages_and_finish_after_the_stop(
     let mut worker = start(driver, kind, &name, timeout_ms, LONG_MS).await;
     let jobs = [started(&mut worker).await.0, started(&mut worker).await.0];
     // The length of the jobs.
-    sleep(TIMEOUT + TIMEOUT / 4).await;
+    sleep(TIMEOUT + Duration::from_secs(2)).await;
     assert_eq!(inspector.drain(kind, &name, 3).await, [(5, 0), (6, 0), (7, 0)], "{name}");
     worker.cancel().await;
     let returned = inspector.drain(kind, &name, 3).await;
@@ -155,7 +157,7 @@ async fn jobs_succeed_once_and_run_only_within_their_timeout_through_an_outage()
 
 #[tokio::test]
 async fn workers_extend_retry_and_return_what_they_have_not_started() {
-    let cluster = Cluster::start().await;
+    let cluster = Cluster::steady().await;
     let (inspector, drivers) = (Inspector::new(&cluster).await, drivers::connect(&cluster).await);
     let all = drivers.iter().flat_map(|driver| [(driver, Queue), (driver, Stream)]);
     join_all(all.map(async |(driver, kind)| {
