@@ -51,6 +51,11 @@ impl Error {
         Self(synod_types::Error::new(ErrorCode::Invalid, message).with_field(PARTITIONS, None))
     }
 
+    /// Whether an increment was rejected because of its result.
+    pub(crate) fn is_overflow(&self) -> bool {
+        self.0.fields().iter().any(|field| field.name == "delta")
+    }
+
     /// Whether this is [`Error::other_partitions`].
     pub(crate) fn has_other_partitions(&self) -> bool {
         self.0.fields().iter().any(|field| field.name == PARTITIONS)

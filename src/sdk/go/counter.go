@@ -8,7 +8,7 @@ import (
 	"github.com/synod-dev/synod/src/sdk/go/internal/pb/typespb"
 )
 
-// Counter is a 64-bit signed integer, initially 0. Arithmetic wraps around.
+// Counter is a 64-bit signed integer, initially 0. An overflow fails with ErrInvalid, and the value stays.
 type Counter struct{ expiring }
 
 // Counter returns the counter with a name.

@@ -162,8 +162,10 @@ features! {
         WindowImport,
     }
     6 => {
-        /// Fencing tokens follow the clock, so that they also rise after a rollback of the volumes.
+        /// Each new leader advances the index to the clock, so fencing tokens also rise after a rollback of the volumes.
         TokensByClock,
+        /// The first revision of a keyspace can follow the clock until an import replaces it.
+        ProvisionalRevisions,
         /// An increment that would overflow fails, unless it asks to wrap.
         CheckedCounters,
         /// An undo translates times, and evicts no entry, ends no follower and outdates no token.

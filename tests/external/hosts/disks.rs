@@ -441,7 +441,7 @@ fn f15_watch_continues_on_a_node_whose_disk_hangs() {
         let endpoint = Endpoint::from_shared(format!("http://{}", cluster.view.nodes[node].client)).unwrap();
         let mut client = CounterClient::new(endpoint.connect().await.unwrap());
         let primitive = Some(PrimitiveReference { name: "watched".into(), ..Default::default() });
-        let increment = counter::IncrementRequest { primitive: primitive.clone(), delta: 1 };
+        let increment = counter::IncrementRequest { primitive: primitive.clone(), delta: 1, wrap: false };
         client.increment(increment.clone()).await.unwrap();
         let watch = client.watch(counter::WatchRequest { primitive, after_position: 0 }).await;
         let mut watch = watch.unwrap().into_inner();

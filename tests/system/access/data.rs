@@ -291,7 +291,8 @@ async fn top_has_only_the_names_of_applications_that_the_user_can_read() {
     for application in ["cart", "till"] {
         let primitive =
             PrimitiveReference { application: application.into(), name: "hits".into(), ..Default::default() };
-        let request = synod_proto::counter::v1::IncrementRequest { primitive: Some(primitive), delta: 1 };
+        let request =
+            synod_proto::counter::v1::IncrementRequest { primitive: Some(primitive), delta: 1, wrap: false };
         let mut counters = synod_proto::counter::v1::counter_client::CounterClient::new(channel.clone());
         counters.increment(with_grant(request, Some(&everything))).await.unwrap();
     }

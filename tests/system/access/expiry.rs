@@ -156,7 +156,7 @@ async fn rejected_writes_have_no_effect(ca: &Certificates, channel: &Channel, na
     let write_until_rejected = async |_| {
         let mut written = 0;
         loop {
-            let request = IncrementRequest { primitive: named(name), delta: 1 };
+            let request = IncrementRequest { primitive: named(name), delta: 1, wrap: false };
             match counter.clone().increment(with_grant(request, Some(&brief))).await {
                 Ok(_) => written += 1,
                 Err(status) if status.code() == Code::Unauthenticated => return written,

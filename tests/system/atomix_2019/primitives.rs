@@ -213,6 +213,9 @@ async fn counter_counts() {
     call!(counter, same close CloseRequest { delete: false });
     // A counter needs no session.
     assert_eq!(call!(counter, next increment IncrementRequest { delta: 1 }).next_value, 9);
+    let wrapped = call!(counter, next increment IncrementRequest { delta: i64::MAX });
+    assert_eq!((wrapped.previous_value, wrapped.next_value), (9, i64::MIN + 8));
+    assert_eq!(call!(counter, next decrement DecrementRequest { delta: 9 }).next_value, i64::MAX);
 }
 
 pub(crate) type Lock = Primitive<LockServiceClient<Channel>>;

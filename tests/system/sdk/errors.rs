@@ -105,3 +105,24 @@ async fn clients_agree_on_errors_and_cursors() {
         request["cursor"] = line["event"]["cursor"].clone();
     }
 }
+
+#[tokio::test]
+async fn counter_that_would_overflow_fails_and_keeps_its_value() {
+    let cluster = Cluster::start().await;
+    let group = cluster.client().build().await.unwrap().default_group().await.unwrap();
+    for (number, driver) in drivers::connect_with(&cluster, &[]).await.into_iter().enumerate() {
+        let name = format!("full-{number}");
+        let counter = group.counter(&name);
+        counter.set(i64::MAX).await.unwrap();
+        let error = driver
+            .call("counter.increment", json!({"name": name, "delta": 1}))
+            .await
+            .expect_err(&driver.name);
+        assert_eq!(
+            (&error["code"], counter.get().await),
+            (&json!("INVALID"), Ok(i64::MAX)),
+            "{}",
+            driver.name
+        );
+    }
+}

@@ -44,7 +44,7 @@ async fn trace_id_is_in_the_log_of_slow_requests() {
         let primitive = Some(PrimitiveReference { name: name_on(1, "n"), ..Default::default() });
         let call = Call {
             method: "/synod.counter.v1.Counter/Increment".into(),
-            request: IncrementRequest { primitive, delta: 1 }.encode_to_vec().into(),
+            request: IncrementRequest { primitive, delta: 1, wrap: false }.encode_to_vec().into(),
             trace_id: TRACE_ID.to_vec().into(),
             ..Default::default()
         };

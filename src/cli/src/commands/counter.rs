@@ -28,13 +28,13 @@ pub(super) enum Verb {
         #[arg(long, value_name = "NUMBER", allow_negative_numbers = true)]
         if_value: Option<i64>,
     },
-    /// Add to the value and print the result, which wraps around on overflow.
+    /// Add to the value and print the result; fails on overflow.
     Increment {
         /// Number to add.
         #[arg(long, value_name = "NUMBER", default_value_t = 1, allow_negative_numbers = true)]
         by: i64,
     },
-    /// Subtract from the value and print the result, which wraps around on overflow.
+    /// Subtract from the value and print the result; fails on overflow.
     Decrement {
         /// Number to subtract.
         #[arg(long, value_name = "NUMBER", default_value_t = 1, allow_negative_numbers = true)]

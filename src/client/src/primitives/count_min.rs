@@ -63,7 +63,7 @@ impl CountMin {
         self.handle.configure(OfType::CountMin(wire::Options { width, depth })).await
     }
 
-    /// Adds to the counts of items. Returns the new estimate for each. A count stops at [`u32::MAX`].
+    /// Adds to the counts of items. Returns the new estimate for each. Fails if one would exceed [`u32::MAX`].
     ///
     /// # Errors
     /// See [`Error`](crate::Error).

@@ -14,7 +14,7 @@ use crate::events::Events;
 use crate::handle::handle;
 
 handle! {
-    /// A signed 64-bit integer that all clients of the application share. It starts at 0 and wraps around on overflow.
+    /// A signed 64-bit integer that all clients of the application share. It starts at 0.
     ///
     /// An operation that returns `Ok` has counted exactly once, even if the client had to send it several times. After
     /// an error, [`Error::may_have_happened`](crate::Error::may_have_happened) tells whether it might have counted.
@@ -72,9 +72,23 @@ impl Counter {
     /// Adds `delta`, which can be negative, and returns the new number.
     ///
     /// # Errors
-    /// See [`Error`](crate::Error).
+    /// [`ErrorCode::Invalid`](synod_types::ErrorCode::Invalid) if the result overflows. See also [`Error`](crate::Error).
     pub async fn increment(&self, delta: i64) -> Result<i64> {
-        let increment = Write::CounterIncrement(wire::IncrementRequest { primitive: None, delta });
+        self.add(delta, false).await
+    }
+
+    /// Internal: as [`Counter::increment`], but an overflow wraps around.
+    #[doc(hidden)]
+    pub async fn increment_wrapping(&self, delta: i64) -> Result<i64> {
+        // Below feature level 6, the first attempt wraps around, and `wrap` would be rejected.
+        match self.add(delta, false).await {
+            Err(error) if error.is_overflow() => self.add(delta, true).await,
+            result => result,
+        }
+    }
+
+    async fn add(&self, delta: i64, wrap: bool) -> Result<i64> {
+        let increment = Write::CounterIncrement(wire::IncrementRequest { primitive: None, delta, wrap });
         let response: wire::IncrementResponse =
             self.handle.write(self.handle.name_partition(), increment).await?;
         Ok(response.value)
@@ -83,9 +97,10 @@ impl Counter {
     /// Subtracts `delta`, which can be negative, and returns the new number.
     ///
     /// # Errors
-    /// See [`Error`](crate::Error).
+    /// [`ErrorCode::Invalid`](synod_types::ErrorCode::Invalid) if the result overflows. See also [`Error`](crate::Error).
     pub async fn decrement(&self, delta: i64) -> Result<i64> {
-        let decrement = Write::CounterDecrement(wire::DecrementRequest { primitive: None, delta });
+        let decrement =
+            Write::CounterDecrement(wire::DecrementRequest { primitive: None, delta, wrap: false });
         let response: wire::DecrementResponse =
             self.handle.write(self.handle.name_partition(), decrement).await?;
         Ok(response.value)

@@ -6,14 +6,28 @@ use synod_proto::atomix_2019::counter::counter_service_server::CounterService;
 use synod_proto::atomix_2019::counter::*;
 use synod_proto::counter::v1 as synod;
 use synod_proto::counter::v1::counter_server::Counter;
+use synod_proto::types::v1::Error as WireError;
 use synod_types::{ErrorCode, PrimitiveKind};
 use tonic::{Request, Response, Status};
 
 use super::headers::unless;
-use super::session::Gateway;
+use super::session::{Call, Gateway};
 
 /// The timeout of a session. After it, a counter can still be used.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(3_600);
+
+/// Adds to the counter, and wraps around on overflow.
+async fn add(call: &mut Call, delta: i64) -> Result<Response<synod::IncrementResponse>, Status> {
+    // Below feature level 6, the first attempt wraps around, and `wrap` would be rejected.
+    let checked = synod::IncrementRequest { primitive: Some(call.reference()), delta, wrap: false };
+    match call.write(checked.clone(), |services, request| Counter::increment(services, request)).await {
+        Err(status) if WireError::from_status(&status).fields.iter().any(|field| field.name == "delta") => {
+            let wrapping = synod::IncrementRequest { wrap: true, ..checked };
+            call.write(wrapping, |services, request| Counter::increment(services, request)).await
+        }
+        done => done,
+    }
+}
 
 #[synod_proto::internal::service]
 impl CounterService for Gateway {
@@ -49,8 +63,7 @@ impl CounterService for Gateway {
         request: Request<IncrementRequest>,
     ) -> Result<Response<IncrementResponse>, Status> {
         let (mut call, IncrementRequest { delta, .. }) = self.command(request).await?;
-        let increment = synod::IncrementRequest { primitive: Some(call.reference()), delta };
-        let done = call.write(increment, |services, request| Counter::increment(services, request)).await?;
+        let done = add(&mut call, delta).await?;
         let (header, next_value) = (call.header_of(&done), done.get_ref().value);
         let previous_value = next_value.wrapping_sub(delta);
         Ok(Response::new(IncrementResponse { header, previous_value, next_value }))
@@ -61,8 +74,7 @@ impl CounterService for Gateway {
         request: Request<DecrementRequest>,
     ) -> Result<Response<DecrementResponse>, Status> {
         let (mut call, DecrementRequest { delta, .. }) = self.command(request).await?;
-        let decrement = synod::DecrementRequest { primitive: Some(call.reference()), delta };
-        let done = call.write(decrement, |services, request| Counter::decrement(services, request)).await?;
+        let done = add(&mut call, delta.wrapping_neg()).await?;
         let (header, next_value) = (call.header_of(&done), done.get_ref().value);
         let previous_value = next_value.wrapping_add(delta);
         Ok(Response::new(DecrementResponse { header, previous_value, next_value }))

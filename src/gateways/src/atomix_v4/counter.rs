@@ -48,13 +48,13 @@ impl Counter for Gateway {
 
     async fn increment(&self, request: Request<IncrementRequest>) -> Answer<IncrementResponse> {
         let IncrementRequest { id, delta } = request.into_inner();
-        let value = self.counter(id).await?.increment(delta).await.map_err(status)?;
+        let value = self.counter(id).await?.increment_wrapping(delta).await.map_err(status)?;
         Ok(Response::new(IncrementResponse { value }))
     }
 
     async fn decrement(&self, request: Request<DecrementRequest>) -> Answer<DecrementResponse> {
         let DecrementRequest { id, delta } = request.into_inner();
-        let value = self.counter(id).await?.decrement(delta).await.map_err(status)?;
+        let value = self.counter(id).await?.increment_wrapping(delta.wrapping_neg()).await.map_err(status)?;
         Ok(Response::new(DecrementResponse { value }))
     }
 }

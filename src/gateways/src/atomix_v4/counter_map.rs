@@ -80,7 +80,7 @@ impl Gateway {
 
     /// Adds to a number, and returns the one before. Clients send 0 if the program has set no difference.
     async fn add_to_number(&self, id: Option<PrimitiveId>, key: String, delta: i64) -> Result<i64, Status> {
-        let sum = self.numbers(id).await?.increment(key, delta).await.map_err(status)?;
+        let sum = self.numbers(id).await?.increment_wrapping(key, delta).await.map_err(status)?;
         Ok(sum.wrapping_sub(delta))
     }
 }

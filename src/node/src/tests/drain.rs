@@ -52,7 +52,7 @@ impl RetryingWriter {
                 self.client.insert(CounterClient::new(channel))
             }
         };
-        let mut request = Request::new(IncrementRequest { primitive: named("hits"), delta: 1 });
+        let mut request = Request::new(IncrementRequest { primitive: named("hits"), delta: 1, wrap: false });
         let metadata = request.metadata_mut();
         metadata.insert("synod-session", self.session.into());
         metadata.insert("synod-sequence", sequence.into());

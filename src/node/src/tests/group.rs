@@ -81,7 +81,7 @@ async fn retry_on_another_node_counts_once() {
     let to_foo = MoveRequest { primitive: named("bar"), destination: "foo".into(), ..Default::default() };
     let mut results = Vec::new();
     for node in nodes.iter().cycle().take(3) {
-        let increment = in_session(1, IncrementRequest { primitive: named("c"), delta: 1 });
+        let increment = in_session(1, IncrementRequest { primitive: named("c"), delta: 1, wrap: false });
         results.push((
             CounterClient::new(node.clone()).increment(increment).await.unwrap().into_inner().value,
             MapClient::new(node.clone())
@@ -143,7 +143,7 @@ async fn sessions_of_one_partition_have_distinct_ids_and_name_their_partition() 
             )
         );
     }
-    let mut request = in_session(1, IncrementRequest { primitive: named("foo"), delta: 1 });
+    let mut request = in_session(1, IncrementRequest { primitive: named("foo"), delta: 1, wrap: false });
     request.metadata_mut().insert("synod-session", (*ids.iter().find(|id| *id % 2 == 0).unwrap()).into());
     let refused = CounterClient::new(nodes[0].clone()).increment(request).await.unwrap_err();
     assert!(refused.message().contains("it was opened for partition 0"), "{refused}");

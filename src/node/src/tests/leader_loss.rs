@@ -116,7 +116,7 @@ async fn forwarded_calls_stop_waiting_for_a_leader_that_was_replaced() {
     let (mut cluster, mut forwarded, _answer) = with_scripted_leader().await;
     let (mut reader, mut writer) = (cluster.counter(1).await, cluster.counter(1).await);
     let read = tokio::spawn(async move { reader.get(patient(GetRequest { primitive: named("c") })).await });
-    let write = IncrementRequest { primitive: named("c"), delta: 1 };
+    let write = IncrementRequest { primitive: named("c"), delta: 1, wrap: false };
     let write = tokio::spawn(async move { writer.increment(patient(write)).await });
     for _ in 0..2 {
         soon("a forwarded request", forwarded.recv()).await;
@@ -221,7 +221,7 @@ async fn all_waiting_calls_end_on_a_node_that_is_cut_off() {
     let session = SessionClient::new(node).stream(stream::iter([frame]).chain(stream::pending())).await;
     cluster.stop(1).await;
     cluster.stop(2).await;
-    let write = patient(IncrementRequest { primitive: named("c"), delta: 1 });
+    let write = patient(IncrementRequest { primitive: named("c"), delta: 1, wrap: false });
     let calls = [
         acquire.map(Result::unwrap).boxed(),
         receive.map(Result::unwrap).boxed(),

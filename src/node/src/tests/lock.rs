@@ -213,6 +213,7 @@ async fn node_confirms_a_forgotten_token_and_writes_once_in_every_kind_of_sessio
         IncrementRequest {
             primitive: Some(PrimitiveReference { if_fence, ..named("bar").unwrap() }),
             delta: 1,
+            wrap: false,
         }
     };
     for round in 0..50 {

@@ -99,7 +99,7 @@ async fn promote_learner(admin: &mut AdminClient<Channel>, member_id: u64) {
 }
 
 async fn increment(client: &mut CounterClient<Channel>, name: &str) -> Result<i64, Status> {
-    let request = IncrementRequest { primitive: named(name), delta: 1 };
+    let request = IncrementRequest { primitive: named(name), delta: 1, wrap: false };
     client.increment(with_deadline(request)).await.map(|response| response.into_inner().value)
 }
 

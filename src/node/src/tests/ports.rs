@@ -271,7 +271,7 @@ async fn unary_request_for_a_primitive_is_rejected_if_it_has_an_unknown_field() 
     };
     let mut client = cluster.counter(0).await;
     assert_eq!(increment(&mut client, "hits").await.unwrap(), 1);
-    let known = IncrementRequest { primitive: named("hits"), delta: 1 }.encode_to_vec();
+    let known = IncrementRequest { primitive: named("hits"), delta: 1, wrap: false }.encode_to_vec();
     let path = "/synod.counter.v1.Counter/Increment";
     assert_eq!(call(path, &[&known, &UNKNOWN]).await, Some(Code::Unimplemented));
     assert_eq!(

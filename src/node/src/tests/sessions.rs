@@ -23,7 +23,7 @@ fn within<T>(message: T, session: u64, sequence: u64) -> Request<T> {
 }
 
 fn one_more() -> IncrementRequest {
-    IncrementRequest { primitive: named("hits"), delta: 1 }
+    IncrementRequest { primitive: named("hits"), delta: 1, wrap: false }
 }
 
 #[tokio::test]
@@ -45,7 +45,7 @@ async fn repeated_write_is_executed_once() {
     assert_eq!(client.increment(within(one_more(), session, 5)).await.unwrap().into_inner().value, 5);
     assert_eq!(client.increment(within(one_more(), session, 6)).await.unwrap().into_inner().value, 6);
 
-    let other = IncrementRequest { primitive: named("hits"), delta: 2 };
+    let other = IncrementRequest { primitive: named("hits"), delta: 2, wrap: false };
     let error = client.increment(within(other, session, 6)).await.unwrap_err();
     assert_eq!(code(&error), ErrorCode::Invalid, "{error}");
     let mut acknowledging = within(one_more(), session, 7);

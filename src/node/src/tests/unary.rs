@@ -42,7 +42,7 @@ async fn counter_counts_through_every_node() {
     let update = |expected| counter::UpdateRequest { primitive: named("hits"), expected, value: 9 };
     assert_eq!(client.update(update(7)).await.unwrap().into_inner().value, 9);
     assert_eq!(code(&client.update(update(7)).await.unwrap_err()), ErrorCode::Conflict);
-    let decrement = counter::DecrementRequest { primitive: named("hits"), delta: 4 };
+    let decrement = counter::DecrementRequest { primitive: named("hits"), delta: 4, wrap: false };
     assert_eq!(client.decrement(decrement).await.unwrap().into_inner().value, 5);
     cluster.assert_consistent().await;
 }
@@ -186,7 +186,11 @@ fn fenced(name: &str, lock: &str, fence: u64) -> Option<PrimitiveReference> {
 #[tokio::test]
 async fn if_fence_rejects_outdated_tokens_through_every_node() {
     let cluster = Cluster::of_partitions(3, 1).await;
-    let add = |lock: &str, fence| IncrementRequest { primitive: fenced("hits", lock, fence), delta: 1 };
+    let add = |lock: &str, fence| IncrementRequest {
+        primitive: fenced("hits", lock, fence),
+        delta: 1,
+        wrap: false,
+    };
     let mut first = cluster.counter(0).await;
     first.increment(add("deploy", 7)).await.unwrap();
     for number in 0..3 {
@@ -303,7 +307,7 @@ async fn first_write_creates_primitive_and_reserves_its_name() {
     let cluster = Cluster::of_partitions(1, 3).await;
     let mut counters = cluster.counter(0).await;
     assert_eq!(count(&mut counters, "users").await, 0, "creates nothing");
-    let increment = counter::IncrementRequest { primitive: existing("users"), delta: 1 };
+    let increment = counter::IncrementRequest { primitive: existing("users"), delta: 1, wrap: false };
     assert_eq!(counters.increment(increment).await.unwrap_err().code(), Code::NotFound);
     super::increment(&mut counters, "users").await.unwrap();
     let mut maps = MapClient::new(cluster.channel(0).await);
@@ -389,7 +393,7 @@ async fn call_without_majority_fails_at_its_deadline() {
     }
     tokio::time::pause();
     let begin = Instant::now();
-    let mut request = Request::new(IncrementRequest { primitive: named("hits"), delta: 1 });
+    let mut request = Request::new(IncrementRequest { primitive: named("hits"), delta: 1, wrap: false });
     request.set_timeout(Duration::from_millis(400));
     let failed = client.increment(request).await.unwrap_err();
     assert!(begin.elapsed() < Duration::from_secs(3), "{failed}");

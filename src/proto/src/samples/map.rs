@@ -24,7 +24,12 @@ impl Samples {
             }
             2 => {
                 let delta = random.below(10) as i64 - 3;
-                Operation::MapIncrement(wire::IncrementRequest { primitive: None, key: name, delta })
+                Operation::MapIncrement(wire::IncrementRequest {
+                    primitive: None,
+                    key: name,
+                    delta,
+                    wrap: false,
+                })
             }
             3 => Operation::MapClear(Default::default()),
             4 if random.one_in(2) => return Draft::Query(QueryOperation::MapLen(Default::default())),

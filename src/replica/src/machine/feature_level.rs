@@ -101,6 +101,10 @@ const ADDED: &[Addition] = &[
     Addition::field(Feature::QueueControls, "a maximum rate", &[4, 2, 4, 1100, 5]),
     Addition::field(Feature::QueueControls, "a maximum age of dead letters", &[4, 2, 4, 1100, 6]),
     Addition::field(Feature::WindowImport, "an import of duplicate windows", &[4, 1115]),
+    Addition::field(Feature::CheckedCounters, "wrap in an increment", &[4, 103, 3]),
+    Addition::field(Feature::CheckedCounters, "wrap in a decrement", &[4, 104, 3]),
+    Addition::field(Feature::CheckedCounters, "wrap in an increment", &[4, 307, 4]),
+    Addition::field(Feature::ProvisionalRevisions, "a provisional revision", &[4, 1315, 12, 1]),
 ];
 
 /// Something that a feature level added to the log.

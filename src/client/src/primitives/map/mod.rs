@@ -192,8 +192,7 @@ impl Map {
     }
 
     /// Adds to the number in an entry and returns the sum. A missing entry counts as 0, and is created. The number is
-    /// stored as decimal text, so the other operations can read and write it. It wraps around at the bounds of [`i64`].
-    /// The TTL of the entry continues.
+    /// stored as decimal text, so the other operations can read and write it. The TTL of the entry continues.
     ///
     /// ```
     /// # async fn example(group: synod_client::Group) -> synod_client::Result<()> {
@@ -205,10 +204,24 @@ impl Map {
     /// ```
     ///
     /// # Errors
-    /// [`ErrorCode::Invalid`](synod_types::ErrorCode::Invalid) if the value is not such a number. See also
-    /// [`Error`](crate::Error).
+    /// [`ErrorCode::Invalid`](synod_types::ErrorCode::Invalid) if the value is not such a number, or the sum overflows.
+    /// See also [`Error`](crate::Error).
     pub async fn increment(&self, key: impl Into<String>, delta: i64) -> Result<i64> {
-        let request = wire::IncrementRequest { primitive: None, key: key.into(), delta };
+        self.add(key.into(), delta, false).await
+    }
+
+    /// Internal: as [`Map::increment`], but an overflow wraps around.
+    #[doc(hidden)]
+    pub async fn increment_wrapping(&self, key: String, delta: i64) -> Result<i64> {
+        // Below feature level 6, the first attempt wraps around, and `wrap` would be rejected.
+        match self.add(key.clone(), delta, false).await {
+            Err(error) if error.is_overflow() => self.add(key, delta, true).await,
+            result => result,
+        }
+    }
+
+    async fn add(&self, key: String, delta: i64, wrap: bool) -> Result<i64> {
+        let request = wire::IncrementRequest { primitive: None, key, delta, wrap };
         let partition = self.handle.partition_of(&request.key);
         let response: wire::IncrementResponse =
             self.handle.write(partition, Write::MapIncrement(request)).await?;

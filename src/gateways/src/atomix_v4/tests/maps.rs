@@ -215,3 +215,16 @@ async fn value_has_conditions_and_streams() {
         matches!(deleted, Some(Change::Deleted(deleted)) if deleted.value.as_ref().unwrap().value == "2")
     );
 }
+
+#[tokio::test]
+async fn counter_map_wraps_around() {
+    use synod_proto::atomix_v4::countermap::v1::IncrementRequest;
+    use synod_proto::atomix_v4::countermap::v1::counter_map_client::CounterMapClient;
+
+    let server = Server::start().await;
+    let mut map = CounterMapClient::new(server.connect());
+    for (delta, previous) in [(i64::MAX, 0), (1, i64::MAX), (1, i64::MIN)] {
+        let increment = IncrementRequest { id: id("sold"), key: "a".to_owned(), delta };
+        assert_eq!(map.increment(increment).await.unwrap().into_inner().prev_value, previous);
+    }
+}

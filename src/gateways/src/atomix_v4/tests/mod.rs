@@ -111,6 +111,9 @@ async fn primitives_exist_before_they_are_opened() {
     let update = |check| UpdateRequest { id: id("hits"), check, update: 7 };
     assert_eq!(code(counter.update(update(1)).await), Code::Aborted);
     assert_eq!(counter.update(update(-2)).await.unwrap().into_inner().value, 7);
+    assert_eq!(counter.increment(increment(i64::MAX)).await.unwrap().into_inner().value, i64::MIN + 6);
+    let decrement = DecrementRequest { id: id("hits"), delta: 7 };
+    assert_eq!(counter.decrement(decrement).await.unwrap().into_inner().value, i64::MAX);
     assert_eq!(counter.set(SetRequest { id: id("hits"), value: 9 }).await.unwrap().into_inner().value, 9);
     assert_eq!(counter.get(GetRequest { id: id("hits") }).await.unwrap().into_inner().value, 9);
     assert_eq!(server.group.counter("hits").get().await.unwrap(), 9);

@@ -2,6 +2,7 @@
 
 use synod_proto::count_min::v1::Options;
 use synod_types::ErrorCode;
+use synod_types::internal::Feature;
 
 use crate::engine::context::{Context, Failure, Outcome, View};
 use crate::features::sketch::{Blocks, Numbers, option};
@@ -69,13 +70,17 @@ impl Table {
         Ok(estimate)
     }
 
-    /// Adds to the count of an item, and returns its estimate.
+    /// Adds to the count of an item, and returns its estimate. Rejects with `Invalid` if that overflows.
     pub(super) fn add(&self, view: &View<'_>, blocks: &mut Blocks, item: &[u8], count: u32) -> Outcome<u32> {
-        let mut estimate = u32::MAX;
+        let mut previous = u32::MAX;
         for cell in self.cells_of(item) {
-            estimate = estimate.min(add(view, blocks, cell, count)?);
+            previous = previous.min(add(view, blocks, cell, count)?);
         }
-        Ok(estimate)
+        if previous.checked_add(count).is_none() && view.environment.has(Feature::CheckedCounters) {
+            let message = "the estimate does not fit in a 32-bit unsigned integer: use a new sketch";
+            return Err(Failure::invalid_field("count", message));
+        }
+        Ok(previous.saturating_add(count))
     }
 
     /// Stores the changes of a command, which has added `count`.
@@ -101,13 +106,13 @@ fn value(bytes: Option<&[u8]>) -> u32 {
     bytes.and_then(<[u8]>::first_chunk).map_or(0, |bytes| u32::from_le_bytes(*bytes))
 }
 
-/// Adds to a cell, which stops at its maximum. Returns the new count.
+/// Adds to a cell, which stops at its maximum. Returns the previous count.
 pub(super) fn add(view: &View<'_>, blocks: &mut Blocks, cell: u64, count: u32) -> Outcome<u32> {
     let (block, at) = place(cell);
     let bytes = blocks.change(view, block)?.get_mut(at..);
-    let sum = value(bytes.as_deref()).saturating_add(count);
+    let previous = value(bytes.as_deref());
     if let Some(bytes) = bytes.and_then(<[u8]>::first_chunk_mut) {
-        *bytes = sum.to_le_bytes();
+        *bytes = previous.saturating_add(count).to_le_bytes();
     }
-    Ok(sum)
+    Ok(previous)
 }

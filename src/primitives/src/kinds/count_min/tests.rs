@@ -71,12 +71,16 @@ fn estimates_are_never_too_low_and_rarely_too_high() {
 }
 
 #[test]
-fn increment_returns_the_new_counts_which_stop_at_the_maximum() {
+fn increment_returns_the_new_counts_and_fails_beyond_the_maximum_from_level_6_on() {
     let mut sketch = CountMin::new();
     assert_eq!(sketch.query(&[1]), wire::QueryResponse { counts: vec![0], total: 0 });
     assert_eq!(sketch.increment(&[1, 2, 1], None), [1, 1, 2]);
     assert_eq!(sketch.increment(&[2], 0), [1]);
     assert_eq!(sketch.increment(&[1], u32::MAX - 2), [u32::MAX]);
+    let increments = items([2, 1]).into_iter().map(|item| wire::Increment { item, count: None }).collect();
+    let beyond = Operation::CountMinIncrement(wire::IncrementRequest { primitive: None, increments });
+    assert_eq!(sketch.machine.apply::<()>(sketch.id, beyond), Err(synod_types::ErrorCode::Invalid));
+    sketch.machine.level = synod_types::FeatureLevel(5);
     assert_eq!(sketch.increment(&[1], 9), [u32::MAX]);
     assert_eq!(sketch.query(&[2, 1]).counts, [1, u32::MAX]);
     let export = sketch.export().unwrap();

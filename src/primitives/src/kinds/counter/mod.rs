@@ -1,7 +1,6 @@
 //! The counter: a 64-bit signed integer. Its name determines the partition that stores it.
 //!
-//! A counter that was never set is 0. Arithmetic wraps around in two's complement, as the Atomix clients expect, in
-//! debug and release builds alike.
+//! A counter that was never set is 0. An overflow fails, unless the request asks to wrap around, as Atomix clients expect.
 //!
 //! Record `Item`: format(1) value(8, little-endian).
 
@@ -146,10 +145,32 @@ mod tests {
         assert!(machine.is_empty());
     }
 
+    #[test]
+    fn overflow_fails_and_keeps_the_value_from_level_6_on() {
+        let add = |delta| Operation::CounterIncrement(wire::IncrementRequest { delta, ..Default::default() });
+        let subtract =
+            |delta| Operation::CounterDecrement(wire::DecrementRequest { delta, ..Default::default() });
+        for (start, operation, wrapped) in [
+            (i64::MAX, add(1), i64::MIN),
+            (i64::MIN, add(-1), i64::MAX),
+            (i64::MIN, subtract(1), i64::MAX),
+            (1, subtract(i64::MIN), i64::MIN + 1),
+        ] {
+            let mut machine = Machine::new();
+            let id = machine.create(PrimitiveKind::Counter, "c");
+            assert_eq!(machine.apply(id, add(start)), Ok(start));
+            let hash = machine.hash();
+            assert_eq!(machine.apply::<i64>(id, operation.clone()), Err(synod_types::ErrorCode::Invalid));
+            assert_eq!(machine.hash(), hash);
+            machine.level = synod_types::FeatureLevel(5);
+            assert_eq!(machine.apply(id, operation), Ok(wrapped));
+        }
+    }
+
     proptest! {
         /// Increments and decrements add up modulo 2^64, and every step emits an event.
         #[test]
-        fn increment_and_decrement_wrap_around(deltas: Vec<(bool, i64)>) {
+        fn increment_and_decrement_wrap_around_on_request(deltas: Vec<(bool, i64)>) {
             let mut machine = Machine::new();
             let id = machine.create(PrimitiveKind::Counter, "c");
             let mut expected = 0i64;
@@ -157,11 +178,11 @@ mod tests {
             for (up, delta) in deltas {
                 let value = if up {
                     expected = expected.wrapping_add(delta);
-                    let request = wire::IncrementRequest { delta, ..Default::default() };
+                    let request = wire::IncrementRequest { delta, wrap: true, ..Default::default() };
                     machine.apply::<wire::IncrementResponse>(id, Operation::CounterIncrement(request)).unwrap().value
                 } else {
                     expected = expected.wrapping_sub(delta);
-                    let request = wire::DecrementRequest { delta, ..Default::default() };
+                    let request = wire::DecrementRequest { delta, wrap: true, ..Default::default() };
                     machine.apply::<wire::DecrementResponse>(id, Operation::CounterDecrement(request)).unwrap().value
                 };
                 prop_assert_eq!(value, expected);

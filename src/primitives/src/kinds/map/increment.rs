@@ -12,11 +12,12 @@ use crate::records::number;
 impl Apply for IncrementRequest {
     type Response = IncrementResponse;
 
-    /// Rejects with `Invalid` if the value is not a number.
+    /// Rejects with `Invalid` if the value is not a number, or the sum overflows.
     fn apply(self, context: &mut Context<'_>) -> Outcome<IncrementResponse> {
         bounds::key(&context.environment, "key", &self.key)?;
         let found = super::read(&context.view(), &self.key)?;
-        let value = number::parse(found.as_ref().map(|item| &*item.value))?.wrapping_add(self.delta);
+        let previous = number::parse(found.as_ref().map(|item| &*item.value))?;
+        let value = number::checked(&context.environment, previous.overflowing_add(self.delta), self.wrap)?;
         let ttl_ms = match &found {
             Some(item) => super::ttl::left_ms(item, context.now()),
             None => context.view().ttl_ms(None),
@@ -36,12 +37,14 @@ mod tests {
     use super::super::tests::Map;
 
     #[test]
-    fn increment_counts_from_zero_and_wraps_around() {
+    fn increment_counts_from_zero_and_wraps_around_only_below_level_6() {
         let mut map = Map::new();
         assert_eq!(map.increment("k", 5), Ok(5));
         assert_eq!(map.increment("k", -7), Ok(-2));
         assert_eq!(map.get("k").unwrap().0, b"-2");
         map.put("k", b"9223372036854775807", None).unwrap();
+        assert_eq!(map.increment("k", 1), Err(ErrorCode::Invalid));
+        map.machine.level = synod_types::FeatureLevel(5);
         assert_eq!(map.increment("k", 1), Ok(i64::MIN));
     }
 

@@ -9,7 +9,7 @@ import { Configurable, type DefaultTtlOptions, type WriteOptions } from "./primi
 
 const rpc = Service.method;
 
-/** A 64-bit signed integer, initially 0. It wraps around on overflow. */
+/** A 64-bit signed integer, initially 0. An overflow is `INVALID`, and the value stays. */
 export class Counter extends Configurable<DefaultTtlOptions> {
   protected readonly kind = Kind.COUNTER;
   protected readonly optionsCase = "counter";

@@ -56,7 +56,7 @@ def _versions(change: Any) -> dict[str, Any]:
 
 
 class Counter(Expiring[TtlOptions]):
-    """A 64-bit signed integer, initially 0. It wraps around."""
+    """A 64-bit signed integer, initially 0. An overflow fails, and the value stays."""
 
     _KIND, _OPTIONS, _SERVICE = "counter", TtlOptions, rpc.Counter
 
