@@ -4,6 +4,7 @@ pub use crate::engine::account::{application_limit, set_application_limit};
 pub use crate::engine::apply::apply_in_place;
 pub use crate::engine::deferred::{Completed, Deferred};
 pub use crate::engine::files::{discard_lost, might_need, might_read_files, name_pieces, read_ahead};
+pub use crate::engine::ownership::indexes_skipped;
 pub use crate::engine::quota::{VolumeUse, message_limit, set_message_limit, volume_full, volume_use};
 pub use crate::engine::recovery::epoch::{GAP, Loss, NUMBERS_PER_MS, epoch, set_epoch, skip_lost};
 pub use crate::engine::references::{References, piece_from_wire, piece_to_wire};

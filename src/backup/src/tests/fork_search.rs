@@ -5,12 +5,15 @@
 //!   time that the clocks have skipped: if they show it later, the backup cannot know that they were right the first time.
 //! - The end of a backup has the state of the group that writes it, or reports a fork. Two groups that write it always do.
 //! - A group that has never had a copy has no fork, and needs no epoch.
+//! - The first fencing token of a leader is above all earlier ones of all groups, before it has read the store. Later ones rise.
+//!   The wrong clocks are those of a minority, so the log has the right time.
 
 use std::sync::atomic::AtomicI64;
 use std::time::Duration;
 
 use object_store::memory::InMemory;
 use synod_effort::by_effort;
+use synod_proto::lock::v1::{AcquireRequest, AcquireResponse, Mode, acquire_response};
 use synod_proto::samples::SeededRandom;
 
 use super::forks::with_clock;
@@ -25,6 +28,39 @@ struct Group {
     id: String,
     node: Node,
     clock_error_ms: Arc<AtomicI64>,
+    /// The last fencing token.
+    token: u64,
+}
+
+impl Node {
+    /// Applies an entry with a log time.
+    fn propose_at(&self, time_ms: u64, leader_change: bool, proposal: Proposal) -> Bytes {
+        let batch =
+            Batch { time_ms, leader_change, proposals: vec![proposal], timers_max: 100, ..Batch::default() };
+        let (data, mut machine) = (Bytes::from(batch.encode_to_vec()), lock(&self.machine));
+        let (kind, index) = (EntryKind::Normal, machine.applied().log_index.next());
+        let mut effects = machine.apply(&Entry { term: self.term, index, kind, data: data.clone() }).unwrap();
+        let applied = machine.describe_applied(kind, data, effects.steps);
+        drop(machine);
+        self.change_queue(|queue| queue.push(&applied, (self.now_ms)(), true));
+        effects.outcomes.remove(0).result.unwrap()
+    }
+
+    /// The fencing token of a new lock.
+    fn token_at(&self, time_ms: u64, leader_change: bool) -> u64 {
+        let (request_id, name) = ("request".into(), format!("{time_ms}-{leader_change}"));
+        let acquire = AcquireRequest {
+            request_id,
+            mode: Mode::Write.into(),
+            lease_ms: Some(100),
+            ..Default::default()
+        };
+        let response = self.propose_at(time_ms, leader_change, command(&name, Write::LockAcquire(acquire)));
+        match AcquireResponse::decode(response).unwrap().outcome {
+            Some(acquire_response::Outcome::Granted(granted)) => granted.fence,
+            other => panic!("{other:?}"),
+        }
+    }
 }
 
 struct Search {
@@ -38,6 +74,8 @@ struct Search {
     /// The periods before the first group with an ID, and those in which its clocks were far from the truth.
     skipped: Vec<(String, Range<u64>)>,
     has_copied: bool,
+    /// The highest fencing token of all groups.
+    token: u64,
     /// How many checks have found the same state, and a fork.
     found: [u32; 2],
 }
@@ -48,11 +86,20 @@ impl Search {
             self.skipped.push((id.clone(), 0..self.world.pass(0)));
         }
         self.world.settings.id.clone_from(&id);
-        let mut node = with_clock(&self.world, machine, &clock_error_ms);
+        let node = with_clock(&self.world, machine, &clock_error_ms);
+        self.groups.push(Group { id, node, clock_error_ms, token: 0 });
+        let delta = self.random.between(1, 1 << 40) as i64;
+        self.elect(self.groups.len() - 1, delta);
+    }
+
+    /// The first entries of a new leader of a group.
+    fn elect(&mut self, at: usize, delta: i64) {
+        let Group { node, token, .. } = &mut self.groups[at];
         node.term = node.term.next();
-        // The first entry of a leader.
-        node.propose(add(self.random.between(1, 1 << 40) as i64));
-        self.groups.push(Group { id, node, clock_error_ms });
+        *token = node.token_at(self.world.pass(0), true);
+        assert!(*token > self.token, "the fencing token {token} follows {}", self.token);
+        self.token = *token;
+        node.propose(add(delta));
     }
 
     fn state_at(&self, id: &str, time_ms: Option<u64>) -> Result<i64> {
@@ -62,6 +109,8 @@ impl Search {
     }
 
     fn disturb(&mut self) -> &'static str {
+        // No restart is faster.
+        self.world.pass(2);
         let at = self.random.below(self.groups.len() as u64) as usize;
         match self.random.below(14) {
             0 => {
@@ -98,13 +147,11 @@ impl Search {
                 "loss"
             }
             4 => {
-                let node = &mut self.groups[at].node;
-                node.term = node.term.next();
-                node.propose(add(1));
+                self.elect(at, 1);
                 "failover"
             }
             5 => {
-                let Group { id, node, clock_error_ms } = self.groups.remove(at);
+                let Group { id, node, clock_error_ms, .. } = self.groups.remove(at);
                 self.random.one_in(2).then(|| node.propose(add(1)));
                 self.start(id, node.volume(), clock_error_ms);
                 "restart"
@@ -130,17 +177,24 @@ impl Search {
     /// Each group writes and uploads.
     fn work(&mut self) {
         let period = self.world.pass(0)..self.world.pass(self.random.between(1_000, 10_000)) + 10_100;
-        for Group { id, node, clock_error_ms } in &mut self.groups {
+        for Group { id, node, clock_error_ms, token } in &mut self.groups {
             if clock_error_ms.load(SeqCst).abs() > 8_000 {
                 self.skipped.push((id.clone(), period.clone()));
             }
-            self.world.pass(1);
+            let last = std::mem::replace(token, node.token_at(self.world.pass(1), false));
+            assert!(*token > last, "the fencing token {token} follows {last} in {id}");
+            self.token = self.token.max(*token);
             node.propose(add(self.random.between(1, 1 << 40) as i64));
             for _ in 0..3 {
                 self.world.pass(1);
                 let round = node.round();
                 assert!(round.is_ok() || self.world.store.is_unreachable.load(SeqCst), "{round:?}");
-                assert!(!node.begin_needed_epoch() || self.has_copied);
+                let needed = lock(&node.shared.status).needed_epoch;
+                if let Some(begin) = needed {
+                    assert!(self.has_copied);
+                    let proposal = Proposal { body: Some(Body::BeginEpoch(begin)), ..Proposal::default() };
+                    node.propose_at(self.world.pass(0), false, proposal);
+                }
             }
         }
     }
@@ -201,16 +255,27 @@ impl Search {
     }
 }
 
-fn run(seed: u64) -> [u32; 2] {
+fn run(seed: u64, level: FeatureLevel) -> [u32; 2] {
     let mut world = World::new();
     world.store = Faulty::new(Objects::new(InMemory::new(), Vec::new()));
     world.settings.retention = Duration::from_millis(RETENTION_MS);
     world.settings.base_interval = Duration::from_secs(60);
     let (groups, volumes, restored, skipped) = Default::default();
     let random = SeededRandom::new(seed);
-    let mut search =
-        Search { world, random, groups, volumes, restored, skipped, has_copied: false, found: [0; 2] };
-    search.start(ID.to_owned(), initial_state(0, 1), Arc::default());
+    let mut search = Search {
+        world,
+        random,
+        groups,
+        volumes,
+        restored,
+        skipped,
+        has_copied: false,
+        token: 0,
+        found: [0; 2],
+    };
+    let mut first = bootstrap(0, 1, START_MS);
+    first.configuration.feature_level = level;
+    search.start(ID.to_owned(), state_of(&first), Arc::default());
     let mut steps = Vec::new();
     let count = by_effort(40, 100);
     search.work();
@@ -236,6 +301,16 @@ fn time_that_was_restored_keeps_its_state_or_reports_a_fork() {
         let (first, end) = seeds.split_once("..").unwrap();
         first.parse().unwrap()..end.parse().unwrap()
     });
-    let [same, forks] = seeds.map(run).fold([0; 2], |sum, found| [sum[0] + found[0], sum[1] + found[1]]);
+    let [same, forks] = seeds
+        .map(|seed| run(seed, FeatureLevel::LATEST))
+        .fold([0; 2], |sum, found| [sum[0] + found[0], sum[1] + found[1]]);
     assert!(same > forks && forks > 0, "{same} checks found the same state, and {forks} a fork");
+}
+
+#[test]
+#[should_panic(expected = "the fencing token")]
+fn search_finds_a_lower_fencing_token_at_level_5() {
+    for seed in 0..3 {
+        run(seed, FeatureLevel(5));
+    }
 }

@@ -52,7 +52,7 @@ enum Verb {
         /// Name of the group.
         name: String,
     },
-    /// Declare that a group has started from copied or older volumes, so that its fencing tokens, versions and revisions rise.
+    /// Declare that a group has started from copied or older volumes, so that its revisions and sequence numbers rise.
     ///
     /// Watches must then read again, and etcd clients see a new cluster ID. Data, sessions and locks stay. A group does this by itself
     /// if its backup has later writes, or if a tool has restored its volume claims.

@@ -80,6 +80,24 @@ pub(crate) fn supersede(
         .map(|_| ())
 }
 
+/// Keeps the recent commands without a session recent, although the index skips this many numbers.
+///
+/// # Errors
+/// [`Fault`] if the store fails.
+pub fn indexes_skipped(store: &mut dyn StateStore, skipped: u64) -> Result<(), Fault> {
+    let none = SessionId::default();
+    let recent = Vec::from_iter(
+        store.keys(Table::Ownership, keys::commands(none, 0, u64::MAX)).map(|key| key.to_vec()),
+    );
+    // From the last one, so that no record replaces another.
+    for key in recent.iter().rev() {
+        let Some(later) = keys::later_command(key, skipped) else { continue };
+        store.delete(Table::Ownership, key)?;
+        store.put(Table::Ownership, &later, &[FORMAT])?;
+    }
+    Ok(())
+}
+
 /// Whether a later command of the session has named a request.
 pub(crate) fn is_superseded(
     store: &dyn StateRead,

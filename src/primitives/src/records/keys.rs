@@ -337,6 +337,14 @@ pub(crate) fn commands(session: SessionId, after: u64, last: u64) -> KeyRange {
     KeyRange::between(above(after), above(last))
 }
 
+/// A key for a command, with a sequence number that is greater by `distance`.
+pub(crate) fn later_command(key: &[u8], distance: u64) -> Option<Vec<u8>> {
+    let (session, rest) = key.split_first_chunk::<16>()?;
+    let (sequence, rest) = rest.split_first_chunk::<8>()?;
+    let sequence = u64::from_be_bytes(*sequence).saturating_add(distance).to_be_bytes();
+    Some([session.as_slice(), &sequence, rest].concat())
+}
+
 /// The primitive and the request ID in a key for a command.
 pub(crate) fn parse_command(key: &[u8]) -> Option<(PrimitiveId, &[u8])> {
     let (_, rest) = key.split_first_chunk::<24>()?;

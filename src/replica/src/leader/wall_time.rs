@@ -7,6 +7,7 @@
 //! |---|---|---|
 //! | no replica ran, or the process of the leader was paused | skips this time; leases do not count it | gets the rest |
 //! | the wall clocks were set while the leader ran | continues, so nothing expires early | changes |
+//! | a new leader is behind by less than the tolerance, from level 6 on | continues | changes, because the index follows it |
 //! | the offset was never measured | continues: deadlines were set with the time that it has lost so far | is set |
 //!
 //! Every message carries the wall clock of its sender. The leader follows only a time that more than half of the known
@@ -20,7 +21,7 @@ use synod_types::{LogTime, MemberId, Monotonic};
 use crate::machine::Members;
 
 /// Differences up to this size are not corrected. Log time skips this much less than it seems to have lost, so that it never
-/// runs ahead.
+/// runs ahead. All replicas must use the same number.
 const TOLERANCE_MS: u64 = 1_000;
 
 /// The offset is first measured when the clocks differ by at most this time.
@@ -56,6 +57,11 @@ pub(crate) struct WallTime {
 pub(crate) struct Correction {
     pub(crate) time: LogTime,
     pub(crate) offset_ms: i64,
+}
+
+/// Whether a new offset is from [`WallTime::catch_up`]. Log time has then skipped nothing.
+pub(crate) fn is_small_correction(old_ms: Option<i64>, new_ms: i64) -> bool {
+    old_ms.is_some_and(|old_ms| new_ms.abs_diff(old_ms) < TOLERANCE_MS)
 }
 
 fn millis(duration: Duration) -> u64 {
@@ -130,6 +136,12 @@ impl WallTime {
         let time = time.plus_ms(skipped_ms);
         let offset_ms = i64::try_from(wall_ms).ok()?.checked_sub_unsigned(time.get())?;
         Some(Correction { time, offset_ms })
+    }
+
+    /// The correction of a wall time that is behind by so little that [`Self::correct`] tolerates it.
+    pub(crate) fn catch_up(self, time: LogTime, offset_ms: Option<i64>) -> Option<Correction> {
+        let exact_ms = i64::try_from(self.earliest_ms).ok()?.checked_sub_unsigned(time.get())?;
+        (exact_ms > offset_ms?).then_some(Correction { time, offset_ms: exact_ms })
     }
 }
 

@@ -23,6 +23,7 @@ use super::results::Results;
 use super::sessions::{self, Admission};
 use super::{Effects, Machine, Outcome, Wait};
 use crate::access;
+use crate::leader::wall_time::is_small_correction;
 use crate::machine::feature_level::DecodedBatch;
 
 /// How many added or removed records count as one timer. All replicas must use the same number.
@@ -70,7 +71,10 @@ impl Machine {
         if decoded.batch.leader_change {
             let before = self.context.environment(self.context.applied.index, SessionId::default());
             let time = before.now.max(LogTime(decoded.batch.time_ms));
-            let might_skip = decoded.batch.wall_offset_ms.is_some();
+            let might_skip = decoded.batch.wall_offset_ms.is_some_and(|offset_ms| {
+                !before.level.has(Feature::TokensByClock)
+                    || !is_small_correction(before.wall_offset_ms, offset_ms)
+            });
             primitives::internal::leader_changed(&mut *self.store, &before, time, might_skip)?;
         }
         let DecodedBatch { batch, commands } = decoded;
@@ -86,6 +90,9 @@ impl Machine {
         self.context.meter.set_neighbor_bytes(batch.neighbor_bytes);
         if batch.volume_full && self.query_environment().level.has(Feature::ChunksOnFullVolume) {
             primitives::internal::free_unused_chunks(&mut *self.store)?;
+        }
+        if batch.leader_change || batch.wall_offset_ms.is_some() {
+            self.follow_clock(time)?;
         }
         self.fire_timers(time, batch.timers_max, effects)?;
         self.context.applied.time = time;
@@ -188,7 +195,9 @@ impl Machine {
             (Some(Body::RaiseFeatureLevel(raise)), _) => {
                 let configuration = &mut self.context.configuration;
                 configuration.feature_level = configuration.feature_level.max(FeatureLevel(raise.level));
-                Ok(configuration.save(&mut *self.store)?)
+                configuration.save(&mut *self.store)?;
+                // The volumes can be from before an earlier raise.
+                Ok(self.follow_clock(self.context.applied.time)?)
             }
             (Some(Body::SetLimits(limits)), _) => Ok(self.set_limits(&limits)?),
             (Some(Body::DiscardLost(lost)), _) => {

@@ -23,6 +23,7 @@
 
 mod batch;
 pub(crate) mod chosen_sessions;
+mod clock;
 pub(crate) mod commands;
 mod dropped;
 pub(crate) mod feature_level;
@@ -369,8 +370,9 @@ impl Machine {
     #[doc(hidden)]
     pub fn recover_at(&mut self, member: &Member, term: Term, now_ms: u64) -> Result<(), Fault> {
         let age_ms = self.age_ms(now_ms);
+        let index = self.index_after_loss(now_ms);
         let applied = &mut self.context.applied;
-        applied.index = Index(applied.index.get().saturating_add(GAP));
+        applied.index = index;
         applied.position = Position(applied.position.get().saturating_add(GAP));
         let log_index = LogIndex(applied.log_index.get().saturating_add(GAP));
         self.history.restart(applied.position);

@@ -1,30 +1,34 @@
 //! The feature level at which a partition starts.
 //!
 //! Only a partition that starts at a level with epochs begins one. A later raise must not, because an upgrade keeps the cluster ID.
+//! Its numbers must follow the clock before its first client arrives, or they are below those of a group that it replaces.
 
 use synod_api::v1alpha1::PartitionGroupSpec;
 use synod_types::internal::Feature;
 
 use crate::internal::membership::{BootstrapConfiguration, NewMember, Observation, Replica};
 
+/// The features that must be in effect from the first entry on, the latest first.
+const FROM_THE_START: [Feature; 2] = [Feature::TokensByClock, Feature::Epochs];
+
 impl BootstrapConfiguration {
-    /// Lets the partition start with an epoch, if the spec allows that level and all initial members support it. A member that was
+    /// Lets the partition start at the highest such level that the spec allows and all initial members support. A member that was
     /// just bootstrapped has decided it for the others.
     #[must_use]
     pub fn with_first_level(self, spec: &PartitionGroupSpec, observation: &Observation) -> Self {
-        let supports = |member: &NewMember| {
+        let supports = |member: &NewMember, feature| {
             let replica = observation.node(&member.node).map(|node| &node.replica);
-            matches!(replica, Some(Replica::Waiting { supported_level, .. }) if supported_level.has(Feature::Epochs))
+            matches!(replica, Some(Replica::Waiting { supported_level, .. }) if supported_level.has(feature))
         };
-        let has_epoch = match observation.running().next() {
+        let first = FROM_THE_START.into_iter().find(|&feature| match observation.running().next() {
             _ if self.initial_members.is_empty() => false,
-            Some((_, first)) => first.feature_level.has(Feature::Epochs),
+            Some((_, first)) => first.feature_level.has(feature),
             None => {
-                spec.feature_level_max().is_none_or(|level| level.has(Feature::Epochs))
-                    && self.initial_members.iter().all(supports)
+                spec.feature_level_max().is_none_or(|level| level.has(feature))
+                    && self.initial_members.iter().all(|member| supports(member, feature))
             }
-        };
-        Self { feature_level: has_epoch.then_some(Feature::Epochs.level().get()), ..self }
+        });
+        Self { feature_level: first.map(|feature| feature.level().get()), ..self }
     }
 }
 
@@ -47,6 +51,9 @@ mod tests {
         let running =
             |level| Replica::Running(Running { feature_level: FeatureLevel(level), ..Running::default() });
         for (first, held, members, expected) in [
+            (waiting(6), None, 2, Some(6)),
+            (waiting(6), Some(5), 2, Some(4)),
+            (running(6), None, 2, Some(6)),
             (waiting(4), None, 2, Some(4)),
             (waiting(5), Some(4), 2, Some(4)),
             (waiting(4), Some(3), 2, None),
@@ -56,7 +63,7 @@ mod tests {
             (running(4), None, 0, None),
         ] {
             let mut observed = observation("a=waiting:1 b=waiting:2", "");
-            (observed.nodes[0].replica, observed.nodes[1].replica) = (first, waiting(4));
+            (observed.nodes[0].replica, observed.nodes[1].replica) = (first, waiting(6));
             let spec: PartitionGroupSpec =
                 from_value(json!({"partitions": 1, "featureLevel": held})).unwrap();
             let initial = observed.nodes.iter().take(members).map(|node| node.new_member(MemberId(1)));

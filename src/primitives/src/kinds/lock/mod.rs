@@ -29,7 +29,8 @@
 //! queued by its own command, which leaves one unused index per request.
 //!
 //! This matters because a lock keeps no state while it is not in use. Its next grant has a later index, and therefore a
-//! greater fence than all earlier ones.
+//! greater fence than all earlier ones. Each new leader advances the index to the clock, so that also holds if the replicas
+//! have lost the earlier grants.
 //!
 //! # Time
 //!
