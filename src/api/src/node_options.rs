@@ -150,6 +150,9 @@ impl Options {
         self.optional("etcd-advertise-urls", Some(advertise_urls.join(",")).filter(|all| !all.is_empty()));
         self.flag("etcd-public-member-list", *public_member_list);
         self.flag("etcd-await-import", *await_import);
-        self.flag("etcd-revisions-by-clock", *revisions_by_clock);
+        match revisions_by_clock {
+            Some(true) => self.flag("etcd-revisions-by-clock", true),
+            other => self.optional("etcd-revisions-by-clock", *other),
+        }
     }
 }

@@ -77,6 +77,17 @@ pub struct Options {
     /// How long the leader's disk can delay entries that the other members have committed. After that, the leader
     /// transfers leadership, unless their disks are slow, too.
     pub slow_disk_timeout: Duration,
+    /// The keyspace whose first revision a leader derives from the clock.
+    pub clock_keyspace: Option<ClockKeyspace>,
+}
+
+/// A keyspace of the default application whose revisions start at the clock.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClockKeyspace {
+    /// The name of the keyspace.
+    pub name: String,
+    /// Whether an import still gets the revisions of its source. Such a start waits for feature level 6.
+    pub is_provisional: bool,
 }
 
 impl Default for Options {
@@ -101,6 +112,7 @@ impl Default for Options {
             state_check_interval: Duration::from_secs(10),
             transfer_timeout: Duration::from_secs(3),
             slow_disk_timeout: Duration::from_millis(500),
+            clock_keyspace: None,
         }
     }
 }

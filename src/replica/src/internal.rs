@@ -1,5 +1,6 @@
 //! Items for the other crates of Synod. They can change in any release.
 
+pub use crate::event::ClockKeyspace;
 pub use crate::event::{Effect, Input};
 pub use crate::fitness::balance::{BalanceView, Balancer, Offer};
 pub use crate::fitness::{FitnessReport, Unfit};

@@ -95,9 +95,10 @@ pub(crate) struct Arguments {
     #[arg(long, env = "SYNOD_ETCD_AWAIT_IMPORT")]
     etcd_await_import: bool,
 
-    /// Derive the first revision of a new keyspace from the clock, so that a group that is created again repeats none.
-    #[arg(long, env = "SYNOD_ETCD_REVISIONS_BY_CLOCK")]
-    etcd_revisions_by_clock: bool,
+    /// Derive the first revision of a new keyspace from the clock, so that a group that is created again repeats none [default: true, except for an import].
+    #[arg(long, value_name = "BOOL", env = "SYNOD_ETCD_REVISIONS_BY_CLOCK")]
+    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    etcd_revisions_by_clock: Option<bool>,
 
     /// Name of the keyspace that etcd v3 clients use.
     #[arg(long, value_name = "NAME", env = "SYNOD_ETCD_KEYSPACE", default_value = "etcd")]
@@ -350,6 +351,7 @@ impl Arguments {
                 .simulated_version
                 .as_ref()
                 .map_or(default.features, |version| Features::simulated(version == "new")),
+            clock_keyspace: self.clock_keyspace(),
             ..*default
         }
     }

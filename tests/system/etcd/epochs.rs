@@ -40,6 +40,16 @@ async fn run(dev: &Dev, arguments: &[&str], file: &Path) {
     assert!(output.status.success(), "{output:?}");
 }
 
+async fn save_snapshot(dev: &Dev, file: &Path) {
+    let mut maintenance = MaintenanceClient::new(clients(dev, 0).await.channel);
+    let (mut chunks, mut bytes) =
+        (maintenance.snapshot(SnapshotRequest {}).await.unwrap().into_inner(), Vec::new());
+    while let Some(chunk) = chunks.message().await.unwrap() {
+        bytes.extend_from_slice(&chunk.blob);
+    }
+    std::fs::write(file, bytes).unwrap();
+}
+
 /// Checks what a client needs that has seen a response of an earlier group. Returns a response of this one.
 async fn check_new_epoch(dev: &Dev, seen: ResponseHeader) -> ResponseHeader {
     let header = put(dev, 0).await;
@@ -69,6 +79,36 @@ async fn bug_group_that_is_created_again_has_another_id_on_all_nodes_and_a_resta
     let other = put(&second, 0).await.cluster_id;
     assert_ne!(other, id);
     assert_eq!([put(&second, 1).await.cluster_id, put(&second, 2).await.cluster_id], [other; 2]);
+}
+
+#[tokio::test]
+async fn group_that_is_created_again_repeats_no_revision_whoever_writes_first() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut seen = put(&start(&dir.path().join("first"), "replicas: 1").await, 0).await;
+    seen = check_new_epoch(&start(&dir.path().join("second"), "replicas: 1").await, seen).await;
+    let third = start(&dir.path().join("third"), "replicas: 1").await;
+    run(&third, &["keyspace", "put", "etcd", "other"], Path::new("value")).await;
+    check_new_epoch(&third, seen).await;
+}
+
+#[tokio::test]
+async fn import_into_a_new_group_keeps_its_revisions_and_ends_earlier_watches() {
+    let dir = tempfile::tempdir().unwrap();
+    let (source, file) =
+        (start(&dir.path().join("source"), "replicas: 1, featureLevel: 3").await, dir.path().join("etcd.db"));
+    assert_eq!(put(&source, 0).await.revision, 2);
+    save_snapshot(&source, &file).await;
+
+    let new = start(&dir.path().join("new"), "replicas: 1").await;
+    let create = WatchCreateRequest { key: "key".into(), ..Default::default() };
+    let request = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
+    let requests = tokio_stream::once(request).chain(tokio_stream::pending());
+    let mut watch = clients(&new, 0).await.watch.watch(requests).await.unwrap().into_inner();
+    assert!(watch.next().await.unwrap().unwrap().header.unwrap().revision > 1 << 32);
+    run(&new, &["import", "etcd"], &file).await;
+    assert_eq!(put(&new, 0).await.revision, 3);
+    let ended = timeout(DEADLINE, watch.next()).await.unwrap().unwrap();
+    assert!(ended.as_ref().is_ok_and(|it| it.canceled), "{ended:?}");
 }
 
 #[tokio::test]
@@ -116,13 +156,7 @@ async fn bug_each_import_of_a_snapshot_with_a_bump_begins_an_epoch() {
     let dir = tempfile::tempdir().unwrap();
     let (dev, file) = (start(dir.path(), "replicas: 1").await, dir.path().join("backup.db"));
     put(&dev, 0).await;
-    let mut maintenance = MaintenanceClient::new(clients(&dev, 0).await.channel);
-    let (mut chunks, mut bytes) =
-        (maintenance.snapshot(SnapshotRequest {}).await.unwrap().into_inner(), Vec::new());
-    while let Some(chunk) = chunks.message().await.unwrap() {
-        bytes.extend_from_slice(&chunk.blob);
-    }
-    std::fs::write(&file, bytes).unwrap();
+    save_snapshot(&dev, &file).await;
     let mut seen = put(&dev, 0).await;
     for name in ["first", "second"] {
         let new = start(&dir.path().join(name), "replicas: 1").await;

@@ -52,10 +52,14 @@ impl Synod {
         Self::with_spec(&format!("replicas: {replicas}"), arguments).await
     }
 
-    /// Starts a group with these fields in its `spec`. By default, it allows all origins, as etcd does.
+    /// Starts a group with these fields in its `spec`. By default, it allows all origins and starts at revision 1, as etcd does.
     pub(crate) async fn with_spec(fields: &str, arguments: &[&str]) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let etcd = if fields.contains("etcd:") { "" } else { ", etcd: {allowedOrigins: ['*']}" };
+        let etcd = if fields.contains("etcd:") {
+            ""
+        } else {
+            ", etcd: {allowedOrigins: ['*'], revisionsByClock: false}"
+        };
         let dev =
             Dev::with_group(dir.path(), "store", &format!("partitions: 1, {fields}{etcd}"), arguments).await;
         Self { dev, _dir: dir }

@@ -78,9 +78,10 @@ pub struct EtcdSpec {
     pub await_import: bool,
 
     /// Whether the revisions of a new keyspace start at a number derived from the time, and not at 1. A group that is created
-    /// again then repeats no revision. Requires feature level 4. Replicas restart when this changes. Defaults to false.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub revisions_by_clock: bool,
+    /// again then repeats no revision. By default, they do from feature level 6 on, but an import keeps the revisions of its source.
+    /// True also applies to an import, and requires feature level 4. Replicas restart when this changes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revisions_by_clock: Option<bool>,
 }
 
 /// Clients that can connect to the etcd port.
@@ -116,7 +117,7 @@ impl Default for EtcdSpec {
             advertise_urls: Vec::new(),
             public_member_list: false,
             await_import: false,
-            revisions_by_clock: false,
+            revisions_by_clock: None,
         }
     }
 }

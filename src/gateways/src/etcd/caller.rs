@@ -98,7 +98,7 @@ impl Gateway {
 
     /// As [`Gateway::open`], for a call of a client.
     pub(super) fn keyspace(&self) -> Result<&Primitive, Status> {
-        self.open().map_err(|error| status(if self.gate().is_closed() { awaiting_import() } else { error }))
+        self.open().map_err(|error| status(if self.gate().is_waiting() { awaiting_import() } else { error }))
     }
 
     /// Access for the sender of a call.

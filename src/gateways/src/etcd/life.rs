@@ -1,7 +1,7 @@
 //! The life cycle of the gateway.
 //!
 //! The keyspace itself rejects requests while it is catching up or frozen, and the node while it is draining. The gateway
-//! adds only the wait for an import. While it serves, that costs a request one atomic load.
+//! adds only the wait for an import, or for the first revision. While it serves, that costs a request one atomic load.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
@@ -18,9 +18,9 @@ use synod_types::internal::Reason;
 use synod_types::{Error, ErrorCode, Index};
 use tokio::time::{sleep, timeout};
 
-use super::Settings;
 use super::caller::Gateway;
 use super::errors::awaiting_import;
+use super::{FirstRevision, Settings};
 
 /// Maximum time for a read of the state. After it, the last known state applies.
 pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(1);
@@ -63,7 +63,7 @@ impl State {
 #[derive(Default)]
 pub(super) struct Gate {
     await_import: AtomicBool,
-    revisions_by_clock: bool,
+    first_revision: FirstRevision,
     is_closed: AtomicBool,
     /// The result of the last successful read.
     last: Mutex<Option<State>>,
@@ -71,9 +71,10 @@ pub(super) struct Gate {
 
 impl Gate {
     pub(super) fn new(settings: &Settings) -> Self {
-        let Settings { await_import, revisions_by_clock, .. } = *settings;
-        let gate = Self { await_import: await_import.into(), revisions_by_clock, ..Self::default() };
-        if gate.can_close() {
+        let Settings { await_import, first_revision, .. } = *settings;
+        let gate = Self { await_import: await_import.into(), first_revision, ..Self::default() };
+        gate.is_closed.store(gate.can_close(), Ordering::Relaxed);
+        if await_import || first_revision == FirstRevision::ByClock {
             gate.remember(State::AwaitingImport);
         }
         gate
@@ -86,7 +87,16 @@ impl Gate {
     }
 
     fn can_close(&self) -> bool {
-        self.await_import.load(Ordering::Relaxed) || self.revisions_by_clock
+        self.expects_import() || self.first_revision != FirstRevision::One
+    }
+
+    fn expects_import(&self) -> bool {
+        self.await_import.load(Ordering::Relaxed)
+    }
+
+    /// Whether clients wait because of the settings, and not only for a replica.
+    pub(super) fn is_waiting(&self) -> bool {
+        self.is_closed() && (self.expects_import() || self.first_revision == FirstRevision::ByClock)
     }
 
     /// Whether a request needs [`Gate::admit`].
@@ -96,9 +106,13 @@ impl Gate {
 
     /// Reads the state again, and fails unless the keyspace has become ready.
     pub(super) async fn admit(&self, keyspace: &Primitive) -> Result<(), Error> {
-        let fresh = self.refresh(keyspace).await.ok();
-        match fresh.or_else(|| *self.last.lock()) {
-            Some(State::AwaitingImport) => Err(awaiting_import()),
+        let fresh = self.refresh(keyspace).await;
+        match fresh.as_ref().ok().copied().or_else(|| *self.last.lock()) {
+            Some(State::AwaitingImport) if self.is_waiting() => Err(awaiting_import()),
+            Some(State::AwaitingImport) => {
+                let cause = fresh.err().map(|error| format!(": {}", error.message())).unwrap_or_default();
+                Err(Error::new(ErrorCode::Unavailable, format!("the keyspace is not ready yet{cause}")))
+            }
             Some(State::CatchingUp) => Err(Reason::KeyspaceCatchingUp.error("")),
             _ => Ok(()),
         }
@@ -111,22 +125,28 @@ impl Gate {
             return Ok(state);
         }
         let leader = keyspace.with_new_deadline();
-        let seen = if self.revisions_by_clock && state == State::AwaitingImport {
-            let skip =
-                ImportRequest { step: Some(Step::SkipRevisions(SkipRevisions {})), ..Default::default() };
-            in_time(leader.write::<ImportResponse>(Write::KeyspaceImport(skip))).await?.1
-        } else {
-            in_time(leader.read::<StateResponse>(READ_STATE)).await?.1
-        };
+        let (_, seen) = in_time(leader.read::<StateResponse>(READ_STATE)).await?;
         // Only this replica can open the gate: it serves watches and serializable reads.
+        let state = self.read(keyspace, seen).await?;
+        if state != State::AwaitingImport || self.expects_import() {
+            return Ok(state);
+        }
+        let provisional = self.first_revision == FirstRevision::Provisional;
+        let step = Some(Step::SkipRevisions(SkipRevisions { provisional }));
+        let skip = Write::KeyspaceImport(ImportRequest { step, ..Default::default() });
+        let (_, seen) = in_time(leader.write::<ImportResponse>(skip)).await?;
         self.read(keyspace, seen).await
     }
 
     /// Reads the state on this node, and opens or closes the gate.
     async fn read(&self, keyspace: &Primitive, seen: Index) -> Result<State, Error> {
         let stored = read_stored(keyspace, seen).await?;
-        let must_wait =
-            self.await_import.load(Ordering::Relaxed) || (self.revisions_by_clock && stored.revision <= 1);
+        let is_by_clock = match self.first_revision {
+            FirstRevision::One => false,
+            FirstRevision::ByClock => true,
+            FirstRevision::Provisional => stored.supports_provisional,
+        };
+        let must_wait = self.expects_import() || (is_by_clock && stored.revision <= 1);
         let state = match stored.state() {
             Stored::Unused if must_wait => State::AwaitingImport,
             Stored::Unused | Stored::Serving => State::Serving,

@@ -122,12 +122,25 @@ pub struct Settings {
     /// Reject all calls until the keyspace has been imported.
     #[doc(hidden)]
     pub await_import: bool,
-    /// Start the revisions of a new keyspace above those of all earlier ones.
+    /// Where the revisions of a new keyspace start.
     #[doc(hidden)]
-    pub revisions_by_clock: bool,
+    pub first_revision: FirstRevision,
     /// If the address is in use, or a move from etcd is in progress, bind it when it is free and the keyspace is served.
     #[doc(hidden)]
     pub binds_late: bool,
+}
+
+/// Where the revisions of a new keyspace start.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum FirstRevision {
+    /// As in etcd.
+    #[default]
+    One,
+    /// Above those of all earlier keyspaces. Clients wait for feature level 4.
+    ByClock,
+    /// By the clock from feature level 6 on, but an import still gets the revisions of its source.
+    Provisional,
 }
 
 impl Default for Settings {
@@ -141,7 +154,7 @@ impl Default for Settings {
             advertise_urls: Vec::new(),
             public_member_list: false,
             await_import: false,
-            revisions_by_clock: false,
+            first_revision: FirstRevision::One,
             binds_late: false,
         }
     }

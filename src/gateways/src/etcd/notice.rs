@@ -6,6 +6,7 @@ use futures::FutureExt as _;
 use synod_node::internal::set_gateway_notice;
 use synod_proto::keyspace::v1::r#move::Stage;
 
+use super::FirstRevision;
 use super::caller::Gateway;
 use super::life::State;
 
@@ -26,6 +27,9 @@ async fn notice(gateway: Arc<Gateway>) -> String {
     let text = match state {
         State::AwaitingImport if gateway.settings.await_import => {
             "is awaiting an import, and rejects etcd clients: run `synod import etcd`"
+        }
+        State::AwaitingImport if gateway.settings.first_revision == FirstRevision::Provisional => {
+            return String::new();
         }
         State::AwaitingImport => {
             "rejects etcd clients until the group has the feature level for revisionsByClock"

@@ -6,6 +6,7 @@ pub(crate) mod eviction;
 pub(crate) mod expiry;
 #[cfg(test)]
 mod expiry_model;
+pub(crate) mod first_revision;
 pub(crate) mod wall_time;
 
 use std::time::Duration;
@@ -19,6 +20,7 @@ use synod_types::{Error, ErrorCode, LogIndex, LogTime, MemberId, Monotonic, Term
 
 use crate::leader::eviction::{Eviction, Uses};
 use crate::leader::expiry::{ActiveClock, Expiry};
+use crate::leader::first_revision::FirstRevision;
 use crate::leader::wall_time::WallTime;
 use crate::machine::{Effects, Machine};
 use crate::writes::proposals::{Proposals, Waiter};
@@ -35,6 +37,7 @@ pub(crate) struct Leading {
     pub(crate) term: Term,
     pub(crate) expiry: Expiry,
     pub(crate) eviction: Eviction,
+    pub(crate) first_revision: FirstRevision,
     /// Log time of the last timestamped entry before this leader's term, and the active clock when that entry was
     /// applied here.
     base: (LogTime, Duration),
@@ -89,6 +92,7 @@ impl Leading {
             term,
             expiry,
             eviction: Eviction::default(),
+            first_revision: FirstRevision::default(),
             base,
             announced: false,
             wall_offset_ms: machine.applied().wall_offset_ms,
@@ -132,9 +136,13 @@ impl Leading {
         // A new leader cannot know for how long no replica ran.
         let uncounted =
             if self.announced { clock.paused().saturating_sub(self.paused) } else { Duration::MAX };
+        let level = machine.configuration().feature_level;
+        // Even a short time without a leader can hide a rollback, and the index follows the time of the first entry.
+        let exact = wall.filter(|_| !self.announced && level.has(Feature::TokensByClock));
         let correction = wall
-            .filter(|_| machine.configuration().feature_level.has(Feature::WallTime))
-            .and_then(|wall| wall.correct(counted, self.wall_offset_ms, uncounted));
+            .filter(|_| level.has(Feature::WallTime))
+            .and_then(|wall| wall.correct(counted, self.wall_offset_ms, uncounted))
+            .or_else(|| exact?.catch_up(counted, self.wall_offset_ms));
         let time = correction.map_or(counted, |correction| correction.time);
         let ticks = self.tick.is_none() && machine.next_deadline().is_some_and(|due| due <= time);
         let wall_offset_ms = correction.map(|correction| correction.offset_ms);
@@ -160,6 +168,7 @@ impl Leading {
             match waiter {
                 Waiter::Expiry(session) => self.expiry.retry(*session, active + REJECTED_DELAY),
                 Waiter::Eviction(cache) => self.eviction.rejected(*cache),
+                Waiter::FirstRevision => self.first_revision = FirstRevision::default(),
                 _ => {}
             }
         }

@@ -226,7 +226,7 @@ impl Replica {
 
     fn answer(&mut self, waiter: Waiter, Outcome { index, result, is_final }: Outcome) {
         match (waiter, result) {
-            (Waiter::Expiry(_), _) => {}
+            (Waiter::Expiry(_) | Waiter::FirstRevision, _) => {}
             (Waiter::Eviction(cache), result) => {
                 if let Some(leading) = &mut self.leading {
                     leading.eviction.done(cache, result, self.now);

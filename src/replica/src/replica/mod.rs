@@ -601,6 +601,9 @@ impl Replica {
             }
             other => other.insert(Leading::start(term, &self.machine, self.last_timestamp, now, active)?),
         };
+        if let Some(keyspace) = &self.options.clock_keyspace {
+            leading.first_revision.start(keyspace, &self.machine, &mut self.proposals)?;
+        }
         leading.queue_due(now, active, &self.machine, &self.uses, &mut self.proposals)?;
         self.propose();
         Ok(())

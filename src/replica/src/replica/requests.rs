@@ -575,7 +575,7 @@ impl Replica {
                 self.reply_error(client, tag, error)
             }
             Waiter::Admin(request) => self.effects.push(Effect::AdminReply(request, Err(error.clone()))),
-            Waiter::Expiry(_) | Waiter::Eviction(_) => {}
+            Waiter::Expiry(_) | Waiter::Eviction(_) | Waiter::FirstRevision => {}
         }
     }
 

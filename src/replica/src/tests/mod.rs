@@ -4,6 +4,7 @@ mod access;
 mod admission;
 mod budgets;
 mod chosen_sessions;
+mod clock;
 mod etcd_auth;
 mod eviction;
 mod expiry;

@@ -45,7 +45,7 @@ impl Partition {
         )
     }
 
-    fn set_wall_clock(&mut self, wall_ms: u64) {
+    pub(super) fn set_wall_clock(&mut self, wall_ms: u64) {
         self.report(Input::WallClock(wall_ms));
         self.flush();
     }

@@ -37,6 +37,8 @@ pub(crate) enum Waiter {
     Expiry(SessionId),
     /// No client: the leader evicts entries of this cache.
     Eviction(PrimitiveId),
+    /// No client: the leader sets the first revision of a keyspace.
+    FirstRevision,
     /// An administrative request.
     Admin(u64),
 }
@@ -48,7 +50,7 @@ impl Waiter {
             Self::Client(client, tag) | Self::Legacy(client, tag, _) | Self::Opener(client, tag) => {
                 Some((client, tag))
             }
-            Self::Expiry(_) | Self::Eviction(_) | Self::Admin(_) => None,
+            Self::Expiry(_) | Self::Eviction(_) | Self::FirstRevision | Self::Admin(_) => None,
         }
     }
 }

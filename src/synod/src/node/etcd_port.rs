@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use synod_gateways::etcd::Settings;
+use synod_gateways::etcd::{FirstRevision, Settings};
+use synod_replica::internal::ClockKeyspace;
 
 use super::{Access, Arguments};
 
@@ -41,7 +42,7 @@ impl Arguments {
             "--etcd-access restricted requires TLS: set --etcd-tls-dir, or use TLS for the whole group"
         );
         ensure!(
-            !(self.etcd_await_import && self.etcd_revisions_by_clock),
+            !(self.etcd_await_import && self.etcd_revisions_by_clock == Some(true)),
             "--etcd-await-import conflicts with --etcd-revisions-by-clock: remove one of them"
         );
         ensure!(
@@ -60,9 +61,26 @@ impl Arguments {
         settings.advertise_urls = self.etcd_advertise_urls.clone();
         settings.public_member_list = self.etcd_public_member_list;
         settings.await_import = self.etcd_await_import;
-        settings.revisions_by_clock = self.etcd_revisions_by_clock;
+        settings.first_revision = self.first_revision();
         settings.binds_late = has_group_file || self.etcd_await_import;
         Ok(settings)
+    }
+
+    const fn first_revision(&self) -> FirstRevision {
+        match self.etcd_revisions_by_clock {
+            Some(true) => FirstRevision::ByClock,
+            None if !self.etcd_await_import => FirstRevision::Provisional,
+            Some(false) | None => FirstRevision::One,
+        }
+    }
+
+    /// The gateway holds back only etcd clients. The replicas do that for all others.
+    pub(super) fn clock_keyspace(&self) -> Option<ClockKeyspace> {
+        let first = self.first_revision();
+        (self.etcd_listen.is_some() && first != FirstRevision::One).then(|| ClockKeyspace {
+            name: self.etcd_keyspace.clone(),
+            is_provisional: first == FirstRevision::Provisional,
+        })
     }
 }
 
@@ -91,6 +109,18 @@ mod tests {
             ("--tls-dir tls --etcd-access open --etcd-plain-text", Some(Open)),
         ] {
             assert_eq!(settings(options).unwrap().access, access, "{options}");
+        }
+    }
+
+    #[test]
+    fn revisions_follow_the_clock_unless_an_option_excludes_it() {
+        for (options, expected) in [
+            ("", FirstRevision::Provisional),
+            ("--etcd-revisions-by-clock", FirstRevision::ByClock),
+            ("--etcd-revisions-by-clock=false", FirstRevision::One),
+            ("--etcd-await-import", FirstRevision::One),
+        ] {
+            assert_eq!(settings(options).unwrap().first_revision, expected, "{options}");
         }
     }
 

@@ -503,7 +503,7 @@ spec:
                     description: Whether clients can list the members without a password while users are enabled, as Patroni 3.0 requires. Replicas restart when this changes. Defaults to false.
                     type: boolean
                   revisionsByClock:
-                    description: Whether the revisions of a new keyspace start at a number derived from the time, and not at 1. A group that is created again then repeats no revision. Requires feature level 4. Replicas restart when this changes. Defaults to false.
+                    description: Whether the revisions of a new keyspace start at a number derived from the time, and not at 1. A group that is created again then repeats no revision. By default, they do from feature level 6 on, but an import keeps the revisions of its source. True also applies to an import, and requires feature level 4. Replicas restart when this changes.
                     type: boolean
                   tlsSecretName:
                     description: Name of a Secret with `tls.crt`, `tls.key` and `ca.crt` for the etcd port only, for example those of an existing etcd. The port accepts each client certificate that `ca.crt` has signed, and its common name is the etcd user. Replicas load new content without a restart, and restart when the name changes. Defaults to the certificates of the group.

@@ -78,7 +78,9 @@ impl Apply for ImportRequest {
             Step::Add(add) => response.added = find(context)?.add(context, add)?,
             Step::Commit(commit) => response.revision = find(context)?.commit(context, header, commit)?,
             Step::Abort(_) => find(context)?.discard(context)?,
-            Step::SkipRevisions(_) => response.revision = skip_first_revisions(context, header)?,
+            Step::SkipRevisions(skip) => {
+                response.revision = skip_first_revisions(context, header, skip.provisional)?;
+            }
             Step::BeginMove(begin) => return Move::begin(context, header, begin),
             Step::Resume(_) | Step::Advance(_) | Step::Remove(_) | Step::Compact(_) => {
                 return Err(moves::ended());
@@ -89,11 +91,11 @@ impl Apply for ImportRequest {
 }
 
 /// Returns the new revision.
-fn skip_first_revisions(context: &mut Context<'_>, header: Header) -> Outcome<i64> {
+fn skip_first_revisions(context: &mut Context<'_>, header: Header, is_provisional: bool) -> Outcome<i64> {
     if header.contents != 0 || header.revision > 1 {
         return Ok(header.revision);
     }
-    let header = recovery::skipped(context, header)?;
+    let header = Header { is_provisional, ..recovery::skipped(context, header)? };
     header.write(context)?;
     emit(context, header.revision);
     Ok(header.revision)
@@ -209,9 +211,10 @@ impl Import {
     }
 
     /// Returns the new revision. After a recovery, it can be later than that of the source.
-    pub(super) fn commit(self, context: &mut Context<'_>, empty: Header, commit: Commit) -> Outcome<i64> {
+    pub(super) fn commit(self, context: &mut Context<'_>, unused: Header, commit: Commit) -> Outcome<i64> {
         bounds::number("auth_revision", commit.auth_revision, 0, NUMBER_MAX)?;
         let (index, now) = (context.environment.index.get(), context.now());
+        let empty = unused.for_import(&context.view())?;
         let mut header = Header {
             contents: self.contents,
             revision: self.revision.max(empty.revision),
@@ -234,6 +237,10 @@ impl Import {
         }
         age::start(context, &mut header)?;
         compact::start(context, header)?;
+        if header.revision < unused.revision {
+            // As a deletion does, this ends the watches, which would wait for the revisions that were replaced.
+            emit(context, 0);
+        }
         emit(context, header.revision);
         Ok(header.revision)
     }

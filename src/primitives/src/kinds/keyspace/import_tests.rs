@@ -190,14 +190,35 @@ fn commit_that_skips_revisions_keeps_the_keys_and_compacts_all_history() {
 
 #[test]
 fn revisions_are_skipped_only_once_and_only_before_the_first_write() {
-    let skip =
-        |keyspace: &mut Keyspace| keyspace.step(0, Step::SkipRevisions(SkipRevisions {})).unwrap().revision;
+    let skip = |keyspace: &mut Keyspace| {
+        keyspace.step(0, Step::SkipRevisions(SkipRevisions::default())).unwrap().revision
+    };
     let (mut unused, mut used) = (Keyspace::new(), Keyspace::new());
     let revision = skip(&mut unused);
     assert!(revision > 1_000_000, "{revision}");
     assert_eq!((skip(&mut unused), unused.put("a", "")), (revision, revision + 1));
     used.grant(1, 1_000).unwrap();
     assert_eq!(skip(&mut used), 1);
+}
+
+#[test]
+fn import_replaces_only_a_provisional_revision_and_ends_its_watches() {
+    use synod_proto::keyspace::v1::Event;
+    use synod_proto::primitive::v1::event::Event::Keyspace as Of;
+    for provisional in [true, false] {
+        let mut keyspace = Keyspace::new();
+        let by_clock = keyspace.step(0, Step::SkipRevisions(SkipRevisions { provisional })).unwrap().revision;
+        let aborted = keyspace.begin(9, 0);
+        assert_eq!(keyspace.step(aborted, Step::Abort(Abort {})).unwrap().revision, by_clock);
+        let id = keyspace.begin(9, 0);
+        keyspace.add(id, leased("a", 9)).unwrap();
+        keyspace.machine.take_events();
+        let (events, compacted) = if provisional { (vec![0, 9], 0) } else { (vec![by_clock], by_clock) };
+        assert_eq!(keyspace.commit(id).ok(), events.last().copied());
+        let expected = Vec::from_iter(events.into_iter().map(|revision| Of(Event { revision })));
+        assert_eq!(keyspace.machine.take_events(), expected);
+        assert_eq!(keyspace.changes(1).compacted_revision, compacted);
+    }
 }
 
 #[test]

@@ -92,6 +92,8 @@ impl Execute for StateRequest {
             limits: Some(view.limits().into()),
             used_bytes: view.store.bytes(),
             supports_moves: view.environment.has(Feature::KeyspaceMoves),
+            is_provisional: state == State::Unused && header.is_provisional,
+            supports_provisional: view.environment.has(Feature::ProvisionalRevisions),
         })
     }
 }

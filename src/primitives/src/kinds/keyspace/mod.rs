@@ -3,7 +3,7 @@
 //!
 //! Invariants:
 //! - A command that changes keys creates one revision. The first one is 2, unless the partition was recovered, or the
-//!   keyspace was imported.
+//!   keyspace was imported or has started at the clock.
 //! - Every revision from the compacted one on can be read, and its changes can be listed.
 //! - A compaction takes effect at once. The old versions are then removed in steps, except for the newest ones of each key if
 //!   the keyspace has the option `history`.

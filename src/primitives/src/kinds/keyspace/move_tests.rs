@@ -205,7 +205,7 @@ fn each_step_is_accepted_only_in_its_stages_and_from_the_latest_run() {
         (Step::Abort(Abort {}), &[Copying, Following, Thawing]),
         (begin(5), &[]),
         (Step::Begin(Begin { revision: 5, compacted_revision: 0 }), &[]),
-        (Step::SkipRevisions(SkipRevisions {}), &[]),
+        (Step::SkipRevisions(SkipRevisions::default()), &[]),
     ];
     for (step, stages) in steps {
         for stage in STAGES {
@@ -358,8 +358,13 @@ fn move_replaces_the_import_of_a_file_but_no_data_and_no_later_revision() {
     assert_eq!(importing.step(file, Step::Commit(Commit::default())), Err(ErrorCode::Expired));
     importing.take_over();
     assert_eq!(importing.step(0, begin(9)), Err(ErrorCode::AlreadyExists));
-    skipped.step(0, Step::SkipRevisions(SkipRevisions {})).unwrap();
+    skipped.step(0, Step::SkipRevisions(SkipRevisions::default())).unwrap();
     assert_eq!(skipped.step(0, begin(9)), Err(ErrorCode::Conflict));
+    let mut by_default = Keyspace::new();
+    by_default.step(0, Step::SkipRevisions(SkipRevisions { provisional: true })).unwrap();
+    by_default.step(0, begin(5)).unwrap();
+    by_default.take_over();
+    assert_eq!(by_default.put("a", ""), 6);
 }
 
 #[test]

@@ -133,7 +133,7 @@ impl Move {
         bounds::count("endpoints", source.endpoints.len(), ENDPOINTS_MAX)?;
         source.endpoints.iter().try_for_each(|url| bounds::name("endpoint", url, ENDPOINT_BYTES_MAX))?;
         let import = Import::begin(context, Begin { revision, compacted_revision })?;
-        if empty.revision > revision {
+        if empty.for_import(&context.view())?.revision > revision {
             return Err(conflict(format!(
                 "the keyspace starts at revision {}, above revision {revision} of etcd: use a new group without revisionsByClock",
                 empty.revision

@@ -61,6 +61,9 @@ pub(super) struct Header {
     /// The cluster ID of the etcd whose [move](super::moves) has filled the keyspace, or 0.
     #[prost(uint64, tag = "16")]
     pub(super) moved_from: u64,
+    /// The revisions were skipped only by default, so an import replaces them. Has no effect once there are contents.
+    #[prost(bool, tag = "17")]
+    pub(super) is_provisional: bool,
 }
 
 /// A lease.

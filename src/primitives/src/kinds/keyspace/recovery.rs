@@ -33,6 +33,15 @@ impl Header {
         Ok(Self::default().after_gap(floor, floor))
     }
 
+    /// The header of an unused keyspace without its provisional revisions.
+    pub(super) fn for_import(self, view: &View<'_>) -> Outcome<Self> {
+        if !self.is_provisional {
+            return Ok(self);
+        }
+        let floor = epoch::revision_floor(view)?;
+        Ok(Self { is_provisional: false, ..self.after_gap(floor, floor) })
+    }
+
     fn after_gap(self, revision: u64, auth_revision: u64) -> Self {
         let revision = i64::try_from(revision).unwrap_or(i64::MAX);
         Self { revision, compacted: revision, auth_revision, ..self }

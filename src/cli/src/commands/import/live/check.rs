@@ -240,7 +240,8 @@ impl Mover<'_> {
             findings.add(&foreign_alarm(&alarm));
         }
         let state = self.group.state().await?;
-        if state.state() == State::Unused && state.revision > self.etcd.call(Link::revision).await? {
+        let keeps_revision = state.state() == State::Unused && !state.is_provisional;
+        if keeps_revision && state.revision > self.etcd.call(Link::revision).await? {
             let message = format!("the keyspace starts at revision {}, above that of etcd", state.revision);
             findings.problem(message, "use a new group without etcd.revisionsByClock");
         }

@@ -18,7 +18,7 @@ import (
 const manifest = `apiVersion: synod.dev/v1alpha1
 kind: PartitionGroup
 metadata: {name: store}
-spec: {partitions: 1, replicas: 3, etcd: {progressIntervalMs: %d}}
+spec: {partitions: 1, replicas: 3, etcd: {progressIntervalMs: %d, revisionsByClock: false}}
 `
 
 type Config struct {

@@ -283,6 +283,7 @@ fn policy_of_the_etcd_port_adds_only_its_own_variables() {
         ("publicMemberList: true", "SYNOD_ETCD_PUBLIC_MEMBER_LIST=true"),
         ("awaitImport: true", "SYNOD_ETCD_AWAIT_IMPORT=true"),
         ("revisionsByClock: true", "SYNOD_ETCD_REVISIONS_BY_CLOCK=true"),
+        ("revisionsByClock: false", "SYNOD_ETCD_REVISIONS_BY_CLOCK=false"),
     ] {
         let added = variables(etcd).into_iter().filter(|(name, value)| unset.get(name) != Some(value));
         assert_eq!(Vec::from_iter(added.map(|(name, value)| format!("{name}={value}"))).join(" "), expected);
