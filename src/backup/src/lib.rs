@@ -28,6 +28,7 @@
 //! - Objects contain only committed entries. Two leaders can upload at once: they need no lock, and their segments can overlap.
 //! - The time of an object was confirmed by a quorum: the timeline has all writes that were acknowledged before it.
 //! - A restore compares the hash of the state after each entry. It fails rather than ends early.
+//! - A base reuses a pack only after it has read it, and compared it with the state.
 //! - Every format that was ever written stays readable.
 //! - Keys and credentials appear in no message.
 //!
@@ -61,6 +62,7 @@ pub use write::shared::Status;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::read::branches::without_branch;
+    pub use crate::read::needs::{Needs, needs};
     pub use crate::read::{Listed, check_new_group, discard, list, plan_if_exists, source_warning, verify};
     pub use crate::write::{follow_volume, status_at};
     pub use synod_primitives::internal::can_undo;

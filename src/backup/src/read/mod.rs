@@ -5,6 +5,7 @@ pub(crate) mod branches;
 pub(crate) mod catalog;
 mod cut;
 pub(crate) mod namesakes;
+pub(crate) mod needs;
 mod plan;
 pub(crate) mod progress;
 pub(crate) mod replay;

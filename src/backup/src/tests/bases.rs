@@ -4,6 +4,9 @@ use std::fs;
 use std::time::Duration;
 
 use super::*;
+use crate::format::frames::Version;
+use crate::format::keys::Keys;
+use crate::store::bucket::Bucket;
 
 const MESSAGE_BYTES: usize = 256 << 10;
 
@@ -108,6 +111,57 @@ fn bad_pack_is_uploaded_again() {
         }
         assert_restores(&world, &leader);
     }
+}
+
+#[test]
+fn bug_new_base_repairs_a_bad_pack_that_no_verification_has_found() {
+    for fault in ["removed", "emptied", "changed", "unencrypted", "changed and locked"] {
+        let world = World::new();
+        let mut leader = world.node_with(initial_state(0, 1), 1 << 20, 0);
+        add_messages(&leader, 0..2);
+        leader.upload();
+        let earlier_ms = world.count(&mut leader, 1);
+        let [pack] = &world.files("packs")[..] else { panic!("{:?}", world.files("packs")) };
+        let name = pack.strip_prefix(world.path("store")).unwrap().to_str().unwrap().to_owned();
+        let mut bytes = fs::read(pack).unwrap();
+        bytes[1_000] ^= 1;
+        match fault {
+            "removed" => fs::remove_file(pack).unwrap(),
+            "emptied" => fs::write(pack, []).unwrap(),
+            "unencrypted" => {
+                let object = Object { name: name.clone(), bytes: bytes.len() as u64 };
+                let mut frames = world.repository().bucket.open(&object).unwrap();
+                let content = std::iter::from_fn(|| frames.next().unwrap()).map(|frame| Ok(frame.to_vec()));
+                let plain = Bucket::new(world.store.clone(), Keys::read(None).unwrap());
+                plain.write(&name, Version::Compressed, 0, content).unwrap();
+            }
+            _ => fs::write(pack, bytes).unwrap(),
+        }
+        let is_locked = fault.ends_with("locked");
+        world.store.set(move |written| {
+            if is_locked && written == name {
+                Err(Error::new(ErrorCode::Forbidden, "locked"))
+            } else {
+                Ok(())
+            }
+        });
+        assert!(base_bytes(&world, &mut leader) > MESSAGE_BYTES as u64, "{fault}");
+        assert_restores(&world, &leader);
+        assert_eq!(world.hits_at(Some(earlier_ms)).ok(), (!is_locked).then_some(1), "{fault}");
+    }
+}
+
+#[test]
+fn needs_of_a_verification_are_known_once_all_partitions_have_a_window() {
+    let world = World::new();
+    let needs = || crate::internal::needs(&world.settings).unwrap();
+    let mut leaders = [0, 1].map(|partition| world.node_with(initial_state(partition, 2), 1 << 20, 0));
+    for leader in &mut leaders {
+        assert_eq!(needs(), None);
+        leader.upload();
+    }
+    let largest = leaders.iter().map(|it| lock(&it.machine).store().bytes()).max();
+    assert_eq!(needs().map(|it| it.state_bytes), largest);
 }
 
 #[test]

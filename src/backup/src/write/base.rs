@@ -1,17 +1,17 @@
-//! Uploads a base, and those of its packs that the base before it does not have.
+//! Uploads a base, and those of its packs that the base before it does not have intact.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use synod_storage::state::{KeyRange, Table};
-use synod_types::{Result, fnv1a32};
+use synod_types::{ErrorCode, Result, fnv1a32};
 
 use super::checkpoint::Checkpoint;
 use crate::format::frames::{FRAME_BYTES, Version};
 use crate::format::messages::{Hash, LastBase, Pack};
 use crate::format::names::{Folder, Piece};
 use crate::format::state;
-use crate::read::catalog::{header, list_packs};
+use crate::read::catalog::header;
 use crate::store::bucket::Bucket;
 use crate::store::{TRANSFERS_AT_ONCE, ended, in_parallel};
 
@@ -22,7 +22,7 @@ const PACK_BYTES_MAX: usize = 16 << 20;
 /// Packs are uploaded together until they have this size, because they are in memory meanwhile.
 const BATCH_BYTES: usize = 8 << 20;
 
-/// An older pack is uploaded again. Otherwise, damage that no verification finds would break all later bases.
+/// An older pack is uploaded again. So a store that expires old files by itself breaks no recent base.
 const PACK_AGE_MS_MAX: u64 = 7 * 86_400_000;
 
 /// The frames of a pack.
@@ -92,25 +92,56 @@ impl Upload {
         stored: &BTreeMap<u128, Pack>,
     ) -> Result<(Pack, bool)> {
         let digest = self.bucket.keys.current.digest(content)?;
-        if let Some(same) = stored.get(&digest).filter(|it| it.time_ms + PACK_AGE_MS_MAX > time_ms) {
-            return Ok((*same, false));
+        if let Some(same) = stored.get(&digest).filter(|it| it.time_ms + PACK_AGE_MS_MAX > time_ms)
+            && let Some(reused) = self.reuse(*same, content)
+        {
+            return Ok(reused);
         }
-        let pack = Pack { time_ms, digest: Hash::new(digest), bytes: 0 };
-        let (name, frames) = (self.folder.pack(&pack).name, content.iter().cloned().map(Ok));
-        let bytes = self.bucket.write(&name, Version::Compressed, content_bytes(content) as u64, frames)?;
-        Ok((Pack { bytes, ..pack }, true))
+        Ok((self.write_pack(Pack { time_ms, digest: Hash::new(digest), bytes: 0 }, content)?, true))
     }
 
-    /// The packs of the previous base that exist and are not known to be damaged, by their digest.
+    /// Returns a stored pack if it has this content, and whether that took a repair. A repair also heals the earlier bases.
+    fn reuse(&self, pack: Pack, content: &Content) -> Option<(Pack, bool)> {
+        match self.compare(&pack, content) {
+            // A verification reads the whole file, and so also finds bytes after its end.
+            Ok(()) => (!self.unusable.contains(&self.folder.pack(&pack).name)).then_some((pack, false)),
+            Err(error) if matches!(error.code(), ErrorCode::Corrupt | ErrorCode::NotFound) => {
+                tracing::warn!(backup = self.folder.id, %error, "uploading a shared file of the backup again");
+                // A store can refuse to replace an object.
+                Some((self.write_pack(pack, content).ok()?, true))
+            }
+            // The pack can be intact, and a restore can be reading it.
+            Err(_) => None,
+        }
+    }
+
+    /// Reads a pack as a restore does, and fails unless it has this content and the current key.
+    fn compare(&self, pack: &Pack, content: &Content) -> Result<()> {
+        let mut frames = self.bucket.open(&self.folder.pack(pack))?;
+        if frames.key_id != self.bucket.keys.current.id {
+            return Err(frames.damaged("it has another key"));
+        }
+        for expected in content.iter().map(|frame| Some(frame.as_slice())).chain([None]) {
+            if frames.next()?.as_deref() != expected {
+                return Err(frames.damaged("it has other content"));
+            }
+        }
+        Ok(())
+    }
+
+    fn write_pack(&self, pack: Pack, content: &Content) -> Result<Pack> {
+        let name = self.folder.pack(&pack).name;
+        let frames = content.iter().cloned().map(Ok);
+        let bytes = self.bucket.write(&name, Version::Compressed, content_bytes(content) as u64, frames)?;
+        Ok(Pack { bytes, ..pack })
+    }
+
+    /// The packs of the previous base, by their digest.
     fn stored(&self) -> Result<BTreeMap<u128, Pack>> {
-        let Self { bucket, folder, previous, unusable, .. } = self;
+        let Self { bucket, folder, previous, .. } = self;
         let previous = previous.map(|base| header(bucket, &folder.object(&base))).transpose()?;
         let Some(Ok((previous, _))) = previous else { return Ok(BTreeMap::new()) };
-        let identity = |pack: &Pack| (pack.time_ms, pack.digest.get(), pack.bytes);
-        let listed: BTreeSet<_> = list_packs(bucket, folder)?.iter().map(identity).collect();
-        let is_intact =
-            |it: &Pack| listed.contains(&identity(it)) && !unusable.contains(&folder.pack(it).name);
-        Ok(previous.packs.into_iter().filter(is_intact).map(|pack| (pack.digest.get(), pack)).collect())
+        Ok(previous.packs.into_iter().map(|pack| (pack.digest.get(), pack)).collect())
     }
 }
 
