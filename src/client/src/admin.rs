@@ -228,8 +228,25 @@ impl Admin {
     /// # Errors
     /// As [`Admin::status`].
     pub async fn create_backup(&self, replica: ReplicaName<'_>) -> Result<wire::CreateBackupResponse> {
+        self.upload_base(replica, false).await
+    }
+
+    /// As [`Admin::create_backup`], but begins a new backup if the directory of the earlier one is missing.
+    ///
+    /// # Errors
+    /// As [`Admin::status`].
+    pub async fn start_backup_over(&self, replica: ReplicaName<'_>) -> Result<wire::CreateBackupResponse> {
+        self.upload_base(replica, true).await
+    }
+
+    async fn upload_base(
+        &self,
+        replica: ReplicaName<'_>,
+        starts_over: bool,
+    ) -> Result<wire::CreateBackupResponse> {
         let ReplicaName { group, partition } = replica;
-        let request = wire::CreateBackupRequest { group: group.to_owned(), partition: partition.get() };
+        let request =
+            wire::CreateBackupRequest { group: group.to_owned(), partition: partition.get(), starts_over };
         Ok(self.client.clone().create_backup(request).await.map_err(failed)?.into_inner())
     }
 

@@ -331,6 +331,11 @@ impl Node {
     pub fn set_partition_addresses(&self, addresses: Vec<String>) {
         self.host.set_partition_addresses(addresses);
     }
+
+    /// The status of the backup of partition 0, if this node leads it.
+    pub async fn first_backup_status(&self) -> Option<synod_proto::admin::v1::BackupStatus> {
+        self.host.first_backup_status().await
+    }
 }
 
 /// Calls a function so that its sockets and tasks belong to a runtime.

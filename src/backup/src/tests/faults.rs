@@ -71,7 +71,7 @@ fn unreachable_store_loses_nothing_until_the_queue_is_full() {
 }
 
 #[test]
-fn bug_directory_that_has_vanished_is_reported_until_it_returns_or_a_base_is_requested() {
+fn bug_directory_that_has_vanished_is_reported_until_it_returns_or_the_user_starts_over() {
     let mut world = World::new();
     world.settings.replica_dir = Some(world.dir.path().to_owned());
     let mut leader = world.leader();
@@ -81,6 +81,7 @@ fn bug_directory_that_has_vanished_is_reported_until_it_returns_or_a_base_is_req
     leader.propose(open_session());
     assert_fails(leader.round(), "No such file");
     assert_fails(leader.round(), "has vanished: mount the directory");
+    assert_fails(leader.create_base(), "has vanished: mount the directory");
     std::fs::rename(&share, world.path("store")).unwrap();
     leader.upload();
     for returns in [true, false] {
@@ -89,12 +90,15 @@ fn bug_directory_that_has_vanished_is_reported_until_it_returns_or_a_base_is_req
         leader.propose(increment());
         assert_fails(leader.round(), "No such file");
         assert_fails(leader.round(), "has vanished: mount the directory");
+        assert_fails(leader.create_base(), "--start-over");
         assert_eq!((own.exists(), leader.status().windows.len()), (false, 0));
         if returns {
             std::fs::rename(&share, &own).unwrap();
             world.count(&mut leader, 1);
         } else {
+            leader.writer.start_over();
             leader.create_base().unwrap();
+            assert!(world.path("backup").exists(), "the next loss is noticed, too");
         }
         assert_eq!((world.hits_at(None), world.windows().len()), (Ok(if returns { 2 } else { 3 }), 1));
     }

@@ -8,6 +8,7 @@ mod export;
 mod job;
 mod lookout;
 mod note;
+mod pace;
 pub(crate) mod queue;
 mod retention;
 pub(crate) mod shared;
@@ -67,7 +68,10 @@ impl Uploader {
         let (mut writer, own) =
             (Writer::new(settings, partition, shared.clone(), Box::new(source), open), shared.clone());
         spawn("backup", move || {
-            while let Some(Orders { bases, flushes, .. }) = own.next_round(interval) {
+            while let Some(Orders { bases, flushes, starts_over, .. }) = own.next_round(interval) {
+                if starts_over {
+                    writer.start_over();
+                }
                 // The status has the error, and the next round tries again.
                 let _ = writer.round(bases, !flushes.is_empty());
                 flushes.into_iter().for_each(|done| done());
@@ -137,6 +141,11 @@ impl Uploader {
                 orders.bases.push(Box::new(reply));
             }
         });
+    }
+
+    /// Begins a new backup if the directory of the earlier one is missing. Without this call, the backup waits for its return.
+    pub fn start_over(&self) {
+        self.0.order(|orders| orders.starts_over = true);
     }
 
     /// Uploads the queue if the replica leads, and calls `done` after the attempt.

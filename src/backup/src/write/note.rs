@@ -33,9 +33,16 @@ impl Note {
         }
     }
 
+    pub(super) fn remove(&self) {
+        // The next round then reports the backup as vanished.
+        if let Err(error) = fs::remove_file(&self.path) {
+            tracing::debug!(%error, "cannot remove the note that the backup has begun");
+        }
+    }
+
     pub(super) fn vanished(&self) -> Error {
         let message = format!(
-            "the backup {} has vanished: mount the directory, or begin again with `synod backup create`",
+            "the backup {} has vanished: mount the directory, or if its files are lost, run `synod backup create --start-over`",
             self.text
         );
         Error::new(ErrorCode::NotFound, message)

@@ -42,6 +42,7 @@ pub struct Status {
 pub(super) struct Orders {
     is_due: bool,
     pub(super) is_stopped: bool,
+    pub(super) starts_over: bool,
     pub(super) bases: Vec<Reply>,
     pub(super) flushes: Vec<Box<dyn FnOnce() + Send>>,
 }

@@ -14,6 +14,7 @@ use super::checkpoint::{Checkpoint, Source};
 use super::job::Job;
 use super::lookout::Lookout;
 use super::note::Note;
+use super::pace::Pace;
 use super::retention::Retention;
 use super::shared::{Reply, Shared, lock};
 use super::tail::{Parent, Tail, has_other_entries};
@@ -125,6 +126,7 @@ pub(crate) struct Writer {
     store: Option<Arc<dyn Store>>,
     leading: Leading,
     note: Option<Note>,
+    head_pace: Pace,
     /// The timeline and the last entry in the head that a follower has read last.
     followed: Option<(u64, u64)>,
     /// Whether each round waits for its retention, and for the base of the previous one.
@@ -144,6 +146,7 @@ impl Writer {
         let folder = Folder { id: settings.id.clone(), partition };
         Self {
             note: Note::of(&settings),
+            head_pace: Pace::of(&settings.location),
             followed: None,
             settings,
             folder,
@@ -186,10 +189,15 @@ impl Writer {
         result
     }
 
+    /// Lets the next round begin a new backup if the directory has lost the earlier one.
+    pub(crate) fn start_over(&mut self) {
+        self.note.iter().for_each(Note::remove);
+        self.leading.is_owner = false;
+    }
+
     fn bucket(&mut self) -> Result<Bucket> {
         // Opening would create the directory, which is then in the way of the one that returns.
         if self.store.is_none()
-            && self.leading.next_requests.is_empty()
             && let Some(note) = self.note.as_ref().filter(|note| note.exists())
             && self.settings.location.is_missing_directory()?
         {
@@ -362,8 +370,7 @@ impl Writer {
         if let Some(catalog) = catalog.as_ref().filter(|_| !self.is_export) {
             let owners = bucket.owners(&self.folder.id)?;
             let is_empty = owners.is_empty() && catalog.bases().next().is_none();
-            let may_begin = !self.leading.next_requests.is_empty();
-            if let Some(note) = self.note.as_ref().filter(|note| is_empty && !may_begin && note.exists()) {
+            if let Some(note) = self.note.as_ref().filter(|note| is_empty && note.exists()) {
                 return Err(note.vanished());
             }
             own.claim(bucket, catalog, &owners)?;
@@ -456,7 +463,7 @@ impl Writer {
         let Some(tail) = &mut self.leading.tail else { return Ok(()) };
         let Header { log_index, hash, time_ms, base, .. } = tail.head;
         if tail.is_head_due(log_index, time_ms, is_urgent) {
-            bucket.write_message(&self.folder.head(tail.timeline), &tail.head)?;
+            self.head_pace.run(|| bucket.write_message(&self.folder.head(tail.timeline), &tail.head))?;
             tail.stored = (log_index, time_ms);
         }
         if let Some(base) = base {

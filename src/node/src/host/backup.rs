@@ -53,6 +53,7 @@ pub(crate) enum BackupMail {
     Checkpoint(blocking::Sender<Result<Checkpoint, Error>>),
     Status(oneshot::Sender<Option<BackupStatus>>),
     Base(oneshot::Sender<Result<CreateBackupResponse, Error>>),
+    StartOver,
     Flush(oneshot::Sender<()>),
     Export(oneshot::Sender<Result<mpsc::Receiver<ExportMessage>, Error>>),
 }
@@ -169,7 +170,10 @@ impl Backups {
             (BackupMail::Flush(answer), Some((uploader, _))) if replica.leadership().role == Role::Leader => {
                 uploader.flush(|| drop(answer));
             }
-            (BackupMail::Flush(_), _) => {}
+            (BackupMail::StartOver, Some((uploader, _))) if replica.leadership().role == Role::Leader => {
+                uploader.start_over();
+            }
+            (BackupMail::Flush(_) | BackupMail::StartOver, _) => {}
             (BackupMail::Export(answer), _) => drop(answer.send(self.start_export(replica))),
         }
     }
@@ -265,7 +269,10 @@ pub(crate) async fn status(running: &Running) -> Option<BackupStatus> {
 }
 
 /// Uploads a base. If that finds damage, it begins again after the repair.
-pub(crate) async fn create(running: &Running) -> Result<CreateBackupResponse, Error> {
+pub(crate) async fn create(running: &Running, starts_over: bool) -> Result<CreateBackupResponse, Error> {
+    if starts_over {
+        running.send(Mail::Backup(BackupMail::StartOver));
+    }
     let mut seen = Vec::new();
     loop {
         match ask(running, BackupMail::Base).await? {
@@ -302,6 +309,13 @@ pub(crate) async fn export(running: &Running) -> Result<mpsc::Receiver<ExportMes
 }
 
 impl Host {
+    /// The status of the backup of partition 0, if this node leads it.
+    pub(crate) async fn first_backup_status(&self) -> Option<BackupStatus> {
+        let handle = self.handles().into_iter().find(|handle| handle.partition() == 0)?;
+        let ReplicaStatus::Running(running) = handle.status() else { return None };
+        status(&running).await
+    }
+
     /// Lets the leaders on this node upload their queues, if the store is fast enough.
     pub(crate) async fn flush_backups(&self) {
         if self.config.backup.is_none() {

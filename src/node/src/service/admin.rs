@@ -101,6 +101,9 @@ impl Admin for AdminService {
             volume: volume.map(volume_status),
             room_bytes: room_bytes.unwrap_or(0),
             revocations: Some(self.revocations.follow_shared().borrow().clone()),
+            encrypts_backup: Some(
+                self.host.config().backup.as_ref().is_some_and(|it| it.location.keys.is_some()),
+            ),
             revoked_by_file: self.revocations.of_group_file(),
             tls_problem: self.host.metrics.tls_files.problem().unwrap_or_default(),
         }))
@@ -262,9 +265,10 @@ impl Admin for AdminService {
         &self,
         request: Request<CreateBackupRequest>,
     ) -> Result<Response<CreateBackupResponse>, Status> {
-        let CreateBackupRequest { group, partition } = authorized(request, |request| &request.group)?;
+        let CreateBackupRequest { group, partition, starts_over } =
+            authorized(request, |request| &request.group)?;
         let running = self.host.running(&group, partition).map_err(status)?;
-        backup::create(&running).await.map(Response::new).map_err(status)
+        backup::create(&running, starts_over).await.map(Response::new).map_err(status)
     }
 
     type ExportBackupStream = BoxStream<'static, Result<ExportBackupResponse, Status>>;

@@ -22,6 +22,10 @@ async fn nodes(configure: impl Fn(&mut Config) + Send + Sync + 'static) -> Clust
     Cluster::default().with_config(configure).started(3).await
 }
 
+fn base_request() -> CreateBackupRequest {
+    CreateBackupRequest { group: GROUP.into(), ..Default::default() }
+}
+
 fn location(path: &std::path::Path) -> Location {
     Location::new(path.to_str().unwrap())
 }
@@ -101,11 +105,7 @@ async fn group_is_restored_to_a_time(protocol: ProtocolKind) {
     increment(&mut old.counter(leader).await, "hits").await.unwrap();
     let time_ms = boundary_ms().await;
     increment(&mut old.counter(leader).await, "hits").await.unwrap();
-    let base = old
-        .admin(leader)
-        .await
-        .create_backup(CreateBackupRequest { group: GROUP.into(), partition: 0 })
-        .await;
+    let base = old.admin(leader).await.create_backup(base_request()).await;
     assert!(base.unwrap().into_inner().time_ms > time_ms);
     assert_eq!(stored(&old, leader).await, 1, "the change of the leader leaves no gap");
     assert!(old.nodes[&leader].host.metrics.page().contains("synod_backup_window_end_timestamp_seconds{"));
@@ -250,7 +250,7 @@ async fn with_damaged_object(size: usize, store: &std::path::Path) -> (Cluster, 
 async fn requested_base_waits_for_the_repair_of_a_value() {
     let (store, scratch) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (cluster, leader, _) = with_damaged_object(3, store.path()).await;
-    let request = CreateBackupRequest { group: GROUP.into(), partition: 0 };
+    let request = base_request();
     cluster.admin(leader).await.create_backup(request).await.unwrap();
     let from = location(store.path());
     let verify =
@@ -263,8 +263,7 @@ async fn backups_report_a_lost_value_as_a_read_does() {
     let store = tempfile::tempdir().unwrap();
     let (cluster, leader, read) = with_damaged_object(1, store.path()).await;
     let mut admin = cluster.admin(leader).await;
-    let of_base =
-        admin.create_backup(CreateBackupRequest { group: GROUP.into(), partition: 0 }).await.unwrap_err();
+    let of_base = admin.create_backup(base_request()).await.unwrap_err();
     assert!(of_base.message().contains("discard-lost"), "{of_base}");
     let of_export =
         admin.export_backup(ExportBackupRequest { group: GROUP.into(), partition: 0 }).await.unwrap_err();
