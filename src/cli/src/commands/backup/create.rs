@@ -32,9 +32,17 @@ pub(super) struct Arguments {
     #[arg(long, value_name = "FILE", value_parser = portable_file)]
     file: Option<PathBuf>,
 
-    /// With --file: directory whose file `key` encrypts the backup, or one such file [default: no encryption].
+    /// With --file: directory whose file `key` encrypts the backup, or one such file. Required if the group encrypts its backup.
     #[arg(long, value_name = "PATH", env = "SYNOD_BACKUP_KEYS")]
     keys: Option<PathBuf>,
+
+    /// With --file: write the file without encryption, although the group encrypts its backup.
+    #[arg(long, requires = "file", conflicts_with = "keys")]
+    unencrypted: bool,
+
+    /// Begin a new backup if the backup's directory is missing. Use this only if its files are permanently lost.
+    #[arg(long, conflicts_with = "file")]
+    start_over: bool,
 }
 
 fn portable_file(text: &str) -> Result<PathBuf, &'static str> {
@@ -56,23 +64,52 @@ struct Created {
 impl Arguments {
     pub(super) async fn run(self, target: &Target, printing: Printing) -> Result<(), Failure> {
         let mut leaders = Leaders::of(target).await?;
+        self.check_encryption(&leaders).await?;
         let (time_ms, bytes) = match &self.file {
             Some(file) => Stop::new()?.or(save(&mut leaders, file, self.keys)).await?,
-            None => upload(&leaders).await?,
+            None => upload(&leaders, self.start_over).await?,
         };
         let file = self.file.map(|file| file.display().to_string());
         let created = Created { group: leaders.name, time: format_time(time_ms), bytes, file };
         let text = format!("backed up {} as of {} ({})", created.group, created.time, HumanBytes(bytes));
         printing.printer().result(&created, &text)
     }
+
+    /// Fails if the command would write plain text although the group or the user has a key. Nodes of earlier releases do not
+    /// report theirs.
+    async fn check_encryption(&self, leaders: &Leaders<'_>) -> Result<(), Failure> {
+        let is_reported = async |encrypts: bool| {
+            let statuses = leaders.statuses().await?;
+            Ok::<_, Failure>(statuses.iter().any(|it| it.encrypts_backup == Some(encrypts)))
+        };
+        match (&self.file, &self.keys) {
+            (Some(_), None) if !self.unencrypted && is_reported(true).await? => {
+                let message =
+                    format!("group {} encrypts its backup, but the file would have no key", leaders.name);
+                Err(Failure::usage(message).hint("pass --keys, or --unencrypted"))
+            }
+            (None, Some(_)) if is_reported(false).await? => {
+                let message = format!(
+                    "group {} does not encrypt its backup, and --keys applies only to a file",
+                    leaders.name
+                );
+                Err(Failure::usage(message)
+                    .hint("set spec.backup.encryption, pass --file, or remove --keys and SYNOD_BACKUP_KEYS"))
+            }
+            _ => Ok(()),
+        }
+    }
 }
 
 /// Returns the time of the earliest base, and the size of all.
-async fn upload(leaders: &Leaders<'_>) -> Result<(u64, u64), Failure> {
+async fn upload(leaders: &Leaders<'_>, starts_over: bool) -> Result<(u64, u64), Failure> {
     let bar = progress::parts(leaders.partitions().into());
     bar.tick();
     let bases = leaders
-        .call(async |admin, replica| admin.create_backup(replica).await.inspect(|_| bar.inc(1)))
+        .call(async |admin, replica| {
+            let base = if starts_over { admin.start_backup_over(replica).await } else { admin.create_backup(replica).await };
+            base.inspect(|_| bar.inc(1))
+        })
         .await
         .map_err(|failure| match failure.exit {
             // A destination that cannot be written has the same code as a partition without a leader.

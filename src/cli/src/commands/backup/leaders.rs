@@ -7,7 +7,9 @@ use synod_client::admin::{Admin, ReplicaName};
 use synod_client::controller::{Controller, Group};
 use synod_client::resolver::Grant;
 use synod_client::{ErrorCode, PartitionId, Trust};
-use tokio::time::{Instant, sleep};
+use synod_proto::admin::v1::StatusResponse;
+use synod_types::Error;
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::exit::{Exit, Failure};
 use crate::target::Target;
@@ -49,6 +51,15 @@ impl<'a> Leaders<'a> {
         let grant =
             async |controller: &Controller, _: &str| controller.grant(namespace, name, Vec::new()).await;
         if *requires_grant { self.target.query(grant).await } else { Ok(None) }
+    }
+
+    /// The status of the node that leads each partition.
+    pub(crate) async fn statuses(&self) -> Result<Vec<StatusResponse>, Failure> {
+        let silent = || Error::new(ErrorCode::Unavailable, "the leader does not respond");
+        self.call(async |admin, _| {
+            timeout(self.target.timeout(), admin.status()).await.map_err(|_| silent())?
+        })
+        .await
     }
 
     /// Returns the results in the order of the partitions.

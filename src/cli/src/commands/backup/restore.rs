@@ -149,7 +149,7 @@ impl Arguments {
     fn manifest(&self, target: &Target) -> Result<Value, Failure> {
         let mut keys = self.source.secrets.keys.as_deref().map(|keys| secret("--keys", keys)).transpose()?;
         if let Some((keys, required)) =
-            keys.as_mut().and_then(Value::as_object_mut).zip(self.source.require_encryption)
+            keys.as_mut().and_then(Value::as_object_mut).zip(self.source.secrets.require_encryption)
         {
             keys.insert("required".to_owned(), json!(required));
         }

@@ -24,6 +24,11 @@ pub(super) struct Secrets {
     /// Directory with the keys of an encrypted backup, or one such file.
     #[arg(long, value_name = "PATH", env = "SYNOD_BACKUP_KEYS")]
     pub(super) keys: Option<PathBuf>,
+
+    /// Whether to reject objects that are not encrypted [default: true with --keys].
+    #[arg(long, value_name = "BOOL", env = "SYNOD_BACKUP_REQUIRE_ENCRYPTION", requires = "keys")]
+    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub(super) require_encryption: Option<bool>,
 }
 
 impl Secrets {
@@ -31,6 +36,7 @@ impl Secrets {
         let mut location = Location::new(url);
         location.credentials = self.credentials.clone().unwrap_or_default();
         location.keys.clone_from(&self.keys);
+        location.requires_encryption = self.require_encryption.unwrap_or(self.keys.is_some());
         location
     }
 }
@@ -52,18 +58,11 @@ pub(super) struct Source {
     /// Time to restore to, as in 2026-03-01T12:00:00Z, a duration before now, or latest.
     #[arg(long, value_name = "TIME", default_value = LATEST, value_parser = time)]
     pub(super) time: Time,
-
-    /// Whether to reject objects that are not encrypted [default: true with --keys].
-    #[arg(long, value_name = "BOOL", env = "SYNOD_BACKUP_REQUIRE_ENCRYPTION", requires = "keys")]
-    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-    pub(super) require_encryption: Option<bool>,
 }
 
 impl Source {
     pub(super) fn location(&self) -> Location {
-        let mut location = self.secrets.location(&self.from);
-        location.requires_encryption = self.require_encryption.unwrap_or(self.secrets.keys.is_some());
-        location
+        self.secrets.location(&self.from)
     }
 }
 
