@@ -30,6 +30,9 @@ const SCRATCH_VOLUME: &str = "scratch";
 /// A verification that has not ended after this time has failed, also if its pod has never started.
 const VERIFICATION_SECONDS_MAX: i64 = 6 * 3_600;
 
+/// The webhook of Azure gives a workload identity only to pods with this label.
+const AZURE_IDENTITY_LABEL: &str = "azure.workload.identity/use";
+
 /// The mount paths in a pod.
 struct Mounts;
 
@@ -50,11 +53,26 @@ fn destination(backup: &BackupSpec) -> Access<'_> {
     (&backup.destination, backup.encryption.as_ref(), true)
 }
 
+fn replica_stores(spec: &PartitionGroupSpec) -> Vec<Access<'_>> {
+    let source = spec.backup_to_restore().map(|it| (&it.source, it.encryption.as_ref(), false));
+    spec.backup.iter().map(destination).chain(source).collect()
+}
+
+/// The label that a pod needs for its access to these stores, if any.
+fn identity_label(stores: &[Access<'_>]) -> Option<(String, String)> {
+    let is_needed =
+        stores.iter().any(|(store, ..)| store.url.starts_with("az:") && store.uses_workload_identity());
+    is_needed.then(|| (AZURE_IDENTITY_LABEL.to_owned(), "true".to_owned()))
+}
+
+/// The label that `spec.backup` and `spec.bootstrap` add to the pod of a replica, if any.
+pub(crate) fn replica_label(spec: &PartitionGroupSpec) -> Option<(String, String)> {
+    identity_label(&replica_stores(spec))
+}
+
 /// Adds the variables and volumes of `spec.backup` and `spec.bootstrap` to the pod of a replica.
 pub(crate) fn add_to_replica(pod: &mut PodSpec, scope: &Scope, spec: &PartitionGroupSpec) {
-    let source = spec.backup_to_restore().map(|it| (&it.source, it.encryption.as_ref(), false));
-    let stores: Vec<_> = spec.backup.iter().map(destination).chain(source).collect();
-    add(pod, &stores, variables::of_node(spec, &scope.uid, &Mounts));
+    add(pod, &replica_stores(spec), variables::of_node(spec, &scope.uid, &Mounts));
 }
 
 fn add(pod: &mut PodSpec, stores: &[Access<'_>], variables: Vec<(String, String)>) {
@@ -149,6 +167,7 @@ pub(crate) fn verification_job(
     let own =
         [(labels::NAME, "synod"), (labels::INSTANCE, &scope.name), ("app.kubernetes.io/component", "verify")];
     labels.extend(own.map(|(key, value)| (key.to_owned(), value.to_owned())));
+    labels.extend(identity_label(&[destination(backup)]));
     // A sidecar would keep the Job running. Istio reads the label, and Linkerd the annotation.
     labels.insert("sidecar.istio.io/inject".to_owned(), "false".to_owned());
     let mut annotations = settings.annotations;
@@ -231,6 +250,32 @@ mod tests {
             "/mnt/synod/nfs": [{"claimName": "nfs"}, true],
         });
         assert_eq!(mounts, expected);
+    }
+
+    #[test]
+    fn only_pods_with_the_workload_identity_of_azure_get_its_label() {
+        let identity = json!({"type": "WorkloadIdentity"});
+        let azure = json!({"url": "az://b", "account": "a", "credentials": identity});
+        let with_key = json!({"url": "az://b", "account": "a", "credentials": {"secretName": "key"}});
+        let google = json!({"url": "gs://b", "credentials": identity});
+        for (destination, source, expected) in [
+            (&azure, &google, [true, true]),
+            (&google, &azure, [true, false]),
+            (&with_key, &google, [false, false]),
+        ] {
+            let spec = spec(
+                json!({"backup": {"destination": destination}, "bootstrap": {"fromBackup": {"source": source}}}),
+            );
+            let job = verification_job(&scope(), &spec, spec.backup.as_ref().unwrap(), "image");
+            let pods = [pods::template(&scope(), &spec, "image", PartitionId(0)), job.spec.unwrap().template];
+            let labels =
+                pods.map(|pod| pod.metadata.unwrap().labels.unwrap().remove("azure.workload.identity/use"));
+            assert_eq!(
+                labels,
+                expected.map(|is_set| is_set.then(|| "true".to_owned())),
+                "{destination} {source}"
+            );
+        }
     }
 
     #[test]

@@ -45,6 +45,7 @@ pub(crate) fn template(
     let pod = spec.pod.clone().unwrap_or_default();
     let mut labels = pod.labels.clone();
     labels.extend(labels::of_partition(&scope.name, partition));
+    labels.extend(super::backup::replica_label(spec));
     let container = container(scope, spec, &pod, image, partition);
     let volumes = some(tls_volumes(scope, spec, partition).into_iter().map(|(volume, _)| volume).collect());
     let account = pod.service_account_name.clone().unwrap_or_else(|| scope.account().to_owned());
