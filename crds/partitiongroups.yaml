@@ -221,7 +221,7 @@ spec:
                     - secretName
                     type: object
                   restoreIfExists:
-                    description: Whether a new group starts with the newest backup in the destination that a group with this namespace and name has written. Without such a backup, it starts empty. While the store cannot be read, it does not start. Kept volumes and `spec.bootstrap` take precedence. Has no effect on a group that has started. Defaults to false.
+                    description: Whether a new group starts with the newest backup in the destination that a group with this namespace and name has written. Otherwise, a group that finds such a backup waits for this field or for `skipRestore`. Kept volumes and `spec.bootstrap` take precedence. Has no effect on a group that has started. Defaults to false.
                     type: boolean
                   retention:
                     default: 7d
@@ -231,6 +231,13 @@ spec:
                     x-kubernetes-validations:
                     - messageExpression: '''"%s" is not a duration: use 1 to 99999 with the unit s, m, h or d, for example 24h''.format([self])'
                       rule: self.matches('^[1-9][0-9]{0,4}[smhd]$')
+                  skipRestore:
+                    description: ID of the backup of an earlier group with this namespace and name. A new group starts without its data. With `Always`, a new group does not look for such a backup, so it also starts while the store cannot be read. Has no effect on a group that has started.
+                    maxLength: 63
+                    type: string
+                    x-kubernetes-validations:
+                    - messageExpression: '''"%s" is not the ID of a backup: use one from synod backup list''.format([self])'
+                      rule: self.matches('^[0-9a-zA-Z][0-9a-zA-Z._-]{0,62}(@[0-9]+(,[0-9]+)*)?$')
                   uploadInterval:
                     description: Time between two uploads of new writes. A restore can lack the writes of this time, and the number of requests to the store follows it. 1s to 5m. Defaults to 2s.
                     maxLength: 8
@@ -239,15 +246,19 @@ spec:
                     - messageExpression: '''"%s" is not an interval for uploads: use 1s to 300s, or 1m to 5m''.format([self])'
                       rule: self.matches('^(([1-9][0-9]?|[12][0-9]{2}|300)s|[1-5]m)$')
                   verifyInterval:
-                    description: Time between verifications. Each one restores the latest backup in a Job, and compares it with the hashes of the original state. A number with the unit s, m, h or d. Disabled by default.
+                    description: Time between verifications. Each one restores the latest backup in a Job, and compares it with the hashes of the original state. A number with the unit s, m, h or d, or `Never`. Defaults to 24h.
                     maxLength: 8
                     type: string
                     x-kubernetes-validations:
-                    - messageExpression: '''"%s" is not a duration: use 1 to 99999 with the unit s, m, h or d, for example 24h''.format([self])'
-                      rule: self.matches('^[1-9][0-9]{0,4}[smhd]$')
+                    - messageExpression: '''"%s" is not a duration: use 1 to 99999 with the unit s, m, h or d, for example 24h, or Never''.format([self])'
+                      rule: self.matches('^([1-9][0-9]{0,4}[smhd]|Never)$')
                 required:
                 - destination
                 type: object
+                x-kubernetes-validations:
+                - fieldPath: .skipRestore
+                  message: 'Always contradicts restoreIfExists: remove one of them, or name the ID of one backup'
+                  rule: '!has(self.skipRestore) || self.skipRestore != ''Always'' || !has(self.restoreIfExists) || !self.restoreIfExists'
               balanceLeaders:
                 description: Whether the nodes of a node set hand over leadership until each leads as many partitions as the others. Replicas of node sets restart when this changes. Defaults to true.
                 type: boolean

@@ -140,6 +140,10 @@ pub mod reasons {
     pub const RESTORING: &str = "Restoring";
     /// The backup cannot be restored. The message has the cause.
     pub const RESTORE_FAILED: &str = "RestoreFailed";
+    /// A new group has found the backup of an earlier group with its name. The message lists the options.
+    pub const BACKUP_FOUND: &str = "BackupFound";
+    /// A new group cannot check whether an earlier group with its name has left a backup. The message has the cause.
+    pub const BACKUP_UNREADABLE: &str = "BackupUnreadable";
     /// The backup follows the writes.
     pub const CURRENT: &str = "Current";
     /// A partition has not uploaded its first base yet, or has no leader.

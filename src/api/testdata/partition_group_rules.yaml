@@ -609,6 +609,7 @@
 - rule: durations of backups have a unit
   accepts:
     - {spec: {partitions: 1, backup: {destination: {url: "file:///backups"}, baseInterval: "90m", retention: "30d", verifyInterval: "1s"}}}
+    - {spec: {partitions: 1, backup: {destination: {url: "file:///backups"}, verifyInterval: Never}}}
   rejects:
     - spec: {partitions: 1, backup: {destination: {url: "file:///backups"}, baseInterval: "24"}}
       path: spec.backup.baseInterval
@@ -618,7 +619,19 @@
       message: '"0d" is not a duration: use 1 to 99999 with the unit s, m, h or d, for example 24h'
     - spec: {partitions: 1, backup: {destination: {url: "file:///backups"}, verifyInterval: "1w"}}
       path: spec.backup.verifyInterval
-      message: '"1w" is not a duration: use 1 to 99999 with the unit s, m, h or d, for example 24h'
+      message: '"1w" is not a duration: use 1 to 99999 with the unit s, m, h or d, for example 24h, or Never'
+
+- rule: a new group skips one earlier backup, or all of them
+  accepts:
+    - {spec: {partitions: 1, backup: {destination: {url: "file:///backups"}, skipRestore: Always}}}
+    - {spec: {partitions: 1, backup: {destination: {url: "file:///backups"}, skipRestore: main-1, restoreIfExists: true}}}
+  rejects:
+    - spec: {partitions: 1, backup: {destination: {url: "file:///backups"}, skipRestore: Always, restoreIfExists: true}}
+      path: spec.backup.skipRestore
+      message: 'Always contradicts restoreIfExists: remove one of them, or name the ID of one backup'
+    - spec: {partitions: 1, backup: {destination: {url: "file:///backups"}, skipRestore: ""}}
+      path: spec.backup.skipRestore
+      message: '"" is not the ID of a backup: use one from synod backup list'
 
 - rule: a restore has a time with an offset
   accepts:

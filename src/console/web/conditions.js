@@ -18,6 +18,9 @@ const STORAGE = "Delete data, or raise spec.storage.size or the limit that the m
 const REMEDIES = {
   Above70Percent: SPACE,
   Above85Percent: SPACE,
+  BackupFound:
+    "To bring the data back, set spec.backup.restoreIfExists. To start without it, set spec.backup.skipRestore to the ID in the message.",
+  BackupUnreadable: "Check the destination in spec.backup, its credentials and its key. The group then starts by itself.",
   CannotWrite: "Fix the cause in the message, such as a missing permission or a quota. The operator retries by itself.",
   CertificateRejected: "Correct the Secret in spec.security.tls.secretName as the message says.",
   Full: `Writes that add data are rejected. ${SPACE}`,

@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::Stdio;
-use std::time::Duration;
 
 use synod_controller::internal::backup::variables::{self, BACKUP, Paths, RESTORE};
-use synod_controller::internal::decide::verification::{can_start, is_due};
+use synod_controller::internal::decide::verification::{can_start, is_due_by_report};
 use synod_node::SystemClock;
 use synod_proto::admin::v1::StatusResponse;
 use synod_types::{Clock as _, fnv1a32};
@@ -33,6 +32,12 @@ impl Paths for Settings {
 pub(crate) fn id(group: &GroupState) -> String {
     let (namespace, name) = group.key();
     format!("{name}-{:08x}{:x}", fnv1a32(namespace.as_bytes()), group.created_ms)
+}
+
+/// The ID of the backup that a group has restored, or else skipped.
+pub(crate) fn decided_id(group: &GroupState) -> Option<&str> {
+    let restored = group.restore().map(|restore| restore.id.as_str());
+    restored.or_else(|| group.manifest.spec.backup.as_ref()?.skip_restore.as_deref())
 }
 
 /// The variables for the backups of a node.
@@ -97,7 +102,7 @@ impl Backups {
             leaders.get(&0).filter(|it| it.earlier_id != self.earlier && !it.earlier_id.is_empty())
         {
             self.earlier.clone_from(&first.earlier_id);
-            if group.restore().is_none_or(|restore| restore.id != self.earlier) {
+            if decided_id(group) != Some(self.earlier.as_str()) {
                 console::warn(format_args!(
                     "{label} has not started from the backup {} of an earlier group with its name: to use that data, \
                      restore this ID with `synod backup restore`",
@@ -111,10 +116,10 @@ impl Backups {
         };
         self.verification.try_join_next();
         let all: Vec<_> = (0..spec.partitions).map(|partition| leaders.get(&partition)).collect();
-        let last_ms = leaders.values().map(|leader| leader.verified_ms).fold(self.started_ms, u64::max);
         let now_ms = SystemClock.wall_ms();
-        let age = Duration::from_millis(now_ms.saturating_sub(last_ms));
-        if self.verification.is_empty() && is_due(interval, age, false) && can_start(spec, &all) {
+        let newest = leaders.values().max_by_key(|leader| leader.verified_ms);
+        let is_due = newest.is_some_and(|leader| is_due_by_report(interval, leader, self.started_ms, now_ms));
+        if self.verification.is_empty() && is_due && can_start(spec, &all) {
             self.started_ms = now_ms;
             let variables = variables::of_verification(backup, &id(group), settings);
             self.verification.spawn(verify(command(&settings.executable, &variables), label));

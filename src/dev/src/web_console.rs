@@ -173,8 +173,8 @@ fn backup_status(
     // With an earlier status, the end of the window would move only once a minute.
     let earlier = earlier.filter(|_| leaders.contains(&None));
     let status = backup::status::of(&super::backup::id(group), &leaders, None, earlier);
-    let restored = group.restore().map(|restore| restore.id.as_str());
-    let (is_true, reason, message) = backup::status::condition(&leaders, &status, None, restored);
+    let decided = super::backup::decided_id(group);
+    let (is_true, reason, message) = backup::status::condition(&leaders, &status, None, decided);
     (status, condition(conditions::BACKED_UP, is_true, reason, &message))
 }
 
@@ -197,8 +197,8 @@ fn group_conditions(
         reasons::NO_QUORUM
     } else if replicas.any(|replica| matches!(replica, Replica::Failed { .. } | Replica::Stalled { .. })) {
         reasons::MEMBERS_FAILED
-    } else if is_any_step(Step::is_failed_restore) {
-        reasons::RESTORE_FAILED
+    } else if let Some(reason) = observed.iter().find_map(|(_, step)| step.restore_obstacle()) {
+        reason
     } else if is_any(PartitionPhase::Bootstrapping) {
         if state.manifest.spec.bootstrap.is_some() || state.restore().is_some() {
             reasons::RESTORING

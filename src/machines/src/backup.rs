@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
+use synod_controller::internal::backup::Restore;
 use synod_controller::internal::backup::variables::{self, Paths};
+use synod_controller::internal::decide::predecessor::{self, Choice};
 use synod_proto::admin::v1::{PlanRestoreRequest, RestorePlan};
 use synod_types::{Error, ErrorCode};
 
@@ -29,7 +31,10 @@ impl GroupFile {
         let id = self.backup_id.as_deref().unwrap_or_default();
         let all = variables::of_node(&self.spec, id, self);
         let option = |name: &str| name.trim_start_matches("SYNOD_").to_lowercase().replace('_', "-");
-        all.iter().map(|(name, value)| format!("--{}={value}", option(name))).collect()
+        // No controller starts verifications, so the nodes do.
+        let interval = self.spec.backup.as_ref().and_then(synod_api::BackupSpec::verify_interval);
+        let verification = interval.map(|it| format!("--backup-verify-interval-seconds={}", it.as_secs()));
+        all.iter().map(|(name, value)| format!("--{}={value}", option(name))).chain(verification).collect()
     }
 }
 
@@ -53,6 +58,38 @@ impl Machines {
     /// The end of the backup with an ID in the destination. It has no cuts if there is none.
     pub(crate) async fn end_of_backup(&mut self, id: &str) -> Result<RestorePlan, Error> {
         self.plan_restore(id, None, true, CHECK_TIMEOUT).await
+    }
+
+    /// Fails unless a new group can start next to the backups of earlier groups with its name. `requested` is what it restores.
+    pub(crate) async fn check_predecessor(
+        &mut self,
+        file: &GroupFile,
+        requested: Option<&Restore>,
+    ) -> Result<(), Error> {
+        if !predecessor::is_searched(&file.spec) {
+            return Ok(());
+        }
+        let found = self.plan_restore("", None, true, CHECK_TIMEOUT).await;
+        let found = found.map(|plan| Some(plan).filter(|plan| !plan.cuts.is_empty()));
+        match predecessor::choose(&file.spec, requested, found) {
+            Ok(Choice::Proceed) => Ok(()),
+            Ok(Choice::Restore(plan) | Choice::Wait(plan)) => {
+                let message = format!(
+                    "backup: {}: to restore it, set bootstrap.fromBackup with this ID, and restart the nodes; to start without its \
+                     data, set backup.skipRestore to this ID",
+                    predecessor::describe(&plan)
+                );
+                Err(Error::new(ErrorCode::AlreadyExists, message))
+            }
+            Err(error) => {
+                let message = format!(
+                    "backup: cannot check for the backup of an earlier group: {}; to start empty without the check, set \
+                     backup.skipRestore to Always",
+                    error.message()
+                );
+                Err(Error::new(error.code(), message))
+            }
+        }
     }
 
     /// Under the ID of an earlier group, a new one would get no backup.

@@ -40,7 +40,7 @@ const NO_CLAIM: &str =
 const NO_IDENTITY: &str = "only pods have a workload identity: use secretName";
 
 /// The paths in the spec of a PartitionGroup that have no effect here, each with the reason.
-const REJECTED: [(&str, &str); 19] = [
+const REJECTED: [(&str, &str); 18] = [
     ("replicas", "each node has a replica: list the nodes in `nodes`"),
     ("durability", "the field is deprecated and has no effect: remove it"),
     ("storage", "only Kubernetes has volumes: start each node with --data-dir"),
@@ -56,7 +56,6 @@ const REJECTED: [(&str, &str); 19] = [
     ("hibernated", "no controller stops the nodes: stop them yourself, and keep their data directories"),
     ("disruptionBudgets", "only Kubernetes has PodDisruptionBudgets: remove this field"),
     ("etcd.tlsSecretName", "only Kubernetes has Secrets: start each node with --etcd-tls-dir"),
-    ("backup.verifyInterval", "no controller starts verifications: run `synod backup verify` from a timer"),
     (
         "backup.restoreIfExists",
         "each group needs a new backup.id here: set bootstrap.fromBackup after a loss",
@@ -448,7 +447,7 @@ mod tests {
             (more(&backup("").replace("one", "../one")), "backup.id: "),
             (more(&backup("").replace("///a", "///a.synod")), "backup.destination: "),
             (more(&backup("retention: week")), "backup.retention: "),
-            (more(&backup("verifyInterval: 1d")), "backup.verifyInterval: no controller"),
+            (more(&backup("restoreIfExists: true")), "backup.restoreIfExists: each group"),
             (more(&from("time: '2026-02-30T00:00:00Z'")), "bootstrap.fromBackup.time: "),
             (more(&(backup("") + &from("id: one"))), "backup.id: the restored group"),
             (more(&(backup("") + &from(""))), "bootstrap.fromBackup.id: the source is also"),

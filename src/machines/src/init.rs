@@ -30,7 +30,7 @@ impl Machines {
     /// Bootstraps the group of a file, empty or from a backup, and waits until it is ready.
     ///
     /// # Errors
-    /// [`ErrorCode::AlreadyExists`] if a node has data, [`ErrorCode::Unavailable`] if a node does not respond.
+    /// [`ErrorCode::AlreadyExists`] if a node has data, or an earlier group has left a backup. [`ErrorCode::Unavailable`] if a node does not respond.
     pub async fn init(&mut self, file: &GroupFile, pace: Pace) -> Result<(), Error> {
         let survey = self.survey_with(pace, |survey, _| survey.with_data().is_none(), ALL_NODES).await?;
         if let Some(decision) = Decision::read(file, &survey)? {
@@ -43,6 +43,7 @@ impl Machines {
         }
         if survey.with_data().is_none() {
             self.check_backup_id_is_unused(file).await?;
+            self.check_predecessor(file, None).await?;
         }
         self.converge_with_limits(pace, &file.spec, |survey, observation| step(survey, observation, file))
             .await

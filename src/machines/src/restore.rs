@@ -105,6 +105,8 @@ impl Machines {
             Err(error) if error.code() == ErrorCode::AlreadyExists => return Err(error),
             _ => {}
         }
+        let restore = Restore::new(from, &planned);
+        self.check_predecessor(file, Some(&restore)).await?;
         // Fails before any change if the directory is read-only.
         files::write(&dir(file), &[])?;
         let survey = self.checked_survey().await?;
@@ -132,14 +134,8 @@ impl Machines {
                 return Err(conflict(format!("the nodes have changed: {START_OVER}")));
             };
             let limits = limits::of(spec, observation, &[]);
-            bootstrap::configuration(
-                spec,
-                &initial_members,
-                &limits,
-                Some(&Restore::new(from, &planned)),
-                now_ms(),
-            )
-            .map(|new| new.with_first_level(spec, observation))
+            bootstrap::configuration(spec, &initial_members, &limits, Some(&restore), now_ms())
+                .map(|new| new.with_first_level(spec, observation))
         };
         let decision = Decision(survey.partitions.iter().map(configuration).collect::<Result<_, _>>()?);
         let text =

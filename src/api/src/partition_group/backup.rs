@@ -8,16 +8,23 @@ use serde::{Deserialize, Serialize};
 
 use super::backup_rules::{
     account_is_for_azure, claim_is_for_directory, cloud_has_credentials, credentials_match_type,
-    duration_is_valid, endpoint_is_for_cloud, endpoint_is_url, id_is_valid, is_one_of, key_is_for_kms,
-    kms_key_is_valid, name_fits_url, options_are_for_s3, proxy_is_for_cloud, proxy_is_url, region_is_for_s3,
-    secret_name_is_valid, time_is_valid, upload_interval_is_valid, url_is_valid,
+    duration_is_valid, endpoint_is_for_cloud, endpoint_is_url, id_is_valid, interval_is_valid_or_never,
+    is_one_of, key_is_for_kms, kms_key_is_valid, name_fits_url, options_are_for_s3, proxy_is_for_cloud,
+    proxy_is_url, region_is_for_s3, restore_is_not_always_skipped, secret_name_is_valid, time_is_valid,
+    upload_interval_is_valid, url_is_valid,
 };
 
 /// The value of [`FromBackupSpec::time`] for the end of a backup.
 pub const LATEST: &str = "latest";
 
+/// The value of [`BackupSpec::skip_restore`] for any backup.
+const ALWAYS: &str = "Always";
+
+const DEFAULT_VERIFY_INTERVAL: &str = "24h";
+
 /// Continuous backup of all partitions.
 #[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[x_kube(validation = restore_is_not_always_skipped())]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct BackupSpec {
@@ -42,10 +49,10 @@ pub struct BackupSpec {
     pub encryption: Option<EncryptionSpec>,
 
     /// Time between verifications. Each one restores the latest backup in a Job, and compares it with the hashes of the
-    /// original state. A number with the unit s, m, h or d. Disabled by default.
+    /// original state. A number with the unit s, m, h or d, or `Never`. Defaults to 24h.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 8))]
-    #[x_kube(validation = duration_is_valid())]
+    #[x_kube(validation = interval_is_valid_or_never())]
     pub verify_interval: Option<String>,
 
     /// Time between two uploads of new writes. A restore can lack the writes of this time, and the number of requests to the
@@ -56,10 +63,18 @@ pub struct BackupSpec {
     pub upload_interval: Option<String>,
 
     /// Whether a new group starts with the newest backup in the destination that a group with this namespace and name has
-    /// written. Without such a backup, it starts empty. While the store cannot be read, it does not start. Kept volumes and
+    /// written. Otherwise, a group that finds such a backup waits for this field or for `skipRestore`. Kept volumes and
     /// `spec.bootstrap` take precedence. Has no effect on a group that has started. Defaults to false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub restore_if_exists: bool,
+
+    /// ID of the backup of an earlier group with this namespace and name. A new group starts without its data. With `Always`,
+    /// a new group does not look for such a backup, so it also starts while the store cannot be read. Has no effect on a group
+    /// that has started.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 63))]
+    #[x_kube(validation = id_is_valid())]
+    pub skip_restore: Option<String>,
 }
 
 fn default_base_interval() -> String {
@@ -313,9 +328,14 @@ impl BackupSpec {
         duration(self.upload_interval.as_deref()?)
     }
 
-    /// The time between verifications, if they are enabled.
+    /// The time between verifications. `None` for `Never`.
     pub fn verify_interval(&self) -> Option<Duration> {
-        duration(self.verify_interval.as_deref()?)
+        duration(self.verify_interval.as_deref().unwrap_or(DEFAULT_VERIFY_INTERVAL))
+    }
+
+    /// Whether a new group looks for the backup of an earlier group with its name.
+    pub fn looks_for_predecessor(&self) -> bool {
+        self.skip_restore.as_deref() != Some(ALWAYS)
     }
 }
 

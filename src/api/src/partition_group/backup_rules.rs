@@ -139,6 +139,22 @@ pub(super) fn duration_is_valid() -> Rule {
     )
 }
 
+pub(super) fn interval_is_valid_or_never() -> Rule {
+    rule_with(
+        "self.matches('^([1-9][0-9]{0,4}[smhd]|Never)$')",
+        "\"%s\" is not a duration: use 1 to 99999 with the unit s, m, h or d, for example 24h, or Never",
+        &["self"],
+    )
+}
+
+pub(super) fn restore_is_not_always_skipped() -> Rule {
+    rule(
+        "!has(self.skipRestore) || self.skipRestore != 'Always' || !has(self.restoreIfExists) || !self.restoreIfExists",
+        "Always contradicts restoreIfExists: remove one of them, or name the ID of one backup",
+    )
+    .field_path(".skipRestore")
+}
+
 pub(super) fn time_is_valid() -> Rule {
     const DATE: &str = "2[0-9]{3}-(0[1-9]|1[0-2])-(0[1-9]|[12][0-9]|3[01])";
     const TIME: &str = "([01][0-9]|2[0-3])(:[0-5][0-9]){2}([.][0-9]{1,9})?";

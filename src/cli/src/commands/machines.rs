@@ -40,7 +40,7 @@ pub(super) enum GroupVerb {
         #[arg(long)]
         rotate_ca: bool,
     },
-    /// Form a new group on plain machines, empty or from the backup in its file; exit code 4 if a node has data.
+    /// Form a new group on plain machines, empty or from the backup in its file; exit code 4 if a node has data, or an earlier group has left a backup.
     ///
     /// All nodes of the file must be running. Run this once, and never as part of the start of a node.
     Init {

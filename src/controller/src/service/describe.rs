@@ -65,7 +65,7 @@ impl GroupView<'_> {
     fn restore(&self, problems: &[Problem]) -> Option<wire::RestoreProgress> {
         let percents = self.partitions.iter().filter_map(|view| match view.step {
             Step::Restore(Progress::Loading(percent)) => Some(*percent),
-            Step::Restore(Progress::Failed(_)) => Some(0),
+            Step::Restore(_) => Some(0),
             _ => None,
         });
         let percent = percents.min()?;

@@ -57,22 +57,24 @@ impl Restore {
         check_partitions(&plan, group, partitions).map(|()| Self::new(from, &plan))
     }
 
-    /// As [`Self::plan`], for the newest backup of an earlier group with this name. `None` if the store is known to have none.
-    pub(super) async fn plan_if_exists(
+    /// Lets a node find the newest backup of an earlier group with this name. `None` if the store is known to have none.
+    pub(super) async fn find_predecessor(
         nodes: &Nodes,
         node: &str,
         group: &str,
-        partitions: u32,
-    ) -> Result<Option<Self>, Error> {
+    ) -> Result<Option<RestorePlan>, Error> {
         let request = PlanRestoreRequest { group: group.to_owned(), if_exists: true, ..Default::default() };
-        let Some(plan) = within(PLAN_TIMEOUT, nodes.client(node)?.plan_restore(request)).await?.plan else {
-            return Ok(None);
-        };
-        if plan.group != group {
-            let message = "the node does not support spec.backup.restoreIfExists: use a newer image";
+        let plan = within(PLAN_TIMEOUT, nodes.client(node)?.plan_restore(request)).await?.plan;
+        if plan.as_ref().is_some_and(|plan| plan.group != group) {
+            let message = "the node cannot look for the backup of an earlier group: use a newer image";
             return Err(Error::new(ErrorCode::NotSupported, message));
         }
-        check_partitions(&plan, group, partitions).map(|()| Some(Self::of(LATEST, &plan)))
+        Ok(plan)
+    }
+
+    /// The decision for that backup, in a group with this number of partitions.
+    pub(super) fn of_predecessor(plan: &RestorePlan, partitions: u32) -> Result<Self, Error> {
+        check_partitions(plan, &plan.group, partitions).map(|()| Self::of(LATEST, plan))
     }
 
     /// The decision for a plan.

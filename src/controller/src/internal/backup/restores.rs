@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use synod_api::FromBackupSpec;
+use synod_api::conditions::reasons;
 use synod_api::conditions::restore::{FAILED, PROGRESS};
 use synod_api::v1alpha1::PartitionGroupSpec;
 use synod_proto::admin::v1::RestoreResponse;
@@ -18,6 +19,7 @@ use synod_types::{Error, PartitionId};
 use tokio::time::Instant;
 
 use super::Restore;
+use crate::internal::decide::predecessor::{self, Choice};
 use crate::internal::membership::{Action, NewMember, Nodes, Step};
 
 /// Delay after the first failure. It doubles up to the maximum, because each attempt can download the whole backup.
@@ -31,13 +33,20 @@ const FAILURE_LIFETIME: Duration = Duration::from_secs(6 * 3_600);
 const NEXT: &str = "The restore is retried, and the group does not start without it. Correct the store, the Secrets or \
                     the spec, or select another backup or time in spec.bootstrap.fromBackup of a new group";
 
+const NEXT_IF_FOUND: &str = "The group does not start until you decide. To restore this backup, set spec.backup.restoreIfExists \
+                             to true, or its ID in spec.bootstrap.fromBackup if the group has that field. To start without its \
+                             data, set spec.backup.skipRestore to its ID";
+
+const NEXT_IF_UNREADABLE: &str = "The check is retried, and the group does not start without it. Correct the store, the Secrets \
+                                  or the spec. To start empty without the check, set spec.backup.skipRestore to Always";
+
 /// The recent failures of restores. Without them, a restore only retries earlier.
 #[derive(Debug, Default)]
 pub struct Restores(Mutex<HashMap<(String, PartitionId), Failure>>);
 
 #[derive(Clone, Debug)]
 struct Failure {
-    problem: String,
+    problem: Progress,
     at: Instant,
     delay: Duration,
     refusal: Option<Refusal>,
@@ -59,12 +68,31 @@ pub enum Progress {
     Loading(u32),
     /// The last attempt has failed, with this cause.
     Failed(String),
+    /// The user must decide about the backup of an earlier group, which the text describes.
+    Found(String),
+    /// The search for such a backup has failed, with this cause.
+    Unreadable(String),
 }
 
 impl Progress {
     /// What the user must do, if anything.
     pub fn advice(&self) -> Option<&'static str> {
-        matches!(self, Self::Failed(_)).then_some(NEXT)
+        match self {
+            Self::Loading(_) => None,
+            Self::Failed(_) => Some(NEXT),
+            Self::Found(_) => Some(NEXT_IF_FOUND),
+            Self::Unreadable(_) => Some(NEXT_IF_UNREADABLE),
+        }
+    }
+
+    /// The reason of the condition `Ready`, if the partition cannot start.
+    pub const fn obstacle(&self) -> Option<&'static str> {
+        match self {
+            Self::Loading(_) => None,
+            Self::Failed(_) => Some(reasons::RESTORE_FAILED),
+            Self::Found(_) => Some(reasons::BACKUP_FOUND),
+            Self::Unreadable(_) => Some(reasons::BACKUP_UNREADABLE),
+        }
     }
 }
 
@@ -74,6 +102,8 @@ impl fmt::Display for Progress {
         match self {
             Self::Loading(percent) => write!(f, "{PROGRESS}{percent}%"),
             Self::Failed(cause) => write!(f, "{FAILED}{cause}"),
+            Self::Found(backup) => f.write_str(backup),
+            Self::Unreadable(cause) => write!(f, "cannot check for the backup of an earlier group: {cause}"),
         }
     }
 }
@@ -140,15 +170,37 @@ impl Restoring<'_> {
         check: impl FnOnce(&Restore) -> Option<Refusal>,
     ) -> Option<Start> {
         let node = self.decider(members)?;
-        let planned = match spec.backup_to_restore() {
-            Some(from) => Restore::plan(self.nodes, node, self.group, from, spec.partitions).await.map(Some),
-            None => Restore::plan_if_exists(self.nodes, node, self.group, spec.partitions).await,
-        };
-        if let Some(refusal) = planned.as_ref().ok().and_then(Option::as_ref).and_then(check) {
-            self.delay(refusal.message.clone(), Some(refusal));
+        let restore = self.select(node, spec).await.map_err(|problem| self.delay(problem, None)).ok()?;
+        if let Some(refusal) = restore.as_ref().and_then(check) {
+            self.delay(Progress::Failed(refusal.message.clone()), Some(refusal));
             return None;
         }
-        self.record(node, planned).map(|restore| Start { restore })
+        self.restores.failures().remove(&self.key);
+        Some(Start { restore })
+    }
+
+    /// What the group restores, or why it cannot start.
+    async fn select(&self, node: &str, spec: &PartitionGroupSpec) -> Result<Option<Restore>, Progress> {
+        let failed = |error: Error| Progress::Failed(cause(node, &error));
+        let requested = match spec.backup_to_restore() {
+            Some(from) => Some(
+                Restore::plan(self.nodes, node, self.group, from, spec.partitions).await.map_err(failed)?,
+            ),
+            None => None,
+        };
+        if !predecessor::is_searched(spec) {
+            return Ok(requested);
+        }
+        let found = Restore::find_predecessor(self.nodes, node, self.group).await;
+        match predecessor::choose(spec, requested.as_ref(), found) {
+            Ok(Choice::Proceed) => Ok(requested),
+            Ok(Choice::Restore(plan)) => {
+                Restore::of_predecessor(&plan, spec.partitions).map(Some).map_err(failed)
+            }
+            Ok(Choice::Wait(plan)) => Err(Progress::Found(predecessor::describe(&plan))),
+            Err(error) if spec.backup.as_ref().is_some_and(|it| it.restore_if_exists) => Err(failed(error)),
+            Err(error) => Err(Progress::Unreadable(cause(node, &error))),
+        }
     }
 
     /// Why the last decision was refused.
@@ -197,10 +249,10 @@ impl Restoring<'_> {
     }
 
     fn fail(&self, node: &str, error: &Error) {
-        self.delay(format!("{node}: {}", error.message()), None);
+        self.delay(Progress::Failed(cause(node, error)), None);
     }
 
-    fn delay(&self, problem: String, refusal: Option<Refusal>) {
+    fn delay(&self, problem: Progress, refusal: Option<Refusal>) {
         let mut failures = self.restores.failures();
         failures.retain(|_, failure| failure.at.elapsed() < FAILURE_LIFETIME);
         let delay = failures.get(&self.key).map_or(RETRY_MIN, |earlier| RETRY_MAX.min(earlier.delay * 2));
@@ -208,9 +260,12 @@ impl Restoring<'_> {
     }
 
     fn stuck(&self) -> Option<Step> {
-        let problem = self.restores.failures().get(&self.key)?.problem.clone();
-        Some(Step::Restore(Progress::Failed(problem)))
+        Some(Step::Restore(self.restores.failures().get(&self.key)?.problem.clone()))
     }
+}
+
+fn cause(node: &str, error: &Error) -> String {
+    format!("{node}: {}", error.message())
 }
 
 fn percent(response: &RestoreResponse) -> u32 {

@@ -110,12 +110,12 @@ pub fn reason(
     }
 }
 
-/// As [`reason`], and whether the condition is true. `restored` is the ID of the backup from which the group has started.
+/// As [`reason`], and whether the condition is true. `decided` is the ID of the backup that the group has restored, or else skipped.
 pub fn condition(
     leaders: &Leaders<'_>,
     status: &BackupStatus,
     obstacle: Option<String>,
-    restored: Option<&str>,
+    decided: Option<&str>,
 ) -> (bool, &'static str, String) {
     let (reason, message) = reason(leaders, status, obstacle);
     let first = |text: fn(&wire::BackupStatus) -> &String| {
@@ -131,7 +131,7 @@ pub fn condition(
         return (true, reasons::LATER_WRITES, later);
     }
     let is_ignored =
-        |it: &&wire::BackupStatus| !it.earlier_id.is_empty() && Some(it.earlier_id.as_str()) != restored;
+        |it: &&wire::BackupStatus| !it.earlier_id.is_empty() && Some(it.earlier_id.as_str()) != decided;
     match leaders.iter().copied().flatten().find(is_ignored) {
         Some(wire::BackupStatus { earlier_id, earlier_until_ms, .. }) if reason == reasons::CURRENT => {
             let message = format!(

@@ -7,6 +7,7 @@ use synod_api::v1alpha1::PartitionGroupSpec;
 use synod_api::{FromBackupSpec, Problem};
 use synod_types::{Error, ErrorCode, Limits};
 
+use super::predecessor;
 use crate::internal::backup::{ABANDONED, Restore};
 use crate::internal::membership::{BootstrapConfiguration, NewMember};
 
@@ -16,10 +17,9 @@ pub fn undecided<'a>(spec: &'a PartitionGroupSpec, decided: Option<&Restore>) ->
 }
 
 /// Whether the host must get a decision before it bootstraps any partition. `has_begun`: it has stored the configuration of
-/// a partition, and with it the decision of `spec.backup.restoreIfExists`.
+/// a partition, and with it the decision about the [predecessor] of the group.
 pub fn needs_decision(spec: &PartitionGroupSpec, decided: Option<&Restore>, has_begun: bool) -> bool {
-    undecided(spec, decided).is_some()
-        || !has_begun && spec.backup.as_ref().is_some_and(|it| it.restore_if_exists)
+    undecided(spec, decided).is_some() || !has_begun && predecessor::is_searched(spec)
 }
 
 /// The configuration to store for a partition. Without members, it only records that the partition exists.
@@ -57,6 +57,13 @@ mod tests {
     use serde_json::{from_value, json};
 
     use super::*;
+
+    #[test]
+    fn only_a_new_group_looks_for_its_predecessor() {
+        let spec =
+            from_value(json!({"partitions": 2, "backup": {"destination": {"url": "file:///a"}}})).unwrap();
+        assert_eq!([false, true].map(|has_begun| needs_decision(&spec, None, has_begun)), [true, false]);
+    }
 
     #[test]
     fn requested_restore_never_becomes_an_empty_start_or_another_restore() {

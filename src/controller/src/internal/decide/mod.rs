@@ -4,6 +4,7 @@
 pub mod bootstrap;
 mod first_level;
 pub mod limits;
+pub mod predecessor;
 pub mod rotation;
 pub mod stalls;
 pub mod status;

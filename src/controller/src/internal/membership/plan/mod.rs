@@ -57,9 +57,17 @@ impl Step {
         matches!(self, Self::Stuck { .. }) || self.is_failed_restore()
     }
 
-    /// Whether the last attempt to restore the partition has failed.
+    /// Whether a backup keeps the partition from starting: it cannot be read or restored, or needs a decision.
     pub const fn is_failed_restore(&self) -> bool {
-        matches!(self, Self::Restore(Progress::Failed(_)))
+        self.restore_obstacle().is_some()
+    }
+
+    /// The reason of the condition `Ready` in that case.
+    pub const fn restore_obstacle(&self) -> Option<&'static str> {
+        match self {
+            Self::Restore(progress) => progress.obstacle(),
+            _ => None,
+        }
     }
 }
 

@@ -1,4 +1,4 @@
-//! `spec.bootstrap.fromBackup` and `spec.backup.restoreIfExists`: a new group that starts with the data of a backup.
+//! A new group that starts with the data of a backup, or finds that of its predecessor.
 
 use futures::future::join_all;
 use synod_api::conditions::reasons;
@@ -38,11 +38,10 @@ pub(crate) fn was_requested(group: &PartitionGroup, sets: &[NodeSet], partitions
         && variables.any(|variable| variable.name.starts_with(RESTORE))
 }
 
-/// The reason of the condition `Ready` while partitions have not started, if the group is restored.
+/// The reason of the condition `Ready` while partitions have not started, if the group is restored or waits for a backup.
 pub(crate) fn reason(spec: &PartitionGroupSpec, partitions: &[Partition]) -> Option<&'static str> {
-    let has_failed = partitions.iter().any(|it| it.step.is_failed_restore());
-    let reason = if has_failed { reasons::RESTORE_FAILED } else { reasons::RESTORING };
-    (has_failed || spec.bootstrap.is_some() || decided(partitions).is_some()).then_some(reason)
+    let is_restored = spec.bootstrap.is_some() || decided(partitions).is_some();
+    partitions.iter().find_map(|it| it.step.restore_obstacle()).or(is_restored.then_some(reasons::RESTORING))
 }
 
 /// The restore of a group, in one reconciliation.

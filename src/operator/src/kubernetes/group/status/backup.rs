@@ -40,9 +40,7 @@ pub(crate) async fn status(context: &Context, report: &Report<'_>) -> PartitionG
         from
     });
     status.restored_from = restored.or_else(|| before?.restored_from.clone());
-    if group.spec.backup.is_none() {
-        return status;
-    }
+    let Some(settings) = &group.spec.backup else { return status };
     if report.is_hibernated {
         // Nothing is written, so the last state still holds.
         status.backup = before.and_then(|before| before.backup.clone());
@@ -53,15 +51,18 @@ pub(crate) async fn status(context: &Context, report: &Report<'_>) -> PartitionG
         return status;
     }
     let leaders: Vec<_> = report.partitions.iter().map(Partition::backup).collect();
-    let can_start = !report.obstacles.has(ObstacleKind::InvalidSpec) && can_start(&group.spec, &leaders);
+    // The Job could take the quota or the memory that a restarting replica has just freed.
+    let is_settled = report.sets.iter().all(|set| set.rollout.is_idle());
+    let can_start =
+        is_settled && !report.obstacles.has(ObstacleKind::InvalidSpec) && can_start(&group.spec, &leaders);
     let job = verification::schedule(context, scope, group, can_start, now).await;
     let earlier = before.and_then(|before| before.backup.as_ref());
     // A Job that is killed, or cannot reach the store, records nothing there.
     let of_job = job.as_ref().ok().and_then(Option::as_ref);
     let of_job = of_job.map(|job| Verification::new(job.started.to_string(), job.problem.clone()));
     let backup = status::of(&scope.uid, &leaders, of_job, earlier);
-    let restored = status.restored_from.as_ref().map(|it| it.id.as_str());
-    let (is_true, reason, message) = status::condition(&leaders, &backup, job.err(), restored);
+    let decided = status.restored_from.as_ref().map(|it| it.id.as_str()).or(settings.skip_restore.as_deref());
+    let (is_true, reason, message) = status::condition(&leaders, &backup, job.err(), decided);
     let condition = NewCondition::new(BACKED_UP, is_true, reason, message);
     let conditions = before.map_or(&[][..], |before| &before.conditions);
     status.conditions.extend(merge(conditions, vec![condition], group.metadata.generation, now));

@@ -30,6 +30,8 @@ pub(crate) fn patience(reason: &str) -> Option<SignedDuration> {
         | reasons::NOT_APPLIED
         | reasons::VOLUMES_KEPT
         | reasons::MAJORITY_LOST
+        | reasons::BACKUP_FOUND
+        | reasons::BACKUP_UNREADABLE
         | reasons::RESTORE_FAILED => Some(RETRIES),
         reasons::PODS_BLOCKED
         | reasons::NO_ROOM
