@@ -49,6 +49,10 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "SECONDS", env = "SYNOD_BACKUP_UPLOAD_INTERVAL_SECONDS", default_value_t = 2, value_parser = clap::value_parser!(u64).range(1..=UPLOAD_INTERVAL_SECONDS_MAX))]
     backup_upload_interval_seconds: u64,
 
+    /// Time between two verifications, which the leader of partition 0 runs in a process of its own [default: none, because a controller runs them].
+    #[arg(long, value_name = "SECONDS", env = "SYNOD_BACKUP_VERIFY_INTERVAL_SECONDS", requires = "backup_url", value_parser = clap::value_parser!(u64).range(1..))]
+    backup_verify_interval_seconds: Option<u64>,
+
     /// As --restore-require-encryption, for a restore from --backup-url.
     #[arg(long, env = "SYNOD_BACKUP_REQUIRE_ENCRYPTION", value_name = "BOOL")]
     backup_require_encryption: Option<bool>,
@@ -88,6 +92,10 @@ impl Arguments {
             self.backup_require_encryption.unwrap_or(self.backup_keys.is_some());
         settings.check().context("cannot use --backup-url")?;
         Ok(Some(settings))
+    }
+
+    pub(crate) fn verify_interval(&self) -> Option<Duration> {
+        self.backup_verify_interval_seconds.map(Duration::from_secs)
     }
 
     pub(crate) fn source(&self) -> anyhow::Result<Option<Location>> {

@@ -3,6 +3,7 @@
 mod etcd_port;
 mod group_file;
 mod listeners;
+mod verification;
 
 use std::io::Read as _;
 use std::net::SocketAddr;
@@ -19,6 +20,7 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::SignalKind;
 
 use self::group_file::Declared;
+use self::verification::Verifier;
 use synod_signals::SignalReceiver;
 
 /// The options of a node.
@@ -437,6 +439,7 @@ pub(crate) fn run(mut arguments: Arguments) -> anyhow::Result<()> {
         restore_from: arguments.backup.source()?,
         ..config
     };
+    let verifier = Verifier::of(&config, arguments.backup.verify_interval());
     let runtime = Builder::new_current_thread().enable_all().build()?;
     // Dropped first, so that their threads never use a runtime that has ended.
     let replica_threads = arguments.replica_threads.or((!arguments.in_set).then_some(0));
@@ -474,17 +477,18 @@ pub(crate) fn run(mut arguments: Arguments) -> anyhow::Result<()> {
             let routes = |primitives| atomix_2019::routes(primitives, partition);
             node.add_plain_text_gateway(address, "atomix-2019", routes).await?;
         }
-        let signal = until_signal(&node, declared.as_ref(), [&mut terminate, &mut interrupt]).await;
+        let signal = until_signal(&node, declared.as_ref(), verifier, [&mut terminate, &mut interrupt]).await;
         tracing::info!("received {signal}, stopping");
         node.stop().await;
         Ok(())
     })
 }
 
-/// Follows the sets in the group file until a signal arrives, and returns its name.
+/// Follows the sets in the group file and verifies the backup until a signal arrives, and returns its name.
 async fn until_signal(
     node: &Node,
     declared: Option<&Declared>,
+    verifier: Option<Verifier>,
     [terminate, interrupt]: [&mut SignalReceiver; 2],
 ) -> &'static str {
     let follow = async {
@@ -493,7 +497,14 @@ async fn until_signal(
             None => std::future::pending().await,
         }
     };
+    let verify = async {
+        match verifier {
+            Some(verifier) => verifier.run(node).await,
+            None => std::future::pending().await,
+        }
+    };
     tokio::select! {
+        never = verify => match never {},
         () = terminate.recv() => "SIGTERM",
         () = interrupt.recv() => "SIGINT",
         never = follow => match never {},
