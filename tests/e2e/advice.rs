@@ -60,7 +60,7 @@ fn restore_into_too_few_sets_is_refused_and_works_with_the_advised_number() {
     const MEMORY: &str = "pod: {resources: {limits: {memory: 176Mi}}}";
     let namespace = Namespace::exclusive("few-sets");
     let _volume = claim_shared_volume(&namespace, false);
-    let backup = format!("backup: {{destination: {STORE}, restoreIfExists: true}}");
+    let backup = format!("backup: {{destination: {STORE}, restoreIfExists: true, verifyInterval: Never}}");
     let manifest = group(&["partitions: 6", "sets: 1", "replicas: 1", &backup]);
     namespace.apply(&manifest);
     namespace.wait_ready("orders");

@@ -207,8 +207,7 @@ fn destroyed_group_is_restored_to_a_chosen_second() {
     let _volume = claim_shared_volume(&namespace, false);
     let key = "a-key-for-tests-that-has-more-than-32-bytes";
     namespace.kubectl(&["create", "secret", "generic", "key", &format!("--from-literal=key={key}")]);
-    let backup =
-        format!("backup: {{destination: {STORE}, encryption: {{secretName: key}}, verifyInterval: 1d}}");
+    let backup = format!("backup: {{destination: {STORE}, encryption: {{secretName: key}}}}");
     namespace.apply(&group("shop", &backup));
     namespace.wait_ready("shop");
     namespace.start_pod("load", "localhost/endurance:e2e", &["-"]);

@@ -152,7 +152,9 @@ fn bug_group_on_snapshots_of_its_volumes_issues_no_number_again() {
 #[test]
 #[ignore = "needs the local cluster"]
 fn bug_pods_wait_for_their_files_and_the_group_reports_the_later_writes() {
-    let manifest = manifest(&format!("backup: {{destination: {STORE}, restoreIfExists: true}}"));
+    // The test saves and compares all pods, so there must be none that verifies.
+    let manifest =
+        manifest(&format!("backup: {{destination: {STORE}, restoreIfExists: true, verifyInterval: Never}}"));
     let (mut saved, issued) = {
         let namespace = Namespace::new("files");
         let _store = claim_shared_volume(&namespace, false);

@@ -96,6 +96,28 @@ fn bug_same_manifest_starts_empty_or_from_kept_volumes_or_from_the_backup() {
 }
 
 #[test]
+fn bug_new_group_waits_for_its_store_and_for_a_decision_but_a_running_one_does_not() {
+    let cluster = TestCluster::start();
+    let members = &cluster.simulation.members;
+    let set = |backup: Value| cluster.patch_group(json!({"spec": {"backup": backup}}));
+    members.with_store(|store| (store.partitions, store.damage) = (2, Some("the store is down")));
+    cluster
+        .create_group_with(json!({"partitions": 2, "replicas": 1, "backup": {"destination": bucket("s3")}}));
+    cluster.wait_for("Ready", "BackupUnreadable", "the store is down");
+    members.with_store(|store| store.damage = None);
+    set(json!({"skipRestore": "older"}));
+    cluster.wait_for("Ready", "BackupFound", "has left the backup old,");
+    assert_eq!(["configmap/sample-p0", "configmap/sample-p1"].map(|it| cluster.plane.find(it)), [None, None]);
+
+    set(json!({"skipRestore": "old"}));
+    cluster.wait_until_healthy(2);
+    assert_eq!(cluster.group().status.unwrap().restored_from, None);
+    members.with_store(|store| store.damage = Some("the store is down"));
+    set(json!({"skipRestore": null}));
+    cluster.wait_until_healthy(2);
+}
+
+#[test]
 fn restore_is_reported_and_finished_with_a_definition_that_lacks_its_status() {
     let cluster = TestCluster::start();
     let path = "/spec/versions/0/schema/openAPIV3Schema/properties/status/properties/restore";
@@ -133,7 +155,7 @@ fn status_has_the_window_and_the_result_of_the_scheduled_verification() {
     };
     cluster.create_group_with(json!({"backup": {"destination": {"url": "file:///backups"}}}));
     cluster.wait_for("SpecRejected", "InvalidSpec", "spec.backup.destination.volumeClaimName: required");
-    cluster.patch_group(json!({"spec": {"backup": {"destination": bucket("s3"), "verifyInterval": "1d"}}}));
+    cluster.patch_group(json!({"spec": {"backup": {"destination": bucket("s3")}}}));
     eventually_blocking("the group is ready", || cluster.is_group_ready_with(3));
     cluster.wait_for("BackedUp", "Starting", "first base: 0");
     assert_eq!(cluster.plane.find("job/sample-verify"), None);

@@ -116,8 +116,7 @@ fn assert_no_secrets_in(path: &Path) {
 #[tokio::test]
 async fn deleted_group_is_restored_to_the_time_before_a_mistake() {
     let setup = Setup::start().await;
-    let backup =
-        json!({"destination": setup.store, "encryption": {"secretName": "key"}, "verifyInterval": "1d"});
+    let backup = json!({"destination": setup.store, "encryption": {"secretName": "key"}});
     setup.create("shop", json!({"partitions": 2, "backup": backup})).await;
     setup.synod.dev.wait_for_stdout("verified the backup of default/shop").await;
     setup.ok("seq 500 | sed 's/.*/user-&,a/' | synod map import users --no-header -g shop").await;
@@ -172,6 +171,9 @@ async fn bug_restore_with_a_key_rejects_an_unencrypted_backup_unless_it_is_allow
     setup.wait_for_base("shop").await;
     setup.ok("synod counter increment visits -g shop && synod backup create -g shop").await;
     setup.fails("synod backup verify FROM --keys secrets/key", "--require-encryption=false").await;
+    let listed = setup.json("synod backup list FROM --keys secrets/key").await;
+    assert!(listed[0]["problem"].as_str().unwrap().contains("is not encrypted"), "{listed}");
+    setup.fails("synod backup create -g shop --keys secrets/key", "does not encrypt its backup").await;
     let from = json!({"source": setup.store, "encryption": {"secretName": "key"}});
     setup.create("forged", json!({"partitions": 1, "replicas": 1, "bootstrap": {"fromBackup": from}})).await;
     setup.wait_for("forged", Some("is not encrypted")).await;
@@ -185,15 +187,14 @@ async fn bug_restore_with_a_key_rejects_an_unencrypted_backup_unless_it_is_allow
 #[tokio::test]
 async fn bug_same_manifest_brings_a_group_back_after_each_loss() {
     let setup = Setup::start().await;
-    let spec = |restores: bool| {
+    let spec = || {
         let encryption = json!({"secretName": "key", "required": true});
-        let backup =
-            json!({"destination": setup.store, "encryption": encryption, "restoreIfExists": restores});
+        let backup = json!({"destination": setup.store, "encryption": encryption, "restoreIfExists": true});
         json!({"partitions": 2, "replicas": 1, "backup": backup})
     };
     let mut last_fence = 0_u64;
     for life in 1..=3 {
-        setup.create("shop", spec(true)).await;
+        setup.create("shop", spec()).await;
         setup.wait_for("shop", None).await;
         assert_eq!(setup.ok("synod counter increment lives -g shop").await, format!("{life}\n"));
         let fence =
@@ -203,13 +204,57 @@ async fn bug_same_manifest_brings_a_group_back_after_each_loss() {
         setup.ok("synod backup create -g shop && synod group delete shop").await;
     }
     setup.write_secret("key/key", &KEY.to_uppercase());
-    setup.create("shop", spec(true)).await;
+    setup.create("shop", spec()).await;
     setup.wait_for("shop", Some("wrong key")).await;
     setup.write_secret("key/key", KEY);
     setup.wait_for("shop", None).await;
-    setup.ok("synod objects get files blob -g shop | cmp - blob && synod group delete shop").await;
-    setup.create("shop", spec(false)).await;
-    setup.synod.dev.wait_for_stderr("default/shop has not started from the backup shop-").await;
+    setup.ok("synod objects get files blob -g shop | cmp - blob").await;
+}
+
+#[tokio::test]
+async fn bug_new_group_waits_for_a_decision_about_the_backup_of_its_predecessor() {
+    let setup = Setup::start().await;
+    let spec = |skipped: Option<&str>| {
+        let backup = json!({"destination": setup.store, "skipRestore": skipped});
+        json!({"partitions": 2, "replicas": 1, "backup": backup})
+    };
+    setup.create("shop", spec(None)).await;
+    setup.wait_for("shop", None).await;
+    setup.ok("synod map put orders 17 paid -g shop && synod backup create -g shop").await;
+    setup.ok("synod group delete shop").await;
+    let list = setup.json("synod backup list FROM").await;
+    let id = list[0]["id"].as_str().unwrap();
+
+    setup.create("shop", spec(None)).await;
+    setup.wait_for("shop", Some(&format!("has left the backup {id},"))).await;
+    assert_eq!(setup.fails("synod status -g shop", "spec.backup.skipRestore").await, 5);
+    assert_eq!(setup.run("synod map get orders 17 -g shop --timeout 500ms").await.code, 5);
+    assert_eq!(setup.json("synod backup list FROM").await.as_array().unwrap().len(), 1);
+    setup.create("bystander", spec(None)).await;
+    setup.wait_for("bystander", None).await;
+
+    setup.ok("synod group delete shop").await;
+    setup.create("shop", spec(Some(id))).await;
+    setup.wait_for("shop", None).await;
+    assert_eq!(setup.run("synod map get orders 17 -g shop").await.code, 3);
+
+    // The decision does not cover the next loss.
+    setup.ok("synod backup create -g shop && synod group delete shop").await;
+    setup.create("shop", spec(Some(id))).await;
+    setup.wait_for("shop", Some("has left the backup")).await;
+}
+
+#[tokio::test]
+async fn bug_file_of_a_group_with_a_key_is_unencrypted_only_on_request() {
+    let setup = Setup::start().await;
+    let backup = json!({"destination": setup.store, "encryption": {"secretName": "key"}});
+    setup.create("shop", json!({"partitions": 1, "replicas": 1, "backup": backup})).await;
+    setup.wait_for("shop", None).await;
+    let create = "synod backup create -g shop --file shop.synod";
+    assert_eq!(setup.fails(create, "--unencrypted").await, 2);
+    setup.ok(&format!("test ! -e shop.synod && {create} --keys secrets/key")).await;
+    setup.fails("synod backup verify --from shop.synod", "no key was given").await;
+    setup.ok(&format!("{create} --unencrypted && synod backup verify --from shop.synod")).await;
 }
 
 #[tokio::test]
@@ -285,7 +330,8 @@ async fn file_of_a_group_without_a_destination_is_restored_unless_it_is_truncate
 #[tokio::test]
 async fn group_serves_without_its_key_and_a_restore_waits_for_the_right_one() {
     let setup = Setup::start().await;
-    let backup = json!({"destination": setup.store, "encryption": {"secretName": "late"}});
+    let backup =
+        json!({"destination": setup.store, "encryption": {"secretName": "late"}, "skipRestore": "Always"});
     setup.create("shop", json!({"partitions": 2, "replicas": 1, "backup": backup})).await;
     setup.synod.dev.wait_for_stderr("partition 0 of default/shop is not backed up").await;
     setup.wait_for("shop", None).await;

@@ -602,7 +602,10 @@ async fn lost_group_is_restored_from_its_backup_which_no_new_group_overwrites() 
     fs::write(dir.join("secrets/backup-key/key"), "k".repeat(32)).unwrap();
     let (store, key) =
         (format!("{{url: 'file://{}/store'}}", dir.display()), "encryption: {secretName: backup-key}");
-    let backup = |id: &str| format!("partitions: 2\nbackup: {{id: {id}, destination: {store}, {key}}}\n");
+    // A verification would record the damage below.
+    let backup = |id: &str| {
+        format!("partitions: 2\nbackup: {{id: {id}, destination: {store}, {key}, verifyInterval: Never}}\n")
+    };
     let restored = format!("{}bootstrap: {{fromBackup: {{id: one, source: {store}, {key}}}}}", backup("two"));
     machines.write("group.yaml", "a", &backup("one"));
     machines.start("a").await;
@@ -636,6 +639,46 @@ async fn lost_group_is_restored_from_its_backup_which_no_new_group_overwrites() 
     machines.fails("group init", 4, "already exists").await;
     machines.ok("backup create").await;
     machines.ok("backup verify --from store --id two --keys secrets/backup-key").await;
+}
+
+#[tokio::test]
+async fn bug_backup_is_verified_by_default_and_is_replaced_only_on_request() {
+    let mut machines = Machines::new(2).await;
+    let dir = machines.dir.path().to_owned();
+    fs::create_dir_all(dir.join("secrets/key")).unwrap();
+    fs::write(dir.join("secrets/key/key"), "k".repeat(32)).unwrap();
+    let store = dir.join("store");
+    let backup = |fields: &str| {
+        let destination = format!("destination: {{url: 'file://{}'}}", store.display());
+        format!("partitions: 2\nbackup: {{{fields}, {destination}, encryption: {{secretName: key}}}}")
+    };
+    machines.write("group.yaml", "a", &backup("id: one"));
+    machines.start("a").await;
+    machines.ok("group init").await;
+    eventually("the node has verified the backup", async || {
+        let list = machines.run("backup list --from store --keys secrets/key -o json").await.out;
+        let backup = serde_json::from_str::<Value>(&list).unwrap_or_default()[0].clone();
+        (backup["verified"].is_string() && backup["verification_problem"].is_null()).then_some(()).ok_or(list)
+    })
+    .await;
+
+    machines.write("group.yaml", "a", &backup("id: two, verifyInterval: Never"));
+    machines.wipe_and_start("a").await;
+    machines.fails("group init", 4, "has left the backup one,").await;
+    machines.assert_no_member_id("a").await;
+    machines.write("group.yaml", "a", &backup("id: two, verifyInterval: Never, skipRestore: one"));
+    machines.ok("group init").await;
+    machines.ok("backup create").await;
+
+    // As if the share were not mounted. No write is in progress that could create the directory again.
+    machines.kill("a").await;
+    fs::rename(&store, dir.join("share")).unwrap();
+    machines.start("a").await;
+    machines.ok("status --wait 60s").await;
+    machines.fails("backup create", 3, "--start-over").await;
+    assert!(!store.exists());
+    machines.ok("backup create --start-over").await;
+    machines.ok("backup verify --from store --keys secrets/key").await;
 }
 
 #[tokio::test]

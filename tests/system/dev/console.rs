@@ -4,7 +4,7 @@ use std::net::TcpListener;
 
 use serde_json::Value;
 use synod_harness::{eventually, http};
-use synod_tests::running::Dev;
+use synod_tests::running::{Dev, binary, command};
 
 use super::manifests::{group, write};
 
@@ -33,12 +33,31 @@ async fn console_takes_a_free_port_if_its_own_is_in_use() {
 }
 
 #[tokio::test]
-async fn console_has_the_backup_window_and_the_cause_of_a_failed_upload() {
+async fn new_group_does_not_start_until_its_store_can_be_read() {
     let (dir, store) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let dev = Dev::with_group(dir.path(), "other", "partitions: 1, replicas: 1", &[]).await;
     // A file is in the place of the directory.
     let destination = write(store.path(), "backups", "");
     let manifest =
         format!("{}  backup: {{destination: {{url: 'file://{destination}'}}}}\n", group("sample", 2, 1));
+    let mut create = command(binary());
+    create.args(["group", "create", &write(dir.path(), "sample.yaml", &manifest)]);
+    assert!(create.env("SYNOD_CONTROLLER", dev.controller_address()).status().await.unwrap().success());
+    eventually("the group waits", async || {
+        sample(&dev)["summary"]["problems"][0]["reason"] == "BackupUnreadable"
+    })
+    .await;
+    std::fs::remove_file(&destination).unwrap();
+    eventually("the group has started", async || sample(&dev)["summary"]["health"] == "ready").await;
+}
+
+#[tokio::test]
+async fn console_has_the_backup_window_and_the_cause_of_a_failed_upload() {
+    let (dir, store) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    // A file is in the place of the directory.
+    let destination = write(store.path(), "backups", "");
+    let backup = format!("{{destination: {{url: 'file://{destination}'}}, skipRestore: Always}}");
+    let manifest = format!("{}  backup: {backup}\n", group("sample", 2, 1));
     let dev = Dev::ready(dir.path(), &[&write(dir.path(), "group.yaml", &manifest)]).await;
     eventually("the upload fails", async || {
         sample(&dev)["summary"]["problems"][0]["reason"] == "UploadFailed"
