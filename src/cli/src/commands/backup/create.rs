@@ -6,8 +6,9 @@ use std::time::Duration;
 use futures::{StreamExt as _, stream};
 use indicatif::HumanBytes;
 use serde::Serialize;
-use synod_backup::{Export, format_time};
+use synod_backup::{Export, common_windows, format_time};
 use synod_types::{Error, ErrorCode};
+use tokio::time::Instant;
 
 use super::leaders::Leaders;
 use super::{blocking, failure, progress_display, scratch_in};
@@ -25,6 +26,10 @@ const ATTEMPTS_MAX: u32 = 10;
 
 /// The pause before the second attempt. It doubles.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
+
+/// Maximum time until the window reaches new bases: twice the longest interval between two uploads.
+const WINDOW_TIMEOUT: Duration = Duration::from_secs(600);
+const WINDOW_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 #[derive(clap::Args)]
 pub(super) struct Arguments {
@@ -118,7 +123,29 @@ async fn upload(leaders: &Leaders<'_>, starts_over: bool) -> Result<(u64, u64), 
             ),
             _ => failure,
         })?;
-    Ok((bases.iter().map(|base| base.time_ms).min().unwrap_or(0), bases.iter().map(|base| base.bytes).sum()))
+    let time_ms = bases.iter().map(|base| base.time_ms).min().unwrap_or(0);
+    if bases.len() > 1 {
+        until_restorable(leaders, time_ms).await?;
+    }
+    Ok((time_ms, bases.iter().map(|base| base.bytes).sum()))
+}
+
+/// Waits until the group can be restored with all writes before a time. After a start or a gap, that takes a further upload of each
+/// partition, because its first base is earlier than those of the others.
+async fn until_restorable(leaders: &Leaders<'_>, time_ms: u64) -> Result<(), Failure> {
+    let deadline = Instant::now() + WINDOW_TIMEOUT;
+    loop {
+        let statuses: Vec<_> = leaders.backups().await?.into_iter().map(Option::unwrap_or_default).collect();
+        let windows: Vec<_> = statuses.iter().map(|it| it.windows.clone()).collect();
+        if common_windows(&windows).iter().any(|window| window.until_ms >= time_ms) {
+            return Ok(());
+        }
+        if Instant::now() >= deadline {
+            let message = "the bases are stored, but no time since then is covered by all partitions";
+            return Err(Failure::new(Exit::UNAVAILABLE, message).hint("see `synod status`"));
+        }
+        tokio::time::sleep(WINDOW_POLL_INTERVAL).await;
+    }
 }
 
 /// Returns the time of the backup, and the size of the file.

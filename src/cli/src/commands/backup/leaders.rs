@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use synod_client::admin::{Admin, ReplicaName};
+use synod_client::admin::{Admin, ReplicaName, Role};
 use synod_client::controller::{Controller, Group};
 use synod_client::resolver::Grant;
 use synod_client::{ErrorCode, PartitionId, Trust};
-use synod_proto::admin::v1::StatusResponse;
+use synod_proto::admin::v1::{BackupStatus, StatusResponse};
 use synod_types::Error;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -58,6 +58,19 @@ impl<'a> Leaders<'a> {
         let silent = || Error::new(ErrorCode::Unavailable, "the leader does not respond");
         self.call(async |admin, _| {
             timeout(self.target.timeout(), admin.status()).await.map_err(|_| silent())?
+        })
+        .await
+    }
+
+    /// What the leader of each partition reports about its backup. `None` without one, and just after an election.
+    pub(crate) async fn backups(&self) -> Result<Vec<Option<BackupStatus>>, Failure> {
+        self.call(async |admin, name| {
+            let status = timeout(self.target.timeout(), admin.status()).await;
+            let status =
+                status.map_err(|_| Error::new(ErrorCode::Timeout, "the leader does not respond"))??;
+            let mut replicas = status.replicas.into_iter().filter(|it| it.role() == Role::Leader);
+            let leader = replicas.find(|it| it.group == name.group && it.partition == name.partition.get());
+            Ok(leader.ok_or_else(|| Error::new(ErrorCode::NotLeader, "the leader has changed"))?.backup)
         })
         .await
     }
