@@ -6,8 +6,9 @@ use std::time::Duration;
 use futures::{StreamExt as _, stream};
 use indicatif::HumanBytes;
 use serde::Serialize;
-use synod_backup::{Export, format_time};
+use synod_backup::{Export, common_windows, format_time};
 use synod_types::{Error, ErrorCode};
+use tokio::time::Instant;
 
 use super::leaders::Leaders;
 use super::{blocking, failure, progress_display, scratch_in};
@@ -26,15 +27,27 @@ const ATTEMPTS_MAX: u32 = 10;
 /// The pause before the second attempt. It doubles.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 
+/// Maximum time until the window reaches new bases: twice the longest interval between two uploads.
+const WINDOW_TIMEOUT: Duration = Duration::from_secs(600);
+const WINDOW_POLL_INTERVAL: Duration = Duration::from_millis(200);
+
 #[derive(clap::Args)]
 pub(super) struct Arguments {
     /// Save the group to this file instead, which must end in .synod. This works without spec.backup.
     #[arg(long, value_name = "FILE", value_parser = portable_file)]
     file: Option<PathBuf>,
 
-    /// With --file: directory whose file `key` encrypts the backup, or one such file [default: no encryption].
+    /// With --file: directory whose file `key` encrypts the backup, or one such file. Required if the group encrypts its backup.
     #[arg(long, value_name = "PATH", env = "SYNOD_BACKUP_KEYS")]
     keys: Option<PathBuf>,
+
+    /// With --file: write the file without encryption, although the group encrypts its backup.
+    #[arg(long, requires = "file", conflicts_with = "keys")]
+    unencrypted: bool,
+
+    /// Begin a new backup if the backup's directory is missing. Use this only if its files are permanently lost.
+    #[arg(long, conflicts_with = "file")]
+    start_over: bool,
 }
 
 fn portable_file(text: &str) -> Result<PathBuf, &'static str> {
@@ -56,23 +69,52 @@ struct Created {
 impl Arguments {
     pub(super) async fn run(self, target: &Target, printing: Printing) -> Result<(), Failure> {
         let mut leaders = Leaders::of(target).await?;
+        self.check_encryption(&leaders).await?;
         let (time_ms, bytes) = match &self.file {
             Some(file) => Stop::new()?.or(save(&mut leaders, file, self.keys)).await?,
-            None => upload(&leaders).await?,
+            None => upload(&leaders, self.start_over).await?,
         };
         let file = self.file.map(|file| file.display().to_string());
         let created = Created { group: leaders.name, time: format_time(time_ms), bytes, file };
         let text = format!("backed up {} as of {} ({})", created.group, created.time, HumanBytes(bytes));
         printing.printer().result(&created, &text)
     }
+
+    /// Fails if the command would write plain text although the group or the user has a key. Nodes of earlier releases do not
+    /// report theirs.
+    async fn check_encryption(&self, leaders: &Leaders<'_>) -> Result<(), Failure> {
+        let is_reported = async |encrypts: bool| {
+            let statuses = leaders.statuses().await?;
+            Ok::<_, Failure>(statuses.iter().any(|it| it.encrypts_backup == Some(encrypts)))
+        };
+        match (&self.file, &self.keys) {
+            (Some(_), None) if !self.unencrypted && is_reported(true).await? => {
+                let message =
+                    format!("group {} encrypts its backup, but the file would have no key", leaders.name);
+                Err(Failure::usage(message).hint("pass --keys, or --unencrypted"))
+            }
+            (None, Some(_)) if is_reported(false).await? => {
+                let message = format!(
+                    "group {} does not encrypt its backup, and --keys applies only to a file",
+                    leaders.name
+                );
+                Err(Failure::usage(message)
+                    .hint("set spec.backup.encryption, pass --file, or remove --keys and SYNOD_BACKUP_KEYS"))
+            }
+            _ => Ok(()),
+        }
+    }
 }
 
 /// Returns the time of the earliest base, and the size of all.
-async fn upload(leaders: &Leaders<'_>) -> Result<(u64, u64), Failure> {
+async fn upload(leaders: &Leaders<'_>, starts_over: bool) -> Result<(u64, u64), Failure> {
     let bar = progress::parts(leaders.partitions().into());
     bar.tick();
     let bases = leaders
-        .call(async |admin, replica| admin.create_backup(replica).await.inspect(|_| bar.inc(1)))
+        .call(async |admin, replica| {
+            let base = if starts_over { admin.start_backup_over(replica).await } else { admin.create_backup(replica).await };
+            base.inspect(|_| bar.inc(1))
+        })
         .await
         .map_err(|failure| match failure.exit {
             // A destination that cannot be written has the same code as a partition without a leader.
@@ -81,7 +123,29 @@ async fn upload(leaders: &Leaders<'_>) -> Result<(u64, u64), Failure> {
             ),
             _ => failure,
         })?;
-    Ok((bases.iter().map(|base| base.time_ms).min().unwrap_or(0), bases.iter().map(|base| base.bytes).sum()))
+    let time_ms = bases.iter().map(|base| base.time_ms).min().unwrap_or(0);
+    if bases.len() > 1 {
+        until_restorable(leaders, time_ms).await?;
+    }
+    Ok((time_ms, bases.iter().map(|base| base.bytes).sum()))
+}
+
+/// Waits until the group can be restored with all writes before a time. After a start or a gap, that takes a further upload of each
+/// partition, because its first base is earlier than those of the others.
+async fn until_restorable(leaders: &Leaders<'_>, time_ms: u64) -> Result<(), Failure> {
+    let deadline = Instant::now() + WINDOW_TIMEOUT;
+    loop {
+        let statuses: Vec<_> = leaders.backups().await?.into_iter().map(Option::unwrap_or_default).collect();
+        let windows: Vec<_> = statuses.iter().map(|it| it.windows.clone()).collect();
+        if common_windows(&windows).iter().any(|window| window.until_ms >= time_ms) {
+            return Ok(());
+        }
+        if Instant::now() >= deadline {
+            let message = "the bases are stored, but no time since then is covered by all partitions";
+            return Err(Failure::new(Exit::UNAVAILABLE, message).hint("see `synod status`"));
+        }
+        tokio::time::sleep(WINDOW_POLL_INTERVAL).await;
+    }
 }
 
 /// Returns the time of the backup, and the size of the file.
