@@ -8,6 +8,7 @@ use synod_proto::map::v1::transact_request::operation::Operation as OperationKin
 use synod_proto::map::v1::transact_response::Result as OperationResult;
 use synod_proto::map::v1::{ReadRequest, TransactRequest, TransactResponse};
 use synod_types::ErrorCode;
+use synod_types::internal::Feature;
 
 use super::{Plan, Step, check, insert, put, remove, update};
 use crate::engine::apply::Apply;
@@ -38,7 +39,13 @@ impl Apply for TransactRequest {
 pub(super) fn plan_all(operations: Vec<Operation>, view: &View<'_>) -> Outcome<Vec<Plan>> {
     let (count, most) = (operations.len() as u64, view.limits().transaction_operations);
     if count > most {
-        let message = format!("the transaction has {count} operations: use at most {most}");
+        let message = if view.environment.has(Feature::NamedTransactionLimit) {
+            format!(
+                "the transaction has {count} operations on one partition: use at most {most} on each partition"
+            )
+        } else {
+            format!("the transaction has {count} operations: use at most {most}")
+        };
         return Err(Failure::rejected(ErrorCode::Invalid, message));
     }
     let mut keys = BTreeSet::new();
@@ -196,9 +203,15 @@ mod tests {
     fn transact_rejects_too_many_and_unknown_operations() {
         let mut map = Map::new();
         map.machine.limits.transaction_operations = 2;
-        let three = ["a", "b", "c"].map(|key| put(key, b""));
-        assert_eq!(map.transact(three).err(), Some(ErrorCode::Invalid));
-        assert_eq!(map.machine.last_error(), "the transaction has 3 operations: use at most 2");
+        for (level, message) in [
+            (5, "the transaction has 3 operations: use at most 2"),
+            (6, "the transaction has 3 operations on one partition: use at most 2 on each partition"),
+        ] {
+            map.machine.level = synod_types::FeatureLevel(level);
+            let three = ["a", "b", "c"].map(|key| put(key, b""));
+            assert_eq!(map.transact(three).err(), Some(ErrorCode::Invalid));
+            assert_eq!(map.machine.last_error(), message);
+        }
         assert_eq!(map.transact_raw(vec![Operation::default()]).err(), Some(ErrorCode::Invalid));
     }
 
