@@ -174,6 +174,8 @@ features! {
         ExpectedOptions,
         /// The error of a transaction with too many operations says that the limit is for one partition.
         NamedTransactionLimit,
+        /// A command can encode the partition 0 in its field `partition`.
+        ExplicitPartition,
     }
 }
 

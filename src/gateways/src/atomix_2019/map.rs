@@ -141,7 +141,7 @@ fn event(header: Option<ResponseHeader>, synod::Event { key, event }: synod::Eve
 service! { MapService for Map;
     async fn size(&self, request: Request<SizeRequest>) -> Result<Response<SizeResponse>, Status> {
         let (call, _) = self.query(request).await?;
-        let (primitive, partition) = (Some(call.reference()), call.partition);
+        let (primitive, partition) = (Some(call.reference()), Some(call.partition));
         let len = synod::LenRequest { primitive, partition, ignore_transactions: false };
         let found = Map::len(&call.services, call.request(len)).await?;
         let (header, entries) = (call.header_of(&found), found.get_ref().entries);
@@ -210,7 +210,7 @@ service! { MapService for Map;
 
     async fn clear(&self, request: Request<ClearRequest>) -> Result<Response<ClearResponse>, Status> {
         let (mut call, _) = self.command(request).await?;
-        let clear = synod::ClearRequest { primitive: Some(call.reference()), partition: call.partition };
+        let clear = synod::ClearRequest { primitive: Some(call.reference()), partition: Some(call.partition) };
         let cleared = call.write(clear, |services, request| Map::clear(services, request)).await?;
         Ok(Response::new(ClearResponse { header: call.header_of(&cleared) }))
     }
@@ -220,7 +220,7 @@ service! { MapService for Map;
     async fn events(&self, request: Request<EventRequest>) -> Result<Response<Self::EventsStream>, Status> {
         let (call, _) = self.first_command(request).await?;
         let after = |call: &Call, after_position| {
-            let (primitive, partition) = (Some(call.reference()), call.partition);
+            let (primitive, partition) = (Some(call.reference()), Some(call.partition));
             synod::WatchRequest { primitive, partition, after_position, ..Default::default() }
         };
         let closed = call.closed();
@@ -233,7 +233,7 @@ service! { MapService for Map;
     async fn entries(&self, request: Request<EntriesRequest>) -> Result<Response<Self::EntriesStream>, Status> {
         let (call, _) = self.query(request).await?;
         let list = || {
-            let (primitive, partition) = (Some(call.reference()), call.partition);
+            let (primitive, partition) = (Some(call.reference()), Some(call.partition));
             synod::ListRequest { primitive, partition, ..Default::default() }
         };
         let chunks = open(&call, |services, request| Map::list(services, request), list).await?;

@@ -29,7 +29,7 @@ const fn status_of(has_changed: bool) -> ResponseStatus {
 service! { SetService for Set;
     async fn size(&self, request: Request<SizeRequest>) -> Result<Response<SizeResponse>, Status> {
         let (call, _) = self.query(request).await?;
-        let len = synod::LenRequest { primitive: Some(call.reference()), partition: call.partition };
+        let len = synod::LenRequest { primitive: Some(call.reference()), partition: Some(call.partition) };
         let found = Set::len(&call.services, call.request(len)).await?;
         let (header, elements) = (call.header_of(&found), found.get_ref().elements);
         Ok(Response::new(SizeResponse { header, size: i32::try_from(elements).unwrap_or(i32::MAX) }))
@@ -73,7 +73,7 @@ service! { SetService for Set;
 
     async fn clear(&self, request: Request<ClearRequest>) -> Result<Response<ClearResponse>, Status> {
         let (mut call, _) = self.command(request).await?;
-        let clear = synod::ClearRequest { primitive: Some(call.reference()), partition: call.partition };
+        let clear = synod::ClearRequest { primitive: Some(call.reference()), partition: Some(call.partition) };
         let cleared = call.write(clear, |services, request| Set::clear(services, request)).await?;
         Ok(Response::new(ClearResponse { header: call.header_of(&cleared) }))
     }
@@ -83,7 +83,7 @@ service! { SetService for Set;
     async fn listen(&self, request: Request<EventRequest>) -> Result<Response<Self::ListenStream>, Status> {
         let (call, _) = self.first_command(request).await?;
         let after = |call: &Call, after_position| {
-            let (primitive, partition) = (Some(call.reference()), call.partition);
+            let (primitive, partition) = (Some(call.reference()), Some(call.partition));
             synod::WatchRequest { primitive, partition, after_position, ..Default::default() }
         };
         let closed = call.closed();
@@ -96,7 +96,7 @@ service! { SetService for Set;
     async fn iterate(&self, request: Request<IterateRequest>) -> Result<Response<Self::IterateStream>, Status> {
         let (call, _) = self.query(request).await?;
         let list = || {
-            let (primitive, partition) = (Some(call.reference()), call.partition);
+            let (primitive, partition) = (Some(call.reference()), Some(call.partition));
             synod::ListRequest { primitive, partition, ..Default::default() }
         };
         let chunks = open(&call, |services, request| Set::list(services, request), list).await?;

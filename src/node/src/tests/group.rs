@@ -186,7 +186,7 @@ async fn whole_map_is_listed_watched_counted_and_cleared() {
 
     assert_eq!(group.len(whole("m", Kind::Map)).await.unwrap().into_inner().len, 8);
     let of_first = maps
-        .clear(map::v1::ClearRequest { primitive: named("m"), partition: 0 })
+        .clear(map::v1::ClearRequest { primitive: named("m"), partition: Some(0) })
         .await
         .unwrap()
         .into_inner()

@@ -14,6 +14,7 @@ mod http;
 mod leader_loss;
 mod legacy;
 mod lock;
+mod partitioned;
 mod peers;
 mod ports;
 mod protocol;

@@ -98,11 +98,12 @@ async fn map_is_distributed_over_all_partitions() {
     }
     let mut listed = Vec::new();
     for partition in 0..PARTITIONS {
-        let request = map::LenRequest { primitive: primitive(), partition, ..Default::default() };
+        let request =
+            map::LenRequest { primitive: primitive(), partition: Some(partition), ..Default::default() };
         let entries = client.len(request).await.unwrap().into_inner().entries;
         let request = map::ListRequest {
             primitive: primitive(),
-            partition,
+            partition: Some(partition),
             prefix: "key-".into(),
             ..Default::default()
         };
@@ -116,7 +117,7 @@ async fn map_is_distributed_over_all_partitions() {
     listed.sort();
     assert_eq!(listed, keys);
 
-    let request = map::ClearRequest { primitive: primitive(), partition: 0 };
+    let request = map::ClearRequest { primitive: primitive(), partition: Some(0) };
     let removed = client.clear(request).await.unwrap().into_inner().removed;
     assert_eq!(removed, keys.iter().filter(|key| partition_of(key, PARTITIONS) == 0).count() as u64);
     cluster.assert_consistent().await;
@@ -172,7 +173,8 @@ async fn map_supports_conditional_writes_and_transactions() {
     let apart = same(1).take(1).chain(same(2).take(1)).map(put).collect();
     assert_eq!(client.transact(transact(apart)).await.unwrap().into_inner().results.len(), 2);
     for partition in [1, 2] {
-        let request = map::LenRequest { primitive: primitive(), partition, ..Default::default() };
+        let request =
+            map::LenRequest { primitive: primitive(), partition: Some(partition), ..Default::default() };
         assert_ne!(client.len(request).await.unwrap().into_inner().entries, 0, "{partition}");
     }
     assert!(client.transact(transact(Vec::new())).await.unwrap().into_inner().results.is_empty());
@@ -236,14 +238,14 @@ async fn set_contains_each_element_once() {
     assert!(client.contains(contains("red")).await.unwrap().into_inner().contains);
     assert!(!client.contains(contains("blue")).await.unwrap().into_inner().contains);
     let partition = partition_of("red", 2);
-    let list = set::ListRequest { primitive: primitive(), partition, ..Default::default() };
+    let list = set::ListRequest { primitive: primitive(), partition: Some(partition), ..Default::default() };
     let chunks: Vec<_> = client.list(list).await.unwrap().into_inner().try_collect().await.unwrap();
     assert_eq!(chunks.iter().flat_map(|chunk| &chunk.elements).collect::<Vec<_>>(), ["red"]);
-    let len = set::LenRequest { primitive: primitive(), partition };
+    let len = set::LenRequest { primitive: primitive(), partition: Some(partition) };
     assert_eq!(client.len(len).await.unwrap().into_inner().elements, 1);
     let remove = set::RemoveRequest { primitive: primitive(), element: "red".into() };
     assert!(client.remove(remove).await.unwrap().into_inner().removed);
-    let clear = set::ClearRequest { primitive: primitive(), partition };
+    let clear = set::ClearRequest { primitive: primitive(), partition: Some(partition) };
     assert_eq!(client.clear(clear).await.unwrap().into_inner().removed, 0);
 }
 
@@ -308,18 +310,19 @@ async fn first_write_creates_primitive_and_reserves_its_name() {
     super::increment(&mut counters, "users").await.unwrap();
     let mut maps = MapClient::new(cluster.channel(0).await);
     for partition in 0..3 {
-        let request = map::LenRequest { primitive: named("users"), partition, ..Default::default() };
+        let request =
+            map::LenRequest { primitive: named("users"), partition: Some(partition), ..Default::default() };
         assert_eq!(code(&maps.len(request).await.unwrap_err()), ErrorCode::Forbidden, "{partition}");
     }
     let get = |name| counter::GetRequest { primitive: existing(name) };
     assert_eq!(counters.get(get("users")).await.unwrap().into_inner().value, 1);
     let missing = counters.get(get("missing")).await.unwrap_err();
     assert_eq!((code(&missing), missing.code()), (ErrorCode::UnknownPrimitive, Code::NotFound));
-    let list = map::ListRequest { primitive: existing("missing"), ..Default::default() };
+    let list = map::ListRequest { primitive: existing("missing"), partition: Some(0), ..Default::default() };
     assert_eq!(maps.list(list).await.unwrap_err().code(), Code::NotFound);
     // The same name in another application is a different primitive.
     let other = Some(PrimitiveReference { application: "other".into(), ..named("users").unwrap() });
-    let len = map::LenRequest { primitive: other, ..Default::default() };
+    let len = map::LenRequest { primitive: other, partition: Some(0), ..Default::default() };
     assert_eq!(maps.len(len).await.unwrap().into_inner().entries, 0);
 }
 
@@ -338,7 +341,7 @@ async fn invalid_and_misdirected_calls_are_rejected_with_reason() {
         "partition 1 of group \"default/sample\" is not hosted on this node: connect to a node that hosts it"
     );
     let mut maps = MapClient::new(cluster.channel(0).await);
-    let len = map::LenRequest { primitive: named("m"), partition: 2, ..Default::default() };
+    let len = map::LenRequest { primitive: named("m"), partition: Some(2), ..Default::default() };
     let error = maps.len(len).await.unwrap_err();
     assert_eq!((code(&error), error.message()), (ErrorCode::Invalid, "invalid partition 2: use 0 to 1"));
 

@@ -211,7 +211,7 @@ async fn watch_of_a_key_without_a_partition_gets_its_changes() {
     let mut maps = MapClient::new(cluster.channel(0).await);
     // The key belongs to partition 1.
     let request = map::WatchRequest { primitive: named("m"), key: Some("baz".into()), ..Default::default() };
-    let foreign = maps.watch(map::WatchRequest { partition: 2, ..request.clone() }).await;
+    let foreign = maps.watch(map::WatchRequest { partition: Some(2), ..request.clone() }).await;
     assert_eq!(foreign.unwrap_err().code(), Code::InvalidArgument);
     let mut changes = maps.watch(request).await.unwrap().into_inner();
     maps.put(map::PutRequest { primitive: named("m"), key: "baz".into(), ..Default::default() })

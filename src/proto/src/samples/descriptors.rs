@@ -129,7 +129,8 @@ impl Samples {
         let chosen = random(choices.len() as u64 + 1);
         let chosen = usize::try_from(chosen).ok().and_then(|at| choices.get(at)).map(|field| field.number());
         for field in &message.field {
-            if is_choice(&field) && chosen != Some(field.number()) {
+            // The partition comes from the enclosing message.
+            if field.name() == "partition" || (is_choice(&field) && chosen != Some(field.number())) {
                 continue;
             }
             if self.is_below(6) && LEVEL_6.contains(&(name, field.number())) {
@@ -153,7 +154,7 @@ impl Samples {
         encoded
     }
 
-    /// Encodes a field with a random value. The primitive and the partition come from the enclosing message.
+    /// Encodes a field with a random value. The primitive comes from the enclosing message.
     fn field(&self, field: &FieldDescriptorProto, index: u64, random: Random<'_>, encoded: &mut Vec<u8>) {
         let number = u32::try_from(field.number()).unwrap_or(0);
         let name = field.name();
@@ -171,7 +172,6 @@ impl Samples {
                 encode_key(number, WireType::SixtyFourBit, encoded);
                 encoded.put_f64_le(random(9) as f64 / 4.0 - 0.5);
             }
-            _ if name == "partition" => {}
             kind => {
                 let value = match kind {
                     Type::Bool => random(2),

@@ -101,6 +101,10 @@ const ADDED: &[Addition] = &[
     Addition::field(Feature::QueueControls, "a maximum rate", &[4, 2, 4, 1100, 5]),
     Addition::field(Feature::QueueControls, "a maximum age of dead letters", &[4, 2, 4, 1100, 6]),
     Addition::field(Feature::WindowImport, "an import of duplicate windows", &[4, 1115]),
+    Addition::value(Feature::ExplicitPartition, "an explicit partition 0", &[4, 305, 2], 0),
+    Addition::value(Feature::ExplicitPartition, "an explicit partition 0", &[4, 403, 2], 0),
+    Addition::value(Feature::ExplicitPartition, "an explicit partition 0", &[4, 704, 2], 0),
+    Addition::value(Feature::ExplicitPartition, "an explicit partition 0", &[4, 806, 2], 0),
 ];
 
 /// Something that a feature level added to the log.
@@ -118,6 +122,10 @@ struct Addition {
 impl Addition {
     const fn field(feature: Feature, name: &'static str, path: &'static [u32]) -> Self {
         Self { level: feature.level(), name, path, value: None }
+    }
+
+    const fn value(feature: Feature, name: &'static str, path: &'static [u32], value: u64) -> Self {
+        Self { level: feature.level(), name, path, value: Some(value) }
     }
 }
 
@@ -477,6 +485,21 @@ mod tests {
             Operation::MapUpdateKeepTtl(Default::default()),
         ] {
             assert!(is_rejected(&new, 4) && !is_rejected(&new, 5), "{new:?}");
+        }
+    }
+
+    #[test]
+    fn explicit_partition_0_requires_level_6() {
+        use synod_proto::{hash, map, multimap, set};
+        for (partition, is_new) in [(None, false), (Some(0), true), (Some(1), false)] {
+            for clear in [
+                Operation::MapClear(map::v1::ClearRequest { primitive: None, partition }),
+                Operation::SetClear(set::v1::ClearRequest { primitive: None, partition }),
+                Operation::MultimapClear(multimap::v1::ClearRequest { primitive: None, partition }),
+                Operation::HashClear(hash::v1::ClearRequest { primitive: None, partition }),
+            ] {
+                assert_eq!([5, 6].map(|level| is_rejected(&clear, level)), [is_new, false], "{clear:?}");
+            }
         }
     }
 

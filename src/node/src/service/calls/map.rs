@@ -19,13 +19,7 @@ primitive_requests!(
     IncrementRequest,
     RemoveRequest
 );
-primitive_requests!(
-    |request| Routing::Partition(request.partition),
-    LenRequest,
-    ClearRequest,
-    ListRequest,
-    StatsRequest
-);
+primitive_requests!(by partition: LenRequest, ClearRequest, ListRequest, StatsRequest);
 primitive_requests!(|request| Routing::of_watch(request.partition, request.key.as_deref()), WatchRequest);
 primitive_requests!(|request| first_key(request).map_or(Routing::Name, Routing::Key), TransactRequest);
 

@@ -91,15 +91,15 @@ pub(crate) enum Routing<'a> {
     Name,
     /// By the key.
     Key(&'a str),
-    /// By number.
-    Partition(u32),
+    /// By number. Only a group with one partition needs none.
+    Partition(Option<u32>),
 }
 
 impl<'a> Routing<'a> {
-    /// For a watch of a keyed primitive. Partition 0 is also what a request without a partition has.
-    const fn of_watch(partition: u32, key: Option<&'a str>) -> Self {
+    /// For a watch of a keyed primitive.
+    const fn of_watch(partition: Option<u32>, key: Option<&'a str>) -> Self {
         match key {
-            Some(key) if partition == 0 && !key.is_empty() => Self::Key(key),
+            Some(key) if partition.is_none() && !key.is_empty() => Self::Key(key),
             _ => Self::Partition(partition),
         }
     }
@@ -131,6 +131,19 @@ impl Typed for scan::Operation {
 
 /// Declares requests that find their partition in the same way.
 macro_rules! primitive_requests {
+    (by partition: $($request:ident),+) => {$(
+        impl $crate::service::calls::PrimitiveRequest for $request {
+            fn take_reference(&mut self) -> synod_proto::primitive::v1::PrimitiveReference {
+                // Replicas below feature level 6 take an encoded 0 for an unknown field.
+                self.partition = self.partition.filter(|partition| *partition != 0);
+                self.primitive.take().unwrap_or_default()
+            }
+
+            fn routing(&self) -> $crate::service::calls::Routing<'_> {
+                $crate::service::calls::Routing::Partition(self.partition)
+            }
+        }
+    )+};
     (|$message:ident| $routing:expr, $($request:ident),+) => {$(
         impl $crate::service::calls::PrimitiveRequest for $request {
             fn take_reference(&mut self) -> synod_proto::primitive::v1::PrimitiveReference {
@@ -146,7 +159,7 @@ macro_rules! primitive_requests {
 }
 use primitive_requests;
 
-primitive_requests!(|request| Routing::Partition(request.partition), KeysRequest, LenRequest);
+primitive_requests!(by partition: KeysRequest, LenRequest);
 primitive_requests!(|_request| Routing::Name, ExpireRequest);
 primitive_requests!(
     |request| if request.key.is_empty() { Routing::Name } else { Routing::Key(&request.key) },

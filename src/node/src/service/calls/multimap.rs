@@ -19,7 +19,7 @@ primitive_requests!(
     GetRequest,
     SampleRequest
 );
-primitive_requests!(|request| Routing::Partition(request.partition), ClearRequest);
+primitive_requests!(by partition: ClearRequest);
 primitive_requests!(|request| Routing::of_watch(request.partition, request.key.as_deref()), WatchRequest);
 
 service! {

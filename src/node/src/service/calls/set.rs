@@ -8,7 +8,7 @@ use super::answers::Filter;
 use super::{Routing, primitive_requests, service};
 
 primitive_requests!(|request| Routing::Key(&request.element), AddRequest, RemoveRequest, ContainsRequest);
-primitive_requests!(|request| Routing::Partition(request.partition), LenRequest, ClearRequest, ListRequest);
+primitive_requests!(by partition: LenRequest, ClearRequest, ListRequest);
 primitive_requests!(|request| Routing::of_watch(request.partition, request.element.as_deref()), WatchRequest);
 
 service! {

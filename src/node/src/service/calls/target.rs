@@ -24,8 +24,14 @@ use crate::service::group_client::{GroupClient, Retry, after_attempts};
 /// The fields of a request that determine its target.
 pub(super) struct Address {
     reference: PrimitiveReference,
-    key: Option<String>,
-    partition: Option<u32>,
+    place: Place,
+}
+
+/// A [`Routing`] that outlives its request.
+enum Place {
+    Name,
+    Key(String),
+    Partition(Option<u32>),
 }
 
 /// A request in a form that all methods share, so that they also share the code that serves it.
@@ -34,12 +40,12 @@ pub(super) type Addressed<O> = Request<(Address, O)>;
 /// Removes the reference to the primitive from a request, and turns the rest of it into an operation.
 pub(super) fn addressed<R: PrimitiveRequest, O>(request: Request<R>, wrap: fn(R) -> O) -> Addressed<O> {
     request.map(|mut message| {
-        let (key, partition) = match message.routing() {
-            Routing::Name => (None, None),
-            Routing::Key(key) => (Some(key.to_owned()), None),
-            Routing::Partition(partition) => (None, Some(partition)),
+        let place = match message.routing() {
+            Routing::Name => Place::Name,
+            Routing::Key(key) => Place::Key(key.to_owned()),
+            Routing::Partition(partition) => Place::Partition(partition),
         };
-        (Address { reference: message.take_reference(), key, partition }, wrap(message))
+        (Address { reference: message.take_reference(), place }, wrap(message))
     })
 }
 
@@ -94,13 +100,14 @@ impl Target {
         kind: PrimitiveKind,
         request: Addressed<O>,
     ) -> Result<(Self, O), Error> {
-        let (metadata, extensions, (Address { reference, key, partition }, operation)) = request.into_parts();
+        let (metadata, extensions, (Address { reference, place }, operation)) = request.into_parts();
         let client = GroupClient::new(host, &reference.group, &metadata, &extensions)?;
         let name = PrimitiveName::new(&*reference.name)?;
         let slots = host.placement(client.group())?;
-        let partition = match partition {
-            Some(partition) => check_partition(&slots, partition)?,
-            None => slots.partition_of(key.as_deref().unwrap_or(name.as_str()).as_bytes()).get(),
+        let partition = match place {
+            Place::Name => slots.partition_of(name.as_str().as_bytes()).get(),
+            Place::Key(key) => slots.partition_of(key.as_bytes()).get(),
+            Place::Partition(partition) => check_partition(&slots, partition)?,
         };
         Ok((Self::new(host, client, partition, kind, reference)?, operation))
     }
@@ -242,6 +249,11 @@ impl Target {
     async fn create_on(&self, partition: u32) -> Result<Reply, WireError> {
         let create = self.command(command::Operation::Create(self.description()));
         self.send(&self.client, partition, RequestId::default(), create, Retry::Always).await
+    }
+
+    /// Whether the caller writes with a fencing token.
+    pub(super) const fn is_guarded(&self) -> bool {
+        self.guard.is_some()
     }
 
     /// Whether the keys of the primitive are distributed over all partitions.
@@ -456,11 +468,18 @@ fn is_described(reply: &Reply) -> bool {
     DescribeResponse::decode(result.clone()).is_ok_and(|response| !response.primitives.is_empty())
 }
 
-fn check_partition(slots: &SlotTable, partition: u32) -> Result<u32, Error> {
-    let partitions = slots.partitions();
-    if partition < partitions {
-        return Ok(partition);
-    }
-    let (partition, last) = (PartitionId(partition), partitions.saturating_sub(1));
-    Err(Error::new(ErrorCode::Invalid, format!("invalid partition {partition}: use 0 to {last}")))
+/// A caller that names no partition expects the whole primitive, so a part of it would be a wrong result.
+fn check_partition(slots: &SlotTable, partition: Option<u32>) -> Result<u32, Error> {
+    let last = slots.partitions().saturating_sub(1);
+    let message = match partition {
+        None if last == 0 => return Ok(0),
+        Some(partition) if partition <= last => return Ok(partition),
+        Some(partition) => format!("invalid partition {}: use 0 to {last}", PartitionId(partition)),
+        None => format!(
+            "this method covers one of {} partitions: for the whole primitive, use Len, List, Stats, Clear or Watch of \
+             synod.group.v1.Group; for a part, set partition to 0 to {last}, with stubs of 0.2.0 or later",
+            slots.partitions()
+        ),
+    };
+    Err(Error::new(ErrorCode::Invalid, message))
 }

@@ -92,14 +92,15 @@ pub(super) fn list(
     Ok(pages.boxed())
 }
 
-/// The partition of the name comes first: it rejects invalid options, and a name of another type.
+/// The partition of the name comes first: it rejects invalid options, and a name of another type. Each partition keeps its own options
+/// and fencing tokens.
 pub(super) async fn configure(
     service: &UnaryService,
     request: Request<ConfigureRequest>,
 ) -> Result<ConfigureResponse, Status> {
     let (id, ConfigureRequest { primitive, kind, options }) = (id_of(&request)?, request.get_ref().clone());
     let target = request.target(service, kind_of(kind)?, primitive)?.checked().await?;
-    let others = if options.is_some() { others(&target)? } else { Vec::new() };
+    let others = if options.is_some() || target.is_guarded() { others(&target)? } else { Vec::new() };
     if !others.is_empty() {
         check_session(&target, id).await?;
     }

@@ -946,7 +946,7 @@ func (x *FieldsResponse) GetTotal() uint64 {
 type ClearRequest struct {
 	state         protoimpl.MessageState          `protogen:"open.v1"`
 	Primitive     *primitivepb.PrimitiveReference `protobuf:"bytes,1,opt,name=primitive,proto3" json:"primitive,omitempty"`
-	Partition     uint32                          `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
+	Partition     *uint32                         `protobuf:"varint,2,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -989,8 +989,8 @@ func (x *ClearRequest) GetPrimitive() *primitivepb.PrimitiveReference {
 }
 
 func (x *ClearRequest) GetPartition() uint32 {
-	if x != nil {
-		return x.Partition
+	if x != nil && x.Partition != nil {
+		return *x.Partition
 	}
 	return 0
 }
@@ -1042,7 +1042,7 @@ func (x *ClearResponse) GetRemoved() uint64 {
 type WatchRequest struct {
 	state         protoimpl.MessageState          `protogen:"open.v1"`
 	Primitive     *primitivepb.PrimitiveReference `protobuf:"bytes,1,opt,name=primitive,proto3" json:"primitive,omitempty"`
-	Partition     uint32                          `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
+	Partition     *uint32                         `protobuf:"varint,2,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
 	AfterPosition uint64                          `protobuf:"varint,3,opt,name=after_position,json=afterPosition,proto3" json:"after_position,omitempty"`
 	Key           *string                         `protobuf:"bytes,4,opt,name=key,proto3,oneof" json:"key,omitempty"`
 	Prefix        *string                         `protobuf:"bytes,5,opt,name=prefix,proto3,oneof" json:"prefix,omitempty"`
@@ -1088,8 +1088,8 @@ func (x *WatchRequest) GetPrimitive() *primitivepb.PrimitiveReference {
 }
 
 func (x *WatchRequest) GetPartition() uint32 {
-	if x != nil {
-		return x.Partition
+	if x != nil && x.Partition != nil {
+		return *x.Partition
 	}
 	return 0
 }
@@ -1551,18 +1551,22 @@ const file_synod_hash_v1_hash_proto_rawDesc = "" +
 	"\x0eFieldsResponse\x12,\n" +
 	"\x06fields\x18\x01 \x03(\v2\x14.synod.hash.v1.FieldR\x06fields\x12\x12\n" +
 	"\x04more\x18\x02 \x01(\bR\x04more\x12\x14\n" +
-	"\x05total\x18\x03 \x01(\x04R\x05total\"r\n" +
+	"\x05total\x18\x03 \x01(\x04R\x05total\"\x85\x01\n" +
 	"\fClearRequest\x12D\n" +
-	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x1c\n" +
-	"\tpartition\x18\x02 \x01(\rR\tpartition\")\n" +
+	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12!\n" +
+	"\tpartition\x18\x02 \x01(\rH\x00R\tpartition\x88\x01\x01B\f\n" +
+	"\n" +
+	"_partition\")\n" +
 	"\rClearResponse\x12\x18\n" +
-	"\aremoved\x18\x01 \x01(\x04R\aremoved\"\xe0\x01\n" +
+	"\aremoved\x18\x01 \x01(\x04R\aremoved\"\xf3\x01\n" +
 	"\fWatchRequest\x12D\n" +
-	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x1c\n" +
-	"\tpartition\x18\x02 \x01(\rR\tpartition\x12%\n" +
+	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12!\n" +
+	"\tpartition\x18\x02 \x01(\rH\x00R\tpartition\x88\x01\x01\x12%\n" +
 	"\x0eafter_position\x18\x03 \x01(\x04R\rafterPosition\x12\x15\n" +
-	"\x03key\x18\x04 \x01(\tH\x00R\x03key\x88\x01\x01\x12\x1b\n" +
-	"\x06prefix\x18\x05 \x01(\tH\x01R\x06prefix\x88\x01\x01B\x06\n" +
+	"\x03key\x18\x04 \x01(\tH\x01R\x03key\x88\x01\x01\x12\x1b\n" +
+	"\x06prefix\x18\x05 \x01(\tH\x02R\x06prefix\x88\x01\x01B\f\n" +
+	"\n" +
+	"_partitionB\x06\n" +
 	"\x04_keyB\t\n" +
 	"\a_prefix\"m\n" +
 	"\rWatchResponse\x12\x1a\n" +
@@ -1706,6 +1710,7 @@ func file_synod_hash_v1_hash_proto_init() {
 	file_synod_hash_v1_hash_proto_msgTypes[2].OneofWrappers = []any{}
 	file_synod_hash_v1_hash_proto_msgTypes[10].OneofWrappers = []any{}
 	file_synod_hash_v1_hash_proto_msgTypes[14].OneofWrappers = []any{}
+	file_synod_hash_v1_hash_proto_msgTypes[16].OneofWrappers = []any{}
 	file_synod_hash_v1_hash_proto_msgTypes[18].OneofWrappers = []any{}
 	file_synod_hash_v1_hash_proto_msgTypes[20].OneofWrappers = []any{
 		(*Event_Updated_)(nil),

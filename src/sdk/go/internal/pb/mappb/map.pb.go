@@ -1050,7 +1050,7 @@ func (x *RemoveResponse) GetRemoved() *Versioned {
 type LenRequest struct {
 	state              protoimpl.MessageState          `protogen:"open.v1"`
 	Primitive          *primitivepb.PrimitiveReference `protobuf:"bytes,1,opt,name=primitive,proto3" json:"primitive,omitempty"`
-	Partition          uint32                          `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
+	Partition          *uint32                         `protobuf:"varint,2,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
 	IgnoreTransactions bool                            `protobuf:"varint,3,opt,name=ignore_transactions,json=ignoreTransactions,proto3" json:"ignore_transactions,omitempty"`
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
@@ -1094,8 +1094,8 @@ func (x *LenRequest) GetPrimitive() *primitivepb.PrimitiveReference {
 }
 
 func (x *LenRequest) GetPartition() uint32 {
-	if x != nil {
-		return x.Partition
+	if x != nil && x.Partition != nil {
+		return *x.Partition
 	}
 	return 0
 }
@@ -1154,7 +1154,7 @@ func (x *LenResponse) GetEntries() uint64 {
 type ClearRequest struct {
 	state         protoimpl.MessageState          `protogen:"open.v1"`
 	Primitive     *primitivepb.PrimitiveReference `protobuf:"bytes,1,opt,name=primitive,proto3" json:"primitive,omitempty"`
-	Partition     uint32                          `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
+	Partition     *uint32                         `protobuf:"varint,2,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1197,8 +1197,8 @@ func (x *ClearRequest) GetPrimitive() *primitivepb.PrimitiveReference {
 }
 
 func (x *ClearRequest) GetPartition() uint32 {
-	if x != nil {
-		return x.Partition
+	if x != nil && x.Partition != nil {
+		return *x.Partition
 	}
 	return 0
 }
@@ -1250,7 +1250,7 @@ func (x *ClearResponse) GetRemoved() uint64 {
 type ListRequest struct {
 	state              protoimpl.MessageState          `protogen:"open.v1"`
 	Primitive          *primitivepb.PrimitiveReference `protobuf:"bytes,1,opt,name=primitive,proto3" json:"primitive,omitempty"`
-	Partition          uint32                          `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
+	Partition          *uint32                         `protobuf:"varint,2,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
 	Prefix             string                          `protobuf:"bytes,3,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	IgnoreTransactions bool                            `protobuf:"varint,4,opt,name=ignore_transactions,json=ignoreTransactions,proto3" json:"ignore_transactions,omitempty"`
 	Start              string                          `protobuf:"bytes,5,opt,name=start,proto3" json:"start,omitempty"`
@@ -1298,8 +1298,8 @@ func (x *ListRequest) GetPrimitive() *primitivepb.PrimitiveReference {
 }
 
 func (x *ListRequest) GetPartition() uint32 {
-	if x != nil {
-		return x.Partition
+	if x != nil && x.Partition != nil {
+		return *x.Partition
 	}
 	return 0
 }
@@ -1586,7 +1586,7 @@ func (x *TransactResponse) GetResults() []*TransactResponse_Result {
 type WatchRequest struct {
 	state         protoimpl.MessageState          `protogen:"open.v1"`
 	Primitive     *primitivepb.PrimitiveReference `protobuf:"bytes,1,opt,name=primitive,proto3" json:"primitive,omitempty"`
-	Partition     uint32                          `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
+	Partition     *uint32                         `protobuf:"varint,2,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
 	AfterPosition uint64                          `protobuf:"varint,3,opt,name=after_position,json=afterPosition,proto3" json:"after_position,omitempty"`
 	Key           *string                         `protobuf:"bytes,4,opt,name=key,proto3,oneof" json:"key,omitempty"`
 	Prefix        *string                         `protobuf:"bytes,5,opt,name=prefix,proto3,oneof" json:"prefix,omitempty"`
@@ -1632,8 +1632,8 @@ func (x *WatchRequest) GetPrimitive() *primitivepb.PrimitiveReference {
 }
 
 func (x *WatchRequest) GetPartition() uint32 {
-	if x != nil {
-		return x.Partition
+	if x != nil && x.Partition != nil {
+		return *x.Partition
 	}
 	return 0
 }
@@ -2314,27 +2314,33 @@ const file_synod_map_v1_map_proto_rawDesc = "" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12)\n" +
 	"\x10expected_version\x18\x03 \x01(\x04R\x0fexpectedVersion\"C\n" +
 	"\x0eRemoveResponse\x121\n" +
-	"\aremoved\x18\x01 \x01(\v2\x17.synod.map.v1.VersionedR\aremoved\"\xa1\x01\n" +
+	"\aremoved\x18\x01 \x01(\v2\x17.synod.map.v1.VersionedR\aremoved\"\xb4\x01\n" +
 	"\n" +
 	"LenRequest\x12D\n" +
-	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x1c\n" +
-	"\tpartition\x18\x02 \x01(\rR\tpartition\x12/\n" +
-	"\x13ignore_transactions\x18\x03 \x01(\bR\x12ignoreTransactions\"'\n" +
+	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12!\n" +
+	"\tpartition\x18\x02 \x01(\rH\x00R\tpartition\x88\x01\x01\x12/\n" +
+	"\x13ignore_transactions\x18\x03 \x01(\bR\x12ignoreTransactionsB\f\n" +
+	"\n" +
+	"_partition\"'\n" +
 	"\vLenResponse\x12\x18\n" +
-	"\aentries\x18\x01 \x01(\x04R\aentries\"r\n" +
+	"\aentries\x18\x01 \x01(\x04R\aentries\"\x85\x01\n" +
 	"\fClearRequest\x12D\n" +
-	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x1c\n" +
-	"\tpartition\x18\x02 \x01(\rR\tpartition\")\n" +
+	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12!\n" +
+	"\tpartition\x18\x02 \x01(\rH\x00R\tpartition\x88\x01\x01B\f\n" +
+	"\n" +
+	"_partition\")\n" +
 	"\rClearResponse\x12\x18\n" +
-	"\aremoved\x18\x01 \x01(\x04R\aremoved\"\x85\x02\n" +
+	"\aremoved\x18\x01 \x01(\x04R\aremoved\"\x98\x02\n" +
 	"\vListRequest\x12D\n" +
-	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x1c\n" +
-	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x16\n" +
+	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12!\n" +
+	"\tpartition\x18\x02 \x01(\rH\x00R\tpartition\x88\x01\x01\x12\x16\n" +
 	"\x06prefix\x18\x03 \x01(\tR\x06prefix\x12/\n" +
 	"\x13ignore_transactions\x18\x04 \x01(\bR\x12ignoreTransactions\x12\x14\n" +
 	"\x05start\x18\x05 \x01(\tR\x05start\x12\x15\n" +
-	"\x03end\x18\x06 \x01(\tH\x00R\x03end\x88\x01\x01\x12\x14\n" +
-	"\x05limit\x18\a \x01(\rR\x05limitB\x06\n" +
+	"\x03end\x18\x06 \x01(\tH\x01R\x03end\x88\x01\x01\x12\x14\n" +
+	"\x05limit\x18\a \x01(\rR\x05limitB\f\n" +
+	"\n" +
+	"_partitionB\x06\n" +
 	"\x04_end\"Y\n" +
 	"\fListResponse\x12-\n" +
 	"\aentries\x18\x01 \x03(\v2\x13.synod.map.v1.EntryR\aentries\x12\x1a\n" +
@@ -2362,13 +2368,15 @@ const file_synod_map_v1_map_proto_rawDesc = "" +
 	"\aresults\x18\x01 \x03(\v2%.synod.map.v1.TransactResponse.ResultR\aresults\x1aW\n" +
 	"\x06Result\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x123\n" +
-	"\bprevious\x18\x02 \x01(\v2\x17.synod.map.v1.VersionedR\bprevious\"\xe0\x01\n" +
+	"\bprevious\x18\x02 \x01(\v2\x17.synod.map.v1.VersionedR\bprevious\"\xf3\x01\n" +
 	"\fWatchRequest\x12D\n" +
-	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x1c\n" +
-	"\tpartition\x18\x02 \x01(\rR\tpartition\x12%\n" +
+	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12!\n" +
+	"\tpartition\x18\x02 \x01(\rH\x00R\tpartition\x88\x01\x01\x12%\n" +
 	"\x0eafter_position\x18\x03 \x01(\x04R\rafterPosition\x12\x15\n" +
-	"\x03key\x18\x04 \x01(\tH\x00R\x03key\x88\x01\x01\x12\x1b\n" +
-	"\x06prefix\x18\x05 \x01(\tH\x01R\x06prefix\x88\x01\x01B\x06\n" +
+	"\x03key\x18\x04 \x01(\tH\x01R\x03key\x88\x01\x01\x12\x1b\n" +
+	"\x06prefix\x18\x05 \x01(\tH\x02R\x06prefix\x88\x01\x01B\f\n" +
+	"\n" +
+	"_partitionB\x06\n" +
 	"\x04_keyB\t\n" +
 	"\a_prefix\"l\n" +
 	"\rWatchResponse\x12\x1a\n" +
@@ -2552,6 +2560,8 @@ func file_synod_map_v1_map_proto_init() {
 	file_synod_map_v1_map_proto_msgTypes[5].OneofWrappers = []any{}
 	file_synod_map_v1_map_proto_msgTypes[7].OneofWrappers = []any{}
 	file_synod_map_v1_map_proto_msgTypes[9].OneofWrappers = []any{}
+	file_synod_map_v1_map_proto_msgTypes[18].OneofWrappers = []any{}
+	file_synod_map_v1_map_proto_msgTypes[20].OneofWrappers = []any{}
 	file_synod_map_v1_map_proto_msgTypes[22].OneofWrappers = []any{}
 	file_synod_map_v1_map_proto_msgTypes[28].OneofWrappers = []any{}
 	file_synod_map_v1_map_proto_msgTypes[30].OneofWrappers = []any{

@@ -142,7 +142,7 @@ func (x *Eviction) GetDefaultTtlMs() uint64 {
 type StatsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Primitive     *PrimitiveReference    `protobuf:"bytes,1,opt,name=primitive,proto3" json:"primitive,omitempty"`
-	Partition     uint32                 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
+	Partition     *uint32                `protobuf:"varint,2,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -185,8 +185,8 @@ func (x *StatsRequest) GetPrimitive() *PrimitiveReference {
 }
 
 func (x *StatsRequest) GetPartition() uint32 {
-	if x != nil {
-		return x.Partition
+	if x != nil && x.Partition != nil {
+		return *x.Partition
 	}
 	return 0
 }
@@ -290,10 +290,12 @@ const file_synod_primitive_v1_cache_proto_rawDesc = "" +
 	"\x13LEAST_RECENTLY_USED\x10\x00\x12\x19\n" +
 	"\x15LEAST_FREQUENTLY_USED\x10\x01\x12\n" +
 	"\n" +
-	"\x06OLDEST\x10\x02\"r\n" +
+	"\x06OLDEST\x10\x02\"\x85\x01\n" +
 	"\fStatsRequest\x12D\n" +
-	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x1c\n" +
-	"\tpartition\x18\x02 \x01(\rR\tpartition\"\xab\x01\n" +
+	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12!\n" +
+	"\tpartition\x18\x02 \x01(\rH\x00R\tpartition\x88\x01\x01B\f\n" +
+	"\n" +
+	"_partition\"\xab\x01\n" +
 	"\rStatsResponse\x12\x18\n" +
 	"\aentries\x18\x01 \x01(\x04R\aentries\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12\x12\n" +
@@ -339,6 +341,7 @@ func file_synod_primitive_v1_cache_proto_init() {
 		return
 	}
 	file_synod_primitive_v1_reference_proto_init()
+	file_synod_primitive_v1_cache_proto_msgTypes[1].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		TypeRegistry: registry.Types,

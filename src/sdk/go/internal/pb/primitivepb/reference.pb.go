@@ -586,7 +586,7 @@ func (x *DeliveryCounts) GetDead() uint64 {
 type KeysRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Primitive     *PrimitiveReference    `protobuf:"bytes,1,opt,name=primitive,proto3" json:"primitive,omitempty"`
-	Partition     uint32                 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
+	Partition     *uint32                `protobuf:"varint,2,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
 	After         string                 `protobuf:"bytes,3,opt,name=after,proto3" json:"after,omitempty"`
 	Limit         uint32                 `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`
 	Start         string                 `protobuf:"bytes,5,opt,name=start,proto3" json:"start,omitempty"`
@@ -633,8 +633,8 @@ func (x *KeysRequest) GetPrimitive() *PrimitiveReference {
 }
 
 func (x *KeysRequest) GetPartition() uint32 {
-	if x != nil {
-		return x.Partition
+	if x != nil && x.Partition != nil {
+		return *x.Partition
 	}
 	return 0
 }
@@ -722,7 +722,7 @@ func (x *KeysResponse) GetMore() bool {
 type LenRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Primitive     *PrimitiveReference    `protobuf:"bytes,1,opt,name=primitive,proto3" json:"primitive,omitempty"`
-	Partition     uint32                 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
+	Partition     *uint32                `protobuf:"varint,2,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -765,8 +765,8 @@ func (x *LenRequest) GetPrimitive() *PrimitiveReference {
 }
 
 func (x *LenRequest) GetPartition() uint32 {
-	if x != nil {
-		return x.Partition
+	if x != nil && x.Partition != nil {
+		return *x.Partition
 	}
 	return 0
 }
@@ -1217,22 +1217,26 @@ const file_synod_primitive_v1_reference_proto_rawDesc = "" +
 	"\x06failed\x18\x02 \x01(\x04R\x06failed\x12\x1b\n" +
 	"\ttimed_out\x18\x03 \x01(\x04R\btimedOut\x12\x18\n" +
 	"\aexpired\x18\x04 \x01(\x04R\aexpired\x12\x12\n" +
-	"\x04dead\x18\x05 \x01(\x04R\x04dead\"\xd2\x01\n" +
+	"\x04dead\x18\x05 \x01(\x04R\x04dead\"\xe5\x01\n" +
 	"\vKeysRequest\x12D\n" +
-	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x1c\n" +
-	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x14\n" +
+	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12!\n" +
+	"\tpartition\x18\x02 \x01(\rH\x00R\tpartition\x88\x01\x01\x12\x14\n" +
 	"\x05after\x18\x03 \x01(\tR\x05after\x12\x14\n" +
 	"\x05limit\x18\x04 \x01(\rR\x05limit\x12\x14\n" +
 	"\x05start\x18\x05 \x01(\tR\x05start\x12\x15\n" +
-	"\x03end\x18\x06 \x01(\tH\x00R\x03end\x88\x01\x01B\x06\n" +
+	"\x03end\x18\x06 \x01(\tH\x01R\x03end\x88\x01\x01B\f\n" +
+	"\n" +
+	"_partitionB\x06\n" +
 	"\x04_end\"6\n" +
 	"\fKeysResponse\x12\x12\n" +
 	"\x04keys\x18\x01 \x03(\tR\x04keys\x12\x12\n" +
-	"\x04more\x18\x02 \x01(\bR\x04more\"p\n" +
+	"\x04more\x18\x02 \x01(\bR\x04more\"\x83\x01\n" +
 	"\n" +
 	"LenRequest\x12D\n" +
-	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x1c\n" +
-	"\tpartition\x18\x02 \x01(\rR\tpartition\"!\n" +
+	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12!\n" +
+	"\tpartition\x18\x02 \x01(\rH\x00R\tpartition\x88\x01\x01B\f\n" +
+	"\n" +
+	"_partition\"!\n" +
 	"\vLenResponse\x12\x12\n" +
 	"\x04keys\x18\x01 \x01(\x04R\x04keys\"h\n" +
 	"\x0eVersionRequest\x12D\n" +
@@ -1324,6 +1328,7 @@ func file_synod_primitive_v1_reference_proto_init() {
 	file_synod_primitive_v1_reference_proto_msgTypes[2].OneofWrappers = []any{}
 	file_synod_primitive_v1_reference_proto_msgTypes[4].OneofWrappers = []any{}
 	file_synod_primitive_v1_reference_proto_msgTypes[8].OneofWrappers = []any{}
+	file_synod_primitive_v1_reference_proto_msgTypes[10].OneofWrappers = []any{}
 	file_synod_primitive_v1_reference_proto_msgTypes[15].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -322,7 +322,7 @@ func (x *ContainsResponse) GetContains() bool {
 type LenRequest struct {
 	state         protoimpl.MessageState          `protogen:"open.v1"`
 	Primitive     *primitivepb.PrimitiveReference `protobuf:"bytes,1,opt,name=primitive,proto3" json:"primitive,omitempty"`
-	Partition     uint32                          `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
+	Partition     *uint32                         `protobuf:"varint,2,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -365,8 +365,8 @@ func (x *LenRequest) GetPrimitive() *primitivepb.PrimitiveReference {
 }
 
 func (x *LenRequest) GetPartition() uint32 {
-	if x != nil {
-		return x.Partition
+	if x != nil && x.Partition != nil {
+		return *x.Partition
 	}
 	return 0
 }
@@ -418,7 +418,7 @@ func (x *LenResponse) GetElements() uint64 {
 type ClearRequest struct {
 	state         protoimpl.MessageState          `protogen:"open.v1"`
 	Primitive     *primitivepb.PrimitiveReference `protobuf:"bytes,1,opt,name=primitive,proto3" json:"primitive,omitempty"`
-	Partition     uint32                          `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
+	Partition     *uint32                         `protobuf:"varint,2,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -461,8 +461,8 @@ func (x *ClearRequest) GetPrimitive() *primitivepb.PrimitiveReference {
 }
 
 func (x *ClearRequest) GetPartition() uint32 {
-	if x != nil {
-		return x.Partition
+	if x != nil && x.Partition != nil {
+		return *x.Partition
 	}
 	return 0
 }
@@ -514,7 +514,7 @@ func (x *ClearResponse) GetRemoved() uint64 {
 type ListRequest struct {
 	state         protoimpl.MessageState          `protogen:"open.v1"`
 	Primitive     *primitivepb.PrimitiveReference `protobuf:"bytes,1,opt,name=primitive,proto3" json:"primitive,omitempty"`
-	Partition     uint32                          `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
+	Partition     *uint32                         `protobuf:"varint,2,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
 	Prefix        string                          `protobuf:"bytes,3,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	Start         string                          `protobuf:"bytes,4,opt,name=start,proto3" json:"start,omitempty"`
 	End           *string                         `protobuf:"bytes,5,opt,name=end,proto3,oneof" json:"end,omitempty"`
@@ -561,8 +561,8 @@ func (x *ListRequest) GetPrimitive() *primitivepb.PrimitiveReference {
 }
 
 func (x *ListRequest) GetPartition() uint32 {
-	if x != nil {
-		return x.Partition
+	if x != nil && x.Partition != nil {
+		return *x.Partition
 	}
 	return 0
 }
@@ -650,7 +650,7 @@ func (x *ListResponse) GetPosition() uint64 {
 type WatchRequest struct {
 	state         protoimpl.MessageState          `protogen:"open.v1"`
 	Primitive     *primitivepb.PrimitiveReference `protobuf:"bytes,1,opt,name=primitive,proto3" json:"primitive,omitempty"`
-	Partition     uint32                          `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
+	Partition     *uint32                         `protobuf:"varint,2,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
 	AfterPosition uint64                          `protobuf:"varint,3,opt,name=after_position,json=afterPosition,proto3" json:"after_position,omitempty"`
 	Element       *string                         `protobuf:"bytes,4,opt,name=element,proto3,oneof" json:"element,omitempty"`
 	Prefix        *string                         `protobuf:"bytes,5,opt,name=prefix,proto3,oneof" json:"prefix,omitempty"`
@@ -696,8 +696,8 @@ func (x *WatchRequest) GetPrimitive() *primitivepb.PrimitiveReference {
 }
 
 func (x *WatchRequest) GetPartition() uint32 {
-	if x != nil {
-		return x.Partition
+	if x != nil && x.Partition != nil {
+		return *x.Partition
 	}
 	return 0
 }
@@ -975,35 +975,43 @@ const file_synod_set_v1_set_proto_rawDesc = "" +
 	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x18\n" +
 	"\aelement\x18\x02 \x01(\tR\aelement\".\n" +
 	"\x10ContainsResponse\x12\x1a\n" +
-	"\bcontains\x18\x01 \x01(\bR\bcontains\"p\n" +
+	"\bcontains\x18\x01 \x01(\bR\bcontains\"\x83\x01\n" +
 	"\n" +
 	"LenRequest\x12D\n" +
-	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x1c\n" +
-	"\tpartition\x18\x02 \x01(\rR\tpartition\")\n" +
+	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12!\n" +
+	"\tpartition\x18\x02 \x01(\rH\x00R\tpartition\x88\x01\x01B\f\n" +
+	"\n" +
+	"_partition\")\n" +
 	"\vLenResponse\x12\x1a\n" +
-	"\belements\x18\x01 \x01(\x04R\belements\"r\n" +
+	"\belements\x18\x01 \x01(\x04R\belements\"\x85\x01\n" +
 	"\fClearRequest\x12D\n" +
-	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x1c\n" +
-	"\tpartition\x18\x02 \x01(\rR\tpartition\")\n" +
+	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12!\n" +
+	"\tpartition\x18\x02 \x01(\rH\x00R\tpartition\x88\x01\x01B\f\n" +
+	"\n" +
+	"_partition\")\n" +
 	"\rClearResponse\x12\x18\n" +
-	"\aremoved\x18\x01 \x01(\x04R\aremoved\"\xd4\x01\n" +
+	"\aremoved\x18\x01 \x01(\x04R\aremoved\"\xe7\x01\n" +
 	"\vListRequest\x12D\n" +
-	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x1c\n" +
-	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x16\n" +
+	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12!\n" +
+	"\tpartition\x18\x02 \x01(\rH\x00R\tpartition\x88\x01\x01\x12\x16\n" +
 	"\x06prefix\x18\x03 \x01(\tR\x06prefix\x12\x14\n" +
 	"\x05start\x18\x04 \x01(\tR\x05start\x12\x15\n" +
-	"\x03end\x18\x05 \x01(\tH\x00R\x03end\x88\x01\x01\x12\x14\n" +
-	"\x05limit\x18\x06 \x01(\rR\x05limitB\x06\n" +
+	"\x03end\x18\x05 \x01(\tH\x01R\x03end\x88\x01\x01\x12\x14\n" +
+	"\x05limit\x18\x06 \x01(\rR\x05limitB\f\n" +
+	"\n" +
+	"_partitionB\x06\n" +
 	"\x04_end\"F\n" +
 	"\fListResponse\x12\x1a\n" +
 	"\belements\x18\x01 \x03(\tR\belements\x12\x1a\n" +
-	"\bposition\x18\x02 \x01(\x04R\bposition\"\xec\x01\n" +
+	"\bposition\x18\x02 \x01(\x04R\bposition\"\xff\x01\n" +
 	"\fWatchRequest\x12D\n" +
-	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x1c\n" +
-	"\tpartition\x18\x02 \x01(\rR\tpartition\x12%\n" +
+	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12!\n" +
+	"\tpartition\x18\x02 \x01(\rH\x00R\tpartition\x88\x01\x01\x12%\n" +
 	"\x0eafter_position\x18\x03 \x01(\x04R\rafterPosition\x12\x1d\n" +
-	"\aelement\x18\x04 \x01(\tH\x00R\aelement\x88\x01\x01\x12\x1b\n" +
-	"\x06prefix\x18\x05 \x01(\tH\x01R\x06prefix\x88\x01\x01B\n" +
+	"\aelement\x18\x04 \x01(\tH\x01R\aelement\x88\x01\x01\x12\x1b\n" +
+	"\x06prefix\x18\x05 \x01(\tH\x02R\x06prefix\x88\x01\x01B\f\n" +
+	"\n" +
+	"_partitionB\n" +
 	"\n" +
 	"\b_elementB\t\n" +
 	"\a_prefix\"l\n" +
@@ -1104,6 +1112,8 @@ func file_synod_set_v1_set_proto_init() {
 		return
 	}
 	file_synod_set_v1_set_proto_msgTypes[0].OneofWrappers = []any{}
+	file_synod_set_v1_set_proto_msgTypes[6].OneofWrappers = []any{}
+	file_synod_set_v1_set_proto_msgTypes[8].OneofWrappers = []any{}
 	file_synod_set_v1_set_proto_msgTypes[10].OneofWrappers = []any{}
 	file_synod_set_v1_set_proto_msgTypes[12].OneofWrappers = []any{}
 	file_synod_set_v1_set_proto_msgTypes[14].OneofWrappers = []any{

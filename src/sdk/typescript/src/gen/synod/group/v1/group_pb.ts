@@ -1206,7 +1206,8 @@ export const Group: GenService<{
     output: typeof ListPrimitivesResponseSchema;
   },
   /**
-   * Creates a primitive until it is deleted, or replaces the options of an existing one.
+   * Creates a primitive until it is deleted, or replaces the options of an existing one. With a fencing token, all its partitions
+   * reject older tokens afterwards.
    *
    * @generated from rpc synod.group.v1.Group.Configure
    */

@@ -14,7 +14,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file synod/primitive/v1/cache.proto.
  */
 export const file_synod_primitive_v1_cache: GenFile = /*@__PURE__*/
-  fileDesc("Ch5zeW5vZC9wcmltaXRpdmUvdjEvY2FjaGUucHJvdG8SEnN5bm9kLnByaW1pdGl2ZS52MSLJAQoIRXZpY3Rpb24SEwoLbWF4X2VudHJpZXMYASABKAQSEQoJbWF4X2J5dGVzGAIgASgEEjMKBnBvbGljeRgDIAEoDjIjLnN5bm9kLnByaW1pdGl2ZS52MS5FdmljdGlvbi5Qb2xpY3kSFgoOZGVmYXVsdF90dGxfbXMYBCABKAQiSAoGUG9saWN5EhcKE0xFQVNUX1JFQ0VOVExZX1VTRUQQABIZChVMRUFTVF9GUkVRVUVOVExZX1VTRUQQARIKCgZPTERFU1QQAiJcCgxTdGF0c1JlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRIRCglwYXJ0aXRpb24YAiABKA0idQoNU3RhdHNSZXNwb25zZRIPCgdlbnRyaWVzGAEgASgEEg0KBWJ5dGVzGAIgASgEEgwKBGhpdHMYAyABKAQSDgoGbWlzc2VzGAQgASgEEhEKCWV2aWN0aW9ucxgFIAEoBBITCgtleHBpcmF0aW9ucxgGIAEoBCJiCgVFdmljdBIxCgd2aWN0aW1zGAEgAygLMiAuc3lub2QucHJpbWl0aXZlLnYxLkV2aWN0LlZpY3RpbRomCgZWaWN0aW0SCwoDa2V5GAEgASgMEg8KB3ZlcnNpb24YAiABKAQiIAoNRXZpY3RSZXNwb25zZRIPCgdldmljdGVkGAEgASgEYgZwcm90bzM", [file_synod_primitive_v1_reference]);
+  fileDesc("Ch5zeW5vZC9wcmltaXRpdmUvdjEvY2FjaGUucHJvdG8SEnN5bm9kLnByaW1pdGl2ZS52MSLJAQoIRXZpY3Rpb24SEwoLbWF4X2VudHJpZXMYASABKAQSEQoJbWF4X2J5dGVzGAIgASgEEjMKBnBvbGljeRgDIAEoDjIjLnN5bm9kLnByaW1pdGl2ZS52MS5FdmljdGlvbi5Qb2xpY3kSFgoOZGVmYXVsdF90dGxfbXMYBCABKAQiSAoGUG9saWN5EhcKE0xFQVNUX1JFQ0VOVExZX1VTRUQQABIZChVMRUFTVF9GUkVRVUVOVExZX1VTRUQQARIKCgZPTERFU1QQAiJvCgxTdGF0c1JlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRIWCglwYXJ0aXRpb24YAiABKA1IAIgBAUIMCgpfcGFydGl0aW9uInUKDVN0YXRzUmVzcG9uc2USDwoHZW50cmllcxgBIAEoBBINCgVieXRlcxgCIAEoBBIMCgRoaXRzGAMgASgEEg4KBm1pc3NlcxgEIAEoBBIRCglldmljdGlvbnMYBSABKAQSEwoLZXhwaXJhdGlvbnMYBiABKAQiYgoFRXZpY3QSMQoHdmljdGltcxgBIAMoCzIgLnN5bm9kLnByaW1pdGl2ZS52MS5FdmljdC5WaWN0aW0aJgoGVmljdGltEgsKA2tleRgBIAEoDBIPCgd2ZXJzaW9uGAIgASgEIiAKDUV2aWN0UmVzcG9uc2USDwoHZXZpY3RlZBgBIAEoBGIGcHJvdG8z", [file_synod_primitive_v1_reference]);
 
 /**
  * Limits of a cache, and which entries it evicts when it exceeds one. An entry is a key with its value or fields.
@@ -104,9 +104,11 @@ export type StatsRequest = Message<"synod.primitive.v1.StatsRequest"> & {
   primitive?: PrimitiveReference | undefined;
 
   /**
-   * @generated from field: uint32 partition = 2;
+   * Required if the group has several partitions. `Group/Stats` covers all.
+   *
+   * @generated from field: optional uint32 partition = 2;
    */
-  partition: number;
+  partition?: number | undefined;
 };
 
 /**
