@@ -45,8 +45,9 @@ func Existing[H any, P interface {
 func (h *handle) Name() string { return h.reference.Name }
 
 // Create makes the primitive exist until it is deleted, also without data. It reports whether the primitive is new.
-func (h *handle) Create(ctx context.Context) (bool, error) {
-	o := h.plain(ctx)
+// With [IfFence], all partitions of the primitive reject older tokens afterwards.
+func (h *handle) Create(ctx context.Context, options ...Option) (bool, error) {
+	o := h.beginWrite(ctx, options, 0)
 	return result(o, o.configure(nil))
 }
 

@@ -199,8 +199,11 @@ export abstract class Primitive extends Caller {
     return new Handle({ ...this.context, existing: true }, this.name, this.#codec);
   }
 
-  /** Creates the primitive, which then exists until `destroy`, also without data. Returns whether it is new. */
-  async create(options: CallOptions = {}): Promise<boolean> {
+  /**
+   * Creates the primitive, which then exists until `destroy`, also without data. Returns whether it is new.
+   * With `ifFence`, all partitions of the primitive reject older tokens afterwards.
+   */
+  async create(options: WriteOptions = {}): Promise<boolean> {
     return (await this.write(Group.method.configure, { kind: this.kind }, options)).created;
   }
 

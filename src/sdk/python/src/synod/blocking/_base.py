@@ -206,7 +206,10 @@ class Primitive:
         return handle
 
     def create(self) -> bool:
-        """Creates the primitive, unless it exists. Returns whether it is new."""
+        """Creates the primitive, unless it exists. Returns whether it is new.
+
+        With a `fenced` handle, all partitions of the primitive reject older tokens afterwards.
+        """
         return (self._write(rpc.Group.Configure(kind=self._kind))).created
 
     def delete(self) -> bool:
