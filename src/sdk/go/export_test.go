@@ -36,6 +36,12 @@ func NodeError(code Code, message string) *Error {
 	return wireError(&typespb.Error{Code: uint32(code), Message: message})
 }
 
+// RepeatsWithoutTrace reports whether a write is repeated without its header after this response of a node.
+func RepeatsWithoutTrace(code Code, final bool) bool {
+	o := operation{err: wireError(&typespb.Error{Code: uint32(code), IsFinal: final})}
+	return o.retryWithoutTrace()
+}
+
 // Unconnected returns a client that knows one node and a controller.
 func Unconnected(address, controllerAddress string, dial func(context.Context, string) (net.Conn, error)) *Client {
 	s := &settings{addresses: []string{address}, timeout: time.Minute, dialer: dial}

@@ -2,7 +2,6 @@ package synod
 
 import (
 	"context"
-	"slices"
 	"sync/atomic"
 	"time"
 )
@@ -29,7 +28,7 @@ func (o *operation) fallBack() bool {
 // retryWithoutTrace clears the error if the header of the trace can have caused it. A trace must not fail a write, whichever
 // limit it exceeds.
 func (o *operation) retryWithoutTrace() bool {
-	if o.err == nil || o.err.MayHaveHappened || !slices.Contains([]Code{ErrNotSupported, ErrInvalid, ErrResourceExhausted}, o.err.Code) {
+	if o.err == nil || !o.err.canComeFromTrace() {
 		return false
 	}
 	if o.err.Code == ErrNotSupported {
@@ -37,6 +36,11 @@ func (o *operation) retryWithoutTrace() bool {
 	}
 	o.err = nil
 	return true
+}
+
+// canComeFromTrace is false for an overload, which a second request would only add to.
+func (e *Error) canComeFromTrace() bool {
+	return !e.MayHaveHappened && (e.Code == ErrNotSupported || e.Code == ErrInvalid || e.Code == ErrResourceExhausted && e.final)
 }
 
 // rejection describes how deliveries end without a success. At most one flag is set.

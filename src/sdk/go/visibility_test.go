@@ -178,3 +178,9 @@ func TestPublicationHasTraceUnlessItExceedsALimit(t *testing.T) {
 	}
 	expect.Equal(headers, [][]synod.Header{{{Name: "traceparent", Value: parent}}, own, nil})
 }
+
+func TestTracedWriteIsRepeatedAfterALimitButNotAfterAnOverload(t *testing.T) {
+	defer expect.Run(t)
+	expect.True(synod.RepeatsWithoutTrace(synod.ErrResourceExhausted, true))
+	expect.True(!synod.RepeatsWithoutTrace(synod.ErrResourceExhausted, false))
+}
