@@ -230,10 +230,10 @@ impl ClientBuilder {
         self
     }
 
-    /// Passes the trace context from the producer of a message to its worker, from feature level 4 on [default: no].
+    /// Passes the trace context from the producer of a message to its worker; in a queue, from feature level 4 on [default: no].
     ///
-    /// `traceparent` returns the W3C header for a span, or `None` if the span has no valid context. Each push to a queue adds the header
-    /// of the current span. A worker calls `set_parent` with the new span of a job and the header of its message, which can be any text.
+    /// `traceparent` returns the W3C header for a span, or `None` if the span has no valid context. Each message of a queue or stream gets the
+    /// header of the current span. A worker calls `set_parent` with the new span of a job and the header of its message, which can be any text.
     #[must_use]
     pub const fn trace_propagation(
         mut self,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use futures::TryFutureExt as _;
 use futures::future::try_join_all;
 pub use synod_proto::primitive::v1::Usage as PrimitiveUsage;
 use synod_proto::primitive::v1::command::Operation as Write;
@@ -13,7 +14,7 @@ use synod_types::{ErrorCode, PartitionId, PrimitiveId, PrimitiveKind};
 use crate::clock;
 use crate::error::Result;
 use crate::group::Group;
-use crate::handle::{Handle, decode};
+use crate::handle::{Handle, decode, sum_of_changes};
 use crate::partition::Consistency;
 
 /// An existing primitive.
@@ -155,15 +156,18 @@ impl Group {
     pub async fn delete(&self, kind: PrimitiveKind, name: impl Into<String>) -> Result<bool> {
         let handle = Handle::new(self, kind, name.into());
         let name_partition = handle.name_partition();
-        let delete = |partition| handle.write::<DeleteResponse>(partition, Write::Delete(Delete {}));
+        let delete = |partition| {
+            handle
+                .write(partition, Write::Delete(Delete {}))
+                .map_ok(|it: DeleteResponse| u64::from(it.deleted))
+        };
         // The name partition comes last: the primitive exists for as long as its name partition knows it.
         let others = self.partition_ids().filter(|id| kind.is_keyed() && *id != name_partition);
-        let mut existed = false;
-        for deleted in try_join_all(others.map(delete)).await? {
-            existed |= deleted.deleted;
-        }
+        let elsewhere = sum_of_changes(others.map(delete)).await? > 0;
         self.set_known(handle.id(), false);
-        existed |= delete(name_partition).await?.deleted;
-        Ok(existed)
+        let here = delete(name_partition)
+            .await
+            .map_err(|error| if elsewhere { error.into_ambiguous() } else { error })?;
+        Ok(elsewhere || here > 0)
     }
 }

@@ -15,7 +15,7 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 /// An error answers three questions:
 ///
 /// - What went wrong? [`Error::code`]
-/// - Can a retry succeed? [`Error::is_retryable`], and [`Error::is_safe_to_retry`] if it is also safe
+/// - Is a retry safe, and can it succeed? [`Error::is_retryable`]
 /// - Might the write have been executed anyway? [`Error::may_have_happened`]
 ///
 /// The client has already retried for the whole request timeout wherever that was safe. The program decides what to do
@@ -68,7 +68,7 @@ impl Error {
 
     /// Whether the renewal of a lease continues after this error. Renewed files can replace a rejected certificate.
     pub(crate) fn lets_renewal_continue(&self) -> bool {
-        self.is_retryable() || self.is_keyspace_paused() || self.code() == ErrorCode::Unauthenticated
+        self.is_transient() || self.is_keyspace_paused() || self.code() == ErrorCode::Unauthenticated
     }
 
     /// An error that guarantees that nothing was written.
@@ -115,22 +115,26 @@ impl Error {
         self.0.message()
     }
 
-    /// Whether a retry of the same operation can succeed.
+    /// Whether a retry of the same operation is safe and can succeed: nothing has changed, and the cause can pass.
     ///
-    /// If the write [might have been executed](Error::may_have_happened), a retry can execute it twice: read the state
-    /// first.
+    /// False for a write that [might have been executed](Error::may_have_happened), because a retry could execute it twice.
     pub const fn is_retryable(&self) -> bool {
-        self.0.is_retryable()
+        self.is_transient() && !self.may_have_happened()
     }
 
-    /// Whether a retry can succeed, and cannot execute the write twice.
+    /// The same as [`Error::is_retryable`].
     pub const fn is_safe_to_retry(&self) -> bool {
-        self.is_retryable() && !self.may_have_happened()
+        self.is_retryable()
+    }
+
+    /// Whether the cause can pass. This is enough to repeat a read, a renewal, or a write with its sequence number.
+    pub(crate) const fn is_transient(&self) -> bool {
+        self.0.is_retryable()
     }
 
     /// Whether an outage can cause this error, so that a loop without an end continues after it.
     pub(crate) fn can_pass(&self) -> bool {
-        self.is_retryable() || self.code() == ErrorCode::SessionNotFound
+        self.is_transient() || self.code() == ErrorCode::SessionNotFound
     }
 
     /// Whether the write might have been executed despite the error. Always false for reads.
@@ -157,6 +161,22 @@ impl Error {
             }
             _ => None,
         }
+    }
+
+    /// Turns an error with this code into a conflict. A write with a version can be executed as an insert or an update.
+    pub(crate) fn conflict_if(self, code: ErrorCode) -> Self {
+        if self.code() != code {
+            return self;
+        }
+        Self(
+            synod_types::Error::new(ErrorCode::Conflict, self.message())
+                .with_ambiguity(self.may_have_happened()),
+        )
+    }
+
+    /// The error of a release after a loss. `what` is the lock, lease or candidacy.
+    pub(crate) fn lost(what: impl fmt::Display, why: impl fmt::Display) -> Self {
+        Self::new(ErrorCode::NotHeld, format!("{what} was lost before its release: {why}"))
     }
 
     /// Prefixes the message: `context: message`.

@@ -399,7 +399,7 @@ async fn resolve_with_retry(
             Err(_) => Error::new(ErrorCode::Timeout, "no response from the controller"),
         };
         let wait = backoff.next();
-        if !error.is_retryable() || clock::now() + wait >= deadline {
+        if !error.is_transient() || clock::now() + wait >= deadline {
             return Err(error.context("cannot find the group"));
         }
         tokio::time::sleep(wait).await;

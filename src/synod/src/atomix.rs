@@ -87,7 +87,7 @@ async fn bind(address: SocketAddr) -> Result<TcpListener, Failure> {
 async fn find_group(client: &Client) -> synod_client::Result<Group> {
     loop {
         match client.default_group().await {
-            Err(error) if error.is_retryable() => {
+            Err(error) if error.code().is_retryable() => {
                 tracing::warn!(%error, "cannot find the group, will retry");
                 tokio::time::sleep(RETRY).await;
             }

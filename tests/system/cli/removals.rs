@@ -71,12 +71,14 @@ async fn multimap_warns_about_a_change_without_values() {
 }
 
 #[tokio::test]
-async fn empty_prefix_deletes_all_keys_with_a_warning() {
+async fn empty_prefix_deletes_nothing() {
     let synod = Synod::start(1, 1).await;
     prepare(&synod, "keyspace put k a 1; keyspace put k b 1").await;
     for line in ["keyspace delete k", "keyspace delete k a --all", "keyspace delete k --prefix a --all"] {
         assert_eq!(synod.run(&words(line)).await.code, 2, "{line}");
     }
     let output = synod.run(&["keyspace", "delete", "k", "--prefix", ""]).await;
-    assert!(output.code == 0 && output.err.ends_with("use --all\nremoved 2 keys\n"), "{output:?}");
+    assert_eq!(output.code, 2, "{output:?}");
+    let output = synod.run(&words("keyspace delete k --all")).await;
+    assert!(output.code == 0 && output.err.ends_with("removed 2 keys\n"), "{output:?}");
 }

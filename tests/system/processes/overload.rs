@@ -36,7 +36,7 @@ async fn f17_group_recovers_from_overload() {
                     Ok(_) => drop(acknowledged.fetch_add(1, Ordering::SeqCst)),
                     Err(error) if error.code() == ErrorCode::ResourceExhausted => {}
                     Err(error) => {
-                        assert!(error.is_retryable(), "{error}");
+                        assert!(error.code().is_retryable(), "{error}");
                         unknown += 1;
                     }
                 }

@@ -42,7 +42,7 @@ fn balance(value: &[u8]) -> i64 {
 /// Fails unless another transfer or a killed leader explains the error.
 fn assert_expected(error: &Error) {
     let is_expected = matches!(error.code(), ErrorCode::Conflict | ErrorCode::SessionNotFound);
-    assert!(is_expected || error.is_retryable(), "{error}");
+    assert!(is_expected || error.code().is_retryable(), "{error}");
 }
 
 impl Bank {

@@ -7,7 +7,7 @@ use synod_client::election::{Candidacy, Term as ElectionTerm};
 use synod_client::{Election, ErrorCode, Fence};
 
 use super::command_runner::{Ended, Held, Program, Signals};
-use super::lock::events;
+use super::lock::{events, exit_after_release};
 use super::verbs::{Call, Verbs};
 use super::watching::{Report, Since};
 use crate::exit::{Exit, Failure};
@@ -193,13 +193,8 @@ async fn run_leading(election: &Election, candidate: String, program: Program) -
         Ok(Err(error)) => Err(error.into()),
         Err(interrupted) => Ok(Ended::Exited(interrupted)),
     };
-    if let Err(error) = candidacy.withdraw().await {
-        progress::notice(&format!("cannot withdraw the candidate now, it will be withdrawn later: {error}"));
-    }
-    match ended? {
-        Ended::Lost(_) => Ok(Exit::LOST),
-        Ended::Exited(exit) => Ok(exit),
-    }
+    let withdrawn = candidacy.withdraw().await;
+    exit_after_release(ended?, withdrawn, "the candidacy")
 }
 
 /// Waits until the candidate no longer leads in this term, and returns the reason.

@@ -16,7 +16,6 @@ use super::verbs::{Call, Verbs};
 use crate::exit::{Exit, Failure};
 use crate::input::{self, ValueArgument};
 use crate::output::{Encoding, Row, Versioned};
-use crate::progress::notice;
 use crate::stop::Stop;
 
 /// Read and change keyspaces, which keep the history of their keys.
@@ -58,7 +57,7 @@ pub(super) enum Verb {
         /// The key.
         #[arg(required_unless_present_any = ["prefix", "all"])]
         key: Option<String>,
-        /// Delete all keys with this prefix. An empty prefix is deprecated: use --all.
+        /// Delete all keys with this prefix. It must not be empty.
         #[arg(long, conflicts_with = "key")]
         prefix: Option<String>,
         /// Delete all keys.
@@ -285,7 +284,11 @@ impl Verbs for Verb {
                 printer.result(&Cleared { removed: keyspace.delete(key).await? }, "")?;
             }
             Self::Delete { prefix, .. } => {
-                removed::print(keyspace.delete(keys_to_delete(prefix)).await?, "key", printing)?;
+                removed::print(
+                    keyspace.delete(prefix.map_or_else(Keys::all, Keys::prefix)).await?,
+                    "key",
+                    printing,
+                )?;
             }
             Self::History { key, limit } => {
                 records::list(printing, records::limited(keyspace.history(key), limit), Version::from)
@@ -326,14 +329,6 @@ impl Verbs for Verb {
         }
         Ok(Exit::SUCCESS)
     }
-}
-
-/// The keys of `delete --prefix`, or without a prefix those of `delete --all`.
-fn keys_to_delete(prefix: Option<String>) -> Keys {
-    if prefix.as_deref() == Some("") {
-        notice("warning: an empty --prefix deletes all keys, and is deprecated: use --all");
-    }
-    Keys::prefix(prefix.unwrap_or_default())
 }
 
 #[derive(Serialize)]

@@ -133,8 +133,9 @@ macro_rules! commands {
 
             /// Fails unless the primitive exists. Creates nothing.
             async fn check_exists(self) -> synod_client::Result<()> {
+                // With a fencing token, `ensure` would write.
                 match self.kind {
-                    $(PrimitiveKind::$Kind => self.$module().existing().ensure().await,)+
+                    $(PrimitiveKind::$Kind => self.group.$module(self.name).existing().ensure().await,)+
                 }
             }
 

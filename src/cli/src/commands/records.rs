@@ -13,16 +13,14 @@ use crate::output::{Encoding, Printing, RecordValue, Row, Versioned};
 #[derive(Clone, Copy, clap::Args)]
 #[group(skip)]
 pub(super) struct Condition {
-    /// Change the value only if its version is this one; otherwise exit with code 4.
+    /// Change the value only if its version is this one, or with 0 if it does not exist; otherwise exit with code 4.
     #[arg(long, value_name = "VERSION", value_parser = version)]
     pub(super) if_version: Option<Version>,
 }
 
 fn version(text: &str) -> Result<Version, String> {
-    let version = text.parse().ok().filter(|version| *version > 0);
-    version
-        .map(Version)
-        .ok_or_else(|| "use a version that a command has printed, a number greater than 0".to_owned())
+    let version = text.parse().ok().map(Version);
+    version.ok_or_else(|| "use a version that a command has printed, or 0 for missing data".to_owned())
 }
 
 /// The result of a write.

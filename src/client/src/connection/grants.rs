@@ -84,7 +84,7 @@ impl Grants {
         let mut current = self.current.clone();
         let is_decided = |Current { applications, failure, .. }: &Current| {
             let is_denied =
-                |(of, error): &(BTreeSet<_>, Error)| of.contains(application) && !error.is_retryable();
+                |(of, error): &(BTreeSet<_>, Error)| of.contains(application) && !error.is_transient();
             applications.contains(application) || failure.as_ref().is_some_and(is_denied)
         };
         let left = deadline.since(clock::now());

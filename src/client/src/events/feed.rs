@@ -234,7 +234,7 @@ impl ChangeFeed {
             self.has_gap = true;
             return Ok(());
         }
-        if !error.is_retryable() {
+        if !error.is_transient() {
             return Err(error);
         }
         tokio::time::sleep(self.backoff.next()).await;

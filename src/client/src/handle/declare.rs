@@ -29,7 +29,7 @@ macro_rules! handle {
             /// cannot overwrite newer data.
             ///
             /// The lock itself is not checked: an old token is accepted until a write with a newer one has succeeded on the
-            /// same partition of this primitive. So a new holder must write to a key before it relies on a read of that key.
+            /// same partition of this primitive. So a new holder calls [`ensure`](Self::ensure) before it relies on a read.
             /// Writes without a token are never rejected, and deleting the primitive forgets the tokens.
             /// If more than 3,000 locks guard the primitive, a write can also fail unless it comes from the latest holder of its lock.
             ///
@@ -86,6 +86,8 @@ macro_rules! handle {
             ///
             /// Optional: the first write does this too. A lock, election or value that was created by a write
             /// disappears when it is no longer in use.
+            ///
+            /// With a [fencing token](Self::if_fence), all partitions of the primitive reject older tokens afterwards.
             ///
             /// # Errors
             /// [`ErrorCode::Forbidden`](synod_types::ErrorCode::Forbidden) if the name belongs to another primitive

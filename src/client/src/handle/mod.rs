@@ -24,7 +24,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::try_join_all;
+use futures::future::{join_all, try_join_all};
 use prost::Message;
 use synod_proto::primitive::v1::command::Operation as Write;
 use synod_proto::primitive::v1::options::OfType;
@@ -276,7 +276,7 @@ impl Handle {
                 Ok::<_, Error>(number(self.write_if_exists(partition, write).await?.unwrap_or_default()))
             }
         });
-        Ok(try_join_all(numbers).await?.into_iter().sum())
+        sum_of_changes(numbers).await
     }
 
     /// Starts a listing. It waits for the decisions of transactions that might change its entries only if `is_strict` is set.
@@ -322,10 +322,19 @@ impl Handle {
         chunks
     }
 
-    /// Creates the primitive on its name partition if it does not exist, or fails if it must exist already.
+    /// Creates the primitive on its name partition if it does not exist, or fails if it must exist already. Then gives
+    /// the fencing token to every partition that can store the primitive.
     pub(crate) async fn ensure(&self) -> Result<()> {
         let deadline = self.begin().await?;
-        self.ensure_on_name_partition(deadline).await
+        self.ensure_on_name_partition(deadline).await?;
+        if self.guard.is_none() {
+            return Ok(());
+        }
+        let parts =
+            self.group.partition_ids().filter(|id| self.kind.is_keyed() || *id == self.name_partition());
+        let create_on =
+            |id| async move { self.create_on(&*self.group.partition(id)?, self.create(), deadline).await };
+        try_join_all(parts.map(create_on)).await.map(drop)
     }
 
     /// Creates the primitive with options on every partition that can store it, or changes the options of an existing one.
@@ -486,6 +495,20 @@ impl Handle {
             self.ensure_on(at, deadline).await
         }
     }
+}
+
+/// Waits for writes to several partitions, and adds up how much they have changed. An error is certain only if nothing has changed.
+pub(crate) async fn sum_of_changes(
+    writes: impl IntoIterator<Item: Future<Output = Result<u64>>>,
+) -> Result<u64> {
+    let results = join_all(writes).await;
+    let has_effect = results
+        .iter()
+        .any(|result| result.as_ref().map_or_else(Error::may_have_happened, |count| *count > 0));
+    results
+        .into_iter()
+        .sum::<Result<u64>>()
+        .map_err(|error| if has_effect { error.into_ambiguous() } else { error })
 }
 
 fn is_unknown<T>(outcome: &Result<T>) -> bool {

@@ -3,11 +3,15 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use prost::Message;
+use synod_proto::primitive::v1::command::Operation as Write;
+use synod_types::ErrorCode;
 use tracing::Span;
 use tracing::field::Empty;
 
 use super::Handle;
 use crate::clock;
+use crate::error::Result;
 
 /// The header of W3C Trace Context.
 pub(crate) const TRACEPARENT: &str = "traceparent";
@@ -35,7 +39,7 @@ impl Propagation {
     }
 
     /// The header for the current span.
-    pub(crate) fn traceparent(&self) -> Option<String> {
+    fn traceparent(&self) -> Option<String> {
         let Propagator { traceparent, .. } = self.propagator?;
         if clock::now().as_nanos() < self.paused_until_nanos.load(Ordering::Relaxed) {
             return None;
@@ -44,12 +48,36 @@ impl Propagation {
     }
 
     /// Omits the header for a while, because a partition does not support it.
-    pub(crate) fn pause(&self) {
+    fn pause(&self) {
         self.paused_until_nanos.store((clock::now() + OMISSION).as_nanos(), Ordering::Relaxed);
     }
 }
 
 impl Handle {
+    /// Writes messages with the header of the current trace, which `add` gives to them. A trace must not fail a write, so this
+    /// repeats the write without the header if that can have caused a rejection.
+    pub(crate) async fn write_traced<Q: Clone, R: Message + Default>(
+        &self,
+        request: Q,
+        wrap: fn(Q) -> Write,
+        add: fn(&mut Q, &str),
+    ) -> Result<R> {
+        let (partition, propagation) = (self.name_partition(), self.group.propagation());
+        if let Some(parent) = propagation.traceparent() {
+            let (mut traced, deadline) = (request.clone(), self.deadline());
+            add(&mut traced, &parent);
+            match self.write(partition, wrap(traced)).await {
+                Err(error) if error.may_have_happened() => return Err(error),
+                Err(error) if error.code() == ErrorCode::NotSupported => propagation.pause(),
+                Err(error) if error.code() == ErrorCode::Invalid => {}
+                // A limit is reported at once, and an overload only at the deadline.
+                Err(error) if error.code() == ErrorCode::ResourceExhausted && clock::now() < deadline => {}
+                response => return response,
+            }
+        }
+        self.write(partition, wrap(request)).await
+    }
+
     /// The span of the job for a message with these headers.
     pub(crate) fn job_span(&self, headers: &[(String, String)]) -> Span {
         let propagator = self.group.propagation().propagator;

@@ -110,7 +110,7 @@ impl Partition {
             let work = Work::Read { query: query.clone(), consistency: consistency.into() };
             let answer = self.reader().execute(work, replica_deadline).await;
             // A follower that is cut off from its leader might never catch up.
-            if !answer.as_ref().is_err_and(Error::is_retryable) || replica_deadline == deadline {
+            if !answer.as_ref().is_err_and(Error::is_transient) || replica_deadline == deadline {
                 return answer;
             }
         }

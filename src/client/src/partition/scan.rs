@@ -117,7 +117,7 @@ pub(super) async fn begin(
         };
         let wait = match &failed {
             Failed::Redirected(leader) => route.redirected(&address, leader.clone()),
-            Failed::Broken(error) if error.is_retryable() || error.code() == ErrorCode::Unauthenticated => {
+            Failed::Broken(error) if error.is_transient() || error.code() == ErrorCode::Unauthenticated => {
                 route.failed(&address)
             }
             Failed::Broken(error) => return Err(error.clone()),

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
+use futures::{FutureExt as _, TryFutureExt as _};
 use synod_proto::hash::v1 as wire;
 use synod_proto::hash::v1::event::Event as WireChange;
 use synod_proto::primitive::v1::command::Operation as Write;
@@ -17,7 +17,7 @@ use synod_types::Version;
 
 pub use super::cache::{Eviction, Options, Policy, Stats};
 use super::span::Span;
-use super::{cache, expected, number, pages};
+use super::{ABSENT, cache, expected, number, pages};
 use crate::clock::millis;
 use crate::error::Result;
 use crate::events::{Events, Filter};
@@ -327,7 +327,7 @@ impl Set {
     }
 
     /// Writes only if the field has this version. Otherwise fails with
-    /// [`ErrorCode::Conflict`](synod_types::ErrorCode::Conflict). Allowed only with one field.
+    /// [`ErrorCode::Conflict`](synod_types::ErrorCode::Conflict). Allowed only with one field, except for 0: none of the fields must exist.
     pub const fn if_version(mut self, version: Version) -> Self {
         self.expected = Some(version);
         self
@@ -339,6 +339,13 @@ impl IntoFuture for Set {
     type IntoFuture = BoxFuture<'static, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
+        if self.expected == ABSENT {
+            return Self { expected: None, ..self }
+                .if_absent()
+                .into_future()
+                .map_err(|error| error.conflict_if(synod_types::ErrorCode::AlreadyExists))
+                .boxed();
+        }
         async move {
             let partition = self.handle.partition_of(&self.request.key);
             let expected_version = expected(self.expected)?;

@@ -139,11 +139,14 @@ fn non_empty(text: String) -> Option<String> {
     (!text.is_empty()).then_some(text)
 }
 
-/// An expected version for the wire, where 0 means no expectation.
+/// The version of data that does not exist.
+const ABSENT: Option<Version> = Some(Version(0));
+
+/// The expected version of an operation that needs existing data. On the wire, 0 means no expectation.
 fn expected(version: Option<Version>) -> Result<u64> {
     match version {
-        Some(Version(0)) => {
-            let message = "version 0 is never assigned: use insert to write only if nothing is stored yet";
+        ABSENT => {
+            let message = "version 0 requires that there is no data, but this operation needs existing data";
             Err(Error::new(ErrorCode::Invalid, message))
         }
         version => Ok(version.unwrap_or_default().get()),

@@ -10,7 +10,7 @@ use synod_proto::value::v1 as wire;
 use synod_proto::value::v1::event::Event as WireChange;
 use synod_types::Version;
 
-use super::{Versioned, Written, expected};
+use super::{ABSENT, Versioned, Written, expected};
 use crate::error::Result;
 use crate::events::Events;
 use crate::handle::declare::ttl;
@@ -73,7 +73,7 @@ impl Value {
     /// Sets the value, whether or not it is set. Returns the previous one. Awaiting the result sends the write.
     pub fn set(&self, value: impl Into<Bytes>) -> Set {
         let request = wire::SetRequest { value: value.into(), ..Default::default() };
-        Set { handle: self.handle.clone(), request }
+        Set { handle: self.handle.clone(), request, expected: None }
     }
 
     /// Sets the value only if it is unset. Otherwise fails with
@@ -137,6 +137,30 @@ ttl!("value": Set, Insert, Update);
 pub struct Set {
     handle: Handle,
     request: wire::SetRequest,
+    expected: Option<Version>,
+}
+
+impl Set {
+    /// Writes only if the value has this version. Otherwise fails with
+    /// [`ErrorCode::Conflict`](synod_types::ErrorCode::Conflict), also if it is unset. 0: it must be unset.
+    pub const fn if_version(mut self, version: Version) -> Self {
+        self.expected = Some(version);
+        self
+    }
+
+    async fn conditional(self) -> Result<Written> {
+        let Self { handle, request: wire::SetRequest { value, ttl_ms, .. }, expected } = self;
+        if expected == ABSENT {
+            let request = wire::InsertRequest { primitive: None, value, ttl_ms };
+            let inserted = Insert { handle, request }.await;
+            let version =
+                inserted.map_err(|error| error.conflict_if(synod_types::ErrorCode::AlreadyExists))?;
+            return Ok(Written { version, previous: None });
+        }
+        let request = wire::UpdateRequest { value, ttl_ms, ..Default::default() };
+        let updated = Update { handle, request, expected }.await;
+        updated.map_err(|error| error.conflict_if(synod_types::ErrorCode::NotFound))
+    }
 }
 
 impl IntoFuture for Set {
@@ -144,6 +168,9 @@ impl IntoFuture for Set {
     type IntoFuture = BoxFuture<'static, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
+        if self.expected.is_some() {
+            return self.conditional().boxed();
+        }
         async move {
             let set = Write::ValueSet(self.request);
             let response: wire::SetResponse = self.handle.write(self.handle.name_partition(), set).await?;

@@ -112,7 +112,7 @@ impl<T: Listed, C> Watcher<T, C> {
                         self.stage = Stage::Following(Box::new(self.feed(Start::After(position))?));
                         return Ok(Watched::Complete { partition });
                     }
-                    Err(error) if error.is_retryable() => {
+                    Err(error) if error.is_transient() => {
                         self.stage = Stage::Begin;
                         tokio::time::sleep(self.backoff.next()).await;
                     }
@@ -139,7 +139,7 @@ impl<T: Listed, C> Watcher<T, C> {
         loop {
             let span = Span::from(..).prefix(self.prefix.as_str());
             match PartitionListing::begin(&self.handle, self.partition, span, false).await {
-                Err(error) if error.is_retryable() => tokio::time::sleep(self.backoff.next()).await,
+                Err(error) if error.is_transient() => tokio::time::sleep(self.backoff.next()).await,
                 outcome => return outcome,
             }
         }

@@ -182,3 +182,19 @@ async fn canceled_second_candidacy_leaves_no_leader_behind() {
     let next = cluster.group().await.election("leader").enter("b").await.unwrap();
     soon("leadership", next.wait_until_leader()).await.unwrap();
 }
+
+#[tokio::test]
+async fn withdrawal_reports_a_lost_leadership_and_leaves_the_election() {
+    let (_cluster, election) = single_node().await;
+    let (a, b) = (election.enter("a").await.unwrap(), election.enter("b").await.unwrap());
+    let waiting = election.enter("c").await.unwrap();
+    soon("leadership", a.wait_until_leader()).await.unwrap();
+    election.anoint("b").await.unwrap();
+    assert_eq!(a.withdraw().await.unwrap_err().code(), ErrorCode::NotHeld);
+    waiting.withdraw().await.unwrap();
+    assert_eq!(order(&election.get().await.unwrap()), ["b"]);
+
+    let replacement = election.enter("b").await.unwrap();
+    assert_eq!(b.withdraw().await.unwrap_err().code(), ErrorCode::NotHeld);
+    replacement.withdraw().await.unwrap();
+}

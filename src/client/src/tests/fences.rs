@@ -109,3 +109,17 @@ async fn only_the_latest_holders_write_after_a_primitive_has_forgotten_their_tok
     }
     assert_eq!(queue().clear().await.unwrap(), 5_005);
 }
+
+#[tokio::test]
+async fn clear_that_only_some_partitions_reject_might_have_happened() {
+    let client = Client::embedded().partitions(2).await.unwrap();
+    let group = client.default_group().await.unwrap();
+    let [old, new] = [6, 7].map(|fence| group.map("m").if_fence_of(&group.lock("l"), Fence(fence)));
+    // The keys are on different partitions.
+    old.put("foo", "").await.unwrap();
+    new.put("bar", "").await.unwrap();
+    let outcome = |error: crate::Error| (error.code(), error.may_have_happened());
+    assert_eq!(old.clear().await.map_err(outcome), Err((ErrorCode::NotHeld, true)));
+    new.ensure().await.unwrap();
+    assert_eq!(old.clear().await.map_err(outcome), Err((ErrorCode::NotHeld, false)));
+}

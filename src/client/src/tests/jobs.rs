@@ -102,6 +102,23 @@ async fn trace_context_reaches_the_worker_unless_the_message_has_its_own_or_no_r
 }
 
 #[tokio::test]
+async fn trace_context_passes_through_a_stream_unless_the_message_has_its_own_or_no_room() {
+    static PARENTS: Mutex<Vec<String>> = Mutex::new(Vec::new());
+    let builder = Client::builder().trace_propagation(
+        |_| Some(PARENT.to_owned()),
+        |_, parent| PARENTS.lock().unwrap().push(parent.to_owned()),
+    );
+    let client = Client::embedded().client(builder).await.unwrap();
+    let stream = client.default_group().await.unwrap().stream("events");
+    stream.publish("full", "").header("a", "b".repeat(65_535)).await.unwrap();
+    stream.publish("plain", "").await.unwrap();
+    stream.publish("own", "").header("traceparent", "own").await.unwrap();
+    let worker = stream.consumer("c").await.unwrap().worker().until_empty();
+    soon("the jobs", worker.run(pending::<()>(), |_| ready(Ok::<_, String>(())))).await.unwrap();
+    assert_eq!(*PARENTS.lock().unwrap(), [PARENT, "own"]);
+}
+
+#[tokio::test]
 async fn earlier_feature_level_rejects_ids_and_runs_workers() {
     let cluster = Cluster::at_first_level(Shape { nodes: 1, ..Shape::default() }).await;
     let builder = cluster.builder().trace_propagation(|_| Some(PARENT.to_owned()), |_, _| {});

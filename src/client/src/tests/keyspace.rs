@@ -273,3 +273,33 @@ async fn leases_are_listed_with_their_keys_until_they_end() {
     lease.revoke().await.unwrap();
     assert_eq!(keyspace.lease_status(id).await.unwrap(), None);
 }
+
+#[tokio::test]
+async fn empty_argument_of_a_deletion_is_invalid_in_every_branch() {
+    let client = Client::embedded().await.unwrap();
+    let keyspace = client.default_group().await.unwrap().keyspace("k");
+    keyspace.put("a", "1").await.unwrap();
+    for keys in [Keys::prefix(""), Keys::one(""), Keys::range("", "z"), Keys::range("a", "")] {
+        assert_eq!(keyspace.delete(keys.clone()).await.unwrap_err().code(), ErrorCode::Invalid, "{keys:?}");
+        let nested = Step::transaction(Vec::new(), Vec::new(), vec![Step::delete(keys)]);
+        let transaction = keyspace.transaction().then(Step::put("b", "2")).then(nested);
+        assert_eq!(transaction.await.unwrap_err().code(), ErrorCode::Invalid);
+    }
+    assert_eq!(keyspace.delete(Keys::all()).await.unwrap(), 1);
+}
+
+#[tokio::test]
+async fn release_reports_a_deleted_key_and_an_ended_lease() {
+    let client = Client::embedded().await.unwrap();
+    let (keyspace, ttl) = (client.default_group().await.unwrap().keyspace("k"), Duration::from_secs(3_600));
+    let held = keyspace.lock("deploy", ttl).await.unwrap();
+    keyspace.delete(Keys::all()).await.unwrap();
+    let next = keyspace.lock("deploy", ttl).await.unwrap();
+    assert_eq!(held.release().await.unwrap_err().code(), ErrorCode::NotHeld);
+    next.release().await.unwrap();
+    assert_eq!(keyspace.leases().try_next().await.unwrap(), None);
+
+    let lease = keyspace.lease(ttl).await.unwrap();
+    lease.clone().revoke().await.unwrap();
+    assert_eq!(lease.revoke().await.unwrap_err().code(), ErrorCode::NotHeld);
+}

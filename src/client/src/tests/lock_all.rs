@@ -124,8 +124,7 @@ async fn bug_guards_released_right_after_a_loss_have_their_delay() {
     let (_cluster, group) = Cluster::with_group(three_partitions()).await;
     let guards = group.lock_all(["a", "b"]).lock_delay(Duration::from_secs(60)).await.unwrap();
     guards["a"].lose(Loss::Unconfirmed);
-    // The result depends on whether the release in the background comes first.
-    let _ = guards.release().await;
+    assert_eq!(guards.release().await.unwrap_err().code(), ErrorCode::NotHeld);
     let status = group.lock("b").status().await.unwrap();
     assert!(status.holders.is_empty() && status.unavailable > Duration::ZERO, "{status:?}");
 }

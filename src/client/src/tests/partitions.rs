@@ -81,7 +81,9 @@ async fn map_entries_have_versions_and_ttls() {
     assert_eq!(second.previous, Some(previous));
     let code = |error: crate::Error| error.code();
     assert_eq!(map.put("k", "3").if_version(first.version).await.map_err(code), Err(ErrorCode::Conflict));
-    assert_eq!(map.put("k", "3").if_version(Version(0)).await.map_err(code), Err(ErrorCode::Invalid));
+    assert_eq!(map.put("k", "3").if_version(Version(0)).await.map_err(code), Err(ErrorCode::Conflict));
+    assert_eq!(map.update("k", "3").if_version(Version(0)).await.map_err(code), Err(ErrorCode::Invalid));
+    assert_eq!(map.remove("k").if_version(Version(0)).await.map_err(code), Err(ErrorCode::Invalid));
     assert_eq!(map.insert("k", "3").await.map_err(code), Err(ErrorCode::AlreadyExists));
     assert_eq!(map.update("none", "3").await.map_err(code), Err(ErrorCode::NotFound));
     assert_eq!(map.remove("none").await.unwrap(), None);
@@ -102,6 +104,7 @@ async fn value_can_be_inserted_updated_and_deleted() {
     assert_eq!(value.delete().await.unwrap(), None);
     let code = |error: crate::Error| error.code();
     assert_eq!(value.update("x").await.map_err(code), Err(ErrorCode::NotFound));
+    assert_eq!(value.set("x").if_version(Version(1)).await.map_err(code), Err(ErrorCode::Conflict));
     let version = value.insert("1").await.unwrap();
     assert_eq!(value.insert("1").await.map_err(code), Err(ErrorCode::AlreadyExists));
     let written = value.update("2").if_version(version).await.unwrap();

@@ -142,7 +142,7 @@ async fn receive(leaders: &Leaders<'_>, export: &mut Export) -> Result<Option<In
         let part = match tokio::time::timeout(SILENCE_MAX, parts.next()).await {
             Ok(Some(Some(Ok(part)))) => part,
             Ok(Some(Some(Err(error)))) if error.code() != ErrorCode::NotLeader => {
-                return interrupted(error.message(), error.is_retryable());
+                return interrupted(error.message(), error.code().is_retryable());
             }
             Ok(_) => return interrupted("a leader has changed", true),
             Err(_) => return interrupted("the leaders send nothing", false),

@@ -66,7 +66,7 @@ impl AddressResolver {
             }
         }
         let next = "set the directory of the client in SYNOD_CREDENTIALS or SYNOD_TLS_DIR";
-        Err(match errors.iter().find(|error| !error.is_retryable()) {
+        Err(match errors.iter().find(|error| !error.is_transient()) {
             Some(error) if error.code() == ErrorCode::Unauthenticated && trust.certificate().is_none() => {
                 Error::new(error.code(), format!("the nodes require a client certificate: {next}"))
             }

@@ -137,7 +137,7 @@ impl Pipeline {
                     return self.redirected(leader);
                 }
                 self.session = Session::None { retry_at: now + self.backoff.next() };
-                if error.is_retryable() {
+                if error.is_transient() {
                     self.problem = Some(error);
                 } else {
                     self.fail_writes(&error);

@@ -1,7 +1,7 @@
 //! The candidacy of a client in an election.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use synod_proto::election::v1 as wire;
@@ -23,6 +23,9 @@ use crate::primitives::lock::protected::while_held;
 /// Delay before a failed request is sent again.
 pub(super) const RETRY: Duration = Duration::from_millis(250);
 
+/// How long a withdrawal waits for the current term. An outage must not delay it for long.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(3);
+
 /// A candidate in an election, returned by [`Election::enter`](crate::Election::enter).
 ///
 /// A background task follows the election. The candidacy reports the loss of leadership before the server can make
@@ -38,6 +41,8 @@ pub(super) const RETRY: Duration = Duration::from_millis(250);
 pub struct Candidacy {
     shared: Arc<Shared>,
     task: JoinHandle<()>,
+    /// The latest term in which the program has learned that it leads, or 0.
+    led_in: AtomicU64,
 }
 
 /// State shared by the candidacy and its background task.
@@ -136,7 +141,7 @@ impl Candidacy {
         *turn = Arc::downgrade(&ownership);
         let shared = Arc::new(Shared { registration, ownership, term });
         let task = runtime.spawn(maintain(shared.clone(), feed, index));
-        Ok(Self { shared, task })
+        Ok(Self { shared, task, led_in: AtomicU64::new(0) })
     }
 
     /// The name of the candidate.
@@ -153,7 +158,7 @@ impl Candidacy {
     pub fn fence(&self) -> Option<Fence> {
         let term = self.shared.term.borrow();
         let is_leader = term.leader.as_deref() == Some(self.candidate()) && self.state() != Ownership::Lost;
-        is_leader.then_some(term.id)
+        is_leader.then_some(term.id).inspect(|term| self.led_in.store(term.get(), Ordering::Relaxed))
     }
 
     /// The last known state of the election.
@@ -224,12 +229,38 @@ impl Candidacy {
         while_held(state, ended, work).await.ok()
     }
 
-    /// Withdraws the candidate and waits for the confirmation of the server. Does nothing if another candidacy has replaced this
-    /// one.
+    /// Withdraws the candidate and waits for the confirmation of the server. The candidate stays if another candidacy has
+    /// replaced this one.
     ///
     /// # Errors
-    /// See [`Error`]. After an error, the client continues to withdraw the candidate in the background.
+    /// [`ErrorCode::NotHeld`] if the candidacy or its latest leadership was lost before, also if the client has not noticed that
+    /// yet. After any other error, the client continues to withdraw the candidate in the background.
     pub async fn withdraw(self) -> Result<()> {
+        let loss = self
+            .find_loss()
+            .await
+            .map(|why| Error::lost(format_args!("candidate \"{}\"", self.candidate()), why));
+        let left = self.leave().await;
+        loss.map_or(left, Err)
+    }
+
+    /// Describes a loss. The result of a withdrawal does not show one, so this reads the term.
+    async fn find_loss(&self) -> Option<&'static str> {
+        if self.state() == Ownership::Lost {
+            return Some("it is no longer in the election");
+        }
+        let Registration { handle, partition, candidate, .. } = &self.shared.registration;
+        let current = tokio::time::timeout(CHECK_TIMEOUT, read(handle, *partition)).await;
+        let term = if let Ok(Ok((term, _))) = current { term } else { self.term() };
+        if !term.contains(candidate) {
+            return Some("it is no longer in the election");
+        }
+        let led_in = self.led_in.load(Ordering::Relaxed);
+        (led_in != 0 && led_in != term.id.get()).then_some("its term has ended")
+    }
+
+    /// As [`Candidacy::withdraw`], without the check for a loss.
+    pub(super) async fn leave(self) -> Result<()> {
         let Shared { registration, ownership, .. } = &*self.shared;
         if self.loss() == Some(Loss::Replaced) {
             return Ok(());

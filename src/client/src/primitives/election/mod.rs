@@ -154,7 +154,7 @@ impl Election {
                         tracing::warn!(election, candidate, %term, %error, "leader failed, will resign");
                     }
                     // After an error, the client continues in the background.
-                    let _ = candidacy.withdraw().await;
+                    let _ = candidacy.leave().await;
                     return ended.unwrap_or_else(|panic| resume_unwind(panic));
                 }
             };

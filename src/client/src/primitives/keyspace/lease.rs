@@ -127,10 +127,15 @@ impl Lease {
     /// Ends the lease and deletes its keys.
     ///
     /// # Errors
-    /// [`ErrorCode::NotFound`] if the lease has ended before. See also [`Error`].
+    /// [`ErrorCode::NotHeld`] if the lease has ended before. See also [`Error`].
     pub async fn revoke(self) -> Result<()> {
         let revoke =
             Write::KeyspaceRevokeLease(wire::RevokeLeaseRequest { id: self.id, ..Default::default() });
-        self.handle.write::<wire::RevokeLeaseResponse>(self.handle.name_partition(), revoke).await.map(drop)
+        match self.handle.write::<wire::RevokeLeaseResponse>(self.handle.name_partition(), revoke).await {
+            Err(error) if error.code() == ErrorCode::NotFound => {
+                Err(Error::lost(format_args!("lease {}", self.id), "it has ended"))
+            }
+            revoked => revoked.map(drop),
+        }
     }
 }

@@ -114,27 +114,35 @@ impl From<mvccpb::KeyValue> for Entry {
     }
 }
 
-/// Selects keys.
+/// Selects keys. A deletion rejects an empty key, prefix or bound with [`ErrorCode::Invalid`](synod_types::ErrorCode::Invalid),
+/// because that is usually a variable that is not set.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Keys {
     key: Bytes,
     range_end: Bytes,
+    has_empty_argument: bool,
 }
 
 impl Keys {
     /// One key. Requests reject an empty key with [`ErrorCode::Invalid`](synod_types::ErrorCode::Invalid).
     pub fn one(key: impl Into<Bytes>) -> Self {
-        Self { key: key.into(), range_end: Bytes::new() }
+        let key = key.into();
+        Self { has_empty_argument: key.is_empty(), key, range_end: Bytes::new() }
     }
 
     /// All keys.
     pub const fn all() -> Self {
-        Self { key: Bytes::from_static(b"\0"), range_end: Bytes::from_static(b"\0") }
+        Self {
+            key: Bytes::from_static(b"\0"),
+            range_end: Bytes::from_static(b"\0"),
+            has_empty_argument: false,
+        }
     }
 
     /// The keys from `start` to `end`, without `end`.
     pub fn range(start: impl Into<Bytes>, end: impl Into<Bytes>) -> Self {
-        Self { key: start.into(), range_end: end.into() }
+        let (key, range_end) = (start.into(), end.into());
+        Self { has_empty_argument: key.is_empty() || range_end.is_empty(), key, range_end }
     }
 
     /// The keys that start with a prefix.
@@ -142,10 +150,14 @@ impl Keys {
         let key = prefix.into();
         let last = key.iter().rposition(|byte| *byte != u8::MAX);
         let Some((last, before)) = last.and_then(|last| key.get(..=last)?.split_last()) else {
-            return if key.is_empty() { Self::all() } else { Self { key, ..Self::all() } };
+            return if key.is_empty() {
+                Self { has_empty_argument: true, ..Self::all() }
+            } else {
+                Self { key, ..Self::all() }
+            };
         };
-        let range_end = [before, &[last + 1]].concat().into();
-        Self { key, range_end }
+        let range_end = [before, &[last + 1]].concat();
+        Self::range(key, range_end)
     }
 }
 
@@ -202,7 +214,7 @@ impl Keyspace {
     /// [`ErrorCode::Compacted`](synod_types::ErrorCode::Compacted) if the revision was compacted.
     pub fn range_at(
         &self,
-        Keys { key, range_end }: Keys,
+        Keys { key, range_end, .. }: Keys,
         revision: i64,
     ) -> BoxStream<'static, Result<Entry>> {
         let handle = self.handle.clone();
@@ -347,6 +359,6 @@ mod tests {
         {
             assert_eq!(Keys::prefix(prefix), Keys::range(prefix, end), "{prefix:?}");
         }
-        assert_eq!(Keys::prefix(""), Keys::all());
+        assert_eq!(Keys::prefix(""), Keys { has_empty_argument: true, ..Keys::all() });
     }
 }

@@ -128,9 +128,21 @@ impl Ownership {
     /// Releases the lock, or resigns.
     ///
     /// # Errors
-    /// See [`Lease::revoke`].
+    /// [`ErrorCode::NotHeld`] if the ownership was lost before. See also [`Error`].
     pub async fn release(self) -> Result<()> {
-        self.lease.revoke().await
+        let has_lapsed = clock::now() >= *self.valid_until.borrow();
+        // The lease outlives a key that another client has deleted, so its end proves nothing.
+        let deleted = self.if_queued(Step::delete(Keys::one(self.key.clone()))).await;
+        let lost = |why| Err(Error::lost(format_args!("key \"{}\"", self.key.escape_ascii()), why));
+        if !deleted.as_ref().is_err_and(Error::can_pass) {
+            // It has no keys any more. If this fails, it expires.
+            let _ = self.lease.clone().revoke().await;
+        }
+        match deleted {
+            _ if has_lapsed => lost("its lease was not renewed in time"),
+            Err(error) if error.code() == ErrorCode::Expired => lost("it has expired or was deleted"),
+            deleted => deleted.map(drop),
+        }
     }
 
     async fn wait_until_first(&self, name: &str) -> Result<()> {
@@ -175,7 +187,7 @@ fn queue(name: &str) -> Keys {
 
 /// Reads one key of a queue, in the order of creation. `max_create_revision` 0 means all keys.
 fn first(name: &str, order: SortOrder, max_create_revision: i64) -> Step {
-    let (Keys { key, range_end }, sort_order, sort_target) =
+    let (Keys { key, range_end, .. }, sort_order, sort_target) =
         (queue(name), order.into(), SortTarget::Create.into());
     let all = RangeRequest { key, range_end, sort_order, sort_target, ..Default::default() };
     Step(Request::RequestRange(RangeRequest { limit: 1, max_create_revision, ..all }))

@@ -83,12 +83,14 @@ impl Step {
     }
 
     /// Deletes keys.
-    pub fn delete(Keys { key, range_end }: Keys) -> Self {
+    pub fn delete(Keys { key, range_end, has_empty_argument }: Keys) -> Self {
+        // No transaction accepts an empty key.
+        let key = if has_empty_argument { Bytes::new() } else { key };
         Self(Request::RequestDeleteRange(etcd::DeleteRangeRequest { key, range_end, prev_kv: false }))
     }
 
     /// Reads keys, at most 100,000.
-    pub fn get(Keys { key, range_end }: Keys) -> Self {
+    pub fn get(Keys { key, range_end, .. }: Keys) -> Self {
         Self(Request::RequestRange(etcd::RangeRequest { key, range_end, ..Default::default() }))
     }
 
@@ -112,6 +114,15 @@ impl Step {
 fn is_deeper(transaction: &etcd::TxnRequest, levels: usize) -> bool {
     transaction.success.iter().chain(&transaction.failure).any(|operation| match &operation.request {
         Some(Request::RequestTxn(nested)) => levels == 0 || is_deeper(nested, levels - 1),
+        _ => false,
+    })
+}
+
+/// Whether a deletion in any branch has an empty key.
+fn has_empty_deletion(transaction: &etcd::TxnRequest) -> bool {
+    transaction.success.iter().chain(&transaction.failure).any(|operation| match &operation.request {
+        Some(Request::RequestDeleteRange(delete)) => delete.key.is_empty(),
+        Some(Request::RequestTxn(nested)) => has_empty_deletion(nested),
         _ => false,
     })
 }
@@ -192,6 +203,10 @@ impl IntoFuture for Transaction {
         async move {
             if is_deeper(&self.request, NESTING_MAX) {
                 let message = format!("transactions are nested too deeply: use at most {NESTING_MAX} levels");
+                return Err(Error::new(ErrorCode::Invalid, message));
+            }
+            if has_empty_deletion(&self.request) {
+                let message = "a deletion has an empty key, prefix or bound: name the keys, or select all keys explicitly";
                 return Err(Error::new(ErrorCode::Invalid, message));
             }
             let request = wire::TransactRequest { transaction: Some(self.request), ..Default::default() };

@@ -201,22 +201,22 @@ impl Guard {
     /// Releases the lock and waits for the confirmation of the server.
     ///
     /// # Errors
-    /// [`ErrorCode::NotHeld`] if the lock was already lost. After any other error, the client continues to release the
+    /// [`ErrorCode::NotHeld`] if the lock was already lost, by the clock of the client or on the server. After any other error, the client continues to release the
     /// lock in the background.
     pub async fn release(mut self) -> Result<()> {
         let Grant { handle, partition, .. } = &*self.grant;
+        let was_lost = self.state() == Ownership::Lost;
         let released = handle.write_in(*partition, self.grant.release(), self.grant.scope()).await;
         let released = released.map(|executed| executed.response);
-        let lost = |why: &str| {
-            let message = format!("lock \"{}\" was lost before its release: {why}", handle.name());
-            Err(Error::new(ErrorCode::NotHeld, message))
-        };
+        let lost = |why: &str| Err(Error::lost(format_args!("lock \"{}\"", handle.name()), why));
         let outcome = match released {
+            Ok(wire::ReleaseResponse { was_held: true }) if was_lost => lost("the client has given it up"),
             Ok(wire::ReleaseResponse { was_held: true }) => Ok(()),
             Ok(wire::ReleaseResponse { was_held: false }) => lost("the server no longer has it as held"),
             Err(error) if matches!(error.code(), ErrorCode::NotHeld | ErrorCode::SessionNotFound) => {
                 lost(error.message())
             }
+            Err(error) if was_lost => return lost(error.message()),
             Err(error) => return Err(error),
         };
         self.release_on_drop = false;

@@ -12,7 +12,7 @@ use synod_types::{ErrorCode, Version};
 use crate::clock::millis;
 use crate::error::{Error, Result};
 use crate::handle::Handle;
-use crate::primitives::{Versioned, expected};
+use crate::primitives::{ABSENT, Versioned, expected};
 
 /// Operations of which [`Transaction::commit`] executes either all or none.
 ///
@@ -96,8 +96,14 @@ impl Transaction {
         self.with(What::Check(wire::CheckRequest { key: key.into(), expected_version: 0 }))
     }
 
-    /// Requires that the entry of the preceding put, update or remove has this version.
+    /// Requires that the entry of the preceding put, update or remove has this version. With 0, a put becomes an insert.
     pub fn if_version(mut self, version: Version) -> Self {
+        if Some(version) == ABSENT
+            && let Some(What::Put(wire::PutRequest { key, value, ttl_ms, .. })) =
+                self.operations.pop_if(|last| matches!(last, What::Put(_)))
+        {
+            return self.with(What::Insert(wire::InsertRequest { primitive: None, key, value, ttl_ms }));
+        }
         match (expected(Some(version)), self.operations.last_mut()) {
             (Ok(version), Some(What::Put(put))) => put.expected_version = version,
             (Ok(version), Some(What::Update(update))) => update.expected_version = version,
@@ -112,6 +118,8 @@ impl Transaction {
     pub fn skip_if_equal(mut self) -> Self {
         match self.operations.last_mut() {
             Some(What::Put(put)) => put.skip_if_equal = true,
+            // Also a put with the version 0. It has no value to compare.
+            Some(What::Insert(_)) => {}
             _ => self.set_problem("skip_if_equal must follow a put"),
         }
         self

@@ -3,8 +3,8 @@
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use futures::{FutureExt as _, TryFutureExt as _};
 use synod_proto::map::v1 as wire;
 use synod_proto::primitive::v1::command::Operation as Write;
 use synod_types::{ErrorCode, Version};
@@ -13,7 +13,7 @@ use super::written;
 use crate::error::Result;
 use crate::handle::Handle;
 use crate::handle::declare::ttl;
-use crate::primitives::{Versioned, Written, expected};
+use crate::primitives::{ABSENT, Versioned, Written, expected};
 
 ttl!("entry": Put, Insert, Update);
 
@@ -40,7 +40,7 @@ impl Put {
     }
 
     /// Writes only if the entry has this version. Otherwise fails with
-    /// [`ErrorCode::Conflict`], also if the key does not exist.
+    /// [`ErrorCode::Conflict`], also if the key does not exist. 0: the key must not exist.
     pub const fn if_version(mut self, version: Version) -> Self {
         self.expected = Some(version);
         self
@@ -73,6 +73,15 @@ impl IntoFuture for Put {
     type IntoFuture = BoxFuture<'static, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
+        if self.expected == ABSENT {
+            let wire::PutRequest { key, value, ttl_ms, .. } = self.request;
+            let request = wire::InsertRequest { primitive: None, key, value, ttl_ms };
+            let insert = Insert { handle: self.handle, request }.into_future();
+            return insert
+                .map_ok(|version| Written { version, previous: None })
+                .map_err(|error| error.conflict_if(ErrorCode::AlreadyExists))
+                .boxed();
+        }
         async move {
             let expected_version = expected(self.expected)?;
             let partition = self.handle.partition_of(&self.request.key);

@@ -133,7 +133,8 @@ impl Push {
             }
         }
         let expected = request.records.len();
-        let results = write_with_trace(&handle, request).await?.results;
+        let wire::PushResponse { results, .. } =
+            handle.write_traced(request, Write::QueuePush, add_trace).await?;
         if results.len() < expected {
             let message = "the messages were stored without their IDs and headers: upgrade the group";
             return Err(Error::ambiguous(ErrorCode::NotSupported, message));
@@ -150,27 +151,14 @@ fn records_of(request: &mut wire::PushRequest) -> &mut [wire::MessageRecord] {
     &mut request.records
 }
 
-/// Adds the trace context to the messages, unless the partition rejects that.
-async fn write_with_trace(handle: &Handle, request: wire::PushRequest) -> Result<wire::PushResponse> {
-    let (partition, propagation) = (handle.name_partition(), handle.group.propagation());
-    if let Some(value) = propagation.traceparent() {
-        let mut traced = request.clone();
-        for record in records_of(&mut traced) {
-            if record.headers.iter().all(|header| header.name != TRACEPARENT) {
-                record
-                    .headers
-                    .push(wire::MessageHeader { name: TRACEPARENT.to_owned(), value: value.clone() });
-            }
-        }
-        match handle.write(partition, Write::QueuePush(traced)).await {
-            Err(error) if error.may_have_happened() => return Err(error),
-            Err(error) if error.code() == ErrorCode::NotSupported => propagation.pause(),
-            // The header can exceed a limit of the message or of the request.
-            Err(error) if error.code() == ErrorCode::Invalid => {}
-            response => return response,
+fn add_trace(request: &mut wire::PushRequest, parent: &str) {
+    for record in records_of(request) {
+        if record.headers.iter().all(|header| header.name != TRACEPARENT) {
+            record
+                .headers
+                .push(wire::MessageHeader { name: TRACEPARENT.to_owned(), value: parent.to_owned() });
         }
     }
-    handle.write(partition, Write::QueuePush(request)).await
 }
 
 impl IntoFuture for Push {

@@ -35,7 +35,7 @@ pub(super) fn follow(stream: Stream, filter: String, next: u64) -> BoxStream<'st
         loop {
             match follower.read().await {
                 Ok(message) => return Ok(Some((message, follower))),
-                Err(error) if error.is_retryable() => (follower.events, follower.listing) = (None, None),
+                Err(error) if error.is_transient() => (follower.events, follower.listing) = (None, None),
                 Err(error) => return Err(error),
             }
             tokio::time::sleep(RETRY).await;

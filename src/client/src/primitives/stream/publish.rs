@@ -8,6 +8,7 @@ use synod_proto::stream::v1 as wire;
 
 use crate::error::Result;
 use crate::handle::Handle;
+use crate::handle::propagation::TRACEPARENT;
 
 /// A message for [`Stream::publish_all`](super::Stream::publish_all).
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -115,8 +116,17 @@ pub(super) async fn publish(
     expected_sequence: Option<u64>,
 ) -> Result<Vec<Published>> {
     let messages = messages.into_iter().map(|NewMessage(message)| message).collect();
-    let publish = Write::StreamPublish(wire::PublishRequest { primitive: None, messages, expected_sequence });
-    let wire::PublishResponse { messages } = handle.write(handle.name_partition(), publish).await?;
+    let request = wire::PublishRequest { primitive: None, messages, expected_sequence };
+    let wire::PublishResponse { messages } =
+        handle.write_traced(request, Write::StreamPublish, add_trace).await?;
     let published = |wire::Published { sequence, duplicate }| Published { sequence, is_duplicate: duplicate };
     Ok(messages.into_iter().map(published).collect())
+}
+
+fn add_trace(request: &mut wire::PublishRequest, parent: &str) {
+    for message in &mut request.messages {
+        if message.headers.iter().all(|header| header.name != TRACEPARENT) {
+            message.headers.push(wire::Header { name: TRACEPARENT.to_owned(), value: parent.to_owned() });
+        }
+    }
 }
